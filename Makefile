@@ -55,6 +55,7 @@ install: build
 	  sed 's#/usr/local/#$(PREFIX)/#' dist/curvefs-$$p.service > $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; \
 	  install -m 644 dist/$$p.toml $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples/$$p.toml; \
 	done
+	cp -r dist/monitoring $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples
 	cp -r docs/. $(DESTDIR)$(PREFIX)/share/doc/curvefs
 
 uninstall:

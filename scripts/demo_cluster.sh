@@ -86,4 +86,4 @@ step "stop the cluster" "$curvefs" cluster down "$cluster"
 echo
 echo "Nothing was lost. To start a cluster of your own:"
 echo
-echo "  $curvefs cluster up ~/cluster      # prints the next steps"
+echo "  $curvefs cluster up ~/cluster      # prints the address of its web console, and the next steps"

@@ -12,11 +12,13 @@ set -euo pipefail
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
-       libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold)
+       libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
+       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js)
 run=(fuse3)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
-      util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql)
+      util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql
+      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation)
 lint=(clang-19 clang-format-19)
 full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 

@@ -4,6 +4,6 @@ endforeach()
 
 # The remaining folders only start programs and run commands. Light optimization shortens their compile time.
 add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
-foreach(folder config mount admin devcluster cli cmd)
+foreach(folder config mount admin maintenance console devcluster cli cmd)
   add_subdirectory(${folder})
 endforeach()

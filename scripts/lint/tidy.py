@@ -31,7 +31,9 @@ DEPENDS_ON = {
     "mount": ["config", "fs", "fuse"],
     "admin": ["config", "fs"],
     "devcluster": ["admin"],
-    "cli": ["devcluster", "mount", "tools"],
+    "maintenance": ["admin"],
+    "console": ["admin"],
+    "cli": ["console", "devcluster", "maintenance", "mount", "tools"],
     "cmd": ["cli", "mds"],
 }
 
@@ -51,6 +53,11 @@ MAX_COLUMNS = 120  # clang-format wraps at 110, but cannot break every line.
 EXEMPT = {
     "test/e2e/crash_writer.cc": "sleep",  # Writes until it is killed.
     "test/integration/wire/idle_main.cc": "sleep",  # Measures for a fixed time.
+    # These convert the errors of system calls and libnbd to Status.
+    "src/kv/scratch_memory.cc": "errno",
+    "src/object/volume/block_device.cc": "errno",
+    "src/object/volume/nbd_device.cc": "errno",
+    "src/object/volume/volume.cc": "errno",
 }
 TEST_MAP = "docs/reference/guarantees.md"
 

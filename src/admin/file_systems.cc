@@ -10,9 +10,11 @@
 #include "client/cluster_meta.h"
 #include "client/mds/mds_routes.h"
 #include "client/rpc/pause.h"
+#include "client/space/cluster_space.h"
 #include "fs/cluster_data.h"
 #include "fs/cluster_generation.h"
 #include "fs/fs_info.h"
+#include "object/codec/data_key.h"
 
 namespace curvefs::admin {
 namespace {
@@ -147,6 +149,7 @@ bool HasSameSettings(const proto::FsInfo& fs, const proto::CreateFsRequest& requ
   const auto layout = Layout::Make(request.block_size(), request.chunk_size());
   return layout && layout->block_size == fs.block_size() && layout->chunk_size == fs.chunk_size() &&
          fs.directory() == request.directory() &&
+         fs.volume().volume_name() == request.volume().volume_name() &&
          fs.s3().SerializeAsString() == request.s3().SerializeAsString() &&
          fs.capacity() == request.capacity() && fs.inodes() == request.inodes() &&
          fs.trash_s() == request.trash_s() && fs.require_token() == request.require_token() &&
@@ -222,23 +225,35 @@ Status RemoveLostMount(Cluster& cluster, const proto::FsInfo& fs, const std::str
   return StatusOnly(cluster.mds().Call<proto::UmountFsResponse>("MdsService/UmountFs", request));
 }
 
-// With several partitions, directory quotas could be neither enforced nor removed.
-Status CheckNoDirectoryQuotas(Cluster& cluster, const proto::FsInfo& fs, client::Routes routes) {
+Result<std::unique_ptr<client::ClusterMeta>> OpenMetadata(Cluster& cluster, const proto::FsInfo& fs,
+                                                          client::Routes routes) {
   client::ClusterMetaOptions options;
   options.routes = std::move(routes);
   options.client.fs = FsId(fs.fs_id());
   options.client.cluster = cluster.options().name;
-  options.client.owner = "curvefs fs update";
+  options.client.owner = "curvefs fs";
   options.client.timeout = cluster.options().timeout;
   ASSIGN_OR_RETURN(options.client.connection.tls, net::LoadTls(cluster.options().tls));
   ASSIGN_OR_RETURN(options.client.token, cluster.AccessToken());
-  ASSIGN_OR_RETURN(const auto meta, client::ClusterMeta::Open(std::move(options)));
-  ASSIGN_OR_RETURN(const auto quotas, meta->ListQuotas());
-  if (std::ranges::all_of(quotas, [](const auto& q) { return q.dir == kRootInode; })) return {};
-  return {Code::kNotSupported,
-          fmt::format("cannot add partitions to '{}' because it has directory quotas, which require a single "
-                      "partition; list them with 'curvefs quota list MNT' and remove them first",
-                      fs.fs_name())};
+  return client::ClusterMeta::Open(std::move(options));
+}
+
+// Makes the recorded size of the volume available at once. Without a token, that is left to the mounts.
+Status InitVolumeSpace(Cluster& cluster, const proto::FsInfo& fs) {
+  ASSIGN_OR_RETURN(client::Routes routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
+  const auto meta = OpenMetadata(cluster, fs, std::move(routes));
+  const Status s = meta ? client::ClusterSpace(**meta).GrowTo(fs.volume().volume_size()) : meta.error();
+  return s.code() == Code::kNotPermitted ? Status() : s;
+}
+
+Result<uint64_t> MeasureVolume(const proto::FsInfo& fs, const fs::ObjectsOptions& store) {
+  if (!fs.has_volume()) {
+    return Fail(Code::kInvalid, fmt::format("'{}' stores its data in {}, not on a volume; omit --grow",
+                                            fs.fs_name(), fs::DataStoreText(fs)));
+  }
+  ASSIGN_OR_RETURN(const auto opened, fs::OpenDataStore(Disk::Posix(), fs, store, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const uint64_t size, opened.volume->device().Size());
+  return size - size % kVolumeBlockBytes;
 }
 
 // Returns once mounts can use `count` writable partitions.
@@ -250,8 +265,6 @@ Status AddPartitions(Cluster& cluster, const proto::FsInfo& fs, uint32_t count) 
             fmt::format("'{}' already has {} writable partitions, and partitions cannot be removed",
                         fs.fs_name(), writable())};
   }
-  if (routes.partitions.size() == 1 && count > 1)
-    RETURN_IF_ERROR(CheckNoDirectoryQuotas(cluster, fs, routes));
   proto::CreatePartitionRequest request;
   request.set_fs_id(fs.fs_id());
   request.set_count(count);
@@ -329,6 +342,7 @@ Result<proto::FsInfo> CreateFs(Cluster& cluster, const std::string& name, const 
   // Each replica receives the access rules when it is created, so `require_token` needs no further wait.
   if (options.wait) {
     ASSIGN_OR_RETURN(fs, AwaitFsReady(cluster, std::move(fs)));
+    if (fs.has_volume()) RETURN_IF_ERROR(InitVolumeSpace(cluster, fs));
   }
   proto::UpdateFsInfoRequest finish;
   finish.set_fs_name(name);
@@ -338,17 +352,53 @@ Result<proto::FsInfo> CreateFs(Cluster& cluster, const std::string& name, const 
   return fs;
 }
 
+Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& name,
+                                        const proto::FsImage& image, const fs::ObjectsOptions& store) {
+  constexpr uint32_t kPartitionsPerRequest = 16;
+  if (fs::FindFs(cluster.mds(), name))
+    return Fail(Code::kExists,
+                fmt::format("file system '{}' already exists; give the new one another name", name));
+  ASSIGN_OR_RETURN(
+      proto::CreateFsRequest request,
+      MakeCreateRequest(name, {.store = store,
+                               .limits = {image.capacity_bytes(), image.capacity_inodes(), image.trash_s()},
+                               .block_size = image.block_size(),
+                               .chunk_size = image.chunk_size(),
+                               .partitions = std::min(image.partitions(), kPartitionsPerRequest)}));
+  request.clear_attempt();
+  request.mutable_origin()->set_uuid(image.uuid());
+  request.mutable_origin()->set_fs_id(image.object_fs_id());
+  request.mutable_origin()->set_hash_seed(image.hash_seed());
+  if (image.compression() != "none") request.mutable_codes()->set_compression(image.compression());
+  if (!image.wrapped_key().empty()) {
+    ASSIGN_OR_RETURN(*request.mutable_codes()->mutable_encrypted_with(),
+                     object::WrappedWith(image.wrapped_key()));
+    request.mutable_codes()->set_wrapped_key(image.wrapped_key());
+  }
+  if (request.storage_case() == proto::CreateFsRequest::kDirectory)
+    RETURN_IF_ERROR(fs::AdoptDataDirectory(Disk::Posix(), request.directory(), image));
+  ASSIGN_OR_RETURN(const auto created,
+                   cluster.mds().Call<proto::CreateFsResponse>("MdsService/CreateFs", request));
+  Result<proto::FsInfo> fs = AwaitFsReady(cluster, created.fs());
+  for (uint32_t have = request.partitions(); fs && have < image.partitions();) {
+    have = std::min(have + kPartitionsPerRequest, image.partitions());
+    fs = UpdateFs(cluster, name, {.store = {.s3_ca = store.s3_ca}, .partitions = have});
+  }
+  return fs;
+}
+
 Result<proto::FsInfo> UpdateFs(Cluster& cluster, const std::string& name, const UpdateFsOptions& options) {
   const fs::ObjectsOptions& store = options.store;
   const bool changes_limits = options.limits.capacity_bytes || options.limits.inodes;
   const bool changes_s3 =
       store.s3_endpoint || store.s3_region || store.s3_style || store.s3_sse || store.s3_storage_class;
-  if (!changes_limits && !changes_s3 && options.partitions == 0 && !options.limits.trash_seconds &&
-      options.lost_caches.empty() && options.lost_mounts.empty()) {
+  if (!changes_limits && !changes_s3 && !options.grow && options.partitions == 0 &&
+      !options.limits.trash_seconds && options.lost_caches.empty() && options.lost_mounts.empty()) {
     return Fail(Code::kInvalid,
                 "nothing to update; give an option such as --capacity, --inodes, --trash, --partitions or "
                 "--s3-endpoint");
   }
+  if (store.data && !options.grow) return Fail(Code::kInvalid, "--data applies only to --grow");
   proto::UpdateFsInfoRequest request;
   request.set_fs_name(name);
   SetLimits(options.limits, &request);
@@ -357,9 +407,16 @@ Result<proto::FsInfo> UpdateFs(Cluster& cluster, const std::string& name, const 
   if (changes_s3) {
     ASSIGN_OR_RETURN(*request.mutable_s3(), VerifyS3Settings(fs, store));
   }
+  if (options.grow) {
+    ASSIGN_OR_RETURN(const uint64_t size, MeasureVolume(fs, store));
+    if (size == fs.volume().volume_size())
+      cluster.Warn(fmt::format("the device of '{}' still has {} bytes on this machine", name, size));
+    request.set_volume_size(size);
+  }
   for (const std::string& mount : options.lost_mounts) RETURN_IF_ERROR(RemoveLostMount(cluster, fs, mount));
   ASSIGN_OR_RETURN(fs, SendUpdate(cluster, request));
   ASSIGN_OR_RETURN(fs, AwaitFsReady(cluster, std::move(fs)));
+  if (options.grow) RETURN_IF_ERROR(InitVolumeSpace(cluster, fs));
   if (changes_limits) RETURN_IF_ERROR(SendLimitsToRoot(cluster, fs));
   if (options.partitions != 0) RETURN_IF_ERROR(AddPartitions(cluster, fs, options.partitions));
   return fs;
@@ -373,6 +430,52 @@ Result<proto::ListPartitionResponse> ListPartitions(Cluster& cluster, uint32_t f
   proto::ListPartitionRequest request;
   request.set_fs_id(fs_id);
   return cluster.mds().Call<proto::ListPartitionResponse>("TopologyService/ListPartition", request);
+}
+
+Status AbandonPartition(Cluster& cluster, const proto::FsInfo& fs, uint32_t partition) {
+  constexpr Duration kReplicaTimeout = std::chrono::seconds(5);
+  ASSIGN_OR_RETURN(client::Routes routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
+  const auto find = [&] {
+    return std::ranges::find(routes.partitions, PartitionId(partition), &client::Routes::Partition::id);
+  };
+  if (find() == routes.partitions.end())
+    return {Code::kNotFound, fmt::format("'{}' has no partition {}", fs.fs_name(), partition)};
+  const uint64_t copyset = find()->copyset;
+  for (const net::Address& address : routes.copysets[copyset]) {
+    ASSIGN_OR_RETURN(client::AdminClient server,
+                     cluster.ConnectMetaserver(address.ToString(), kReplicaTimeout));
+    proto::GetCopysetStatusRequest request;
+    request.mutable_header()->set_copyset_id(copyset);
+    const auto status = server.Call<proto::GetCopysetStatusResponse>(client::AdminCall::kStatus, request);
+    if (status) {
+      return {Code::kBusy,
+              fmt::format(
+                  "partition {} is not lost: {} has a replica of its copyset {}. If the other replicas are "
+                  "gone, use 'curvefs copyset recover'",
+                  partition, address.ToString(), copyset)};
+    }
+    // A server that rejects this client may have a replica.
+    const Code code = status.error().code();
+    if (code == Code::kNotPermitted || code == Code::kAccessDenied || code == Code::kInvalid)
+      return status.error();
+  }
+  proto::AbandonCopysetRequest request;
+  request.set_copyset_id(static_cast<uint32_t>(copyset));
+  RETURN_IF_ERROR(StatusOnly(
+      cluster.mds().Call<proto::AbandonCopysetResponse>("TopologyService/AbandonCopyset", request)));
+  for (const SteadyTime deadline = Clock::System().Steady() + cluster.options().timeout;
+       find() == routes.partitions.end() || find()->copyset == copyset;) {
+    if (Clock::System().Steady() > deadline) {
+      return {
+          Code::kUnavailable,
+          fmt::format("partition {} is abandoned, but its empty copyset is not ready yet; run 'curvefs fsck "
+                      "--repair' when 'curvefs status' reports that it is",
+                      partition)};
+    }
+    client::PauseFor(kFsPollInterval);
+    ASSIGN_OR_RETURN(routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
+  }
+  return {};
 }
 
 Result<proto::FsInfo> FindFsToDelete(Cluster& cluster, const std::string& name) {

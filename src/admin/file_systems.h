@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "fs/data_stack.h"
 #include "fs/objects.h"
+#include "proto/backup.pb.h"
 #include "proto/mds.pb.h"
 #include "proto/topology.pb.h"
 
@@ -24,7 +25,7 @@ struct FsLimits {
 };
 
 struct CreateFsOptions {
-  fs::ObjectsOptions store;     // `data` is required. A dir: path must be absolute.
+  fs::ObjectsOptions store;     // `data` is required. A path must be absolute.
   fs::DataStackOptions codecs;  // Only the compression and the secret are used.
   FsLimits limits;
   std::optional<uint64_t> block_size, chunk_size;  // In bytes.
@@ -38,10 +39,16 @@ struct CreateFsOptions {
 // by the timeout; the MDS then creates them later.
 Result<proto::FsInfo> CreateFs(Cluster& cluster, const std::string& name, const CreateFsOptions& options);
 
+// Creates an empty file system with the settings and partitions of `image`, on the existing data store of
+// that image, and waits until it is ready. The store is not claimed. Returns kExists if the name is in use.
+Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& name,
+                                        const proto::FsImage& image, const fs::ObjectsOptions& store);
+
 struct UpdateFsOptions {
   FsLimits limits;
-  // New S3 settings. `s3_ca` is used only to verify them, and `data` must be unset.
+  // New S3 settings. `s3_ca` is used only to verify them. `data` may be the path of the volume for `grow`.
   fs::ObjectsOptions store;
+  bool grow = false;                     // Extend the volume to the current size of its device.
   uint32_t partitions = 0;               // The new number of writable partitions. 0 means no change.
   std::vector<std::string> lost_caches;  // IDs of write-back caches whose pending uploads are abandoned.
   std::vector<std::string> lost_mounts;  // Mount records to remove, as HOST:DIR.
@@ -54,6 +61,11 @@ Result<proto::FsInfo> UpdateFs(Cluster& cluster, const std::string& name, const 
 // Includes file systems that are being created or deleted.
 Result<proto::ListFsInfoResponse> ListFileSystems(Cluster& cluster);
 Result<proto::ListPartitionResponse> ListPartitions(Cluster& cluster, uint32_t fs_id);
+
+// Replaces the lost copyset of a partition by an empty one, and waits until that is ready. The caller must
+// then repair the file system. Returns kBusy if the file system is mounted or a replica of the copyset
+// responds.
+Status AbandonPartition(Cluster& cluster, const proto::FsInfo& fs, uint32_t partition);
 
 // Like fs::FindFs, but also finds a deleted file system whose objects an interrupted DeleteFs left behind.
 Result<proto::FsInfo> FindFsToDelete(Cluster& cluster, const std::string& name);

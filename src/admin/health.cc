@@ -1,178 +1,623 @@
 #include "admin/health.h"
 
 #include <algorithm>
-#include <atomic>
-#include <thread>
+#include <set>
 #include <utility>
 
-#include "admin/file_systems.h"
-#include "admin/topology.h"
 #include "base/format.h"
+#include "base/printable.h"
+#include "config/values.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::admin {
 namespace {
 
-constexpr Duration kProbeDeadline = std::chrono::seconds(3);  // For one metaserver.
-constexpr size_t kMaxConcurrentProbes = 16;
 constexpr int kVoters = 3;
+constexpr double kNearlyFull = 0.9;
+constexpr uint64_t kAmpleDiskBytes = 16ull << 30;  // Enough for metadata, however large the disk is.
+constexpr Duration kMaxClockSkew = std::chrono::seconds(2);
+constexpr int64_t kCertificateWarningSeconds = 30 * 86'400;
+constexpr uint64_t kMountSilenceMs = 6'000;  // A mount with a disk cache reports every two seconds.
+constexpr uint64_t kMaxPendingUploadBytes = 1ull << 30;  // More than this is worth a notice.
+constexpr uint64_t kFirstScrubOverdueMs = 3'600'000;
 
-using Problems = std::vector<std::pair<Health::Level, std::string>>;
+using enum Severity;
 
-Result<proto::ListCopysetsResponse> ProbeMetaserver(const Cluster& cluster, const std::string& address) {
-  ASSIGN_OR_RETURN(auto metaserver, cluster.ConnectMetaserver(address, kProbeDeadline));
-  return metaserver.Call<proto::ListCopysetsResponse>(client::AdminCall::kList, proto::ListCopysetsRequest());
+template <typename... Args>
+void AddFinding(HealthCheck* check, Severity severity, std::string object, std::string cause,
+                fmt::format_string<Args...> action, Args&&... args) {
+  check->findings.push_back(
+      {severity, std::move(object), std::move(cause), fmt::format(action, std::forward<Args>(args)...)});
 }
 
-void ProbeMetaservers(const Cluster& cluster, ClusterReport* report) {
-  const auto& all = report->topology.metaserver();
-  std::vector<Result<proto::ListCopysetsResponse>> replies(static_cast<size_t>(all.size()),
-                                                           Fail(Code::kUnavailable));
-  std::atomic<int> next = 0;
-  std::vector<std::thread> threads;
-  for (size_t t = 0; t < std::min(kMaxConcurrentProbes, replies.size()); ++t) {
-    threads.emplace_back([&] {
-      for (int i = next++; i < all.size(); i = next++)
-        replies[static_cast<size_t>(i)] = ProbeMetaserver(cluster, all.at(i).address());
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
-  for (int i = 0; i < all.size(); ++i)
-    report->metaservers.emplace(all.at(i).metaserver_id(), std::move(replies[static_cast<size_t>(i)]));
+std::string MetaserverName(const ClusterReport& report, uint64_t metaserver_or_replica) {
+  const std::string address = report.AddressOf(metaserver_or_replica);
+  return fmt::format("metaserver {}{}{}", static_cast<uint32_t>(metaserver_or_replica),
+                     address.empty() ? "" : " at ", address);
 }
 
-// Returns null if the replica's metaserver did not report it. The low 32 bits of a replica ID are the ID of
-// its metaserver.
-const proto::CopysetStatus* FindReplica(const ClusterReport& report, uint32_t copyset, uint64_t replica) {
-  const auto reply = report.metaservers.find(static_cast<uint32_t>(replica));
-  if (reply == report.metaservers.end() || !reply->second) return nullptr;
-  for (const auto& status : reply->second->status()) {
-    if (status.copyset_id() == copyset && status.replica_id() == replica) return &status;
-  }
-  return nullptr;
+std::string ReplicaName(const ClusterReport& report, uint32_t copyset, uint64_t replica) {
+  return fmt::format("the replica of copyset {} on {}", copyset, MetaserverName(report, replica));
 }
 
-void EvaluateCopyset(const ClusterReport& report, const proto::Copyset& copyset, Health* health,
-                     Problems* problems) {
-  const uint32_t id = copyset.copyset_id();
-  if (std::ranges::any_of(report.file_systems.fs(), [&](const proto::FsInfo& fs) {
-        return fs.fs_id() == copyset.fs_id() && fs.incomplete();
-      }))
-    return;  // This is reported once for the whole file system.
-  if (copyset.state() == proto::COPYSET_PLANNED) {
-    problems->emplace_back(
-        Health::kDegraded,
-        fmt::format("copyset {} is not created yet: the MDS has not reached all of its metaservers", id));
-    return;
+std::string MountName(const proto::Mountpoint& mount) {
+  return fmt::format("client {} at {}:{}", mount.client_id(), ToPrintable(mount.host()),
+                     ToPrintable(mount.mount_dir()));
+}
+
+// A server that has replied.
+struct ServerFacts {
+  std::string name;
+  const proto::ServerReport* report;
+  Duration clock_offset, round_trip;
+  bool is_mds;
+};
+std::vector<ServerFacts> RepliedServers(const ClusterReport& report) {
+  std::vector<ServerFacts> servers;
+  for (const MdsReport& mds : report.mds) {
+    if (mds.reply)
+      servers.push_back({"MDS " + mds.address, &mds.reply->server(), mds.clock_offset, mds.round_trip, true});
   }
-  bool has_leader = false;
-  int replicas_up = 0;
-  std::string missing, failures;
-  for (const auto& peer : copyset.peer()) {
-    const proto::CopysetStatus* status = FindReplica(report, id, peer.replica_id());
-    const bool up = status != nullptr && status->failure() == proto::OK && !status->removed();
-    has_leader |= up && status->leads();
-    replicas_up += up;
-    if (up) continue;
-    missing += fmt::format("{}{}", missing.empty() ? "" : ", ", peer.replica_id());
-    if (status != nullptr && status->failure() != proto::OK) {
-      missing += fmt::format(" ({})", status->failure_message());
-      failures += fmt::format("; replica {} has stopped ({})", peer.replica_id(), status->failure_message());
+  for (const auto& [id, probed] : report.metaservers) {
+    if (probed.reply)
+      servers.push_back({MetaserverName(report, id), &probed.reply->server(), probed.clock_offset,
+                         probed.round_trip, false});
+  }
+  return servers;
+}
+
+template <typename F>
+void ForEachMountReport(const ClusterReport& report, F f) {
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    for (const proto::Mountpoint& mount : fs.mountpoints()) {
+      if (const auto entry = report.mounts.find(mount.session_id()); entry != report.mounts.end())
+        f(fs, mount, entry->second);
     }
   }
-  health->copysets_with_leader += has_leader;
-  const auto voters = std::ranges::count_if(copyset.peer(), [](const auto& peer) { return !peer.learner(); });
-  health->copysets_fully_replicated += has_leader && missing.empty() && voters >= kVoters;
-  if (!has_leader) {
-    problems->emplace_back(Health::kBroken,
-                           fmt::format("copyset {} has no leader: {} of {} replicas are up, and an election "
-                                       "needs a majority{}",
-                                       id, replicas_up, copyset.peer_size(), failures));
-  } else if (!missing.empty()) {
-    problems->emplace_back(Health::kDegraded, fmt::format("copyset {} is missing replica {}", id, missing));
-  } else if (voters < kVoters) {
-    problems->emplace_back(Health::kDegraded,
-                           fmt::format("copyset {} has only {} voting replicas; 'curvefs status --operators' "
-                                       "shows the progress of the repair",
-                                       id, voters));
+}
+
+// The members of a copyset by their condition.
+struct Members {
+  const proto::CopysetStatus* leader = nullptr;
+  size_t voters = 0;
+  std::vector<const proto::CopysetStatus*> following;           // Voters only. Includes the leader.
+  std::vector<std::pair<uint64_t, std::string>> down, lagging;  // The replica and the cause.
+};
+Members MembersOf(const ClusterReport& report, const proto::Copyset& copyset) {
+  Members members{.leader = report.FindLeader(copyset)};
+  for (const proto::CopysetPeer& peer : members.leader != nullptr ? members.leader->peer() : copyset.peer()) {
+    if (peer.learner()) continue;
+    ++members.voters;
+    const uint64_t id = peer.replica_id();
+    const proto::CopysetStatus* replica = report.FindReplica(copyset.copyset_id(), id);
+    const auto probed = report.metaservers.find(static_cast<uint32_t>(id));
+    if (probed == report.metaservers.end() || !probed->second.reply) {
+      members.down.emplace_back(id, "its metaserver is unreachable");
+    } else if (replica == nullptr || replica->removed()) {
+      members.down.emplace_back(id, "its metaserver no longer has it");
+    } else if (replica->failure() != proto::OK) {
+      members.down.emplace_back(id, "it has stopped: " + replica->failure_message());
+    } else if (members.leader != nullptr) {
+      std::string lag = report.DescribeLag(*replica, *members.leader);
+      lag.empty() ? members.following.push_back(replica) : members.lagging.push_back({id, std::move(lag)});
+    }
+  }
+  return members;
+}
+
+// The copysets of file systems that are incomplete or being deleted need not work.
+template <typename F>
+void ForEachCopysetInUse(const ClusterReport& report, F f) {
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
+    if (fs == nullptr || (!fs->incomplete() && fs->state() != proto::FS_DELETING)) f(copyset);
   }
 }
 
-void EvaluateMetadata(const ClusterReport& report, Health* health, Problems* problems) {
-  for (const auto& metaserver : report.topology.metaserver()) {
+// ---- The checks
+
+void CheckMds(const ClusterReport& report, HealthCheck* check) {
+  size_t up = 0;
+  for (const MdsReport& mds : report.mds) {
+    up += mds.reply.has_value();
+    if (!mds.reply)
+      AddFinding(check, kWarning, "MDS " + mds.address, "it is unreachable: " + mds.reply.error().message(),
+                 "start it, and check its log");
+  }
+  const std::string leader = report.mds_leader();
+  if (leader.empty()) {
+    AddFinding(check, kError, "the MDS",
+               "no MDS is the leader, so file systems cannot be created, updated or mounted",
+               "check that a majority of the etcd members is up, and read the MDS logs");
+  }
+  check->evidence = fmt::format("{} of {} up, {}", up, report.mds.size(),
+                                leader.empty() ? "no leader" : "leader " + leader);
+}
+
+void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
+  std::map<std::string, std::string> errors;
+  std::set<std::string> all, working;
+  for (const MdsReport& mds : report.mds) {
+    if (!mds.reply) continue;
+    for (const auto& member : mds.reply->etcd()) {
+      all.insert(member.address());
+      if (member.error().empty()) working.insert(member.address());
+      if (!member.error().empty())
+        errors.try_emplace(member.address(),
+                           fmt::format("MDS {} cannot read from it: {}", mds.address, member.error()));
+    }
+  }
+  for (const auto& [address, error] : errors)
+    AddFinding(check, working.empty() ? kError : kWarning, "etcd member " + address, error,
+               "start it; if it runs, check 'etcdctl endpoint health'");
+  if (!report.heartbeats.foreign_metaserver_id().empty()) {
+    AddFinding(check, report.topology.metaserver().empty() ? kError : kWarning, "the cluster state in etcd",
+               fmt::format("the metaservers {} belong to a cluster that etcd does not know, so etcd has lost "
+                           "its data or they use the wrong MDS",
+                           fmt::join(report.heartbeats.foreign_metaserver_id(), ", ")),
+               "do not erase the metaservers; run 'curvefs restore-mds' on one of them, or correct their "
+               "--mds option");
+  }
+  check->evidence = fmt::format("{} of {} members serve reads", working.size(), all.size());
+}
+
+void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
+  std::set<std::string> zones;
+  size_t up = 0;
+  for (const proto::MetaserverState& state : report.heartbeats.metaserver()) {
+    const proto::Metaserver& metaserver = state.metaserver();
     const uint32_t id = metaserver.metaserver_id();
-    const auto reply = report.metaservers.find(id);
-    if (reply != report.metaservers.end() && reply->second) {
-      ++health->metaservers_up;
+    const auto probed = report.metaservers.find(id);
+    if (probed == report.metaservers.end()) continue;  // It has just registered.
+    if (!metaserver.retired()) zones.insert(state.zone());
+    const std::string name = MetaserverName(report, id);
+    if (metaserver.replaced()) {
+      AddFinding(check, kWarning, name, "it was reinstalled",
+                 "wait until the MDS has rebuilt its replicas; see 'curvefs status --operators'");
     } else if (metaserver.address().empty()) {
-      problems->emplace_back(
-          Health::kDegraded,
-          fmt::format("metaserver {0} has no address: it is starting, or it was replaced. If "
-                      "it was replaced, run 'curvefs topology delete metaserver {0}'",
-                      id));
+      AddFinding(check, kWarning, name,
+                 "it has no address, because it is starting or its address was refused or taken over",
+                 "read its log; if it is gone, run 'curvefs topology delete metaserver {}'", id);
+    } else if (!probed->second.reply) {
+      AddFinding(check, kWarning, name, "it is unreachable: " + probed->second.reply.error().message(),
+                 "start it; the MDS rebuilds its replicas after --offline-after, or after 'curvefs topology "
+                 "retire {}'",
+                 id);
     } else {
-      problems->emplace_back(
-          Health::kDegraded,
-          fmt::format("metaserver {} at {} is unreachable{}", id, metaserver.address(),
-                      reply == report.metaservers.end() ? "" : ": " + reply->second.error().message()));
+      ++up;
+      if (state.health() == proto::METASERVER_UNSTABLE || state.health() == proto::METASERVER_OFFLINE)
+        AddFinding(check, kWarning, name,
+                   fmt::format("it runs, but the MDS has had no heartbeat for {}s", state.silent_ms() / 1000),
+                   "read its log, and check its --mds option");
     }
   }
-  for (const auto& fs : report.file_systems.fs()) {
-    if (!fs.incomplete() || fs.state() != proto::FS_NEW) continue;
-    problems->emplace_back(
-        Health::kDegraded,
-        fmt::format("the creation of file system '{}' has not completed; repeat 'curvefs fs "
-                    "create', or delete it",
-                    fs.fs_name()));
+  if (report.topology.metaserver().empty()) {
+    AddFinding(check, kError, "the cluster", "no metaserver is registered",
+               "start three metaservers in different zones, with --mds");
+  } else if (zones.size() < kVoters) {
+    AddFinding(check, kWarning, "the cluster",
+               fmt::format("its metaservers are in only {} of the {} zones that a copyset needs",
+                           zones.size(), kVoters),
+               "start a metaserver with another --zone");
   }
-  for (const auto& copyset : report.copysets.copyset()) EvaluateCopyset(report, copyset, health, problems);
+  check->evidence = fmt::format("{} of {} up", up, report.topology.metaserver_size());
+}
+
+void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quorum, HealthCheck* lag) {
+  size_t copysets = 0, following = 0;
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const uint32_t id = copyset.copyset_id();
+    const std::string name = fmt::format("copyset {}", id);
+    ++copysets;
+    if (copyset.state() == proto::COPYSET_PLANNED)
+      return AddFinding(quorum, kWarning, name, "it is not created yet",
+                        "wait, and check that the MDS can reach all metaservers");
+    const Members members = MembersOf(report, copyset);
+    following += members.following.size();
+    health->copysets_with_leader += members.leader != nullptr;
+    health->copysets_fully_replicated +=
+        members.following.size() == members.voters && members.voters >= kVoters;
+    if (2 * members.following.size() <= members.voters) {
+      AddFinding(quorum, kError, name,
+                 members.leader == nullptr ? fmt::format("it has no leader; {} of {} replicas run",
+                                                         members.voters - members.down.size(), members.voters)
+                                           : "a majority of its replicas does not follow its leader",
+                 "start or reconnect its metaservers; if two are lost permanently, see 'curvefs copyset "
+                 "recover --help'");
+    } else if (members.voters < kVoters) {
+      AddFinding(quorum, kWarning, name, fmt::format("it has only {} voting replicas", members.voters),
+                 "follow the repair with 'curvefs status --operators'");
+    }
+    for (const auto& [replica, cause] : members.down)
+      AddFinding(quorum, kWarning, ReplicaName(report, id, replica), cause,
+                 "restore that metaserver or wait for the repair, and stop no other one");
+    for (const auto& [replica, cause] : members.lagging) {
+      AddFinding(lag, kWarning, ReplicaName(report, id, replica), cause,
+                 "check the network between the metaservers, and its disk and log; stop no other metaserver");
+    }
+  });
+  quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
+                                 health->copysets_with_leader, health->copysets_fully_replicated);
+  lag->evidence = fmt::format("{} replicas have applied their leader's log", following);
+}
+
+void CheckDigests(const ClusterReport& report, HealthCheck* check) {
+  size_t verified = 0;
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const uint32_t id = copyset.copyset_id();
+    const Members members = MembersOf(report, copyset);
+    const auto diverged = [](const proto::CopysetStatus* replica) { return replica->scrub().diverged(); };
+    if (members.leader == nullptr) return;
+    const auto dissenters = static_cast<size_t>(std::ranges::count_if(members.following, diverged));
+    const auto rebuild = [&](const proto::CopysetStatus& replica, const char* cause) {
+      AddFinding(check, kError, ReplicaName(report, id, replica.replica_id()), cause,
+                 "run 'curvefs copyset destroy {} --force --server {}', so that the MDS rebuilds it; then "
+                 "run 'curvefs fsck'",
+                 id, report.AddressOf(replica.replica_id()));
+    };
+    if (diverged(members.leader) || (dissenters > 0 && members.following.size() < members.voters)) {
+      return AddFinding(check, kError, fmt::format("copyset {}", id),
+                        "its replicas differ, and it is not known which one is right",
+                        "make sure that all replicas run, and run 'curvefs status --scrub'");
+    }
+    if (2 * dissenters > members.voters)
+      return rebuild(*members.leader,
+                     "it is the leader, and its state differs from that of the other replicas");
+    for (const proto::CopysetStatus* replica : members.following) {
+      const proto::ScrubStatus& scrub = replica->scrub();
+      const bool overdue = scrub.age_ms() > 2 * scrub.interval_ms() + kFirstScrubOverdueMs;
+      if (scrub.diverged()) {
+        rebuild(*replica, "its state differs from that of the other replicas");
+      } else if (scrub.passes() == 0 || overdue) {
+        AddFinding(check, overdue ? kWarning : kNotice, ReplicaName(report, id, replica->replica_id()),
+                   overdue ? "its scrub is overdue" : "it has not been scrubbed since it started",
+                   "run 'curvefs status --scrub'");
+      } else {
+        ++verified;
+      }
+    }
+  });
+  check->evidence = fmt::format("{} replicas matched their leader in the last scrub", verified);
+}
+
+void CheckDisks(const ClusterReport& report, HealthCheck* check) {
+  double fullest = 0;
+  for (const ServerFacts& server : RepliedServers(report)) {
+    if (server.is_mds) continue;
+    const uint64_t total = server.report->disk_bytes(), free = server.report->disk_free_bytes();
+    if (total == 0) {
+      AddFinding(check, kUnknown, server.name, "it cannot determine the size of its disk",
+                 "check that its directory is accessible");
+      continue;
+    }
+    const double used = 1 - static_cast<double>(free) / static_cast<double>(total);
+    fullest = std::max(fullest, used);
+    if (used > kNearlyFull && free < kAmpleDiskBytes) {
+      AddFinding(check, kWarning, server.name,
+                 fmt::format("its disk is {:.0f}% full, with {} free", 100 * used, config::RoundedSize(free)),
+                 "free or add space; a replica on a full disk stops");
+    }
+  }
+  check->evidence = fmt::format("the fullest metaserver disk is {:.0f}% full", 100 * fullest);
+}
+
+void CheckConfiguration(const ClusterReport& report, HealthCheck* check) {
+  // The servers with each value, by {is_mds, setting}.
+  std::map<std::pair<bool, std::string>, std::map<std::string, std::vector<std::string>>> values;
+  for (const ServerFacts& server : RepliedServers(report)) {
+    for (const auto& [setting, value] : server.report->settings())
+      values[{server.is_mds, setting}][value].push_back(server.name);
+  }
+  for (const auto& [key, servers_by_value] : values) {
+    const auto common =
+        std::ranges::max_element(servers_by_value, {}, [](const auto& entry) { return entry.second.size(); });
+    for (const auto& [value, servers] : servers_by_value) {
+      if (value == common->first) continue;
+      AddFinding(check, kWarning, fmt::format("{}", fmt::join(servers, ", ")),
+                 fmt::format("{} is {}, but on {} it is {}", key.second, value, common->second.front(),
+                             common->first),
+                 "restart the servers one at a time with the same {}",
+                 key.second == "version" ? "version" : "value");
+    }
+  }
+  check->evidence = fmt::format("{} settings compared", values.size());
+}
+
+void CheckClocks(const ClusterReport& report, HealthCheck* check) {
+  std::vector<ServerFacts> servers = RepliedServers(report);
+  if (servers.empty()) return;
+  std::ranges::sort(servers, {}, &ServerFacts::clock_offset);
+  const ServerFacts& median = servers[servers.size() / 2];
+  size_t compared = 0;
+  const auto compare = [&](const std::string& name, Duration offset, Duration uncertainty) {
+    ++compared;
+    const Duration skew = offset - median.clock_offset;
+    if (std::chrono::abs(skew) <= kMaxClockSkew + uncertainty + median.round_trip / 2) return;
+    AddFinding(check, kWarning, name,
+               fmt::format("its clock is {} {} those of the servers",
+                           FormatDuration(std::chrono::round<std::chrono::seconds>(std::chrono::abs(skew))),
+                           skew.count() > 0 ? "ahead of" : "behind"),
+               "synchronize it with NTP; file times, token expiry and the trash depend on it");
+  };
+  for (const ServerFacts& server : servers) compare(server.name, server.clock_offset, server.round_trip / 2);
+  const auto leader = std::ranges::find_if(report.mds, &MdsReport::leads);
+  ForEachMountReport(report, [&](const proto::FsInfo&, const proto::Mountpoint& mount, const auto& entry) {
+    // A report may have been retried for some seconds on its way.
+    constexpr Duration kReportDelay = std::chrono::seconds(30);
+    constexpr int64_t kMaxOffsetMs = int64_t{1} << 42;  // Keeps the conversion from overflowing.
+    if (!entry.has_report() || leader == report.mds.end()) return;
+    const std::chrono::milliseconds offset(std::clamp(entry.clock_offset_ms(), -kMaxOffsetMs, kMaxOffsetMs));
+    compare(MountName(mount), leader->clock_offset + offset,
+            leader->round_trip / 2 + (offset.count() < 0 ? kReportDelay : Duration()));
+  });
+  check->evidence = fmt::format("{} clocks compared", compared);
+}
+
+void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
+  std::optional<int64_t> least_s;
+  const auto examine = [&](const std::string& name, int64_t expires_s) {
+    if (expires_s <= 0) return;
+    const int64_t left_s = expires_s - report.time.sec();
+    least_s = std::min(left_s, least_s.value_or(left_s));
+    if (left_s > kCertificateWarningSeconds) return;
+    AddFinding(check, left_s < 0 ? kError : kWarning, name,
+               left_s < 0 ? "its certificate or CA has expired"
+                          : fmt::format("its certificate or CA expires in {} hours", left_s / 3600),
+               "install a new one, and restart the process");
+  };
+  for (const ServerFacts& server : RepliedServers(report))
+    examine(server.name, server.report->certificate_expires_s());
+  ForEachMountReport(report, [&](const proto::FsInfo&, const proto::Mountpoint& mount, const auto& entry) {
+    examine(MountName(mount), entry.report().certificate_expires_s());
+  });
+  check->evidence =
+      least_s ? fmt::format("the first expires in {} days", *least_s / 86'400) : "TLS is not in use";
+}
+
+void CheckStores(const ClusterReport& report, HealthCheck* check) {
+  size_t reporting = 0;
+  ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
+    reporting += entry.has_report();
+    if (entry.report().store_error().empty()) return;
+    AddFinding(check, kWarning, MountName(mount),
+               fmt::format("the data store of '{}' fails: {}", fs.fs_name(),
+                           ToPrintable(entry.report().store_error())),
+               "run 'curvefs doctor {}' on that machine", ToPrintable(mount.mount_dir()));
+  });
+  check->evidence = fmt::format("{} mounts report", reporting);
+}
+
+void CheckUploads(const ClusterReport& report, HealthCheck* check) {
+  uint64_t pending_bytes = 0;
+  std::set<std::tuple<uint32_t, std::string, std::string>>
+      in_use;  // {fs, host, directory}; "" is any directory.
+  ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
+    if (entry.silent_ms() > kMountSilenceMs) {
+      if (entry.report().writes_back())
+        AddFinding(
+            check, kUnknown, MountName(mount),
+            fmt::format("it uses write-back and has not reported for {}s; {} were pending then",
+                        entry.silent_ms() / 1000, config::RoundedSize(entry.report().pending_upload_bytes())),
+            "check that machine; if the mount has died, mount again with the same --cache-dir");
+      return;
+    }
+    if (!entry.has_report()) in_use.emplace(fs.fs_id(), mount.host(), "");
+    for (const std::string& dir : entry.report().cache_dir()) in_use.emplace(fs.fs_id(), mount.host(), dir);
+    const uint64_t bytes = entry.report().pending_upload_bytes();
+    pending_bytes += bytes;
+    if (bytes > kMaxPendingUploadBytes || (bytes > 0 && !entry.report().store_error().empty())) {
+      AddFinding(check, entry.report().store_error().empty() ? kNotice : kWarning, MountName(mount),
+                 fmt::format("{} exist only on its cache disk", config::RoundedSize(bytes)),
+                 "keep that machine running until they are uploaded");
+    }
+  });
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    for (const proto::WritebackCacheInfo& cache : fs.writeback_cache()) {
+      if (in_use.contains({fs.fs_id(), cache.host(), cache.dir()}) ||
+          in_use.contains({fs.fs_id(), cache.host(), ""}))
+        continue;
+      AddFinding(
+          check, kWarning,
+          fmt::format("the write-back cache {}:{}", ToPrintable(cache.host()), ToPrintable(cache.dir())),
+          fmt::format("it may hold the only copy of data of '{}', and no running mount uploads it",
+                      fs.fs_name()),
+          "mount the file system with that --cache-dir; if the disk is lost, run 'curvefs fs update {} "
+          "--lost-cache {}'",
+          fs.fs_name(), ToPrintable(cache.id()));
+    }
+  }
+  check->evidence = fmt::format("{} wait for upload in running mounts", config::RoundedSize(pending_bytes));
+}
+
+// Only mounts create backups, and a file system without mounts does not change.
+void CheckBackups(const ClusterReport& report, HealthCheck* check) {
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
+    if (leader == nullptr || fs == nullptr || fs->mount_num() == 0) return;
+    const proto::CopysetLoad& load = leader->load();
+    const uint64_t interval = load.has_backup_interval_s() ? load.backup_interval_s()
+                              : fs->has_s3()               ? proto::kDefaultBackupIntervalSeconds
+                                                           : 0;
+    if (interval == 0 || load.backup_age_s() <= 2 * interval) return;
+    AddFinding(
+        check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
+        fmt::format("no backup has been completed for {} s, although one is due every {} s",
+                    load.backup_age_s(), interval),
+        "run 'curvefs backup create MNT' on a read-write mount of the whole file system, and check its log");
+  });
+  check->evidence = "no automatic backup is overdue";
+}
+
+void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directory, HealthCheck* check) {
+  constexpr size_t kMaxNamed = 20;
+  size_t limits = 0;
+  const auto examine = [&](const auto& name, uint64_t used, uint64_t limit, bool bytes,
+                           const std::string& action) {
+    limits += limit > 0;
+    if (limit == 0 || static_cast<double>(used) < kNearlyFull * static_cast<double>(limit)) return;
+    AddFinding(check, kWarning, name(),
+               bytes ? fmt::format("it uses {} of {}", config::RoundedSize(used), config::RoundedSize(limit))
+                     : fmt::format("it uses {} of {} inodes", used, limit),
+               "delete files, or {}", action);
+  };
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    const auto usage = fs.state() == proto::FS_INITED ? report.UsageOf(fs.fs_id()) : std::nullopt;
+    if (!usage) continue;
+    const auto name = [&] { return fmt::format("file system '{}'", fs.fs_name()); };
+    const std::string action = fmt::format("raise the limit with 'curvefs fs update {}'", fs.fs_name());
+    examine(name, usage->bytes(), fs.capacity(), true, action);
+    examine(name, usage->inodes(), fs.inodes(), false, action);
+    examine([&] { return "the volume of " + name(); }, usage->volume_bytes(), fs.volume().volume_size(), true,
+            "grow the volume");
+  }
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
+    if (leader == nullptr || fs == nullptr) return;
+    for (const proto::DirLimit& quota : leader->load().quota()) {
+      const auto name = [&] {
+        const std::string path = name_directory && check->findings.size() < kMaxNamed
+                                     ? name_directory(fs->fs_id(), quota.inode_id())
+                                     : "";
+        return fmt::format("directory {} of '{}'",
+                           path.empty() ? fmt::format("with inode {}", quota.inode_id()) : path,
+                           fs->fs_name());
+      };
+      const std::string action = "raise the quota with 'curvefs quota set'";
+      examine(name, quota.used().bytes(), quota.bytes(), true, action);
+      examine(name, quota.used().files() + quota.used().subdirs(), quota.inodes(), false, action);
+    }
+  });
+  check->evidence = fmt::format("{} limits compared with their usage", limits);
+}
+
+void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    if (fs.incomplete() && fs.state() == proto::FS_NEW)
+      AddFinding(check, kWarning, fmt::format("file system '{}'", fs.fs_name()),
+                 "its creation has not completed", "repeat 'curvefs fs create', or delete it");
+  }
+  check->evidence = fmt::format(
+      "{} of {} ready", std::ranges::count(report.file_systems.fs(), proto::FS_INITED, &proto::FsInfo::state),
+      report.file_systems.fs_size());
 }
 
 }  // namespace
 
-Result<ClusterReport> CollectClusterReport(Cluster& cluster) {
-  ClusterReport report;
-  // This call waits for a leader, so it comes before the probes of the individual MDS servers.
-  auto topology = ListTopology(cluster);
-  report.mds = cluster.mds().Probe();
-  if (!topology) {
-    for (const client::MdsProbe& mds : report.mds) {
-      if (mds.answers.ok()) return report;
-    }
-    return Fail(topology.error());
-  }
-  report.topology = *std::move(topology);
-  ASSIGN_OR_RETURN(report.copysets, ListCopysets(cluster));
-  ASSIGN_OR_RETURN(report.file_systems, ListFileSystems(cluster));
-  ProbeMetaservers(cluster, &report);
-  return report;
+const char* SeverityName(Severity severity) {
+  static constexpr const char* kNames[] = {"ok", "notice", "unknown", "warning", "error"};
+  return kNames[std::to_underlying(severity)];
 }
 
 const char* LevelName(Health::Level level) {
   return level == Health::kHealthy ? "healthy" : level == Health::kDegraded ? "degraded" : "broken";
 }
 
-Health EvaluateHealth(const ClusterReport& report) {
+Severity HealthCheck::severity() const {
+  return !findings.empty() ? findings.front().severity : evidence.empty() ? kUnknown : kOk;
+}
+
+Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_directory) {
   Health health;
-  Problems problems;
-  for (const client::MdsProbe& mds : report.mds) {
-    if (mds.leads) health.leader = mds.address;
-    if (!mds.answers.ok()) {
-      problems.emplace_back(Health::kDegraded,
-                            fmt::format("MDS {} is unreachable: {}", mds.address, mds.answers.message()));
-    }
+  for (const char* name : {"mds", "etcd", "metaservers", "quorum", "replica-lag", "replica-digests",
+                           "disk-space", "configuration", "clock-skew", "certificates", "store-errors",
+                           "pending-uploads", "quotas", "backups", "file-systems"})
+    health.checks.push_back({.name = name});
+  const auto check = [&](std::string_view name) {
+    return &*std::ranges::find(health.checks, name, &HealthCheck::name);
+  };
+  CheckMds(report, check("mds"));
+  CheckEtcd(report, check("etcd"));
+  if (!report.mds_leader().empty()) {
+    CheckMetaservers(report, check("metaservers"));
+    CheckCopysets(report, &health, check("quorum"), check("replica-lag"));
+    CheckDigests(report, check("replica-digests"));
+    CheckDisks(report, check("disk-space"));
+    CheckConfiguration(report, check("configuration"));
+    CheckClocks(report, check("clock-skew"));
+    CheckCertificates(report, check("certificates"));
+    CheckStores(report, check("store-errors"));
+    CheckUploads(report, check("pending-uploads"));
+    CheckQuotas(report, name_directory, check("quotas"));
+    CheckBackups(report, check("backups"));
+    CheckFileSystems(report, check("file-systems"));
   }
-  if (health.leader.empty()) {
-    problems.emplace_back(
-        Health::kBroken,
-        "no MDS is the leader, so file systems cannot be created, updated or mounted; check "
-        "that a majority of the etcd members is up");
-  } else {
-    EvaluateMetadata(report, &health, &problems);
+  for (const auto& [id, probed] : report.metaservers) health.metaservers_up += probed.reply.has_value();
+  for (HealthCheck& one : health.checks) {
+    std::ranges::stable_sort(one.findings, std::greater(), &Finding::severity);
+    const Severity severity = one.severity();
+    health.level = std::max(health.level, severity == kError   ? Health::kBroken
+                                          : severity > kNotice ? Health::kDegraded
+                                                               : Health::kHealthy);
   }
-  std::ranges::stable_sort(problems, [](const auto& a, const auto& b) { return a.first > b.first; });
-  if (!problems.empty()) health.level = problems.front().first;
-  for (auto& problem : problems) health.problems.push_back(std::move(problem.second));
   return health;
+}
+
+Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<std::string>& names) {
+  StopVerdict verdict;
+  if (report.mds_leader().empty())
+    return StopVerdict{names, {"no MDS is the leader, so the state of the copysets is unknown"}};
+  std::set<uint32_t> metaservers;
+  std::set<std::string> mds_servers;
+  for (const std::string& name : names) {
+    const auto host_of = [](const std::string& address) {
+      return net::ParseAddress(address).value_or(net::Address()).host;
+    };
+    std::set<std::string> hosts{name};
+    bool found = false;
+    for (const proto::Metaserver& m : report.topology.metaserver()) {
+      const auto server =
+          std::ranges::find(report.topology.server(), m.server_id(), &proto::Server::server_id);
+      const bool is_machine = name == host_of(m.address()) ||
+                              (server != report.topology.server().end() && server->host_name() == name);
+      if (!is_machine && name != std::to_string(m.metaserver_id()) && name != m.address()) continue;
+      // Several machines of a development cluster share the loopback address.
+      if (is_machine && !net::IsLoopbackHost(host_of(m.address()))) hosts.insert(host_of(m.address()));
+      found = true;
+      metaservers.insert(m.metaserver_id());
+    }
+    for (const MdsReport& mds : report.mds) {
+      if (name != mds.address && !hosts.contains(host_of(mds.address))) continue;
+      found = true;
+      mds_servers.insert(mds.address);
+    }
+    if (!found || name.empty())
+      return Fail(Code::kNotFound, fmt::format("'{}' is not a metaserver, an MDS or a machine of this "
+                                               "cluster; see 'curvefs topology list metaserver'",
+                                               name));
+  }
+  for (const uint32_t id : metaservers) verdict.servers.push_back(MetaserverName(report, id));
+  for (const std::string& address : mds_servers) verdict.servers.push_back("MDS " + address);
+
+  if (std::ranges::none_of(
+          report.mds, [&](const MdsReport& mds) { return mds.reply && !mds_servers.contains(mds.address); }))
+    verdict.obstacles.push_back("no other MDS in --mds is running");
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const auto stops = [&](const auto& replica) {
+      return metaservers.contains(static_cast<uint32_t>(replica.replica_id()));
+    };
+    const Members members = MembersOf(report, copyset);
+    if (copyset.state() != proto::COPYSET_READY ||
+        std::ranges::none_of(members.leader != nullptr ? members.leader->peer() : copyset.peer(), stops))
+      return;
+    const auto left = static_cast<size_t>(
+        std::ranges::count_if(members.following, [&](const proto::CopysetStatus* replica) {
+          return !stops(*replica) && !replica->scrub().diverged();
+        }));
+    if (2 * left > members.voters) return;
+    std::string obstacle = members.leader == nullptr
+                               ? fmt::format("copyset {} has no leader", copyset.copyset_id())
+                               : fmt::format("copyset {} would be left with {} of {} working replicas",
+                                             copyset.copyset_id(), left, members.voters);
+    for (const auto* unusable : {&members.down, &members.lagging}) {
+      for (const auto& [replica, cause] : *unusable)
+        obstacle +=
+            fmt::format("; the one on {} does not count, because {}", MetaserverName(report, replica), cause);
+    }
+    verdict.obstacles.push_back(std::move(obstacle));
+  });
+  return verdict;
 }
 
 }  // namespace curvefs::admin

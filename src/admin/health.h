@@ -1,50 +1,67 @@
-// Collects the state of a cluster's servers, and evaluates the cluster's health from it.
+// Evaluates the health of a cluster as a list of named checks. docs/monitoring.md describes them. All
+// functions are pure.
 #pragma once
 
 #include <cstdint>
-#include <map>
+#include <functional>
 #include <string>
 #include <vector>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "proto/copyset.pb.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "admin/report.h"
 
 namespace curvefs::admin {
 
-struct ClusterReport {
-  std::vector<client::MdsProbe> mds;
-  // These three come from the MDS leader, and are empty if there is none.
-  proto::ListTopologyResponse topology;
-  proto::ListCopysetResponse copysets;
-  proto::ListFsInfoResponse file_systems;
-  // The replicas that each metaserver reported, by metaserver ID.
-  std::map<uint32_t, Result<proto::ListCopysetsResponse>> metaservers;
+enum class Severity {
+  kOk,
+  kNotice,   // Worth knowing, but the cluster is healthy.
+  kUnknown,  // The check lacks evidence. This counts like a warning.
+  kWarning,  // The cluster works, but needs attention.
+  kError,    // Requests fail or return wrong results.
+};
+const char* SeverityName(Severity severity);
+
+struct Finding {
+  Severity severity = Severity::kWarning;
+  std::string object;  // What is affected, such as "copyset 7".
+  std::string cause;
+  std::string action;  // The next step for the operator.
 };
 
-// Queries every MDS and every metaserver. Waits for an MDS leader until the cluster's timeout, and returns a
-// partial report if there is none. Fails if no MDS is reachable.
-Result<ClusterReport> CollectClusterReport(Cluster& cluster);
+struct HealthCheck {
+  Severity severity() const;  // That of the worst finding.
+
+  std::string name;
+  std::string evidence;           // What was verified. Empty if the check could not run.
+  std::vector<Finding> findings;  // The most severe first.
+};
 
 struct Health {
   enum Level {
     kHealthy,
-    kDegraded,  // The cluster serves requests, but a server or a replica is missing.
-    kBroken,    // The MDS or a copyset has no leader.
+    kDegraded,  // The worst check has a warning or lacks evidence.
+    kBroken,    // A check has an error.
   };
   Level level = kHealthy;
-  std::vector<std::string> problems;  // The most severe first.
-  std::string leader;                 // The address of the MDS leader, or empty.
+  std::vector<HealthCheck> checks;  // Always the same names, in the same order.
   uint32_t metaservers_up = 0;
   uint32_t copysets_with_leader = 0;
-  uint32_t copysets_fully_replicated = 0;  // Those with a leader, at least three voters and no replica down.
+  uint32_t copysets_fully_replicated =
+      0;  // Those with a leader and at least three voters that all follow it.
 };
 const char* LevelName(Health::Level level);
 
-// A pure function.
-Health EvaluateHealth(const ClusterReport& report);
+// Returns the path of a directory, given its file system and inode, or an empty string if that is unknown.
+using DirectoryNamer = std::function<std::string(uint32_t fs, uint64_t inode)>;
+// `report` must have been collected with verification. `name_directory` may be null.
+Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_directory = nullptr);
+
+struct StopVerdict {
+  std::vector<std::string> servers;    // The servers that the names refer to.
+  std::vector<std::string> obstacles;  // Empty if all of them can be stopped together.
+};
+// Determines whether every copyset and the MDS would keep working without the named servers. A name is the id
+// or the address of a metaserver, the address of an MDS, or the name of a machine. Returns kNotFound for
+// another name.
+Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<std::string>& names);
 
 }  // namespace curvefs::admin

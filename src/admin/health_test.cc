@@ -2,89 +2,120 @@
 
 #include <gtest/gtest.h>
 
+#include "admin/doctor.h"
+
 namespace curvefs::admin {
 namespace {
 
 // Three MDS servers, three metaservers, and one copyset whose leader is on metaserver 1.
-ClusterReport HealthyReport() {
-  ClusterReport report;
-  report.mds = {{.address = "a:1", .leads = true, .leader = "a:1"},
-                {.address = "b:1", .leader = "a:1"},
-                {.address = "c:1", .leader = "a:1"}};
-  auto* copyset = report.copysets.add_copyset();
-  copyset->set_copyset_id(7);
-  copyset->set_state(proto::COPYSET_READY);
-  for (uint32_t id = 1; id <= 3; ++id) {
-    auto* metaserver = report.topology.add_metaserver();
-    metaserver->set_metaserver_id(id);
-    metaserver->set_address("m:" + std::to_string(id));
-    copyset->add_peer()->set_replica_id(id);
-    proto::ListCopysetsResponse reply;
-    auto* status = reply.add_status();
-    status->set_copyset_id(7);
-    status->set_replica_id(id);
-    status->set_leads(id == 1);
-    report.metaservers.emplace(id, reply);
+class HealthTest : public testing::Test {
+ protected:
+  HealthTest() {
+    for (const char* address : {"a:1", "b:1", "c:1"}) {
+      MdsReport& mds = report_.mds.emplace_back();
+      mds.address = address;
+      (mds.reply = proto::GetMdsReportResponse())->add_etcd()->set_address("e:1");
+    }
+    report_.mds[0].leads = true;
+    auto* copyset = report_.copysets.add_copyset();
+    copyset->set_copyset_id(7);
+    copyset->set_state(proto::COPYSET_READY);
+    for (uint32_t id = 1; id <= 3; ++id) copyset->add_peer()->set_replica_id(id);
+    for (uint32_t id = 1; id <= 3; ++id) {
+      auto* metaserver = report_.topology.add_metaserver();
+      metaserver->set_metaserver_id(id);
+      metaserver->set_address("m" + std::to_string(id) + ":1");
+      auto* state = report_.heartbeats.add_metaserver();
+      *state->mutable_metaserver() = *metaserver;
+      state->set_zone(std::to_string(id));
+      proto::ListCopysetsResponse& reply = *(report_.metaservers[id].reply = proto::ListCopysetsResponse());
+      reply.mutable_server()->set_disk_bytes(100);
+      reply.mutable_server()->set_disk_free_bytes(50);
+      auto* status = reply.add_status();
+      status->set_copyset_id(7);
+      status->set_replica_id(id);
+      status->set_leads(id == 1);
+      status->mutable_leader()->set_replica_id(1);
+      status->set_applied(10);
+      status->mutable_scrub()->set_passes(1);
+      *status->mutable_peer() = copyset->peer();
+    }
+    report_.committed[7] = 10;
   }
-  return report;
+
+  proto::CopysetStatus& Replica(uint32_t id) { return *report_.metaservers.at(id).reply->mutable_status(0); }
+  // Returns the level, followed by the checks that are not ok.
+  std::string Summary() {
+    const Health health = EvaluateHealth(report_);
+    std::string text = LevelName(health.level);
+    for (const HealthCheck& check : health.checks) {
+      if (check.severity() != Severity::kOk) text += " " + check.name;
+    }
+    return text;
+  }
+  std::string DivergedObject() {
+    const Health health = EvaluateHealth(report_);
+    return std::ranges::find(health.checks, "replica-digests", &HealthCheck::name)->findings.at(0).object;
+  }
+  bool MayStop(const std::vector<std::string>& names) {
+    return EvaluateStop(report_, names).value().obstacles.empty();
+  }
+
+  ClusterReport report_;
+};
+
+TEST_F(HealthTest, HealthyWhenAllChecksHaveEvidence) {
+  EXPECT_EQ(Summary(), "healthy");
+  EXPECT_EQ(EvaluateHealth(report_).copysets_fully_replicated, 1u);
 }
 
-TEST(HealthTest, HealthyWhenAllServersAreUp) {
-  const Health health = EvaluateHealth(HealthyReport());
-  EXPECT_EQ(health.level, Health::kHealthy);
-  EXPECT_TRUE(health.problems.empty());
-  EXPECT_EQ(health.leader, "a:1");
-  EXPECT_EQ(health.metaservers_up, 3u);
-  EXPECT_EQ(health.copysets_with_leader, 1u);
-  EXPECT_EQ(health.copysets_fully_replicated, 1u);
-}
-
-TEST(HealthTest, NamesReplicaFailureWhenCopysetHasNoLeader) {
-  ClusterReport report = HealthyReport();
-  report.metaservers.at(1) = Fail(Code::kTimedOut, "no reply");
-  auto* stopped = report.metaservers.at(2)->mutable_status(0);
-  stopped->set_failure(proto::IO);
-  stopped->set_failure_message("rolled back");
-  const Health health = EvaluateHealth(report);
+TEST_F(HealthTest, ChecksAreUnknownWithoutMdsLeader) {
+  report_.mds[0].leads = false;
+  const Health health = EvaluateHealth(report_);
   EXPECT_EQ(health.level, Health::kBroken);
-  EXPECT_TRUE(health.problems.at(0).ends_with("; replica 2 has stopped (rolled back)")) << health.problems[0];
+  EXPECT_EQ(health.checks.back().severity(), Severity::kUnknown);
+  EXPECT_FALSE(MayStop({"1"}));
 }
 
-TEST(HealthTest, DegradedWhenServerOrReplicaIsMissing) {
-  ClusterReport report = HealthyReport();
-  report.mds[1].answers = {Code::kUnavailable, "no reply"};
-  EXPECT_EQ(EvaluateHealth(report).level, Health::kDegraded);
-  report = HealthyReport();
-  report.metaservers.at(2) = Fail(Code::kTimedOut, "no reply");
-  Health health = EvaluateHealth(report);
-  EXPECT_EQ(health.level, Health::kDegraded);
-  ASSERT_EQ(health.problems.size(), 2u) << "one problem for the metaserver, and one for its replica";
-  EXPECT_EQ(health.copysets_with_leader, 1u);
-  EXPECT_EQ(health.copysets_fully_replicated, 0u);
-  report = HealthyReport();
-  report.metaservers.at(3)->mutable_status(0)->set_failure(proto::IO);
-  EXPECT_EQ(EvaluateHealth(report).level, Health::kDegraded);
-  report = HealthyReport();
-  report.copysets.mutable_copyset(0)->mutable_peer(2)->set_learner(true);
-  EXPECT_EQ(EvaluateHealth(report).level, Health::kDegraded) << "two voters";
-  report = HealthyReport();
-  report.copysets.mutable_copyset(0)->set_state(proto::COPYSET_PLANNED);
-  EXPECT_EQ(EvaluateHealth(report).level, Health::kDegraded);
+TEST_F(HealthTest, DegradedUntilMajorityIsLost) {
+  report_.metaservers.at(2).reply = Fail(Code::kTimedOut, "no reply");
+  EXPECT_EQ(Summary(), "degraded metaservers quorum");
+  Replica(3).set_failure(proto::IO);
+  EXPECT_EQ(Summary(), "broken metaservers quorum");
 }
 
-TEST(HealthTest, BrokenWhenLeaderIsMissing) {
-  ClusterReport report = HealthyReport();
-  report.metaservers.at(1) = Fail(Code::kTimedOut, "no reply");
-  Health health = EvaluateHealth(report);
-  EXPECT_EQ(health.level, Health::kBroken);
-  ASSERT_FALSE(health.problems.empty());
-  EXPECT_TRUE(health.problems[0].starts_with("copyset 7 has no leader"))
-      << "the most severe problem must come first";
-  report = HealthyReport();
-  report.mds[0].leads = false;
-  health = EvaluateHealth(report);
-  EXPECT_EQ(health.level, Health::kBroken);
-  EXPECT_TRUE(health.leader.empty());
+TEST_F(HealthTest, ReplicaLagsIfBehindOrDisconnected) {
+  Replica(3).set_applied(9);
+  EXPECT_EQ(Summary(), "degraded replica-lag");
+  Replica(3).set_applied(10);
+  Replica(1).add_unreachable_replica_id(3);
+  EXPECT_EQ(Summary(), "degraded replica-lag");
+}
+
+TEST_F(HealthTest, BlamesReplicaThatDiffersFromMajority) {
+  Replica(2).mutable_scrub()->set_diverged(true);
+  EXPECT_EQ(Summary(), "broken replica-digests");
+  EXPECT_TRUE(DivergedObject().contains("metaserver 2"));
+  Replica(3).mutable_scrub()->set_diverged(true);
+  EXPECT_TRUE(DivergedObject().contains("metaserver 1")) << "both followers differ from the leader";
+  Replica(3).set_failure(proto::IO);
+  EXPECT_EQ(DivergedObject(), "copyset 7") << "two replicas cannot outvote each other";
+}
+
+TEST_F(HealthTest, ServerMayStopOnlyIfMajorityRemains) {
+  EXPECT_TRUE(MayStop({"m1"}));
+  EXPECT_FALSE(MayStop({"1", "m2:1"}));
+  EXPECT_TRUE(MayStop({"a:1", "b"}));
+  EXPECT_FALSE(MayStop({"a", "b", "c"}));
+  Replica(3).set_applied(9);
+  EXPECT_FALSE(MayStop({"2"}));
+  EXPECT_TRUE(MayStop({"3"}));
+  EXPECT_EQ(EvaluateStop(report_, {"4"}).error().code(), Code::kNotFound);
+}
+
+TEST(SupportBundle, RedactsSecrets) {
+  EXPECT_EQ(RedactSecrets("cfs_0123abcd url=https://user:pass@host/a?X-Amz-Signature=ff&b=1 http://host/a@b"),
+            "cfs_[redacted] url=https://[redacted]@host/a?X-Amz-Signature=[redacted]&b=1 http://host/a@b");
 }
 
 }  // namespace

@@ -30,6 +30,8 @@ using InodeId = StrongId<struct InodeIdTag, uint64_t>;          // Never reused.
 // Identifies a stored object. Increasing, never reused.
 using ObjectId = StrongId<struct ObjectIdTag, uint64_t>;
 
+using SnapshotId = StrongId<struct SnapshotIdTag, uint32_t>;  // Increasing, never reused.
+
 // The position of a batch in a copyset's log. Positions start at 1 and have no gaps; 0 precedes the first.
 using Seq = uint64_t;
 
@@ -43,6 +45,14 @@ constexpr PartitionId PartitionOf(InodeId id) {
 }
 constexpr InodeId MakeInodeId(PartitionId partition, uint64_t counter) {
   return InodeId((uint64_t{partition.value} << kInodeCounterBits) | (counter & kInodeCounterMask));
+}
+
+// A mount presents the inodes of snapshots in these partitions (client/snapshot/snapshot_meta.h). Real
+// partitions have lower ids.
+inline constexpr PartitionId kFirstSnapshotPartition{0x800000}, kSnapshotsDirectoryPartition{0xfffffe};
+inline constexpr InodeId kSnapshotsDirectory = MakeInodeId(kSnapshotsDirectoryPartition, 1);
+constexpr bool IsSnapshotInode(InodeId id) {
+  return PartitionOf(id) >= kFirstSnapshotPartition && PartitionOf(id) <= kSnapshotsDirectoryPartition;
 }
 
 }  // namespace curvefs

@@ -20,6 +20,16 @@ inline constexpr uint64_t kMaxCodecOverhead = 64 << 10;  // Bytes that compressi
 inline constexpr uint64_t kMaxObjectData = kBlockSize + kMaxCodecOverhead;
 inline constexpr size_t kChecksumUnit = 4 << 10;  // Bytes of an object that one CRC-32C covers.
 
+// Block volumes; see meta/volume_space.h.
+inline constexpr uint64_t kVolumeBlockBytes = 4 << 10;   // The unit of allocation and of I/O.
+inline constexpr uint64_t kVolumeHeaderBytes = 1 << 20;  // The start of a volume, which is never allocated.
+inline constexpr uint64_t kMinVolumeBytes = 64 << 20;
+inline constexpr uint64_t kMaxVolumeBytes = uint64_t{1} << 50;
+// A client starts a write only within this time after a leader has confirmed its session.
+inline constexpr uint64_t kVolumeLeaseSeconds = 10;
+// Space that a write may still reach is not reused for this long. It covers the lease and the write itself.
+inline constexpr uint64_t kVolumeQuarantineSeconds = 30;
+
 inline constexpr size_t kMaxKey = 1 << 10;           // Bytes in a KVStore key.
 inline constexpr size_t kMaxValue = 1 << 20;         // Bytes in a KVStore value.
 inline constexpr size_t kMaxBatchBytes = 16 << 20;   // Encoded bytes in one journal batch.
@@ -52,6 +62,8 @@ inline constexpr size_t kMaxDelegatedOperations = 8'192;  // Per ApplyOperations
 static_assert(kChunkSize % kBlockSize == 0);
 static_assert(kBlockSize % kChecksumUnit == 0);
 static_assert(kMaxCodecOverhead % kChecksumUnit == 0);
+static_assert(kVolumeBlockBytes == kChecksumUnit);
+static_assert(kVolumeQuarantineSeconds >= 2 * kVolumeLeaseSeconds);
 static_assert(kMaxName + 64 < kMaxKey);
 static_assert(kMaxXattrValue + 64 < kMaxValue);
 static_assert(kMaxInlineRecord + 128 < kMaxValue);

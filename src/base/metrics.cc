@@ -1,14 +1,25 @@
 #include "base/metrics.h"
 
-#include <algorithm>
+#include <prometheus/counter.h>
+#include <prometheus/gauge.h>
+#include <prometheus/histogram.h>
+#include <prometheus/registry.h>
+#include <prometheus/text_serializer.h>
 
-#include "base/format.h"
+#include <algorithm>
+#include <map>
+#include <variant>
+#include <vector>
+
+#include "base/status.h"
 
 namespace curvefs {
 namespace {
 
-std::string Seconds(double seconds) {
-  return fmt::format("{:.9g}", seconds);
+std::map<std::string, std::string> LabelMap(const MetricsPage::Labels& labels) {
+  std::map<std::string, std::string> map;
+  for (const auto& [name, value] : labels) map.emplace(name, value);
+  return map;
 }
 
 }  // namespace
@@ -18,58 +29,52 @@ void TimeHistogram::Record(Duration took) {
   const auto bucket = std::ranges::lower_bound(kBounds, (ns + 999) / 1000) - kBounds.begin();
   buckets_[static_cast<size_t>(bucket)].fetch_add(1, std::memory_order_relaxed);
   sum_ns_.fetch_add(ns, std::memory_order_relaxed);
-  count_.fetch_add(1, std::memory_order_relaxed);
 }
 
-void MetricsText::Begin(std::string_view name, std::string_view type, std::string_view help) {
-  name_ = name;
-  text_.append("# HELP ").append(name).append(" ").append(help).append("\n");
-  text_.append("# TYPE ").append(name).append(" ").append(type).append("\n");
-}
-
-void MetricsText::Line(std::string_view suffix, const Labels& labels, std::string_view le,
-                       const std::string& value) {
-  text_.append(name_).append(suffix);
-  const char* separator = "{";
-  auto label = [&](std::string_view key, std::string_view text) {
-    text_.append(separator).append(key).append("=\"");
-    for (char c : text) {
-      if (c == '\\' || c == '"') text_ += '\\';
-      if (c == '\n') {
-        text_ += "\\n";
-      } else {
-        text_ += c;
-      }
-    }
-    text_ += '"';
-    separator = ",";
-  };
-  for (const auto& [key, text] : labels) label(key, text);
-  if (!le.empty()) label("le", le);
-  if (*separator == ',') text_ += '}';
-  text_.append(" ").append(value).append("\n");
-}
-
-void MetricsText::Sample(const Labels& labels, uint64_t value) {
-  Line("", labels, "", std::to_string(value));
-}
-
-void MetricsText::Sample(const Labels& labels, double value) {
-  Line("", labels, "", Seconds(value));
-}
-
-void MetricsText::Sample(const Labels& labels, const TimeHistogram& histogram) {
-  // Derive the count from the buckets, so that the two agree while other threads are recording.
+uint64_t TimeHistogram::count() const {
   uint64_t count = 0;
-  for (size_t i = 0; i < TimeHistogram::kBounds.size(); ++i) {
-    count += histogram.in_bucket(i);
-    Line("_bucket", labels, Seconds(static_cast<double>(TimeHistogram::kBounds[i]) / 1e6),
-         std::to_string(count));
-  }
-  count += histogram.in_bucket(TimeHistogram::kBounds.size());
-  Line("_bucket", labels, "+Inf", std::to_string(count));
-  Line("_sum", labels, "", Seconds(static_cast<double>(histogram.sum().count()) / 1e9));
-  Line("_count", labels, "", std::to_string(count));
+  for (const auto& bucket : buckets_) count += bucket.load(std::memory_order_relaxed);
+  return count;
+}
+
+struct MetricsPage::Rep {
+  prometheus::Registry registry;
+  // The metric that was begun last. The others are null.
+  prometheus::Family<prometheus::Counter>* counter = nullptr;
+  prometheus::Family<prometheus::Gauge>* gauge = nullptr;
+  prometheus::Family<prometheus::Histogram>* histogram = nullptr;
+};
+
+MetricsPage::MetricsPage() : rep_(std::make_unique<Rep>()) {}
+MetricsPage::~MetricsPage() = default;
+
+void MetricsPage::Begin(std::string_view name, std::string_view type, std::string_view help) {
+  const auto family = [&](auto builder) {
+    return &builder.Name(std::string(name)).Help(std::string(help)).Register(rep_->registry);
+  };
+  rep_->counter = type == "counter" ? family(prometheus::BuildCounter()) : nullptr;
+  rep_->gauge = type == "gauge" ? family(prometheus::BuildGauge()) : nullptr;
+  rep_->histogram = type == "histogram" ? family(prometheus::BuildHistogram()) : nullptr;
+}
+
+void MetricsPage::Sample(const Labels& labels, double value) {
+  if (rep_->counter != nullptr) return rep_->counter->Add(LabelMap(labels)).Increment(value);
+  CURVEFS_CHECK(rep_->gauge != nullptr);
+  prometheus::Gauge& gauge = rep_->gauge->Add(LabelMap(labels));
+  gauge.Set(gauge.Value() + value);
+}
+
+void MetricsPage::Sample(const Labels& labels, const TimeHistogram& histogram) {
+  CURVEFS_CHECK(rep_->histogram != nullptr);
+  std::vector<double> bounds, counts;
+  for (const uint64_t us : TimeHistogram::kBounds) bounds.push_back(static_cast<double>(us) / 1e6);
+  for (size_t i = 0; i <= bounds.size(); ++i) counts.push_back(static_cast<double>(histogram.in_bucket(i)));
+  rep_->histogram->Add(LabelMap(labels), bounds)
+      .ObserveMultiple(counts, std::chrono::duration<double>(histogram.sum()).count());
+}
+
+std::string MetricsPage::text() const {
+  return prometheus::TextSerializer().Serialize(rep_->registry.Collect());
 }
 
 }  // namespace curvefs

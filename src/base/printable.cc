@@ -33,4 +33,10 @@ bool IsPrintableUtf8(std::string_view s) {
   return true;
 }
 
+std::string TruncatePrintable(std::string_view bytes, size_t max_bytes) {
+  std::string text = ToPrintable(bytes).substr(0, max_bytes);
+  while (!IsPrintableUtf8(text)) text.pop_back();
+  return text;
+}
+
 }  // namespace curvefs

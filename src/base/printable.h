@@ -12,5 +12,7 @@ bool IsPrintableUtf8(std::string_view bytes);
 
 // Returns `bytes` unchanged if IsPrintableUtf8 accepts them, and "(base64 ...)" otherwise.
 std::string ToPrintable(std::string_view bytes);
+// Like ToPrintable, but cuts the result at a character boundary so that it has at most `max_bytes`.
+std::string TruncatePrintable(std::string_view bytes, size_t max_bytes);
 
 }  // namespace curvefs

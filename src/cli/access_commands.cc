@@ -143,7 +143,7 @@ void AddTokenCommand(Command& parent) {
   create
       .AddFlag("--trust-client", &options->trust_client,
                "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
-               "client. Needed for a file system with several partitions.")
+               "client.")
       .Needs("--subdir");
   create.AddOption("--comment", "TEXT", &options->comment, "A note that 'curvefs fs token list' shows.");
   create.AddOption("--out", "FILE", &options->output_file,

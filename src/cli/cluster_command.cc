@@ -64,31 +64,37 @@ class StartPrinter final : public devcluster::StartObserver {
   void OnClusterReady(const devcluster::ClusterPlan& plan) override {
     const std::string mds = devcluster::MdsList(plan);
     const net::TlsFiles tls = devcluster::ClientTlsFiles(plan, args_.dir);
-    Json json{{"dir", args_.dir}, {"mds", mds}, {"name", plan.name}, {"logs", args_.dir + "/log"}};
+    Json json{{"dir", args_.dir},
+              {"mds", mds},
+              {"name", plan.name},
+              {"logs", args_.dir + "/log"},
+              {"console", devcluster::ConsoleUrl(plan)}};
     std::string tls_exports;
     if (tls.given()) {
       json["tls"] = {{"ca", tls.ca}, {"cert", tls.cert}, {"key", tls.key}};
       tls_exports = fmt::format("  export CURVEFS_TLS_CA={} CURVEFS_TLS_CERT={} CURVEFS_TLS_KEY={}\n", tls.ca,
                                 tls.cert, tls.key);
     }
-    PrintResult(args_.json, json,
-                fmt::format("\n"
-                            "The cluster is up{0}.\n"
-                            "  MDS   {1}\n"
-                            "  data  {2}\n"
-                            "  logs  {2}/log\n\n"
-                            "Create a file system and mount it:\n"
-                            "  export CURVEFS_MDS={1}\n"
-                            "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
-                            "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
-                            "Try a failure:\n"
-                            "  curvefs cluster kill {2} mds1\n"
-                            "  curvefs status\n"
-                            "  curvefs cluster start {2} mds1\n\n"
-                            "Stop the cluster:\n"
-                            "  curvefs umount ~/mnt && curvefs cluster down {2}",
-                            args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background",
-                            mds, args_.dir, tls_exports));
+    PrintResult(
+        args_.json, json,
+        fmt::format("\n"
+                    "The cluster is up{0}.\n"
+                    "  console  {4}  (changes need the token in {2}{5})\n"
+                    "  MDS      {1}\n"
+                    "  data     {2}\n"
+                    "  logs     {2}/log\n\n"
+                    "Create a file system and mount it:\n"
+                    "  export CURVEFS_MDS={1}\n"
+                    "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
+                    "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
+                    "Try a failure:\n"
+                    "  curvefs cluster kill {2} mds1\n"
+                    "  curvefs status\n"
+                    "  curvefs cluster start {2} mds1\n\n"
+                    "Stop the cluster:\n"
+                    "  curvefs umount ~/mnt && curvefs cluster down {2}",
+                    args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background", mds,
+                    args_.dir, tls_exports, devcluster::ConsoleUrl(plan), devcluster::kConsoleTokenFile));
     std::fflush(stdout);
   }
 

@@ -44,10 +44,14 @@ void AddMdsOptions(Command& command, MdsArgs* args) {
   AddTlsOptions(command, &args->cluster.tls);
 }
 
-const char* FsStateName(const proto::FsInfo& fs) {
-  if (fs.state() == proto::FS_DELETING) return fs.data_left() ? "data left" : "deleting";
-  if (fs.incomplete()) return "incomplete";
-  return fs.state() == proto::FS_NEW ? "creating" : "ready";
+void AddLiveOptions(Command& command, Duration* interval, uint64_t* count) {
+  command.AddOption("--interval", "TIME", interval, "Time between updates.");
+  command.AddOption("--count", "N", count, "Stop after this many updates.").InRange(1, 1'000'000);
+}
+
+Status CheckInterval(Duration interval) {
+  if (interval >= std::chrono::milliseconds(100) && interval <= std::chrono::hours(1)) return {};
+  return {Code::kInvalid, "--interval must be between 100ms and 1h"};
 }
 
 }  // namespace curvefs::cli

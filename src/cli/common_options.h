@@ -9,7 +9,6 @@
 #include "cli/commands.h"
 #include "cli/output.h"
 #include "net/tls.h"
-#include "proto/mds.pb.h"
 
 namespace curvefs::cli {
 
@@ -40,7 +39,9 @@ void SetMdsAction(Command& command, std::shared_ptr<Args> args, Status (*run)(ad
   });
 }
 
-// Returns "ready", "creating", "incomplete", "deleting" or "data left".
-const char* FsStateName(const proto::FsInfo& fs);
+// Adds --interval and --count, for a command that repeats its output. CheckInterval returns kInvalid for an
+// interval that is too short.
+void AddLiveOptions(Command& command, Duration* interval, uint64_t* count);
+Status CheckInterval(Duration interval);
 
 }  // namespace curvefs::cli

@@ -29,7 +29,11 @@ std::string CompactCountersText(const fs::ControlFields& fields) {
 Status CompactPath(const std::string& path, const CompactArgs& args, Json* results) {
   ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(path));
   Json changed_files = Json::array();
+  std::optional<ProgressLine> progress(std::in_place, "compacting");
   const auto on_file = [&](const fs::ControlFields& fields) {
+    if (!fields.contains("path"))
+      return progress->ShowCount(fs::FieldOr<uint64_t>(fields, "done_bytes", 0),
+                                 fs::FieldOr<uint64_t>(fields, "total_bytes", 0), "bytes");
     const std::string relative = fs::FieldOr<std::string>(fields, "path", "");
     const std::string name = relative.empty() ? path : path + "/" + relative;
     if (args.json) {
@@ -37,12 +41,14 @@ Status CompactPath(const std::string& path, const CompactArgs& args, Json* resul
       AddCompactCounters(fields, &file);
       changed_files.push_back(std::move(file));
     } else if (!args.quiet) {
+      progress->Clear();
       Print("{}: {}\n", name, CompactCountersText(fields));
     }
   };
   ASSIGN_OR_RETURN(
       const fs::ControlFields total,
       fs::ControlClient(target.mount_point).Call({"compact", {{"inode", target.inode}}}, on_file));
+  progress.reset();
   const uint64_t files = fs::FieldOr<uint64_t>(total, "files", 0);
   const uint64_t changed = fs::FieldOr<uint64_t>(total, "changed", 0);
   if (!args.json) {

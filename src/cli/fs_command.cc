@@ -2,7 +2,9 @@
 #include <cstdlib>
 #include <memory>
 
+#include "admin/backlog.h"
 #include "admin/file_systems.h"
+#include "admin/json.h"
 #include "base/limits.h"
 #include "base/printable.h"
 #include "cli/commands.h"
@@ -13,12 +15,17 @@
 #include "fs/cluster_data.h"
 #include "fs/fs_info.h"
 #include "fs/mount_table.h"
+#include "tools/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {
 
 struct FsArgs : MdsArgs {
   std::string name;
+};
+struct AbandonArgs : FsArgs {
+  uint32_t partition = 0;
+  bool confirmed = false;
 };
 struct FsCreateArgs : FsArgs {
   admin::CreateFsOptions options;
@@ -45,7 +52,7 @@ Json FsToJson(const proto::FsInfo& fs) {
   Json json{{"id", fs.fs_id()},
             {"name", fs.fs_name()},
             {"uuid", fs.uuid()},
-            {"state", FsStateName(fs)},
+            {"state", admin::FsStateName(fs)},
             {"data", fs::DataStoreText(fs)},
             {"capacity", fs.capacity()},
             {"inodes", fs.inodes()},
@@ -66,6 +73,8 @@ Json FsToJson(const proto::FsInfo& fs) {
                   {"keys", fs.has_s3_keys()},
                   {"read_keys", fs.has_s3_read_keys()}};
   }
+  if (fs.has_volume())
+    json["volume"] = {{"size", fs.volume().volume_size()}, {"block_size", fs.volume().block_size()}};
   json["waiting_caches"] = Json::array();
   for (const auto& c : fs.writeback_cache())
     json["waiting_caches"].push_back({{"id", c.id()}, {"host", c.host()}, {"dir", c.dir()}});
@@ -75,14 +84,43 @@ Json FsToJson(const proto::FsInfo& fs) {
   return json;
 }
 
-void PrintFs(const proto::FsInfo& fs, bool json) {
-  if (json) return PrintJson(FsToJson(fs));
+Json MaintenanceToJson(const proto::MaintenanceStatus& status, const Result<admin::Backlog>& backlog) {
+  Json json{{"by", status.worker().empty() ? "mounts" : "server"}};
+  if (!status.worker().empty()) {
+    json["worker"] = status.worker();
+    json["fragmented_chunks"] = status.fragmented_chunks();
+  }
+  if (!status.obstacle().empty()) json["obstacle"] = status.obstacle();
+  if (backlog) json["freed_objects"] = backlog->freed_objects;
+  return json;
+}
+
+void AddMaintenanceRows(const proto::MaintenanceStatus& status, const Result<admin::Backlog>& backlog,
+                        Table* table) {
+  const bool by_server = !status.worker().empty();
+  const std::string why = status.obstacle().empty() ? "" : " (" + ToPrintable(status.obstacle()) + ")";
+  table->AddRow("maintenance", by_server ? ToPrintable(status.worker()) : "mounts" + why);
+  if (!backlog) return table->AddRow("waiting", "unknown: " + backlog.error().message());
+  std::string waiting = fmt::format("{}{} to delete", backlog->truncated ? "at least " : "",
+                                    CountOf(backlog->freed_objects, "object"));
+  if (by_server) waiting += fmt::format(", {} to compact", CountOf(status.fragmented_chunks(), "chunk"));
+  table->AddRow("waiting", waiting);
+}
+
+// Prints the state of maintenance only if `backlog` is not null.
+void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* backlog = nullptr) {
+  if (json) {
+    Json all = FsToJson(fs);
+    if (backlog != nullptr) all["maintenance"] = MaintenanceToJson(fs.maintenance(), *backlog);
+    return PrintJson(all);
+  }
   Table table = Table::Properties();
   table.AddRow("name", fs.fs_name());
   table.AddRow("id", fs.fs_id());
   table.AddRow("uuid", fs.uuid());
-  table.AddRow("state", FsStateName(fs));
+  table.AddRow("state", admin::FsStateName(fs));
   table.AddRow("data", fs::DataStoreText(fs));
+  if (fs.has_volume()) table.AddRow("volume size", config::FormatSize(fs.volume().volume_size()));
   if (fs.has_s3()) table.AddRow("endpoint", fmt::format("{} ({})", fs.s3().endpoint(), fs.s3().region()));
   if (!fs.s3().sse().empty()) table.AddRow("S3 SSE", fs.s3().sse());
   if (!fs.s3().storage_class().empty()) table.AddRow("S3 class", fs.s3().storage_class());
@@ -99,6 +137,7 @@ void PrintFs(const proto::FsInfo& fs, bool json) {
   if (fs.require_token())
     table.AddRow("token",
                  fs.require_token_pending() ? "required (not confirmed by all metaservers)" : "required");
+  if (backlog != nullptr) AddMaintenanceRows(fs.maintenance(), *backlog, &table);
   table.AddRow("mounts", fs.mountpoints_size());
   for (const auto& m : fs.mountpoints())
     table.AddRow("", fmt::format("{} (session {})", fs::DescribeMount(m), m.session_id()));
@@ -115,16 +154,18 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
   if (auto& data = options.store.data;
       data && data->starts_with(fs::kDirectoryData) && *data != fs::kDirectoryData)
     data = fmt::format("{}{}", fs::kDirectoryData, fs::AbsolutePath(data->substr(fs::kDirectoryData.size())));
+  options.store.data = options.store.data.transform(fs::AbsoluteStoreUrl);
   ASSIGN_OR_RETURN(options.codecs.compress, object::ParseCompression(args.compress));
   ASSIGN_OR_RETURN(options.codecs.secret,
                    fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                   std::getenv(fs::kPassphraseVariable)));
   ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFs(cluster, args.name, options));
-  PrintResult(args.json, FsToJson(fs),
-              fmt::format("file system '{0}' is {1}, with its data in {2}\n"
-                          "mount it with: curvefs mount mds://{3}/{0} MNT",
-                          fs.fs_name(), fs.state() == proto::FS_NEW ? "being created" : FsStateName(fs),
-                          fs::DataStoreText(fs), args.cluster.mds));
+  PrintResult(
+      args.json, FsToJson(fs),
+      fmt::format("file system '{0}' is {1}, with its data in {2}\n"
+                  "mount it with: curvefs mount mds://{3}/{0} MNT",
+                  fs.fs_name(), fs.state() == proto::FS_NEW ? "being created" : admin::FsStateName(fs),
+                  fs::DataStoreText(fs), args.cluster.mds));
   return {};
 }
 
@@ -139,7 +180,7 @@ Status RunFsList(admin::Cluster& cluster, const MdsArgs& args) {
                {"DATA"}});
   for (const auto& fs : all.fs()) {
     json.push_back(FsToJson(fs));
-    table.AddRow(fs.fs_id(), fs.fs_name(), FsStateName(fs), fs.mount_num(), CapacityText(fs),
+    table.AddRow(fs.fs_id(), fs.fs_name(), admin::FsStateName(fs), fs.mount_num(), CapacityText(fs),
                  fs::DataStoreText(fs));
   }
   args.json ? PrintJson(json) : table.Print();
@@ -148,12 +189,15 @@ Status RunFsList(admin::Cluster& cluster, const MdsArgs& args) {
 
 Status RunFsInfo(admin::Cluster& cluster, const FsArgs& args) {
   ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.name));
-  PrintFs(fs, args.json);
+  const auto backlog = admin::BacklogReader(cluster).Read(fs.fs_id());
+  PrintFs(fs, args.json, fs.state() == proto::FS_INITED ? &backlog : nullptr);
   return {};
 }
 
 Status RunFsUpdate(admin::Cluster& cluster, const FsUpdateArgs& args) {
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::UpdateFs(cluster, args.name, args.options));
+  admin::UpdateFsOptions options = args.options;
+  options.store.data = options.store.data.transform(fs::AbsoluteStoreUrl);
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::UpdateFs(cluster, args.name, options));
   PrintFs(fs, args.json);
   return {};
 }
@@ -167,16 +211,17 @@ Status RunFsDelete(admin::Cluster& cluster, const FsDeleteArgs& args) {
                         "its files; add --yes to confirm",
                         args.name, fs.uuid(), store)};
   }
-  ProgressLine progress;
+  std::optional<ProgressLine> progress(std::in_place, "deleting");
   admin::DeleteFsOptions options = args.options;
-  options.progress = [&](uint64_t count) { progress.ShowCount(count, 0, "objects deleted"); };
+  options.progress = [&](uint64_t count) { progress->ShowCount(count, 0, "objects deleted"); };
   ASSIGN_OR_RETURN(const admin::DeleteFsReport report, admin::DeleteFs(cluster, fs, options));
-  progress.Clear();
+  progress.reset();
   Json json{{"deleted", fs.fs_name()}, {"uuid", fs.uuid()}, {"data", store}};
   std::string text = fmt::format("deleted file system '{}'", fs.fs_name());
   if (options.delete_data) {
     json["objects_deleted"] = report.objects_deleted;
-    text += fmt::format(" and {} in {}", CountOf(report.objects_deleted, "object"), store);
+    text += fs.has_volume() ? fmt::format(" and its data on {}", store)
+                            : fmt::format(" and {} in {}", CountOf(report.objects_deleted, "object"), store);
     if (report.foreign_files > 0)
       text += fmt::format("\nleft {} in place", CountOf(report.foreign_files, "unrelated file"));
   } else {
@@ -207,6 +252,40 @@ Status RunPartitionList(admin::Cluster& cluster, const FsArgs& args) {
     table.AddRow(p.partition_id(), p.copyset_id(), state, p.start(), p.end());
   }
   args.json ? PrintJson(json) : table.Print();
+  return {};
+}
+
+Status RunPartitionAbandon(admin::Cluster& cluster, const AbandonArgs& args) {
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.name));
+  if (!args.confirmed) {
+    return {Code::kInvalid,
+            fmt::format("this permanently gives up all files in partition {} of '{}' and in the other "
+                        "partitions of its copyset; add --yes to confirm",
+                        args.partition, args.name)};
+  }
+  RETURN_IF_ERROR(admin::AbandonPartition(cluster, fs, args.partition));
+  const std::string source = fmt::format("mds://{}/{}", cluster.options().mds, args.name);
+  const auto report = tools::RunClusterFsck(Disk::Posix(), source,
+                                            {.tls = cluster.options().tls, .cluster = cluster.options().name},
+                                            {.repair = true});
+  if (!report) {
+    return {report.error().code(),
+            fmt::format("the partition is abandoned, but the repair failed: {}; run 'curvefs "
+                        "fsck --repair {}' before mounting",
+                        report.error().message(), source)};
+  }
+  const auto count = [&](const char* kind) {
+    return report->counts.contains(kind) ? report->counts.at(kind) : 0;
+  };
+  PrintResult(args.json,
+              Json{{"abandoned", args.partition},
+                   {"removed_entries", count("entry-inode")},
+                   {"lost_and_found", count("unreachable")},
+                   {"errors_left", report->errors_left}},
+              fmt::format("abandoned partition {}: removed {} to it, and moved {} to /lost+found\n"
+                          "'curvefs gc --delete' deletes the objects of the lost files",
+                          args.partition, CountOf(count("entry-inode"), "reference"),
+                          CountOf(count("unreachable"), "inode")));
   return {};
 }
 
@@ -259,14 +338,15 @@ void AddFsCreateCommand(Command& parent) {
       "interrupted, repeat it.");
   command.AddPositional("NAME", &args->name, "Name of the file system: letters, digits, '-', '_' and '.'.")
       .Required();
-  command.AddOption("--data", "URL", &options.store.data,
-                    "Location of the data store, which must be empty: s3://BUCKET/PREFIX, or dir:PATH for a "
-                    "directory that all clients share. Required.");
-  AddLimitOptions(command, &options.limits);
   command.AddOption(
-      "--partitions", "N", &options.partitions,
-      "Initial number of metadata partitions; the default is one. Several partitions are spread "
-      "over up to three copysets, and the MDS adds more as those fill up.");
+      "--data", "URL", &options.store.data,
+      "Location of the data store, which must be unused: s3://BUCKET/PREFIX, dir:PATH for a shared "
+      "directory, volume:PATH for a shared block device or image file, or nbd://HOST:PORT/EXPORT. "
+      "Required.");
+  AddLimitOptions(command, &options.limits);
+  command.AddOption("--partitions", "N", &options.partitions,
+                    "Initial number of metadata partitions; the default is one. The MDS adds more when the "
+                    "file system grows or gets busy.");
   command.AddFlag("--require-token", &options.require_token,
                   "Require a token for every mount from the start. See 'curvefs help fs token'.");
   command.AddFlag(
@@ -294,6 +374,7 @@ void AddFsCreateCommand(Command& parent) {
   command.AddExample(
       "curvefs fs create home --mds 10.0.0.1:8300,10.0.0.2:8300 --data s3://bucket/home "
       "--s3-endpoint https://s3.example.org --capacity 1T");
+  command.AddExample("curvefs fs create fast --mds 10.0.0.1:8300 --data volume:/dev/mapper/lun0");
   command.AddExample(
       "curvefs fs create scratch --mds 10.0.0.1:8300 --data dir:/shared/scratch --compress lz4 "
       "--encrypt-passphrase-file /etc/curvefs/scratch.pass");
@@ -303,7 +384,7 @@ void AddFsUpdateCommand(Command& parent) {
   auto args = std::make_shared<FsUpdateArgs>();
   admin::UpdateFsOptions& options = args->options;
   Command& command =
-      parent.AddCommand("update", "Change the limits, partitions or S3 settings of a file system");
+      parent.AddCommand("update", "Change the limits, partitions or data store settings of a file system");
   command.SetDescription(
       "The file system can remain mounted. Mounts pick up new settings within ten seconds, and new "
       "partitions within a minute.");
@@ -311,8 +392,13 @@ void AddFsUpdateCommand(Command& parent) {
   AddLimitOptions(command, &options.limits);
   command.AddOption(
       "--partitions", "N", &options.partitions,
-      "Increase the number of metadata partitions for new directories to N. This cannot be undone. "
-      "Directory quotas and recursive usage require a single partition.");
+      "Increase the number of metadata partitions for new directories to N. This cannot be undone.");
+  command.BeginSection("Volume");
+  command.AddFlag(
+      "--grow", &options.grow,
+      "Use the whole device after it has been enlarged. Every client must already see its new size.");
+  command.AddOption("--data", "URL", &options.store.data,
+                    "With --grow, the location of the volume on this machine, if it differs.");
   command.BeginSection("After losing a client");
   command
       .AddOption("--lost-cache", "ID", &options.lost_caches,
@@ -328,6 +414,7 @@ void AddFsUpdateCommand(Command& parent) {
   SetMdsAction(command, args, &RunFsUpdate);
   AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs fs update home --capacity 2T --trash 7d --mds 10.0.0.1:8300");
+  command.AddExample("curvefs fs update fast --grow --mds 10.0.0.1:8300");
   command.AddExample("curvefs fs update home --s3-endpoint https://s3.new.example.org --mds 10.0.0.1:8300");
 }
 
@@ -337,7 +424,7 @@ void AddFsDeleteCommand(Command& parent) {
   AddFsNameArgument(command, &args->name);
   command.AddFlag("--yes", &args->confirmed, "Confirm the deletion. Without it, nothing is deleted.");
   command.AddFlag("--data", &args->options.delete_data,
-                  "Also delete the objects. This machine needs access to the data directory or S3 bucket.");
+                  "Also delete the objects. This machine needs access to the data store.");
   AddS3CaOption(command, &args->options.s3_ca);
   SetMdsAction(command, args, &RunFsDelete);
   AddClusterNameOption(command, &args->cluster.name);
@@ -357,9 +444,10 @@ void AddFsCommand(Command& parent) {
   list.AddExample("curvefs fs list --mds 10.0.0.1:8300");
 
   auto info_args = std::make_shared<FsArgs>();
-  Command& info = group.AddCommand("info", "Show the settings and the mounts of a file system");
+  Command& info = group.AddCommand("info", "Show the settings, mounts and maintenance of a file system");
   AddFsNameArgument(info, &info_args->name);
   SetMdsAction(info, info_args, &RunFsInfo);
+  AddClusterNameOption(info, &info_args->cluster.name);
   info.AddExample("curvefs fs info home --mds 10.0.0.1:8300");
 
   AddFsUpdateCommand(group);
@@ -370,13 +458,28 @@ void AddFsCommand(Command& parent) {
 
 void AddPartitionCommand(Command& parent) {
   constexpr char kExample[] = "curvefs partition list home --mds 10.0.0.1:8300";
-  Command& group = parent.AddCommand("partition", "Inspect the metadata partitions of a file system");
+  Command& group =
+      parent.AddCommand("partition", "List the metadata partitions of a file system, or give up a lost one");
   group.AddExample(kExample);
   auto args = std::make_shared<FsArgs>();
   Command& list = group.AddCommand("list", "List the partitions with their inode ranges and copysets");
   AddFsNameArgument(list, &args->name);
   SetMdsAction(list, args, &RunPartitionList);
   list.AddExample(kExample);
+
+  auto lost = std::make_shared<AbandonArgs>();
+  Command& abandon = group.AddCommand("abandon", "Give up a partition whose replicas are all lost");
+  abandon.SetDescription(
+      "Replaces the partition's copyset by an empty one and repairs the file system, which must be unmounted "
+      "everywhere. Files and directories that only the lost partition referred to move to /lost+found. A "
+      "replica "
+      "that reappears later is destroyed. If the file system needs a token, set CURVEFS_TOKEN.");
+  AddFsNameArgument(abandon, &lost->name);
+  abandon.AddPositional("PARTITION", &lost->partition, "The id of the partition.").Required();
+  abandon.AddFlag("--yes", &lost->confirmed, "Confirm that the partition's files are to be given up.");
+  SetMdsAction(abandon, lost, &RunPartitionAbandon);
+  AddClusterNameOption(abandon, &lost->cluster.name);
+  abandon.AddExample("curvefs partition abandon home 2 --yes --mds 10.0.0.1:8300");
 }
 
 }  // namespace curvefs::cli

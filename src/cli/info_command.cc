@@ -113,6 +113,16 @@ Result<Json> DescribeMountedFs(const std::string& path) {
   return json;
 }
 
+// Returns where the data of one extent is stored.
+std::string DescribeStorage(const Json& record) {
+  const std::string object = TextField(record, "object");
+  if (object.empty()) return "";
+  const uint64_t pieces = NumberField(record, "volume_extent_count");
+  if (pieces == 0) return fmt::format("{} + {}", object, NumberField(record, "object_offset"));
+  return fmt::format("{}{}", NumberField(record, "volume_offset"),
+                     pieces > 1 ? fmt::format(" (the first of {} pieces)", pieces) : "");
+}
+
 void PrintInode(const Json& inode) {
   const auto number = [&](const char* field) { return NumberField(inode, field); };
   Table properties = Table::Properties(2);
@@ -133,17 +143,17 @@ void PrintInode(const Json& inode) {
   properties.Print();
   const auto records = inode.find("records");
   if (records == inode.end() || !records->is_array() || records->empty()) return;
+  const bool on_volume =
+      std::ranges::any_of(*records, [](const Json& r) { return r.contains("volume_offset"); });
   Table extents({{"CHUNK", Table::kRight},
                  {"OFFSET", Table::kRight},
                  {"LENGTH", Table::kRight},
                  {"KIND"},
-                 {"OBJECT + OFFSET"}},
+                 {on_volume ? "VOLUME OFFSET" : "OBJECT + OFFSET"}},
                 2);
   for (const Json& r : *records) {
-    const std::string object = TextField(r, "object");
     extents.AddRow(NumberField(r, "chunk"), NumberField(r, "offset"), NumberField(r, "len"),
-                   TextField(r, "kind"),
-                   object.empty() ? "" : fmt::format("{} + {}", object, NumberField(r, "object_offset")));
+                   TextField(r, "kind"), DescribeStorage(r));
   }
   extents.Print();
   if (inode.contains("truncated")) Print("  (the file has more extents than can be listed)\n");

@@ -42,13 +42,18 @@ std::unique_ptr<Command> MakeRootCommand() {
     root->BeginSection(heading);
     for (const auto add : commands) add(*root);
   };
-  add_section("Use a file system", {AddMountCommand, AddUmountCommand, AddInfoCommand, AddQuotaCommand,
-                                    AddWarmupCommand, AddCompactCommand});
+  add_section("Use a file system",
+              {AddMountCommand, AddUmountCommand, AddInfoCommand, AddQuotaCommand, AddSnapshotCommand,
+               AddCloneCommand, AddTrashCommand, AddWarmupCommand, AddCompactCommand});
+  add_section("Examine a mount", {AddStatsCommand, AddProfileCommand, AddTraceCommand, AddLocksCommand,
+                                  AddDoctorCommand, AddBenchCommand});
   add_section("Check, back up and restore",
-              {AddFsckCommand, AddGcCommand, AddDumpCommand, AddLoadCommand, AddTakeoverCommand});
-  add_section("Manage a cluster",
-              {AddFsCommand, AddStatusCommand, AddTopologyCommand, AddPartitionCommand, AddCopysetCommand});
-  add_section("Run servers", {AddClusterCommand, AddMdsCommand, AddMetaserverCommand});
+              {AddFsckCommand, AddGcCommand, AddBackupCommand, AddRestoreCommand, AddRestoreMdsCommand,
+               AddDumpCommand, AddLoadCommand, AddTakeoverCommand});
+  add_section("Manage a cluster", {AddFsCommand, AddTopologyCommand, AddPartitionCommand, AddCopysetCommand});
+  add_section("Monitor a cluster", {AddStatusCommand, AddOkToStopCommand, AddTopCommand, AddClientCommand,
+                                    AddEventsCommand, AddConsoleCommand});
+  add_section("Run servers", {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand});
   add_section("Reference", {AddConfigCommand, AddVersionCommand});
   root->SetVersion(CURVEFS_VERSION);
   root->AddExample("curvefs mount --standalone /srv/fs /mnt",

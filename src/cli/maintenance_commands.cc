@@ -54,8 +54,9 @@ void AddTargetArguments(Command& command, TargetArgs* args) {
   command.AddOption("--token-file", "FILE", &args->access.token_file,
                     "File with a read-write token, if the file system requires one. Alternatively, set "
                     "CURVEFS_TOKEN.");
-  command.AddOption("--data", "dir:PATH", &args->access.data,
-                    "Path of the data directory, if it is different on this machine.");
+  command.AddOption(
+      "--data", "URL", &args->access.data,
+      "The data directory (dir:PATH) or the volume (volume:PATH), if its path is different on this machine.");
   AddS3CaOption(command, &args->access.s3_ca);
   AddTlsOptions(command, &args->access.tls);
 }
@@ -137,10 +138,8 @@ void PrintFsckReport(const tools::FsckReport& r, const FsckArgs& args) {
 }
 
 Result<tools::FsckReport> CheckTarget(FsckArgs args) {
-  ProgressLine progress;
-  args.options.progress = [&](uint64_t done, uint64_t total) {
-    progress.ShowCount(done, total, "objects checked");
-  };
+  ProgressLine progress("checking");
+  args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
   if (args.is_cluster()) return tools::RunClusterFsck(Disk::Posix(), args.source, args.access, args.options);
   ASSIGN_OR_RETURN(const std::string dir, ResolveStandaloneTarget(args));
   return tools::Fsck(Disk::Posix(), dir, args.options);
@@ -199,7 +198,7 @@ void PrintGcReport(const tools::GcReport& r, const GcArgs& args) {
 }
 
 Result<tools::GcReport> CollectTarget(GcArgs args) {
-  ProgressLine progress;
+  ProgressLine progress("collecting garbage");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
   if (args.is_cluster())
     return tools::RunClusterGc(Disk::Posix(), args.source, args.access, args.options, args.idle);

@@ -7,10 +7,12 @@
 #include <nlohmann/json.hpp>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <utility>
 
 #include "base/clock.h"
 #include "base/format.h"
+#include "base/mutex.h"
 
 namespace curvefs::cli {
 
@@ -25,6 +27,10 @@ void Print(fmt::format_string<Args...> format, Args&&... args) {
 
 // Replaces invalid UTF-8 in strings with U+FFFD.
 void PrintJson(const Json& document);
+// Prints the document on one line, for a command that streams.
+void PrintJsonLine(const Json& document);
+// On a terminal, replaces the previous screen with `text`. Otherwise prints it and an empty line.
+void PrintScreen(std::string_view text);
 // Prints `document` if `json` is set, and otherwise `text` and a newline.
 void PrintResult(bool json, const Json& document, std::string_view text);
 void PrintWarning(const std::string& text);
@@ -35,25 +41,44 @@ std::string CountOf(uint64_t count, std::string_view singular, std::string_view 
 // Rounds down to one unit, such as "350ms", "12s", "5m" or "3h".
 std::string RoundedMilliseconds(uint64_t ms);
 
-// A status line that is rewritten in place. It is shown only if standard error is a terminal. Not
-// thread-safe.
+// Rounds to about three digits, such as "85us", "1.2ms" or "14s".
+std::string RoundedDuration(Duration time);
+// Returns, for example, "0.5", "1200" or "1.5 MiB/s".
+std::string RoundedRate(double per_second);
+std::string ByteRate(double bytes_per_second);
+// `format` is as for strftime(3).
+std::string LocalTimeText(Timestamp time, const char* format);
+
+// Shows on standard error that a command is working, with its rate and its remaining time where they are
+// known. On a terminal, one line is rewritten several times a second. Otherwise a line is printed every 30
+// seconds. A command that finishes quickly shows nothing. Thread-safe.
 class ProgressLine {
  public:
-  ProgressLine();
-  ~ProgressLine() { Clear(); }
+  explicit ProgressLine(std::string activity);
+  ~ProgressLine();
 
-  // Does nothing if the line was updated less than 200 ms ago.
-  void Show(std::string_view text);
-  // Shows "DONE of TOTAL WHAT". A total of 0 means that it is unknown.
-  void ShowCount(uint64_t done, uint64_t total, std::string_view what);
+  // Starts a phase whose progress cannot be measured.
+  void SetActivity(std::string activity);
+  // Shows "DONE of TOTAL UNIT". A total of 0 means that it is unknown. The unit "bytes" is shown as a size.
+  // The rate starts over when `done` decreases.
+  void ShowCount(uint64_t done, uint64_t total, std::string_view unit);
+  // Erases the line until the next update. Call it before printing anything else.
   void Clear();
 
  private:
-  bool IsUpdateDue() const { return terminal_ && Clock::System().Steady() >= next_update_; }
+  std::string Text(SteadyTime now) const CURVEFS_REQUIRES(mu_);
+  void Run();
 
   const bool terminal_;
-  bool shown_ = false;
-  SteadyTime next_update_{};
+  const SteadyTime began_ = Clock::System().Steady();
+  Mutex mu_;
+  CondVar stopping_;
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false, shown_ CURVEFS_GUARDED_BY(mu_) = false;
+  std::string activity_ CURVEFS_GUARDED_BY(mu_), unit_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t first_done_ CURVEFS_GUARDED_BY(mu_) = 0, done_ CURVEFS_GUARDED_BY(mu_) = 0,
+                       total_ CURVEFS_GUARDED_BY(mu_) = 0;
+  SteadyTime counting_since_ CURVEFS_GUARDED_BY(mu_){};
+  std::thread thread_;
 };
 
 }  // namespace curvefs::cli

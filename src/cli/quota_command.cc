@@ -1,3 +1,6 @@
+#include <grp.h>
+#include <pwd.h>
+
 #include <memory>
 #include <optional>
 
@@ -12,14 +15,33 @@ namespace curvefs::cli {
 namespace {
 
 struct QuotaArgs {
-  std::string path;
+  std::string path, user, group;
   std::optional<uint64_t> bytes, inodes;
   bool json = false, repair = false;
 };
 
+// `text` is a number or a name.
+Result<uint64_t> OwnerId(const std::string& text, bool is_group) {
+  if (const auto id = config::ParseCount(text); id && *id <= UINT32_MAX) return id;
+  if (const group* found = is_group ? ::getgrnam(text.c_str()) : nullptr) return found->gr_gid;
+  if (const passwd* found = is_group ? nullptr : ::getpwnam(text.c_str())) return found->pw_uid;
+  return Fail(Code::kNotFound, fmt::format("this machine has no {} '{}'; give its number instead",
+                                           is_group ? "group" : "user", text));
+}
+
+std::string SubjectText(const fs::ControlFields& quota) {
+  if (!quota.contains("uid") && !quota.contains("gid")) return fs::FieldOr<std::string>(quota, "path", "?");
+  const bool is_group = quota.contains("gid");
+  const auto id = static_cast<uint32_t>(fs::FieldOr<uint64_t>(quota, is_group ? "gid" : "uid", 0));
+  std::string name = std::to_string(id);
+  if (const group* found = is_group ? ::getgrgid(id) : nullptr) name = found->gr_name;
+  if (const passwd* found = is_group ? nullptr : ::getpwuid(id)) name = found->pw_name;
+  return (is_group ? "group " : "user ") + name;
+}
+
 Json QuotaToJson(const fs::ControlFields& quota) {
   Json json = Json::object();
-  for (const char* name : {"path", "inode", "bytes", "used_bytes", "inodes", "used_inodes"}) {
+  for (const char* name : {"path", "inode", "uid", "gid", "bytes", "used_bytes", "inodes", "used_inodes"}) {
     if (auto found = quota.find(name); found != quota.end())
       std::visit([&](const auto& value) { json[name] = value; }, found->second);
   }
@@ -31,12 +53,12 @@ void PrintQuotaTable(const std::vector<fs::ControlFields>& quotas) {
                {"USED BYTES", Table::kRight},
                {"MAX INODES", Table::kRight},
                {"USED INODES", Table::kRight},
-               {"DIRECTORY"}});
+               {quotas.empty() || quotas.front().contains("path") ? "DIRECTORY" : "OWNER"}});
   for (const fs::ControlFields& quota : quotas) {
     const auto number = [&](const char* name) { return fs::FieldOr<uint64_t>(quota, name, 0); };
     table.AddRow(number("bytes") == 0 ? "-" : config::FormatSize(number("bytes")), number("used_bytes"),
                  number("inodes") == 0 ? "-" : std::to_string(number("inodes")), number("used_inodes"),
-                 fs::FieldOr<std::string>(quota, "path", "?"));
+                 SubjectText(quota));
   }
   table.Print();
 }
@@ -47,6 +69,10 @@ Result<fs::ControlFields> CallQuotaCommand(
     const std::function<void(const fs::ControlFields&)>& on_row = nullptr) {
   ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(args.path));
   fields["inode"] = target.inode;
+  if (const bool is_group = !args.group.empty(); is_group || !args.user.empty()) {
+    ASSIGN_OR_RETURN(const uint64_t id, OwnerId(is_group ? args.group : args.user, is_group));
+    fields[is_group ? "gid" : "uid"] = id;
+  }
   return fs::ControlClient(target.mount_point).Call({command, std::move(fields)}, on_row);
 }
 
@@ -74,10 +100,10 @@ Status RunQuotaRemove(const QuotaArgs& args) {
   return admin::StatusOnly(CallQuotaCommand(args, "quota_set", std::move(no_limits)));
 }
 
-Status RunQuotaList(const QuotaArgs& args) {
+Status RunQuotaList(const QuotaArgs& args, const std::string& command) {
   std::vector<fs::ControlFields> quotas;
-  RETURN_IF_ERROR(admin::StatusOnly(CallQuotaCommand(
-      args, "quota_list", {}, [&](const fs::ControlFields& row) { quotas.push_back(row); })));
+  RETURN_IF_ERROR(admin::StatusOnly(
+      CallQuotaCommand(args, command, {}, [&](const fs::ControlFields& row) { quotas.push_back(row); })));
   if (args.json) {
     Json all = Json::array();
     for (const fs::ControlFields& quota : quotas) all.push_back(QuotaToJson(quota));
@@ -123,9 +149,10 @@ Result<int> RunQuotaCheck(const QuotaArgs& args) {
 
 void AddQuotaCommand(Command& parent) {
   auto args = std::make_shared<QuotaArgs>();
-  Command& quota = parent.AddCommand("quota", "Limit the size of a directory or of a whole file system");
+  Command& quota =
+      parent.AddCommand("quota", "Limit the space of a directory, a user, a group or a file system");
   quota.SetDescription(
-      "Operations fail with EDQUOT if they exceed a directory's quota, and with ENOSPC if they exceed the "
+      "Operations fail with EDQUOT if they exceed a quota, and with ENOSPC if they exceed the "
       "file system's. Only root and the user who mounted the file system can run these commands.");
   quota.AddExample("curvefs quota set /mnt/home/ann --bytes 10G");
   quota.AddExample("curvefs quota list /mnt");
@@ -140,24 +167,38 @@ void AddQuotaCommand(Command& parent) {
     return command;
   };
 
-  Command& set = add("set", "Set the limits of a directory",
-                     "curvefs quota set /mnt/home/ann --bytes 10G --inodes 100000");
+  const auto add_with_owner = [&](const char* name, const char* summary, const char* example) -> Command& {
+    Command& command = add(name, summary, example);
+    command.AddOption("--user", "USER", &args->user,
+                      "Apply to this user's files in the whole file system of PATH.");
+    command
+        .AddOption("--group", "GROUP", &args->group,
+                   "Apply to this group's files in the whole file system of PATH.")
+        .Excludes("--user");
+    return command;
+  };
+  Command& set = add_with_owner("set", "Set the limits of a directory, a user or a group",
+                                "curvefs quota set /mnt/home/ann --bytes 10G --inodes 100000");
   set.SetDescription("A limit that is not given remains unchanged.");
   set.AddOption("--bytes", "SIZE", config::ValueSink::Size(&args->bytes),
                 "Limit on the total length of the files below the directory; 0 means no limit.");
   set.AddOption("--inodes", "N", &args->inodes,
                 "Limit on the number of files and directories below the directory; 0 means no limit.");
   set.AddExample("curvefs quota set /mnt --bytes 1T", "Limit the whole file system.");
+  set.AddExample("curvefs quota set /mnt --user ann --bytes 100G", "Limit a user.");
   set.SetAction([args] { return RunQuotaSet(*args); });
 
-  add("get", "Show the limits and the usage of a directory", "curvefs quota get /mnt/home/ann")
+  add_with_owner("get", "Show the limits and the usage of a directory, a user or a group",
+                 "curvefs quota get /mnt/home/ann")
       .SetAction([args] { return CallAndPrintQuota(*args, "quota_get", {}); });
-  add("list", "List all quotas of a mount", "curvefs quota list /mnt").SetAction([args] {
-    return RunQuotaList(*args);
+  add("list", "List all directory quotas of a mount", "curvefs quota list /mnt").SetAction([args] {
+    return RunQuotaList(*args, "quota_list");
   });
-  add("remove", "Remove all limits of a directory", "curvefs quota remove /mnt/home/ann").SetAction([args] {
-    return RunQuotaRemove(*args);
-  });
+  add("report", "Show the usage and the limits of all users and groups", "curvefs quota report /mnt")
+      .SetAction([args] { return RunQuotaList(*args, "quota_report"); });
+  add_with_owner("remove", "Remove all limits of a directory, a user or a group",
+                 "curvefs quota remove /mnt/home/ann")
+      .SetAction([args] { return RunQuotaRemove(*args); });
 
   Command& check = add("check", "Recount the usage and compare it with the stored counters",
                        "curvefs quota check /mnt --repair");

@@ -1,110 +1,64 @@
+// `curvefs status`, `curvefs ok-to-stop` and `curvefs doctor`.
 #include <algorithm>
 #include <memory>
 
-#include "admin/health.h"
+#include "admin/doctor.h"
+#include "admin/json.h"
 #include "admin/topology.h"
 #include "cli/commands.h"
 #include "cli/common_options.h"
 #include "cli/output.h"
 #include "cli/table.h"
+#include "config/values.h"
 #include "fs/cluster_data.h"
 
 namespace curvefs::cli {
 namespace {
 
 struct StatusArgs : MdsArgs {
-  bool operators = false;
+  bool operators = false, scrub = false;
 };
 
-Json HealthToJson(const admin::ClusterReport& report, const admin::Health& health) {
-  Json json{
-      {"health", admin::LevelName(health.level)}, {"problems", health.problems}, {"leader", health.leader}};
-  json["mds"] = Json::array();
-  for (const auto& m : report.mds)
-    json["mds"].push_back({{"address", m.address}, {"answers", m.answers.ok()}, {"leads", m.leads}});
-  json["metaservers"] = Json::array();
-  for (const auto& m : report.topology.metaserver()) {
-    const auto reply = report.metaservers.find(m.metaserver_id());
-    const bool up = reply != report.metaservers.end() && reply->second.has_value();
-    uint32_t leaders = 0;
-    if (up) {
-      for (const auto& replica : reply->second->status()) leaders += replica.leads();
+struct StopArgs : MdsArgs {
+  std::vector<std::string> servers;
+};
+
+struct DoctorArgs : MdsArgs {
+  std::string mount_point, bundle;
+};
+
+// Prints one line per check, and then the findings, most severe first.
+void PrintChecks(const std::vector<admin::HealthCheck>& checks) {
+  constexpr size_t kMaxFindingsPerCheck = 10;
+  Table table(std::vector<Table::Column>(3), 2);
+  for (const admin::HealthCheck& check : checks)
+    table.AddRow(admin::SeverityName(check.severity()), check.name,
+                 check.evidence.empty() ? "needs an MDS leader" : check.evidence);
+  table.Print();
+  std::vector<admin::HealthCheck> sorted = checks;
+  std::ranges::stable_sort(sorted, std::greater(), &admin::HealthCheck::severity);
+  for (const admin::HealthCheck& check : sorted) {
+    for (size_t i = 0; i < std::min(check.findings.size(), kMaxFindingsPerCheck); ++i) {
+      const admin::Finding& f = check.findings[i];
+      Print("\n{} ({}): {}\n  cause: {}\n  next:  {}\n", admin::SeverityName(f.severity), check.name,
+            f.object, f.cause, f.action);
     }
-    json["metaservers"].push_back({{"id", m.metaserver_id()},
-                                   {"address", m.address()},
-                                   {"answers", up},
-                                   {"replicas", up ? reply->second->status_size() : 0},
-                                   {"leads", leaders}});
+    if (check.findings.size() > kMaxFindingsPerCheck)
+      Print("\n{} more of {}; --json lists all\n", check.findings.size() - kMaxFindingsPerCheck, check.name);
   }
-  json["copysets"] = {{"all", report.copysets.copyset_size()},
-                      {"led", health.copysets_with_leader},
-                      {"whole", health.copysets_fully_replicated}};
-  json["file_systems"] = Json::array();
-  for (const auto& fs : report.file_systems.fs()) {
-    json["file_systems"].push_back({{"name", fs.fs_name()},
-                                    {"id", fs.fs_id()},
-                                    {"ready", fs.state() == proto::FS_INITED},
-                                    {"mounts", fs.mount_num()}});
-  }
-  return json;
 }
 
 void PrintHealth(const admin::ClusterReport& report, const admin::Health& health) {
   Print("{}\n", admin::LevelName(health.level));
-  for (const std::string& problem : health.problems) Print("  ! {}\n", problem);
-  Table summary = Table::Properties();
-  const auto mds_up = std::ranges::count_if(report.mds, [](const auto& m) { return m.answers.ok(); });
-  summary.AddRow("mds", fmt::format("{} of {} up, {}", mds_up, report.mds.size(),
-                                    health.leader.empty() ? "no leader" : "leader " + health.leader));
-  if (health.leader.empty()) return summary.Print();
-  summary.AddRow("metaservers",
-                 fmt::format("{} of {} up", health.metaservers_up, report.topology.metaserver_size()));
-  summary.AddRow("copysets", fmt::format("{} total, {} with a leader, {} fully replicated",
-                                         report.copysets.copyset_size(), health.copysets_with_leader,
-                                         health.copysets_fully_replicated));
-  summary.AddRow("file systems", report.file_systems.fs_size());
-  summary.Print();
-  Table file_systems = Table::Properties(2);
+  PrintChecks(health.checks);
+  if (report.file_systems.fs().empty()) return;
+  Table table({{"FILE SYSTEM"}, {"STATE"}, {"USED", Table::kRight}, {"MOUNTS", Table::kRight}, {"DATA"}});
   for (const auto& fs : report.file_systems.fs()) {
-    file_systems.AddRow(fs.fs_name(), fmt::format("{}, {}, data in {}", FsStateName(fs),
-                                                  CountOf(fs.mount_num(), "mount"), fs::DataStoreText(fs)));
+    const auto usage = report.UsageOf(fs.fs_id());
+    table.AddRow(fs.fs_name(), admin::FsStateName(fs), usage ? config::RoundedSize(usage->bytes()) : "?",
+                 fs.mount_num(), fs::DataStoreText(fs));
   }
-  file_systems.Print();
-}
-
-// Returns, for example, "add a replica on metaserver 4, remove the replica on metaserver 2".
-std::string OperatorGoal(const proto::OperatorState& op) {
-  std::vector<std::string> parts;
-  // The low 32 bits of a replica ID are the ID of its metaserver.
-  if (op.add_replica() != 0)
-    parts.push_back(fmt::format("add a replica on metaserver {}", static_cast<uint32_t>(op.add_replica())));
-  if (op.remove_replica() != 0)
-    parts.push_back(
-        fmt::format("remove the replica on metaserver {}", static_cast<uint32_t>(op.remove_replica())));
-  if (op.lead_metaserver() != 0)
-    parts.push_back(fmt::format("transfer leadership to metaserver {}", op.lead_metaserver()));
-  return fmt::format("{}", fmt::join(parts, ", "));
-}
-
-Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
-  Json json{{"grace_period_left_ms", r.grace_period_left_ms()},
-            {"operators", Json::array()},
-            {"events", Json::array()}};
-  for (const auto& op : r.operator_()) {
-    json["operators"].push_back({{"copyset", op.copyset_id()},
-                                 {"scheduler", op.scheduler()},
-                                 {"reason", op.reason()},
-                                 {"add_replica", op.add_replica()},
-                                 {"remove_replica", op.remove_replica()},
-                                 {"lead_metaserver", op.lead_metaserver()},
-                                 {"step", op.step()},
-                                 {"step_at", op.step_at()},
-                                 {"age_ms", op.age_ms()},
-                                 {"left_ms", op.left_ms()}});
-  }
-  for (const auto& e : r.event())
-    json["events"].push_back({{"age_ms", e.age_ms()}, {"warning", e.warning()}, {"text", e.text()}});
-  return json;
+  Print("\n{}", table.ToString());
 }
 
 void PrintOperators(const proto::GetOperatorsResponse& r) {
@@ -115,7 +69,7 @@ void PrintOperators(const proto::GetOperatorsResponse& r) {
   Print("operators in progress: {}\n", r.operator__size());
   for (const auto& op : r.operator_()) {
     Print("  copyset {}, {} scheduler: {}\n    reason: {}\n", op.copyset_id(), op.scheduler(),
-          OperatorGoal(op), op.reason());
+          admin::OperatorGoal(op), op.reason());
     Print("    next step: {} ({}); started {} ago, times out in {}\n", op.step().empty() ? "none" : op.step(),
           op.step_at() == 0 ? "no metaserver can run it now" : fmt::format("on metaserver {}", op.step_at()),
           RoundedMilliseconds(op.age_ms()), RoundedMilliseconds(op.left_ms()));
@@ -131,35 +85,122 @@ Result<int> RunStatus(const StatusArgs& args) {
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
   if (args.operators) {
     ASSIGN_OR_RETURN(const auto operators, admin::ListOperators(cluster));
-    args.json ? PrintJson(OperatorsToJson(operators)) : PrintOperators(operators);
+    args.json ? PrintJson(admin::OperatorsToJson(operators)) : PrintOperators(operators);
     return kExitOk;
   }
-  ASSIGN_OR_RETURN(const admin::ClusterReport report, admin::CollectClusterReport(cluster));
-  const admin::Health health = admin::EvaluateHealth(report);
-  args.json ? PrintJson(HealthToJson(report, health)) : PrintHealth(report, health);
+  std::optional<ProgressLine> progress(std::in_place, args.scrub ? "scrubbing" : "querying the servers");
+  ASSIGN_OR_RETURN(const admin::ClusterReport report,
+                   admin::CollectClusterReport(
+                       cluster, args.scrub ? admin::Verification::kScrub : admin::Verification::kReplicas));
+  admin::NamespaceInspector inspector(cluster, report);
+  const admin::Health health =
+      admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector));
+  progress.reset();
+  args.json ? PrintJson(admin::StatusToJson(report, health)) : PrintHealth(report, health);
   return health.level == admin::Health::kHealthy    ? kExitOk
          : health.level == admin::Health::kDegraded ? kExitDegraded
                                                     : kExitErrorsLeft;
+}
+
+Result<int> RunOkToStop(const StopArgs& args) {
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
+  ASSIGN_OR_RETURN(const auto report, admin::CollectClusterReport(cluster, admin::Verification::kReplicas));
+  ASSIGN_OR_RETURN(const admin::StopVerdict verdict, admin::EvaluateStop(report, args.servers));
+  const bool ok = verdict.obstacles.empty();
+  std::string text =
+      fmt::format("{} {}", ok ? "ok to stop" : "do not stop", fmt::join(verdict.servers, ", "));
+  for (const std::string& obstacle : verdict.obstacles) text += "\n  " + obstacle;
+  PrintResult(args.json, {{"ok", ok}, {"servers", verdict.servers}, {"obstacles", verdict.obstacles}}, text);
+  return ok ? kExitOk : kExitDegraded;
+}
+
+Result<int> RunDoctor(const DoctorArgs& args) {
+  std::optional<ProgressLine> progress(std::in_place, "examining");
+  ASSIGN_OR_RETURN(admin::Diagnosis diagnosis, admin::Diagnose(args.mount_point, args.cluster));
+  progress.reset();
+  Json json{{"version", CURVEFS_VERSION}, {"checks", admin::ChecksToJson(diagnosis.checks)}};
+  if (!args.json) PrintChecks(diagnosis.checks);
+  if (!args.bundle.empty()) {
+    diagnosis.files["doctor.json"] = json.dump(2, ' ', false, Json::error_handler_t::replace) + "\n";
+    RETURN_IF_ERROR(admin::WriteSupportBundle(args.bundle, diagnosis.files));
+    json["bundle"] = args.bundle;
+  }
+  PrintResult(
+      args.json, json,
+      args.bundle.empty()
+          ? "\nTo write a support bundle, add --bundle FILE.tar.gz."
+          : fmt::format("\nWrote {}. It has no credentials or file data, but it has host names and paths.",
+                        args.bundle));
+  const admin::Severity worst =
+      std::ranges::max_element(diagnosis.checks, {}, &admin::HealthCheck::severity)->severity();
+  return worst == admin::Severity::kError   ? kExitErrorsLeft
+         : worst > admin::Severity::kNotice ? kExitDegraded
+                                            : kExitOk;
 }
 
 }  // namespace
 
 void AddStatusCommand(Command& parent) {
   auto args = std::make_shared<StatusArgs>();
-  Command& command = parent.AddCommand("status", "Show the health of a cluster");
+  Command& command = parent.AddCommand("status", "Check the health of a cluster");
   command.SetDescription(
-      "Exit codes: 0 healthy; 1 degraded (a server or a replica is down, but the cluster works); 4 broken "
-      "(the MDS or a copyset has no leader); 8 no MDS is reachable; 16 usage error.");
-  command.AddFlag(
-      "--operators", &args->operators,
-      "Instead of the health, show the replica moves and leadership transfers that are in progress, "
-      "and the MDS's recent scheduling decisions with their reasons.");
+      "Runs named checks, and shows the cause and the next step for each problem.\n\n"
+      "Exit codes: 0 healthy; 1 degraded (the cluster works, but needs attention); 4 broken (requests fail, "
+      "or replicas "
+      "differ); 8 no MDS is reachable; 16 usage error.");
+  command.AddFlag("--scrub", &args->scrub,
+                  "Compare the replicas of all copysets now, and wait for that until --timeout.");
+  command
+      .AddFlag("--operators", &args->operators,
+               "Instead of the health, show the replica moves and leadership transfers that are in progress, "
+               "and the MDS's recent scheduling decisions with their reasons.")
+      .Excludes("--scrub");
   AddMdsOptions(command, args.get());
   AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs status --mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300");
   command.AddExample("curvefs status --operators --mds 10.0.0.1:8300",
                      "Show which replicas are moving, and why.");
   command.SetActionWithExitCode([args] { return RunStatus(*args); });
+}
+
+void AddOkToStopCommand(Command& parent) {
+  auto args = std::make_shared<StopArgs>();
+  Command& command =
+      parent.AddCommand("ok-to-stop", "Check whether servers can be stopped without an outage");
+  command.SetDescription(
+      "Every copyset must retain a majority of replicas that follow their leader, and one MDS must remain. "
+      "The command "
+      "does not consider etcd.\n\nExit codes: 0 yes; 1 no; 8 the check failed; 16 usage error.");
+  command
+      .AddPositional(
+          "SERVER", &args->servers,
+          "The ID or address of a metaserver, the address of an MDS, or the name or address of a machine. "
+          "Several are evaluated together.")
+      .Required()
+      .Repeated();
+  AddMdsOptions(command, args.get());
+  AddClusterNameOption(command, &args->cluster.name);
+  command.AddExample("curvefs ok-to-stop host2 && ssh host2 reboot");
+  command.SetActionWithExitCode([args] { return RunOkToStop(*args); });
+}
+
+void AddDoctorCommand(Command& parent) {
+  auto args = std::make_shared<DoctorArgs>();
+  Command& command =
+      parent.AddCommand("doctor", "Check this machine and a mount, and write a support bundle");
+  command.SetDescription(
+      "Checks the kernel, FUSE and the clock. With MNT, also checks the mount, its metadata and its data "
+      "store. For a "
+      "cluster mount, or with --mds, also checks the network and the cluster.\n\n"
+      "Exit codes: 0 no problem; 1 warnings; 4 errors; 8 the check failed; 16 usage error.");
+  command.AddPositional("MNT", &args->mount_point, "A mount point.");
+  command.AddOption("--bundle", "FILE", &args->bundle,
+                    "Write the results, the settings, the counters and the end of the mount's log to a new "
+                    ".tar.gz file, without secrets.");
+  AddMdsOptions(command, args.get());
+  AddClusterNameOption(command, &args->cluster.name);
+  command.AddExample("curvefs doctor /mnt --bundle support.tar.gz");
+  command.SetActionWithExitCode([args] { return RunDoctor(*args); });
 }
 
 }  // namespace curvefs::cli

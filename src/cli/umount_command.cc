@@ -1,11 +1,11 @@
-#include <unistd.h>
-
+#include <algorithm>
 #include <cstdio>
 #include <memory>
 #include <string>
 
 #include "base/format.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "config/values.h"
 #include "mount/unmount.h"
 
@@ -17,41 +17,25 @@ struct UmountArgs {
   mount::UnmountOptions options;
 };
 
-// Explains a long wait on standard error: in place on a terminal, and otherwise with occasional lines.
-class UnmountProgressPrinter {
- public:
-  ~UnmountProgressPrinter() {
-    if (terminal_ && !last_text_.empty()) std::fputc('\n', stderr);
-  }
-
-  void Update(const mount::UnmountProgress& progress) {
-    constexpr auto kInitialDelay = std::chrono::seconds(5);
-    constexpr auto kLineInterval = std::chrono::seconds(30);
-    const SteadyTime now = Clock::System().Steady();
-    if (now - start_ < kInitialDelay) return;
-    if (!terminal_ && !last_text_.empty() && now - last_printed_ < kLineInterval) return;
-    const std::string text =
-        progress.pending_objects == 0
-            ? fmt::format("waiting for process {} to store its data", progress.pid)
-            : fmt::format(
-                  "waiting for uploads: {} objects, {} (to leave them for the next mount: kill -USR1 {})",
-                  progress.pending_objects, config::RoundedSize(progress.pending_bytes), progress.pid);
-    if (text == last_text_) return;
-    std::fprintf(stderr, terminal_ ? "\r\033[Kcurvefs umount: %s" : "curvefs umount: %s\n", text.c_str());
-    last_printed_ = now;
-    last_text_ = text;
-  }
-
- private:
-  const SteadyTime start_ = Clock::System().Steady();
-  const bool terminal_ = ::isatty(STDERR_FILENO) == 1;
-  SteadyTime last_printed_{};
-  std::string last_text_;
-};
-
 Status RunUmount(UmountArgs args) {
-  UnmountProgressPrinter printer;
-  args.options.progress = [&](const mount::UnmountProgress& progress) { printer.Update(progress); };
+  std::optional<ProgressLine> line;
+  uint64_t most_bytes = 0;
+  args.options.progress = [&](const mount::UnmountProgress& progress) {
+    if (!line) line.emplace(fmt::format("waiting for process {} to store its data", progress.pid));
+    if (progress.pending_objects == 0) return;
+    if (most_bytes == 0) {
+      line->Clear();
+      std::fputs(
+          fmt::format("curvefs umount: waiting for uploads: {} objects, {} (to leave them for the next "
+                      "mount: kill -USR1 {})\n",
+                      progress.pending_objects, config::RoundedSize(progress.pending_bytes), progress.pid)
+              .c_str(),
+          stderr);
+      line->SetActivity("uploading");
+    }
+    most_bytes = std::max({most_bytes, progress.pending_bytes, uint64_t{1}});
+    line->ShowCount(most_bytes - progress.pending_bytes, most_bytes, "bytes");
+  };
   return mount::Unmount(args.mount_point, args.options);
 }
 

@@ -29,21 +29,17 @@ struct WarmupTotals {
   bool has_invalid_path = false;
 };
 
-std::string WarmupProgressText(const fs::ControlFields& fields) {
-  constexpr uint64_t kBarWidth = 30;
-  const auto counter = [&](const char* name) { return fs::FieldOr<uint64_t>(fields, name, 0); };
-  const uint64_t objects = counter("objects"), done = counter("done");
-  const std::string bar(objects == 0 ? 0 : std::min(done, objects) * kBarWidth / objects, '#');
-  return fmt::format("[{:{}}] {} of {} objects, {} files, {}", bar, kBarWidth, done, objects,
-                     counter("files"), config::RoundedSize(counter("bytes")));
-}
-
 // Sends the paths to their mounts in batches. An invalid path is reported and skipped.
 Status SendWarmupRequests(const WarmupArgs& args, WarmupTotals* totals) {
   std::map<std::string, std::vector<uint64_t>> inodes_by_mount;
-  ProgressLine progress;
+  std::optional<ProgressLine> progress;
+  if (!args.quiet) progress.emplace(args.check ? "checking" : args.evict ? "evicting" : "downloading");
   const auto show_progress = [&](const fs::ControlFields& fields) {
-    if (!args.quiet && !args.json) progress.Show(WarmupProgressText(fields));
+    const auto counter = [&](const char* name) { return fs::FieldOr<uint64_t>(fields, name, 0); };
+    if (progress)
+      progress->ShowCount(
+          totals->counters["objects"] + counter("done"),
+          totals->counters["objects"] + std::max(counter("objects"), counter("expected_objects")), "objects");
   };
   const auto flush = [&](const std::string& mount_point) -> Status {
     std::vector<uint64_t> inodes;
@@ -123,7 +119,7 @@ void AddWarmupCommand(Command& parent) {
       .Excludes("--check");
   command.AddOption("--threads", "N", &args->threads, "Number of concurrent downloads.")
       .InRange(1, fs::kMaxWarmupThreads);
-  command.AddFlag("-q,--quiet", &args->quiet, "Do not show a progress bar.");
+  command.AddFlag("-q,--quiet", &args->quiet, "Do not show the progress.");
   AddJsonFlag(command, &args->json);
   command.AddExample("curvefs warmup /mnt/dataset");
   command.AddExample("curvefs warmup --check /mnt");

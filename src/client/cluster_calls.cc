@@ -4,7 +4,9 @@
 #include <random>
 #include <utility>
 
+#include "base/bytes.h"
 #include "client/rpc/pause.h"
+#include "net/token.h"
 
 namespace curvefs::client {
 
@@ -37,6 +39,9 @@ Status StatusOnly(const Result<Response>& response) {
 }
 
 }  // namespace
+
+ClusterCalls::ClusterCalls(Find find, std::string_view token)
+    : find_(std::move(find)), principal_(token.empty() ? 0 : GetBe(net::TokenHash(token).data(), 8)) {}
 
 Status ClusterCalls::Get(const meta::TransactionId& id, std::string_view key, std::string* value,
                          meta::LockedBy* by) {
@@ -105,6 +110,26 @@ Result<meta::Decision> ClusterCalls::Resolve(PartitionId coordinator, const meta
 }
 
 Status ClusterCalls::Forget(PartitionId coordinator, const meta::TransactionId& id) {
+  constexpr size_t kMaxQueued = 1'000;
+  if (const MutexLock lock(mu_); completed_.size() < kMaxQueued) {
+    completed_.emplace_back(coordinator, id);
+    return {};
+  }
+  return ForgetNow(coordinator, id);
+}
+
+void ClusterCalls::SendForgets() {
+  std::vector<std::pair<PartitionId, meta::TransactionId>> completed;
+  {
+    const MutexLock lock(mu_);
+    completed.swap(completed_);
+  }
+  for (const auto& [coordinator, id] : completed) {
+    if (!ForgetNow(coordinator, id).ok()) return;
+  }
+}
+
+Status ClusterCalls::ForgetNow(PartitionId coordinator, const meta::TransactionId& id) {
   return StatusOnly(MutateAt<proto::ForgetTransactionResponse>(
       find_, MetaCall::kForgetTransaction, MakeRequest<proto::ForgetTransactionRequest>(coordinator, id)));
 }
@@ -112,7 +137,7 @@ Status ClusterCalls::Forget(PartitionId coordinator, const meta::TransactionId& 
 meta::TransactionId ClusterCalls::NewId() {
   std::random_device random;
   auto word = [&] { return uint64_t{random()} << 32 | random(); };
-  const uint64_t high = word();
+  const uint64_t high = principal_ != 0 ? principal_ : word();  // A subtree token may use no other ids.
   return {high, word()};
 }
 
@@ -139,7 +164,7 @@ Result<size_t> ClusterCalls::FinishAbandoned(PartitionId partition, Duration old
     ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(decision.transaction()));
     for (const uint32_t p : decision.participant())
       RETURN_IF_ERROR(Finish(PartitionId(p), id, decision.committed()));
-    RETURN_IF_ERROR(Forget(partition, id));
+    RETURN_IF_ERROR(ForgetNow(partition, id));
   }
   return static_cast<size_t>(abandoned.intent_size() + abandoned.decision_size());
 }

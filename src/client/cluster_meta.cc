@@ -6,13 +6,19 @@
 #include <variant>
 
 #include "base/format.h"
+#include "base/log.h"
+#include "client/request_context.h"
+#include "meta/keys.h"
 
 namespace curvefs::client {
 namespace {
 
 constexpr Duration kMaintenanceInterval = std::chrono::seconds(10);
 constexpr Duration kPartitionDiscoveryInterval = std::chrono::minutes(1);
+constexpr Duration kBusyPartitionDiscoveryInterval = std::chrono::seconds(4);
 constexpr Duration kPackScanInterval = std::chrono::minutes(1);
+constexpr Duration kUsageTimeout = std::chrono::seconds(3);  // Longer than a failover.
+constexpr Duration kPartitionProbeTimeout = std::chrono::seconds(10);
 constexpr size_t kInodesPerRequest = 1'000;
 constexpr int kMaxLookupRetries = 100;  // For a name that is replaced continuously.
 
@@ -71,9 +77,32 @@ uint64_t ClusterMeta::LostWriteCount() {
   return router_.LostOperations();
 }
 
+Result<MetaUsage> ClusterMeta::UsageOf(PartitionId partition) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+  RETURN_IF_ERROR(session->meta->delegations().Flush());
+  return session->meta->UsageOf(partition);
+}
+
+// df(1) must work although a partition is lost, so it counts such a partition with its last known usage.
 Result<MetaUsage> ClusterMeta::Usage() {
-  RETURN_IF_ERROR(router_.FlushDelegated());
-  return limits_.FetchUsage();
+  for (const auto& [id, session] : router_.OpenSessions()) session->meta->delegations().StartFlush();
+  MetaUsage sum;
+  for (const Routes::Partition& p : router_.Partitions()) {
+    std::optional<MetadataTimeLimit> limit;
+    if (p.id != PartitionId(0) && !MetadataTimeLimit::Remaining()) limit.emplace(kUsageTimeout);
+    const Result<MetaUsage> usage = UsageOf(p.id);
+    if (!usage && !limit) return usage;
+    const MutexLock lock(usage_mu_);
+    KnownUsage& known = known_usage_[p.id];
+    if (usage) known = {*usage, false};
+    if (!usage && !std::exchange(known.outdated, true)) {
+      LogWarning("a partition is unavailable, so the reported usage may be wrong; see 'curvefs status'",
+                 {{"partition", p.id}, {"copyset", p.copyset}, {"error", usage.error()}});
+    }
+    sum.inodes += known.usage.inodes;
+    sum.bytes += known.usage.bytes;
+  }
+  return sum;
 }
 
 Result<Layout> ClusterMeta::FetchLayout() {
@@ -87,17 +116,21 @@ Result<Layout> ClusterMeta::FetchLayout() {
                             layout.error().message()));
   }
   context_.chunk_size = layout->chunk_size;
+  original_fs_ = FsId(response.original_fs_id());
   return layout;
 }
 
 void ClusterMeta::RunMaintenance() {
   const SteadyTime now = Clock::System().Steady();
-  if (maintained_at_ != SteadyTime() && now - maintained_at_ < kMaintenanceInterval) return;
-  maintained_at_ = now;
-  if (now - routes_refreshed_at_ > kPartitionDiscoveryInterval) {
+  // A mount that creates directories must soon learn about new and crowded partitions.
+  if (now - routes_refreshed_at_ > kPartitionDiscoveryInterval ||
+      (now - routes_refreshed_at_ > kBusyPartitionDiscoveryInterval && router_.TakePlacements() > 0)) {
     routes_refreshed_at_ = now;
     (void)router_.RefreshRoutes();
   }
+  transactions_.ForgetCompleted();
+  if (maintained_at_ != SteadyTime() && now - maintained_at_ < kMaintenanceInterval) return;
+  maintained_at_ = now;
   transactions_.FinishAbandoned();
 }
 
@@ -186,26 +219,49 @@ Result<std::vector<meta::DirEntry>> ClusterMeta::Run(const meta::ReadDirOp& op) 
 }
 
 Result<meta::Inode> ClusterMeta::Run(const meta::CreateOp& op) {
-  return CreateIn(S_ISDIR(op.mode) ? router_.PartitionForDirectory(op.parent) : PartitionOf(op.parent), op);
+  if (!S_ISDIR(op.mode)) {
+    router_.NoteFile();
+    return Route(op);
+  }
+  auto dir = CreateIn(router_.PartitionForDirectory(op.parent), op);
+  if (dir) router_.NoteNewDirectory(dir->id);
+  return dir;
 }
 
+// The kernel has just looked up the directory and the name, so both are normally in the lease cache.
+Status ClusterMeta::GuessEntry(InodeId dir, std::string_view name, const meta::Inode* child,
+                               meta::Guesses* guesses) {
+  ASSIGN_OR_RETURN(const meta::Inode parent, GetInode(dir));
+  (*guesses)[meta::InodeKey(context_.fs, dir)] = meta::EncodeInode(parent);
+  auto& dentry =
+      (*guesses)[meta::DentryKey(context_.fs, dir, meta::NameHash(context_.hash_seed, name), name)];
+  if (child == nullptr) return {};
+  dentry = meta::EncodeDentry({child->id, child->mode >> 12});
+  (*guesses)[meta::InodeKey(context_.fs, child->id)] = meta::EncodeInode(*child);
+  return {};
+}
+
+// Only the coordinator of a transaction checks quotas atomically, so it is the partition of the new inode.
 Result<meta::Inode> ClusterMeta::CreateRemote(const meta::CreateOp& request, PartitionId partition) {
+  meta::Guesses guesses;
+  RETURN_IF_ERROR(GuessEntry(request.parent, request.name, nullptr, &guesses));
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+  ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, request.mode));
+  guesses[meta::InodeKey(context_.fs, reserved.id)] = meta::EncodeInode(reserved);
   meta::CreateOp op = request;
-  ASSIGN_OR_RETURN(op.reserved, session->meta->Reserve(partition, request.mode));
-  auto created = transactions_.Run(PartitionOf(request.parent), op);
+  op.reserved = reserved.id;
+  auto created = transactions_.Run(partition, op, std::move(guesses));
   session->meta->NoteClosed(op.reserved);
   return created;
 }
 
 Result<meta::Inode> ClusterMeta::CreateIn(PartitionId partition, const meta::CreateOp& request) {
-  RETURN_IF_ERROR(limits_.Charge(1, 0));
   if (partition != PartitionOf(request.parent)) return CreateRemote(request, partition);
   return Route(request);
 }
 
 Result<meta::Inode> ClusterMeta::CreateOpen(const meta::CreateOp& request) {
-  RETURN_IF_ERROR(limits_.Charge(1, 0));
+  router_.NoteFile();
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
   return session->meta->CreateOpen(request);
 }
@@ -213,7 +269,7 @@ Result<meta::Inode> ClusterMeta::CreateOpen(const meta::CreateOp& request) {
 Result<meta::Inode> ClusterMeta::Run(const meta::LinkOp& op) {
   if (PartitionOf(op.inode) == PartitionOf(op.parent)) return Route(op);
   if (const auto session = router_.SessionFor(op.parent); !session) return Fail(session.error());
-  return transactions_.Run(PartitionOf(op.parent), op);
+  return transactions_.Run(PartitionOf(op.inode), op);
 }
 
 Result<InodeId> ClusterMeta::TrashFor(InodeId dir, InodeId trash) {
@@ -225,15 +281,24 @@ Result<meta::RenameReply> ClusterMeta::Run(const meta::RenameOp& request) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
   meta::RenameOp op = request;
   ASSIGN_OR_RETURN(op.trash, TrashFor(request.new_parent, request.trash));
-  auto moved = session->meta->Execute(op);
-  if (moved || moved.error().code() != Code::kWrongPartition) return moved;
+  ASSIGN_OR_RETURN(const CopysetSessionPtr target_session, router_.SessionFor(request.new_parent));
+  if (target_session == session) {
+    auto moved = session->meta->Execute(op);
+    if (moved || moved.error().code() != Code::kWrongPartition) return moved;
+  }
+  ASSIGN_OR_RETURN(const meta::Inode source, Lookup(request.parent, request.name));
+  const auto target = Lookup(request.new_parent, request.new_name);
+  meta::Guesses guesses;
+  RETURN_IF_ERROR(GuessEntry(request.parent, request.name, &source, &guesses));
+  RETURN_IF_ERROR(GuessEntry(request.new_parent, request.new_name, target ? &*target : nullptr, &guesses));
   const bool whiteout =
       request.kind == meta::RenameKind::kWhiteout || request.kind == meta::RenameKind::kWhiteoutNoReplace;
   if (whiteout) {
-    RETURN_IF_ERROR(limits_.Charge(1, 0));
-    ASSIGN_OR_RETURN(op.whiteout, session->meta->Reserve(PartitionOf(request.parent), S_IFCHR));
+    ASSIGN_OR_RETURN(const meta::Inode reserved,
+                     session->meta->Reserve(PartitionOf(request.parent), S_IFCHR));
+    op.whiteout = reserved.id;
   }
-  moved = transactions_.Run(PartitionOf(request.parent), op);
+  auto moved = transactions_.Run(PartitionOf(source.id), op, std::move(guesses));
   if (whiteout) session->meta->NoteClosed(op.whiteout);
   return moved;
 }
@@ -257,7 +322,7 @@ bool ClusterMeta::IsDelegated(InodeId inode) {
 
 bool ClusterMeta::DeferData(InodeId file, std::optional<uint64_t> version) {
   // With a limit, close(2) must be able to report that the data does not fit.
-  if (limits_.Get().any()) return false;
+  if (limits().any()) return false;
   const auto session = router_.SessionFor(file);
   return session && (*session)->meta->delegations().DeferData(file, version);
 }
@@ -291,6 +356,10 @@ Result<std::optional<meta::FileLock>> ClusterMeta::LockConflict(InodeId inode, c
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
   return session->meta->LockConflict(inode, wanted);
 }
+Result<std::vector<ListedLock>> ClusterMeta::ListLocks(InodeId inode) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
+  return session->meta->ListLocks(inode);
+}
 bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto session = router_.SessionFor(inode);
   return session && (*session)->meta->HoldsLock(inode, which);
@@ -310,12 +379,9 @@ bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const met
 Result<std::vector<Result<meta::AppendReply>>> ClusterMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
   if (requests.empty()) return std::vector<Result<meta::AppendReply>>();
-  uint64_t bytes = 0;
   for (const auto& r : requests) {
     if (PartitionOf(r.inode) != PartitionOf(requests.front().inode)) return Fail(Code::kCrossDevice);
-    for (const meta::ChunkRecord& record : r.records) bytes += record.is_zeros() ? 0 : record.len;
   }
-  RETURN_IF_ERROR(limits_.Charge(0, bytes));
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(requests.front().inode));
   return session->meta->AppendChunks(requests);
 }
@@ -331,7 +397,7 @@ Result<std::vector<Status>> ClusterMeta::ReplaceChunks(const std::vector<meta::R
 
 std::vector<meta::SharedObject> ClusterMeta::NextUnderusedPacks(uint32_t) {
   const SteadyTime now = Clock::System().Steady();
-  if (now < scan_paused_until_) return {};
+  if (repacking_paused_ || now < scan_paused_until_) return {};
   auto partitions = router_.Partitions();
   std::ranges::sort(partitions, {}, &Routes::Partition::id);
   const auto at = std::ranges::find_if(partitions, [&](const auto& p) { return p.id >= scan_partition_; });
@@ -353,28 +419,35 @@ std::vector<meta::SharedObject> ClusterMeta::NextUnderusedPacks(uint32_t) {
 }
 
 Result<meta::CloneReply> ClusterMeta::Run(const meta::CloneRangeOp& op) {
-  if (PartitionOf(op.from) != PartitionOf(op.to)) return Fail(Code::kCrossDevice);
-  return Route(op);
+  if (PartitionOf(op.from) == PartitionOf(op.to) && !op.from_snapshot) return Route(op);
+  ASSIGN_OR_RETURN(const CopysetSessionPtr lender, router_.SessionFor(op.from));
+  ASSIGN_OR_RETURN(const CopysetSessionPtr borrower, router_.SessionFor(op.to));
+  ASSIGN_OR_RETURN(const proto::SharedRange range, lender->meta->LendRange(op));
+  const auto borrowed = borrower->meta->BorrowRange(op, range);
+  if (borrowed) return meta::CloneReply{range.len(), *borrowed};
+  // After any other error, the borrower may have the loans, so they are left to fsck.
+  using enum Code;
+  const Code code = borrowed.error().code();
+  if (code == kQuotaExceeded || code == kNoSpace || code == kNotFound || code == kFileTooBig ||
+      code == kTooBig) {
+    std::vector<ObjectId> loans;
+    for (const std::string& record : range.record())
+      loans.push_back(meta::DecodeChunk(InodeId(), 0, record).value_or(meta::ChunkRecord()).loan);
+    (void)lender->meta->ReturnLoans(PartitionOf(op.from), loans);
+  }
+  // If the target has too many extents to overwrite at once, the kernel copies the bytes instead.
+  return Fail(code == kTooBig ? Status(kCrossDevice) : borrowed.error());
 }
 
-Result<ObjectId> ClusterMeta::AllocateObjectIds(uint32_t n) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(PartitionId(0)));
-  return session->meta->AllocateObjectIds(n);
+Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+  return session->meta->AllocateObjectIds(partition, n);
 }
 
 // ---- Directory usage and quotas
 
-Status ClusterMeta::TrackUsage() {
-  const size_t partitions = router_.partition_count();
-  if (partitions < 2) return {};
-  return {Code::kNotSupported,
-          fmt::format("directory usage and quotas need a file system with one partition, but this one has {} "
-                      "(see 'curvefs fs create --partitions')",
-                      partitions)};
-}
-
 Result<DirUsage> ClusterMeta::UsageBelow(InodeId dir) {
-  RETURN_IF_ERROR(TrackUsage());
+  RETURN_IF_ERROR(router_.FlushDelegated());
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
   ASSIGN_OR_RETURN(const RemoteMeta::UsageAndLimits usage, session->meta->GetDirUsage(dir));
   return usage.below;
@@ -382,24 +455,29 @@ Result<DirUsage> ClusterMeta::UsageBelow(InodeId dir) {
 
 // The ancestors' flags show whether any quota applies, and the ancestors are usually in the lease cache.
 Result<std::vector<Limit>> ClusterMeta::QuotasAbove(InodeId inode) {
-  if (router_.partition_count() > 1) return std::vector<Limit>();
+  std::vector<Limit> quotas;
   InodeId at = inode;
-  for (int i = 0; at && at != kRootInode && i < kMaxAncestorWalk; ++i) {
-    ASSIGN_OR_RETURN(const meta::Inode found, GetInode(at));
-    if ((found.flags & meta::kHasQuota) != 0) {
-      ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-      ASSIGN_OR_RETURN(RemoteMeta::UsageAndLimits usage, session->meta->GetDirUsage(inode));
-      return std::move(usage.limits);
+  for (int i = 0; at && i < kMaxAncestorWalk; ++i) {
+    const auto found = at == kRootInode ? meta::Inode() : GetInode(at);
+    if (!found) return Fail(found.error());
+    // The reply lists all quotas of that copyset, and a subtree token may not ask about an ancestor.
+    const bool has_quota =
+        (found->flags & meta::kHasQuota) != 0 || (at == kRootInode && !quotas.empty() && limits().any());
+    if (has_quota && std::ranges::find(quotas, at, &Limit::dir) == quotas.end()) {
+      ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(at));
+      const auto usage = session->meta->GetDirUsage(PartitionOf(inode) == PartitionOf(at) ? inode : at);
+      if (!usage && usage.error().code() != Code::kAccessDenied) return Fail(usage.error());
+      for (const Limit& limit : usage ? usage->limits : std::vector<Limit>()) {
+        if (std::ranges::find(quotas, limit.dir, &Limit::dir) == quotas.end()) quotas.push_back(limit);
+      }
     }
-    at = found.parent;
+    at = found->parent;
   }
-  return std::vector<Limit>();
+  std::ranges::stable_partition(quotas, [](const Limit& limit) { return limit.dir != kRootInode; });
+  return quotas;
 }
 
 Status ClusterMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
-  // If the file system has gained partitions, a quota that is set now could never be removed.
-  (void)router_.RefreshRoutes();
-  RETURN_IF_ERROR(TrackUsage());
   if (dir == kRootInode) {
     return {Code::kNotSupported,
             "cannot set a quota on the root of a cluster file system; use 'curvefs fs update NAME --capacity "
@@ -414,27 +492,58 @@ Status ClusterMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
   return session->meta->SetQuota(dir, quota);
 }
 
+Result<std::set<CopysetSessionPtr>> ClusterMeta::AllSessions() {
+  (void)router_.RefreshRoutes();  // Without the MDS, the known copysets must do.
+  std::set<CopysetSessionPtr> sessions;
+  for (const Routes::Partition& p : router_.Partitions()) {
+    // The callers are commands that cannot be interrupted, so they must not wait for a lost partition.
+    if (const MetadataTimeLimit limit(kPartitionProbeTimeout); !UsageOf(p.id)) {
+      return Fail(
+          Code::kUnavailable,
+          fmt::format("partition {} in copyset {} is unavailable; see 'curvefs status'", p.id, p.copyset));
+    }
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(p.id));
+    sessions.insert(session);
+  }
+  return sessions;
+}
+
 Result<std::vector<Limit>> ClusterMeta::ListQuotas() {
-  RETURN_IF_ERROR(TrackUsage());
+  ASSIGN_OR_RETURN(const auto sessions, AllSessions());
+  std::vector<Limit> all;
+  for (const CopysetSessionPtr& session : sessions) {
+    ASSIGN_OR_RETURN(const std::vector<Limit> quotas, session->meta->ListQuotas(/*owners=*/false));
+    all.insert(all.end(), quotas.begin(), quotas.end());
+  }
+  std::ranges::sort(all, {}, &Limit::dir);
+  return all;
+}
+
+Result<std::vector<Limit>> ClusterMeta::ListOwners() {
+  RETURN_IF_ERROR(router_.FlushDelegated());
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(kRootInode));
-  return session->meta->ListQuotas();
+  return session->meta->ListQuotas(/*owners=*/true);
 }
 
 Result<std::vector<InodeId>> ClusterMeta::CheckUsage(bool repair) {
-  RETURN_IF_ERROR(TrackUsage());
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(kRootInode));
-  return session->meta->CheckUsage(repair);
+  ASSIGN_OR_RETURN(const auto sessions, AllSessions());
+  std::set<InodeId> all;
+  for (const CopysetSessionPtr& session : sessions) {
+    ASSIGN_OR_RETURN(const std::vector<InodeId> wrong, session->meta->CheckUsage(repair));
+    all.insert(wrong.begin(), wrong.end());
+  }
+  return std::vector(all.begin(), all.end());
 }
 
 std::vector<Limit> ClusterMeta::LimitsAbove(InodeId inode) {
   if (auto quotas = QuotasAbove(inode); quotas && !quotas->empty()) return *std::move(quotas);
-  const meta::Quota limits = limits_.Get();
-  if (!limits.any()) return {};
+  const meta::Quota capacity = limits();
+  if (!capacity.any()) return {};
   auto usage = Usage();
   if (!usage) return {};
   // The root directory does not count toward the inode limit.
   return {{kRootInode,
-           limits,
+           capacity,
            {.files = usage->inodes - std::min<uint64_t>(usage->inodes, 1), .bytes = usage->bytes}}};
 }
 

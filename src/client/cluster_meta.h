@@ -2,21 +2,23 @@
 // copysets.
 //
 // It sends each operation to the copyset that holds its inode or parent directory (PartitionRouter). An
-// operation that needs records from several copysets runs as a transaction (TransactionClient). Directories
-// directly below the root are spread over the partitions; every other inode is created in its parent's
+// operation that needs records from several copysets runs as a transaction (TransactionClient).
+// DirectoryPlacer chooses the partition of a new directory; every other inode is created in its parent's
 // partition. A mutation under a delegation (ADR 0042) is durable after Sync(), and any other when it is
 // acknowledged.
 //
 // Thread-safe, except where a function says otherwise.
 #pragma once
 
+#include <atomic>
+#include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "client/meta_client.h"
 #include "client/partition_router.h"
-#include "client/space_limits.h"
 #include "client/transaction_client.h"
 #include "client/trash_resolver.h"
 
@@ -40,15 +42,24 @@ class ClusterMeta final : public MetaClient {
   Result<Layout> FetchLayout();
   // Sets the directory that is mounted. Call before other threads use this object.
   void SetRoot(InodeId root) { root_ = root; }
-  // Sets the limits of the whole file system; see SpaceLimits.
-  void SetLimits(const meta::Quota& limits) { limits_.Set(limits); }
+  // Sets the limits of the whole file system, which the metaservers enforce.
+  void SetLimits(const meta::Quota& limits) {
+    limit_bytes_ = limits.bytes;
+    limit_inodes_ = limits.inodes;
+  }
   // Returns the clients of all reachable copysets, and opens sessions as needed.
   std::vector<std::shared_ptr<CopysetClient>> Copysets() { return router_.ConnectAll(); }
+  // Leaves the repacking of underused packs to a maintenance service, or resumes it.
+  void PauseRepacking(bool paused) { repacking_paused_ = paused; }
+  const meta::FsContext& context() const { return context_; }
+  void FinishAbandonedTransactions() { transactions_.FinishAbandoned(); }
+  PartitionRouter& router() { return router_; }
   // Discovers new partitions and finishes abandoned transactions. Call it every few seconds from a single
   // thread; most calls do nothing.
   void RunMaintenance();
 
   FsId fs() const override { return context_.fs; }
+  FsId object_fs() const override { return original_fs_ ? original_fs_ : fs(); }  // Valid after FetchLayout.
   InodeId root() const override { return root_; }
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
@@ -64,8 +75,7 @@ class ClusterMeta final : public MetaClient {
   // Scans the partitions in turn, one batch per call, and pauses after a full pass. Call from a single
   // thread.
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
-  // Allocates from partition 0, so that ids are unique in the file system.
-  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override;
 
   Result<meta::Inode> OpenInode(InodeId inode) override;
   void NoteClosed(InodeId inode) override;
@@ -83,6 +93,7 @@ class ClusterMeta final : public MetaClient {
   void WatchLocks(std::function<void(InodeId)> lost) override { router_.WatchLocks(std::move(lost)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
+  Result<std::vector<ListedLock>> ListLocks(InodeId inode) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   Status CheckLocks(InodeId inode) override;
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
@@ -91,9 +102,8 @@ class ClusterMeta final : public MetaClient {
   uint64_t LostWriteCount() override;
   Result<MetaUsage> Usage() override;
 
-  // Directory usage and quotas need a file system with a single partition, and return kNotSupported
-  // otherwise. The copyset tracks them for committed data only, so lengths are not announced.
-  Status TrackUsage() override;
+  // The copysets track the usage of committed data only, so lengths are not announced.
+  Status TrackUsage() override { return {}; }
   bool tracks_usage() const override { return false; }
   Result<DirUsage> UsageBelow(InodeId dir) override;
   Status AnnounceLength(InodeId, uint64_t, bool) override { return {}; }
@@ -102,6 +112,7 @@ class ClusterMeta final : public MetaClient {
   // stores.
   Status SetQuota(InodeId dir, const meta::Quota& quota) override;
   Result<std::vector<Limit>> ListQuotas() override;
+  Result<std::vector<Limit>> ListOwners() override;
   Result<std::vector<InodeId>> CheckUsage(bool repair) override;
   std::string StatsText() override;
 
@@ -120,7 +131,6 @@ class ClusterMeta final : public MetaClient {
   Result<meta::Inode> Run(const meta::CreateOp& op);
   Result<meta::Inode> Run(const meta::LinkOp& op);
   Result<meta::RenameReply> Run(const meta::RenameOp& op);
-  // Returns kCrossDevice for files in different partitions, which cannot share objects.
   Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
   Result<InodeId> TrashFor(InodeId dir, InodeId trash);
   // Creates an inode in a partition other than its parent's.
@@ -128,18 +138,32 @@ class ClusterMeta final : public MetaClient {
   // Fetches the attributes of the entries whose inodes are in other copysets or delegated.
   Status FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated);
   Result<std::vector<Limit>> QuotasAbove(InodeId inode);
+  Result<MetaUsage> UsageOf(PartitionId partition);
+  // Adds the records of a directory and of one of its entries. `child` is null if the name should not exist.
+  Status GuessEntry(InodeId dir, std::string_view name, const meta::Inode* child, meta::Guesses* guesses);
+  meta::Quota limits() const { return {limit_bytes_, limit_inodes_}; }
+  // Returns a session with each copyset.
+  Result<std::set<CopysetSessionPtr>> AllSessions();
 
   meta::FsContext context_;
+  FsId original_fs_;
   InodeId root_ = kRootInode;
   PartitionRouter router_;
   TransactionClient transactions_{router_, context_};
-  SpaceLimits limits_{router_};
+  std::atomic<uint64_t> limit_bytes_{0}, limit_inodes_{0};
   TrashResolver trash_{*this};
+  struct KnownUsage {
+    MetaUsage usage;
+    bool outdated = false;  // The last request failed.
+  };
+  Mutex usage_mu_;
+  std::map<PartitionId, KnownUsage> known_usage_ CURVEFS_GUARDED_BY(usage_mu_);
 
   // Used only by RunMaintenance().
   SteadyTime maintained_at_{};
   SteadyTime routes_refreshed_at_ = Clock::System().Steady();
 
+  std::atomic<bool> repacking_paused_{false};
   // The position of the scan for underused packs.
   PartitionId scan_partition_;
   std::string scan_cursor_;

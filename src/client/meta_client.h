@@ -30,6 +30,8 @@ class NamespaceClient {
   virtual ~NamespaceClient() = default;
 
   virtual FsId fs() const = 0;
+  // The file system id in the names of objects. See meta::SuperBlock.
+  virtual FsId object_fs() const { return fs(); }
   // The directory that is mounted.
   virtual InodeId root() const = 0;
 
@@ -85,7 +87,13 @@ class ExtentClient {
   // Returns the next few packs of which less than half is in use, as candidates for repacking.
   virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
   // Allocates `n` consecutive object ids and returns the first.
-  virtual Result<ObjectId> AllocateObjectIds(uint32_t n) = 0;
+  virtual Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) = 0;
+};
+
+struct ListedLock {
+  meta::FileLock lock;
+  std::string client;              // The description of its session; see proto/client_id.h.
+  std::optional<Duration> waited;  // Set if the lock is only requested.
 };
 
 // Advisory file locks across mounts. The defaults suit a file system with a single mount, where the kernel's
@@ -101,6 +109,8 @@ class LockClient {
   virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId, const meta::FileLock&) {
     return Fail(Code::kNotSupported);
   }
+  // Returns the holders and the waiters of the file's locks, on all mounts.
+  virtual Result<std::vector<ListedLock>> ListLocks(InodeId) { return Fail(Code::kNotSupported); }
   // Returns whether this mount holds a lock on the file that matches the predicate.
   virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
   // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
@@ -153,10 +163,12 @@ class QuotaClient {
   virtual Status AnnounceLength(InodeId file, uint64_t end, bool exactly) = 0;
   // Returns the quotas that apply to an inode, innermost first.
   virtual std::vector<Limit> LimitsAbove(InodeId inode) = 0;
-  // Durably sets a directory's quota, or removes it if it is zero. On the root, where the implementation
-  // allows it, this sets the capacity of the file system.
+  // Durably sets the quota of a directory, a user or a group, or removes it if it is zero. On the root, where
+  // the implementation allows it, this sets the capacity of the file system.
   virtual Status SetQuota(InodeId dir, const meta::Quota& quota) = 0;
   virtual Result<std::vector<Limit>> ListQuotas() = 0;
+  // Returns the users and groups that own inodes or have a quota. See meta/owner_subject.h.
+  virtual Result<std::vector<Limit>> ListOwners() = 0;
   // Recounts the usage of all directories and returns those whose counters were wrong; a long list is
   // truncated. With `repair`, corrects the counters.
   virtual Result<std::vector<InodeId>> CheckUsage(bool repair) = 0;

@@ -22,7 +22,9 @@ constexpr Duration kMinRouteRefreshInterval = std::chrono::seconds(1);
 }  // namespace
 
 PartitionRouter::PartitionRouter(RouterOptions options)
-    : options_(std::move(options)), routes_(options_.routes), next_spread_(std::random_device()()) {}
+    : options_(std::move(options)), routes_(options_.routes), placer_(std::random_device()()) {
+  placer_.SetPartitions(routes_.partitions);
+}
 
 void PartitionRouter::Stop() {
   stopped_ = true;
@@ -98,6 +100,7 @@ bool PartitionRouter::RefreshRoutes() {
   fs_deleted_ = !routes && routes.error().code() == Code::kNotFound;
   if (!routes) return false;
   routes_ = *std::move(routes);
+  placer_.SetPartitions(routes_.partitions);
   return true;
 }
 
@@ -106,19 +109,31 @@ std::vector<Routes::Partition> PartitionRouter::Partitions() {
   return routes_.partitions;
 }
 
+Result<std::vector<Routes::Partition>> PartitionRouter::FetchPartitions() {
+  if (!options_.find) return Partitions();
+  ASSIGN_OR_RETURN(Routes routes, options_.find());
+  return std::move(routes.partitions);
+}
+
 size_t PartitionRouter::partition_count() {
   MutexLock lock(mu_);
   return routes_.partitions.size();
 }
 
 PartitionId PartitionRouter::PartitionForDirectory(InodeId parent) {
+  ++placements_;
   MutexLock lock(mu_);
-  std::vector<PartitionId> growing;
-  for (const Routes::Partition& p : routes_.partitions) {
-    if (p.grows && p.id == PartitionOf(parent) && parent != kRootInode) return p.id;
-    if (p.grows) growing.push_back(p.id);
-  }
-  return growing.empty() ? PartitionOf(parent) : growing[next_spread_++ % growing.size()];
+  return placer_.Place(parent);
+}
+
+void PartitionRouter::NoteNewDirectory(InodeId dir) {
+  MutexLock lock(mu_);
+  placer_.NoteNewDirectory(dir);
+}
+
+void PartitionRouter::NoteFile() {
+  MutexLock lock(mu_);
+  placer_.NoteFile();
 }
 
 Result<CopysetSessionPtr> PartitionRouter::SessionFor(PartitionId partition) {

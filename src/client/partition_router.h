@@ -15,6 +15,7 @@
 #include "base/ids.h"
 #include "base/mutex.h"
 #include "base/status.h"
+#include "client/directory_placer.h"
 #include "client/mds/mds_routes.h"
 #include "client/meta_client.h"
 #include "client/rpc/copyset_client.h"
@@ -59,10 +60,16 @@ class PartitionRouter {
   std::vector<std::shared_ptr<CopysetClient>> ConnectAll();
 
   std::vector<Routes::Partition> Partitions();
+  // Like Partitions, but asks the MDS first. Fails if it does not reply.
+  Result<std::vector<Routes::Partition>> FetchPartitions();
   size_t partition_count();
-  // Chooses the partition for a new subdirectory of `parent`. That is the parent's, unless the parent is the
-  // root or its partition is full. In those cases it rotates among the partitions that accept new inodes.
+  const std::string& token() const { return options_.client.token; }
+  // These call the DirectoryPlacer with the current routes.
   PartitionId PartitionForDirectory(InodeId parent);
+  void NoteNewDirectory(InodeId dir);
+  void NoteFile();
+  // Returns the number of calls to PartitionForDirectory since the last call of this method.
+  uint64_t TakePlacements() { return placements_.exchange(0); }
   // Fetches the routing table, at most once a second. Returns whether it got one.
   bool RefreshRoutes();
 
@@ -92,6 +99,7 @@ class PartitionRouter {
   const RouterOptions options_;
   const SteadyTime created_at_ = Clock::System().Steady();
   std::atomic<bool> stopped_{false};
+  std::atomic<uint64_t> placements_{0};
 
   Mutex lost_lock_mu_;  // Held while `on_lost_lock_` runs.
   std::function<void(InodeId)> on_lost_lock_ CURVEFS_GUARDED_BY(lost_lock_mu_);
@@ -105,7 +113,7 @@ class PartitionRouter {
   Routes routes_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime refreshed_at_ CURVEFS_GUARDED_BY(mu_){};
   bool fs_deleted_ CURVEFS_GUARDED_BY(mu_) = false;  // According to the last refresh.
-  uint64_t next_spread_ CURVEFS_GUARDED_BY(mu_);
+  DirectoryPlacer placer_ CURVEFS_GUARDED_BY(mu_);
   std::map<uint64_t, CopysetSessionPtr> sessions_ CURVEFS_GUARDED_BY(mu_);
 };
 

@@ -39,20 +39,25 @@ class LeaseCachePause {
 TransactionClient::TransactionClient(PartitionRouter& router, const meta::FsContext& context)
     : router_(router),
       context_(context),
-      calls_([this](PartitionId partition) -> Result<std::shared_ptr<CopysetClient>> {
-        ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-        return session->client;
-      }) {}
+      calls_(
+          [this](PartitionId partition) -> Result<std::shared_ptr<CopysetClient>> {
+            ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+            return session->client;
+          },
+          router.token()) {}
 
-Status TransactionClient::RunTransaction(PartitionId coordinator,
+Status TransactionClient::RunTransaction(PartitionId coordinator, meta::Guesses guesses,
                                          const std::function<Status(meta::Txn&)>& evaluate) {
   transactions_.fetch_add(1, std::memory_order_relaxed);
   RETURN_IF_ERROR(router_.FlushDelegated());  // The transaction reads the records from the leaders.
   const LeaseCachePause pause(router_);
-  return meta::RunTransaction(calls_, context_, coordinator, [&](meta::Txn& txn) -> Result<bool> {
-    RETURN_IF_ERROR(evaluate(txn));
-    return txn.moves_directory();
-  });
+  return meta::RunTransaction(
+      calls_, context_, coordinator,
+      [&](meta::Txn& txn) -> Result<bool> {
+        RETURN_IF_ERROR(evaluate(txn));
+        return txn.moves_directory();
+      },
+      std::move(guesses));
 }
 
 Status TransactionClient::WaitForLock(const meta::LockedBy& by, int round) {
@@ -71,6 +76,7 @@ void TransactionClient::FinishAbandoned() {
   for (const Routes::Partition& p : partitions) {
     if (stopped_) return;
     const auto finished = calls_.FinishAbandoned(p.id, kAbandonedAge);
+    if (!finished && finished.error().code() == Code::kAccessDenied) return;  // The token is for a subtree.
     if (!finished && !stopped_) {
       LogWarning("failed to finish abandoned transactions; will retry",
                  {{"partition", p.id}, {"error", finished.error()}});

@@ -30,9 +30,9 @@ class TransactionClient {
 
   // Runs `op` as a transaction that `coordinator` decides. After a conflict, `op` is evaluated again.
   template <typename Op>
-  Result<typename Op::Reply> Run(PartitionId coordinator, const Op& op) {
+  Result<typename Op::Reply> Run(PartitionId coordinator, const Op& op, meta::Guesses guesses = {}) {
     std::optional<typename Op::Reply> reply;
-    RETURN_IF_ERROR(RunTransaction(coordinator, [&](meta::Txn& txn) -> Status {
+    RETURN_IF_ERROR(RunTransaction(coordinator, std::move(guesses), [&](meta::Txn& txn) -> Status {
       reply.reset();
       ASSIGN_OR_RETURN(reply, op.Evaluate(txn));
       return {};
@@ -46,13 +46,16 @@ class TransactionClient {
   // Commits or aborts, in all partitions, the transactions that are so old that their mount must have died.
   // Logs failures.
   void FinishAbandoned();
+  // Deletes the decisions of this mount's completed transactions. Call it about once a second.
+  void ForgetCompleted() { calls_.SendForgets(); }
   // Ends all current and future waits for locks.
   void Stop() { stopped_ = true; }
 
   Counters counters() const { return {transactions_, lock_waits_, calls_.resolved()}; }
 
  private:
-  Status RunTransaction(PartitionId coordinator, const std::function<Status(meta::Txn&)>& evaluate);
+  Status RunTransaction(PartitionId coordinator, meta::Guesses guesses,
+                        const std::function<Status(meta::Txn&)>& evaluate);
 
   PartitionRouter& router_;
   const meta::FsContext& context_;

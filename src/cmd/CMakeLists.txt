@@ -15,7 +15,8 @@ curvefs_program(curvefs-mds SOURCES curvefs_mds_main.cc mds_program.cc shutdown_
                 USES curvefs_config curvefs_mds_process)
 if(CURVEFS_RAFT)
   curvefs_program(curvefs-metaserver
-                  SOURCES curvefs_metaserver_main.cc metaserver_program.cc recover.cc shutdown_signals.cc state_dump.cc
+                  SOURCES curvefs_metaserver_main.cc helper_process.cc metaserver_program.cc recover.cc shutdown_signals.cc
+                          state_dump.cc
                   USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
 endif()
 

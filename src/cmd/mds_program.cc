@@ -85,6 +85,15 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   options.mds.election.lease_time = config.lease_time;
   options.mds.election.periodic_get_time = config.periodic_get_time;
   options.mds.election.get_timeout = config.get_timeout;
+  options.settings = {{"version", CURVEFS_VERSION},
+                      {"--cluster", config.cluster},
+                      {"--session-time", FormatDuration(config.session_time)},
+                      {"--heartbeat-interval", FormatDuration(config.heartbeat_interval)},
+                      {"--unstable-after", FormatDuration(config.unstable_after)},
+                      {"--offline-after", FormatDuration(config.offline_after)},
+                      {"--copyset-records", std::to_string(config.copyset_records)},
+                      {"--master-key-file",
+                       options.mds.master_key ? "key " + options.mds.master_key->Fingerprint() : "none"}};
   return options;
 }
 

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/private_path.h"
+#include "cmd/helper_process.h"
 #include "cmd/recover.h"
 #include "cmd/shutdown_signals.h"
 #include "cmd/state_dump.h"
@@ -64,6 +65,37 @@ net::TlsFiles TlsOf(const config::MetaserverConfig& config) {
   return {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
 }
 
+Result<net::Address> AdvertisedAddress(const config::MetaserverConfig& config, const net::Address& listen) {
+  net::Address address;
+  if (!config.advertise.empty()) {
+    auto parsed = net::ParseAddress(config.advertise);
+    if (!parsed) parsed = net::ParseAddress(config.advertise + ":0");
+    if (!parsed)
+      return Fail(Code::kInvalid,
+                  fmt::format("--advertise: '{}' is not HOST or HOST:PORT", config.advertise));
+    address = *parsed;
+  }
+  const std::string& host = config.advertise.empty() ? listen.host : address.host;
+  if (config.mds.empty() || !net::IsWildcardHost(host)) return address;
+  return Fail(
+      Code::kInvalid,
+      fmt::format("other machines cannot reach this metaserver at {}; give its real address with --advertise",
+                  host));
+}
+
+proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
+  proto::ServerReport report;
+  report.set_certificate_expires_s(net::CertificateExpiry(TlsOf(config)));
+  auto& settings = *report.mutable_settings();
+  settings["version"] = CURVEFS_VERSION;
+  settings["--meta-engine"] = config.meta_engine;
+  settings["--heartbeat"] = FormatDuration(config.heartbeat);
+  settings["--session-timeout"] = FormatDuration(config.session_timeout);
+  settings["--read-lease"] = config.read_lease ? "true" : "false";
+  settings["--clock-drift"] = fmt::format("{}", static_cast<double>(config.clock_drift) / 1000);
+  return report;
+}
+
 Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig& config,
                                                   const EngineParts& engine) {
   metaserver::ServerOptions options;
@@ -72,11 +104,15 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   options.dir = config.dir;
   options.id = config.id;
   ASSIGN_OR_RETURN(options.listen, net::ParseAddress(config.listen));
+  ASSIGN_OR_RETURN(options.advertise, AdvertisedAddress(config, options.listen));
+  options.report = MakeServerReport(config);
+  options.copyset.scrub_interval = config.scrub_interval;
   ASSIGN_OR_RETURN(options.peers, ParseJoin(config.join));
   for (const auto& [id, address] : options.peers) {
     if (options.id == 0 && options.listen.port != 0 && address == options.listen) options.id = id;
   }
   options.cluster = config.cluster;
+  options.has_mds = !config.mds.empty();
   ASSIGN_OR_RETURN(options.tls, net::LoadTls(TlsOf(config)));
   options.loops = config.loops;
   options.tick = config.heartbeat;
@@ -129,7 +165,27 @@ Result<metaserver::MdsOptions> MakeMdsOptions(const config::MetaserverConfig& co
   return options;
 }
 
+// Returns the arguments of the curvefs program that runs the maintenance service.
+std::vector<std::string> MaintenanceArguments(const config::MetaserverConfig& config,
+                                              const std::string& name) {
+  std::vector<std::string> args = {"maintain", "--supervised"};
+  const std::pair<const char*, std::string> options[] = {
+      {"--mds", config.mds},
+      {"--cluster", config.cluster},
+      {"--name", name},
+      {"--workers", std::to_string(config.maintenance_workers)},
+      {"--rate", std::to_string(config.maintenance_rate)},
+      {"--tls-ca", config.tls_ca},
+      {"--tls-cert", config.tls_cert},
+      {"--tls-key", config.tls_key}};
+  for (const auto& [option, value] : options) {
+    if (!value.empty()) args.insert(args.end(), {option, value});
+  }
+  return args;
+}
+
 struct Services {
+  std::unique_ptr<HelperProcess> maintenance;  // Null if it is disabled.
   std::unique_ptr<MetaServer> server;
   std::unique_ptr<metaserver::GrpcService> grpc;
   std::unique_ptr<net::HttpService> http;
@@ -152,6 +208,10 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
     ASSIGN_OR_RETURN(options.rollback.mds, metaserver::MakeMdsWitness(mds));
   }
   ASSIGN_OR_RETURN(s.server, MetaServer::Start(std::move(options)));
+  if (!mds.mds.empty() && config.maintenance) {
+    const std::string name = fmt::format("metaserver {} on {}", s.server->id(), mds.host_name);
+    s.maintenance = std::make_unique<HelperProcess>("curvefs", MaintenanceArguments(config, name));
+  }
   const net::Address& listen = s.server->address();
   std::string addresses = "listen " + listen.ToString() + "\n";
   ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, listen, 1));
@@ -161,17 +221,21 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
   }
   ASSIGN_OR_RETURN(auto http, ServiceAddress(config.http_listen, listen, 2));
   if (http) {
-    MetaServer& server = *s.server;
+    const auto metrics = [server = s.server.get(), helper = s.maintenance.get()] {
+      return server->MetricsText() + (helper != nullptr ? helper->metrics() : std::string());
+    };
     ASSIGN_OR_RETURN(const net::TlsFiles tls, config::MetricsTls(config.metrics_scheme, TlsOf(config)));
-    ASSIGN_OR_RETURN(s.http, net::HttpService::Start(
-                                 http->host, http->port, [&server] { return server.MetricsText(); },
-                                 [] { return std::string("serving\n"); }, tls));
+    ASSIGN_OR_RETURN(s.http, net::HttpService::StartMetrics({*http, tls}, metrics));
     addresses += "http " + net::Address{http->host, static_cast<uint16_t>(s.http->port())}.ToString() + "\n";
   }
   RETURN_IF_ERROR(s.server->WriteLockInfo(addresses));
   if (!mds.mds.empty()) {
+    const net::Address& advertised = s.server->advertised_address();
+    const bool same_host = grpc->host == listen.host || net::IsWildcardHost(grpc->host);
     const std::string grpc_address =
-        net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString();
+        net::Address{same_host ? advertised.host : grpc->host,
+                     static_cast<uint16_t>(s.grpc->port() + (same_host ? advertised.port - listen.port : 0))}
+            .ToString();
     ASSIGN_OR_RETURN(s.heartbeats, metaserver::Heartbeats::Start(std::move(mds), *s.server, grpc_address));
   }
   return s;
@@ -193,6 +257,7 @@ Result<int> ServeMetaserver(const config::OptionValues& flags, const EngineParts
 
   AwaitShutdownSignal();
   LogInfo("metaserver is shutting down", {{"metaserver", s.server->id()}});
+  if (s.maintenance) s.maintenance->Stop();
   s.heartbeats.reset();
   if (s.grpc) s.grpc->SetServing(false);
   s.server->HandOver();

@@ -25,6 +25,7 @@ namespace curvefs::config {
 
 struct MountConfig {
   bool read_only = false;
+  std::string snapshot;
   std::string meta_engine = "memory";
   uint64_t capacity = 0;
   uint64_t inodes = 0;
@@ -68,6 +69,8 @@ struct MountConfig {
   uint64_t s3_upload_limit = 0;
   uint64_t s3_download_limit = 0;
   Duration s3_timeout = std::chrono::seconds(60);
+  std::string metrics;
+  Duration slow_operation = std::chrono::seconds(1);
   std::string log_file;
   std::string log_level = "info";
 
@@ -84,6 +87,7 @@ struct MetaserverConfig {
   std::string dir;
   uint64_t id = 0;
   std::string listen = "127.0.0.1:8200";
+  std::string advertise;
   std::string join;
   std::string grpc_listen;
   std::string http_listen;
@@ -104,6 +108,10 @@ struct MetaserverConfig {
   uint64_t log_cache = 64 << 20;
   uint64_t snapshot_rate = 64 << 20;
   uint64_t client_rate = 0;
+  Duration scrub_interval = std::chrono::hours(6);
+  bool maintenance = true;
+  uint64_t maintenance_workers = 2;
+  uint64_t maintenance_rate = 64 << 20;
   Duration handover = std::chrono::seconds(3);
   std::string log_file = "-";
   std::string log_level = "info";

@@ -69,8 +69,8 @@ std::vector<Option> MakeMdsTable() {
                 "metaservers. Must be greater than --unstable-after."),
            Count("copyset-records", &C::copyset_records, 100, uint64_t{1} << 40,
                  "A copyset is full at this many records; a small file needs three. The MDS then creates "
-                 "another copyset for new directories. A single-partition file system does not grow; the MDS "
-                 "logs a warning."),
+                 "another copyset for new directories. A file system starts to spread at an eighth of this "
+                 "size."),
        }},
       {"Logging",
        {

@@ -15,6 +15,10 @@ std::vector<Option> MakeMetaserverTable() {
                 "directory is initialized. Only one process at a time can use it."),
            Text("listen", &C::listen, "HOST:PORT",
                 "Address for clients, other metaservers and 'curvefs copyset'. Port 0 picks a free port."),
+           Text("advertise", &C::advertise, "HOST[:PORT]",
+                "Address under which the MDS, other metaservers and clients reach --listen. Required with "
+                "--mds if --listen is 0.0.0.0 or [::]. A different port shifts the advertised gRPC port by "
+                "the same amount."),
            Text("grpc-listen", &C::grpc_listen, "HOST:PORT",
                 "Address of the gRPC service, through which the MDS manages this metaserver, or 'off'. "
                 "Defaults to the --listen port plus 1."),
@@ -69,10 +73,24 @@ std::vector<Option> MakeMetaserverTable() {
            Size("meta-memory", &C::meta_memory, 8 * kMiB, kTiB,
                 "Memory for the block cache and write buffers of the rocksdb engine, shared by all copysets. "
                 "Not allowed with the memory engine."),
+           Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
+                "Time between scrubs, which verify that the replicas of a copyset have the same state."),
            Count("client-rate", &C::client_rate, 0, 1'000'000'000,
                  "Maximum requests per second from one mount; 0 means no limit. Further requests are "
                  "delayed, so that one mount cannot starve the others. A mount never has more than 1,024 "
                  "requests in flight."),
+       }},
+      {"Maintenance",
+       {
+           Switch("maintenance", &C::maintenance,
+                  "With --mds, run 'curvefs maintain' as a helper process. It compacts files, deletes freed "
+                  "objects and expires the trash, for file systems whose data store this machine can reach."),
+           Count("maintenance-workers", &C::maintenance_workers, 1, 64,
+                 "Number of file systems that the helper maintains at the same time."),
+           Size(
+               "maintenance-rate", &C::maintenance_rate, 0, kTiB,
+               "Bytes per second that the helper may rewrite. Deleting an object counts as 16KiB. 0 means no "
+               "limit."),
        }},
       {"Raft and sessions",
        {

@@ -19,6 +19,9 @@ std::vector<Option> MakeMountTable() {
        {
            Switch("read-only", &C::read_only,
                   "Mount read-only. The directory of a standalone file system is not modified either."),
+           Text("snapshot", &C::snapshot, "NAME",
+                "Mount this snapshot instead of the live file system. The mount is read-only, and the kernel "
+                "caches everything without a time limit."),
            Switch("allow-other", &C::allow_other,
                   "Let other users access the mount. Always on when root mounts. Other users need "
                   "user_allow_other in /etc/fuse.conf to set it."),
@@ -32,9 +35,16 @@ std::vector<Option> MakeMountTable() {
                   "cache."),
            Text("data", &C::data, "URL",
                 "Location of the data store. A new standalone file system takes an unused "
-                "s3://BUCKET/PREFIX (default: DIR/objects) and remembers it. A cluster mount takes dir:PATH "
-                "if the shared data directory has another path here. S3 credentials come from the "
+                "s3://BUCKET/PREFIX, volume:PATH or nbd://HOST:PORT/EXPORT (default: DIR/objects) and "
+                "remembers it. Any mount can give the path that a shared data directory (dir:PATH) or a "
+                "volume has on this machine. S3 credentials come from the "
                 "environment or ~/.aws/credentials."),
+       }},
+      {"Monitoring",
+       {
+           Text("metrics", &C::metrics, "HOST:PORT", "Serve Prometheus metrics at http://HOST:PORT/metrics."),
+           Time("slow-operation", &C::slow_operation, 0, 3'600'000,
+                "Log each operation that takes longer than this. 0 disables that."),
        }},
       {"Durability",
        {

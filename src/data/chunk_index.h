@@ -72,7 +72,7 @@ class ChunkIndex {
   virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
 
   // Allocates `n` consecutive object ids and returns the first. An id is never reused, even after a crash.
-  virtual Result<ObjectId> AllocateObjectIds(uint32_t n) = 0;
+  virtual Result<ObjectId> AllocateObjectIds(InodeId file, uint32_t n) = 0;
 
   virtual FsId fs() const = 0;
 

@@ -85,6 +85,7 @@ void Compactor::OnRecordsAppended(InodeId inode, const std::vector<ChunkLoad>& l
 }
 
 void Compactor::OnRecordsRead(InodeId inode, const std::vector<meta::ChunkRecord>& read) {
+  if (IsSnapshotInode(inode)) return;
   if (ShouldCompactWhenIdle(LoadOf(0, read), options_.inline_max)) ScheduleCheck(inode, read.front().offset);
 }
 
@@ -123,9 +124,24 @@ void Compactor::ScheduleRetry(const ChunkKey& chunk, uint64_t staged) {
   if (staged > job->second.staged) staged_ += staged - std::exchange(job->second.staged, staged);
 }
 
+void Compactor::Forget(InodeId inode) {
+  MutexLock lock(mu_);
+  for (auto job = jobs_.lower_bound({inode, 0}); job != jobs_.end() && job->first.first == inode;
+       job = jobs_.erase(job)) {
+    auto [from, to] = jobs_by_time_.equal_range(job->second.due);
+    jobs_by_time_.erase(std::find_if(from, to, [&](const auto& e) { return e.second == job->first; }));
+    staged_ -= job->second.staged;
+  }
+}
+
 bool Compactor::MayStage(uint64_t bytes) const {
   MutexLock lock(mu_);
   return bytes <= options_.staged_max && staged_ + moving_ + bytes <= 2 * options_.staged_total;
+}
+
+uint64_t Compactor::staged_bytes() const {
+  MutexLock lock(mu_);
+  return staged_ + moving_;
 }
 
 // Includes the chunks that are almost due, because they may share objects with the others.
@@ -370,7 +386,8 @@ Status Compactor::RewriteVisible(InodeId inode, const Merge& merge, std::vector<
   const auto& [before, pieces, plan] = merge;
   if (plan.empty()) return {};
   const uint32_t compaction = NextCompaction(before);
-  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(static_cast<uint32_t>(plan.size())));
+  ASSIGN_OR_RETURN(const ObjectId object_id,
+                   index_.AllocateObjectIds(inode, static_cast<uint32_t>(plan.size())));
   for (size_t i = 0; i < plan.size(); ++i) {
     if (stopping()) return CompactionInterrupted();
     ASSIGN_OR_RETURN(const BufferSlice bytes, Gather(inode, before, pieces, plan[i]));
@@ -394,7 +411,7 @@ Status Compactor::MoveToObject(InodeId inode, const std::vector<meta::ChunkRecor
     plan.parts.push_back({r.offset, r.end()});
     plan.bytes += r.len;
   }
-  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(1));
+  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(inode, 1));
   ASSIGN_OR_RETURN(*after, io_.PutObject(inode, plan, bytes, object_id, 1));
   return {};
 }

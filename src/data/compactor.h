@@ -36,8 +36,12 @@ class Compactor {
   void OnRecordsRead(InodeId inode, const std::vector<meta::ChunkRecord>& read);
   // Schedules the chunk that contains `offset`, if DataOptions::compact_existing_data is set.
   void ScheduleCheck(InodeId inode, uint64_t offset);
+  // Cancels the scheduled compactions of a deleted file.
+  void Forget(InodeId inode);
   // Returns true if a flush may stage `bytes` more bytes.
   bool MayStage(uint64_t bytes) const;
+  // Returns the staged bytes that are waiting to be moved to objects.
+  uint64_t staged_bytes() const;
 
   // Compacts one chunk on the calling thread. Succeeds if the file has been deleted.
   Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal);

@@ -62,6 +62,11 @@ Status DataCache::WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice
   return parts_->write_back.Write(inode, offset, std::move(data), /*may_overdraw=*/true);
 }
 
+bool DataCache::LacksReservedSpace() const {
+  const auto& reservation = parts_->options.reservation;
+  return reservation && !reservation->CoversDirtyData();
+}
+
 bool DataCache::IsOverdrawn() const {
   return parts_->budget.overdrawn();
 }
@@ -133,8 +138,8 @@ Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t le
   return parts_->reader.Seek(inode, offset, length, unit_bytes, /*data=*/false);
 }
 
-Status DataCache::Compact(InodeId inode, uint32_t chunk_index) {
-  return parts_->compactor.Compact(inode, chunk_index, CompactionGoal::kManual);
+Status DataCache::Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal) {
+  return parts_->compactor.Compact(inode, chunk_index, goal);
 }
 
 void DataCache::FinishCompaction(Duration timeout) {

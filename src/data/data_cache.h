@@ -26,6 +26,7 @@
 #include "base/ids.h"
 #include "base/status.h"
 #include "data/chunk_index.h"
+#include "data/compaction_plan.h"
 #include "data/data_options.h"
 #include "data/read_stream.h"
 #include "object/object_store.h"
@@ -109,7 +110,7 @@ class DataCache {
 
   // Rewrites one chunk into fewer and larger objects, none of which is mostly unused. Succeeds if there is
   // nothing to do.
-  Status Compact(InodeId inode, uint32_t chunk_index);
+  Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal = CompactionGoal::kManual);
 
   // Runs all scheduled compactions now, because the schedule is lost at unmount. This moves staged data to
   // objects and frees truncated and overwritten data. Best effort; returns after about `timeout` at the
@@ -120,6 +121,9 @@ class DataCache {
   // DataOptions::idle.
   Status Repack();
 
+  // Returns true if the store reserves space, and some dirty data has none. Its flush may then fail with
+  // kNoSpace.
+  bool LacksReservedSpace() const;
   DataStats stats() const;
 
  private:

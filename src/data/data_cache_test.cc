@@ -62,7 +62,7 @@ class DataCacheTest : public testing::Test {
 };
 
 TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
-  const auto next = index_.AllocateObjectIds(1);
+  const auto next = index_.AllocateObjectIds(kRootInode, 1);
   ASSERT_TRUE(next);
   const object::ObjectName taken{ObjectId(next->value + 1), 0, 0, index_.fs(), kFile};
   const auto theirs = memory_->Put(taken, {BufferSlice::CopyOf("theirs")});

@@ -3,11 +3,13 @@
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
 
 #include "base/clock.h"
 #include "base/layout.h"
 #include "base/limits.h"
+#include "object/volume/write_reservation.h"
 
 namespace curvefs::data {
 
@@ -38,6 +40,7 @@ struct DataOptions {
   uint32_t ahead_threads = 2;         // Threads for read-ahead.
   bool high_latency_store = false;    // Even small reads of the store are slow, as with S3.
   uint64_t reserve_bytes = 32 << 20;  // Writes fail with kNoSpace if the store has less free space.
+  std::shared_ptr<object::WriteReservation> reservation;  // Set if the store can reserve space for writes.
   // Set if other clients use a write-back cache, and so may commit a record before they upload its object. A
   // read that finds an object missing calls it. It describes those caches for an error message, or returns an
   // empty string if there are none, which means that the object is lost. It may block.

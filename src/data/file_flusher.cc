@@ -202,7 +202,8 @@ Status FileFlusher::StoreInline(DirtyFile& file) {
 // committed objects, which is less than all if the store is too slow for parallel uploads. Deletes the
 // others.
 Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const PlannedObject> plan) {
-  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(static_cast<uint32_t>(plan.size())));
+  ASSIGN_OR_RETURN(const ObjectId object_id,
+                   index_.AllocateObjectIds(file.inode, static_cast<uint32_t>(plan.size())));
   struct Upload {
     BufferList bytes;
     SteadyTime began;

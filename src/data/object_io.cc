@@ -7,6 +7,7 @@
 #include "base/cancellation.h"
 #include "base/crc32c.h"
 #include "base/format.h"
+#include "base/wait_times.h"
 
 namespace curvefs::data {
 namespace {
@@ -52,7 +53,7 @@ ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, object::Object
       read_cache_(objects, options.read_cache_bytes, options.ahead_threads) {}
 
 object::ObjectName ObjectIo::NameOf(const meta::ChunkRecord& r) const {
-  return {r.object_id, r.block, r.compaction, index_.fs(), r.object_inode};
+  return {r.object_id, r.block, r.compaction, index_.fs(), r.object_inode, r.location};
 }
 
 meta::ChunkRecord ObjectIo::NewObject(InodeId inode, uint64_t begin, uint64_t bytes,
@@ -70,6 +71,11 @@ Status ObjectIo::Put(meta::ChunkRecord* record, const BufferList& bytes) {
   auto digest = objects_.Put(name, bytes);
   // The existing object is not ours, so it must not be deleted below. A retry uses a new name.
   if (!digest && digest.error().code() == Code::kExists) return {Code::kIo, digest.error().message()};
+  if (digest) {
+    auto location = objects_.Locate(name);
+    if (!location) return {Code::kIo, location.error().message()};
+    record->location = *std::move(location);
+  }
   if (digest && index_.commits_durably()) {
     if (Status s = objects_.Sync(std::span(&name, 1)); !s.ok()) digest = Fail(s);
   }
@@ -153,6 +159,8 @@ Result<BufferSlice> ObjectIo::ReadPiece(InodeId inode, const meta::ChunkRecord& 
 
   const object::ObjectName name = NameOf(r);
   const uint64_t at = r.object_offset + (range.begin - r.offset);
+  // Find waits if the object is being read ahead.
+  const WaitScope wait(WaitKind::kStore);
   if (auto bytes = read_cache_.Find(name, sequential); bytes != nullptr && at + n <= bytes->size()) {
     counters_.read_hits.fetch_add(1, std::memory_order_relaxed);
     if (sequential && at + n == r.object_size) read_cache_.MarkConsumed(name);

@@ -63,7 +63,7 @@ Status Packer::PutPack(std::vector<Member>& members) {
     }
   }
   if (first == nullptr) return {};
-  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(1));
+  ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(first->file->inode, 1));
   meta::ChunkRecord r =
       io_.NewObject(first->file->inode, first->parts.front().begin, TotalSize(bytes), object_id);
   RETURN_IF_ERROR(io_.Put(&r, bytes));

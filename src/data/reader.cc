@@ -47,7 +47,8 @@ void AddUnder(const DirtyMap& map, Range range, std::vector<Segment>* segments) 
   std::ranges::sort(*segments, {}, &Segment::offset);
 }
 
-// Returns true if the error could come from an object whose upload has not finished.
+// Returns true if the error could come from an object that has been deleted, or whose upload has not
+// finished.
 bool IsMissing(const Status& s) {
   return s.code() == Code::kStale || s.code() == Code::kCorrupt;
 }
@@ -120,11 +121,10 @@ Result<BufferList> Reader::Read(InodeId inode, uint64_t offset, size_t n, uint64
   const Range range{offset, offset + std::min<uint64_t>(n, length - offset)};
   const bool ahead = Prefetch(inode, range, length, stream);
 
-  // Compaction can delete an object after its record was looked up. A new lookup then finds other records
-  // with the same data.
+  // Compaction can delete an object after its record was looked up, and a volume can then reuse its space. A
+  // new lookup finds other records with the same data.
   Result<BufferList> result = ReadOnce(inode, range, ahead);
-  for (int attempt = 1; attempt < kMaxReadAttempts && !result && result.error().code() == Code::kStale;
-       ++attempt)
+  for (int attempt = 1; attempt < kMaxReadAttempts && !result && IsMissing(result.error()); ++attempt)
     result = ReadOnce(inode, range, ahead);
   if (!result && options_.locate_pending_uploads && IsMissing(result.error()))
     result = WaitForUploads(inode, range, ahead);

@@ -5,10 +5,13 @@
 #include <set>
 #include <utility>
 
+#include "base/format.h"
+
 namespace curvefs::data {
 namespace {
 
 constexpr uint32_t kMaxPacksPerRun = 256;
+constexpr uint64_t kMinPackBytes = 512 << 10;
 constexpr size_t kMaxRecordsMoved = 1000;  // Per metadata mutation.
 
 }  // namespace
@@ -32,6 +35,7 @@ Status Repacker::Repack() {
     };
     Status s = records ? Collect(inode, *std::move(records), uses, &of_chunk) : records.error();
     if (s.ok()) s = Add(std::move(of_chunk), &batch);
+    if (IsOutOfSpace(s.code())) return s;
     if (first.ok()) first = std::move(s);
   }
   if (Status s = Store(std::move(batch)); first.ok()) first = std::move(s);
@@ -40,10 +44,13 @@ Status Repacker::Repack() {
 
 Status Repacker::Add(Batch more, Batch* batch, std::vector<ChunkKey>* left) {
   if (more.size == 0) return {};
+  // On a nearly full store, small packs free the space for larger ones.
+  const auto half_of_free = static_cast<uint64_t>(std::max<int64_t>(io_.EstimateFreeBytes(), 0) / 2);
+  const uint64_t max_bytes = std::min(std::max(half_of_free, kMinPackBytes), options_.layout.block_size);
   Status s;
-  if (batch->size > 0 && (batch->size + more.size > options_.layout.block_size ||
-                          batch->records + more.records > kMaxRecordsMoved ||
-                          PartitionOf(batch->chunks.front().inode) != PartitionOf(more.chunks.front().inode)))
+  if (batch->size > 0 &&
+      (batch->size + more.size > max_bytes || batch->records + more.records > kMaxRecordsMoved ||
+       PartitionOf(batch->chunks.front().inode) != PartitionOf(more.chunks.front().inode)))
     s = Store(std::exchange(*batch, {}), left);
   batch->size += more.size;
   batch->records += more.records;
@@ -79,9 +86,16 @@ Status Repacker::Store(Batch batch, std::vector<ChunkKey>* left) {
   std::ranges::transform(batch.chunks, std::back_inserter(unchanged), chunk_of);
   Status s = [&]() -> Status {
     const auto& first = batch.chunks.front();
-    ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(1));
+    ASSIGN_OR_RETURN(const ObjectId object_id, index_.AllocateObjectIds(first.inode, 1));
     meta::ChunkRecord stored = io_.NewObject(first.inode, first.after.front().offset, batch.size, object_id);
+    stored.compaction = 1;
+    const SteadyTime began = Clock::System().Steady();
     RETURN_IF_ERROR(io_.Put(&stored, batch.bytes));
+    if (Clock::System().Steady() - began > options_.max_commit_delay) {
+      io_.DeleteObjects({stored});
+      return {Code::kTooBig,
+              fmt::format("storing a pack took longer than {}", FormatDuration(options_.max_commit_delay))};
+    }
     return ReplaceRecords(std::move(batch.chunks), stored, &unchanged);
   }();
   if (left != nullptr) std::ranges::move(unchanged, std::back_inserter(*left));

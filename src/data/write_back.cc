@@ -6,6 +6,7 @@
 
 #include "base/cancellation.h"
 #include "base/format.h"
+#include "base/wait_times.h"
 
 namespace curvefs::data {
 namespace {
@@ -33,6 +34,10 @@ WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& f
       queue_(options, budget),
       flusher_(options, index, io, budget, queue_, compactor, counters),
       packer_(options, index, io, flusher_) {
+  if (options_.reservation) {
+    options_.reservation->TrackUnstored(
+        [this] { return object::WriteReservation::Unstored{budget_.used(), compactor_.staged_bytes()}; });
+  }
   for (uint32_t n = 0; n < options_.flush_threads; ++n) {
     threads_.emplace_back([this] { RunFlushThread(); });
     threads_.back().SetName(fmt::format("cfs-flush-{}", n % 1000).c_str());
@@ -42,6 +47,7 @@ WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& f
 WriteBack::~WriteBack() {
   queue_.Stop();
   for (auto& t : threads_) t.Join();
+  if (options_.reservation) options_.reservation->TrackUnstored(nullptr);
 }
 
 // Dirty data counts as used, so that the writer gets the error now instead of a flush later.
@@ -59,7 +65,19 @@ Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, bool m
   if (data.size == 0) return {Code::kInvalid, fmt::format("cannot write zero bytes to inode {}", inode)};
   if (offset > options_.layout.max_file_size() || data.size > options_.layout.max_file_size() - offset)
     return Code::kFileTooBig;
-  RETURN_IF_ERROR(CheckSpace(data.is_zero() ? 0 : data.size));
+  const uint64_t stored_bytes = data.is_zero() ? 0 : data.size;
+  // The kernel's writeback must not wait for a metaserver, because a lease recall may be waiting for it.
+  if (!options_.reservation || (may_overdraw && options_.reservation->is_remote())) {
+    RETURN_IF_ERROR(CheckSpace(stored_bytes));
+    return WritePieces(inode, offset, data, may_overdraw);
+  }
+  RETURN_IF_ERROR(options_.reservation->Reserve(PartitionOf(inode), stored_bytes));
+  Status s = WritePieces(inode, offset, data, may_overdraw);
+  options_.reservation->EndReserve(stored_bytes);
+  return s;
+}
+
+Status WriteBack::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw) {
   if (data.is_zero() || data.buffer->size() <= kMaxSharedBuffer) {
     RETURN_IF_ERROR(WritePiece(inode, offset, data, may_overdraw));
   } else {
@@ -114,6 +132,7 @@ Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& 
 }
 
 Status WriteBack::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
+  const WaitScope wait(WaitKind::kStore);
   counters_.waits.fetch_add(1, std::memory_order_relaxed);
   budget_.BeginWait();
   queue_.WakeAll();
@@ -177,6 +196,7 @@ Status WriteBack::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
 }
 
 void WriteBack::Forget(InodeId inode) {
+  compactor_.Forget(inode);
   const FilePtr file = files_.Remove(inode);
   if (file == nullptr) return;
   // A flush in progress drops its data when it sees this flag or finds that the inode is gone.
@@ -188,12 +208,14 @@ void WriteBack::Forget(InodeId inode) {
 Status WriteBack::Flush(InodeId inode, FlushMode mode) {
   FilePtr file = files_.Find(inode);
   if (file == nullptr) return {};
+  const WaitScope wait(WaitKind::kStore);
   Status s = flusher_.FlushFile(file, mode);
   files_.Release(std::move(file));
   return s;
 }
 
 Status WriteBack::FlushAll() {
+  const WaitScope wait(WaitKind::kStore);
   Status first;
   std::vector<FilePtr> files = files_.All();
   const CircuitBreaker::Window window(io_.breaker());

@@ -48,6 +48,7 @@ class WriteBack {
 
  private:
   Status CheckSpace(uint64_t more);
+  Status WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
   Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
   void ScheduleNow(const FilePtr& file);
   void FlushInBackground(const FilePtr& file, FlushMode mode);

@@ -51,6 +51,7 @@ Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
   RETURN_IF_ERROR(issue(*cluster_ca, "client", Use::kAny));
   RETURN_IF_ERROR(issue(*cluster_ca, "mount", Use::kClient));
   for (const ProcessPlan& process : PlanProcesses(plan, dir, "")) {
+    if (process.kind == ProcessKind::kConsole) continue;  // It uses the certificate "client".
     RETURN_IF_ERROR(
         issue(process.kind == ProcessKind::kEtcd ? *etcd_ca : *cluster_ca, process.name, Use::kAny));
     if (process.kind == ProcessKind::kMds)

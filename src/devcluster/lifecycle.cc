@@ -80,6 +80,8 @@ bool IsReady(const std::string& dir, const ClusterPlan& plan, const ProcessPlan&
   switch (process.kind) {
     case ProcessKind::kEtcd:
       return HttpResponseContains(process.health, "/health", "\"health\":\"true\"");
+    case ProcessKind::kConsole:
+      return HttpResponseContains(process.health, "/health", "serving");
     case ProcessKind::kMds: {
       auto mds =
           client::MdsClient::Create({.servers = {*address}, .tls = tls, .attempt_limit = kProbeTimeout});

@@ -16,7 +16,8 @@ constexpr uint16_t kMdsFrom = 2 * kMaxEtcdMembers;
 constexpr uint16_t kMetaserversFrom = kMdsFrom + 2 * kMaxMdsServers;
 // With TLS, each etcd member has one more port, for its health endpoint.
 constexpr uint16_t kEtcdHealthFrom = kMetaserversFrom + 3 * kMaxMetaservers;
-static_assert(kEtcdHealthFrom + kMaxEtcdMembers <= kPortCount);
+constexpr uint16_t kConsoleAt = kEtcdHealthFrom + kMaxEtcdMembers;
+static_assert(kConsoleAt < kPortCount);
 
 std::string LoopbackAddress(uint16_t port) {
   return "127.0.0.1:" + std::to_string(port);
@@ -149,6 +150,18 @@ ProcessPlan PlanMetaserver(const ClusterPlan& p, uint32_t n, const std::string& 
   return process;
 }
 
+ProcessPlan PlanConsole(const ClusterPlan& p, const std::string& dir, const std::string& programs) {
+  const auto port = static_cast<uint16_t>(p.base + kConsoleAt);
+  ProcessPlan process{.command = {programs + "/curvefs", "console", "--mds", MdsList(p), "--listen",
+                                  LoopbackAddress(port), "--token-file", dir + kConsoleTokenFile},
+                      .address = LoopbackAddress(port),
+                      .ports = {port},
+                      .health = port};
+  if (const net::TlsFiles tls = ClientTlsFiles(p, dir); tls.given())
+    Append(&process.command, {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key});
+  return process;
+}
+
 }  // namespace
 
 Status CheckPlan(const ClusterPlan& p) {
@@ -207,7 +220,7 @@ std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::strin
                                        const std::string& programs) {
   std::vector<ProcessPlan> all;
   auto add = [&](ProcessPlan p, ProcessKind kind, const char* name, uint32_t n) {
-    p.name = name + std::to_string(n);
+    p.name = kind == ProcessKind::kConsole ? name : name + std::to_string(n);
     p.kind = kind;
     p.number = n;
     p.log = dir + "/log/" + p.name + ".log";
@@ -219,7 +232,12 @@ std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::strin
   for (uint32_t n = 1; n <= plan.mds; ++n) add(PlanMds(plan, n, dir, programs), ProcessKind::kMds, "mds", n);
   for (uint32_t n = 1; n <= plan.metaservers; ++n)
     add(PlanMetaserver(plan, n, dir, programs), ProcessKind::kMetaserver, "metaserver", n);
+  add(PlanConsole(plan, dir, programs), ProcessKind::kConsole, "console", 1);
   return all;
+}
+
+std::string ConsoleUrl(const ClusterPlan& plan) {
+  return fmt::format("http://{}/", LoopbackAddress(static_cast<uint16_t>(plan.base + kConsoleAt)));
 }
 
 net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir) {

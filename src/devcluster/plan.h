@@ -29,22 +29,24 @@ Status CheckPlan(const ClusterPlan& plan);
 std::string FormatPlan(const ClusterPlan& plan);
 Result<ClusterPlan> ParsePlan(std::string_view text);
 
-enum class ProcessKind { kEtcd, kMds, kMetaserver };
+enum class ProcessKind { kEtcd, kMds, kMetaserver, kConsole };
 struct ProcessPlan {
-  std::string name;  // For example, "etcd1", "mds2" or "metaserver3".
+  std::string name;  // For example, "etcd1", "mds2", "metaserver3" or "console".
   ProcessKind kind = ProcessKind::kEtcd;
   uint32_t number = 1;               // Counts the processes of one kind, from 1.
   std::vector<std::string> command;  // The program and its arguments.
   std::string address;               // The HOST:PORT that clients connect to.
   std::string log;                   // The file that receives its output.
   std::vector<uint16_t> ports;
-  uint16_t health = 0;  // For etcd, the port that serves /health over plain HTTP.
+  uint16_t health = 0;  // For etcd and the console, the port that serves /health over plain HTTP.
 };
-// Returns the processes in start order. `programs` is the directory of curvefs-mds and curvefs-metaserver.
+// Returns the processes in start order. `programs` is the directory of the CurveFS programs.
 std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,
                                        const std::string& programs);
 // Returns the addresses of all MDS servers, separated by commas.
 std::string MdsList(const ClusterPlan& plan);
+
+std::string ConsoleUrl(const ClusterPlan& plan);
 
 // Returns the TLS files for administrative commands, or none if the cluster does not use TLS.
 net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir);
@@ -54,6 +56,7 @@ inline constexpr const char* kEtcdClientSuffix = "-etcd";
 
 inline constexpr const char* kEtcdProgram = "/usr/bin/etcd";
 
-inline constexpr char kMasterKeyFile[] = "/master.key";  // Relative to DIR. The MDS servers share it.
+inline constexpr char kConsoleTokenFile[] = "/console.token";  // Relative to DIR. The console creates it.
+inline constexpr char kMasterKeyFile[] = "/master.key";        // Relative to DIR. The MDS servers share it.
 
 }  // namespace curvefs::devcluster

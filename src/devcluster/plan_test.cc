@@ -50,6 +50,7 @@ TEST(ClusterPlanTest, TlsCoversEverythingExceptEtcdHealth) {
   EXPECT_EQ(*ParsePlan(FormatPlan(plan)), plan);
   EXPECT_EQ(ClientTlsFiles(plan, "/dir").key, "/dir/tls/client.key");
   for (const ProcessPlan& p : PlanProcesses(plan, "/dir", "/bin")) {
+    if (p.kind == ProcessKind::kConsole) continue;  // It is a client.
     auto has = [&](const std::string& text) { return std::ranges::find(p.command, text) != p.command.end(); };
     EXPECT_TRUE(has("/dir/tls/" + p.name + ".pem") && has("/dir/tls/" + p.name + ".key")) << p.name;
     for (size_t i = 1; i < p.command.size(); ++i) {
@@ -72,7 +73,7 @@ TEST(ClusterPlanTest, ProcessesHaveDistinctPorts) {
   plan.mds = kMaxMdsServers;
   plan.metaservers = kMaxMetaservers;
   const auto all = PlanProcesses(plan, "/dir", "/bin");
-  ASSERT_EQ(all.size(), kMaxEtcdMembers + kMaxMdsServers + kMaxMetaservers);
+  ASSERT_EQ(all.size(), kMaxEtcdMembers + kMaxMdsServers + kMaxMetaservers + 1);
   std::set<uint16_t> ports;
   size_t count = 0;
   for (const ProcessPlan& p : all) {
@@ -88,7 +89,8 @@ TEST(ClusterPlanTest, ProcessesHaveDistinctPorts) {
   }
   EXPECT_EQ(ports.size(), count);
   EXPECT_EQ(all.front().name, "etcd1");
-  EXPECT_EQ(all.back().name, "metaserver9");
+  EXPECT_EQ(all[all.size() - 2].name, "metaserver9");
+  EXPECT_EQ(all.back().name, "console");
   EXPECT_EQ(MdsList(SamplePlan()), "127.0.0.1:20010,127.0.0.1:20012,127.0.0.1:20014");
 }
 

@@ -6,7 +6,9 @@
 #include <optional>
 #include <string>
 
+#include "client/snapshot/snapshot_client.h"
 #include "fs/file_system.h"
+#include "proto/backup.pb.h"
 
 namespace curvefs::fs {
 
@@ -44,8 +46,14 @@ class Backend {
   virtual std::string ConfigText() const = 0;
   // Whether this client should remove expired entries from the trash.
   virtual bool expires_trash() const = 0;
+  // Whether a maintenance service currently does the background work instead of the mounts. Thread-safe.
+  virtual bool maintained_by_service() const { return false; }
   virtual client::MetaClient& meta() = 0;
-  virtual InodeId root() const { return kRootInode; }
+  virtual client::SnapshotClient& snapshots() = 0;
+  // Whether the token is for a directory.
+  virtual bool confined() const { return false; }
+  // The settings that a backup records; see BackupSite::image. Thread-safe.
+  virtual proto::FsImage Image() = 0;
   virtual const FsDir* dir() const { return nullptr; }
   virtual metaserver::Copyset* copyset() { return nullptr; }
 
@@ -74,7 +82,8 @@ class Backend {
 // `store` replaces the data store of the file system unless it is null.
 std::unique_ptr<Backend> MakeStandaloneBackend(Disk& disk, const Clock& clock, std::string dir,
                                                std::unique_ptr<object::ObjectStore> store);
-// Returns kInvalid if `source` is malformed.
-Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source);
+// Returns kInvalid if `source` is malformed. `meters` must outlive the result.
+Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source,
+                                                    MountMeters& meters);
 
 }  // namespace curvefs::fs

@@ -1,6 +1,9 @@
 // The backend of a cluster file system. With an mds:// source, the MDS locates the metadata and the data
 // store and records the mount. With a meta:// source, the file system consists of one copyset.
+#include <unistd.h>
+
 #include <algorithm>
+#include <atomic>
 #include <functional>
 #include <utility>
 #include <vector>
@@ -15,6 +18,7 @@
 #include "client/mds/mds_session.h"
 #include "client/mds/writeback_registry.h"
 #include "client/rpc/freed_objects.h"
+#include "client/snapshot/cluster_snapshots.h"
 #include "fs/backend.h"
 #include "fs/cluster_data.h"
 #include "fs/cluster_generation.h"
@@ -22,6 +26,7 @@
 #include "fs/mount_identity.h"
 #include "fs/mount_source.h"
 #include "fs/mount_table.h"
+#include "fs/volume_space.h"
 
 namespace curvefs::fs {
 namespace {
@@ -41,7 +46,8 @@ Result<object::s3::Credentials> CredentialsFromMds(const client::MdsSession* ses
 
 class ClusterBackend final : public Backend {
  public:
-  ClusterBackend(Disk& disk, MountSource source) : disk_(disk), source_(std::move(source)) {}
+  ClusterBackend(Disk& disk, MountSource source, MountMeters& meters)
+      : disk_(disk), source_(std::move(source)), meters_(meters) {}
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
     return source_.by_name() ? OpenStoreByName(options) : OpenStoreByCopyset(options);
@@ -72,6 +78,7 @@ class ClusterBackend final : public Backend {
     to.routes = std::move(initial_routes_);
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
+    snapshots_.emplace(*meta_);
     InodeId top = kRootInode;
     if (session_) {
       ASSIGN_OR_RETURN(top, ResolveSubdirectory(session_->subdir()));
@@ -83,6 +90,10 @@ class ClusterBackend final : public Backend {
     }
     if (!read_only_) opened.ownership->Start(/*advance_now=*/true);
     ASSIGN_OR_RETURN(layout_, meta_->FetchLayout());
+    if (opened.volume != nullptr) {
+      ASSIGN_OR_RETURN(space_, AttachClusterSpace(*meta_, session_->fs(), opened, read_only_));
+      if (!read_only_) space_->Start();
+    }
     if (session_ && layout_ != Layout{session_->fs().block_size(), session_->fs().chunk_size()}) {
       return {Code::kNotSupported,
               fmt::format("the metaservers and the MDS report different block or chunk sizes for {}; check "
@@ -94,6 +105,7 @@ class ClusterBackend final : public Backend {
 
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.layout = layout_;
+    options->data.reservation = space_;
     // Compaction would move data that other clients read from the store into this machine's write-back cache.
     options->data.compact_existing_data = !read_only_ && !options->stack.writeback;
     if (registry_) options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
@@ -108,7 +120,8 @@ class ClusterBackend final : public Backend {
 
   void AttachVfs(vfs::Vfs& vfs) override {
     vfs_ = &vfs;
-    (void)vfs.GetAttr(root());  // Caches the root, so that the virtual files work without the metaservers.
+    (void)vfs.GetAttr(
+        meta_->root());  // Caches the root, so that the virtual files work without the metaservers.
     if (session_) {
       {
         const MutexLock lock(mu_);
@@ -119,8 +132,8 @@ class ClusterBackend final : public Backend {
     if (read_only_) return;
     std::function<Result<client::CacheRounds>()> rounds;
     if (registry_) rounds = [this] { return registry_->OtherCacheRounds(); };
-    freed_ = std::make_unique<client::FreedObjects>(*meta_, *objects_, fs_, kFreedObjectsInterval,
-                                                    std::move(rounds));
+    freed_ = std::make_unique<client::FreedObjectsThread>(*meta_, *objects_, kFreedObjectsInterval,
+                                                          std::move(rounds), maintained_by_service_);
   }
 
   std::string name() const override { return source_.ToString(); }
@@ -128,13 +141,21 @@ class ClusterBackend final : public Backend {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
   }
   bool expires_trash() const override { return session_ && !session_->confined(); }
+  bool maintained_by_service() const override { return maintained_by_service_; }
   client::MetaClient& meta() override { return *meta_; }
-  InodeId root() const override { return meta_->root(); }
+  client::SnapshotClient& snapshots() override { return *snapshots_; }
+  bool confined() const override { return session_ && session_->confined(); }
+  proto::FsImage Image() override {
+    const MutexLock lock(mu_);
+    return image_;
+  }
 
   Status ShutdownMetadata() override {
     Status finished = meta_->Finish();
     CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
     freed_.reset();
+    // Queued operations may still need the reservation. It is then reclaimed after the session has ended.
+    if (space_ && finished.ok()) space_->Finish(/*reclaim=*/false);
     return finished;
   }
 
@@ -161,6 +182,7 @@ class ClusterBackend final : public Backend {
 
   void CloseMetadata() override {
     session_.reset();
+    if (space_) space_->Stop();
     meta_.reset();
   }
 
@@ -192,9 +214,11 @@ class ClusterBackend final : public Backend {
                                                 .host = HostName(),
                                                 .mount_dir = ToPrintable(options.objects.mount_point),
                                                 .client = MountIdentity(),
+                                                .client_id = cluster.client_id,
                                                 .is_gone = IsDeadMount,
                                                 .mount_point_verified = true,
-                                                .on_refresh = std::move(on_refresh)}));
+                                                .on_refresh = std::move(on_refresh),
+                                                .make_report = MakeReporter(options)}));
     const proto::FsInfo& fs = session_->fs();
     fs_ = FsId(fs.fs_id());
     const bool read_only = options.vfs.read_only || session_->read_only();
@@ -225,8 +249,24 @@ class ClusterBackend final : public Backend {
     store.encrypted = !description_.wrapped_key.empty();
     config_text_ = fmt::format("fs.data = \"{}\"\n{}", DataStoreText(fs), CodecConfigText(description_));
     if (!options.stack.cache_dirs.empty())
-      config_text_ += fmt::format("fs.cache = \"{}/{}\"\n", options.stack.cache_dirs.front(), fs.uuid());
+      config_text_ +=
+          fmt::format("fs.cache = \"{}/{}\"\n", options.stack.cache_dirs.front(), description_.uuid);
     return store;
+  }
+
+  std::function<proto::MountReport()> MakeReporter(const FileSystemOptions& options) {
+    proto::MountReport fixed;
+    fixed.set_version(options.cluster.version);
+    fixed.set_pid(static_cast<uint32_t>(::getpid()));
+    fixed.set_certificate_expires_s(net::CertificateExpiry(options.cluster.tls));
+    fixed.set_writes_back(options.stack.writeback);
+    for (const std::string& dir : options.stack.cache_dirs) fixed.add_cache_dir(ToPrintable(dir));
+    return [this, reporter = std::make_shared<MountReporter>(meters_, std::move(fixed))] {
+      proto::MountReport report = reporter->NextReport();
+      const MutexLock lock(mu_);
+      if (attached_ && cache_ != nullptr) report.set_pending_upload_bytes(cache_->stats().waiting_bytes);
+      return report;
+    };
   }
 
   Status OpenWritebackRegistry(const FileSystemOptions& options) {
@@ -274,7 +314,15 @@ class ClusterBackend final : public Backend {
   void ApplySettings(const proto::FsInfo& fs) {
     const MutexLock lock(mu_);
     if (!attached_) return;
+    image_ = ImageOf(fs).value_or(image_);
+    image_.set_wrapped_key(description_.wrapped_key);  // Only the reply to the mount request has it.
     meta_->SetLimits({fs.capacity(), fs.inodes()});
+    maintained_by_service_ = !fs.maintenance().worker().empty();
+    meta_->PauseRepacking(maintained_by_service_);
+    if (space_) {
+      space_->PauseReclaiming(maintained_by_service_);
+      space_->GrowLater(fs.volume().volume_size());
+    }
     vfs_->SetTrashRetention(std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds)));
   }
 
@@ -294,11 +342,13 @@ class ClusterBackend final : public Backend {
 
   void CancelRequests() {
     meta_->Stop();
+    if (space_) space_->CancelWaits();
     if (mds_) mds_->Stop();
   }
 
   Disk& disk_;
   const MountSource source_;
+  MountMeters& meters_;
   FsId fs_;
   FsDescription description_;
   client::Routes initial_routes_;
@@ -306,6 +356,7 @@ class ClusterBackend final : public Backend {
   std::string config_text_;
   bool read_only_ = false;
   bool endpoint_failed_ = false;  // A failed switch has been logged. Only the session thread uses this.
+  std::atomic<bool> maintained_by_service_{false};
 
   // The FileSystem owns these.
   const OpenedObjects* opened_ = nullptr;
@@ -314,21 +365,25 @@ class ClusterBackend final : public Backend {
   vfs::Vfs* vfs_ = nullptr;
 
   Mutex mu_;
+  proto::FsImage image_ CURVEFS_GUARDED_BY(mu_);
   bool attached_ CURVEFS_GUARDED_BY(mu_) = false;  // The session thread may use `meta_` and `vfs_`.
 
   // `mds_`, `registry_` and `session_` are null for a meta:// source. The first two outlive the data stack.
   std::unique_ptr<client::MdsClient> mds_;
   std::unique_ptr<client::WritebackRegistry> registry_;
   std::unique_ptr<client::ClusterMeta> meta_;
+  std::optional<client::ClusterSnapshots> snapshots_;
   std::shared_ptr<client::MdsSession> session_;  // The store holds a weak pointer, to fetch credentials.
-  std::unique_ptr<client::FreedObjects> freed_;
+  std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
+  std::unique_ptr<client::FreedObjectsThread> freed_;
 };
 
 }  // namespace
 
-Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source) {
+Result<std::unique_ptr<Backend>> MakeClusterBackend(Disk& disk, const std::string& source,
+                                                    MountMeters& meters) {
   ASSIGN_OR_RETURN(MountSource parsed, ParseMountSource(source));
-  return std::make_unique<ClusterBackend>(disk, std::move(parsed));
+  return std::make_unique<ClusterBackend>(disk, std::move(parsed), meters);
 }
 
 }  // namespace curvefs::fs

@@ -8,6 +8,8 @@
 
 #include "base/format.h"
 #include "base/private_path.h"
+#include "fs/backup.h"
+#include "fs/fs_info.h"
 #include "fs/mount_table.h"
 #include "object/codec/data_key.h"
 #include "object/s3/location.h"
@@ -40,7 +42,7 @@ Status UnclaimDirectory(Disk& disk, const std::string& directory) {
 }
 
 FsDescription OwnerOf(const proto::FsInfo& fs) {
-  return {.uuid = fs.uuid(), .name = fs.fs_name()};
+  return {.uuid = StoreUuidOf(fs), .name = fs.fs_name()};
 }
 
 // Returns kNotFound if there is no marker.
@@ -53,7 +55,7 @@ Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo
             fmt::format("the marker {0}{1} is damaged; restore it from a backup, or delete it if "
                         "{0}{2} is empty",
                         directory, kMarker, kObjects)};
-  if (j["uuid"] == fs.uuid()) return {};
+  if (j["uuid"] == StoreUuidOf(fs)) return {};
   return {
       Code::kExists,
       fmt::format("{} holds the data of another file system ({}, {}); use a different directory, or empty "
@@ -76,7 +78,7 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
   std::erase(entries, "lost+found");  // The directory may be the root of a dedicated disk.
   // Ignore what an interrupted claim leaves: the temporary marker and an empty object directory.
   std::erase_if(entries, [&](const std::string& name) {
-    if ("/" + name != kObjects) return ("/" + name).starts_with(std::string(kMarker) + "." + fs.uuid());
+    if ("/" + name != kObjects) return ("/" + name).starts_with(std::string(kMarker) + "." + StoreUuidOf(fs));
     const auto objects = disk.List(directory + kObjects);
     return objects && objects->empty();
   });
@@ -84,11 +86,11 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
     return {Code::kExists,
             fmt::format("{} is not empty (it contains '{}'); use an empty directory for the data", directory,
                         entries.front())};
-  Json j{{"curvefs", 1}, {"uuid", fs.uuid()}, {"name", fs.fs_name()}};
+  Json j{{"curvefs", 1}, {"uuid", StoreUuidOf(fs)}, {"name", fs.fs_name()}};
   if (fs.has_codes()) j["coded"] = true;
   RETURN_IF_ERROR(disk.MakeDir(directory + kObjects));
   // link(2) fails if the target exists, so only one of several concurrent claims succeeds.
-  const std::string temporary = directory + kMarker + "." + fs.uuid();
+  const std::string temporary = directory + kMarker + "." + StoreUuidOf(fs);
   RETURN_IF_ERROR(
       disk.WriteFileAtomically(temporary, j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n"));
   status = disk.Link(temporary, directory + kMarker);
@@ -96,6 +98,13 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
   RETURN_IF_ERROR(disk.SyncDir(directory));
   if (!status.ok() && status.code() != Code::kExists) return status;
   return CheckMarker(disk, directory, fs);
+}
+
+Result<OpenedObjects> OpenClusterVolume(const proto::FsInfo& fs, const ObjectsOptions& options,
+                                        ObjectsUse use, std::shared_ptr<MetadataGeneration> metadata) {
+  ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({.data = DataStoreText(fs)}, /*fresh=*/false, options,
+                                                       fmt::format("the file system '{}'", fs.fs_name())));
+  return OpenVolumeObjects(OwnerOf(fs), url.data, options, use, std::move(metadata));
 }
 
 }  // namespace
@@ -129,16 +138,19 @@ Result<StoreUrl> S3StoreUrl(const proto::FsInfo& fs, ObjectsOptions options) {
 
 std::string DataStoreText(const proto::FsInfo& fs) {
   if (fs.storage_case() == proto::FsInfo::kDirectory) return std::string(kDirectoryData) + fs.directory();
-  if (!fs.has_s3()) return "a volume";
+  if (fs.has_volume()) {
+    const std::string& name = fs.volume().volume_name();
+    return name.starts_with(object::kNbdScheme) ? name : std::string(object::kVolumeScheme) + name;
+  }
   return "s3://" + fs.s3().bucket() + (fs.s3().prefix().empty() ? "" : "/" + fs.s3().prefix());
 }
 
 Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* request) {
   if (!options.data) {
-    return {
-        Code::kInvalid,
-        "--data is required; give s3://BUCKET/PREFIX, or dir:PATH for a directory that has the same path on "
-        "every client machine"};
+    return {Code::kInvalid,
+            "--data is required; give s3://BUCKET/PREFIX, nbd://HOST:PORT/EXPORT, or volume:PATH or dir:PATH "
+            "for a "
+            "device or a directory that has the same path on every client machine"};
   }
   if (options.data->starts_with(kDirectoryData)) {
     const std::string directory = DirectoryOf(*options.data);
@@ -150,9 +162,22 @@ Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* 
     request->set_directory(directory);
     return {};
   }
+  if (object::IsVolumeUrl(*options.data)) {
+    ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, "the file system"));
+    ASSIGN_OR_RETURN(const auto device, options.open_device(url.data, /*writable=*/false));
+    ASSIGN_OR_RETURN(const uint64_t size, device->Size());
+    RETURN_IF_ERROR(object::CheckVolumeSize(url.data, size));
+    proto::Volume& volume = *request->mutable_volume();
+    volume.set_volume_size(size - size % kVolumeBlockBytes);
+    volume.set_block_size(kVolumeBlockBytes);
+    volume.set_volume_name(
+        url.data.substr(url.data.starts_with(object::kVolumeScheme) ? object::kVolumeScheme.size() : 0));
+    return {};
+  }
   if (!options.data->starts_with("s3://"))
-    return {Code::kInvalid,
-            fmt::format("--data '{}' is neither dir:PATH nor s3://BUCKET/PREFIX", *options.data)};
+    return {Code::kInvalid, fmt::format("--data '{}' is neither dir:PATH nor s3://BUCKET/PREFIX nor "
+                                        "volume:PATH nor nbd://HOST:PORT/EXPORT",
+                                        *options.data)};
   ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, "the file system"));
   ASSIGN_OR_RETURN(const auto location, object::s3::Location::Parse(url.data));
   proto::S3Info& s3 = *request->mutable_s3();
@@ -172,6 +197,10 @@ Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions&
     const std::string directory = overridden ? DirectoryOf(*options.data) : fs.directory();
     RETURN_IF_ERROR(CheckStorePath(directory, options));
     return ClaimDirectory(disk, directory, fs);
+  }
+  if (fs.has_volume()) {
+    const auto claimed = OpenClusterVolume(fs, options, ObjectsUse::kCreate, nullptr);
+    return claimed ? Status() : claimed.error();
   }
   ASSIGN_OR_RETURN(const StoreUrl url, S3StoreUrl(fs, options));
   ASSIGN_OR_RETURN(const OpenedObjects claimed,
@@ -206,12 +235,12 @@ Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const O
     opened.store = object::MakeDirectoryStore(disk, directory + kObjects);
     opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
     if (metadata != nullptr && !read_only)
-      RETURN_IF_ERROR(GuardDirectoryStore(disk, directory, fs.uuid(), std::move(metadata), &opened));
+      RETURN_IF_ERROR(GuardDirectoryStore(disk, directory, StoreUuidOf(fs), std::move(metadata), &opened));
     return opened;
   }
-  if (!fs.has_s3())
-    return Fail(Code::kNotSupported,
-                fmt::format("the data of '{}' is on a block volume, which is not supported", fs.fs_name()));
+  if (fs.has_volume())
+    return OpenClusterVolume(fs, options, read_only ? ObjectsUse::kRead : ObjectsUse::kUse,
+                             std::move(metadata));
   if (options.data)
     return Fail(Code::kInvalid,
                 fmt::format("the data of '{}' is in {}, which a client cannot override; omit --data",
@@ -232,6 +261,32 @@ Status SetRequestedCodecs(const DataStackOptions& stack, proto::CreateFsRequest*
   request->mutable_codes()->set_encrypted_with(with);
   request->mutable_codes()->set_wrapped_key(fresh.wrapped_key);
   return {};
+}
+
+Result<proto::FsImage> ImageOf(const proto::FsInfo& fs) {
+  ASSIGN_OR_RETURN(const FsDescription description, DescriptionOf(fs));
+  proto::FsImage image;
+  DescribeImage(description, &image);
+  image.set_s3_sse(fs.s3().sse());
+  image.set_s3_storage_class(fs.s3().storage_class());
+  image.set_trash_s(fs.trash_s());
+  image.set_require_token(fs.require_token());
+  return image;
+}
+
+Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto::FsImage& image) {
+  ASSIGN_OR_RETURN(const bool marked, disk.Exists(directory + kMarker));
+  ASSIGN_OR_RETURN(const bool standalone, disk.Exists(directory + "/curvefs.toml"));
+  ASSIGN_OR_RETURN(const bool has_objects, disk.Exists(directory + kObjects));
+  if (standalone || !has_objects)
+    return {Code::kInvalid,
+            "a cluster cannot use the directory of a standalone file system; copy its objects subdirectory "
+            "into a directory PATH that all clients can reach, and give dir:PATH"};
+  if (marked) return {};
+  Json j{{"curvefs", 1}, {"uuid", image.uuid()}, {"name", image.name()}};
+  if (!image.wrapped_key().empty() || image.compression() != "none") j["coded"] = true;
+  return disk.WriteFileAtomically(directory + kMarker,
+                                  j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
 }
 
 Result<FsDescription> DescriptionOf(const proto::FsInfo& fs) {
@@ -273,7 +328,7 @@ Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& 
     RETURN_IF_ERROR(objects.List(
         from,
         [&](const object::ObjectName& name) {
-          if (name.fs.value == fs.fs_id())
+          if (name.fs == ObjectFsOf(fs))
             batch.push_back(name);
           else
             ++skipped;

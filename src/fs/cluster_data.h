@@ -1,7 +1,6 @@
-// The data store of a cluster file system, which is either a directory that all clients can reach or a prefix
-// in an S3 bucket. The MDS records its location. A marker file in the store, curvefs.json, names the file
-// system that it belongs to; see docs/reference/formats.md. The functions that take a Disk or a store block
-// on I/O.
+// The data store of a cluster file system, which is a directory or a volume that all clients can reach, or a
+// prefix in an S3 bucket. The MDS records its location. A marker in the store names the file system that it
+// belongs to; see docs/reference/formats.md. The functions that take a Disk or a store block on I/O.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +12,7 @@
 #include "base/status.h"
 #include "fs/data_stack.h"
 #include "fs/objects.h"
+#include "proto/backup.pb.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::fs {
@@ -20,15 +20,15 @@ namespace curvefs::fs {
 inline constexpr std::string_view kDirectoryData = "dir:";  // The prefix of --data for a directory.
 
 // Copies the store that --data and the --s3-* options name into `request`. Returns kInvalid if they are
-// missing or inconsistent.
+// missing or inconsistent. Opens a volume to learn its size.
 Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* request);
 // Writes the marker that assigns the store to `fs`. Creates a missing directory, and probes an S3 bucket.
 // Returns kExists if the store belongs to another file system or is not empty.
 Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options);
-// Opens the store of `fs`. `options.data` may be dir:PATH to override the path of the directory on this
-// machine, and the S3 settings in `options` override those in `fs`. Returns kNotFound if the store has no
-// marker, and kExists if it belongs to another file system. Ownership is checked against `metadata`; a caller
-// that passes null must not write or delete objects.
+// Opens the store of `fs`. `options.data` may override the path of a directory or a volume on this machine,
+// and the S3 settings in `options` override those in `fs`. Returns kNotFound if the store has no marker, and
+// kExists if it belongs to another file system. Ownership is checked against `metadata`; a caller that passes
+// null must not write or delete objects.
 Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
                                     bool read_only, std::shared_ptr<MetadataGeneration> metadata = nullptr);
 // Returns the S3 store that `fs` records, with the S3 settings in `options` applied. Returns kInvalid if
@@ -41,6 +41,12 @@ Status SetRequestedCodecs(const DataStackOptions& stack, proto::CreateFsRequest*
 // Converts the record of the MDS to the description that a standalone file system would have. Returns
 // kNotSupported if the compression algorithm is unknown.
 Result<FsDescription> DescriptionOf(const proto::FsInfo& fs);
+// Returns the parts of a backup's description that the record of the MDS determines.
+Result<proto::FsImage> ImageOf(const proto::FsInfo& fs);
+
+// Gives a directory with a copy of the objects of a standalone file system the marker that a cluster needs.
+Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto::FsImage& image);
+
 // Returns kNotSupported if the objects in `directory` are compressed or encrypted. A client without an MDS
 // cannot learn the codec settings.
 Status CheckNoCodecs(Disk& disk, const std::string& directory);
@@ -50,7 +56,7 @@ Status CheckNoCodecs(Disk& disk, const std::string& directory);
 Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& objects,
                                   const std::function<void(uint64_t deleted)>& progress, uint64_t* foreign);
 
-// Returns "dir:PATH" or "s3://BUCKET/PREFIX".
+// Returns the location of the store as in --data.
 std::string DataStoreText(const proto::FsInfo& fs);
 
 // Returns the directory with curvefs.json that `dir:PATH` refers to, which is PATH or, if PATH is the

@@ -54,7 +54,8 @@ Result<ControlClient> ControlClient::For(const std::string& path) {
 
 Result<ControlFields> ControlClient::Call(const ControlRequest& request,
                                           const std::function<void(const ControlFields&)>& progress) const {
-  const std::string name = mount_point_ + "/" + std::string(vfs::kControlName);
+  const std::string name =
+      mount_point_ + "/" + std::string(any_user_ ? vfs::kUserControlName : vfs::kControlName);
   int fd = ::open(name.c_str(), O_RDWR | O_CLOEXEC);
   const bool by_ioctl = fd < 0 && errno == EROFS;
   if (by_ioctl) fd = ::open(name.c_str(), O_RDONLY | O_CLOEXEC);

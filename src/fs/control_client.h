@@ -16,8 +16,10 @@ class ControlClient {
   // Returns a client for the mount that contains `path`. Returns kNotSupported if that is not a CurveFS
   // mount, and kNotFound if the path does not exist.
   static Result<ControlClient> For(const std::string& path);
-  // `mount_point` must be the root of a CurveFS mount.
-  explicit ControlClient(std::string mount_point) : mount_point_(std::move(mount_point)) {}
+  // `mount_point` must be the root of a CurveFS mount. `any_user` selects the channel for the commands that
+  // need no privileges.
+  explicit ControlClient(std::string mount_point, bool any_user = false)
+      : mount_point_(std::move(mount_point)), any_user_(any_user) {}
 
   const std::string& mount_point() const { return mount_point_; }
 
@@ -29,6 +31,7 @@ class ControlClient {
 
  private:
   std::string mount_point_;
+  bool any_user_;
 };
 
 // A path, its inode and the mount that contains it.

@@ -136,6 +136,9 @@ Result<ControlFields> ControlServer::Run(const std::string& text, ControlProgres
                                                  "that it runs the same version of curvefs",
                                                  request.command));
   }
+  if (progress.user() && !for_all_users_.contains(request.command))
+    return Fail(Code::kAccessDenied,
+                "only root and the user who mounted the file system may run this command");
   return handler->second(request.arguments, progress);
 }
 

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <variant>
@@ -57,6 +58,7 @@ class ControlProgress {
   // Returns false if the client has disconnected. The handler should then stop.
   bool Report(const ControlFields& fields);
   bool cancelled() const { return reply_.cancelled(); }
+  std::optional<vfs::ControlUser> user() const { return reply_.user(); }
 
  private:
   vfs::ControlReply& reply_;
@@ -67,12 +69,18 @@ class ControlServer {
  public:
   using Handler = std::function<Result<ControlFields>(const ControlFields& arguments, ControlProgress&)>;
   void Add(std::string command, Handler handler) { handlers_[std::move(command)] = std::move(handler); }
+  // The handler must check ControlProgress::user() itself.
+  void AddForAllUsers(const std::string& command, Handler handler) {
+    Add(command, std::move(handler));
+    for_all_users_.insert(command);
+  }
   void Serve(const std::string& request, vfs::ControlReply& reply) const;
 
  private:
   Result<ControlFields> Run(const std::string& request, ControlProgress& progress) const;
 
   std::map<std::string, Handler> handlers_;
+  std::set<std::string> for_all_users_;
 };
 
 }  // namespace curvefs::fs

@@ -208,6 +208,7 @@ TEST_F(ControlTest, CompactingATreeReducesReadCost) {
   ASSERT_TRUE(handle);
   ASSERT_TRUE(SendRequest(*handle, EncodeControlRequest({"compact", {{"inode", kRootInode.value}}})).ok());
   auto progress = DecodeControlLine(ReadLine(*handle));
+  while (progress && progress->fields.contains("done_bytes")) progress = DecodeControlLine(ReadLine(*handle));
   ASSERT_TRUE(progress);
   EXPECT_EQ(progress->kind, ControlLine::Kind::kProgress);
   EXPECT_EQ(FieldOr<std::string>(progress->fields, "path", ""), "d/f");

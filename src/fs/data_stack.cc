@@ -66,44 +66,6 @@ Status CheckMarkedDirs(Disk& disk, const FsDir& dir, const std::vector<std::stri
   return {};
 }
 
-Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secret& secret, bool needed) {
-  const FsDescription& d = owner.fs;
-  if (d.wrapped_key.empty()) {
-    if (!secret.given()) return std::nullopt;
-    if (secret.from_environment) {
-      LogWarning("ignoring the encryption key in the environment because the file system is not encrypted",
-                 {{"fs", owner.name}});
-      return std::nullopt;
-    }
-    return Fail(Code::kInvalid,
-                fmt::format("{} was created without encryption; omit the passphrase or key. To encrypt the "
-                            "data, create a new file system and copy the files",
-                            owner.name));
-  }
-  auto with = object::WrappedWith(d.wrapped_key);
-  if (!with)
-    return Fail(with.error().code(),
-                fmt::format("cannot read the wrapped key of {}: {}", owner.name, with.error().message()));
-  const bool by_passphrase = *with == "passphrase";
-  const std::string& given = by_passphrase ? secret.passphrase : secret.rsa_pem;
-  if (given.empty()) {
-    if (!needed && (!secret.given() || secret.from_environment)) return std::nullopt;
-    if (!by_passphrase) {
-      return Fail(
-          Code::kAccessDenied,
-          fmt::format("{} is encrypted; give its private RSA key with --encrypt-rsa-key PEM", owner.name));
-    }
-    return Fail(
-        Code::kAccessDenied,
-        fmt::format("{} is encrypted; give its passphrase with --encrypt-passphrase-file FILE, or in the "
-                    "environment as {}",
-                    owner.name, kPassphraseVariable));
-  }
-  auto key = object::Unwrap(d.wrapped_key, d.uuid, given);
-  if (!key) return Fail(key.error().code(), owner.name + ": " + key.error().message());
-  return std::optional(*std::move(key));
-}
-
 }  // namespace
 
 void WarnIfUploadsPending(Disk& disk, const FsDir& dir) {
@@ -171,6 +133,44 @@ Status InitCodecs(const DataStackOptions& options, FsDescription* fresh, std::op
   return {};
 }
 
+Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secret& secret, bool needed) {
+  const FsDescription& d = owner.fs;
+  if (d.wrapped_key.empty()) {
+    if (!secret.given()) return std::nullopt;
+    if (secret.from_environment) {
+      LogWarning("ignoring the encryption key in the environment because the file system is not encrypted",
+                 {{"fs", owner.name}});
+      return std::nullopt;
+    }
+    return Fail(Code::kInvalid,
+                fmt::format("{} was created without encryption; omit the passphrase or key. To encrypt the "
+                            "data, create a new file system and copy the files",
+                            owner.name));
+  }
+  auto with = object::WrappedWith(d.wrapped_key);
+  if (!with)
+    return Fail(with.error().code(),
+                fmt::format("cannot read the wrapped key of {}: {}", owner.name, with.error().message()));
+  const bool by_passphrase = *with == "passphrase";
+  const std::string& given = by_passphrase ? secret.passphrase : secret.rsa_pem;
+  if (given.empty()) {
+    if (!needed && (!secret.given() || secret.from_environment)) return std::nullopt;
+    if (!by_passphrase) {
+      return Fail(
+          Code::kAccessDenied,
+          fmt::format("{} is encrypted; give its private RSA key with --encrypt-rsa-key PEM", owner.name));
+    }
+    return Fail(
+        Code::kAccessDenied,
+        fmt::format("{} is encrypted; give its passphrase with --encrypt-passphrase-file FILE, or in the "
+                    "environment as {}",
+                    owner.name, kPassphraseVariable));
+  }
+  auto key = object::Unwrap(d.wrapped_key, d.uuid, given);
+  if (!key) return Fail(key.error().code(), owner.name + ": " + key.error().message());
+  return std::optional(*std::move(key));
+}
+
 Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                 std::unique_ptr<object::ObjectStore> store, const DataStackOptions& options,
                                 StackUse use, const std::optional<DataKey>& key) {
@@ -194,6 +194,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
 
   DataStack stack;
   stack.objects = std::move(store);
+  stack.key = data_key;
   if (!dirs.empty()) {
     object::DiskCacheOptions cache;
     cache.dirs = dirs;

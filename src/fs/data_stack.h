@@ -75,7 +75,12 @@ struct StackOwner {
 struct DataStack {
   std::unique_ptr<object::ObjectStore> objects;
   object::DiskCacheStore* cache = nullptr;  // A layer of `objects`, or null if there is no disk cache.
+  std::optional<DataKey> key;               // Set if the file system is encrypted and its secret was given.
 };
+
+// Returns the data key, or nullopt if the file system is not encrypted. Without a secret, fails if `needed`
+// is set.
+Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secret& secret, bool needed);
 // Stacks the disk cache and the codecs on `store`. `key` is the result of InitCodecs if the file system is
 // being created. Returns kInvalid if the options conflict with the file system or omit a cache directory with
 // pending uploads, and kAccessDenied if the secret is missing or wrong. `owner.dir` must outlive the result.

@@ -164,7 +164,7 @@ TEST_F(DataStackTest, CompactionFreesPunchedAndTruncatedData) {
   ASSERT_TRUE(
       vfs.Fallocate(kRoot, holed, vfs::kFallocPunchHole | vfs::kFallocKeepSize, 10, kBlockSize - 20).ok());
   ASSERT_TRUE(vfs.SetAttributes(kRoot, cut, {.what = vfs::SetAttr::kSize, .size = 5}));
-  for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.Compact(inode, [] { return false; }).ok());
+  for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.Compact(inode, nullptr).ok());
   EXPECT_TRUE(Read("holed") ==
               content.substr(0, 10) + std::string(kBlockSize - 20, '\0') + content.substr(0, 10));
   EXPECT_EQ(Read("cut"), "xxxxx");

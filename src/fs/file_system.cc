@@ -4,9 +4,12 @@
 
 #include <utility>
 
+#include "client/snapshot/snapshot_meta.h"
 #include "fs/backend.h"
 #include "fs/control_commands.h"
 #include "fs/mount_source.h"
+#include "fs/snapshot_commands.h"
+#include "fs/snapshot_service.h"
 #include "vfs/vfs_impl.h"
 
 namespace curvefs::fs {
@@ -18,10 +21,10 @@ Result<std::unique_ptr<FileSystem>> FileSystem::Open(std::string source, FileSys
 Result<std::unique_ptr<FileSystem>> FileSystem::Open(Disk& disk, const Clock& clock, std::string source,
                                                      FileSystemOptions options,
                                                      std::unique_ptr<object::ObjectStore> store) {
-  std::unique_ptr<FileSystem> fs(new FileSystem);
+  std::unique_ptr<FileSystem> fs(new FileSystem(options.slow_operation));
   fs->is_cluster_ = IsClusterSource(source);
   if (fs->is_cluster_) {
-    ASSIGN_OR_RETURN(fs->backend_, MakeClusterBackend(disk, source));
+    ASSIGN_OR_RETURN(fs->backend_, MakeClusterBackend(disk, source, fs->meters_));
   } else {
     fs->backend_ = MakeStandaloneBackend(disk, clock, std::move(source), std::move(store));
   }
@@ -31,9 +34,18 @@ Result<std::unique_ptr<FileSystem>> FileSystem::Open(Disk& disk, const Clock& cl
 
 Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions options) {
   on_pending_uploads_ = std::move(options.on_pending_uploads);
+  options.vfs.read_only |= !options.snapshot.empty();
 
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
+  opened_.store = object::MakeMeteredStore(std::move(opened_.store), meters_.store);
+  uncached_store_ = opened_.store.get();
+  if (opened_.volume != nullptr && options.stack.writeback) {
+    return {
+        Code::kInvalid,
+        "--writeback is not available on a volume, where an object has a location only once it is written; "
+        "omit it. --cache-dir alone provides a read cache"};
+  }
   read_only_ = options.vfs.read_only || store.read_only || !opened_.writable.ok();
   options.vfs.read_only = read_only_;
   if (store.owner) {
@@ -46,26 +58,52 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   RETURN_IF_ERROR(backend_->OpenMetadata(options, opened_, stack_));
 
   if (store.in_s3) TuneForS3(options.objects, &options.data);
+  if (opened_.volume != nullptr) {
+    ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
+    TuneForVolume(space.total_bytes, &options.data);
+  }
   if (store.encrypted) RETURN_IF_ERROR(TuneForEncryption(&options.data));
   RETURN_IF_ERROR(backend_->ConfigureVfs(&options));
   options.vfs.config_text =
       backend_->ConfigText() + (read_only_ ? "fs.read_only = true\n" : "") + options.vfs.config_text;
+  options.vfs.stats_text = [this, more = options.vfs.stats_text] {
+    return (more ? more() : "") + meters_.StatsText();
+  };
+  meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
+  if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
   AddControlCommands(control_, *this);
+  AddSnapshotCommands(control_, *this);
   options.vfs.control = [this](const std::string& request, vfs::ControlReply& reply) {
     control_.Serve(request, reply);
   };
   options.vfs.control_uid = ::geteuid();
 
-  vfs_ = std::make_unique<vfs::VfsImpl>(backend_->meta(), *stack_.objects, options.data, options.vfs, clock);
+  vfs_ = std::make_unique<vfs::VfsImpl>(*meta_, *stack_.objects, options.data, options.vfs, clock);
   backend_->AttachVfs(*vfs_);
-  if (!read_only_ && backend_->expires_trash()) trash_ = std::make_unique<TrashLoop>(*vfs_);
+  const Status writable =
+      read_only_ ? Status(Code::kReadOnly, "the mount is read-only")
+      : backend_->confined()
+          ? Status(Code::kAccessDenied,
+                   "snapshots and backups cover the whole file system, so they need a token for all of it")
+          : Status();
+  snapshots_ = std::make_unique<SnapshotService>(
+      backend_->snapshots(), *vfs_, *uncached_store_,
+      SnapshotService::Options{writable, store.in_s3, opened_.volume != nullptr, stack_.key,
+                               [this] { return backend_->Image(); }});
+  if (options.standalone.copyset.background) snapshots_->Start();
+  if (!read_only_ && backend_->expires_trash())
+    trash_ = std::make_unique<TrashLoop>(*vfs_, [this] { return backend_->maintained_by_service(); });
   return {};
 }
 
+FileSystem::FileSystem(Duration slow_operation) : meters_(slow_operation) {}
+
 FileSystem::~FileSystem() {
   if (backend_ == nullptr) return;
+  if (snapshots_) snapshots_->Cancel();
   backend_->DetachVfs();
   trash_.reset();
+  if (snapshots_) snapshots_->Stop();
   vfs_.reset();
   backend_->CloseMetadata();
 }
@@ -73,6 +111,7 @@ FileSystem::~FileSystem() {
 Status FileSystem::Shutdown() {
   // In a cluster the trash thread may be blocked on a metaserver until ShutdownMetadata cancels its request.
   if (!is_cluster_) trash_.reset();
+  is_cluster_ ? snapshots_->Cancel() : snapshots_->Stop();
   if (Status flushed = vfs_->Shutdown(); !flushed.ok()) {
     backend_->OnFlushFailed();
     opened_.give_up();  // Background retries must not delay the exit.
@@ -80,6 +119,7 @@ Status FileSystem::Shutdown() {
   }
   RETURN_IF_ERROR(backend_->ShutdownMetadata());
   trash_.reset();
+  snapshots_->Stop();
   if (stack_.cache != nullptr) RETURN_IF_ERROR(FinishUploads());
   if (opened_.ownership) opened_.ownership->Finish();
   opened_.give_up();  // Any remaining request, such as a prefetch, is no longer needed.
@@ -95,17 +135,31 @@ Status FileSystem::FinishUploads() {
   return finished ? backend_->OnUploadsFinished() : Status();
 }
 
+Result<std::optional<Timestamp>> FileSystem::ProbeStore() {
+  if (opened_.volume != nullptr) {
+    const auto superblock = opened_.volume->ReadSuperblock();
+    if (!superblock) return Fail(superblock.error());
+  } else if (!read_only_) {
+    const Result<Timestamp> now = uncached_store_->StoreTime();
+    if (now) return *now;
+    if (now.error().code() != Code::kNotSupported) return Fail(now.error());
+  } else if (const auto stat = uncached_store_->Stat({}); !stat && stat.error().code() != Code::kNotFound) {
+    return Fail(stat.error());
+  }
+  return std::nullopt;
+}
+
 void FileSystem::GiveUp() {
   gave_up_ = true;
   backend_->GiveUp();
 }
 
 client::MetaClient& FileSystem::meta() {
-  return backend_->meta();
+  return *meta_;
 }
 
 InodeId FileSystem::root() const {
-  return backend_->root();
+  return meta_->root();
 }
 
 const FsDir* FileSystem::dir() const {

@@ -17,6 +17,7 @@
 #include "fs/control_server.h"
 #include "fs/data_stack.h"
 #include "fs/fs_dir.h"
+#include "fs/mount_meters.h"
 #include "fs/objects.h"
 #include "fs/trash_loop.h"
 #include "metaserver/local/copyset.h"
@@ -24,9 +25,14 @@
 #include "object/object_store.h"
 #include "vfs/vfs.h"
 
+namespace curvefs::client {
+class SnapshotMeta;
+}
+
 namespace curvefs::fs {
 
 class Backend;
+class SnapshotService;
 
 struct FileSystemOptions {
   // Used only if the source is a directory.
@@ -48,6 +54,8 @@ struct FileSystemOptions {
     net::TlsFiles tls;          // Either all three files or none.
     std::string token;          // The access token, if the file system requires one.
     std::string session_owner;  // A description of this client, shown to operators.
+    std::string client_id;      // The first word of `session_owner`, or empty. See proto/client_id.h.
+    std::string version;        // The program version, for operators.
     Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
     // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
     bool delegations = true;
@@ -57,7 +65,9 @@ struct FileSystemOptions {
   ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.
   DataStackOptions stack;  // Compression, encryption and the disk cache. Ignored for a meta:// source.
   data::DataOptions data;
-  vfs::VfsOptions vfs;  // Open prepends the settings of the file system to `vfs.config_text`.
+  vfs::VfsOptions vfs;   // Open prepends the settings of the file system to `vfs.config_text`.
+  std::string snapshot;  // If not empty, this snapshot is opened, read-only, instead of the live file system.
+  Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
   Standalone standalone;
@@ -94,8 +104,15 @@ class FileSystem {
 
   vfs::Vfs& vfs() { return *vfs_; }
   client::MetaClient& meta();
+  client::SnapshotMeta& snapshot_meta() { return *meta_; }  // The same object as meta().
+  SnapshotService& snapshots() { return *snapshots_; }
   object::ObjectStore& objects() { return *stack_.objects; }
   object::DiskCacheStore* cache() { return stack_.cache; }  // Null if there is no disk cache.
+  MountMeters& meters() { return meters_; }
+  std::string MetricsText() { return meters_.MetricsText(vfs_->StatsText()); }
+  // Sends a request to the data store, past the caches. Returns the store's time, if it has a clock and this
+  // mount may write to it.
+  Result<std::optional<Timestamp>> ProbeStore();
   const ControlServer& control() const { return control_; }
 
   bool is_cluster() const { return is_cluster_; }
@@ -111,7 +128,7 @@ class FileSystem {
   metaserver::Copyset* copyset();
 
  private:
-  FileSystem() = default;
+  explicit FileSystem(Duration slow_operation);
   Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
   Status FinishUploads();
 
@@ -121,11 +138,15 @@ class FileSystem {
   UploadProgress on_pending_uploads_;
 
   // Each member uses those above it. The destructor closes the parts of `backend_` that use later members.
+  MountMeters meters_;
   ControlServer control_;
   std::unique_ptr<Backend> backend_;
   OpenedObjects opened_;  // Its `store` has been moved into `stack_`.
   DataStack stack_;
+  object::ObjectStore* uncached_store_ = nullptr;  // Owned by `stack_`.
+  std::unique_ptr<client::SnapshotMeta> meta_;
   std::unique_ptr<vfs::Vfs> vfs_;
+  std::unique_ptr<SnapshotService> snapshots_;
   std::unique_ptr<TrashLoop> trash_;
 };
 

@@ -14,6 +14,7 @@
 #include "base/uuid.h"
 #include "object/codec/data_key.h"
 #include "object/s3/location.h"
+#include "object/volume/block_device.h"
 
 namespace curvefs::fs {
 namespace {
@@ -71,7 +72,7 @@ std::string DescribeLockHolder(const DirLockHolder& user) {
 }
 
 Status ValidateStoreUrl(const StoreUrl& url) {
-  if (url.data.empty()) return {};
+  if (url.data.empty() || object::IsVolumeUrl(url.data)) return {};
   ASSIGN_OR_RETURN(auto location, object::s3::Location::Parse(url.data));
   ASSIGN_OR_RETURN(auto endpoint, object::s3::Endpoint::Parse(url.s3_endpoint));
   return {};
@@ -93,7 +94,8 @@ std::string FormatDescription(const FsDescription& d) {
                       d.format, Quoted(d.uuid), Quoted(d.name), Quoted(EngineName(d.engine)), d.chunk_size,
                       d.block_size);
   const StoreUrl& p = d.url;
-  if (!p.data.empty()) {
+  if (object::IsVolumeUrl(p.data)) text += "data = " + Quoted(p.data) + "\n";
+  if (p.in_s3()) {
     for (const auto& [key, value] : {std::pair<const char*, const std::string&>{"data", p.data},
                                      {"s3_endpoint", p.s3_endpoint},
                                      {"s3_region", p.s3_region},
@@ -311,7 +313,7 @@ bool FsDir::IsMarkedCopy() const {
 
 Status FsDir::MarkClean() {
   if (lock_ == nullptr) return {};
-  const bool crash_handled = !read_only_ && (recovered_ || description_.url.data.empty());
+  const bool crash_handled = !read_only_ && (recovered_ || !description_.url.in_s3());
   if (crash_handled || crashed_holder_.pid == 0) return lock_->Truncate(0);
   const std::string text = FormatLockHolder(crashed_holder_);
   RETURN_IF_ERROR(lock_->Write(0, text));

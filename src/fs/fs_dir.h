@@ -3,7 +3,7 @@
 //   DIR/curvefs.toml  The description: format version, UUID, name, engine and data store.
 //   DIR/LOCK          Locked by the process that uses DIR, and names it. Empty after a clean exit.
 //   DIR/meta          The metadata (metaserver/local/copyset.h).
-//   DIR/objects       The data (object/object_store.h), unless it is in S3.
+//   DIR/objects       The data (object/object_store.h), unless it is in S3 or on a volume.
 #pragma once
 
 #include <cstdint>
@@ -25,12 +25,13 @@ inline constexpr uint32_t kDirFormat = 2;  // The format version in curvefs.toml
 using metaserver::EngineName;
 using metaserver::ParseEngine;
 
-// The location and settings of a data store in S3. If `data` is empty, the objects are in DIR/objects.
-// Credentials are never stored.
+// The location and settings of a data store in S3 or on a volume. If `data` is empty, the objects are in
+// DIR/objects. Credentials are never stored.
 struct StoreUrl {
-  std::string data;                                     // "s3://BUCKET/PREFIX"
+  std::string data;                                     // "s3://BUCKET/PREFIX", "volume:PATH" or "nbd://..."
   std::string s3_endpoint, s3_region, s3_style, s3_ca;  // How to reach the bucket.
   std::string s3_sse, s3_storage_class;                 // If empty, the default of the bucket applies.
+  bool in_s3() const { return data.starts_with("s3://"); }
   friend bool operator==(const StoreUrl&, const StoreUrl&) = default;
 };
 

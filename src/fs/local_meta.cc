@@ -1,10 +1,14 @@
 #include "fs/local_meta.h"
 
 #include <initializer_list>
+#include <random>
 #include <utility>
 #include <variant>
 
 #include "base/format.h"
+#include "base/wait_times.h"
+#include "meta/ops/loans.h"
+#include "metaserver/snapshot_calls.h"
 
 namespace curvefs::fs {
 
@@ -26,11 +30,62 @@ template <typename Op>
 Result<typename Op::Reply> LocalMeta::Run(const Op& op) {
   if constexpr (meta::kIsMutation<Op>) {
     auto reply = copyset_.Mutate([&](Txn& txn) { return op.Evaluate(txn); });
-    if (reply && durable_ && !op.flags().file_data) RETURN_IF_ERROR(copyset_.Sync());
+    if (reply && durable_ && !op.flags().file_data) RETURN_IF_ERROR(Sync());
     return reply;
   } else {
     return copyset_.Read([&](const Reader& reader) { return op.Evaluate(reader); });
   }
+}
+
+Result<meta::CloneReply> LocalMeta::Run(const meta::CloneRangeOp& op) {
+  if (PartitionOf(op.from) == PartitionOf(op.to) && !op.from_snapshot) return Run<meta::CloneRangeOp>(op);
+  std::random_device device;
+  std::mt19937_64 random(uint64_t{device()} << 32 | device());
+  std::array<ObjectId, meta::kMaxLoansPerCall> ids;
+  for (ObjectId& id : ids) id = ObjectId(random() | meta::kLoanBit);
+  return copyset_.Mutate([&](Txn& txn) -> Result<meta::CloneReply> {
+    metaserver::CloneSource source(txn, copyset_.store());
+    RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(op.from), op.from_snapshot));
+    ASSIGN_OR_RETURN(const meta::SharedRange range,
+                     meta::LendRange(txn, source.reader(), op.from, op.from_offset, op.len, ids));
+    ASSIGN_OR_RETURN(meta::Inode to, meta::BorrowRange(txn, range, op.to, op.to_offset, op.kill_suid_gid));
+    return meta::CloneReply{range.len, std::move(to)};
+  });
+}
+
+Result<proto::ReadSnapshotResponse> LocalMeta::ReadSnapshot(PartitionId partition,
+                                                            proto::ReadSnapshotRequest request) {
+  request.mutable_header()->set_partition_id(partition.value);
+  proto::ReadSnapshotResponse response;
+  RETURN_IF_ERROR(copyset_.Read(
+      [&](const Reader& reader) { return metaserver::ReadSnapshot(reader, request, &response); }));
+  return response;
+}
+
+Result<proto::UpdateSnapshotsResponse> LocalMeta::UpdateSnapshots(PartitionId partition,
+                                                                  proto::UpdateSnapshotsRequest request) {
+  request.mutable_header()->set_partition_id(partition.value);
+  proto::UpdateSnapshotsResponse response;
+  RETURN_IF_ERROR(
+      copyset_.Mutate([&](Txn& txn) { return metaserver::UpdateSnapshots(txn, request, &response); }));
+  RETURN_IF_ERROR(Sync());
+  return response;
+}
+
+Status LocalMeta::Capture(SnapshotId id, const std::string& secret) {
+  RETURN_IF_ERROR(copyset_.Mutate([&](Txn& txn) -> Status {
+    for (const PartitionId partition : copyset_.partitions())
+      RETURN_IF_ERROR(meta::AddMarker(txn, partition, id, secret));
+    return {};
+  }));
+  return Sync();
+}
+
+Result<proto::CloneEntriesResponse> LocalMeta::CloneEntries(proto::CloneEntriesRequest request) {
+  proto::CloneEntriesResponse response;
+  RETURN_IF_ERROR(copyset_.Mutate(
+      [&](Txn& txn) { return metaserver::CloneEntries(txn, copyset_.store(), request, &response); }));
+  return response;
 }
 
 Result<meta::AnyReply> LocalMeta::ExecuteAny(const meta::AnyOp& any) {
@@ -40,7 +95,7 @@ Result<meta::AnyReply> LocalMeta::ExecuteAny(const meta::AnyOp& any) {
 Result<meta::Inode> LocalMeta::CreateOpen(const meta::CreateOp& op) {
   if (!op.name.empty()) return Run(op);
   auto created = copyset_.Mutate([&](Txn& txn) { return meta::CreateUnnamed(txn, op); });
-  if (created && durable_) RETURN_IF_ERROR(copyset_.Sync());
+  if (created && durable_) RETURN_IF_ERROR(Sync());
   return created;
 }
 
@@ -65,14 +120,18 @@ std::vector<meta::SharedObject> LocalMeta::NextUnderusedPacks(uint32_t max) {
   return copyset_.NextUnderusedPacks(max);
 }
 
-Result<ObjectId> LocalMeta::AllocateObjectIds(uint32_t n) {
-  return copyset_.Mutate([&](Txn& t) { return t.AllocateObjectIds(PartitionOf(root()), n); });
+Result<ObjectId> LocalMeta::AllocateObjectIds(PartitionId, uint32_t n) {
+  return copyset_.Mutate([&](Txn& t) { return t.AllocateObjectIds(PartitionId(0), n); });
 }
 
 Result<client::MetaUsage> LocalMeta::Usage() {
   return copyset_.Read([&](const Reader& r) -> Result<client::MetaUsage> {
-    ASSIGN_OR_RETURN(meta::PartitionRecord counters, r.GetPartition(PartitionOf(root())));
-    return client::MetaUsage{.inodes = counters.inodes, .bytes = counters.bytes};
+    client::MetaUsage sum;
+    for (const PartitionId partition : copyset_.partitions()) {
+      ASSIGN_OR_RETURN(const meta::PartitionRecord counters, r.GetPartition(partition));
+      sum = {sum.inodes + counters.inodes, sum.bytes + counters.bytes};
+    }
+    return sum;
   });
 }
 
@@ -87,11 +146,21 @@ std::vector<client::Limit> LocalMeta::LimitsAbove(InodeId inode) {
 
 Status LocalMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
   RETURN_IF_ERROR(copyset_.SetQuota(dir, quota));
-  return copyset_.Sync();
+  return Sync();
 }
 
 Result<std::vector<client::Limit>> LocalMeta::ListQuotas() {
   return ToLimits(copyset_.ListQuotas());
+}
+
+Result<std::vector<client::Limit>> LocalMeta::ListOwners() {
+  RETURN_IF_ERROR(copyset_.TrackUsage());
+  return ToLimits(copyset_.ListOwners());
+}
+
+Status LocalMeta::Sync() {
+  const WaitScope wait(WaitKind::kMetadata);
+  return copyset_.Sync();
 }
 
 std::string LocalMeta::StatsText() {

@@ -6,11 +6,12 @@
 #include <utility>
 
 #include "client/meta_client.h"
+#include "client/snapshot/snapshot_client.h"
 #include "metaserver/local/copyset.h"
 
 namespace curvefs::fs {
 
-class LocalMeta final : public client::MetaClient {
+class LocalMeta final : public client::MetaClient, public client::SnapshotClient {
  public:
   // `copyset` must outlive this object. `more_stats` returns additional lines for StatsText. If `durable` is
   // set, namespace and attribute mutations are synced before they return. `lost` returns the number of stored
@@ -20,6 +21,7 @@ class LocalMeta final : public client::MetaClient {
       : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable), lost_(std::move(lost)) {}
 
   FsId fs() const override { return copyset_.fs().fs; }
+  FsId object_fs() const override { return copyset_.super().object_fs(); }
   InodeId root() const override { return copyset_.super().root; }
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
@@ -31,10 +33,10 @@ class LocalMeta final : public client::MetaClient {
       const std::vector<meta::AppendRequest>& requests) override;
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
-  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override;
 
   void ReleaseOrphan(InodeId inode) override { copyset_.ReleaseOrphan(inode); }
-  Status Sync() override { return copyset_.Sync(); }
+  Status Sync() override;
   uint64_t LostWriteCount() override { return lost_ ? lost_() : 0; }
   Result<client::MetaUsage> Usage() override;
   Status TrackUsage() override { return copyset_.TrackUsage(); }
@@ -46,12 +48,25 @@ class LocalMeta final : public client::MetaClient {
   std::vector<client::Limit> LimitsAbove(InodeId inode) override;
   Status SetQuota(InodeId dir, const meta::Quota& quota) override;
   Result<std::vector<client::Limit>> ListQuotas() override;
+  Result<std::vector<client::Limit>> ListOwners() override;
   Result<std::vector<InodeId>> CheckUsage(bool repair) override { return copyset_.CheckUsage(repair); }
   std::string StatsText() override;
+
+  meta::FsContext context() const override {
+    return {fs(), copyset_.super().hash_seed, copyset_.super().chunk_size};
+  }
+  Result<std::vector<PartitionId>> ListPartitions() override { return copyset_.partitions(); }
+  Result<proto::ReadSnapshotResponse> ReadSnapshot(PartitionId partition,
+                                                   proto::ReadSnapshotRequest request) override;
+  Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
+                                                         proto::UpdateSnapshotsRequest request) override;
+  Status Capture(SnapshotId id, const std::string& secret) override;
+  Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
 
  private:
   template <typename Op>
   Result<typename Op::Reply> Run(const Op& op);
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
 
   metaserver::Copyset& copyset_;
   const std::function<std::string()> more_stats_;

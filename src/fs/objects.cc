@@ -116,6 +116,18 @@ OwnerMarker S3Marker(std::shared_ptr<s3::Client> client, const s3::Location& loc
           .cancel = [client] { client->GiveUp(); }};
 }
 
+OwnerMarker VolumeMarker(std::shared_ptr<object::Volume> volume, const FsDescription& fs) {
+  return {.read = [volume]() -> Result<OwnerRecord> {
+            ASSIGN_OR_RETURN(object::VolumeSuperblock superblock, volume->ReadSuperblock());
+            return OwnerRecord{superblock.generation, std::move(superblock.directories)};
+          },
+          .write =
+              [volume, uuid = fs.uuid, name = fs.name](const OwnerRecord& record) {
+                return volume->WriteSuperblock({uuid, name, record.generation, record.directories});
+              },
+          .cancel = [volume] { volume->GiveUp(); }};
+}
+
 bool IsMountRoot(const std::string& path) {
   struct statx st{};
   return ::statx(AT_FDCWD, path.c_str(), 0, 0, &st) == 0 && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
@@ -243,16 +255,26 @@ Result<s3::Credentials> LocalS3Credentials(Disk& disk) {
 Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
                                  const std::string& dir) {
   StoreUrl url = remembered;
+  if (object::IsVolumeUrl(options.data.value_or(url.data)) && (fresh || object::IsVolumeUrl(url.data))) {
+    if (!options.has_s3_settings()) return StoreUrl{.data = options.data.value_or(url.data)};
+    return Fail(Code::kInvalid, fmt::format("the --s3-* options do not apply, because the data of {} is on a "
+                                            "volume; omit them",
+                                            dir));
+  }
   if (options.data) {
-    ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(*options.data));
+    std::string requested = *options.data;
+    if (!object::IsVolumeUrl(requested)) {
+      ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(requested));
+      requested = location.ToString();
+    }
     if (fresh) {
-      url.data = location.ToString();
-    } else if (url.data != location.ToString()) {
+      url.data = requested;
+    } else if (url.data != requested) {
       return Fail(
           Code::kInvalid,
           fmt::format("{} stores its data in {}, not in {}; omit --data. To move the data, create a new "
                       "file system there and copy the files",
-                      dir, url.data.empty() ? dir + "/objects" : url.data, location.ToString()));
+                      dir, url.data.empty() ? dir + "/objects" : url.data, requested));
     }
   }
   if (url.data.empty()) {
@@ -295,7 +317,9 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
                                   ObjectsUse use, bool may_be_unreachable) {
   const FsDescription& description = dir.description();
   auto metadata = std::make_shared<DirGeneration>(dir);
-  if (!url.data.empty())
+  if (object::IsVolumeUrl(url.data))
+    return OpenVolumeObjects(description, url.data, options, use, std::move(metadata));
+  if (url.in_s3())
     return OpenS3Objects(disk, description, url, options, use, std::move(metadata), may_be_unreachable);
   OpenedObjects opened;
   const std::string objects = dir.objects_dir();
@@ -316,6 +340,59 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
   }
   RETURN_IF_ERROR(GuardDirectoryStore(disk, objects, description.uuid, std::move(metadata), &opened));
   return opened;
+}
+
+Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const std::string& url,
+                                        const ObjectsOptions& options, ObjectsUse use,
+                                        std::shared_ptr<MetadataGeneration> metadata) {
+  if (url.starts_with(object::kVolumeScheme))
+    RETURN_IF_ERROR(
+        CheckOutsideMount("the volume", url.substr(object::kVolumeScheme.size()), options.mount_point));
+  ASSIGN_OR_RETURN(auto device, options.open_device(url, /*writable=*/use != ObjectsUse::kRead));
+  const auto volume = std::make_shared<object::Volume>(std::move(device), url, description.uuid);
+  if (use == ObjectsUse::kCreate) RETURN_IF_ERROR(volume->Claim(description.name));
+  ASSIGN_OR_RETURN(const object::VolumeSuperblock superblock, volume->ReadSuperblock());
+
+  OpenedObjects opened;
+  auto store = std::make_unique<object::VolumeStore>(volume);
+  opened.volume = volume;
+  opened.volume_store = store.get();
+  opened.store = std::move(store);
+  opened.stats_text = [volume] { return fmt::format("volume_retries {}\n", volume->retries()); };
+  opened.unclaim = [volume] { return volume->Unclaim(); };
+  opened.give_up = [volume] { volume->GiveUp(); };
+  if (metadata == nullptr || use == ObjectsUse::kRead) return opened;
+  opened.ownership = std::make_shared<StoreOwnership>(VolumeMarker(volume, description), std::move(metadata),
+                                                      url, StoreOwnership::Options());
+  opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
+  opened.writable = opened.ownership->Verify({superblock.generation, superblock.directories});
+  if (opened.writable.code() != Code::kNotOwner) RETURN_IF_ERROR(opened.writable);
+  return opened;
+}
+
+Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options) {
+  if (const std::string_view prefix = "dir:"; options.data->starts_with(prefix))
+    return object::MakeDirectoryStore(disk, options.data->substr(prefix.size()) + "/objects");
+  if (!options.data->starts_with("s3://"))
+    return Fail(Code::kInvalid,
+                fmt::format("'{}' is neither s3://BUCKET/PREFIX nor dir:PATH", *options.data));
+  ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, *options.data));
+  ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
+  ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));
+  ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
+                   s3::Client::Make(client_options, CredentialSourceFor(disk, options), Clock::System()));
+  return s3::MakeS3Store(client, location);
+}
+
+std::string AbsoluteStoreUrl(const std::string& url) {
+  for (const std::string_view scheme : {std::string_view("dir:"), object::kVolumeScheme}) {
+    if (!url.starts_with(scheme) || url.size() == scheme.size()) continue;
+    // Symbolic links are preserved, because those in /dev/disk are more stable than their targets.
+    std::error_code error;
+    const auto absolute = std::filesystem::absolute(url.substr(scheme.size()), error);
+    if (!error) return std::string(scheme) + absolute.string();
+  }
+  return url;
 }
 
 Status TakeOverStore(Disk& disk, const std::string& path) {
@@ -348,6 +425,13 @@ void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
   options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
   options->high_latency_store = true;
   options->final_flush_timeout = objects.s3_timeout;
+}
+
+void TuneForVolume(uint64_t bytes, data::DataOptions* options) {
+  constexpr uint32_t kRequestsInFlight = 4;
+  options->flush_threads = options->ahead_threads = kRequestsInFlight;
+  options->put_threads = kRequestsInFlight - 1;
+  options->reserve_bytes = object::WorkingSpaceBytes(bytes);
 }
 
 Status TuneForEncryption(data::DataOptions* options) {

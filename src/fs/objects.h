@@ -1,5 +1,5 @@
-// Opens the data store of a file system, which is DIR/objects or a prefix in an S3 bucket. Mounts and tools
-// all use these functions.
+// Opens the data store of a file system, which is DIR/objects, a prefix in an S3 bucket or a block volume.
+// Mounts and tools all use these functions.
 #pragma once
 
 #include <functional>
@@ -15,12 +15,13 @@
 #include "fs/store_ownership.h"
 #include "object/object_store.h"
 #include "object/s3/credentials.h"
+#include "object/volume/volume_store.h"
 
 namespace curvefs::fs {
 
 // The data store options of one mount. An unset option takes the stored value or else the default.
 struct ObjectsOptions {
-  std::optional<std::string> data;  // "s3://BUCKET/PREFIX"
+  std::optional<std::string> data;  // As in --data.
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   bool s3_sign_payload = true;
   uint64_t s3_uploads = 16, s3_downloads = 32;          // The maximum number of requests in flight.
@@ -31,6 +32,9 @@ struct ObjectsOptions {
   // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
   // directory.
   std::string mount_point;
+  // Opens the device of a volume. Tests replace it.
+  std::function<Result<std::unique_ptr<object::BlockDevice>>(const std::string& url, bool writable)>
+      open_device = object::OpenBlockDevice;
 
   // Whether one of the options that only apply to a store in S3 is set.
   bool has_s3_settings() const {
@@ -46,13 +50,16 @@ Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);
 
 // Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so
 // `options.data` selects the store. Otherwise the connection settings may change, but a different bucket or
-// prefix is kInvalid. `dir` names the file system in errors.
+// prefix is kInvalid. A volume may have another path. `dir` names the file system in errors.
 Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
                                  const std::string& dir);
 
 // An open data store, and the operations on it that object::ObjectStore does not cover.
 struct OpenedObjects {
   std::unique_ptr<object::ObjectStore> store;
+  // Both are null unless the store is a volume. `volume_store` is a layer of `store`.
+  std::shared_ptr<object::Volume> volume;
+  object::VolumeStore* volume_store = nullptr;
   // Guards the writes and deletions of `store`. Null if it was opened for reading or is private to DIR.
   std::shared_ptr<StoreOwnership> ownership;
   Status writable;  // kNotOwner, with the remedy, if another copy of the metadata owns the store.
@@ -85,6 +92,17 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata = nullptr,
                                     bool may_be_unreachable = false);
+// Opens `options.data`, which is s3://BUCKET/PREFIX or dir:PATH, without checking its marker. Only read from
+// it.
+Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options);
+
+// Like OpenS3Objects, for a volume. Also returns the errors of OpenBlockDevice, Volume::Claim and
+// Volume::ReadSuperblock. The store cannot write until it has an allocator (fs/volume_space.h).
+Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const std::string& url,
+                                        const ObjectsOptions& options, ObjectsUse use,
+                                        std::shared_ptr<MetadataGeneration> metadata = nullptr);
+// Makes the path in a dir: or volume: URL absolute. Returns other URLs unchanged.
+std::string AbsoluteStoreUrl(const std::string& url);
 // Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
 // its curvefs.json. Returns kExists if that names a file system other than `uuid`.
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
@@ -94,6 +112,8 @@ Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::
 Status TakeOverStore(Disk& disk, const std::string& path);
 // Adjusts the data cache to a store with high latency and high parallelism.
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
+// Adjusts the data cache to a volume of `bytes`, whose writes are synchronous and bypass the page cache.
+void TuneForVolume(uint64_t bytes, data::DataOptions* options);
 // Disables inline data, because the metadata is not encrypted. Returns kInvalid if --inline-max or
 // --stage-max asks for inline data.
 Status TuneForEncryption(data::DataOptions* options);

@@ -181,7 +181,8 @@ TEST_F(ObjectsTest, RestoredDirectoryOnlyReadsUntilItTakesOver) {
   {
     auto fs = Open({});
     ASSERT_TRUE(fs && (*fs)->store_writable().ok());
-    EXPECT_GE((*fs)->meta().AllocateObjectIds(1)->value, uint64_t{1} << 44) << "the ids of a new epoch";
+    EXPECT_GE((*fs)->meta().AllocateObjectIds(PartitionId(0), 1)->value, uint64_t{1} << 44)
+        << "the ids of a new epoch";
     EXPECT_TRUE((*fs)->Shutdown().ok());
   }
   ASSERT_TRUE(tools::Fsck(disk_, "/fs", {.repair = true}));

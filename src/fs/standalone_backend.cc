@@ -7,7 +7,9 @@
 #include "base/format.h"
 #include "base/uuid.h"
 #include "fs/backend.h"
+#include "fs/backup.h"
 #include "fs/local_meta.h"
+#include "fs/volume_space.h"
 #include "meta/store_generation.h"
 
 namespace curvefs::fs {
@@ -52,7 +54,7 @@ class StandaloneBackend final : public Backend {
     const FsDescription& description = dir_->description();
     if (!description.ready()) RETURN_IF_ERROR(store.opened.writable);
     store.owner.emplace(*dir_);
-    store.in_s3 = !description.url.data.empty();
+    store.in_s3 = description.url.in_s3();
     store.encrypted = !description.wrapped_key.empty();
     return store;
   }
@@ -64,6 +66,9 @@ class StandaloneBackend final : public Backend {
     const uint64_t generation = dir_->description().store_generation;
     RETURN_IF_ERROR(OpenCopyset(options, *stack.objects));
     if (!read_only) RETURN_IF_ERROR(SkipObjectIds(generation, options.stack.writeback));
+    if (opened.volume != nullptr) {
+      ASSIGN_OR_RETURN(space_, AttachLocalSpace(*copyset_, opened, read_only));
+    }
     if (!dir_->description().ready()) {
       RETURN_IF_ERROR(copyset_->Sync());
       RETURN_IF_ERROR(dir_->MarkReady());
@@ -81,7 +86,10 @@ class StandaloneBackend final : public Backend {
 
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.max_commit_delay = Duration::max();  // gc cannot run while the directory is locked.
+    options->data.reservation = space_;
     options->data.compact_existing_data = !options->vfs.read_only;
+    DescribeImage(dir_->description(), &image_);
+    image_.set_trash_s(static_cast<uint64_t>(options->vfs.trash / std::chrono::seconds(1)));
     expires_trash_ = options->vfs.trash.count() > 0 && options->standalone.copyset.background;
     return {};
   }
@@ -96,7 +104,7 @@ class StandaloneBackend final : public Backend {
         "fs.chunk_size = {}\nfs.block_size = {}\nfs.data = \"{}\"\n",
         dir_->path(), d.uuid, d.name, EngineName(d.engine), d.format, d.chunk_size, d.block_size,
         url.data.empty() ? dir_->objects_dir() : url.data);
-    if (!url.data.empty()) {
+    if (url.in_s3()) {
       text += fmt::format(
           "fs.s3_endpoint = \"{}\"\nfs.s3_region = \"{}\"\nfs.s3_style = \"{}\"\nfs.s3_ca = \"{}\"\n"
           "fs.s3_sse = \"{}\"\nfs.s3_storage_class = \"{}\"\n",
@@ -107,12 +115,19 @@ class StandaloneBackend final : public Backend {
 
   bool expires_trash() const override { return expires_trash_; }
   client::MetaClient& meta() override { return *meta_; }
+  client::SnapshotClient& snapshots() override { return *meta_; }
+  proto::FsImage Image() override { return image_; }
   const FsDir* dir() const override { return dir_.get(); }
   metaserver::Copyset* copyset() override { return copyset_.get(); }
 
   // Preserves the metadata of the files that were flushed.
   void OnFlushFailed() override { (void)copyset_->Sync(); }
-  Status ShutdownMetadata() override { return copyset_->Shutdown(); }
+  Status ShutdownMetadata() override {
+    RETURN_IF_ERROR(copyset_->Shutdown());
+    if (space_ == nullptr) return {};
+    space_->Finish(/*reclaim=*/true);
+    return copyset_->Sync();
+  }
   Status OnUploadsFinished() override { return RemoveWritebackMark(disk_, *dir_); }
 
   Status MarkClean() override {
@@ -122,6 +137,7 @@ class StandaloneBackend final : public Backend {
   }
 
   void CloseMetadata() override {
+    if (space_) space_->Stop();
     meta_.reset();
     copyset_.reset();
   }
@@ -195,7 +211,7 @@ class StandaloneBackend final : public Backend {
     copyset.read_only = options.vfs.read_only;
     copyset.store_reachable = opened_->reached;
     copyset.keep_unknown = [this] { return dir_->IsMarkedCopy(); };
-    copyset.late_puts = !description.url.data.empty() && dir_->crashed_holder().pid != 0;
+    copyset.late_puts = description.url.in_s3() && dir_->crashed_holder().pid != 0;
     ASSIGN_OR_RETURN(copyset_,
                      metaserver::Copyset::Open(disk_, dir_->meta_dir(), objects,
                                                description.ready() ? nullptr : &format, copyset, clock_));
@@ -240,10 +256,12 @@ class StandaloneBackend final : public Backend {
   std::unique_ptr<object::ObjectStore> test_store_;
   uint64_t random_ = 0;  // The state of SplitMix.
   bool expires_trash_ = false;
+  proto::FsImage image_;
   const OpenedObjects* opened_ = nullptr;
   std::unique_ptr<FsDir> dir_;
   std::unique_ptr<metaserver::Copyset> copyset_;
   std::unique_ptr<LocalMeta> meta_;
+  std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
 };
 
 }  // namespace

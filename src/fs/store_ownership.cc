@@ -77,6 +77,7 @@ class OwnedStore final : public object::ObjectStore {
                      uint64_t* foreign) override {
     return store_->ListDetails(from, visit, foreign);
   }
+  Result<VolumeLocation> Locate(const ObjectName& name) override { return store_->Locate(name); }
   Result<DiskSpace> Space() override { return store_->Space(); }
 
  private:

@@ -10,12 +10,12 @@ constexpr Duration kTrashInterval = std::chrono::minutes(1);
 
 }  // namespace
 
-TrashLoop::TrashLoop(vfs::Vfs& vfs) : vfs_(vfs) {
+TrashLoop::TrashLoop(vfs::Vfs& vfs, std::function<bool()> paused) : vfs_(vfs), paused_(std::move(paused)) {
   loop_.Post([this] { Expire(); });
 }
 
 void TrashLoop::Expire() {
-  auto removed = vfs_.ExpireTrash(kTrashBatch);
+  const Result<size_t> removed = paused_() ? 0 : vfs_.ExpireTrash(kTrashBatch);
   if (!removed) LogWarning("failed to remove expired entries from the trash", {{"error", removed.error()}});
   loop_.After(removed && *removed == kTrashBatch ? Duration() : kTrashInterval, [this] { Expire(); });
 }

@@ -1,6 +1,8 @@
 // Removes expired entries from the trash once a minute, on a background thread.
 #pragma once
 
+#include <functional>
+
 #include "base/loop.h"
 #include "vfs/vfs.h"
 
@@ -9,7 +11,8 @@ namespace curvefs::fs {
 class TrashLoop {
  public:
   // `vfs` must outlive this object.
-  explicit TrashLoop(vfs::Vfs& vfs);
+  // The loop skips its work while `paused` returns true.
+  TrashLoop(vfs::Vfs& vfs, std::function<bool()> paused);
   // Waits for the batch in progress.
   ~TrashLoop() { loop_.Stop(); }
 
@@ -17,6 +20,7 @@ class TrashLoop {
   void Expire();
 
   vfs::Vfs& vfs_;
+  const std::function<bool()> paused_;
   ThreadLoop loop_{"trash"};
 };
 

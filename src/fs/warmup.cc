@@ -174,7 +174,7 @@ Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const curv
   for (size_t i : visible) {
     const curvefs::meta::ChunkRecord& r = (*records)[i];
     if (!r.in_object()) continue;
-    out.push_back({{r.object_id, r.block, r.compaction, meta.fs(), r.object_inode},
+    out.push_back({{r.object_id, r.block, r.compaction, meta.object_fs(), r.object_inode, r.location},
                    r.digest,
                    r.object_size,
                    file.id,
@@ -205,12 +205,27 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
   if (mode != WarmupMode::kCheck) cache->AwaitFills();
   WarmupPool pool(meta, *cache, mode, mode == WarmupMode::kFill ? threads : 1);
   SteadyTime last_report = Clock::System().Steady();
+  uint64_t expected_objects = 0;
   auto report_progress = [&] {
     if (progress.cancelled()) return false;
     if (Clock::System().Steady() - last_report < kProgressInterval) return true;
     last_report = Clock::System().Steady();
-    return progress.Report(pool.Totals());
+    ControlFields totals = pool.Totals();
+    totals["expected_objects"] = expected_objects;
+    return progress.Report(totals);
   };
+  // The queue is bounded, so the pool cannot tell how much is left. Small files share objects, and count by
+  // their size.
+  uint64_t expected_bytes = 0;
+  for (const uint64_t id : inodes) {
+    const auto top = mode == WarmupMode::kFill ? meta.GetInode(InodeId(id)) : Fail(Code::kNotSupported);
+    if (!top) continue;
+    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) {
+      expected_bytes += at.is_file() ? at.bytes : 0;
+      return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+    }));
+  }
+  expected_objects = expected_bytes / kBlockSize;
   for (uint64_t id : inodes) {
     auto top = meta.GetInode(InodeId(id));
     if (!top) {

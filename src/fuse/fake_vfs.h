@@ -234,7 +234,7 @@ class FakeVfs final : public vfs::Vfs {
   Result<size_t> ExpireTrash(size_t) override { return Fail(Code::kNotSupported); }
   Result<client::DirUsage> DirectoryUsage(InodeId) override { return Fail(Code::kNotSupported); }
   Result<vfs::ReadCost> CostOfReading(InodeId) override { return Fail(Code::kNotSupported); }
-  Status Compact(InodeId, const std::function<bool()>&) override { return Code::kNotSupported; }
+  Status Compact(InodeId, const std::function<bool(uint64_t)>&) override { return Code::kNotSupported; }
   std::string StatsText() override { return {}; }
   Status Shutdown() override { return {}; }
 

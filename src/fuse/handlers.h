@@ -14,6 +14,7 @@
 #include "fuse/reply.h"
 #include "fuse/request_buffer.h"
 #include "fuse/writeback_errors.h"
+#include "vfs/operation_monitor.h"
 #include "vfs/vfs.h"
 
 namespace curvefs::fuse {
@@ -31,7 +32,8 @@ struct HandlerOptions {
   // or for as long as the mount holds a lease on them.
   bool shared = false;
   CacheTimes times;
-  InodeId root = kRootInode;  // The inode that the kernel knows as node 1.
+  InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
+  vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
 };
 
 // Per-worker buffers.

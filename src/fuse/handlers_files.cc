@@ -10,6 +10,7 @@
 #include "client/request_context.h"
 #include "fuse/errno.h"
 #include "fuse/handlers.h"
+#include "fuse/observe.h"
 #include "meta/acl.h"
 
 namespace curvefs::fuse {
@@ -38,7 +39,10 @@ void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   const client::RequestContext caller(request.caller.pid, &unmounted_, [this, unique = request.unique] {
     return locks_.WasInterrupted(unique);
   });
+  WaitTimes waits;
   std::visit([&](const auto& op) { On(x, op); }, request.operation);
+  if (options_.monitor != nullptr)
+    ObserveRequest(*options_.monitor, request, Clock::System().Steady() - client::RequestStart(), waits);
 }
 
 void Handlers::Fail(const Exchange& x, const Status& status) {

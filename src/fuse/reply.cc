@@ -35,6 +35,8 @@ bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len) {
   return WriteMessage(fd, iov) || errno != ENOENT;
 }
 
+thread_local SentReply last_reply;
+
 }  // namespace
 
 fuse_attr EncodeAttr(const meta::Inode& inode) {
@@ -140,6 +142,10 @@ bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times) {
   return true;
 }
 
+const SentReply& LastReplyOfThread() {
+  return last_reply;
+}
+
 bool Responder::Send(int error, std::span<const iovec> body) const {
   iovec iov[kMaxPieces];
   fuse_out_header header{.len = sizeof header, .error = -error, .unique = unique_};
@@ -148,6 +154,9 @@ bool Responder::Send(int error, std::span<const iovec> body) const {
     iov[i + 1] = body[i];
     header.len += static_cast<uint32_t>(body[i].iov_len);
   }
+  last_reply = {unique_, error, static_cast<uint32_t>(header.len - sizeof header)};
+  if (!body.empty() && body[0].iov_len >= sizeof last_reply.first_word)
+    std::memcpy(&last_reply.first_word, body[0].iov_base, sizeof last_reply.first_word);
   return WriteMessage(fd_, {iov, body.size() + 1});
 }
 

@@ -91,6 +91,15 @@ class Responder {
   uint64_t unique_;
 };
 
+// The reply that the calling thread has sent last, for monitoring.
+struct SentReply {
+  uint64_t unique = 0;
+  int error = 0;
+  uint32_t body_bytes = 0;
+  uint64_t first_word = 0;  // The first eight bytes of the body, or 0.
+};
+const SentReply& LastReplyOfThread();
+
 // Invalidates the cached attributes of an inode. Returns false if the kernel does not have the inode.
 bool InvalidateAttributes(int fd, InodeId inode);
 // Invalidates the cached attributes and listing of a directory.

@@ -51,7 +51,8 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
                  .writeback_cache = options_.writeback_cache,
                  .shared = options_.shared,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),
-                 .root = options_.root}),
+                 .root = options_.root,
+                 .monitor = options_.monitor}),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                               std::clamp(options_.workers, 1, 256))) {}
 
@@ -61,6 +62,10 @@ Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions op
   vfs.WatchDirectories([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
     InvalidateDirectory(fd, dir == root ? kRootInode : dir);
   });
+  vfs.WatchNames(
+      [fd = session->channel_->fd(), root = session->options_.root](InodeId dir, std::string_view name) {
+        InvalidateName(fd, dir == root ? kRootInode : dir, name);
+      });
   session->WatchAttributes();
   RETURN_IF_ERROR(session->Handshake());  // On failure, the destructor unmounts.
   uint32_t read_ahead = session->options_.read_ahead_kib;
@@ -81,6 +86,7 @@ void Session::WatchAttributes() {
 }
 
 Session::~Session() {
+  vfs_.WatchNames(nullptr);
   vfs_.WatchDirectories(nullptr);
   vfs_.WatchAttributes({});
   handlers_.Stop();
@@ -149,6 +155,7 @@ Status Session::Run() {
   workers_.clear();
   handlers_.Stop();
   for (int fd : clones) ::close(fd);
+  vfs_.WatchNames(nullptr);
   vfs_.WatchDirectories(nullptr);
   vfs_.WatchAttributes({});
   if (abort_) channel_->CloseDevice();  // Makes the kernel fail all pending requests.

@@ -38,6 +38,7 @@ struct SessionOptions {
   CacheTimes shared_times{{}, {}};    // If `shared`, how long the kernel may cache without a lease.
   uint32_t read_ahead_kib = 4 << 10;  // Zero leaves the kernel's default. Takes effect only for root.
   uint32_t max_write = kMaxTransfer;  // The largest WRITE in bytes.
+  vfs::OperationMonitor* monitor = nullptr;  // See HandlerOptions.
 };
 
 class Session {

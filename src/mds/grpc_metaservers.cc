@@ -6,6 +6,7 @@
 #include <map>
 #include <utility>
 
+#include "base/format.h"
 #include "mds/etcd/etcd_channels.h"
 #include "mds/metaservers.h"
 #include "net/grpc/credentials.h"
@@ -38,31 +39,49 @@ class GrpcMetaservers final : public Metaservers {
     Call<proto::RequestHeartbeatRequest, proto::RequestHeartbeatResponse>(address, "RequestHeartbeat", {},
                                                                           std::move(done));
   }
+  void Probe(const std::string& address, uint32_t id, Done done) override {
+    constexpr Duration kProbeTimeout = std::chrono::seconds(2);  // Less than a metaserver waits for the MDS.
+    channels_.erase(address);  // A cached channel may be backing off after a failure.
+    CallFor<proto::ListCopysetsRequest, proto::ListCopysetsResponse>(
+        address, "ListCopysets", {}, kProbeTimeout,
+        [id, done = std::move(done)](const Status& s, const proto::ListCopysetsResponse& response) {
+          if (!s.ok() || response.metaserver_id() == id) return done(s);
+          done({Code::kExists, fmt::format("metaserver {} replies there", response.metaserver_id())});
+        });
+  }
 
  private:
   using Channels = std::vector<std::shared_ptr<grpc::Channel>>;
 
   template <typename Request, typename Response>
   void Call(const std::string& address, const std::string& method, const Request& request, Done done) {
+    CallFor<Request, Response>(address, method, request, calls_->attempt(),
+                               [done = std::move(done)](const Status& s, const Response&) { done(s); });
+  }
+
+  template <typename Request, typename Response>
+  void CallFor(const std::string& address, const std::string& method, const Request& request,
+               Duration timeout, std::function<void(const Status&, const Response&)> done) {
     struct PendingCall {
       std::unique_ptr<grpc::ClientContext> context = std::make_unique<grpc::ClientContext>();
       Request request;
       Response response;
-      Done done;
+      std::function<void(const Status&, const Response&)> done;
     };
     auto call = std::make_shared<PendingCall>();
     call->request = request;
     call->done = std::move(done);
-    SetDeadline(call->context.get(), calls_->attempt());
+    SetDeadline(call->context.get(), timeout);
     calls_->Enter(call->context.get());
     grpc::TemplatedGenericStub<Request, Response> stub(ChannelTo(address));
     stub.UnaryCall(call->context.get(), "/curvefs.proto.CopysetService/" + method, {}, &call->request,
                    &call->response, [call, calls = calls_, address, tls = tls_](grpc::Status status) {
                      calls->Post([call, address, tls, status = std::move(status)] {
                        auto callback = std::exchange(call->done, {});
-                       if (status.ok()) return callback(StatusOf(call->response.header()));
+                       if (status.ok()) return callback(StatusOf(call->response.header()), call->response);
                        callback({Code::kTimedOut,
-                                 "metaserver " + address + ": " + net::DescribeGrpcFailure(status, tls)});
+                                 "metaserver " + address + ": " + net::DescribeGrpcFailure(status, tls)},
+                                call->response);
                      });
                      calls->Leave(std::move(call->context));
                    });
@@ -75,6 +94,7 @@ class GrpcMetaservers final : public Metaservers {
       grpc::ChannelArguments arguments;
       arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
       arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+      arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);  // A new channel must not inherit a backoff.
       channel = grpc::CreateCustomChannel(address, credentials_, arguments);
     }
     return channel;

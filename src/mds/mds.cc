@@ -4,6 +4,8 @@
 #include <vector>
 
 #include "base/log.h"
+#include "mds/state/state_copy.h"
+#include "net/hello.h"
 
 namespace curvefs::mds {
 namespace {
@@ -69,7 +71,9 @@ void Mds::OnElected() {
   context_.now_s = [this] { return loop_.clock().Wall().sec(); };
   context_.session_time_ms = static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.session_time).count());
+  if (options_.record_event) context_.record_event = options_.record_event;
   last_refresh_.clear();
+  reports_.clear();
   writer_ = std::make_unique<FencedStateWriter>(
       loop_, coordinator_, options_.state_writer, election_.Fence(), IfAlive([this](const Status& status) {
         // This runs inside the writer, which must not be destroyed before it has returned.
@@ -97,6 +101,8 @@ void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
   for (const auto& [key, mount] : state_->All<proto::Mountpoint>())
     last_refresh_[{mount.fs_id(), mount.session_id()}] = loop_.clock().Steady();
   SetServing(true);
+  context_.record_event(
+      "election", FormatLogLine("the MDS has a new leader", {{"address", options_.election.name}}), false);
   counters_.load_time = loop_.clock().Steady() - elected_;
   ExpireSessions();
   auto mutate = [this](const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
@@ -122,6 +128,28 @@ void Mds::StopServing() {
   heartbeat_handler_.reset();
   // Destroying the writer runs pending callbacks. New requests from them are rejected.
   auto writer = std::move(writer_);
+}
+
+void Mds::RestoreState(const proto::RestoreMdsStateRequest& request, Done done) {
+  if (!serves_ || resigning_) return done(NotServingError());
+  const auto copy = DecodeStateCopy(request.mds_state());
+  if (!copy) return done(copy.error());
+  auto changes = PlanStateRestore(*state_, *copy);
+  if (!changes) return done(changes.error());
+  if (const Status s = heartbeat_handler_->CheckNewestCopy(*copy); !s.ok() && !request.allow_stale())
+    return done(s);
+  // The state in memory is obsolete from here on.
+  SetServing(false);
+  for (KeyChange& change : *changes) writer_->Append({std::move(change)}, [](const Status&) {});
+  writer_->Append({}, [done = std::move(done), step_down = IfAlive([this] {
+                                                 loop_.Post(IfAlive([this] {
+                                                   election_.StepDown("the cluster state has been restored");
+                                                 }));
+                                               })](const Status& s) mutable {
+    done(s);
+    if (s.ok()) step_down();
+  });
+  LogWarning("restoring the cluster state from the copy of a metaserver", {{"rows", changes->size()}});
 }
 
 Status Mds::NotServingError() {
@@ -178,6 +206,51 @@ void Mds::RefreshSession(uint32_t fs, uint64_t session, const std::string& token
       std::move(done));
 }
 
+void Mds::RecordMountReport(uint32_t fs, uint64_t session, proto::MountReport report, std::string address) {
+  constexpr size_t kMaxReportBytes = 8192;
+  if (!serves_ || report.ByteSizeLong() > kMaxReportBytes) return;
+  proto::ListMountReportsResponse::Entry& entry = reports_[{fs, session}];
+  entry.set_clock_offset_ms(report.wall_time_ns() / 1'000'000 - loop_.clock().Wall().ns / 1'000'000);
+  entry.set_address(std::move(address));
+  *entry.mutable_report() = std::move(report);
+}
+
+void Mds::ListMountReports(proto::ListMountReportsResponse* response) const {
+  for (const auto& [key, mount] : state_->All<proto::Mountpoint>()) {
+    const std::pair id{mount.fs_id(), mount.session_id()};
+    proto::ListMountReportsResponse::Entry* entry = response->add_mount();
+    if (const auto report = reports_.find(id); report != reports_.end()) *entry = report->second;
+    entry->set_session_id(mount.session_id());
+    if (const auto refresh = last_refresh_.find(id); refresh != last_refresh_.end())
+      entry->set_silent_ms(
+          static_cast<uint64_t>((loop_.clock().Steady() - refresh->second) / std::chrono::milliseconds(1)));
+  }
+}
+
+void Mds::VerifyAddress(const proto::RegisterMetaserverRequest& request, const std::string& sender,
+                        Done done) {
+  if (!serves_ || resigning_) return done(NotServingError());
+  const auto* known = state_->Find<proto::Metaserver>(MetaserverKey(request.known_id()));
+  if (!request.verify_address() || metaservers_ == nullptr ||
+      (known != nullptr && known->uuid() == request.uuid() && known->address() == request.address() &&
+       known->grpc_address() == request.grpc_address()))
+    return done({});
+  const auto refuse = [address = request.address()](const std::string& reason) {
+    return Status(
+        Code::kInvalid,
+        fmt::format(
+            "the metaserver cannot use the address {}: {}; check --listen, --advertise and the firewall",
+            address, reason));
+  };
+  if (net::IsLoopbackHost(net::ParseAddress(request.address()).value_or(net::Address()).host) &&
+      !net::IsLoopbackHost(sender))
+    return done(refuse("other machines cannot reach a loopback address"));
+  metaservers_->Probe(request.grpc_address(), request.known_id(),
+                      [refuse, done = std::move(done)](const Status& s) {
+                        done(s.ok() ? s : refuse("the MDS failed to reach it (" + s.message() + ")"));
+                      });
+}
+
 void Mds::Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done) {
   if (!serves_ || resigning_ || heartbeat_handler_ == nullptr) return done(NotServingError());
   ++counters_.reads;
@@ -204,12 +277,21 @@ void Mds::ExpireSessions() {
     if (!serves_ || resigning_) return;
     last_refresh_.erase(id);
     ++counters_.sessions_expired;
+    if (const auto* mount = state_->Find<proto::Mountpoint>(MountKey(id.first, id.second))) {
+      context_.record_event(
+          "mount",
+          FormatLogLine(
+              "the session of a mount has expired",
+              {{"client", mount->client_id()}, {"host", mount->host()}, {"path", mount->mount_dir()}}),
+          true);
+    }
     Mutate([id](StateTxn& txn, OpContext&) { return EndMount(txn, id.first, id.second); },
            [](const Status&) {});
   }
   std::erase_if(last_refresh_, [&](const auto& s) {
     return state_->Find<proto::Mountpoint>(MountKey(s.first.first, s.first.second)) == nullptr;
   });
+  std::erase_if(reports_, [&](const auto& report) { return !last_refresh_.contains(report.first); });
   loop_.After(options_.session_time / 8, IfAlive([this, election = counters_.elections_won] {
                 if (election == counters_.elections_won) ExpireSessions();
               }));

@@ -35,7 +35,8 @@ struct MdsOptions {
   std::optional<MasterKey> master_key;               // Without it, the MDS cannot store secrets.
   std::function<uint64_t()> random;                  // Required.
   std::function<void(bool serves)> serves;           // Optional. Called when serving starts and stops.
-  StateWriterOptions state_writer;                   // The prefix is derived from the one above.
+  EventSink record_event;           // Optional. It must not call the Mds before it has returned.
+  StateWriterOptions state_writer;  // The prefix is derived from the one above.
   HeartbeatOptions heartbeat;
   ScheduleOptions schedule;
 };
@@ -65,13 +66,23 @@ class Mds {
   // Extends a mount's session. Fails with kFenced if it has ended, or kNotPermitted if `token` may not act
   // for the mount.
   void RefreshSession(uint32_t fs, uint64_t session, const std::string& token, Done done);
+  // Stores the report of a mount whose session has just been refreshed. `address` is its IP address.
+  void RecordMountReport(uint32_t fs, uint64_t session, proto::MountReport report, std::string address);
+  void ListMountReports(proto::ListMountReportsResponse* response) const;
+  // Calls `done` with kInvalid if the request has new addresses that others cannot use. `sender` is the IP
+  // address that it came from. See RegisterMetaserverRequest.verify_address.
+  void VerifyAddress(const proto::RegisterMetaserverRequest& request, const std::string& sender, Done done);
   // Runs `operation` on the heartbeat handler. As for Read, `done` waits until the state is durable.
   void Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done);
+
+  // See RestoreMdsStateRequest. Fails like PlanStateRestore.
+  void RestoreState(const proto::RestoreMdsStateRequest& request, Done done);
 
   bool serves() const { return serves_; }
   Revision epoch() const { return election_.epoch(); }
   std::string leader() const { return election_.leader(); }  // The leader's address as last observed, or "".
   const State& state() const { return *state_; }             // Valid only while serves().
+  const OpContext& context() const { return context_; }      // Likewise.
   MdsCounters counters() const;
 
  private:
@@ -103,6 +114,7 @@ class Mds {
   OpContext context_;
   // The last refresh, by file system and session.
   std::map<std::pair<uint32_t, uint64_t>, SteadyTime> last_refresh_;
+  std::map<std::pair<uint32_t, uint64_t>, proto::ListMountReportsResponse::Entry> reports_;  // Likewise.
   std::unique_ptr<FencedStateWriter> writer_;
   std::unique_ptr<CopysetProvisioner> provisioner_;
   std::unique_ptr<HeartbeatHandler> heartbeat_handler_;

@@ -46,7 +46,7 @@ TEST(Mds, GivesPartitionsDisjointIdsAndThreeZones) {
     EXPECT_EQ(PartitionOf(InodeId(p.end())).value, p.partition_id());
   }
   EXPECT_EQ(all.partition(0).start(), kRootInode.value);
-  EXPECT_EQ(all.copyset_size(), 3);
+  EXPECT_EQ(all.copyset_size(), 9) << "one per metaserver, and one in place of the full one";
   const State& state = c.Leader()->state();
   for (const auto& copyset : all.copyset()) {
     std::set<uint32_t> zones;
@@ -65,7 +65,7 @@ TEST(Mds, GivesPartitionsDisjointIdsAndThreeZones) {
                 .code(),
             Code::kNotFound);
   more.clear_full();
-  more.set_count(kMaxPartitionsPerTxn + 1);
+  more.set_count(3 * kMaxPartitionsPerTxn);
   EXPECT_FALSE(c.Do<proto::CreatePartitionResponse>(
       [&](StateTxn& txn, OpContext& context, auto* r) { return CreatePartition(txn, context, more, r); }));
 }
@@ -305,6 +305,7 @@ TEST(Mds, ResignCompletesChangesInFlight) {
 // Metaservers that record the commands that they receive.
 class FakeMetaservers final : public Metaservers {
  public:
+  void Probe(const std::string&, uint32_t, Done done) override { done(Code::kNotSupported); }
   explicit FakeMetaservers(Loop& loop) : loop_(loop) {}
   void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) override {
     Reply(address, request.header().mds_epoch(), std::move(done), [=, this]() -> Status {

@@ -23,6 +23,8 @@ class Metaservers {
   virtual void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) = 0;
   virtual void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) = 0;
   virtual void RequestHeartbeat(const std::string& address, Done done) = 0;
+  // Succeeds if the metaserver `id` replies at the address within two seconds.
+  virtual void Probe(const std::string& address, uint32_t id, Done done) = 0;
 };
 
 // Returns the gRPC implementation. `timeout` applies to each command. `loop` must outlive the result, whose

@@ -13,6 +13,7 @@ constexpr const char* kSecret = "the secret of a metaserver";
 // Counts the requests for heartbeats, and loses all commands.
 class CountingMetaservers final : public Metaservers {
  public:
+  void Probe(const std::string&, uint32_t, Done done) override { done(Code::kNotSupported); }
   explicit CountingMetaservers(Loop& loop) : loop_(loop) {}
   void Create(const std::string&, const proto::CreateCopysetRequest&, Done) override {}
   void Format(const std::string&, const proto::FormatCopysetRequest&, Done) override {}

@@ -64,6 +64,7 @@ std::string EncodeAccount(const DelegationAccount& account) {
   w.Varint(7, account.used.inodes);
   for (const InodeId dir : account.quotas) w.Varint(8, dir.value);
   w.Varint(9, account.subtree.value);
+  for (const InodeId owner : account.owners) w.Varint(10, owner.value);
   return out;
 }
 
@@ -80,6 +81,7 @@ Result<DelegationAccount> DecodeAccount(std::string_view value) {
     if (r.field() == 7) account.used.inodes = r.number();
     if (r.field() == 8) account.quotas.emplace_back(r.number());
     if (r.field() == 9) account.subtree = InodeId(r.number());
+    if (r.field() == 10) account.owners.emplace_back(r.number());
   }
   if (!r.ok()) return Fail(Code::kCorrupt, "malformed delegation account record");
   return account;

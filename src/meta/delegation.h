@@ -76,8 +76,10 @@ struct DelegationAccount {
   uint64_t version = 0;               // Incremented by every update, so that a client can order replies.
   std::vector<InodeRange> inode_ids;  // Reserved and unused, in ascending order. They are never reissued.
   Allowance granted, used;            // Totals since the session began.
-  std::vector<InodeId> quotas;        // The directories against whose quotas granted - used is reserved.
+  std::vector<InodeId> quotas;        // The subjects against whose quotas granted - used is reserved.
   InodeId subtree;                    // The directory to which the session's token is confined, or 0.
+  // If not empty, the allowance may be spent only on inodes whose user and group are both listed.
+  std::vector<InodeId> owners;
 
   Allowance reserved() const { return granted - used; }
   // Consumes `counter` and all lower ones. Returns false, and changes nothing, if it is not reserved.

@@ -77,6 +77,19 @@ std::string SharedKey(FsId fs, PartitionId partition, ObjectId object_id) {
   return k;
 }
 
+std::string LoanKey(FsId fs, PartitionId lender, ObjectId loan) {
+  std::string k = KindPrefix(fs, lender, KeyKind::kLoan);
+  PutBe(&k, loan.value, 8);
+  return k;
+}
+
+std::string SpaceKey(FsId fs, PartitionId partition, uint64_t owner, uint64_t group) {
+  std::string k = KindPrefix(fs, partition, KeyKind::kSpace);
+  PutBe(&k, owner, 8);
+  PutBe(&k, group, 4);
+  return k;
+}
+
 std::string PartitionKey(FsId fs, PartitionId partition) {
   return KindPrefix(fs, partition, KeyKind::kPartition);
 }
@@ -134,6 +147,34 @@ std::string DecisionKey(FsId fs, PartitionId coordinator, const TransactionId& i
   return TransactionKey(fs, coordinator, KeyKind::kDecision, id);
 }
 
+std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id) {
+  std::string k = KindPrefix(fs, partition, KeyKind::kMarker);
+  PutBe(&k, id.value, 4);
+  return k;
+}
+
+std::string PinKey(FsId fs, PartitionId partition, ObjectId id) {
+  std::string k = KindPrefix(fs, partition, KeyKind::kPin);
+  PutBe(&k, id.value, 8);
+  return k;
+}
+
+std::string RetainedKey(FsId fs, PartitionId partition, ObjectId id) {
+  std::string k = KindPrefix(fs, partition, KeyKind::kRetained);
+  PutBe(&k, id.value, 8);
+  return k;
+}
+
+std::string VersionPrefix(std::string_view key) {
+  return std::string(key).insert(kKeyHeader - 1, 1, static_cast<char>(KeyKind::kVersion));
+}
+
+std::string VersionKey(std::string_view key, SnapshotId id) {
+  std::string k = VersionPrefix(key);
+  PutBe(&k, id.value, 5);
+  return k;
+}
+
 PartitionId PartitionOfKey(std::string_view key) {
   return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
 }
@@ -179,6 +220,9 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kFree:
     case KeyKind::kRefs:
     case KeyKind::kShared:
+    case KeyKind::kLoan:
+    case KeyKind::kPin:
+    case KeyKind::kRetained:
       out->object_id = ObjectId(r.Be(8));
       break;
     case KeyKind::kSession:
@@ -197,6 +241,15 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
       if (out->kind == KeyKind::kDelegation) out->inode = InodeId(r.Be(8));
       if (out->kind == KeyKind::kAccount) out->partition = PartitionId(static_cast<uint32_t>(r.Be(4)));
       break;
+    case KeyKind::kSpace:
+      out->space_owner = r.Be(8);
+      out->space_group = r.Be(4);
+      break;
+    case KeyKind::kMarker:
+      out->snapshot = SnapshotId(static_cast<uint32_t>(r.Be(4)));
+      break;
+    case KeyKind::kCatalog:
+    case KeyKind::kVolume:
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:
     case KeyKind::kMutex:
@@ -207,6 +260,7 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
       out->transaction.low = r.Be(8);
       break;
     case KeyKind::kLock:
+    case KeyKind::kVersion:
       out->name = r.Bytes(r.remaining());
       return !out->name.empty();
     default:

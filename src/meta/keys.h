@@ -12,8 +12,11 @@
 //   'F' freed        object id (8)           The object is waiting to be deleted.
 //   'R' refs         object id (8)           The object's reference count.
 //   'U' pack         object id (8)           The files that were packed into the object.
+//   'H' loan         loan id (8)             An extent that another partition uses. See meta/ops/loans.h.
 //   'L' link         inode counter (5), parent's inode id (8), name       An additional hard link.
 //   'Q' quota        inode counter (5)
+//   'B' space        owner (8), group (4)    The owner's blocks in one group of the volume.
+//   'N' volume                               The volume's totals. Only in partition 0.
 //   'P' partition                            The partition's counters.
 //   'S' super block                          Only in partition 0.
 //
@@ -23,6 +26,14 @@
 //   'T' intent       transaction id (16)
 //   'V' decision     transaction id (16)     In the coordinator's partition.
 //   'M' mutex                                Only in partition 0. It is locked but never stored.
+//
+// Snapshots (meta/snapshots.h) add:
+//
+//   'c' catalog                              The list of snapshots. Only in partition 0.
+//   's' marker       snapshot id (4)
+//   'v' version      the record's key starting at its kind, a zero byte, snapshot id (4)
+//   'p' pin          object id (8)           The number of versions that refer to the object.
+//   'd' retained     object id (8)           Like 'F', but the object is pinned.
 //
 // Records of the copyset itself use file system 0 and partition 0:
 //
@@ -55,6 +66,9 @@ enum class KeyKind : char {
   kLink = 'L',
   kQuota = 'Q',
   kShared = 'U',
+  kLoan = 'H',
+  kSpace = 'B',
+  kVolume = 'N',
   kPartition = 'P',
   kSuperBlock = 'S',
   kSession = 'E',
@@ -66,6 +80,11 @@ enum class KeyKind : char {
   kIntent = 'T',
   kDecision = 'V',
   kMutex = 'M',
+  kCatalog = 'c',
+  kMarker = 's',
+  kVersion = 'v',
+  kPin = 'p',
+  kRetained = 'd',
 };
 
 // Identifies a cross-partition transaction. It is chosen at random.
@@ -101,6 +120,11 @@ inline std::string QuotaKey(FsId fs, InodeId dir) {
   return InodePrefix(fs, KeyKind::kQuota, dir);
 }
 std::string SharedKey(FsId fs, PartitionId partition, ObjectId object_id);
+std::string LoanKey(FsId fs, PartitionId lender, ObjectId loan);
+std::string SpaceKey(FsId fs, PartitionId partition, uint64_t owner, uint64_t group);
+inline std::string VolumeKey(FsId fs) {
+  return KindPrefix(fs, PartitionId(0), KeyKind::kVolume);
+}
 std::string PartitionKey(FsId fs, PartitionId partition);
 std::string SuperBlockKey(FsId fs);
 std::string SessionKey(uint64_t session);
@@ -122,6 +146,16 @@ inline std::string DirectoryRenameKey(FsId fs) {
   return KindPrefix(fs, PartitionId(0), KeyKind::kMutex);
 }
 
+inline std::string CatalogKey(FsId fs) {
+  return KindPrefix(fs, PartitionId(0), KeyKind::kCatalog);
+}
+std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id);
+std::string PinKey(FsId fs, PartitionId partition, ObjectId object_id);
+std::string RetainedKey(FsId fs, PartitionId partition, ObjectId object_id);
+// Versions sort like their keys, because names contain no zero bytes. Both require key.size() >= kKeyHeader.
+std::string VersionPrefix(std::string_view key);
+std::string VersionKey(std::string_view key, SnapshotId id);
+
 PartitionId PartitionOfKey(std::string_view key);  // Requires key.size() >= kKeyHeader.
 
 // The fields of a key. The comments list the kinds that have each field; for the others it is zero.
@@ -135,10 +169,13 @@ struct ParsedKey {
   InodeId parent;             // L
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
-  ObjectId object_id;         // F R U G
+  ObjectId object_id;         // F R U G H p d
+  SnapshotId snapshot;        // s
   uint64_t session = 0;       // E Y W A
   FsId delegated_fs;          // W A. For A, `partition` is the account's.
   TransactionId transaction;  // T V
+  uint64_t space_owner = 0;   // B
+  uint64_t space_group = 0;   // B
 };
 bool ParseKey(std::string_view key, ParsedKey* out);  // Returns false if the key is malformed.
 

@@ -14,6 +14,39 @@ uint32_t U32(uint64_t v) {
   return static_cast<uint32_t>(v);
 }
 
+// LocationRecord in records.proto. An empty location is an empty string.
+std::string EncodeLocation(const VolumeLocation& location) {
+  std::string out;
+  if (location.empty()) return out;
+  ProtoWriter w(&out);
+  w.Fixed64(1, location.owner);
+  w.Varint(2, location.data_bytes);
+  std::string blocks;
+  for (const VolumeExtent& extent : location.extents) {
+    PutVarint(&blocks, extent.offset / kVolumeBlockBytes);
+    PutVarint(&blocks, extent.length / kVolumeBlockBytes);
+  }
+  w.Bytes(3, blocks);
+  return out;
+}
+
+bool DecodeLocation(std::string_view value, VolumeLocation* location) {
+  constexpr uint64_t kMaxBlocks = kMaxVolumeBytes / kVolumeBlockBytes;
+  ProtoReader r(value);
+  while (r.Next()) {
+    if (r.field() == 1) location->owner = r.number();
+    if (r.field() == 2) location->data_bytes = r.number();
+    if (r.field() != 3) continue;
+    for (const char *p = r.bytes().data(), *end = p + r.bytes().size(); p != end;) {
+      uint64_t first, count;
+      if (!GetVarint(&p, end, &first) || !GetVarint(&p, end, &count)) return false;
+      if (first > kMaxBlocks || count > kMaxBlocks) return false;
+      location->extents.push_back({first * kVolumeBlockBytes, count * kVolumeBlockBytes});
+    }
+  }
+  return r.ok() && location->IsValid();
+}
+
 }  // namespace
 
 std::string EncodeInode(const Inode& i) {
@@ -131,6 +164,9 @@ std::string EncodeChunk(InodeId inode, const ChunkRecord& c) {
   w.Fixed32(9, c.digest);
   w.Bytes(10, c.inline_data);
   w.Fixed32(11, c.inline_crc);
+  w.Bytes(12, EncodeLocation(c.location));
+  w.Fixed64(13, c.loan.value);
+  w.Varint(14, c.lender.value);
   return out;
 }
 
@@ -172,6 +208,15 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
         break;
       case 11:
         c.inline_crc = U32(r.number());
+        break;
+      case 12:
+        if (!DecodeLocation(r.bytes(), &c.location)) return Fail(Malformed("chunk"));
+        break;
+      case 13:
+        c.loan = ObjectId(r.number());
+        break;
+      case 14:
+        c.lender = PartitionId(U32(r.number()));
         break;
       default:
         break;
@@ -221,6 +266,7 @@ std::string EncodePartition(const PartitionRecord& p) {
   w.Varint(3, p.inodes);
   w.Varint(4, p.bytes);
   w.Varint(5, p.sweep_from);
+  w.Varint(6, p.volume_bytes);
   return out;
 }
 
@@ -233,6 +279,7 @@ Result<PartitionRecord> DecodePartition(std::string_view value) {
     if (r.field() == 3) p.inodes = r.number();
     if (r.field() == 4) p.bytes = r.number();
     if (r.field() == 5) p.sweep_from = r.number();
+    if (r.field() == 6) p.volume_bytes = r.number();
   }
   if (!r.ok()) return Fail(Malformed("partition"));
   return p;
@@ -253,6 +300,7 @@ std::string EncodeSuperBlock(const SuperBlock& s) {
   w.Varint(10, s.capacity_inodes);
   w.Varint(12, s.encrypted);
   w.Varint(13, s.store_generation);
+  w.Varint(14, s.original_fs.value);
   return out;
 }
 
@@ -297,6 +345,9 @@ Result<SuperBlock> DecodeSuperBlock(std::string_view value) {
       case 13:
         s.store_generation = r.number();
         break;
+      case 14:
+        s.original_fs = FsId(U32(r.number()));
+        break;
       default:
         break;
     }
@@ -311,6 +362,7 @@ std::string EncodeFreeObject(const FreeObject& f) {
   w.Varint(1, f.block);
   w.Varint(2, f.compaction);
   w.Varint(3, f.inode.value);
+  w.Bytes(4, EncodeLocation(f.location));
   return out;
 }
 
@@ -322,6 +374,7 @@ Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value) 
     if (r.field() == 1) f.block = U32(r.number());
     if (r.field() == 2) f.compaction = U32(r.number());
     if (r.field() == 3) f.inode = InodeId(r.number());
+    if (r.field() == 4 && !DecodeLocation(r.bytes(), &f.location)) return Fail(Malformed("free object"));
   }
   if (!r.ok()) return Fail(Malformed("free object"));
   return f;

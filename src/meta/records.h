@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/ids.h"
 #include "base/status.h"
+#include "base/volume_extent.h"
 
 namespace curvefs::meta {
 
@@ -58,6 +59,12 @@ struct Dentry {
 std::string EncodeDentry(const Dentry& dentry);
 Result<Dentry> DecodeDentry(std::string_view value);
 
+// The ids of loans (meta/ops/loans.h) have the highest bit set, and those of objects do not.
+inline constexpr uint64_t kLoanBit = uint64_t{1} << 63;
+inline bool IsLoan(ObjectId id) {
+  return (id.value & kLoanBit) != 0;
+}
+
 // An extent: the bytes [offset, offset + len) of a file, all within one chunk. The data is in an object
 // (object_id is set), inline (inline_data has `len` bytes), or zeros (neither).
 struct ChunkRecord {
@@ -73,7 +80,12 @@ struct ChunkRecord {
   uint32_t digest = 0;  // As returned by ObjectStore::Put.
   std::string inline_data;
   uint32_t inline_crc = 0;  // CRC32C of inline_data.
+  VolumeLocation location;  // Of the whole object, if it is on a volume.
+  ObjectId loan;            // Set if the object is borrowed from the partition `lender`.
+  PartitionId lender;
 
+  // The id under which the file's partition counts the references to the data.
+  ObjectId counted_id() const { return loan ? loan : object_id; }
   uint64_t end() const { return offset + len; }
   bool in_object() const { return static_cast<bool>(object_id); }
   bool is_inline() const { return !inline_data.empty(); }
@@ -102,8 +114,9 @@ struct PartitionRecord {
   uint64_t next_inode = 0;      // The first unallocated inode counter.
   uint64_t next_object_id = 0;  // The first unallocated object id.
   uint64_t inodes = 0;
-  uint64_t bytes = 0;       // The sum of Inode::bytes.
-  uint64_t sweep_from = 0;  // Objects with this id or higher may have been leaked by a crash. 0: none.
+  uint64_t bytes = 0;         // The sum of Inode::bytes.
+  uint64_t sweep_from = 0;    // Objects with this id or higher may have been leaked by a crash. 0: none.
+  uint64_t volume_bytes = 0;  // The volume space of the objects that records refer to.
 };
 std::string EncodePartition(const PartitionRecord& record);
 Result<PartitionRecord> DecodePartition(std::string_view value);
@@ -121,16 +134,22 @@ struct SuperBlock {
   uint64_t capacity_inodes = 0;   // 0: no limit.
   bool encrypted = false;         // See FsContext::encrypted.
   uint64_t store_generation = 0;  // In a cluster: proves ownership of the data store.
+  FsId original_fs;               // After a restore: the id that the file system had when it was created.
+
+  // The file system id in the names of the objects.
+  FsId object_fs() const { return original_fs ? original_fs : fs; }
 };
 std::string EncodeSuperBlock(const SuperBlock& super);
 Result<SuperBlock> DecodeSuperBlock(std::string_view value);
 
-// An object that no record refers to any more and that is waiting to be deleted.
+// An object that no record refers to any more and that is waiting to be deleted. For a loan that is waiting
+// to be returned, `block` holds the lender.
 struct FreeObject {
   ObjectId object_id;  // From the key.
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
+  VolumeLocation location;
 };
 std::string EncodeFreeObject(const FreeObject& object);
 Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value);

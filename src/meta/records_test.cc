@@ -76,6 +76,7 @@ TEST(Records, ChunkCodecMatchesProtobuf) {
       c.object_offset = r.Number() % 1000;
       c.object_size = c.object_offset + c.len + r.Number() % 1000;
       c.digest = r.Number32();
+      if (seed % 3 == 0) c.location = {r.Number(), 5'000, {{seed << 20, 4096}, {4096, 8192}}};
     } else {
       c.inline_data = r.Bytes(100);
       c.len = c.inline_data.empty() ? 7 : c.inline_data.size();
@@ -90,6 +91,8 @@ TEST(Records, ChunkCodecMatchesProtobuf) {
     auto back = DecodeChunk(inode, 5, message.SerializeAsString());
     ASSERT_TRUE(back) << seed << back.error().ToString();
     EXPECT_EQ(back->object_inode, c.object_inode) << seed;
+    EXPECT_EQ(message.location().blocks_size(), c.location.empty() ? 0 : 4);
+    EXPECT_EQ(back->location, c.location) << seed;
     EXPECT_EQ(EncodeChunk(inode, *back), ours) << seed;
   }
 }

@@ -16,7 +16,9 @@ const ChunkRecord* FindBySequence(const Records& records, uint64_t sequence) {
 }
 
 // Compares the contents, because the sequence of a removed record can be reused.
-bool IsPartOf(const ChunkRecord& part, const ChunkRecord& whole) {
+bool IsPartOf(const ChunkRecord& part, ChunkRecord whole) {
+  whole.loan = part.loan;  // Requests do not include loans.
+  whole.lender = part.lender;
   if (part.offset < whole.offset || part.end() > whole.end()) return false;
   return EncodeChunk(InodeId(), part) == EncodeChunk(InodeId(), SliceRecord(whole, part.offset, part.end()));
 }

@@ -4,6 +4,9 @@
 #include <cstdlib>
 #include <utility>
 
+#include "base/bytes.h"
+#include "meta/delegation.h"
+#include "meta/ops/create.h"
 #include "meta/ops/trash.h"
 
 namespace curvefs::meta {
@@ -27,16 +30,14 @@ Result<bool> FalseIfMissing(const Status& s) {
 
 }  // namespace
 
-Result<Subtree> Subtree::At(const Reader& reader, std::string_view path) {
-  Subtree tree(reader);
+Result<Subtree> Subtree::At(const Reader& reader, std::string_view path, RemoteTree* remote) {
+  Subtree tree(reader, remote);
   InodeId at = kRootInode;
   for (size_t begin = 1; at && begin < path.size();) {
     const std::string_view name = path.substr(begin, path.find('/', begin) - begin);
     begin += name.size() + 1;
     tree.path_.push_back({at, name});
-    const auto entry = reader.GetDentry(at, name);
-    if (!entry && entry.error().code() != Code::kNotFound) return Fail(entry.error());
-    at = entry && S_ISDIR(entry->type << 12) ? entry->inode : InodeId();
+    ASSIGN_OR_RETURN(at, tree.FindSubdirectory(at, name));
   }
   tree.top_ = at;
   return tree;
@@ -48,16 +49,43 @@ Result<Inode> Subtree::Get(InodeId id) const {
   return reader_.GetInode(id);
 }
 
+// Returns 0 if there is no such directory.
+Result<InodeId> Subtree::FindSubdirectory(InodeId parent, std::string_view name) const {
+  if (IsRemote(parent)) return name.empty() ? InodeId() : remote_->Lookup(parent, name);
+  const auto entry = reader_.GetDentry(parent, name);
+  if (!entry && entry.error().code() != Code::kNotFound) return Fail(entry.error());
+  return entry && S_ISDIR(entry->type << 12) ? entry->inode : InodeId();
+}
+
+// Of a directory in another copyset, only the parent is known.
+Result<Inode> Subtree::GetAncestor(InodeId dir) const {
+  if (!IsRemote(dir)) return Get(dir);
+  if (++reads_ > kMaxSubtreeReads) return Fail(Code::kTooBig, "too many directories in one request");
+  ASSIGN_OR_RETURN(const InodeId parent, remote_->ParentOf(dir));
+  return Inode{.id = dir, .mode = S_IFDIR, .parent = parent};
+}
+
 Result<bool> Subtree::IsTrash(InodeId dir) const {
-  const auto trash = reader_.GetDentry(kRootInode, kTrashName);
-  return trash ? trash->inode == dir : FalseIfMissing(trash.error());
+  ASSIGN_OR_RETURN(const InodeId trash, FindSubdirectory(kRootInode, kTrashName));
+  return trash && trash == dir;
+}
+
+Result<bool> Subtree::IsHourDirectory(InodeId dir) const {
+  const auto inode = GetAncestor(dir);
+  if (!inode) return FalseIfMissing(inode.error());
+  return inode->is_dir() && inode->parent ? IsTrash(inode->parent) : false;
+}
+
+Result<bool> Subtree::IsTrashDirectory(InodeId dir) const {
+  ASSIGN_OR_RETURN(const bool trash, IsTrash(dir));
+  return trash ? true : IsHourDirectory(dir);
 }
 
 Result<bool> Subtree::IsDeleted(const Inode& inode) const {
   if (!inode.former_parent) return false;
   if (!inode.parent) return true;
   // The whole hourly directory may have been moved out of the trash.
-  ASSIGN_OR_RETURN(const Inode hour, Get(inode.parent));
+  ASSIGN_OR_RETURN(const Inode hour, GetAncestor(inode.parent));
   return IsTrash(hour.parent);
 }
 
@@ -65,7 +93,7 @@ Result<bool> Subtree::IsInside(InodeId dir) const {
   std::vector<InodeId> passed;
   while (dir && dir != top_ && dir != kRootInode && !inside_.contains(dir)) {
     passed.push_back(dir);
-    const auto inode = Get(dir);
+    const auto inode = GetAncestor(dir);
     if (!inode) return FalseIfMissing(inode.error());
     dir = inode->parent;
   }
@@ -77,7 +105,7 @@ Result<bool> Subtree::IsInside(InodeId dir) const {
 // Follows former parents, because the inode's ancestors may have been deleted after it.
 Result<bool> Subtree::WasInside(Inode deleted) const {
   for (;;) {
-    auto ancestor = Get(deleted.former_parent);
+    auto ancestor = GetAncestor(deleted.former_parent);
     if (!ancestor) return FalseIfMissing(ancestor.error());
     ASSIGN_OR_RETURN(const bool also_deleted, IsDeleted(*ancestor));
     if (!also_deleted) return IsInside(ancestor->id);
@@ -94,7 +122,7 @@ Result<bool> Subtree::HasLinkInside(InodeId file) const {
     RETURN_IF_ERROR(reader_.view().Scan(
         from, end, [&](std::string_view key, std::string_view) { return !ParseKey(key, &link); }));
     if (!link.parent) return false;
-    ASSIGN_OR_RETURN(const Inode dir, Get(link.parent));
+    ASSIGN_OR_RETURN(const Inode dir, GetAncestor(link.parent));
     if (auto inside = IsInside(dir.id); !inside || *inside) return inside;
     from = kv::PrefixEnd(LinkKey(reader_.fs().fs, file, link.parent, ""));
   }
@@ -123,8 +151,7 @@ bool Subtree::IsAncestorOfTop(InodeId id) const {
 Result<bool> Subtree::IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const {
   if (parent == kRootInode) return name == kTrashName;
   const auto hour = ParseHourName(name);
-  if (!hour || name != HourName(*hour) || std::abs(hour->sec() - now.sec()) > kMaxClockSkewSeconds)
-    return false;
+  if (!hour || std::abs(hour->sec() - now.sec()) > kMaxClockSkewSeconds) return false;
   return IsTrash(parent);
 }
 
@@ -140,7 +167,111 @@ Status Subtree::CheckCreate(InodeId parent, std::string_view name, uint32_t mode
   const Status inside = CheckDirectory(parent);
   if (inside.code() != Code::kAccessDenied || mode != (S_IFDIR | 0700)) return inside;
   ASSIGN_OR_RETURN(const Inode root, reader_.GetInode(kRootInode));
+  // The directory of another partition must not be created in this one.
+  if (const auto hour = ParseHourName(name); hour && name != HourName(*hour)) return inside;
   return uid == root.uid ? DenyUnless(IsTrashPath(parent, name, now)) : inside;
+}
+
+// ---- Transactions
+
+Status Subtree::CheckRead(std::string_view key) const {
+  if (key == DirectoryRenameKey(reader_.fs().fs)) return {};
+  const bool is_quota = KindOfKey(key) == KeyKind::kQuota, is_orphan = KindOfKey(key) == KeyKind::kOrphan;
+  if (key.size() < kInodePrefix || (!OwnerOfKey(reader_.fs().fs, key) && !is_quota && !is_orphan))
+    return DenyUnless(false);
+  const InodeId id =
+      MakeInodeId(PartitionOfKey(key), GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader));
+  ParsedKey parsed;
+  const bool whole = ParseKey(key, &parsed);  // Otherwise it starts a range.
+  if (whole && parsed.kind == KeyKind::kInode && IsAncestorOfTop(id)) return {};
+  if (whole && parsed.kind == KeyKind::kDentry && id == kRootInode && parsed.name == kTrashName) return {};
+  const Status inside = CheckInode(id, std::nullopt);
+  if (inside.code() == Code::kNotFound) return {};  // It has no records.
+  if (inside.code() != Code::kAccessDenied || !whole) return inside;
+  if (parsed.kind == KeyKind::kInode) return DenyUnless(IsTrashDirectory(id));
+  return parsed.kind == KeyKind::kDentry ? DenyUnless(IsHourDirectory(id)) : inside;
+}
+
+Status Subtree::CheckLinkTarget(InodeId id) const {
+  if (id == top_) return DenyUnless(false);
+  if (!IsRemote(id)) return CheckInode(id, std::nullopt);
+  ASSIGN_OR_RETURN(const InodeId parent, remote_->Lookup(id, ""));
+  return DenyUnless(IsInside(parent));
+}
+
+Status Subtree::CheckInodeWrite(const Inode& before, const Inode& after) const {
+  if (((before.mode ^ after.mode) & S_IFMT) != 0 || before.bytes != after.bytes ||
+      (!before.is_dir() && before.length != after.length))
+    return DenyUnless(false);
+  if (before.id == top_)
+    return DenyUnless(after.parent == before.parent && after.nlink > 0 &&
+                      after.former_parent == before.former_parent);
+  if (after.former_parent && after.former_parent != before.former_parent)
+    RETURN_IF_ERROR(DenyUnless(IsInside(after.former_parent)));
+  // A former parent exempts an inode from the quotas of its owners.
+  if (after.former_parent && after.parent) return DenyUnless(IsHourDirectory(after.parent));
+  if (!after.parent) return DenyUnless(after.nlink == 0);
+  ASSIGN_OR_RETURN(const bool inside, IsInside(after.parent));
+  if (inside || after.parent == before.parent) return {};
+  // Another name of the file, which is outside the subtree, becomes the primary one.
+  bool linked = false;
+  const std::string links = LinkKey(reader_.fs().fs, before.id, after.parent, "");
+  RETURN_IF_ERROR(reader_.view().Scan(links, kv::PrefixEnd(links), [&](std::string_view, std::string_view) {
+    linked = true;
+    return false;
+  }));
+  return DenyUnless(linked);
+}
+
+// A deletion adds an entry to an hourly directory, and changes nothing else there.
+Status Subtree::CheckTrashWrite(const ParsedKey& key, std::string_view value) const {
+  RETURN_IF_ERROR(DenyUnless(IsHourDirectory(key.inode)));
+  if (key.kind == KeyKind::kDentry) {
+    RETURN_IF_ERROR(CheckNameUnused(reader_, key.inode, key.name));
+    ASSIGN_OR_RETURN(const Dentry entry, DecodeDentry(value));
+    return CheckLinkTarget(entry.inode);
+  }
+  if (key.kind != KeyKind::kInode) return DenyUnless(false);
+  ASSIGN_OR_RETURN(Inode expected, Get(key.inode));
+  ASSIGN_OR_RETURN(const Inode after, DecodeInode(key.inode, value));
+  expected.length = after.length;
+  expected.nlink = std::max(expected.nlink, after.nlink);
+  expected.mtime = after.mtime;
+  expected.ctime = after.ctime;
+  expected.version = after.version;
+  return DenyUnless(EncodeInode(expected) == EncodeInode(after));
+}
+
+Status Subtree::CheckWrite(std::string_view raw_key, const std::string_view* value) const {
+  ParsedKey key;
+  if (!ParseKey(raw_key, &key) || !key.inode) return DenyUnless(false);
+  const Status inside =
+      key.kind == KeyKind::kDentry ? CheckDirectory(key.inode) : CheckInode(key.inode, std::nullopt);
+  if (inside.code() == Code::kAccessDenied && value != nullptr) return CheckTrashWrite(key, *value);
+  RETURN_IF_ERROR(inside);
+  switch (key.kind) {
+    case KeyKind::kInode: {
+      if (value == nullptr) return DenyUnless(false);
+      ASSIGN_OR_RETURN(const Inode before, Get(key.inode));
+      ASSIGN_OR_RETURN(const Inode after, DecodeInode(key.inode, *value));
+      return CheckInodeWrite(before, after);
+    }
+    case KeyKind::kDentry: {
+      if (value == nullptr) return {};
+      ASSIGN_OR_RETURN(const Dentry entry, DecodeDentry(*value));
+      return CheckLinkTarget(entry.inode);
+    }
+    case KeyKind::kLink:
+      return value == nullptr ? Status() : DenyUnless(IsInside(key.parent));
+    case KeyKind::kQuota:
+      return DenyUnless(value == nullptr && key.inode != top_);
+    case KeyKind::kOrphan:
+      return DenyUnless(key.inode != top_);
+    case KeyKind::kXattr:
+      return {};
+    default:
+      return DenyUnless(false);
+  }
 }
 
 Status AnchorOrphans(Txn& txn, InodeId top) {

@@ -1,7 +1,7 @@
 // Subtree: decides which inodes a token for one directory may access. See ADR 0026.
 //
 // An instance serves a single request. It resolves the path when it is created, and tests an inode by walking
-// up its parents, all of which must be in this copyset. The Check methods return kAccessDenied for an inode
+// up its parents. The Check methods return kAccessDenied for an inode
 // outside the subtree, kNotFound for one that does not exist, and kTooBig once the instance has read too many
 // records. Not thread-safe.
 #pragma once
@@ -15,11 +15,23 @@
 
 namespace curvefs::meta {
 
+// The part of the directory tree that other copysets hold. A method returns kUnavailable if the caller must
+// wait.
+class RemoteTree {
+ public:
+  virtual ~RemoteTree() = default;
+  virtual bool IsRemote(InodeId inode) = 0;
+  // These require a remote inode, and return 0 if there is no such directory.
+  virtual Result<InodeId> ParentOf(InodeId dir) = 0;
+  // Returns the subdirectory `name`. For an empty name, returns the inode's parent or former parent.
+  virtual Result<InodeId> Lookup(InodeId inode, std::string_view name) = 0;
+};
+
 class Subtree {
  public:
   // `path` is absolute, such as "/a/b". It and `reader` must outlive the result. If the path does not lead to
-  // a directory, the subtree is empty.
-  static Result<Subtree> At(const Reader& reader, std::string_view path);
+  // a directory, the subtree is empty. `remote` is null if `reader` has the whole file system.
+  static Result<Subtree> At(const Reader& reader, std::string_view path, RemoteTree* remote = nullptr);
 
   InodeId top() const { return top_; }  // The root of the subtree, or 0 if it is empty.
 
@@ -34,6 +46,9 @@ class Subtree {
 
   // Returns whether `id` is a directory on the path to the subtree. A mount may read its attributes.
   bool IsAncestorOfTop(InodeId id) const;
+  // Returns whether `dir` is the trash or one of its hourly directories. A mount may read their attributes
+  // too.
+  Result<bool> IsTrashDirectory(InodeId dir) const;
   // Like CheckDirectory(parent), but also allows looking up the components of the path, the trash, and the
   // hourly trash directories within a day of `now`.
   Status CheckLookup(InodeId parent, std::string_view name, Timestamp now) const;
@@ -41,12 +56,24 @@ class Subtree {
   // same owner as the root.
   Status CheckCreate(InodeId parent, std::string_view name, uint32_t mode, uint32_t uid, Timestamp now) const;
 
+  // These check the raw records of a cross-partition transaction. They let a client damage its own subtree,
+  // but neither modify nor link anything outside it. `value` is null for a deletion.
+  Status CheckRead(std::string_view key) const;
+  Status CheckWrite(std::string_view key, const std::string_view* value) const;
+
  private:
   struct Step {
     InodeId parent;
     std::string_view name;
   };
-  explicit Subtree(const Reader& reader) : reader_(reader) {}
+  Subtree(const Reader& reader, RemoteTree* remote) : reader_(reader), remote_(remote) {}
+  bool IsRemote(InodeId id) const { return remote_ != nullptr && remote_->IsRemote(id); }
+  Result<InodeId> FindSubdirectory(InodeId parent, std::string_view name) const;
+  Result<Inode> GetAncestor(InodeId dir) const;
+  Result<bool> IsHourDirectory(InodeId dir) const;
+  Status CheckLinkTarget(InodeId id) const;
+  Status CheckInodeWrite(const Inode& before, const Inode& after) const;
+  Status CheckTrashWrite(const ParsedKey& key, std::string_view value) const;
   Result<Inode> Get(InodeId id) const;
   Result<bool> IsInside(InodeId dir) const;
   Result<bool> WasInside(Inode deleted) const;
@@ -56,6 +83,7 @@ class Subtree {
   Result<bool> IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const;
 
   const Reader& reader_;
+  RemoteTree* remote_;
   std::vector<Step> path_;
   InodeId top_;
   mutable std::map<InodeId, bool> inside_;  // Memoizes IsInside.

@@ -1,6 +1,7 @@
 #include "meta/transaction.h"
 
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "base/bytes.h"
@@ -41,7 +42,7 @@ Result<std::optional<Decision>> FindDecision(const Txn& txn, PartitionId partiti
 
 // ---- Validation of client input
 
-bool IsNamespaceKind(KeyKind kind) {
+bool IsTransactionalKind(KeyKind kind) {
   switch (kind) {
     case KeyKind::kInode:
     case KeyKind::kDentry:
@@ -49,6 +50,7 @@ bool IsNamespaceKind(KeyKind kind) {
     case KeyKind::kOrphan:
     case KeyKind::kLink:
     case KeyKind::kQuota:
+    case KeyKind::kSpace:
       return true;
     default:
       return false;
@@ -65,7 +67,7 @@ struct KeyChecker {
     bytes += key.size() + value_bytes;
     if (!ParseKey(key, parsed)) return Invalid("a malformed key");
     if (parsed->fs != fs || parsed->partition != partition) return Invalid("a key of another partition");
-    if (IsNamespaceKind(parsed->kind)) return {};
+    if (IsTransactionalKind(parsed->kind)) return {};
     if (parsed->kind != KeyKind::kMutex) return Invalid("a key that is not part of the namespace");
     return partition == PartitionId(0) ? Status() : Invalid("a mutex outside partition 0");
   }
@@ -102,20 +104,82 @@ Status CheckPart(FsId fs, PartitionId partition, const TransactionPart& part) {
 
 // ---- Steps
 
+// Returns the attributes of a directory that do not change with its entries.
+std::string StableAttributes(Inode dir) {
+  dir.length = dir.version = 0;
+  dir.nlink = dir.nlink > 0;
+  dir.atime = dir.mtime = dir.ctime = {};
+  return EncodeInode(dir);
+}
+
+std::optional<Inode> DecodeDirectory(std::string_view key, std::string_view value) {
+  ParsedKey parsed;
+  if (!ParseKey(key, &parsed) || parsed.kind != KeyKind::kInode) return std::nullopt;
+  auto inode = DecodeInode(parsed.inode, value);
+  return inode && inode->is_dir() ? std::optional(*std::move(inode)) : std::nullopt;
+}
+
+// Applies the difference between `base` and `written` to `current`.
+Inode MergeDirectory(const Inode& base, const Inode& written, const Inode& current) {
+  Inode merged = StableAttributes(base) == StableAttributes(written) ? current : written;
+  merged.length = current.length + written.length - base.length;
+  merged.nlink = current.nlink + written.nlink - base.nlink;
+  merged.version = current.version + written.version - base.version;
+  for (const auto time : {&Inode::atime, &Inode::mtime, &Inode::ctime}) {
+    merged.*time = written.*time == base.*time   ? current.*time
+                   : current.*time == base.*time ? written.*time
+                                                 : std::max(current.*time, written.*time);
+  }
+  return merged;
+}
+
 struct PartKeys {
   std::set<std::string> locked, written;
+  std::set<std::string> parents;  // Directory inodes that change only because their entries do. Not locked.
+  kv::WriteBatch bases;           // See Intent.
 };
+
+// Returns whether the counters of `dir` include the entries that the part has read. If they do not, the reads
+// are from different times, and the operation has stopped a counter at its minimum instead of decrementing
+// it.
+bool CountsExpectedEntries(const Inode& dir, const TransactionPart& part) {
+  uint64_t entries = 0, subdirectories = 0;
+  for (const Expectation& e : part.expected) {
+    ParsedKey parsed;
+    if (!e.value || !ParseKey(e.key, &parsed) || parsed.kind != KeyKind::kDentry || parsed.inode != dir.id)
+      continue;
+    ++entries;
+    subdirectories += DecodeDentry(*e.value).value_or(Dentry()).type == S_IFDIR >> 12;
+  }
+  return dir.length >= entries && dir.nlink >= 2 + subdirectories;
+}
 
 PartKeys KeysOf(const TransactionPart& part) {
   PartKeys keys;
-  for (const Expectation& e : part.expected) keys.locked.insert(e.key);
+  std::set<InodeId> with_new_entries;
+  std::map<std::string_view, Inode> directories;
+  kv::WriteBatch::ForEachTrusted(
+      part.writes.encoded(), [&](kv::RecordType, std::string_view key, std::string_view value) {
+        keys.written.emplace(key);
+        if (ParsedKey parsed; ParseKey(key, &parsed) && parsed.kind == KeyKind::kDentry)
+          with_new_entries.insert(parsed.inode);
+        if (const auto dir = DecodeDirectory(key, value)) directories[key] = *dir;
+      });
+  keys.locked = keys.written;
+  for (const Expectation& e : part.expected) {
+    keys.locked.insert(e.key);
+    const auto base =
+        e.value && directories.contains(e.key) ? DecodeDirectory(e.key, *e.value) : std::nullopt;
+    if (!base) continue;
+    keys.bases.Set(e.key, *e.value);
+    if (!with_new_entries.contains(base->id) || !CountsExpectedEntries(*base, part) ||
+        StableAttributes(*base) != StableAttributes(directories[e.key]))
+      continue;
+    keys.parents.insert(e.key);
+    keys.locked.erase(e.key);
+  }
   keys.locked.insert(part.empty.begin(), part.empty.end());
   keys.locked.insert(part.locked.begin(), part.locked.end());
-  kv::WriteBatch::ForEachTrusted(part.writes.encoded(),
-                                 [&](kv::RecordType, std::string_view key, std::string_view) {
-                                   keys.locked.emplace(key);
-                                   keys.written.emplace(key);
-                                 });
   return keys;
 }
 
@@ -130,12 +194,19 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
     }
     return s;
   };
-  for (const std::string& key : keys.locked) {
-    if (Status s = guard.CheckKey(key, true); !s.ok()) return refused(std::move(s));
+  for (const auto* set : {&keys.locked, &keys.parents}) {
+    for (const std::string& key : *set) {
+      if (Status s = guard.CheckKey(key, true); !s.ok()) return refused(std::move(s));
+    }
   }
   for (const Expectation& e : part.expected) {
     ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), e.key));
-    if (value != e.value) return Code::kStale;
+    if (value == e.value) continue;
+    const auto current =
+        value && keys.parents.contains(e.key) ? DecodeDirectory(e.key, *value) : std::nullopt;
+    const auto expected = DecodeDirectory(e.key, e.value.value_or(""));
+    if (!current || !expected || StableAttributes(*current) != StableAttributes(*expected))
+      return Code::kStale;
   }
   for (const std::string& prefix : part.empty) {
     bool any = false;
@@ -167,15 +238,21 @@ bool ApplyTracked(Txn& txn, std::string_view key, std::string_view value) {
   return true;
 }
 
-void Apply(Txn& txn, std::string_view encoded) {
-  kv::WriteBatch::ForEachTrusted(encoded,
-                                 [&](kv::RecordType type, std::string_view key, std::string_view value) {
-                                   if (type == kv::RecordType::kDel) {
-                                     txn.Del(key);
-                                   } else if (!ApplyTracked(txn, key, value)) {
-                                     txn.Set(key, std::string(value));
-                                   }
+void Apply(Txn& txn, std::string_view writes, std::string_view encoded_bases) {
+  std::map<std::string_view, std::optional<Inode>> bases;
+  kv::WriteBatch::ForEachTrusted(encoded_bases,
+                                 [&](kv::RecordType, std::string_view key, std::string_view value) {
+                                   bases[key] = DecodeDirectory(key, value);
                                  });
+  kv::WriteBatch::ForEachTrusted(
+      writes, [&](kv::RecordType type, std::string_view key, std::string_view value) {
+        if (type == kv::RecordType::kDel) return txn.Del(key);
+        if (const auto written = bases[key] ? DecodeDirectory(key, value) : std::nullopt) {
+          if (const auto current = txn.GetDirectory(written->id))
+            return txn.PutInode(MergeDirectory(*bases[key], *written, *current));
+        }
+        if (!ApplyTracked(txn, key, value)) txn.Set(key, std::string(value));
+      });
 }
 
 // Deletes the intent and its locks, except for locks that another transaction has taken since.
@@ -194,7 +271,7 @@ Status Release(Txn& txn, PartitionId partition, const TransactionId& id, const I
 
 Result<PartitionId> CheckReadable(FsId fs, std::string_view key) {
   ParsedKey parsed;
-  if (!ParseKey(key, &parsed) || parsed.fs != fs || !IsNamespaceKind(parsed.kind))
+  if (!ParseKey(key, &parsed) || parsed.fs != fs || !IsTransactionalKind(parsed.kind))
     return Fail(Invalid("a read of a key that is not part of the namespace"));
   return parsed.partition;
 }
@@ -202,7 +279,7 @@ Result<PartitionId> CheckReadable(FsId fs, std::string_view key) {
 Result<PartitionId> CheckReadable(FsId fs, std::string_view begin, std::string_view end) {
   const std::string_view prefix = begin.substr(0, std::min(begin.size(), kInodePrefix));
   if (prefix.size() < kInodePrefix || GetBe(begin.data(), 4) != fs.value || begin.size() > kMaxKey ||
-      !IsNamespaceKind(static_cast<KeyKind>(begin[kKeyHeader - 1])) || end <= begin ||
+      !IsTransactionalKind(static_cast<KeyKind>(begin[kKeyHeader - 1])) || end <= begin ||
       end > kv::PrefixEnd(prefix))
     return Fail(Invalid("a read of a range that does not belong to one inode"));
   return PartitionOfKey(begin);
@@ -216,7 +293,10 @@ Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, Partiti
   ASSIGN_OR_RETURN(auto before, FindIntent(txn, partition, id));
   Intent intent = before ? *std::move(before) : Intent{.coordinator = coordinator, .since = txn.now()};
   if (intent.coordinator != coordinator) return Invalid("two coordinators");
-  if (!part.writes.empty()) intent.writes = part.writes.encoded();
+  if (!part.writes.empty()) {
+    intent.writes = part.writes.encoded();
+    intent.bases = keys.bases.encoded();
+  }
   kv::WriteBatch::ForEachTrusted(intent.writes, [&](kv::RecordType, std::string_view key, std::string_view) {
     keys.written.emplace(key);
   });
@@ -237,13 +317,14 @@ Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const 
   ASSIGN_OR_RETURN(const auto decision, FindDecision(txn, coordinator, id));
   if (decision && decision->committed) return {};
   if (decision) return {Code::kStale, "the transaction was aborted"};
-  RETURN_IF_ERROR(CheckState(txn, coordinator, id, part, KeysOf(part), by));
+  const PartKeys keys = KeysOf(part);
+  RETURN_IF_ERROR(CheckState(txn, coordinator, id, part, keys, by));
   ASSIGN_OR_RETURN(const auto intent, FindIntent(txn, coordinator, id));
   if (intent) {
-    Apply(txn, intent->writes);
+    Apply(txn, intent->writes, intent->bases);
     RETURN_IF_ERROR(Release(txn, coordinator, id, *intent));
   }
-  Apply(txn, part.writes.encoded());
+  Apply(txn, part.writes.encoded(), keys.bases.encoded());
   txn.Set(DecisionKey(txn.fs().fs, coordinator, id),
           EncodeDecision({true, txn.now(), std::move(participants)}));
   return {};
@@ -252,7 +333,7 @@ Status Commit(Txn& txn, PartitionId coordinator, const TransactionId& id, const 
 Status Finish(Txn& txn, PartitionId partition, const TransactionId& id, bool committed) {
   ASSIGN_OR_RETURN(const auto intent, FindIntent(txn, partition, id));
   if (!intent) return {};
-  if (committed) Apply(txn, intent->writes);
+  if (committed) Apply(txn, intent->writes, intent->bases);
   return Release(txn, partition, id, *intent);
 }
 

@@ -12,6 +12,9 @@
 // has committed, and then calls Finish. Each step is one mutation of one copyset. Every step can be retried
 // at any time, except that Commit can be retried only until Forget.
 //
+// Adding or removing an entry does not lock its directory's inode, so transactions in one directory run
+// concurrently. The changes to the directory's counters and times are merged when the writes are applied.
+//
 // meta/lock_guard.h makes ordinary operations respect the locks.
 #pragma once
 
@@ -46,6 +49,7 @@ struct Intent {
   Timestamp since;                  // The time of the first Prepare.
   std::vector<std::string> locked;  // Keys and key prefixes, ascending.
   std::string writes;               // An encoded kv::WriteBatch.
+  std::string bases;  // Likewise: the values from which the written directory inodes were derived.
 };
 std::string EncodeIntent(const Intent& intent);
 Result<Intent> DecodeIntent(std::string_view value);

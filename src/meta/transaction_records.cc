@@ -52,6 +52,7 @@ std::string EncodeIntent(const Intent& intent) {
   w.Fixed64(2, static_cast<uint64_t>(intent.since.ns));
   for (const std::string& key : intent.locked) w.Bytes(3, key);
   w.Bytes(4, intent.writes);
+  w.Bytes(5, intent.bases);
   return out;
 }
 
@@ -63,12 +64,14 @@ Result<Intent> DecodeIntent(std::string_view value) {
     if (r.field() == 2) intent.since.ns = static_cast<int64_t>(r.number());
     if (r.field() == 3) intent.locked.emplace_back(r.bytes());
     if (r.field() == 4) intent.writes = r.bytes();
+    if (r.field() == 5) intent.bases = r.bytes();
   }
   if (!r.ok()) return Fail(MalformedTransactionRecord("intent"));
   for (const std::string& key : intent.locked) {
     if (key.size() < kKeyHeader) return Fail(MalformedTransactionRecord("intent"));
   }
-  if (!kv::WriteBatch::Verify(intent.writes)) return Fail(MalformedTransactionRecord("intent"));
+  if (!kv::WriteBatch::Verify(intent.writes) || !kv::WriteBatch::Verify(intent.bases))
+    return Fail(MalformedTransactionRecord("intent"));
   return intent;
 }
 

@@ -13,10 +13,13 @@ constexpr int kMaxRounds = 200;
 // A view that fetches records from the copysets and remembers them as the transaction's read set.
 class FetchedView final : public kv::View {
  public:
-  FetchedView(PartitionCalls& calls, const TransactionId& id) : calls_(calls), id_(id) {}
+  FetchedView(PartitionCalls& calls, const TransactionId& id, Guesses guesses)
+      : calls_(calls), id_(id), guesses_(std::move(guesses)) {}
 
   Status Get(std::string_view key, std::string* value) const override {
     auto known = read_.find(std::string(key));
+    if (const auto guess = guesses_.find(std::string(key)); known == read_.end() && guess != guesses_.end())
+      known = read_.insert(*guess).first;
     if (known == read_.end()) {
       if (static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kPartition)
         return {Code::kNotSupported, "a cross-partition transaction cannot allocate ids"};
@@ -52,15 +55,18 @@ class FetchedView final : public kv::View {
   void Clear() {
     read_.clear();
     empty_.clear();
+    guesses_.clear();
   }
   using Read = std::map<std::string, std::optional<std::string>>;
   const Read& read() const { return read_; }
   const std::set<std::string>& empty() const { return empty_; }
+  const Guesses& guesses() const { return guesses_; }
   const LockedBy& by() const { return by_; }
 
  private:
   PartitionCalls& calls_;
   const TransactionId id_;
+  Guesses guesses_;
   mutable Read read_;
   mutable std::set<std::string> empty_;
   mutable LockedBy by_;
@@ -84,7 +90,9 @@ Parts Split(const FetchedView& view, const kv::WriteBatch& batch) {
   for (const auto& [key, value] : view.read()) {
     // An inode that is read but not written is an ancestor. Do not validate it: it changes often, and only
     // its parent matters, which the directory rename lock protects.
-    if (static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kInode && !written.contains(key)) continue;
+    if (static_cast<KeyKind>(key[kKeyHeader - 1]) == KeyKind::kInode && !written.contains(key) &&
+        !view.guesses().contains(key))
+      continue;
     parts[PartitionOfKey(key)].expected.push_back({key, value});
   }
   for (const std::string& prefix : view.empty()) parts[PartitionOfKey(prefix)].empty.push_back(prefix);
@@ -108,21 +116,27 @@ bool IsOutcomeUnknownCode(Code code) {
 
 class Runner {
  public:
-  Runner(PartitionCalls& calls, const FsContext& fs, PartitionId coordinator, const Evaluation& evaluate)
-      : calls_(calls), fs_(fs), coordinator_(coordinator), evaluate_(evaluate) {}
+  Runner(PartitionCalls& calls, const FsContext& fs, PartitionId coordinator, const Evaluation& evaluate,
+         Guesses guesses)
+      : calls_(calls),
+        fs_(fs),
+        coordinator_(coordinator),
+        evaluate_(evaluate),
+        guesses_(std::move(guesses)) {}
 
   Status Run() {
     for (int round = 0; round < kMaxRounds; ++round) {
       id_ = calls_.NewId();
       prepared_.clear();
       done_ = confirm_ = false;
+      const bool guessed = !guesses_.empty();
       Status s = Round(round >= kOptimisticRounds);
       if (done_) return s;
       Abort();
       if (s.code() == Code::kLocked) {
         RETURN_IF_ERROR(WaitForLock(calls_, by_, round));
       } else if (s.code() == Code::kStale) {
-        calls_.Pause(round);
+        if (!guessed) calls_.Pause(round);
       } else if (!confirm_) {
         return s;
       }
@@ -135,7 +149,7 @@ class Runner {
  private:
   // Sets done_ if the result is final. Otherwise the round has had no effect beyond its prepared intents.
   Status Round(bool lock_first) {
-    FetchedView view(calls_, id_);
+    FetchedView view(calls_, id_, std::exchange(guesses_, {}));
     std::set<std::string> held;  // Keys that were locked before they were read.
     bool mutex = false, locked = false;
     for (;;) {
@@ -195,7 +209,7 @@ class Runner {
       Abort();
       return result;
     }
-    seen_ = view.read();
+    if (view.guesses().empty()) seen_ = view.read();
     seen_result_ = result;
     confirm_ = true;
     return result;
@@ -254,6 +268,7 @@ class Runner {
   const FsContext& fs_;
   const PartitionId coordinator_;
   const Evaluation& evaluate_;
+  Guesses guesses_;  // Until the first round.
   TransactionId id_;
   std::set<PartitionId> prepared_;
   LockedBy by_;
@@ -265,8 +280,8 @@ class Runner {
 }  // namespace
 
 Status RunTransaction(PartitionCalls& calls, const FsContext& fs, PartitionId coordinator,
-                      const Evaluation& evaluate) {
-  return Runner(calls, fs, coordinator, evaluate).Run();
+                      const Evaluation& evaluate, Guesses guesses) {
+  return Runner(calls, fs, coordinator, evaluate, std::move(guesses)).Run();
 }
 
 Status WaitForLock(PartitionCalls& calls, const LockedBy& by, int round) {

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <utility>
@@ -39,6 +40,7 @@ class PartitionCalls {
                         const std::vector<PartitionId>& participants, LockedBy* by) = 0;
   virtual Status Finish(PartitionId partition, const TransactionId& id, bool committed) = 0;
   virtual Result<Decision> Resolve(PartitionId coordinator, const TransactionId& id) = 0;
+  // May be deferred or dropped, because a mount's maintenance also forgets old decisions.
   virtual Status Forget(PartitionId coordinator, const TransactionId& id) = 0;
 
   virtual TransactionId NewId() = 0;
@@ -51,11 +53,15 @@ class PartitionCalls {
 // operation moves a directory to another parent, which requires the directory rename lock.
 using Evaluation = std::function<Result<bool>(Txn&)>;
 
+// Records that the caller has cached, by key; nullopt means that a key does not exist. The first round uses
+// them instead of fetching them. They are validated like any other read, so a wrong one only costs a round.
+using Guesses = std::map<std::string, std::optional<std::string>>;
+
 // Runs the transaction. On success, its effect is visible to all clients. Returns kTimedOut if the outcome is
 // unknown, kBusy after too many conflicts, and kNotSupported if the operation allocates ids. Any other error
 // leaves the state unchanged; an error from `evaluate` reflects a consistent state.
 Status RunTransaction(PartitionCalls& calls, const FsContext& fs, PartitionId coordinator,
-                      const Evaluation& evaluate);
+                      const Evaluation& evaluate, Guesses guesses = {});
 
 // Call before retrying a request that failed with kLocked. Backs off or, if the lock is older than
 // kLockResolveAge, resolves and finishes its transaction.

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "meta/extents.h"
+#include "meta/owner_subject.h"
 
 namespace curvefs::meta {
 
@@ -83,7 +84,11 @@ Txn::Txn(const kv::View& base, const FsContext& fs, Timestamp now)
 
 UsageShare ShareOf(const Inode& inode) {
   if (inode.nlink == 0 || inode.id == kRootInode) return {};
-  return {inode.parent, inode.is_dir(), inode.is_file() ? inode.length : 0};
+  UsageShare share{inode.parent, inode.is_dir(), inode.is_file() ? inode.length : 0};
+  if (inode.former_parent) return share;  // Users cannot empty the trash, so they are not charged for it.
+  share.user = UserSubject(inode.uid);
+  share.group = GroupSubject(inode.gid);
+  return share;
 }
 
 UsageChange& Txn::TrackUsageOf(InodeId id, const UsageShare& before) const {
@@ -221,8 +226,7 @@ Result<PartitionRecord*> Txn::Counters(PartitionId partition) {
 Result<uint64_t> Txn::ReserveInodeIds(PartitionId partition, uint64_t n) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   const uint64_t first = std::max<uint64_t>(p->next_inode, kRootInode.value + 1);
-  if (first > kInodeCounterMask + 1 - n)
-    return Fail(Code::kNoSpace, "the partition has run out of inode ids");
+  if (first > kFirstUserSubject - n) return Fail(Code::kNoSpace, "the partition has run out of inode ids");
   p->next_inode = first + n;
   return first;
 }
@@ -265,6 +269,15 @@ void Txn::CountBytes(Inode* inode, int64_t delta) {
   add(&(*counters)->bytes);
 }
 
+void Txn::CountVolumeBytes(const ChunkRecord& record, bool added) {
+  if (record.location.empty()) return;
+  const auto counters = Counters(PartitionOf(record.object_inode));
+  if (!counters) return;
+  uint64_t& total = (*counters)->volume_bytes;
+  const uint64_t bytes = TotalLength(record.location.extents);
+  total = added ? total + bytes : total - std::min(total, bytes);
+}
+
 void Txn::AddChunk(Inode* inode, const ChunkRecord& record, uint64_t sequence) {
   auto chunk_index = static_cast<uint32_t>(record.offset / fs().chunk_size);
   Set(ChunkKey(fs().fs, inode->id, chunk_index, sequence), EncodeChunk(inode->id, record));
@@ -276,7 +289,7 @@ Status Txn::RemoveChunk(Inode* inode, const ChunkRecord& record) {
   Del(ChunkKey(fs().fs, inode->id, chunk_index, record.sequence));
   if (!record.is_zeros()) CountBytes(inode, -static_cast<int64_t>(record.len));
   if (!record.in_object()) return Status();
-  return ChangeRefs(record, -1);
+  return ChangeRefs(PartitionOf(inode->id), record, -1);
 }
 
 Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, uint64_t len) {
@@ -286,16 +299,16 @@ Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, u
   if (!r.is_zeros()) CountBytes(inode, static_cast<int64_t>(len) - static_cast<int64_t>(old.len));
   if (!r.in_object()) return {};
   bool stored;
-  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(r, &stored));
+  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(PartitionOf(inode->id), r, &stored));
   if (refs.live == 0) return {};
   refs.live -= std::min(refs.live - 1, old.len - len);
-  PutRefs(r, refs);
+  PutRefs(PartitionOf(inode->id), r, refs);
   return {};
 }
 
-Result<ObjectRefs> Txn::Refs(const ChunkRecord& record, bool* stored) const {
+Result<ObjectRefs> Txn::Refs(PartitionId partition, const ChunkRecord& record, bool* stored) const {
   std::string value;
-  Status s = view().Get(RefsKey(fs().fs, PartitionOf(record.object_inode), record.object_id), &value);
+  Status s = view().Get(RefsKey(fs().fs, partition, record.counted_id()), &value);
   *stored = s.ok();
   if (s.ok()) return DecodeRefs(value);
   if (s.code() != Code::kNotFound) return Fail(std::move(s));
@@ -303,33 +316,59 @@ Result<ObjectRefs> Txn::Refs(const ChunkRecord& record, bool* stored) const {
 }
 
 // Only for an object that has several references or is a pack in use.
-void Txn::PutRefs(const ChunkRecord& record, const ObjectRefs& refs) {
-  Set(RefsKey(fs().fs, PartitionOf(record.object_inode), record.object_id), EncodeRefs(refs));
+void Txn::PutRefs(PartitionId partition, const ChunkRecord& record, const ObjectRefs& refs) {
+  Set(RefsKey(fs().fs, partition, record.counted_id()), EncodeRefs(refs));
   if (refs.live > 0 && refs.live < record.object_size / 2) underused_packs_.push_back(record.object_id);
 }
 
-Status Txn::ChangeRefs(const ChunkRecord& record, int64_t delta) {
+// An extent from a snapshot may refer to an object without references. If so, this takes it back into use and
+// returns true. The object is still queued as freed if the batch that freed it has not been applied yet.
+Result<bool> Txn::Revive(PartitionId partition, const ChunkRecord& record) {
+  const std::string keys[] = {FreeKey(fs().fs, partition, record.counted_id()),
+                              RetainedKey(fs().fs, partition, record.counted_id())};
+  bool unreferenced = false;
+  for (const std::string& key : keys) {
+    std::string value;
+    const Status s = view().Get(key, &value);
+    if (s.code() != Code::kNotFound) RETURN_IF_ERROR(s);
+    unreferenced |= s.ok();
+  }
+  if (!unreferenced) return false;
+  for (const std::string& key : keys) Del(key);
+  if (!record.loan) CountVolumeBytes(record, /*added=*/true);
+  return true;
+}
+
+Status Txn::ChangeRefs(PartitionId partition, const ChunkRecord& record, int64_t delta) {
   bool stored;
-  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(record, &stored));
+  ASSIGN_OR_RETURN(ObjectRefs refs, Refs(partition, record, &stored));
+  if (delta > 0 && !stored) {
+    ASSIGN_OR_RETURN(const bool revived, Revive(partition, record));
+    if (revived) refs.count = 0;
+  }
   const bool shared = refs.live > 0;
   refs.count = static_cast<uint64_t>(std::max<int64_t>(static_cast<int64_t>(refs.count) + delta, 0));
   if (shared && delta > 0) refs.live += record.len * static_cast<uint64_t>(delta);
   if (shared && delta < 0) refs.live -= std::min(refs.live - 1, record.len * static_cast<uint64_t>(-delta));
   if (refs.count > 1 || (refs.count == 1 && shared)) {
-    PutRefs(record, refs);
+    PutRefs(partition, record, refs);
     return {};
   }
-  const PartitionId partition = PartitionOf(record.object_inode);
-  if (stored) Del(RefsKey(fs().fs, partition, record.object_id));
+  if (stored) Del(RefsKey(fs().fs, partition, record.counted_id()));
   if (refs.count > 0) return {};
+  if (record.loan) {
+    PutFreed({.object_id = record.loan, .block = record.lender.value, .inode = MakeInodeId(partition, 0)});
+    return {};
+  }
   if (shared) Del(SharedKey(fs().fs, partition, record.object_id));
-  PutFreed({record.object_id, record.block, record.compaction, record.object_inode});
+  CountVolumeBytes(record, /*added=*/false);
+  PutFreed({record.object_id, record.block, record.compaction, record.object_inode, record.location});
   return {};
 }
 
 void Txn::PutFreed(const ObjectRef& o) {
   Set(FreeKey(fs().fs, PartitionOf(o.inode), o.object_id),
-      EncodeFreeObject({o.object_id, o.block, o.compaction, o.inode}));
+      EncodeFreeObject({o.object_id, o.block, o.compaction, o.inode, o.location}));
   freed_objects_.push_back(o);
 }
 
@@ -343,7 +382,9 @@ void Txn::AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
   }
   if (shared || uses > 1)
     Set(RefsKey(fs().fs, partition, record.object_id), EncodeRefs({uses, shared ? bytes : 0}));
-  new_objects_.push_back({record.object_id, record.block, record.compaction, record.object_inode});
+  CountVolumeBytes(record, /*added=*/true);
+  new_objects_.push_back(
+      {record.object_id, record.block, record.compaction, record.object_inode, record.location});
 }
 
 Result<kv::WriteBatch> Txn::ToBatch() {

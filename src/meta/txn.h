@@ -68,13 +68,15 @@ struct ObjectRef {
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
+  VolumeLocation location;
 };
 
-// What an inode contributes to the usage of its primary parent.
+// What an inode contributes to the usage of its primary parent and of its owners.
 struct UsageShare {
   InodeId primary_parent;  // 0 if the inode has no name.
   bool is_dir = false;
-  uint64_t bytes = 0;  // The length of a regular file, and otherwise 0.
+  uint64_t bytes = 0;       // The length of a regular file, and otherwise 0.
+  InodeId user{}, group{};  // See owner_subject.h. 0 if the inode has no name or is in the trash.
   friend bool operator==(const UsageShare&, const UsageShare&) = default;
 };
 UsageShare ShareOf(const Inode& inode);
@@ -136,8 +138,9 @@ class Txn : public Reader {
   // Restricts a record to [offset, offset + len), which must lie within it. Its sequence does not change.
   Status ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, uint64_t len);
 
-  // Adds `delta` to the reference count of the record's object, and frees the object at zero.
-  Status ChangeRefs(const ChunkRecord& record, int64_t delta);
+  // Adds `delta` to the reference count of the record's object or loan, and frees it at zero. `partition`
+  // holds the record.
+  Status ChangeRefs(PartitionId partition, const ChunkRecord& record, int64_t delta);
   // Registers the record's object as new. `uses` records of this transaction refer to `bytes` bytes of it.
   // `users` is the sorted list of their chunks.
   void AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
@@ -173,10 +176,12 @@ class Txn : public Reader {
   // Returns the partition's counters for modification. The pointer is valid until the next call.
   Result<PartitionRecord*> Counters(PartitionId partition);
   void CountBytes(Inode* inode, int64_t delta);
+  void CountVolumeBytes(const ChunkRecord& record, bool added);
   Status RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child);
   UsageChange& TrackUsageOf(InodeId id, const UsageShare& before) const;
-  Result<ObjectRefs> Refs(const ChunkRecord& record, bool* stored) const;
-  void PutRefs(const ChunkRecord& record, const ObjectRefs& refs);
+  Result<ObjectRefs> Refs(PartitionId partition, const ChunkRecord& record, bool* stored) const;
+  Result<bool> Revive(PartitionId partition, const ChunkRecord& record);
+  void PutRefs(PartitionId partition, const ChunkRecord& record, const ObjectRefs& refs);
 
   kv::Overlay overlay_;
   Timestamp now_;

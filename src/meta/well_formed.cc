@@ -3,6 +3,8 @@
 #include "base/format.h"
 #include "base/limits.h"
 #include "meta/records.h"
+#include "meta/snapshots.h"
+#include "meta/volume_space.h"
 
 namespace curvefs::meta {
 
@@ -16,6 +18,7 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
     case KeyKind::kDentry:
       return DecodeDentry(value).has_value();
     case KeyKind::kChunk:
+    case KeyKind::kLoan:
       return DecodeChunk(key.inode, key.sequence, value).has_value();
     case KeyKind::kXattr:
       return value.size() <= kMaxXattrValue;
@@ -25,12 +28,23 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
       return value.empty();
     case KeyKind::kQuota:
       return DecodeQuota(value).has_value();
+    case KeyKind::kCatalog:
+    case KeyKind::kVersion:
+    case KeyKind::kPin:
+      return !value.empty();
+    case KeyKind::kMarker:
+      return DecodeMarker(key.snapshot, value).has_value();
+    case KeyKind::kRetained:
     case KeyKind::kFree:
       return DecodeFreeObject(key.object_id, value).has_value();
     case KeyKind::kRefs:
       return DecodeRefs(value).has_value();
     case KeyKind::kShared:
       return DecodeShared(key.object_id, value).has_value();
+    case KeyKind::kSpace:
+      return DecodeSpaceGroup(key.space_group, value).has_value();
+    case KeyKind::kVolume:
+      return DecodeVolume(value).has_value();
     case KeyKind::kPartition:
       return DecodePartition(value).has_value();
     default:

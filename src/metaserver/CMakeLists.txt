@@ -1,5 +1,5 @@
 # Copysets and their request handlers. This library depends on no transport and no concrete Raft engine.
-set(directories . delegation lease local replica session)
+set(directories . delegation lease local replica session sharing)
 curvefs_library(metaserver DIRS ${directories} handlers
                 USES curvefs_object curvefs_proto curvefs_raft absl::flat_hash_map absl::flat_hash_set absl::inlined_vector)
 curvefs_test(metaserver DIRS ${directories} USES curvefs_metaserver)

@@ -1,13 +1,61 @@
 #include "metaserver/space.h"
 
 #include <algorithm>
+#include <map>
 #include <string>
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/hash.h"
 #include "meta/keys.h"
+#include "meta/volume_space.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::metaserver {
+namespace {
+
+constexpr size_t kChunkScanSlice = 2'000;  // Records per scan. The scan always completes a chunk.
+
+// The thresholds are the lowest that data/extents.h and data/compaction_plan.h apply.
+bool MayNeedCompaction(const meta::Reader& reader, std::vector<meta::ChunkRecord> records) {
+  constexpr size_t kFewRecords = 20;
+  constexpr uint64_t kMinUnusedBytes = 64 << 10;
+  if (records.size() > kFewRecords) return true;
+  std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
+  std::map<ObjectId, uint64_t> used;
+  uint64_t inline_bytes = 0, end = 0;
+  for (const meta::ChunkRecord& record : records) {
+    if (record.offset < end) return true;
+    end = record.end();
+    inline_bytes += record.inline_data.size();
+    used[record.object_id] += record.len;
+  }
+  if (inline_bytes > kDefaultInlineMax) return true;
+  return std::ranges::any_of(records, [&](const meta::ChunkRecord& record) {
+    const uint64_t bytes = used[record.object_id];
+    if (!record.in_object() || record.loan || bytes + std::max(bytes, kMinUnusedBytes) > record.object_size)
+      return false;
+    std::string pack;  // Packs are found by their reference counts.
+    const PartitionId partition = PartitionOf(record.object_inode);
+    return !reader.view().Get(meta::SharedKey(reader.fs().fs, partition, record.object_id), &pack).ok();
+  });
+}
+
+Status AddToBacklog(const meta::Reader& reader, PartitionId partition, Backlog* backlog) {
+  const std::string freed = meta::KindPrefix(reader.fs().fs, partition, meta::KeyKind::kFree);
+  RETURN_IF_ERROR(reader.view().Scan(freed, kv::PrefixEnd(freed), [&](std::string_view, std::string_view) {
+    if (backlog->freed_objects == proto::kMaxCountedFreedObjects) return false;
+    ++backlog->freed_objects;
+    return true;
+  }));
+  ASSIGN_OR_RETURN(const auto owners, meta::ListSpaceOwners(reader, partition));
+  for (const uint64_t owner : owners) backlog->unclaimed_accounts += !SessionExists(reader.view(), owner);
+  ASSIGN_OR_RETURN(const meta::PartitionRecord counters, reader.GetPartition(partition));
+  backlog->fingerprint ^= Xxh3(freed + meta::EncodePartition(counters));
+  return {};
+}
+
+}  // namespace
 
 Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit) {
   constexpr size_t kPartitionPrefix = meta::kKeyHeader - 1;
@@ -85,6 +133,52 @@ Status FindUnderusedPacks(const kv::View& state, FsId fs, PartitionId partition,
     if (object && refs->live < object->size / 2) found->push_back(*std::move(object));
     return true;
   });
+}
+
+Result<std::vector<meta::SharedObject::User>> FindFragmentedChunks(const meta::Reader& reader,
+                                                                   PartitionId partition, std::string* from) {
+  const std::string all = meta::KindPrefix(reader.fs().fs, partition, meta::KeyKind::kChunk);
+  if (!from->empty() && !from->starts_with(all))
+    return Fail(Code::kInvalid, "the cursor for listing fragmented chunks belongs to another partition");
+  const std::string begin = from->empty() ? all : *from;
+  from->clear();
+  std::map<meta::SharedObject::User, std::vector<meta::ChunkRecord>> chunks;
+  size_t scanned = 0;
+  RETURN_IF_ERROR(
+      reader.view().Scan(begin, kv::PrefixEnd(all), [&](std::string_view key, std::string_view value) {
+        meta::ParsedKey parsed;
+        if (!meta::ParseKey(key, &parsed)) return true;  // fsck reports malformed records.
+        const meta::SharedObject::User chunk{parsed.inode, parsed.chunk_index};
+        if (scanned >= kChunkScanSlice && !chunks.contains(chunk)) {
+          *from = key;
+          return false;
+        }
+        scanned += 1 + value.size() / kDefaultInlineMax;
+        if (auto record = meta::DecodeChunk(parsed.inode, parsed.sequence, value))
+          chunks[chunk].push_back(*std::move(record));
+        return true;
+      }));
+  std::vector<meta::SharedObject::User> found;
+  for (auto& [chunk, records] : chunks) {
+    if (MayNeedCompaction(reader, std::move(records))) found.push_back(chunk);
+  }
+  return found;
+}
+
+Result<Backlog> MeasureBacklog(const meta::Reader& reader) {
+  Backlog backlog;
+  Status failure;
+  RETURN_IF_ERROR(ForEachPartition(reader.view(), [&](FsId fs, PartitionId partition) {
+    if (fs == reader.fs().fs) failure = AddToBacklog(reader, partition, &backlog);
+    return failure.ok();
+  }));
+  RETURN_IF_ERROR(failure);
+  return backlog;
+}
+
+bool SessionExists(const kv::View& state, uint64_t session) {
+  std::string value;
+  return state.Get(meta::SessionKey(session), &value).code() != Code::kNotFound;
 }
 
 }  // namespace curvefs::metaserver

@@ -24,6 +24,7 @@ inline constexpr size_t kMaxListedPacks = 100;
 // deletion.
 inline constexpr size_t kMaxListedFreed = 5'000;
 
+// The result has no location, so that a volume does not treat its deletion as that of an uncommitted object.
 inline object::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
   return {o.object_id, o.block, o.compaction, fs, o.inode};
 }
@@ -44,5 +45,22 @@ Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
 // count records. *from is a cursor: pass an empty string to start. It is empty again after the last record.
 Status FindUnderusedPacks(const kv::View& state, FsId fs, PartitionId partition, size_t max,
                           std::string* from, std::vector<meta::SharedObject>* found);
+
+// Returns the chunks among the next few thousand records that have many records, overlapping records, staged
+// data or a mostly unused object. The test is cheap, and compaction may decide to leave a chunk as it is.
+// *from is a cursor as for FindUnderusedPacks.
+Result<std::vector<meta::SharedObject::User>> FindFragmentedChunks(const meta::Reader& reader,
+                                                                   PartitionId partition, std::string* from);
+
+// The maintenance work that is waiting in the partitions of one file system. See GetBacklogResponse.
+struct Backlog {
+  uint64_t freed_objects = 0;
+  uint64_t unclaimed_accounts = 0;
+  uint64_t fingerprint = 0;
+};
+Result<Backlog> MeasureBacklog(const meta::Reader& reader);
+
+// Returns false if the copyset's state has no record of the session, which has therefore ended.
+bool SessionExists(const kv::View& state, uint64_t session);
 
 }  // namespace curvefs::metaserver

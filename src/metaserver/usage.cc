@@ -5,9 +5,20 @@
 #include <utility>
 
 #include "base/format.h"
+#include "meta/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {
+
+// Returns what an inode of `bytes` bytes is charged to its owners.
+Usage OwnWeight(const meta::UsageShare& share, uint64_t bytes) {
+  return share.is_dir ? Usage{.subdirs = 1} : Usage{.files = 1, .bytes = bytes};
+}
+
+std::string SubjectName(InodeId id) {
+  if (!meta::IsOwnerSubject(id)) return fmt::format("directory {}", id);
+  return fmt::format("{} {}", meta::IsGroupSubject(id) ? "group" : "user", meta::UidOrGidOf(id));
+}
 
 bool RemovesDirectory(const meta::UsageChange& change) {
   return change.before.is_dir && !change.after.primary_parent;
@@ -17,8 +28,16 @@ bool RemovesDirectory(const meta::UsageChange& change) {
 
 UsageTree::Node* UsageTree::NodeOf(InodeId dir) {
   Node& node = nodes_[dir];
+  if (node.id == dir) return &node;
   node.id = dir;
+  node.proxy = !IsLocal(dir);
+  proxies_ += node.proxy;
+  MarkChanged(&node);
   return &node;
+}
+
+void UsageTree::MarkChanged(Node* node) {
+  if (node->proxy && !std::exchange(node->changed, true)) changed_.push_back(node->id);
 }
 
 const UsageTree::Node* UsageTree::Find(InodeId dir) const {
@@ -56,6 +75,7 @@ void UsageTree::AddToAncestors(Node* from, const Usage& what) {
     at->below.files += what.files;
     at->below.subdirs += what.subdirs;
     at->below.bytes += what.bytes;
+    MarkChanged(at);
   }
 }
 
@@ -64,6 +84,7 @@ void UsageTree::SubtractFromAncestors(Node* from, const Usage& what) {
     at->below.files -= what.files;
     at->below.subdirs -= what.subdirs;
     at->below.bytes -= what.bytes;
+    MarkChanged(at);
   }
 }
 
@@ -74,6 +95,16 @@ void UsageTree::Add(InodeId inode, const meta::UsageShare& share) {
 
 void UsageTree::ApplyOne(const meta::UsageChange& change) {
   const meta::UsageShare &before = change.before, &after = change.after;
+  if (const Node* node =
+          before.is_dir && before.primary_parent != after.primary_parent ? Find(change.inode) : nullptr;
+      node != nullptr && node->shared)
+    moved_.push_back(change.inode);
+  if (after.is_dir && after.primary_parent && has_proxies())
+    (void)BreakCycle(NodeOf(change.inode), NodeOf(after.primary_parent));
+  if (before.user) {
+    for (const InodeId owner : {before.user, before.group})
+      SubtractFromAncestors(NodeOf(owner), OwnWeight(before, EffectiveBytes(change.inode, before)));
+  }
   if (before.primary_parent) {
     SubtractFromAncestors(NodeOf(before.primary_parent), WeightOf(change.inode, before));
     if (before.is_dir) SetParent(NodeOf(change.inode), nullptr);
@@ -90,6 +121,10 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
   if (after.bytes < before.bytes) announced_.erase(change.inode);  // Truncation discards dirty data.
   AddToAncestors(NodeOf(after.primary_parent), WeightOf(change.inode, after));
   if (after.is_dir) SetParent(NodeOf(change.inode), NodeOf(after.primary_parent));
+  if (after.user) {
+    for (const InodeId owner : {after.user, after.group})
+      AddToAncestors(NodeOf(owner), OwnWeight(after, EffectiveBytes(change.inode, after)));
+  }
   if (auto a = announced_.find(change.inode); a != announced_.end() && a->second <= after.bytes)
     announced_.erase(a);
 }
@@ -109,11 +144,12 @@ void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
 }
 
 Status UsageTree::CheckLimit(const Node& node, const Delta& delta) {
-  const auto over = [](uint64_t used, int64_t more, uint64_t limit) {
-    return more > 0 && limit > 0 && (used >= limit || static_cast<uint64_t>(more) > limit - used);
+  const meta::Allowance left = Describe(node).Headroom();
+  const auto over = [](int64_t more, uint64_t headroom) {
+    return more > 0 && static_cast<uint64_t>(more) > headroom;
   };
-  const bool bytes = over(node.below.bytes, delta.bytes, node.quota.bytes);
-  if (!bytes && !over(node.below.entries(), delta.entries, node.quota.inodes)) return {};
+  const bool bytes = over(delta.bytes, left.bytes);
+  if (!bytes && !over(delta.entries, left.inodes)) return {};
   const char* unit = bytes ? "bytes" : "inodes";
   const uint64_t limit = bytes ? node.quota.bytes : node.quota.inodes;
   if (node.id == kRootInode) {
@@ -122,8 +158,8 @@ Status UsageTree::CheckLimit(const Node& node, const Delta& delta) {
                         limit, unit)};
   }
   return {Code::kQuotaExceeded,
-          fmt::format("directory {} has reached its quota of {} {}; delete files or raise the quota", node.id,
-                      limit, unit)};
+          fmt::format("{} has reached its quota of {} {}; delete files or raise the quota",
+                      SubjectName(node.id), limit, unit)};
 }
 
 // Returns the change below each directory that has a quota. One transaction can create or remove whole trees.
@@ -149,8 +185,14 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
   for (const auto& c : changes) {
     // The former contents of a removed directory have changes of their own.
     const Usage weight = RemovesDirectory(c) ? Usage{.subdirs = 1} : WeightOf(c.inode, c.before);
-    if (c.before.primary_parent) count(c.before.primary_parent, weight, -1);
-    if (c.after.primary_parent) count(c.after.primary_parent, WeightOf(c.inode, c.after), +1);
+    const Usage remote = c.after.is_dir && c.after.primary_parent ? Describe(c.inode).remote : Usage();
+    if (c.before.primary_parent) count(c.before.primary_parent, weight + remote, -1);
+    if (c.after.primary_parent) count(c.after.primary_parent, WeightOf(c.inode, c.after) + remote, +1);
+    if (owner_quotas_ == 0) continue;
+    for (const auto& [share, sign] : {std::pair(&c.before, -1), std::pair(&c.after, +1)}) {
+      for (const InodeId owner : {share->user, share->group})
+        count(owner, OwnWeight(*share, EffectiveBytes(c.inode, *share)), sign);
+    }
   }
   return deltas;
 }
@@ -165,8 +207,7 @@ std::vector<std::pair<QuotaUsage, meta::Allowance>> UsageTree::Growth(
   const auto positive = [](int64_t n) { return static_cast<uint64_t>(std::max<int64_t>(n, 0)); };
   std::vector<std::pair<QuotaUsage, meta::Allowance>> growth;
   for (const auto& [node, delta] : Deltas(changes))
-    growth.push_back(
-        {{node->id, node->quota, node->below}, {positive(delta.bytes), positive(delta.entries)}});
+    growth.push_back({Describe(*node), {positive(delta.bytes), positive(delta.entries)}});
   return growth;
 }
 
@@ -179,13 +220,16 @@ Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t
   const bool counted = file <= counted_to_;
   if (checked && counted && quotas_ > 0 && after > before) {
     const Delta delta{.bytes = static_cast<int64_t>(after - before)};
-    for (const Node* at = Find(share.primary_parent); at != nullptr; at = at->parent) {
-      if (at->quota.any()) RETURN_IF_ERROR(CheckLimit(*at, delta));
+    for (const InodeId subject : {share.primary_parent, share.user, share.group}) {
+      for (const Node* at = Find(subject); at != nullptr; at = at->parent) {
+        if (at->quota.any()) RETURN_IF_ERROR(CheckLimit(*at, delta));
+      }
     }
   }
-  if (counted) {
-    SubtractFromAncestors(NodeOf(share.primary_parent), {.bytes = before});
-    AddToAncestors(NodeOf(share.primary_parent), {.bytes = after});
+  for (const InodeId subject : {share.primary_parent, share.user, share.group}) {
+    if (!counted || !subject) continue;
+    SubtractFromAncestors(NodeOf(subject), {.bytes = before});
+    AddToAncestors(NodeOf(subject), {.bytes = after});
   }
   if (after > share.bytes) {
     announced_[file] = after;
@@ -195,22 +239,28 @@ Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t
   return {};
 }
 
-Usage UsageTree::Below(InodeId dir) const {
-  const Node* node = Find(dir);
-  return node != nullptr ? node->below : Usage();
+QuotaUsage UsageTree::Describe(const Node& node) {
+  const Node::Shared shared = node.shared ? *node.shared : Node::Shared();
+  return {node.id, node.quota, node.below, shared.remote, shared.elsewhere, node.proxy};
+}
+
+QuotaUsage UsageTree::Describe(InodeId subject) const {
+  const Node* node = Find(subject);
+  return node != nullptr ? Describe(*node) : QuotaUsage{.dir = subject, .quota = {}, .used = {}};
 }
 
 void UsageTree::SetQuota(InodeId dir, const meta::Quota& quota) {
   Node* node = NodeOf(dir);
   quotas_ += quota.any();
   quotas_ -= node->quota.any();
+  if (meta::IsOwnerSubject(dir)) owner_quotas_ = owner_quotas_ + quota.any() - node->quota.any();
   node->quota = quota;
 }
 
 std::vector<QuotaUsage> UsageTree::QuotasAbove(InodeId dir) const {
   std::vector<QuotaUsage> found;
   for (const Node* at = Find(dir); at != nullptr; at = at->parent) {
-    if (at->quota.any()) found.push_back({at->id, at->quota, at->below});
+    if (at->quota.any()) found.push_back(Describe(*at));
   }
   return found;
 }
@@ -218,7 +268,17 @@ std::vector<QuotaUsage> UsageTree::QuotasAbove(InodeId dir) const {
 std::vector<QuotaUsage> UsageTree::AllQuotas() const {
   std::vector<QuotaUsage> all;
   for (const auto& [id, node] : nodes_) {
-    if (node.quota.any()) all.push_back({id, node.quota, node.below});
+    if (node.quota.any() && !node.proxy && !meta::IsOwnerSubject(id)) all.push_back(Describe(node));
+  }
+  std::ranges::sort(all, {}, &QuotaUsage::dir);
+  return all;
+}
+
+std::vector<QuotaUsage> UsageTree::AllOwners() const {
+  std::vector<QuotaUsage> all;
+  for (const auto& [id, node] : nodes_) {
+    if (meta::IsOwnerSubject(id) && !node.proxy && (node.quota.any() || Below(id) != Usage()))
+      all.push_back(Describe(node));
   }
   std::ranges::sort(all, {}, &QuotaUsage::dir);
   return all;
@@ -228,12 +288,94 @@ std::vector<InodeId> UsageTree::Differences(const UsageTree& other, size_t max) 
   std::vector<InodeId> differ;
   for (const UsageTree* tree : {this, &other}) {
     for (const auto& [id, node] : tree->nodes_) {
-      if (Below(id) == other.Below(id)) continue;
+      if (Describe(id).used == other.Describe(id).used) continue;
       if (std::ranges::find(differ, id) == differ.end()) differ.push_back(id);
       if (differ.size() >= max) return differ;
     }
   }
   return differ;
+}
+
+// ---- Several copysets
+
+InodeId UsageTree::FindUnresolved(InodeId subject) {
+  for (const Node* at = IsLocal(subject) ? Find(subject) : NodeOf(subject); at != nullptr; at = at->parent) {
+    if (at->proxy && !at->resolved) return at->id;
+  }
+  return {};
+}
+
+std::optional<InodeId> UsageTree::ParentOfProxy(InodeId proxy) {
+  const Node* node = NodeOf(proxy);
+  if (!node->resolved) return std::nullopt;
+  return node->parent != nullptr ? node->parent->id : InodeId();
+}
+
+void UsageTree::DetachProxy(Node* proxy) {
+  SubtractFromAncestors(proxy->parent, proxy->below);
+  SetParent(proxy, nullptr);
+}
+
+// The parent of a proxy may be outdated, and then contradict a newer move. Returns true if `node` can now get
+// the parent `parent`.
+bool UsageTree::BreakCycle(Node* node, Node* parent) {
+  Node* proxy = nullptr;
+  for (Node* at = parent; at != node; at = at->parent) {
+    if (at == nullptr) return true;
+    if (at->proxy) proxy = at;
+  }
+  if (proxy == nullptr) return false;
+  DetachProxy(proxy);
+  proxy->resolved = false;
+  MarkChanged(proxy);
+  return true;
+}
+
+void UsageTree::ResolveProxy(InodeId proxy, InodeId parent) {
+  Node* node = NodeOf(proxy);
+  Node* above = parent ? NodeOf(parent) : nullptr;
+  node->resolved = true;
+  if (node->parent == above) return;
+  DetachProxy(node);
+  if (!BreakCycle(node, above)) {
+    node->resolved = false;
+    return MarkChanged(node);
+  }
+  SetParent(node, above);
+  AddToAncestors(above, node->below);
+}
+
+bool UsageTree::EraseProxy(InodeId proxy) {
+  const auto found = nodes_.find(proxy);
+  if (found == nodes_.end()) return true;
+  if (found->second.children > 0 || found->second.below != Usage()) return false;
+  SetQuota(proxy, {});
+  SetParent(&found->second, nullptr);
+  nodes_.erase(found);
+  --proxies_;
+  return true;
+}
+
+void UsageTree::CopyProxyParents(const UsageTree& other) {
+  for (const auto& [id, node] : other.nodes_) {
+    if (node.proxy && node.parent != nullptr) ResolveProxy(id, node.parent->id);
+  }
+}
+
+void UsageTree::Share(InodeId subject, const Usage& remote, const meta::Allowance& elsewhere) {
+  // A directory without a node has been removed, or has not been counted yet.
+  if (Find(subject) == nullptr && !meta::IsOwnerSubject(subject) && subject != kRootInode) return;
+  Node* node = NodeOf(subject);
+  if (!node->shared) node->shared = std::make_unique<Node::Shared>();
+  *node->shared = {remote, elsewhere};
+}
+
+std::vector<InodeId> UsageTree::TakeChangedProxies() {
+  std::erase_if(changed_, [this](InodeId id) {
+    const auto found = nodes_.find(id);
+    return found == nodes_.end() || !std::exchange(found->second.changed, false);
+  });
+  return std::exchange(changed_, {});
 }
 
 }  // namespace curvefs::metaserver

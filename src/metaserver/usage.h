@@ -7,12 +7,23 @@
 // The tree is built by adding the inodes in id order while mutations continue. Apply ignores a change to an
 // inode that has not been added yet, because Add will see its result.
 //
+// An inode is also charged to its user and its group, which are nodes without a parent
+// (meta/owner_subject.h).
+//
+// If the file system spans several copysets, the tree counts only this copyset's inodes. A subject that
+// belongs to another copyset appears as a *proxy*, whose parent and quota UsageSubscriber supplies. See ADR
+// 0046.
+//
 // Not thread-safe.
 #pragma once
 
 #include <cstdint>
+#include <memory>
+#include <optional>
+#include <set>
 #include <span>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "base/ids.h"
@@ -28,28 +39,42 @@ struct Usage {
   uint64_t subdirs = 0;  // Directories, excluding the directory itself.
   uint64_t bytes = 0;    // The total length of regular files.
   uint64_t entries() const { return files + subdirs; }
+  meta::Allowance amount() const { return {bytes, entries()}; }
+  friend Usage operator+(const Usage& a, const Usage& b) {
+    return {a.files + b.files, a.subdirs + b.subdirs, a.bytes + b.bytes};
+  }
   friend bool operator==(const Usage&, const Usage&) = default;
 };
 
-// The quota of a directory and the usage that counts against it.
+// The quota of a subject and the usage that counts against it.
 struct QuotaUsage {
   InodeId dir;
   meta::Quota quota;
-  Usage used;
+  Usage used;                   // By this copyset.
+  Usage remote{};               // By other copysets. Unknown, and zero, for a proxy.
+  meta::Allowance elsewhere{};  // The part of the quota that this copyset must leave to the others.
+  bool proxy = false;
 
-  // Returns the space that is left. It is UINT64_MAX in a dimension without a limit.
+  Usage total() const { return used + remote; }
+
+  // Returns the space that is left to this copyset. It is UINT64_MAX in a dimension without a limit.
   meta::Allowance Headroom() const {
     const auto left = [](uint64_t limit, uint64_t n) {
       return limit == 0 ? UINT64_MAX : limit - std::min(limit, n);
     };
-    return {left(quota.bytes, used.bytes), left(quota.inodes, used.entries())};
+    return {left(quota.bytes, used.bytes + elsewhere.bytes),
+            left(quota.inodes, used.entries() + elsewhere.inodes)};
   }
 };
 
 class UsageTree {
  public:
   // `capacity` is the limit of the whole file system. Exceeding it gives kNoSpace instead of kQuotaExceeded.
-  explicit UsageTree(const meta::Quota& capacity) { SetQuota(kRootInode, capacity); }
+  // `partitions` are those of this copyset. If it is empty, there are no proxies.
+  explicit UsageTree(const meta::Quota& capacity, std::set<PartitionId> partitions = {})
+      : partitions_(std::move(partitions)) {
+    if (IsLocal(kRootInode)) SetQuota(kRootInode, capacity);
+  }
   UsageTree(const UsageTree&) = delete;
   UsageTree& operator=(const UsageTree&) = delete;
 
@@ -76,22 +101,60 @@ class UsageTree {
   // fails like Check if the growth exceeds a limit.
   Status Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly, bool checked);
 
-  Usage Below(InodeId dir) const;  // Returns zeros for an unknown directory.
+  // These return zeros for an unknown subject. Below includes the usage in other copysets.
+  Usage Below(InodeId dir) const { return Describe(dir).total(); }
+  QuotaUsage Describe(InodeId subject) const;
   void SetQuota(InodeId dir, const meta::Quota& quota);
   bool has_quotas() const { return quotas_ > 0; }
+  // Whether any user or group of the file system has a quota, including those that are not in this tree.
+  bool has_owner_quotas() const { return owner_quotas_ > 0 || remote_owner_quotas_; }
   // Returns the quotas of `dir` and its ancestors, nearest first.
   std::vector<QuotaUsage> QuotasAbove(InodeId dir) const;
-  std::vector<QuotaUsage> AllQuotas() const;  // Sorted by inode id.
+  // These return the directories that have a quota, and the users and groups that have a quota or any usage.
+  // The results omit proxies and are sorted by id.
+  std::vector<QuotaUsage> AllQuotas() const;
+  std::vector<QuotaUsage> AllOwners() const;
   // Returns up to `max` directories whose usage differs between the two trees.
   std::vector<InodeId> Differences(const UsageTree& other, size_t max) const;
+
+  // ---- Several copysets
+  const std::set<PartitionId>& partitions() const { return partitions_; }
+  bool IsLocal(InodeId subject) const {
+    return partitions_.empty() || partitions_.contains(PartitionOf(subject));
+  }
+  bool has_proxies() const { return proxies_ > 0; }
+  // Returns the first proxy at or above `subject` whose parent is unknown, or 0. Creates the node of a proxy.
+  InodeId FindUnresolved(InodeId subject);
+  // Returns the parent of a proxy, which is 0 if it has none, or nullopt if that is unknown. Creates its
+  // node.
+  std::optional<InodeId> ParentOfProxy(InodeId proxy);
+  // Sets the parent of a proxy, or 0. If that would close a cycle, some proxy on it becomes unresolved.
+  void ResolveProxy(InodeId proxy, InodeId parent);
+  // Removes a proxy unless it has usage or children. Returns true if the proxy no longer exists.
+  bool EraseProxy(InodeId proxy);
+  void CopyProxyParents(const UsageTree& other);
+  // Sets QuotaUsage::remote and QuotaUsage::elsewhere. A local directory also starts to report its moves.
+  void Share(InodeId subject, const Usage& remote, const meta::Allowance& elsewhere);
+  void set_remote_owner_quotas(bool any) { remote_owner_quotas_ = any; }
+  // Returns and clears the proxies that are new or unresolved or whose usage has changed.
+  std::vector<InodeId> TakeChangedProxies();
+  // Returns and clears the shared directories that have been moved or removed.
+  std::vector<InodeId> TakeMovedDirectories() { return std::exchange(moved_, {}); }
+  bool has_moved_directories() const { return !moved_.empty(); }
 
  private:
   struct Node {
     InodeId id;
     Node* parent = nullptr;  // Null for the root and while unknown. The parent links have no cycle.
-    size_t children = 0;     // A node is not erased while it has children.
+    uint32_t children = 0;   // A node is not erased while it has children.
+    bool proxy = false, resolved = false, changed = false;  // The last two apply only to a proxy.
     Usage below;
     meta::Quota quota;
+    struct Shared {
+      Usage remote;
+      meta::Allowance elsewhere;
+    };
+    std::unique_ptr<Shared> shared;  // Null for most nodes.
   };
   struct Delta {
     int64_t entries = 0, bytes = 0;
@@ -102,14 +165,21 @@ class UsageTree {
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
   std::vector<std::pair<const Node*, Delta>> Deltas(std::span<const meta::UsageChange> changes) const;
   void ApplyOne(const meta::UsageChange& change);
-  static void SetParent(Node* node, Node* parent);
-  static void AddToAncestors(Node* from, const Usage& what);
-  static void SubtractFromAncestors(Node* from, const Usage& what);
+  void SetParent(Node* node, Node* parent);
+  void AddToAncestors(Node* from, const Usage& what);
+  void SubtractFromAncestors(Node* from, const Usage& what);
+  void MarkChanged(Node* node);
+  bool BreakCycle(Node* node, Node* parent);
+  void DetachProxy(Node* proxy);
+  static QuotaUsage Describe(const Node& node);
   static Status CheckLimit(const Node& node, const Delta& delta);
 
   std::unordered_map<InodeId, Node> nodes_;
   std::unordered_map<InodeId, uint64_t> announced_;  // Files with dirty data past their length.
-  size_t quotas_ = 0;
+  const std::set<PartitionId> partitions_;
+  size_t quotas_ = 0, owner_quotas_ = 0, proxies_ = 0;
+  bool remote_owner_quotas_ = false;
+  std::vector<InodeId> changed_, moved_;
   InodeId counted_to_;
 };
 

@@ -368,7 +368,7 @@ TEST_F(UsageTest, CheckUsageDetectsAndRepairsWrongCounters) {
   EXPECT_NE(Compare(), "");
   auto wrong = c->CheckUsage(false);
   ASSERT_TRUE(wrong);
-  EXPECT_EQ(wrong->size(), 2u);
+  EXPECT_EQ(wrong->size(), 4u) << "two directories, the user and the group";
   EXPECT_NE(Compare(), "");
   ASSERT_TRUE(c->CheckUsage(true));
   EXPECT_EQ(Compare(), "");

@@ -5,20 +5,41 @@
 #include <utility>
 
 #include "meta/keys.h"
+#include "meta/lock_guard.h"
+#include "meta/owner_subject.h"
+#include "metaserver/space.h"
 
 namespace curvefs::metaserver {
 namespace {
 
-// Returns a tree that has the quotas of the file system but has not counted any inode.
-Result<std::unique_ptr<UsageTree>> NewUsageTree(const kv::View& state, const meta::SuperBlock& super) {
-  auto tree = std::make_unique<UsageTree>(meta::Quota{super.capacity_bytes, super.capacity_inodes});
-  const std::string begin = meta::KindPrefix(super.fs, PartitionId(0), meta::KeyKind::kQuota);
-  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-    meta::ParsedKey parsed;
-    auto quota = meta::DecodeQuota(value);
-    if (quota && meta::ParseKey(key, &parsed)) tree->SetQuota(parsed.inode, *quota);
+Result<std::set<PartitionId>> LocalPartitions(const kv::View& state, FsId fs) {
+  std::set<PartitionId> partitions{PartitionId(0)};
+  RETURN_IF_ERROR(ForEachPartition(state, [&](FsId of, PartitionId partition) {
+    if (of == fs) partitions.insert(partition);
     return true;
   }));
+  // Every copyset has a super block, whose key is in partition 0.
+  const Status root = meta::CheckPartitionPresent(state, fs, PartitionId(0));
+  if (!root.ok() && root.code() != Code::kWrongPartition) return Fail(root);
+  if (!root.ok()) partitions.erase(PartitionId(0));
+  return partitions;
+}
+
+// Returns a tree that has the quotas of the file system but has not counted any inode.
+Result<std::unique_ptr<UsageTree>> NewUsageTree(const kv::View& state, const meta::SuperBlock& super) {
+  ASSIGN_OR_RETURN(std::set<PartitionId> partitions, LocalPartitions(state, super.fs));
+  auto tree = std::make_unique<UsageTree>(meta::Quota{super.capacity_bytes, super.capacity_inodes},
+                                          std::move(partitions));
+  for (const PartitionId partition : tree->partitions()) {
+    const std::string begin = meta::KindPrefix(super.fs, partition, meta::KeyKind::kQuota);
+    RETURN_IF_ERROR(
+        state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
+          meta::ParsedKey parsed;
+          auto quota = meta::DecodeQuota(value);
+          if (quota && meta::ParseKey(key, &parsed)) tree->SetQuota(parsed.inode, *quota);
+          return true;
+        }));
+  }
   return tree;
 }
 
@@ -26,17 +47,13 @@ Result<std::unique_ptr<UsageTree>> NewUsageTree(const kv::View& state, const met
 
 Result<bool> UsageTracker::HasQuotas(const kv::View& state, const meta::SuperBlock& super) {
   if (super.capacity_bytes > 0 || super.capacity_inodes > 0) return true;
-  const std::string begin = meta::KindPrefix(super.fs, PartitionId(0), meta::KeyKind::kQuota);
-  bool any = false;
-  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
-    any = true;
-    return false;
-  }));
-  return any;
+  ASSIGN_OR_RETURN(const std::unique_ptr<UsageTree> tree, NewUsageTree(state, super));
+  return tree->has_quotas();
 }
 
 Status UsageTracker::Start(const kv::View& state, const meta::SuperBlock& super) {
   ASSIGN_OR_RETURN(tree_, NewUsageTree(state, super));
+  ++generation_;
   recount_.reset();
   return {};
 }
@@ -56,11 +73,9 @@ UsageTree* UsageTracker::IncompleteTree() const {
 Status UsageTracker::CountSlice(const kv::View& state, FsId fs, size_t max_inodes) {
   UsageTree* tree = IncompleteTree();
   if (tree == nullptr) return {};
-  const std::string begin = meta::InodeKey(fs, InodeId(tree->counted_to().value + 1));
-  const std::string end = kv::PrefixEnd(meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode));
   size_t seen = 0;
   Status failure;
-  RETURN_IF_ERROR(state.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+  const auto count = [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed)) return true;
     auto inode = meta::DecodeInode(parsed.inode, value);
@@ -70,8 +85,14 @@ Status UsageTracker::CountSlice(const kv::View& state, FsId fs, size_t max_inode
     }
     tree->Add(parsed.inode, meta::ShareOf(*inode));
     return ++seen < max_inodes;
-  }));
-  RETURN_IF_ERROR(failure);
+  };
+  for (const PartitionId partition : tree->partitions()) {
+    const InodeId next = std::max(InodeId(tree->counted_to().value + 1), MakeInodeId(partition, 0));
+    if (PartitionOf(next) != partition || seen >= max_inodes) continue;
+    const std::string end = kv::PrefixEnd(meta::KindPrefix(fs, partition, meta::KeyKind::kInode));
+    RETURN_IF_ERROR(state.Scan(meta::InodeKey(fs, next), end, count));
+    RETURN_IF_ERROR(failure);
+  }
   if (seen < max_inodes) tree->Complete();
   return {};
 }
@@ -111,14 +132,27 @@ Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock&
 
 std::vector<InodeId> UsageTracker::FinishRecount(bool repair) {
   CURVEFS_CHECK(has_recount() && !counting());
+  recount_->CopyProxyParents(*tree_);
   std::vector<InodeId> mismatches = tree_->Differences(*recount_, kMaxMismatches);
-  if (repair) tree_ = std::move(recount_);
+  if (repair && !mismatches.empty()) {
+    tree_ = std::move(recount_);
+    ++generation_;
+  }
   recount_.reset();
   return mismatches;
 }
 
+bool SubjectExists(const meta::Reader& state, InodeId subject) {
+  return meta::IsOwnerSubject(subject) || state.GetInode(subject).value_or(meta::Inode()).nlink > 0;
+}
+
 Status WriteQuota(meta::Txn& txn, InodeId dir, const meta::Quota& quota, meta::SuperBlock* super) {
   const FsId fs = txn.fs().fs;
+  if (meta::IsOwnerSubject(dir)) {
+    quota.any() ? txn.Set(meta::QuotaKey(fs, dir), meta::EncodeQuota(quota))
+                : txn.Del(meta::QuotaKey(fs, dir));
+    return {};
+  }
   ASSIGN_OR_RETURN(meta::Inode inode, txn.GetDirectory(dir));
   if (inode.nlink == 0) return Code::kNotFound;
   txn.BypassQuotas();

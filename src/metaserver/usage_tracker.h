@@ -31,7 +31,7 @@ class UsageTracker {
   // The maximum number of directories that FinishRecount returns.
   static constexpr size_t kMaxMismatches = 1'000;
 
-  // Returns true if the file system has a capacity limit or any directory quota.
+  // Returns true if the file system has a capacity limit, or if this state has any other quota.
   static Result<bool> HasQuotas(const kv::View& state, const meta::SuperBlock& super);
 
   // Discards all counters, loads the quotas and starts counting. Changes nothing if it fails.
@@ -46,6 +46,10 @@ class UsageTracker {
   Status CountSlice(const kv::View& state, FsId fs, size_t max_inodes);
   // Returns the counters, or null until the first count is complete.
   const UsageTree* usage() const { return tree_ && tree_->complete() ? tree_.get() : nullptr; }
+  // Returns the counters even while they are incomplete. Requires started().
+  UsageTree& tree() const { return *tree_; }
+  // Changes whenever tree() is replaced.
+  uint64_t generation() const { return generation_; }
 
   // Returns how `txn` changes usage, for a later call to Apply. Fails with kNoSpace or kQuotaExceeded if the
   // transaction would exceed a quota.
@@ -69,11 +73,15 @@ class UsageTracker {
 
   std::unique_ptr<UsageTree> tree_;
   std::unique_ptr<UsageTree> recount_;  // Null whenever tree_ is null.
+  uint64_t generation_ = 0;
 };
 
-// Adds a quota change for `dir` to `txn`. A zero quota removes the limits. The quota of the root directory is
-// the capacity of the file system; in that case *super receives the updated super block. Fails with kNotFound
-// or kNotDirectory.
+// Returns true if `subject` is a user, a group, or a directory that has not been removed.
+bool SubjectExists(const meta::Reader& state, InodeId subject);
+
+// Adds a quota change for `dir`, which may also be a user or a group, to `txn`. A zero quota removes the
+// limits. The quota of the root directory is the capacity of the file system; in that case *super receives
+// the updated super block. Fails with kNotFound or kNotDirectory.
 Status WriteQuota(meta::Txn& txn, InodeId dir, const meta::Quota& quota, meta::SuperBlock* super);
 
 }  // namespace curvefs::metaserver

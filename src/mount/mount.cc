@@ -15,6 +15,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <functional>
+#include <random>
 #include <thread>
 #include <vector>
 
@@ -35,6 +36,8 @@
 #include "mount/mount_environment.h"
 #include "mount/mount_point.h"
 #include "mount/mount_report.h"
+#include "net/http/http_service.h"
+#include "proto/client_id.h"
 #include "proto/shared_numbers.h"
 #include "vfs/virtual_names.h"
 
@@ -315,7 +318,7 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   fuse::SessionOptions o;
   o.mountpoint = r.mount_point;
   o.mount.fsname = r.source();
-  o.shared = r.is_cluster();
+  o.shared = r.is_cluster() && r.config.snapshot.empty();
   o.root = r.root;
   o.shared_times = {.entry = r.config.entry_cache, .attr = r.config.attr_cache};
   o.mount.allow_other = r.config.allow_other || ::geteuid() == 0;
@@ -360,10 +363,20 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, const Listene
   listeners.umount.Reopened(status);
 }
 
-Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, vfs::Vfs& vfs) {
+Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::FileSystem& file_system) {
   const MountPointLock lock(r.mount_point);
   RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
-  return fuse::Session::Mount(vfs, ToSessionOptions(r));
+  fuse::SessionOptions options = ToSessionOptions(r);
+  options.monitor = &file_system.meters().operations;
+  return fuse::Session::Mount(file_system.vfs(), std::move(options));
+}
+
+// Returns null without --metrics.
+Result<std::unique_ptr<net::HttpService>> ServeMetrics(const MountRequest& r, fs::FileSystem& file_system) {
+  if (r.config.metrics.empty()) return nullptr;
+  const auto address = net::ParseAddress(r.config.metrics);
+  if (!address) return Fail(Code::kInvalid, "--metrics: " + address.error().message());
+  return net::HttpService::StartMetrics({*address}, [&file_system] { return file_system.MetricsText(); });
 }
 
 // Returns a callback that publishes the pending uploads, and stops the wait on SIGUSR1 or one of `signals`.
@@ -376,7 +389,8 @@ fs::UploadProgress ReportUploads(MountReport& report, sigset_t signals) {
 
 // Serves FUSE requests until the file system is unmounted, and then shuts it down.
 Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Listeners& listeners) {
-  auto session = MountSession(r, file_system.vfs());
+  auto metrics = ServeMetrics(r, file_system);
+  auto session = metrics ? MountSession(r, file_system) : Fail(metrics.error());
   if (!session) {
     (void)file_system.Shutdown();
     return session.error();
@@ -403,6 +417,7 @@ Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Li
   std::optional<SignalWatch> watch(std::in_place, **session, give_up,
                                    [&] { BeginReopening(r, **session, listeners); });
   const Status served = (*session)->Run();
+  metrics->reset();  // The next mount may need the port.
   listeners.umount.Unmounted();
   if (!give_up) watch.reset();
   const Status stored = file_system.Shutdown();
@@ -499,12 +514,14 @@ Status OpenAndServe(const MountRequest& r, std::string* token, const Listeners& 
   return ServeSession(effective, *file_system, listeners);
 }
 
-// Returns "HOST PID MOUNT_POINT", truncated at a character boundary.
-std::string SessionOwner(const MountRequest& r) {
-  std::string owner = fmt::format("{} {} {}", fs::HostName(), ::getpid(), ToPrintable(r.mount_point));
-  owner.resize(std::min(owner.size(), kMaxSessionOwner));
-  while (!IsPrintableUtf8(owner)) owner.pop_back();
-  return owner;
+// See proto/client_id.h.
+void IdentifyClient(const MountRequest& r, fs::FileSystemOptions::Cluster* cluster) {
+  std::random_device random;
+  cluster->client_id = proto::MakeClientId(uint64_t{random()} << 32 | random());
+  cluster->session_owner = TruncatePrintable(
+      fmt::format("{} {} {} {}", cluster->client_id, fs::HostName(), ::getpid(), ToPrintable(r.mount_point)),
+      kMaxSessionOwner);
+  cluster->version = CURVEFS_VERSION;
 }
 
 Result<MountResources> ResourcesOf(const MountRequest& r) {
@@ -534,7 +551,7 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
   const Listeners listeners{readiness, report, reopening};
   std::string token;
   const auto serve = [&](const MountRequest& request) { return OpenAndServe(request, &token, listeners); };
-  Status status = serve(r);
+  Status status = serve(r.config.snapshot.empty() ? r : AsReadOnly(r));
   while (reopening.requested.exchange(false)) {
     MountRequest writable = r;
     writable.config.read_only = false;
@@ -588,8 +605,7 @@ void MakePathsAbsolute(MountRequest* request) {
     const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
     if (!file->empty() && !special) *file = Absolute(*file);
   }
-  if (c.data.starts_with(fs::kDirectoryData) && c.data.size() > fs::kDirectoryData.size())
-    c.data = std::string(fs::kDirectoryData) + Absolute(c.data.substr(fs::kDirectoryData.size()));
+  c.data = fs::AbsoluteStoreUrl(c.data);
   std::string cache_dirs;
   for (const std::string& dir : CacheDirs(c))
     cache_dirs += (cache_dirs.empty() ? "" : ":") + fs::AbsolutePath(dir);
@@ -604,7 +620,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
   if (r.is_cluster()) {
     o.cluster.name = c.cluster;
     o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
-    o.cluster.session_owner = SessionOwner(r);
+    IdentifyClient(r, &o.cluster);
     o.cluster.timeout = c.timeout;
     o.cluster.delegations = !IsSynchronous(c);
     o.cluster.metadata_cache_bytes = c.metadata_cache_size;
@@ -656,7 +672,9 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
   o.data.inline_max = c.inline_max;
   o.data.staged_max = c.stage_max;
   o.data.flush_age = c.commit_interval;
+  o.slow_operation = c.slow_operation;
   o.vfs.read_only = c.read_only;
+  o.snapshot = c.snapshot;
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;
   o.vfs.sync_close = c.sync_close;
@@ -666,6 +684,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
                                       : vfs::VfsOptions::Atime::kRelatime;
   o.vfs.config_text = fmt::format("{}mount.point = \"{}\"\nmount.pid = {}\n", config::ConfigText(c),
                                   r.mount_point, ::getpid());
+  if (r.is_cluster()) o.vfs.config_text += fmt::format("mount.client_id = \"{}\"\n", o.cluster.client_id);
   return o;
 }
 

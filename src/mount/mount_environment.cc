@@ -64,7 +64,7 @@ Result<config::MountConfig> ResolveMountConfig(
   if (existing) ignore_all(kCreationOptions);
   // What else applies depends on the store and the engine, which a new file system takes from the options.
   ASSIGN_OR_RETURN(const config::MountConfig config, make_config());
-  if ((existing ? existing->url.data : config.data).empty()) {
+  if (!(existing ? existing->url : fs::StoreUrl{.data = config.data}).in_s3()) {
     for (const config::Option& option : config::MountOptionTable()) {
       if (option.name.starts_with("s3-")) ignore(option.name);
     }

@@ -11,5 +11,5 @@ add_library(curvefs_grpc_port STATIC grpc/port.cc)
 target_link_libraries(curvefs_grpc_port PUBLIC curvefs_grpc_tls PRIVATE grpc++_reflection)
 curvefs_test(grpc_port DIRS grpc USES curvefs_grpc_port)
 
-# The HTTP server for /metrics and /health, which the client does not link.
-curvefs_folder(http DIRS http USES curvefs_net TEST_USES PkgConfig::CURVEFS_HTTPLIB)
+# The HTTP server for metrics and the web console.
+curvefs_folder(http DIRS http USES curvefs_net microhttpd gnutls TEST_USES PkgConfig::CURVEFS_HTTPLIB)

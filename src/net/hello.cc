@@ -144,6 +144,16 @@ std::string Address::ToString() const {
   return (brackets ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 
+bool IsLoopbackHost(std::string_view host) {
+  if (host.starts_with("::ffff:")) host.remove_prefix(7);
+  return host == "localhost" || host == "::1" ||
+         (host.starts_with("127.") && host.find_first_not_of("0123456789.") == host.npos);
+}
+
+bool IsWildcardHost(std::string_view host) {
+  return host.find_first_not_of("0.:") == host.npos;
+}
+
 Result<Address> ParseAddress(std::string_view text) {
   Address address;
   const size_t colon = text.rfind(':');

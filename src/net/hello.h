@@ -55,6 +55,9 @@ struct Address {
   std::string ToString() const;
   friend bool operator==(const Address&, const Address&) = default;
 };
+// Whether `host` is "localhost" or a literal loopback address, and whether it is the literal "any" address.
+bool IsLoopbackHost(std::string_view host);
+bool IsWildcardHost(std::string_view host);
 Result<Address> ParseAddress(std::string_view text);  // Returns kInvalid if `text` is malformed.
 
 }  // namespace curvefs::net

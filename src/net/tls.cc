@@ -150,6 +150,22 @@ bool TlsStream::PeerMatchesHost(const std::string& host) const {
   return is;
 }
 
+int64_t CertificateExpiry(const TlsFiles& files) {
+  int64_t first = 0;
+  for (const std::string* path : {&files.cert, &files.ca}) {
+    BIO* file = path->empty() ? nullptr : BIO_new_file(path->c_str(), "r");
+    if (file == nullptr) continue;
+    while (X509* certificate = PEM_read_bio_X509(file, nullptr, nullptr, nullptr)) {
+      if (std::tm time{}; ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &time) == 1)
+        first = first == 0 ? timegm(&time) : std::min<int64_t>(first, timegm(&time));
+      X509_free(certificate);
+    }
+    BIO_free(file);
+  }
+  ERR_clear_error();
+  return first;
+}
+
 bool MayServe(const std::string& pem) {
   BIO* bytes = BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size()));
   X509* certificate = PEM_read_bio_X509(bytes, nullptr, nullptr, nullptr);

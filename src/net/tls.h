@@ -39,6 +39,10 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files);
 // certificates are for mounts: their holders can neither act as servers nor administer the cluster.
 bool MayServe(const std::string& pem);
 
+// Returns when the first certificate in `files.cert` or `files.ca` expires, in seconds since the Unix epoch.
+// Returns 0 if the files hold none.
+int64_t CertificateExpiry(const TlsFiles& files);
+
 // The error message for an administrative request that was made with a client-only certificate.
 inline constexpr char kClientOnlyCertificateError[] =
     "the certificate is valid only for mounts (extended key usage clientAuth); administering the "

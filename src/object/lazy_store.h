@@ -48,6 +48,7 @@ class LazyStore final : public ObjectStore {
   Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
   Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
+  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
   Result<DiskSpace> Space() override { return inner_->Space(); }
 
  private:

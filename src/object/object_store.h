@@ -1,5 +1,6 @@
 // ObjectStore is the interface to the data store, which holds file data as immutable, named objects. It is
-// implemented for a directory and for S3, and by wrappers that add caching, compression and encryption.
+// implemented for a directory, for S3 and for a block volume, and by wrappers that add caching, compression
+// and encryption.
 //
 // Each object has a CRC32C for every kChecksumUnit of its data (see object_format.h). Put returns a digest of
 // those checksums, which the caller stores in the metadata and passes to Read. A damaged, foreign or outdated
@@ -15,6 +16,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <vector>
 
 #include "base/buffer.h"
@@ -22,6 +24,7 @@
 #include "base/disk.h"
 #include "base/ids.h"
 #include "base/status.h"
+#include "base/volume_extent.h"
 
 namespace curvefs::object {
 
@@ -32,11 +35,21 @@ struct ObjectName {
   uint32_t compaction = 0;  // How many times the data has been compacted.
   FsId fs;
   InodeId inode;  // The file that the object was first written for. Other files may share it.
+  // A volume has no directory, so it needs this to find an object. It is not part of the object's identity.
+  VolumeLocation location;
 
   std::string ToString() const;  // "<object_id>_<block>_<compaction>_<fs>_<inode>", in decimal.
   static Result<ObjectName> Parse(std::string_view text);
-  friend auto operator<=>(const ObjectName&, const ObjectName&) = default;
+  auto identity() const { return std::tie(object_id, block, compaction, fs, inode); }
+  friend auto operator<=>(const ObjectName& a, const ObjectName& b) { return a.identity() <=> b.identity(); }
+  friend bool operator==(const ObjectName& a, const ObjectName& b) { return a.identity() == b.identity(); }
 };
+
+// The objects of metadata backups have ids from this value upward (fs/backup.h). No file refers to them.
+inline constexpr uint64_t kFirstBackupObjectId = uint64_t{1} << 63;
+inline bool IsBackupObject(const ObjectName& name) {
+  return name.object_id.value >= kFirstBackupObjectId;
+}
 
 struct ObjectStat {
   uint64_t size = 0;  // The size of the data, without the trailer.
@@ -60,6 +73,11 @@ class ObjectStore {
   // digest is that of MakeTrailer.
   virtual Result<uint32_t> Put(const ObjectName& name, const BufferList& data) = 0;
 
+  // Returns the location of an object that this store has just Put, which the caller must record and pass to
+  // later calls. It is empty unless the store is a volume, which returns kNotFound for other objects.
+  // Wrappers must forward this method.
+  virtual Result<VolumeLocation> Locate(const ObjectName&) { return VolumeLocation(); }
+
   // Makes earlier Puts of these objects durable.
   virtual Status Sync(std::span<const ObjectName> names) = 0;
 
@@ -73,7 +91,8 @@ class ObjectStore {
   // Hints that the range will be read soon. Never blocks, never fails.
   virtual void Prefetch(const ObjectName& name, uint64_t offset, size_t n) = 0;
 
-  // Succeeds if the object does not exist.
+  // Succeeds if the object does not exist. Pass a location only if the object was never committed: a volume
+  // then reuses its space at once. The space of a committed object is released through the metadata.
   virtual Status Delete(const ObjectName& name) = 0;
 
   // Deletes the objects in as few requests as possible, and returns the first error. After an error any of

@@ -12,7 +12,9 @@
 #include "object/codec/codec_store.h"
 #include "object/object_format.h"
 #include "object/s3/store.h"
+#include "test/support/fake_allocator.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_device.h"
 #include "test/support/s3_server.h"
 #include "test/support/sim_disk.h"
 
@@ -51,7 +53,9 @@ enum class Kind {
   kS3,
   kS3Cold,
   kCompressed,
-  kEncrypted
+  kEncrypted,
+  kVolume,
+  kFragmentedVolume,
 };
 
 std::unique_ptr<ObjectStore> S3StoreOn(test::S3Server& server) {
@@ -136,6 +140,12 @@ class Contract : public testing::TestWithParam<Kind> {
           store_ = std::make_unique<TwoStores>(*base_, std::move(store_));
         }
         break;
+      case Kind::kVolume:
+        store_ = VolumeWithPiecesOf(kMinVolumeBytes / 2);
+        break;
+      case Kind::kFragmentedVolume:
+        store_ = VolumeWithPiecesOf(3 * kVolumeBlockBytes);
+        break;
       case Kind::kCompressed:
         store_ = MakeCodecStore(MakeMemoryObjectStore(), {.compression = Compression::kZstd});
         break;
@@ -159,10 +169,17 @@ class Contract : public testing::TestWithParam<Kind> {
     EXPECT_TRUE(store) << store.error().ToString();
     return *std::move(store);
   }
+  std::unique_ptr<ObjectStore> VolumeWithPiecesOf(uint64_t bytes) {
+    auto store =
+        std::make_unique<VolumeStore>(std::make_shared<Volume>(device_.Open(), "volume:/test", "uuid"));
+    store->SetAllocator(std::make_shared<test::FakeAllocator>(kMinVolumeBytes, bytes));
+    return store;
+  }
   size_t MaxData() const {
     return GetParam() == Kind::kCompressed || GetParam() == Kind::kEncrypted ? kBlockSize : kMaxObjectData;
   }
   test::SimDisk disk_;
+  test::MemoryDisk device_{kMinVolumeBytes};
   std::string dir_;
   std::unique_ptr<test::S3Server> server_;
   std::unique_ptr<ObjectStore> base_, store_;
@@ -249,6 +266,7 @@ TEST_P(Contract, MissingObjectsAreNotFound) {
   ASSERT_TRUE(digest);
   EXPECT_TRUE(store_->Delete(Name(9)).ok());
   EXPECT_EQ(ReadBack(*store_, Name(9), *digest, 0, 1).error().code(), Code::kNotFound);
+  if (GetParam() >= Kind::kVolume) return;  // A volume has nothing to sync.
   EXPECT_FALSE(store_->Sync(std::vector{Name(9)}).ok());
 }
 
@@ -326,14 +344,15 @@ TEST_P(Contract, SyncsSmallAndLargeBatches) {
 
 std::string NameOfKind(const testing::TestParamInfo<Kind>& info) {
   constexpr const char* kNames[] = {
-      "Posix",     "Sim", "Memory", "Faultless",  "Cache",    "CacheOfDirectory",
-      "Writeback", "S3",  "S3Cold", "Compressed", "Encrypted"};
+      "Posix", "Sim",    "Memory",     "Faultless", "Cache",  "CacheOfDirectory", "Writeback",
+      "S3",    "S3Cold", "Compressed", "Encrypted", "Volume", "FragmentedVolume"};
   return kNames[static_cast<size_t>(info.param)];
 }
 INSTANTIATE_TEST_SUITE_P(Stores, Contract,
                          testing::Values(Kind::kPosix, Kind::kSim, Kind::kMemory, Kind::kFaultless,
                                          Kind::kCache, Kind::kCacheOfDirectory, Kind::kWriteback, Kind::kS3,
-                                         Kind::kS3Cold, Kind::kCompressed, Kind::kEncrypted),
+                                         Kind::kS3Cold, Kind::kCompressed, Kind::kEncrypted, Kind::kVolume,
+                                         Kind::kFragmentedVolume),
                          NameOfKind);
 
 TEST(ObjectNames, RoundTrip) {

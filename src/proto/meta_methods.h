@@ -80,6 +80,23 @@ enum class MetaCall : uint16_t {
   kAcquireDelegation,
   kReadDelegated,
   kApplyOperations,
+  kListFragmentedChunks,
+  // SpaceAllocService:
+  kInitSpace,
+  kAllocateSpace,
+  kDeallocateSpace,
+  kStatSpace,
+  kUnInitSpace,
+  kMoveSpace,
+  kListSpace,
+  // MetaServerService:
+  kLendRange,
+  kBorrowRange,
+  kReturnLoans,
+  kReadSnapshot,
+  kUpdateSnapshots,
+  kCaptureSnapshot,
+  kCloneEntries,
 };
 
 // The frame type of LeaseRecall, which the server sends unsolicited.

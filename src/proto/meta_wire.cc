@@ -132,6 +132,22 @@ meta::Inode FromWire(const proto::Inode& in) {
   return inode;
 }
 
+void ToWire(std::span<const VolumeExtent> extents,
+            google::protobuf::RepeatedPtrField<proto::VolumeExtent>* out) {
+  for (const VolumeExtent& extent : extents) {
+    proto::VolumeExtent* encoded = out->Add();
+    encoded->set_offset(extent.offset);
+    encoded->set_length(extent.length);
+  }
+}
+
+VolumeExtents FromWire(const google::protobuf::RepeatedPtrField<proto::VolumeExtent>& in) {
+  VolumeExtents extents;
+  extents.reserve(static_cast<size_t>(in.size()));
+  for (const proto::VolumeExtent& extent : in) extents.push_back({extent.offset(), extent.length()});
+  return extents;
+}
+
 void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* out) {
   out->set_sequence(record.sequence);
   out->set_offset(record.offset);
@@ -145,6 +161,11 @@ void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* o
   out->set_digest(record.digest);
   out->set_inline_data(record.inline_data);
   out->set_inline_crc(record.inline_crc);
+  if (record.location.empty()) return;
+  proto::VolumeLocation* location = out->mutable_location();
+  location->set_owner(record.location.owner);
+  location->set_data_bytes(record.location.data_bytes);
+  ToWire(record.location.extents, location->mutable_extents());
 }
 
 void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out) {
@@ -191,8 +212,10 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   record.digest = in.digest();
   record.inline_data = in.inline_data();
   record.inline_crc = in.inline_crc();
+  if (record.object_id && in.has_location())
+    record.location = {in.location().owner(), in.location().data_bytes(), FromWire(in.location().extents())};
   // A record that meta::DecodeChunk would reject must never be stored.
-  bool ok = record.len > 0 && record.offset + record.len > record.offset;
+  bool ok = record.len > 0 && record.offset + record.len > record.offset && record.location.IsValid();
   if (record.in_object()) {
     ok = ok && !record.is_inline() && record.object_offset <= record.object_size &&
          record.len <= record.object_size - record.object_offset;

@@ -35,6 +35,10 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out);
 meta::Inode FromWire(const proto::Inode& in);
 
 // `file` is the inode that the record belongs to.
+void ToWire(std::span<const VolumeExtent> extents,
+            google::protobuf::RepeatedPtrField<proto::VolumeExtent>* out);
+VolumeExtents FromWire(
+    const google::protobuf::RepeatedPtrField<proto::VolumeExtent>& in);  // Does not validate.
 void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* out);
 void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out);
 meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in);

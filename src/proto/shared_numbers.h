@@ -18,4 +18,13 @@ inline constexpr uint64_t kMaxMdsEpoch = uint64_t{1} << 62;
 inline constexpr size_t kMaxCacheDirs = 64;
 inline constexpr size_t kMaxCacheIdBytes = 64;
 
+// The file in a metaserver's directory that holds its copy of the MDS state.
+inline constexpr char kMdsStateFile[] = "/mds-state";
+
+// The time between automatic backups of a file system in S3, unless its schedule sets another.
+inline constexpr uint64_t kDefaultBackupIntervalSeconds = 3'600;
+
+// GetBacklog counts at most this many freed objects per copyset.
+inline constexpr uint64_t kMaxCountedFreedObjects = 10'000;
+
 }  // namespace curvefs::proto

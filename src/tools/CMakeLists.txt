@@ -1,1 +1,1 @@
-curvefs_folder(tools DIRS . dump fsck gc USES curvefs_fs)
+curvefs_folder(tools DIRS . bench dump fsck gc USES curvefs_fs)

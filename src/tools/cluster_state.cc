@@ -2,12 +2,16 @@
 
 #include <algorithm>
 #include <set>
+#include <thread>
 #include <utility>
 
 #include "base/format.h"
+#include "base/mutex.h"
 #include "client/rpc/pause.h"
+#include "kv/scratch_memory.h"
 #include "meta/keys.h"
 #include "meta/records.h"
+#include "meta/snapshots.h"
 #include "meta/transaction.h"
 #include "proto/metaserver.pb.h"
 
@@ -37,32 +41,57 @@ std::set<uint32_t> PartitionsOf(const client::Routes& routes) {
 
 }  // namespace
 
-Result<client::CopysetClient*> ClusterState::ClientOf(uint64_t copyset) {
-  std::unique_ptr<client::CopysetClient>& client = clients_[copyset];
-  if (!client) {
-    client::CopysetClientOptions options = options_.client;
-    options.servers = options_.routes.copysets[copyset];
-    options.copyset = copyset;
-    options.leases = false;
-    ASSIGN_OR_RETURN(client, client::CopysetClient::Open(std::move(options)));
+Status ClusterState::Connect() {
+  std::map<uint64_t, std::string> missing;  // The partitions of each copyset, as text.
+  for (const auto& partition : options_.routes.partitions) {
+    if (clients_.contains(partition.copyset)) continue;
+    std::string& text = missing[partition.copyset];
+    text += fmt::format("{}{}", text.empty() ? "" : ", ", partition.id);
   }
-  return client.get();
+  std::map<uint64_t, Result<std::unique_ptr<client::CopysetClient>>> opened;
+  {
+    std::vector<std::jthread> threads;
+    for (const auto& [copyset, partitions] : missing) {
+      client::CopysetClientOptions options = options_.client;
+      options.servers = options_.routes.copysets[copyset];
+      options.copyset = copyset;
+      options.leases = false;
+      threads.emplace_back(
+          [result = &opened[copyset], options] { *result = client::CopysetClient::Open(options); });
+    }
+  }
+  std::string unavailable;
+  for (auto& [copyset, result] : opened) {
+    if (result) {
+      clients_[copyset] = *std::move(result);
+    } else if (IsRetryable(result.error().code())) {
+      unavailable += fmt::format("{}partition {} in copyset {}", unavailable.empty() ? "" : "; ",
+                                 missing[copyset], copyset);
+    } else {
+      return result.error();
+    }
+  }
+  if (unavailable.empty()) return {};
+  return {Code::kUnavailable,
+          fmt::format(
+              "some metadata is unavailable ({}); 'curvefs status' shows why. If all replicas of a copyset "
+              "are lost permanently, use 'curvefs partition abandon'",
+              unavailable)};
 }
 
 Result<std::map<PartitionId, client::CopysetClient*>> ClusterState::Copysets() {
+  RETURN_IF_ERROR(Connect());
   std::map<PartitionId, client::CopysetClient*> copysets;
-  for (const auto& partition : options_.routes.partitions) {
-    ASSIGN_OR_RETURN(copysets[partition.id], ClientOf(partition.copyset));
-  }
+  for (const auto& partition : options_.routes.partitions)
+    copysets[partition.id] = clients_.at(partition.copyset).get();
   return copysets;
 }
 
 // Pins the state of every copyset. Each copyset pauses its mutations until the last one is pinned, so all
 // pins show the same instant.
 Status ClusterState::Pin(Duration hold, Pins* pins) {
-  for (const auto& partition : options_.routes.partitions) {
-    ASSIGN_OR_RETURN((*pins)[partition.copyset].client, ClientOf(partition.copyset));
-  }
+  for (const auto& partition : options_.routes.partitions)
+    (*pins)[partition.copyset].client = clients_.at(partition.copyset).get();
   proto::PinStateRequest request;
   request.set_hold_ms(
       static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::milliseconds>(hold).count()));
@@ -98,32 +127,46 @@ Status ClusterState::RefreshRoutes() {
   return more ? Status(Code::kStale, "partitions are being added") : Status();
 }
 
-// Reads the partitions round-robin, so that no pin expires for being idle.
+// Reads all copysets in parallel, which also keeps their pins from expiring.
 Status ClusterState::ReadPages(const Pins& pins, const Sink& sink) {
-  std::vector<std::pair<client::Routes::Partition, std::string>> left;
-  for (const auto& partition : options_.routes.partitions) left.emplace_back(partition, "");
-  while (!left.empty()) {
-    for (auto& [partition, after] : left) {
-      const Pinned& pinned = pins.at(partition.copyset);
-      proto::ReadStateRequest request;
-      request.mutable_header()->set_partition_id(partition.id.value);
-      request.set_pin(pinned.pin);
-      request.set_after(after);
-      ASSIGN_OR_RETURN(auto page,
+  Mutex mu;
+  Status failure;  // Guarded by `mu`, as is `sink`.
+  const auto read = [&](const Pinned& pinned, PartitionId partition) -> Status {
+    proto::ReadStateRequest request;
+    request.mutable_header()->set_partition_id(partition.value);
+    request.set_pin(pinned.pin);
+    do {
+      ASSIGN_OR_RETURN(const auto page,
                        pinned.client->Read<proto::ReadStateResponse>(MetaCall::kReadState, request));
       if (auto verified = kv::WriteBatch::Verify(page.records()); !verified) return verified.error();
+      request.set_after(page.last());
+      const MutexLock lock(mu);
+      RETURN_IF_ERROR(failure);
       RETURN_IF_ERROR(sink(page.records()));
-      after = std::move(*page.mutable_last());
+    } while (!request.after().empty());
+    return {};
+  };
+  {
+    std::vector<std::jthread> threads;
+    for (const auto& pin : pins) {
+      threads.emplace_back([&] {
+        for (const auto& partition : options_.routes.partitions) {
+          const Status s = partition.copyset == pin.first ? read(pin.second, partition.id) : Status();
+          const MutexLock lock(mu);
+          if (failure.ok()) failure = s;
+          if (!failure.ok()) return;
+        }
+      });
     }
-    std::erase_if(left, [](const auto& partition) { return partition.second.empty(); });
   }
-  return {};
+  return failure;
 }
 
 Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink) {
   Duration hold = kFirstHold;
   Status last;
   for (int attempt = 0; attempt < kAttempts; ++attempt, hold *= 2) {
+    RETURN_IF_ERROR(Connect());
     begin();
     Pins pins;
     Duration pause = kAttemptPause;
@@ -156,7 +199,7 @@ Result<ClusterState::Checkpoint> ClusterState::ReadCheckpoint() {
   RETURN_IF_ERROR(ReadAll(
       Duration(),
       [&] {
-        checkpoint.store = kv::MakeMemoryStore(Disk::Posix(), "");  // It is never saved to disk.
+        checkpoint.store = kv::MakeScratchStore();
         seq = 0;
       },
       [&](std::string_view records) { return checkpoint.store->Apply(records, ++seq); }));
@@ -165,7 +208,8 @@ Result<ClusterState::Checkpoint> ClusterState::ReadCheckpoint() {
   return checkpoint;
 }
 
-Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(Duration min_tenure) {
+Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(
+    const std::unordered_set<uint64_t>& candidates, Duration min_tenure) {
   std::unordered_set<uint64_t> object_ids;
   RETURN_IF_ERROR(ReadAll(
       min_tenure, [&] { object_ids.clear(); },
@@ -173,9 +217,16 @@ Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(Duration mi
         kv::WriteBatch::ForEachTrusted(
             records, [&](kv::RecordType, std::string_view raw, std::string_view value) {
               meta::ParsedKey key;
-              if (!meta::ParseKey(raw, &key) || key.kind != KeyKind::kChunk) return;
+              if (meta::ParseKey(raw, &key) && key.kind == KeyKind::kVersion) {
+                const auto extent = meta::DecodeVersion(raw, value).value_or(meta::Version()).PinnedExtent();
+                if (extent && candidates.contains(extent->object_id.value))
+                  object_ids.insert(extent->object_id.value);
+              }
+              if (!meta::ParseKey(raw, &key) || (key.kind != KeyKind::kChunk && key.kind != KeyKind::kLoan))
+                return;
               const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
-              if (record && record->in_object()) object_ids.insert(record->object_id.value);
+              if (record && candidates.contains(record->object_id.value))
+                object_ids.insert(record->object_id.value);
             });
         return {};
       }));

@@ -1,7 +1,7 @@
 // Reads a consistent, point-in-time copy of the metadata of a cluster file system across all its partitions,
 // while the file system is in use. fsck and gc check that copy. See ADR 0016.
 //
-// The copy is held in memory and takes a few hundred bytes per file. Not thread-safe.
+// The copy is held in a kv::ScratchMemory. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -39,9 +39,10 @@ class ClusterState {
   // or no consistent copy could be made. Returns kNotPermitted unless the token has write access, which is
   // needed because mutations are paused briefly.
   Result<Checkpoint> ReadCheckpoint();
-  // Returns the ids of the objects that extents reference at one instant during the call. Waits until every
-  // leader has been the leader for at least `min_tenure`.
-  Result<std::unordered_set<uint64_t>> ReferencedObjects(Duration min_tenure = Duration());
+  // Returns those of the object ids `candidates` that extents reference at one instant during the call. Waits
+  // until every leader has been the leader for at least `min_tenure`.
+  Result<std::unordered_set<uint64_t>> ReferencedObjects(const std::unordered_set<uint64_t>& candidates,
+                                                         Duration min_tenure = Duration());
   FsId fs() const { return options_.client.fs; }
   // Returns the client for the copyset of each partition. This object owns the clients.
   Result<std::map<PartitionId, client::CopysetClient*>> Copysets();
@@ -54,9 +55,11 @@ class ClusterState {
   using Pins = std::map<uint64_t, Pinned>;  // Keyed by copyset id.
   using Sink = std::function<Status(std::string_view records)>;
 
-  // Passes all records to `sink`. Calls `begin` before each attempt, to discard the previous one.
+  // Passes all records to `sink`, which is called by one thread at a time. Calls `begin` before each attempt,
+  // to discard the previous one.
   Status ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink);
-  Result<client::CopysetClient*> ClientOf(uint64_t copyset);
+  // Connects to the copysets that have no client yet. The error names the partitions that are unavailable.
+  Status Connect();
   Status Pin(Duration hold, Pins* pins);
   Status RefreshRoutes();
   Status ReadPages(const Pins& pins, const Sink& sink);

@@ -227,7 +227,7 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
   const auto store = MergePartitions(all);
   auto objects = object::MakeMemoryObjectStore();
   for (const bool named : {true, false}) {
-    Checker checker(*store, *objects, Checker::Depth::kSizes, nullptr, [&] {
+    Checker checker(*store, *objects, Checker::Depth::kSizes, nullptr, [&](const auto&) {
       return Result<std::unordered_set<uint64_t>>(named ? std::unordered_set<uint64_t>{9}
                                                         : std::unordered_set<uint64_t>());
     });

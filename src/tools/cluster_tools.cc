@@ -18,19 +18,20 @@
 #include "fs/token_file.h"
 #include "object/codec/codec_store.h"
 #include "tools/cluster_state.h"
+#include "tools/dump/dump.h"
 #include "tools/exclusive_state.h"
 
 namespace curvefs::tools {
 namespace {
 
 constexpr Duration kToolRequestTimeout = std::chrono::seconds(30);
-// A client that can reach its metaservers commits the extents of an object within this time after the upload.
-constexpr Duration kMaxCommitDelay = std::chrono::minutes(10);
 
 struct OpenedCluster {
   std::unique_ptr<client::MdsClient> mds;  // Null for a meta:// source.
   std::unique_ptr<ClusterState> state;
   fs::OpenedObjects opened;
+  proto::FsInfo info;  // Empty for a meta:// source.
+  std::string token;
   bool encrypted = false;
   bool mounted = true;          // Also true if there is no MDS to ask.
   std::string mounts;           // For messages.
@@ -45,7 +46,8 @@ Result<ClusterState::Options> ToStateOptions(const ClusterAccess& access) {
   ClusterState::Options options;
   options.client.cluster = access.cluster;
   ASSIGN_OR_RETURN(options.client.connection.tls, net::LoadTls(access.tls));
-  ASSIGN_OR_RETURN(options.client.token, fs::ReadToken(access.token_file));
+  ASSIGN_OR_RETURN(options.client.token,
+                   access.token.empty() ? fs::ReadToken(access.token_file) : access.token);
   options.client.owner = fmt::format("{} {} check", fs::HostName(), ::getpid());
   options.client.timeout = kToolRequestTimeout;
   return options;
@@ -72,7 +74,7 @@ Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const Clu
   ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(name));
   ASSIGN_OR_RETURN(ClusterState::Options options, ToStateOptions(access));
   fs::ObjectsOptions objects;
-  objects.data = UnlessEmpty(access.data);
+  objects.data = UnlessEmpty(fs::AbsoluteStoreUrl(access.data));
   objects.s3_ca = UnlessEmpty(access.s3_ca);
   OpenedCluster cluster;
   if (!source.by_name()) {
@@ -99,6 +101,8 @@ Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const Clu
                                                                .token = options.client.token}));
   ASSIGN_OR_RETURN(cluster.opened, fs::OpenDataStore(disk, info, objects, read_only, std::move(generation)));
   ASSIGN_OR_RETURN(fs::FsDescription description, fs::DescriptionOf(info));
+  cluster.info = info;
+  cluster.token = options.client.token;
   cluster.mounted = info.mount_num() > 0;
   cluster.mounts = fs::DescribeMounts(info);
   cluster.encrypted = !info.codes().encrypted_with().empty();
@@ -169,6 +173,33 @@ Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const Clust
                             source));
   }
   return GcCluster(*cluster.state, Clock::System(), *cluster.opened.store, options);
+}
+
+Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
+                         const RecordSource& records) {
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
+  ASSIGN_OR_RETURN(auto copysets, cluster.state->Copysets());
+  ASSIGN_OR_RETURN(const auto state, ExclusiveState::Acquire(std::move(copysets), cluster.state->fs()));
+  return ImportRecords(records, cluster.state->fs(),
+                       [&](const kv::WriteBatch& batch) { return state->Write(batch); });
+}
+
+Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
+                             const std::function<Status(const std::string&)>& line) {
+  ASSIGN_OR_RETURN(const fs::MountSource parsed, fs::ParseMountSource(source));
+  if (!parsed.by_name()) return Fail(Code::kNotSupported, "a dump needs an mds:// source");
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
+  DumpHeader header{.from_cluster = true};
+  ASSIGN_OR_RETURN(header.image, fs::ImageOf(cluster.info));
+  if (cluster.encrypted) {
+    ASSIGN_OR_RETURN(*header.image.mutable_wrapped_key(), FetchWrappedKey(parsed, access, cluster.token));
+  }
+  header.url = {.data = fs::DataStoreText(cluster.info)};
+  if (cluster.info.has_s3()) {
+    ASSIGN_OR_RETURN(header.url, fs::S3StoreUrl(cluster.info, {.s3_ca = UnlessEmpty(access.s3_ca)}));
+  }
+  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, cluster.state->ReadCheckpoint());
+  return WriteDump(*checkpoint.store, cluster.state->fs(), std::move(header), line);
 }
 
 Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access) {

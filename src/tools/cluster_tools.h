@@ -11,6 +11,7 @@
 #include "net/tls.h"
 #include "tools/fsck/fsck.h"
 #include "tools/gc/gc.h"
+#include "tools/import.h"
 
 namespace curvefs::tools {
 
@@ -22,6 +23,7 @@ struct ClusterAccess {
   std::string data;        // "dir:PATH", if the data directory has a different path on this machine.
   std::string s3_ca;
   fs::Secret secret;  // Needed only to read the contents of encrypted objects.
+  std::string token;  // If not empty, it replaces `token_file`.
 };
 
 // Checks the file system, or repairs it if `options.repair` is set. Returns kBusy if a write-back cache has
@@ -38,5 +40,13 @@ Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const Clust
 
 // Makes this cluster's metadata the owner of the data store. See fs::StoreOwnership::TakeOver.
 Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access);
+
+// Writes the records into a file system that has just been created with admin::CreateFsForImport.
+Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
+                         const RecordSource& records);
+
+// Like Dump, for a cluster file system, which may be in use. The dump shows one instant.
+Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
+                             const std::function<Status(const std::string&)>& line);
 
 }  // namespace curvefs::tools

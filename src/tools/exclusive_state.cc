@@ -7,6 +7,7 @@
 #include "base/format.h"
 #include "client/cluster_calls.h"
 #include "client/rpc/pause.h"
+#include "kv/scratch_memory.h"
 #include "meta/keys.h"
 #include "proto/metaserver.pb.h"
 
@@ -28,14 +29,14 @@ constexpr Duration kAbandonedAfter = std::chrono::seconds(10);
 
 constexpr KeyKind kKinds[] = {KeyKind::kInode,  KeyKind::kDentry,    KeyKind::kChunk, KeyKind::kXattr,
                               KeyKind::kOrphan, KeyKind::kFree,      KeyKind::kRefs,  KeyKind::kLink,
-                              KeyKind::kShared, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kSuperBlock};
+                              KeyKind::kShared, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kSuperBlock,
+                              KeyKind::kSpace,  KeyKind::kVolume,    KeyKind::kLoan,  KeyKind::kCatalog,
+                              KeyKind::kMarker, KeyKind::kVersion,   KeyKind::kPin,   KeyKind::kRetained};
 
 }  // namespace
 
 ExclusiveState::ExclusiveState(Copysets copysets)
-    : copysets_(std::move(copysets)),
-      store_(kv::MakeMemoryStore(Disk::Posix(), "")),  // It is never saved to disk.
-      heartbeat_(kHeartbeatInterval, [this] {
+    : copysets_(std::move(copysets)), store_(kv::MakeScratchStore()), heartbeat_(kHeartbeatInterval, [this] {
         for (client::CopysetClient* copyset : all_)
           (void)copyset->CallInSession<proto::ReadRecordsResponse>(MetaCall::kReadRecords,
                                                                    proto::ReadRecordsRequest());
@@ -123,6 +124,11 @@ Status ExclusiveState::ReadKind(client::CopysetClient& copyset, const std::strin
 }
 
 Status ExclusiveState::Commit(const kv::WriteBatch& batch) {
+  RETURN_IF_ERROR(Write(batch));
+  return meta::ApplyWithVersions(*store_, versions_, batch.encoded(), ++seq_);
+}
+
+Status ExclusiveState::Write(const kv::WriteBatch& batch) {
   std::map<client::CopysetClient*, kv::WriteBatch> parts;
   bool known = true;
   kv::WriteBatch::ForEachTrusted(batch.encoded(),
@@ -145,7 +151,7 @@ Status ExclusiveState::Commit(const kv::WriteBatch& batch) {
     const auto written = copyset->Mutate<proto::WriteRecordsResponse>(MetaCall::kWriteRecords, request);
     if (!written) return written.error();
   }
-  return batch.empty() ? Status() : store_->Apply(batch.encoded(), ++seq_);
+  return {};
 }
 
 }  // namespace curvefs::tools

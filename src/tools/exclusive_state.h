@@ -1,5 +1,5 @@
 // Exclusive access to the metadata of a cluster file system, for repairs. An ExclusiveState holds the repair
-// // lock in every copyset of the file system and a full copy of the metadata in memory. Other clients wait
+// lock in every copyset of the file system and a temporary copy of the metadata. Other clients wait
 // until it is destroyed. See ADR 0016. Not thread-safe.
 #pragma once
 
@@ -13,6 +13,7 @@
 #include "client/rpc/copyset_client.h"
 #include "kv/store.h"
 #include "kv/write_batch.h"
+#include "meta/snapshots.h"
 
 namespace curvefs::tools {
 
@@ -33,6 +34,8 @@ class ExclusiveState {
   // Commits `batch` in the cluster and applies it to view(). The commit is not atomic across copysets, so the
   // caller must start its repair again after an error. Returns kStale if a lock has been lost.
   Status Commit(const kv::WriteBatch& batch);
+  // Like Commit, but leaves view() unchanged.
+  Status Write(const kv::WriteBatch& batch);
 
  private:
   explicit ExclusiveState(Copysets copysets);
@@ -45,6 +48,7 @@ class ExclusiveState {
   const Copysets copysets_;
   std::set<client::CopysetClient*> all_;  // The distinct clients in `copysets_`.
   std::unique_ptr<kv::KVStore> store_;
+  meta::VersionKeeper versions_;
   Seq seq_ = 0;
   DeferredTask heartbeat_;
 };

@@ -21,7 +21,7 @@ Result<std::unique_ptr<OfflineStore>> OfflineStore::Open(Disk& disk, const fs::F
   ASSIGN_OR_RETURN(s->journal_, kv::Journal::Open(
                                     disk, fs::JournalDir(dir), s->store_->applied(),
                                     [p = s.get()](Seq seq, std::string_view batch) {
-                                      return p->store_->Apply(batch, seq);
+                                      return meta::ApplyWithVersions(*p->store_, p->versions_, batch, seq);
                                     },
                                     journal_options, &s->recovery_));
   return s;
@@ -30,7 +30,7 @@ Result<std::unique_ptr<OfflineStore>> OfflineStore::Open(Disk& disk, const fs::F
 Status OfflineStore::Commit(const kv::WriteBatch& batch) {
   if (batch.empty()) return {};
   ASSIGN_OR_RETURN(Seq seq, journal_->Append(batch.encoded()));
-  return store_->Apply(batch.encoded(), seq);
+  return meta::ApplyWithVersions(*store_, versions_, batch.encoded(), seq);
 }
 
 Status OfflineStore::Finish() {

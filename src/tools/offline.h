@@ -9,6 +9,7 @@
 #include "fs/fs_dir.h"
 #include "kv/journal.h"
 #include "kv/store.h"
+#include "meta/snapshots.h"
 
 namespace curvefs::tools {
 
@@ -35,6 +36,7 @@ class OfflineStore {
   std::unique_ptr<kv::KVStore> store_;
   std::unique_ptr<kv::Journal> journal_;
   kv::JournalRecovery recovery_;
+  meta::VersionKeeper versions_;
 };
 
 }  // namespace curvefs::tools

@@ -33,10 +33,27 @@ std::string WithoutTrusted(std::string_view names) {
   return out;
 }
 
+// Lists the ranges of the volume that hold the record's data. If the object is compressed or encrypted, lists
+// those of the whole object.
+std::string DescribeLocation(const meta::ChunkRecord& record) {
+  constexpr size_t kMaxListedExtents = 6;
+  const VolumeLocation& location = record.location;
+  const VolumeExtents extents = location.data_bytes == record.object_size
+                                    ? SliceExtents(location.extents, record.object_offset, record.len)
+                                    : SliceExtents(location.extents, 0, location.data_bytes);
+  if (extents.empty()) return {};
+  std::string out = fmt::format(R"(,"volume_offset":{},"volume_extent_count":{},"volume_extents":[)",
+                                extents.front().offset, extents.size());
+  for (size_t i = 0; i < std::min(extents.size(), kMaxListedExtents); ++i)
+    out += fmt::format("{}[{},{}]", i > 0 ? "," : "", extents[i].offset, extents[i].length);
+  return out + "]";
+}
+
 // Lists as many records as fit in an attribute value. `more` means that `records` is already incomplete.
 std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inode,
                           const std::vector<meta::ChunkRecord>& records, bool more) {
-  constexpr size_t kMaxListBytes = kMaxXattrValue - 512;  // Leaves space for one more record and the trailer.
+  constexpr size_t kMaxListBytes =
+      kMaxXattrValue - 1024;  // Leaves space for one more record and the trailer.
   std::string out = fmt::format(R"({{"inode":{},"partition":{},"length":{},"bytes":{},"records":[)", inode.id,
                                 PartitionOf(inode.id), inode.length, inode.bytes);
   bool first = true;
@@ -50,6 +67,7 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
       object::ObjectName name{r.object_id, r.block, r.compaction, fs, r.object_inode};
       out += fmt::format(R"(,"kind":"object","object":"{}","object_offset":{})", name.ToString(),
                          r.object_offset);
+      if (!r.location.empty()) out += DescribeLocation(r);
     } else {
       out += r.is_inline() ? ",\"kind\":\"inline\"" : ",\"kind\":\"zeros\"";
     }
@@ -199,7 +217,7 @@ Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
     if (inode.is_file()) {
       ASSIGN_OR_RETURN(records, c.meta.GetChunkRecords(id, 0, length));
     }
-    return DescribeInode(c.meta.fs(), c.layout, inode, records, length < inode.length);
+    return DescribeInode(c.meta.object_fs(), c.layout, inode, records, length < inode.length);
   }
   if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
   RETURN_IF_ERROR(CheckXattrName(name));

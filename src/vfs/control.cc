@@ -11,6 +11,9 @@ namespace curvefs::vfs {
 
 class ControlFiles::Exchange final : public ControlReply {
  public:
+  explicit Exchange(std::optional<ControlUser> user) : user_(user) {}
+  std::optional<ControlUser> user() const override { return user_; }
+
   bool Send(std::string_view line) override {
     MutexLock lock(mu_);
     while (!cancelled_ && waiting_.size() >= kMaxUnreadBytes) drained_.Wait(mu_);
@@ -72,6 +75,7 @@ class ControlFiles::Exchange final : public ControlReply {
   }
 
  private:
+  const std::optional<ControlUser> user_;
   mutable Mutex mu_;
   CondVar lines_, drained_;
   std::string request_ CURVEFS_GUARDED_BY(mu_), waiting_ CURVEFS_GUARDED_BY(mu_);
@@ -79,14 +83,15 @@ class ControlFiles::Exchange final : public ControlReply {
               cancelled_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
-Status ControlFiles::Open(uint64_t handle) {
+Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user) {
   Reap();
   MutexLock lock(mu_);
   if (stopped_) return {Code::kBusy, "the mount is shutting down"};
-  if (open_.size() >= kMaxOpen || running_.size() >= kMaxOpen)
+  const size_t limit = user ? kMaxOpen / 2 : kMaxOpen;
+  if (open_.size() >= limit || running_.size() >= limit)
     return {Code::kBusy,
-            fmt::format("{} commands are running on this mount; retry when one has finished", kMaxOpen)};
-  open_.emplace(handle, std::make_shared<Exchange>());
+            fmt::format("{} commands are running on this mount; retry when one has finished", limit)};
+  open_.emplace(handle, std::make_shared<Exchange>(user));
   return {};
 }
 

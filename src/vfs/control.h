@@ -20,9 +20,11 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
+#include <vector>
 
 #include "base/mutex.h"
 #include "base/status.h"
@@ -36,6 +38,12 @@ struct ControlPart {
 };
 inline constexpr unsigned long kControlIoctl = _IOW('C', 1, ControlPart);
 
+// A sender who is neither root nor the user who mounted the file system.
+struct ControlUser {
+  uint32_t uid = 0;
+  std::vector<uint32_t> groups;
+};
+
 // The stream of reply lines for one request.
 class ControlReply {
  public:
@@ -45,6 +53,8 @@ class ControlReply {
   virtual bool Send(std::string_view line) = 0;
   // Returns true once the tool has closed the file or the mount is stopping. The command should then return.
   virtual bool cancelled() const = 0;
+  // Returns nullopt if the sender may run all commands.
+  virtual std::optional<ControlUser> user() const { return std::nullopt; }
 };
 
 // Executes a request, on a dedicated thread. It may block, but must not access the mount through the kernel.
@@ -62,7 +72,8 @@ class ControlFiles {
   ~ControlFiles() { Stop(); }
 
   bool enabled() const { return static_cast<bool>(service_); }
-  Status Open(uint64_t handle);  // Returns kBusy if too many are open.
+  // Returns kBusy if too many are open. Unprivileged users can take only half of them.
+  Status Open(uint64_t handle, std::optional<ControlUser> user = std::nullopt);
   Status Write(uint64_t handle, std::string_view part);
   Result<std::string> Read(uint64_t handle, size_t n);  // An empty result means end of file.
   void Close(uint64_t handle);

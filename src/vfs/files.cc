@@ -66,11 +66,13 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   Core& c = *core_;
   c.Count(Call::kOpen);
   if (c.virtuals.IsControl(id)) {
-    if (caller.uid != 0 && caller.uid != c.options.control_uid) return Fail(Code::kAccessDenied);
+    std::optional<ControlUser> user;
+    if (caller.uid != 0 && caller.uid != c.options.control_uid) user = {caller.uid, GroupsOf(caller)};
+    if (user && id != VirtualFiles::IdOf(VirtualFile::kUserControl)) return Fail(Code::kAccessDenied);
     if ((flags & O_ACCMODE) == O_WRONLY)
       return Fail(Code::kInvalid, ".control cannot be opened write-only; open it for reading and writing");
     ASSIGN_OR_RETURN(Opened opened, c.MakeOpened(id, flags));
-    if (Status s = c.control.Open(opened.handle); !s.ok()) {
+    if (Status s = c.control.Open(opened.handle, user); !s.ok()) {
       Release(id, opened.handle);
       return Fail(s);
     }
@@ -88,7 +90,8 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     opened.direct = true;
     return opened;
   }
-  if (c.options.read_only && (Writes(flags) || (flags & O_TRUNC) != 0)) return Fail(Code::kReadOnly);
+  if ((c.options.read_only || IsSnapshotInode(id)) && (Writes(flags) || (flags & O_TRUNC) != 0))
+    return Fail(Code::kReadOnly);
   RETURN_IF_ERROR(c.AwaitDiscard(id));
   // Commit deferred timestamps first, so that they cannot overwrite the access time of this open.
   if (c.dirty_attrs.Get(id)) c.FlushAttributes(id);
@@ -239,7 +242,10 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
     RETURN_IF_ERROR(c.BufferWrite(id, inode.length, std::move(data), later));
   } else {
     RETURN_IF_ERROR(c.appender.Store(id));
-    RETURN_IF_ERROR(c.BufferWrite(id, offset, std::move(data), later, flags.from_page_cache));
+    const Status buffered = c.BufferWrite(id, offset, std::move(data), later, flags.from_page_cache);
+    // The kernel reports a failed writeback only once, to whichever process closes the file first.
+    if (!buffered.ok() && flags.from_page_cache) c.files.SetWriteError(id, buffered.code());
+    RETURN_IF_ERROR(buffered);
   }
   if (c.meta.shared() && !flags.from_page_cache) c.pages.NoteWrite(id, {offset, offset + n}, at_end);
   if (touch && (!later || privileged)) RETURN_IF_ERROR(c.TouchWritten(id, flags.kill_suid_gid));
@@ -289,7 +295,7 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
 
 bool VfsImpl::Core::HasSpaceToDefer() const {
   const data::DataStats stats = data.stats();
-  return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes;
+  return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes && !data.LacksReservedSpace();
 }
 
 bool VfsImpl::Core::TryDefer(InodeId id) {

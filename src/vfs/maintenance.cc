@@ -62,6 +62,20 @@ Result<size_t> VfsImpl::ExpireTrash(size_t max) {
   return c.trash.Expire(max, [&c](const meta::Inode& inode) { c.AfterUnlink(inode); });
 }
 
+void VfsImpl::WatchNames(std::function<void(InodeId, std::string_view)> watcher) {
+  MutexLock lock(core_->name_watcher_mu);
+  core_->name_watcher = std::move(watcher);
+}
+
+void VfsImpl::NoteExternalChange(InodeId dir, std::string_view name) {
+  {
+    MutexLock lock(core_->name_watcher_mu);
+    if (core_->name_watcher) core_->name_watcher(dir, name);
+  }
+  MutexLock lock(core_->watcher_mu);
+  if (core_->watcher) core_->watcher(dir);
+}
+
 void VfsImpl::WatchDirectories(std::function<void(InodeId)> watcher) {
   MutexLock lock(core_->watcher_mu);
   core_->watcher = std::move(watcher);
@@ -92,7 +106,7 @@ Result<client::DirUsage> VfsImpl::DirectoryUsage(InodeId dir) {
   return core_->UsageOf(dir);
 }
 
-Status VfsImpl::Compact(InodeId id, const std::function<bool()>& cancelled) {
+Status VfsImpl::Compact(InodeId id, const std::function<bool(uint64_t)>& proceed) {
   Core& c = *core_;
   RETURN_IF_ERROR(c.CheckWritable(id));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
@@ -100,7 +114,7 @@ Status VfsImpl::Compact(InodeId id, const std::function<bool()>& cancelled) {
   RETURN_IF_ERROR(c.Flush(id, false));
   ASSIGN_OR_RETURN(inode, c.meta.GetInode(id));
   for (uint64_t at = 0; at < inode.length;) {
-    if (cancelled && cancelled()) return Code::kInterrupted;
+    if (proceed && !proceed(at)) return Code::kInterrupted;
     auto data = c.data.SeekData(id, at, inode.length);
     if (!data) return data.error().code() == Code::kNoSuchExtent ? Status() : data.error();
     const uint64_t chunk = *data / c.layout.chunk_size;

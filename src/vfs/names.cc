@@ -40,7 +40,8 @@ Result<Entry> VfsImpl::Lookup(const Caller&, InodeId parent, std::string_view na
   Core& c = *core_;
   c.Count(Call::kLookup);
   if (const auto file = c.VirtualFileOf(parent, name, /*bounded=*/true)) {
-    if (file == VirtualFile::kControl && !c.control.enabled()) return Fail(Code::kNotFound);
+    if (VirtualFiles::IsControl(VirtualFiles::IdOf(*file)) && !c.control.enabled())
+      return Fail(Code::kNotFound);
     ASSIGN_OR_RETURN(meta::Inode inode, c.virtuals.Get(VirtualFiles::IdOf(*file)));
     c.refs.AddLookup(inode.id);
     return Entry{std::move(inode), false};

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/format.h"
+#include "base/log.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -41,6 +42,18 @@ Result<InodeId> Trash::EnsureDirectory(InodeId parent, std::string_view name, Pa
                             "trash again",
                             kTrashName));
   }
+  // A user may have created the directory while the trash was disabled.
+  if (parent == kRootInode && found->uid != 0 && (meta_.shared() || found->uid != uid_)) {
+    ASSIGN_OR_RETURN(const meta::Inode root, meta_.GetInode(kRootInode));
+    if (found->uid != root.uid) {
+      const Status foreign(Code::kNotPermitted,
+                           fmt::format("/{} belongs to user {}, who could read all deleted files; disable "
+                                       "the trash, rename that directory, and enable the trash again",
+                                       kTrashName, found->uid));
+      LogWarning("refusing to delete files", {{"error", foreign}});
+      return Fail(foreign);
+    }
+  }
   MutexLock lock(mu_);
   known_.insert(found->id);
   return found->id;
@@ -53,7 +66,11 @@ Result<InodeId> Trash::HourDirectory(PartitionId partition, bool refresh) {
     if (const Hours& last = hours_[partition]; !refresh && name == last.name) return last.dir;
   }
   ASSIGN_OR_RETURN(const InodeId top, EnsureDirectory(kRootInode, kTrashName, PartitionId(0)));
-  ASSIGN_OR_RETURN(const InodeId dir, EnsureDirectory(top, name, partition));
+  Result<InodeId> found = EnsureDirectory(top, name, partition);
+  // A subtree token may create the directory of partition 0 only.
+  if (!found && found.error().code() == Code::kAccessDenied && partition != PartitionId(0))
+    found = HourDirectory(PartitionId(0), refresh);
+  ASSIGN_OR_RETURN(const InodeId dir, std::move(found));
   MutexLock lock(mu_);
   hours_[partition] = {name, dir};
   return dir;

@@ -278,6 +278,11 @@ class Vfs {
   // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
   // unregisters it and waits for a running call.
   virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
+  // Likewise, for the (directory, name) of NoteExternalChange.
+  virtual void WatchNames(std::function<void(InodeId, std::string_view)>) {}
+  // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
+  // be called while serving a request from the kernel.
+  virtual void NoteExternalChange(InodeId /*dir*/, std::string_view /*name*/) {}
 
   // ---- Administration
 
@@ -293,9 +298,9 @@ class Vfs {
   virtual Result<client::DirUsage> DirectoryUsage(InodeId dir) = 0;
   // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
   virtual Result<ReadCost> CostOfReading(InodeId inode) = 0;
-  // Stores the file's dirty data and compacts all its chunks. Returns kInterrupted once `cancelled` returns
-  // true.
-  virtual Status Compact(InodeId inode, const std::function<bool()>& cancelled) = 0;
+  // Stores the file's dirty data and compacts all its chunks. Calls `proceed`, which may be null, with the
+  // offset of each chunk, and returns kInterrupted if that returns false.
+  virtual Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) = 0;
   // Returns the contents of .stats.
   virtual std::string StatsText() = 0;
   // Makes everything durable and stops background work. Afterwards the object may only be destroyed.

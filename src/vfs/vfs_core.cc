@@ -19,7 +19,7 @@ Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
   if (!config && !IsControl(id) && id != IdOf(VirtualFile::kStats)) return Fail(Code::kStale);
   meta::Inode inode;
   inode.id = id;
-  inode.mode = S_IFREG | (IsControl(id) ? 0600 : 0444);
+  inode.mode = S_IFREG | (id == IdOf(VirtualFile::kUserControl) ? 0666 : IsControl(id) ? 0600 : 0444);
   inode.uid = IsControl(id) ? control_uid_ : 0;
   inode.nlink = 1;
   inode.length = config ? config_bytes_ : 0;
@@ -119,22 +119,19 @@ Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<Replacement> chu
 void MetaChunkIndex::DiscardRunIfDenied(const Status& failure) {
   if (failure.code() != Code::kAccessDenied) return;
   BlockingLock lock(mu_);
-  next_ = end_;
+  runs_.clear();
 }
 
-Result<ObjectId> MetaChunkIndex::AllocateObjectIds(uint32_t n) {
+Result<ObjectId> MetaChunkIndex::AllocateObjectIds(InodeId file, uint32_t n) {
   if (!LockUnlessCancelled(mu_)) return Fail(CancelledError());
   const AdoptedLock lock(mu_);
   const SteadyTime now = Clock::System().Steady();
-  if (n > end_ - next_ || (meta_.shared() && now >= run_expires_)) {
-    ASSIGN_OR_RETURN(ObjectId first, meta_.AllocateObjectIds(std::max(n, kRun)));
-    run_expires_ = now + kRunLifetime;
-    next_ = first.value;
-    end_ = first.value + std::max(n, kRun);
+  Run& run = runs_[PartitionOf(file)];
+  if (n > run.end - run.next || (meta_.shared() && now >= run.expires)) {
+    ASSIGN_OR_RETURN(const ObjectId first, meta_.AllocateObjectIds(PartitionOf(file), std::max(n, kRun)));
+    run = {first.value, first.value + std::max(n, kRun), now + kRunLifetime};
   }
-  ObjectId first(next_);
-  next_ += n;
-  return first;
+  return ObjectId(std::exchange(run.next, run.next + n));
 }
 
 bool VfsImpl::Core::HasLostData(InodeId inode) {
@@ -259,7 +256,7 @@ bool VfsImpl::Core::UpdateAtime(const meta::Inode& inode) {
 }
 
 Status VfsImpl::Core::CheckWritable(InodeId inode) const {
-  if (options.read_only) return Code::kReadOnly;
+  if (options.read_only || IsSnapshotInode(inode)) return Code::kReadOnly;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotPermitted;
   return Status();
 }
@@ -281,7 +278,7 @@ std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::str
 }
 
 Status VfsImpl::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
-  if (options.read_only) return Code::kReadOnly;
+  if (options.read_only || IsSnapshotInode(parent)) return Code::kReadOnly;
   if (VirtualFileOf(parent, name, /*bounded=*/false) || trash.IsName(parent, name))
     return Code::kNotPermitted;
   return Status();
@@ -351,19 +348,21 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
   return false;
 }
 
-bool InGroup(const Caller& caller, uint32_t gid) {
-  if (caller.uid == 0 || caller.gid == gid) return true;
+std::vector<uint32_t> GroupsOf(const Caller& caller) {
+  std::vector<uint32_t> groups{caller.gid};
   // FUSE does not pass supplementary groups. They are needed rarely enough to read them from /proc.
   std::ifstream status("/proc/" + std::to_string(caller.pid) + "/status");
   for (std::string line; std::getline(status, line);) {
     if (!line.starts_with("Groups:")) continue;
-    std::istringstream groups(line.substr(7));
-    for (uint32_t g; groups >> g;) {
-      if (g == gid) return true;
-    }
+    std::istringstream numbers(line.substr(7));
+    for (uint32_t gid; numbers >> gid;) groups.push_back(gid);
     break;
   }
-  return false;
+  return groups;
+}
+
+bool InGroup(const Caller& caller, uint32_t gid) {
+  return caller.uid == 0 || caller.gid == gid || std::ranges::count(GroupsOf(caller), gid) > 0;
 }
 
 Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {

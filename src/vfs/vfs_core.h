@@ -214,13 +214,16 @@ class VirtualFiles {
   VirtualFiles(Timestamp created, uint64_t config_bytes, uint32_t control_uid)
       : created_(created), config_bytes_(config_bytes), control_uid_(control_uid) {}
 
-  static bool IsVirtual(InodeId inode) { return PartitionOf(inode) == kPartition; }
-  static InodeId IdOf(VirtualFile file) { return MakeInodeId(kPartition, static_cast<uint64_t>(file) + 1); }
-  static bool IsControl(InodeId inode) { return inode == IdOf(VirtualFile::kControl); }
+  static bool IsVirtual(InodeId inode) { return IsVirtualInode(inode); }
+  static InodeId IdOf(VirtualFile file) {
+    return MakeInodeId(kVirtualPartition, static_cast<uint64_t>(file) + 1);
+  }
+  static bool IsControl(InodeId inode) {
+    return inode == IdOf(VirtualFile::kControl) || inode == IdOf(VirtualFile::kUserControl);
+  }
   Result<meta::Inode> Get(InodeId inode) const;
 
  private:
-  static constexpr PartitionId kPartition{0xffffff};
   const Timestamp created_;
   const uint64_t config_bytes_;
   const uint32_t control_uid_;
@@ -241,8 +244,8 @@ class MetaChunkIndex final : public data::ChunkIndex {
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
     return meta_.NextUnderusedPacks(max);
   }
-  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
-  FsId fs() const override { return meta_.fs(); }
+  Result<ObjectId> AllocateObjectIds(InodeId file, uint32_t n) override;
+  FsId fs() const override { return meta_.object_fs(); }
   bool commits_durably() const override { return meta_.shared(); }
   // Makes commits of the file conditional on its length, starting from `length` and following this mount's
   // own commits. A commit fails with kBusy if another mount has changed the length, which can happen after
@@ -265,10 +268,11 @@ class MetaChunkIndex final : public data::ChunkIndex {
   Mutex lengths_mu_;  // No other mutex is acquired while this one is held.
   std::map<InodeId, uint64_t> lengths_ CURVEFS_GUARDED_BY(lengths_mu_);
   Mutex mu_;  // Held while a run is fetched, so that concurrent callers share one request.
-  // The unused ids of the current run are [next_, end_).
-  uint64_t next_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t end_ CURVEFS_GUARDED_BY(mu_) = 0;
-  SteadyTime run_expires_ CURVEFS_GUARDED_BY(mu_);
+  struct Run {
+    uint64_t next = 0, end = 0;  // The unused ids are [next, end).
+    SteadyTime expires{};
+  };
+  std::map<PartitionId, Run> runs_ CURVEFS_GUARDED_BY(mu_);
 };
 
 // Bit numbers from capabilities(7).
@@ -277,6 +281,8 @@ enum class Capability : uint8_t { kChown = 0, kFowner = 3 };
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead);
 // Returns whether the caller is root, or has `gid` as its primary or a supplementary group.
 bool InGroup(const Caller& caller, uint32_t gid);
+// Returns the caller's primary and supplementary groups.
+std::vector<uint32_t> GroupsOf(const Caller& caller);
 
 struct VfsImpl::Core final : Appender::Target {
   static constexpr Duration kGatherWindow = std::chrono::milliseconds(5);
@@ -327,6 +333,10 @@ struct VfsImpl::Core final : Appender::Target {
   Trash trash;
   Mutex watcher_mu;  // Held while `watcher` runs, so that replacing it waits for a running call.
   std::function<void(InodeId)> watcher CURVEFS_GUARDED_BY(watcher_mu);
+  // Held while `name_watcher` runs. That waits for the kernel's requests in the directory, which may need
+  // watcher_mu.
+  Mutex name_watcher_mu;
+  std::function<void(InodeId, std::string_view)> name_watcher CURVEFS_GUARDED_BY(name_watcher_mu);
   // Sharded by inode. Makes finding the end of a file and writing there atomic. Acquired before any other
   // mutex.
   std::array<Mutex, 64> append_mu;

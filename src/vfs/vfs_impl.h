@@ -120,13 +120,15 @@ class VfsImpl final : public Vfs {
   Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
   void WatchAttributes(client::AttributeWatcher watcher) override;
   void WatchDirectories(std::function<void(InodeId)> watcher) override;
+  void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
+  void NoteExternalChange(InodeId dir, std::string_view name) override;
   void SetRemountedReadOnly(bool read_only) override;
   bool remounted_read_only() const override;
   void SetTrashRetention(Duration retention) override;
   Result<size_t> ExpireTrash(size_t max) override;
   Result<client::DirUsage> DirectoryUsage(InodeId dir) override;
   Result<ReadCost> CostOfReading(InodeId inode) override;
-  Status Compact(InodeId inode, const std::function<bool()>& cancelled) override;
+  Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) override;
   std::string StatsText() override;
   Status Shutdown() override;
 

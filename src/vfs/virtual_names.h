@@ -10,13 +10,24 @@
 #include <optional>
 #include <string_view>
 
+#include "base/ids.h"
+
 namespace curvefs::vfs {
 
-enum class VirtualFile : uint8_t { kStats, kConfig, kControl };
+// The virtual files have inode ids in a partition that cannot exist.
+inline constexpr PartitionId kVirtualPartition{0xffffff};
+constexpr bool IsVirtualInode(InodeId inode) {
+  return PartitionOf(inode) == kVirtualPartition;
+}
+
+enum class VirtualFile : uint8_t { kStats, kConfig, kControl, kUserControl };
 
 inline constexpr std::string_view kStatsName = ".curvefs.stats";
 inline constexpr std::string_view kConfigName = ".curvefs.config";
 inline constexpr std::string_view kControlName = ".curvefs.control";
+// Like the control file, but any user may open it, and only some commands are available. It has no short
+// name.
+inline constexpr std::string_view kUserControlName = ".curvefs.user";
 
 struct VirtualName {
   VirtualFile file;
@@ -24,6 +35,7 @@ struct VirtualName {
 };
 
 constexpr std::optional<VirtualName> ParseVirtualName(std::string_view name) {
+  if (name == kUserControlName) return VirtualName{VirtualFile::kUserControl, false};
   constexpr std::string_view kPrefix = ".curvefs";
   const bool is_short = !name.starts_with(kPrefix);
   if (!is_short) name.remove_prefix(kPrefix.size());

@@ -21,7 +21,7 @@ from harness.cluster import Cluster, MetaserverGroup
 from harness.filesystem import Standalone
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.sandbox import Sandbox
-from harness.util import full
+from harness.util import full, require_programs
 
 FULL_TIMEOUT = 3600  # seconds; pytest.ini has the timeout of the default set
 
@@ -160,6 +160,20 @@ def mount_helpers(box):
     box.run("mount", "--bind", box / "sbin", "/sbin")
     yield
     system.detach("/sbin")
+
+
+@pytest.fixture
+def network(box):
+    """A network namespace in which routing rules also apply to loopback."""
+    require_programs("ip")
+    with system.new_network():
+        # Move the lookup of local addresses behind the test's rules, and check that the kernel supports those.
+        for rule in ("add pref 100 lookup local", "del pref 0", "add pref 1 ipproto tcp dport 9 blackhole",
+                     "del pref 1"):
+            result = box.run("ip", "rule", *rule.split(), code=None)
+            if result.code != 0:
+                pytest.skip(f"`ip rule {rule}` failed: {result.output.strip()}")
+        yield
 
 
 @pytest.fixture

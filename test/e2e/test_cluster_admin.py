@@ -281,7 +281,7 @@ def test_fs_delete_removes_the_data(cluster_fs, only_object):
     cluster_fs.curvefs("fs", "delete", cluster_fs.name, code=USAGE_ERROR, says="--yes")
     cluster_fs.curvefs("fs", "delete", cluster_fs.name, "--yes", "--data", says="1 object")
     assert os.listdir(cluster_fs.store) == []
-    cluster_fs.assert_mount_fails(says="was deleted")
+    cluster_fs.assert_mount_fails(says="was deleted|does not exist")  # The MDS forgets it when the replicas are gone.
 
 
 def test_interrupted_fs_delete_can_be_repeated(box, cluster, cluster_fs, only_object):

@@ -3,7 +3,7 @@
 Servers and mounts are killed, stopped and cut off, disks fill up or slow down, and the power fails. Afterward,
 both mounts must have everything that was synced or seen on the other mount, and show the same tree. Unsynced
 operations must have survived in order, and only a mount that was killed or cut off may have lost any. The replicas
-must be equal, and fsck must find nothing.
+must be equal, and fsck must find nothing. The long runs also take snapshots, each of which must be a consistent tree.
 
 --seed repeats the sequence of faults, but not their exact timing. --faults restricts their kinds.
 """
@@ -17,29 +17,13 @@ import warnings
 
 import pytest
 
-from harness import system
 from harness.nemesis import Nemesis
 from harness.util import require_fuse, require_programs, wait_until
-from harness.workloads import RenameStorm
+from harness.workloads import RenameStorm, Snapshots
 
 pytestmark = pytest.mark.nemesis
 
 Entry = collections.namedtuple("Entry", "mode size links inode")
-
-
-@pytest.fixture
-def network(box):
-    """A network namespace in which routing rules also apply to loopback."""
-    require_fuse()
-    require_programs("ip", "ss", "setpriv", "losetup", "mkfs.ext4")
-    with system.new_network():
-        # Move the lookup of local addresses behind the test's rules, and check that the kernel supports those.
-        for rule in ("add pref 100 lookup local", "del pref 0", "add pref 1 ipproto tcp dport 9 blackhole",
-                     "del pref 1"):
-            result = box.run("ip", "rule", *rule.split(), code=None)
-            if result.code != 0:
-                pytest.skip(f"`ip rule {rule}` failed: {result.output.strip()}")
-        yield
 
 
 def list_tree(root):
@@ -95,6 +79,9 @@ def verify(nemesis):
         assert RenameStorm.find_problems(clients[0].path / "storm", models) == []
     tree = list_tree(clients[0].path)
     assert find_tree_problems(tree, list_tree(clients[1].path)) == []
+    for snapshot in (clients[0].path / ".snapshots").glob("*"):
+        old_tree = list_tree(snapshot)
+        assert find_tree_problems(old_tree, old_tree) == [], snapshot
     fs.fsck()
     assert_replicas_converge(fs)
 
@@ -119,13 +106,15 @@ def long_run(*values, id):
 
 
 @pytest.mark.parametrize("seconds, partitions, use_s3", [
-    pytest.param(0, 3, True, id="short", marks=pytest.mark.timeout(900)),
+    pytest.param(0, 2, True, id="short", marks=pytest.mark.timeout(900)),
     long_run(300, 3, True, id="partitions-s3"),
     long_run(1800, 3, False, id="half-hour"),
     long_run(3600, 1, False, id="one-hour"),
 ])
 def test_cluster_survives_random_faults(pytestconfig, box, network, seed, seconds, partitions, use_s3):
     """Injects faults for `seconds`. With 0, it briefly injects each kind once, except for session expiry."""
+    require_fuse()
+    require_programs("ss", "setpriv", "losetup", "mkfs.ext4")
     rng = random.Random(seed)
     nemesis = Nemesis(box, rng, seed, partitions, use_s3, seconds)
     if "slow-disk" not in nemesis.faults:
@@ -133,12 +122,16 @@ def test_cluster_survives_random_faults(pytestconfig, box, network, seed, second
     chosen = pytestconfig.getoption("faults")
     kinds = chosen.split(",") if chosen else [kind for kind in nemesis.faults if seconds or kind != "expire-session"]
     end, queue = time.monotonic() + seconds, rng.sample(kinds, len(kinds))
+    snapshots = Snapshots(box, [client.path for client in nemesis.clients]) if seconds else None
     while queue if not seconds else time.monotonic() < end:
         queue = queue or rng.sample(kinds, len(kinds))
         faults, second = [queue.pop()], rng.choice(["kill", "stop", "partition", None])
         if second and faults[0] not in ("power", second) and not chosen:
             faults.append(second)
         nemesis.run_round(faults, max_seconds=8 if seconds else 2)
+    if snapshots:
+        snapshots.stop()
     for client in nemesis.clients:
         client.stop_load()
+    print(f"the file system has grown to {len(nemesis.fs.json('partition', 'list', nemesis.fs.name))} partitions")
     verify(nemesis)

@@ -7,7 +7,6 @@ import pytest
 
 from harness import system
 from harness.cluster import Cluster
-from harness.messages import mentions
 from harness.sandbox import ANY_FAILURE
 from harness.util import (OPERATION_FAILED, create_empty_files, files_below, partition_of, raises_errno,
                           require_programs, retry, wait_until)
@@ -42,12 +41,6 @@ def test_retire_warns_if_no_other_metaserver_can_take_the_replicas(cluster, part
     cluster.curvefs("topology", "retire", 1, code=None, says="replicas of metaserver 1 cannot move")
     cluster.curvefs("topology", "retire", 1, "--undo")
     assert cluster.json("topology", "list") == before
-
-
-def test_quotas_require_one_partition(box, cluster, partitioned_fs):
-    fs = cluster.fs(box, partitioned_fs.name)
-    assert len(fs.copysets()) == 3
-    box.curvefs("quota", "set", fs.mount(), "--bytes", "1G", code=ANY_FAILURE, says="has 3")
 
 
 def test_trash_has_a_directory_in_each_partition(box, cluster):
@@ -165,21 +158,22 @@ def test_file_system_grows_as_its_partitions_fill_up(box, private_cluster):
     def wait_for_copysets(count):
         wait_until(lambda: len(fs.copysets()) == count, f"the file system has {count} copysets", interval=0.2)
 
-    # A single partition does not grow. The MDS only gives advice.
     (a / "a/b").mkdir(parents=True)
-    create_empty_files(a / "a", 300)
-    wait_until(lambda: mentions(cluster.events(), f"fs update {fs.name} --partitions"), "the MDS gives advice")
-    assert len(fs.copysets()) == 1
-
     box.curvefs("quota", "set", a / "a", "--bytes", "1G")
-    fs.update("--partitions", 3, code=ANY_FAILURE, says="quotas")
-    box.curvefs("quota", "set", a / "a", "--bytes", 0)
-    fs.update("--partitions", 3)
+    create_empty_files(a / "a", 300)
     wait_for_copysets(4)  # the full one, and three with free space
-    box.curvefs("quota", "set", b / "a", "--inodes", 3, code=ANY_FAILURE, says="this one has")
     with system.frozen(cluster.custom_mds.pid):
         box.run("cat", a / ".stats", timeout=10)
 
+    def uses_new_partitions():
+        """The MDS lists a copyset before it is ready."""
+        with fs.mount() as mount:
+            (mount / "a/b/probe").mkdir()
+            partition = partition_of(mount / "a/b/probe")
+            (mount / "a/b/probe").rmdir()
+        return partition != 0
+
+    wait_until(uses_new_partitions, "new directories leave the full partition")
     new = fs.mount()
     (new / "a/b/c/d").mkdir(parents=True)
     (new / "a/b/c/d/f").write_text("new")
@@ -195,6 +189,7 @@ def test_file_system_grows_as_its_partitions_fill_up(box, private_cluster):
     wait_for_copysets(5)
     with raises_errno(errno.ENOSPC):  # the inode limit applies to all partitions together
         create_empty_files(a / "a/b", 400)
+    wait_until(lambda: box.json("quota", "get", b / "a")["used_inodes"] == 899, "the quota covers all partitions")
     fs.fsck()
     shutil.rmtree(b / "a")
     assert not (new / "a").exists()

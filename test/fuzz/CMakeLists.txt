@@ -43,7 +43,6 @@ curvefs_fuzz(s3_xml USES curvefs_object)
 curvefs_fuzz(s3_credentials USES curvefs_object)
 curvefs_fuzz(s3_location USES curvefs_object)
 curvefs_fuzz(s3_header USES curvefs_object)
-curvefs_fuzz(http_request USES curvefs_http)
 
 # The services are stateful and take structured requests, which these tests generate from a seed (random_messages.h).
 if(CURVEFS_RAFT)

@@ -63,7 +63,10 @@ class AdminRequests : public ThreeServers {
     for (const auto& replica : list.status()) replicas.emplace(replica.copyset_id(), replica.replica_id());
     return replicas;
   }
-  void Adjust(size_t, ServerOptions* options) override { options->tick = std::chrono::milliseconds(2); }
+  void Adjust(size_t, ServerOptions* options) override {
+    options->tick = std::chrono::milliseconds(2);
+    options->has_mds = true;  // SyncUsage needs it.
+  }
 
   std::map<std::string_view, std::atomic<int>> served_;
   const std::shared_ptr<std::atomic<int>> open_ = std::make_shared<std::atomic<int>>();

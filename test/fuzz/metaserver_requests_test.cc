@@ -5,6 +5,7 @@
 #include <set>
 
 #include "metaserver/handlers/handlers_fixture_test.h"
+#include "proto/space.pb.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::metaserver {
@@ -44,6 +45,7 @@ class FuzzRun final : public HandlersTest {
     random_.Numbers("trash_inode_id", {0, 0, 0, 2});
     random_.Numbers("mode", {S_IFREG | 0644, S_IFREG | 06755, S_IFDIR | 0755, S_IFLNK | 0777, S_IFIFO});
     random_.Numbers("size", {8, 4096});
+    random_.Numbers("snapshot_id", {0, 0, 1, 2});
     random_.Texts("name", {"a", "b", "c", "..", "user.a", "system.posix_acl_access"});
     random_.Texts("inline_data", {"", "", "", "a"});
     random_.Texts("transaction", {std::string(16, 'a'), std::string(16, 'b'), std::string(16, 'c')});
@@ -61,6 +63,19 @@ class FuzzRun final : public HandlersTest {
         else if (random_.OneIn(4))
           some = {some[0], FindMetaMethod("AcquireDelegation"), FindMetaMethod("ReadDelegated"),
                   FindMetaMethod("ApplyOperations"), FindMetaMethod("ApplyOperations")};
+        else if (random_.OneIn(8))
+          some = {some[0], FindMetaMethod("InitSpace"), FindMetaMethod("AllocateSpace"),
+                  FindMetaMethod("MoveSpace"), FindMetaMethod("DeallocateSpace")};
+        else if (random_.OneIn(16))
+          some = {some[0], FindMetaMethod("PinState"), FindMetaMethod("ResumeChanges")};
+        else if (random_.OneIn(12))
+          some = {some[0],
+                  FindMetaMethod("PinState"),
+                  FindMetaMethod("CaptureSnapshot"),
+                  FindMetaMethod("ReadSnapshot"),
+                  FindMetaMethod("UpdateSnapshots"),
+                  FindMetaMethod("CloneEntries"),
+                  FindMetaMethod("LendRange")};
       }
       if (random_.OneIn(500) && open_.empty()) RestartReplica();
       Send(*random_.OneOf(some));
@@ -193,6 +208,26 @@ class FuzzRun final : public HandlersTest {
     read->set_end(kv::PrefixEnd(read->begin()));
   }
 
+  // Refers to the last allocation half of the time. Limits the volume, because its size determines the run
+  // time.
+  void MakeSpaceRequestPlausible(std::string_view method, Message* request) {
+    if (method == "InitSpace") {
+      auto* init = static_cast<proto::InitSpaceRequest*>(request);
+      init->set_volume_size(random_.OneIn(2) ? kMinVolumeBytes : init->volume_size() % (1 << 30));
+    }
+    if (method == "DeallocateSpace" && random_.OneIn(2)) {
+      auto* deallocate = static_cast<proto::DeallocateSpaceRequest*>(request);
+      deallocate->set_owner(space_owner_);
+      *deallocate->mutable_extents() = allocated_.extents();
+    }
+    if (method == "MoveSpace" && random_.OneIn(2)) {
+      auto* move = static_cast<proto::MoveSpaceRequest*>(request);
+      move->mutable_from()->set_partition_id(0);
+      move->mutable_from()->set_owner(space_owner_);
+      *move->mutable_extents() = allocated_.extents();
+    }
+  }
+
   void Send(const MetaMethod& method) {
     const uint64_t number = ++sent_;
     OfferRecords();
@@ -203,6 +238,20 @@ class FuzzRun final : public HandlersTest {
       MakePlausible(static_cast<proto::ApplyOperationsRequest*>(request.get()));
     if (method.name == "ReadDelegated")
       MakePlausible(static_cast<proto::ReadDelegatedRequest*>(request.get()));
+    if (method.name == "ResumeChanges" && random_.OneIn(2))
+      static_cast<proto::ResumeChangesRequest*>(request.get())->set_pin(pin_);
+    if (method.name == "CaptureSnapshot" && random_.OneIn(2)) {
+      auto& capture = *static_cast<proto::UpdateSnapshotsRequest*>(request.get())->mutable_capture();
+      capture.set_pin(pin_);
+      capture.clear_partition_id();
+      capture.add_partition_id(0);
+    }
+    if (method.name == "LendRange" && !random_.OneIn(4)) {
+      auto* lend = static_cast<proto::LendRangeRequest*>(request.get());
+      lend->clear_loan_id();
+      lend->add_loan_id(meta::kLoanBit | number);
+    }
+    MakeSpaceRequestPlausible(method.name, request.get());
     auto* header = HeaderOf<proto::RequestHeader>(request.get());
     if (!random_.OneIn(20)) {  // Random headers are almost always rejected, so mostly send a valid one.
       header->Clear();
@@ -240,6 +289,11 @@ class FuzzRun final : public HandlersTest {
       for (const auto& operation : static_cast<const proto::ApplyOperationsRequest&>(request).operation())
         served_[kDelegatedCreate] += operation.method() == FindMetaMethod("Create")->number;
     }
+    if (method.name == "PinState") pin_ = static_cast<proto::PinStateResponse&>(*response).pin();
+    if (method.name == "AllocateSpace") {
+      space_owner_ = static_cast<const proto::AllocateSpaceRequest&>(request).owner();
+      allocated_ = static_cast<proto::AllocateSpaceResponse&>(*response);
+    }
     if (method.name != "OpenSession") return;
     delegated_ = InodeId();
     session_ = static_cast<proto::OpenSessionResponse&>(*response).session_id();
@@ -252,9 +306,12 @@ class FuzzRun final : public HandlersTest {
   bool saw_outside_ = false;
   std::map<uint64_t, std::string> open_;  // Requests in flight.
   uint64_t sent_ = 0, session_ = 0, sequence_ = 0;
-  bool ended_ = false;       // True if the session has ended.
-  InodeId delegated_;        // The last inode that the session has acquired.
-  uint64_t next_inode_ = 0;  // The next reserved inode id.
+  bool ended_ = false;                      // True if the session has ended.
+  InodeId delegated_;                       // The last inode that the session has acquired.
+  proto::AllocateSpaceResponse allocated_;  // The last successful allocation.
+  uint64_t space_owner_ = 0;                // Its owner.
+  uint64_t pin_ = 0;                        // The last read view.
+  uint64_t next_inode_ = 0;                 // The next reserved inode id.
 };
 
 TEST(MetaserverRequests, DoNotAffectOtherFileSystem) {

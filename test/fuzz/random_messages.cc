@@ -134,8 +134,12 @@ void RandomMessages::Learn(const Message& m) {
 }
 
 std::unique_ptr<Message> NewMessage(std::string_view method, const char* ending) {
-  const auto* type = google::protobuf::DescriptorPool::generated_pool()->FindMessageTypeByName(
-      "curvefs.proto." + std::string(method) + ending);
+  const auto* pool = google::protobuf::DescriptorPool::generated_pool();
+  const auto* type = pool->FindMessageTypeByName("curvefs.proto." + std::string(method) + ending);
+  if (type == nullptr) {  // The method shares the messages of another one.
+    const auto* rpc = pool->FindMethodByName("curvefs.proto.MetaServerService." + std::string(method));
+    type = std::string_view(ending) == "Request" ? rpc->input_type() : rpc->output_type();
+  }
   return std::unique_ptr<Message>(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
 }

@@ -5,6 +5,7 @@
 //   CURVEFS_MODEL_SEED=7          Without CURVEFS_MODEL_SECONDS, run only this seed.
 //   CURVEFS_MODEL_OPS=3000        The number of operations per seed.
 //   CURVEFS_MODEL_CRASHES=1       Inject crashes when running a single seed.
+//   CURVEFS_MODEL_VOLUME=1        Store the data on a block volume.
 //   CURVEFS_MODEL_ENGINE=rocksdb  The metadata engine. This also applies to the fixed seeds.
 #include <gtest/gtest.h>
 
@@ -29,11 +30,13 @@ RunSetup SetupFor(uint64_t seed, bool crashes) {
   const bool rocks = engine != nullptr && std::string_view(engine) == "rocksdb";
   return {.seed = seed,
           .crashes = crashes,
-          .engine = rocks ? metaserver::MetaEngine::kRocksdb : metaserver::MetaEngine::kMemory};
+          .engine = rocks ? metaserver::MetaEngine::kRocksdb : metaserver::MetaEngine::kMemory,
+          .volume = Number("CURVEFS_MODEL_VOLUME", 0) != 0};
 }
 
 std::string Print(const RunSetup& setup, const std::vector<Op>& program, const Outcome& outcome) {
   std::string s = "seed " + std::to_string(setup.seed) + (setup.crashes ? " with crashes" : "") +
+                  (setup.volume ? " on a volume" : "") +
                   (setup.engine == metaserver::MetaEngine::kRocksdb ? ", rocksdb, " : ", ") +
                   std::to_string(program.size()) + " operations:\n";
   constexpr size_t kMaxShown = 60;  // A timing-dependent failure may not shrink well.
@@ -60,6 +63,14 @@ TEST(Model, AgreesOverManyOperations) {
 
 TEST(Model, AgreesAfterCrashes) {
   for (uint64_t seed = 101; seed <= 108 && !HasFailure(); seed++) RunSeed(SetupFor(seed, true), kOps);
+}
+
+TEST(Model, AgreesAfterCrashesOnVolume) {
+  for (uint64_t seed = 201; seed <= 206 && !HasFailure(); seed++) {
+    RunSetup setup = SetupFor(seed, true);
+    setup.volume = true;
+    RunSeed(setup, kOps);
+  }
 }
 
 TEST(Model, LongRun) {

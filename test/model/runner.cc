@@ -48,6 +48,8 @@ std::string Runner::Open() {
       random() % 2 == 0 ? Duration(std::chrono::hours(1)) : Duration(std::chrono::milliseconds(1));
   options.data.flush_threads = 1 + random() % 2;
   options.data.reserve_bytes = 0;
+  if (setup_.volume) options.objects.data = "volume:/device";
+  options.objects.open_device = device_.Opener();
   auto fs = fs::FileSystem::Open(disk_, clock_, "/fs", options);
   if (!fs) return "cannot open the file system: " + fs.error().ToString();
   fs_ = std::move(*fs);

@@ -18,6 +18,7 @@
 #include "fs/file_system.h"
 #include "test/model/ops.h"
 #include "test/model/posix_model.h"
+#include "test/support/memory_device.h"
 #include "test/support/rocks_disk.h"
 #include "test/support/sim_disk.h"
 
@@ -28,6 +29,7 @@ struct RunSetup {
   bool crashes = false;
   metaserver::MetaEngine engine = metaserver::MetaEngine::kMemory;
   ModelBug bug = ModelBug::kNone;
+  bool volume = false;  // The data is on a block volume instead of in a directory.
 };
 
 // Advances only when Step is called.
@@ -119,6 +121,7 @@ class Runner {
 
   const RunSetup setup_;
   SimDisk disk_;
+  MemoryDisk device_{uint64_t{4} << 30};
   std::unique_ptr<rocksdb::Env> rocks_env_;
   StepClock clock_;
   std::unique_ptr<fs::FileSystem> fs_;

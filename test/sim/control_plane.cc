@@ -148,13 +148,22 @@ void ControlPlane::Register(size_t machine) {
 bool ControlPlane::MakeFs() {
   mds::Mds* mds = Leader();
   if (mds == nullptr || world_.now() < kRegistrationPeriod) return false;
-  auto create = [](mds::StateTxn& d, mds::OpContext& v) {
+  auto create = [](mds::StateTxn& d, mds::OpContext& v) -> Status {
     proto::CreateFsRequest request;
     request.set_fs_name("fs");
     request.set_directory("/objects");
-    request.set_partitions(Cluster::kPartitions);
+    request.set_partitions(Cluster::kCopysets);
     proto::CreateFsResponse response;
-    return CreateFs(d, v, request, &response);
+    RETURN_IF_ERROR(CreateFs(d, v, request, &response));
+    // The remaining partitions share these copysets, because the simulated world has no others.
+    const uint32_t fs = response.fs().fs_id();
+    for (uint32_t id = Cluster::kCopysets; id < Cluster::kPartitions; ++id) {
+      proto::Partition partition =
+          mds::PartitionRow(fs, static_cast<uint32_t>(d.NextIds(mds::PartitionIds(fs)) - 1));
+      partition.set_copyset_id(1 + id % Cluster::kCopysets);
+      d.Put(std::move(partition));
+    }
+    return Status();
   };
   if (mds->state().All<proto::FsInfo>().empty()) mds->Mutate(create, [](const Status&) {});
   for (const auto& [key, p] : mds->state().All<proto::Partition>()) {

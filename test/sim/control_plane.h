@@ -51,6 +51,7 @@ class ControlPlane final : private Loop, private Clock, private mds::Metaservers
   void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) override;
   void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) override;
   void RequestHeartbeat(const std::string& address, Done done) override;  // Always times out.
+  void Probe(const std::string&, uint32_t, Done done) override { done({}); }
 
   void Start(size_t n);
   size_t PickServingMds();  // Returns a random MDS if none is serving.

@@ -2,11 +2,13 @@
 
 #include <sys/stat.h>
 
+#include "base/format.h"
 #include "base/hash.h"
 #include "meta/ops/attributes.h"
 #include "meta/ops/create.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
+#include "meta/snapshots.h"
 #include "metaserver/replica/replicated_copyset.h"
 
 namespace curvefs::sim {
@@ -16,6 +18,32 @@ constexpr std::string_view kAttribute = "user.value";
 
 std::string FileOf(uint64_t key) {
   return "register" + std::to_string(key);
+}
+
+// After some writes, takes a file system snapshot or deletes the old ones. The secret of a snapshot records
+// the write.
+Status UpdateSnapshots(meta::Txn& txn, uint64_t key, uint64_t value) {
+  const PartitionId partition(0);
+  const SnapshotId highest =
+      meta::GetMarker(txn, partition, SnapshotId()).value_or(meta::SnapshotMarker()).highest;
+  // A marker does not cover an inode that its own batch creates.
+  if (value % 8 == 0 &&
+      meta::Lookup(txn, kRootInode, FileOf(key))->id.value < txn.GetPartition(partition)->next_inode)
+    return meta::AddMarker(txn, partition, SnapshotId(highest.value + 1), fmt::format("{} {}", key, value));
+  if (value % 8 != 3 || highest.value <= 3) return {};
+  const auto cursor =
+      meta::PruneSnapshots(txn, partition, {SnapshotId(1)}, SnapshotId(highest.value - 2), "");
+  return cursor ? Status() : cursor.error();
+}
+
+// Checks that each snapshot still has the value that was written just before it.
+void CheckSnapshots(const kv::View& state) {
+  const auto markers = meta::ListMarkers(state, kFs.fs, PartitionId(0));
+  for (const meta::SnapshotMarker& marker : markers.value()) {
+    const meta::SnapshotView snapshot(state, PartitionId(0), marker);
+    const uint64_t key = std::stoull(marker.secret);
+    CURVEFS_CHECK(fmt::format("{} {}", key, ReadRegister({snapshot, kFs}, key).value()) == marker.secret);
+  }
 }
 
 // A wall clock that advances by a second on every reading.
@@ -43,7 +71,10 @@ class CopysetMachine final : public Machine, public metaserver::Background {
 
   void Write(uint64_t key, uint64_t value, size_t padding, Written done) override {
     copyset_->Mutate(
-        [&](meta::Txn& txn) { return WriteRegister(txn, key, value, padding); },
+        [&](meta::Txn& txn) -> Status {
+          RETURN_IF_ERROR(WriteRegister(txn, key, value, padding));
+          return UpdateSnapshots(txn, key, value);
+        },
         [done = std::move(done)](const Status& s) { done(s.ok() ? Result<raft::Index>(0) : Fail(s)); });
   }
 
@@ -53,6 +84,7 @@ class CopysetMachine final : public Machine, public metaserver::Background {
 
   metaserver::ReplicatedCopyset* copyset() override { return copyset_.get(); }
   std::string Dump() const override {
+    CheckSnapshots(copyset_->store());
     std::string text;
     CURVEFS_CHECK(copyset_->store()
                       .Scan("", "",

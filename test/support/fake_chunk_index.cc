@@ -175,7 +175,7 @@ Status FakeChunkIndex::ReplaceIn(File* file, const std::vector<meta::ChunkRecord
   return {};
 }
 
-Result<ObjectId> FakeChunkIndex::AllocateObjectIds(uint32_t n) {
+Result<ObjectId> FakeChunkIndex::AllocateObjectIds(InodeId, uint32_t n) {
   std::lock_guard lock(mu_);
   const ObjectId first(next_object_id_);
   next_object_id_ += n;

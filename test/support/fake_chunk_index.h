@@ -25,7 +25,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
-  Result<ObjectId> AllocateObjectIds(uint32_t n) override;
+  Result<ObjectId> AllocateObjectIds(InodeId file, uint32_t n) override;
   bool IsDeferred(InodeId inode) override { return deferred_.contains(inode); }
   FsId fs() const override { return FsId(1); }
   bool commits_durably() const override { return commits_durably_; }

@@ -87,6 +87,24 @@ bool DelegationState::CollectInodes(const kv::WriteBatch& writes, WrittenInodes*
   return covered;
 }
 
+namespace {
+
+// Returns false if the transaction increases the usage of a user or group whose quota the account may ignore.
+bool CoversOwners(const meta::DelegationAccount& account, const meta::Txn& txn) {
+  const auto listed = [&](InodeId owner) {
+    return std::ranges::find(account.owners, owner) != account.owners.end();
+  };
+  return account.owners.empty() ||
+         std::ranges::all_of(txn.usage_changes(), [&](const meta::UsageChange& change) {
+           const auto& [inode, before, after] = change;
+           if (!after.user) return true;
+           if (before.user && (before.user != after.user || before.group != after.group)) return false;
+           return (before.user && after.bytes <= before.bytes) || (listed(after.user) && listed(after.group));
+         });
+}
+
+}  // namespace
+
 // Deletions are not credited. The leader accounts for them when it replenishes the allowance.
 meta::Allowance DelegationState::ChargeOf(const meta::Txn& txn, const WrittenInodes& written) const {
   meta::Allowance charge;
@@ -160,6 +178,7 @@ DelegationState::Attempt DelegationState::Mutate(const DelegableMutation& mutati
   operation.weight = operation.request.size() + writes->encoded().size() + writes->count() * kWeightPerRecord;
   if (operation.weight > kMaxOperationWeight && !(deferred && mutation.kind == MutationKind::kAppend))
     return finish(AttemptResult::kNotDelegable);
+  if (!CoversOwners(account.latest, txn)) return finish(AttemptResult::kNotDelegable);
   if (!(account.latest.granted - account.charged).Contains(operation.charge))
     return finish(AttemptResult::kNeedsAccount);
 

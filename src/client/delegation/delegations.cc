@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/blocking.h"
+#include "base/wait_times.h"
 #include "client/request_context.h"
 #include "meta/keys.h"
 
@@ -69,6 +70,7 @@ void Delegations::Stop() {
 
 Status Delegations::Await(const std::function<bool()>& done) {
   if (done()) return {};
+  const WaitScope wait(WaitKind::kMetadata);
   mu_.Unlock();
   AboutToBlock();
   mu_.Lock();

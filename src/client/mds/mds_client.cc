@@ -2,6 +2,8 @@
 
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
+#include <pwd.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <future>
@@ -51,6 +53,18 @@ proto::ResponseHeader HeaderOf(const std::string& bytes) {
   return any.header();
 }
 
+// Returns USER@HOST for the event log. gRPC metadata must be printable ASCII.
+std::string UserAndHost() {
+  char host[256] = {}, buffer[4096];
+  ::gethostname(host, sizeof host - 1);
+  passwd entry{}, *found = nullptr;
+  ::getpwuid_r(::getuid(), &entry, buffer, sizeof buffer, &found);
+  std::string text =
+      fmt::format("{}@{}", found != nullptr ? found->pw_name : std::to_string(::getuid()), host);
+  std::ranges::replace_if(text, [](char c) { return c <= ' ' || c > '~'; }, '?');
+  return text;
+}
+
 }  // namespace
 
 struct MdsClient::Impl {
@@ -63,6 +77,7 @@ struct MdsClient::Impl {
       : credentials(std::move(c)), tls(with_tls) {}
   const std::shared_ptr<grpc::ChannelCredentials> credentials;
   const bool tls;
+  const std::string user = UserAndHost();
   Mutex mu;  // No other mutex is acquired while this one is held.
   CondVar changed;
   bool stopped CURVEFS_GUARDED_BY(mu) = false;
@@ -85,6 +100,7 @@ struct MdsClient::Impl {
   Result<std::string> CallServer(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
                                  const std::string& bytes, Duration limit) {
     grpc::ClientContext context;
+    context.AddMetadata(net::kUserMetadataKey, user);
     // Use the monotonic clock, so that a wall clock step does not affect the deadline.
     context.set_deadline(
         gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC), gpr_time_from_nanos(limit.count(), GPR_TIMESPAN)));

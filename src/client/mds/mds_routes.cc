@@ -52,7 +52,8 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
                   fmt::format("the MDS has no address for any replica of copyset {}", p.copyset_id()));
     routes.partitions.push_back({.id = PartitionId(p.partition_id()),
                                  .copyset = p.copyset_id(),
-                                 .grows = p.state() == proto::PARTITION_READ_WRITE});
+                                 .grows = p.state() == proto::PARTITION_READ_WRITE,
+                                 .crowded = p.crowded()});
     if (p.partition_id() == 0) routes.hash_seed = seeds[p.copyset_id()];
     root |= p.partition_id() == 0;
   }

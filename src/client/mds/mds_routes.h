@@ -26,7 +26,8 @@ struct Routes {
   struct Partition {
     PartitionId id;
     uint64_t copyset = 0;
-    bool grows = false;  // The partition accepts new inodes.
+    bool grows = false;    // The partition accepts new inodes.
+    bool crowded = false;  // It has more than its share of the records or of the load.
   };
   std::vector<Partition> partitions;  // Always includes partition 0.
   std::map<uint64_t, std::vector<net::Address>> copysets;

@@ -15,6 +15,13 @@ constexpr Duration kUmountTimeout =
     std::chrono::seconds(15);  // The limit if an MDS replies, but none is the leader.
 constexpr Duration kMinSessionTimeout = std::chrono::milliseconds(300);
 
+constexpr Duration kReportInterval = std::chrono::seconds(2);
+
+// A mount with a disk cache always reports, so that its death is noticed soon if it has pending uploads.
+bool IsIdle(const proto::MountReport& report) {
+  return report.operations_per_second() == 0 && report.store_error().empty() && report.cache_dir().empty();
+}
+
 proto::UmountFsRequest MakeUmountRequest(const MdsSessionOptions& options, uint64_t session) {
   proto::UmountFsRequest request;
   request.set_fs_name(options.fs);
@@ -107,6 +114,7 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   request.set_host(options_.host);
   request.set_mount_dir(options_.mount_dir);
   request.set_client_uuid(options_.client);
+  request.set_client_id(options_.client_id);
   request.set_token(options_.token);
   auto mounted = mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
   if (mounted || mounted.error().code() != Code::kExists) return mounted;
@@ -160,8 +168,9 @@ Status MdsSession::Mount() {
   return {};
 }
 
-Status MdsSession::Refresh() {
+Status MdsSession::Refresh(const std::optional<proto::MountReport>& report, bool fetch_settings) {
   proto::RefreshSessionRequest request;
+  if (report) *request.mutable_report() = *report;
   request.set_fs_id(fs_.fs_id());
   request.set_session_id(id());
   request.set_token(options_.token);
@@ -169,7 +178,7 @@ Status MdsSession::Refresh() {
     auto refreshed = mds_->Call<proto::RefreshSessionResponse>("MdsService/RefreshSession", request);
     if (!refreshed && refreshed.error().code() != Code::kFenced) return refreshed.error();
     if (refreshed) {
-      if (!options_.on_refresh) return {};
+      if (!options_.on_refresh || !fetch_settings) return {};
       proto::GetFsInfoRequest get;
       get.set_fs_id(fs_.fs_id());
       ASSIGN_OR_RETURN(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
@@ -193,15 +202,27 @@ Status MdsSession::Refresh() {
 }
 
 void MdsSession::Run() {
-  bool healthy = true;
-  for (;;) {
+  bool healthy = true, reported_idle = false;
+  SteadyTime renewed_at = Clock::System().Steady();
+  for (SteadyTime report_at = options_.make_report ? renewed_at : SteadyTime::max();;) {
+    bool renewal_due;
     {
       const MutexLock lock(mu_);
-      const SteadyTime until = Clock::System().Steady() + time_ / (healthy ? 3 : 12);
-      while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
+      const SteadyTime renew_at = renewed_at + time_ / (healthy ? 3 : 12);
+      while (!stopped_ && changed_.WaitUntil(mu_, std::min(renew_at, report_at))) {
+      }
       if (stopped_) return;
+      renewal_due = Clock::System().Steady() >= renew_at;
     }
-    const Status status = Refresh();
+    std::optional<proto::MountReport> report;
+    if (options_.make_report) {
+      report = options_.make_report();
+      report_at = Clock::System().Steady() + kReportInterval;
+    }
+    if (!renewal_due && (!report || !healthy || (reported_idle && IsIdle(*report)))) continue;
+    const Status status = Refresh(report, /*fetch_settings=*/renewal_due);
+    reported_idle = status.ok() && report && IsIdle(*report);
+    if (renewal_due) renewed_at = Clock::System().Steady();
     if (status.code() == Code::kInterrupted) return;
     if (!status.ok() && healthy)
       LogWarning("failed to renew the MDS session; will retry", {{"fs", options_.fs}, {"error", status}});

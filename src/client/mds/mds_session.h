@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <thread>
 
@@ -22,7 +23,8 @@ struct MdsSessionOptions {
   // The host and the mount point are shown to operators, and used to detect a duplicate mount.
   std::string host;
   std::string mount_dir;
-  std::string client;  // A unique, non-empty id of this mount process.
+  std::string client;     // A unique, non-empty id of this mount process.
+  std::string client_id;  // See proto/client_id.h. May be empty.
   // Returns whether `client`, which is registered for the same host and mount point, is known to be dead. If
   // so, its session is ended. May be null.
   std::function<bool(const std::string& client)> is_gone;
@@ -30,6 +32,9 @@ struct MdsSessionOptions {
   bool mount_point_verified = false;
   // Receives the current file system record after each renewal, on the session's thread. May be null.
   std::function<void(const proto::FsInfo&)> on_refresh;
+  // Called every two seconds on the session's thread. The report of an idle mount is sent only with a regular
+  // renewal. May be null.
+  std::function<proto::MountReport()> make_report;
 };
 
 class MdsSession {
@@ -58,7 +63,7 @@ class MdsSession {
       : options_(std::move(options)), mds_(std::move(mds)) {}
   Result<proto::MountFsResponse> MountOnce();
   Status Mount();
-  Status Refresh();
+  Status Refresh(const std::optional<proto::MountReport>& report, bool fetch_settings);
   uint64_t KeysVersion(const proto::FsInfo& fs) const;
   void Run();
 

@@ -63,7 +63,10 @@ class WritebackRegistry {
 
  private:
   WritebackRegistry(Disk& disk, const proto::FsInfo& fs, WritebackRegistryOptions options)
-      : disk_(disk), options_(std::move(options)), fs_(fs.fs_id()), uuid_(fs.uuid()) {}
+      : disk_(disk),
+        options_(std::move(options)),
+        fs_(fs.fs_id()),
+        uuid_(fs.has_origin() ? fs.origin().uuid() : fs.uuid()) {}
   std::string IdPath(const std::string& dir) const { return dir + "/" + uuid_ + "/id"; }
   struct Known {
     std::string id;

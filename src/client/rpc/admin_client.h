@@ -27,6 +27,11 @@ enum class AdminCall : uint16_t {
   kFormat = 1032,
   kSetLimits = 1040,
   kTakeOverStore = 1060,
+  kGetBacklog = 1070,
+  kScrub = 1080,
+  kListSessions = 1081,
+  kInspectInodes = 1082,
+  kInspectDirectory = 1083,
 };
 
 class AdminClient {

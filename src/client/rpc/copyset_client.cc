@@ -6,6 +6,7 @@
 #include "base/blocking.h"
 #include "base/format.h"
 #include "base/log.h"
+#include "base/wait_times.h"
 #include "client/request_context.h"
 #include "net/blocking_client.h"
 
@@ -221,6 +222,7 @@ Status CopysetClient::RefreshServers() {
 CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::string& bytes,
                                               Duration timeout) {
   if (!MayWaitBriefly()) AboutToBlock();  // Lets another thread serve other requests.
+  WaitScope wait(WaitKind::kMetadata);
   calls_.fetch_add(1, std::memory_order_relaxed);
   const SteadyTime begin = Clock::System().Steady();
   CallResult result{Fail(Code::kUnavailable), false, false};
@@ -265,6 +267,7 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
       ExpediteKeepAlive();
     } else {
       const proto::ResponseHeader header = HeaderOf(*result.reply);
+      wait.Reattribute(WaitKind::kRecall, std::chrono::microseconds(header.recall_wait_us()));
       last = StatusOf(header);
       switch (last.code()) {
         case Code::kNotLeader:
@@ -338,6 +341,7 @@ bool CopysetClient::WaitForLock(CallResult* result, meta::LockedBy* by, int roun
   }
   if (!options_.when_locked) return false;
   AboutToBlock();
+  const WaitScope wait(WaitKind::kMetadata);
   Status s = options_.when_locked(*result->locked, round);
   if (!s.ok()) result->reply = Fail(std::move(s));
   return result->reply.has_value();

@@ -34,13 +34,13 @@ std::vector<proto::FreedObject> DeletionDelay::Admit(std::vector<proto::FreedObj
   return std::exchange(held_, {});
 }
 
-FreedObjects::FreedObjects(ClusterMeta& meta, object::ObjectStore& objects, FsId fs, Duration interval,
-                           std::function<Result<CacheRounds>()> rounds)
-    : meta_(meta), objects_(objects), fs_(fs), interval_(interval), rounds_(std::move(rounds)) {
+FreedObjectsThread::FreedObjectsThread(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
+                                       FreedObjects::Rounds rounds, const std::atomic<bool>& paused)
+    : meta_(meta), freed_(meta, objects, std::move(rounds)), interval_(interval), paused_(paused) {
   thread_ = std::thread([this] { Run(); });
 }
 
-FreedObjects::~FreedObjects() {
+FreedObjectsThread::~FreedObjectsThread() {
   {
     MutexLock lock(mu_);
     stop_ = true;
@@ -71,14 +71,9 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
     freed = held_[copyset.copyset()].Admit(std::move(freed), now);
     if (freed.empty()) return size_t{0};
   }
-  std::vector<object::ObjectName> names;
-  for (const proto::FreedObject& object : freed) {
-    names.push_back(
-        {ObjectId(object.chunk_id()), object.block(), object.compaction(), fs_, InodeId(object.inode_id())});
-  }
-  for (size_t at = 0; at < names.size(); at += kDeleteBatch) {
-    const size_t end = std::min(names.size(), at + kDeleteBatch);
-    RETURN_IF_ERROR(objects_.DeleteMany(std::span(names).subspan(at, end - at)));
+  for (size_t at = 0; at < freed.size(); at += kDeleteBatch) {
+    const size_t end = std::min(freed.size(), at + kDeleteBatch);
+    RETURN_IF_ERROR(Release(std::span(freed).subspan(at, end - at)));
     proto::DropFreedRequest drop;
     drop.mutable_object()->Assign(freed.begin() + static_cast<std::ptrdiff_t>(at),
                                   freed.begin() + static_cast<std::ptrdiff_t>(end));
@@ -86,18 +81,40 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
     if (!dropped && dropped.error().code() == Code::kBusy) return at;  // Another mount has taken over.
     if (!dropped) return Fail(dropped.error());
   }
-  return names.size();
+  return freed.size();
 }
 
-void FreedObjects::Run() {
+Status FreedObjects::Release(std::span<const proto::FreedObject> freed) {
+  std::vector<object::ObjectName> names;
+  std::map<PartitionId, std::vector<ObjectId>> loans;
+  for (const proto::FreedObject& object : freed) {
+    const ObjectId id(object.chunk_id());
+    if (meta::IsLoan(id)) {
+      loans[PartitionId(object.block())].push_back(id);
+    } else {
+      names.push_back(
+          {id, object.block(), object.compaction(), meta_.object_fs(), InodeId(object.inode_id())});
+    }
+  }
+  if (!names.empty()) RETURN_IF_ERROR(objects_.DeleteMany(names));
+  for (const auto& [lender, ids] : loans) {
+    const auto session = meta_.router().SessionFor(lender);
+    if (!session && session.error().code() == Code::kIo) continue;  // The partition has never existed.
+    RETURN_IF_ERROR(session ? (*session)->meta->ReturnLoans(lender, ids) : session.error());
+  }
+  return {};
+}
+
+void FreedObjectsThread::Run() {
   bool fails = false;
   for (;;) {
-    const Result<size_t> deleted = DeleteSome();
+    const Result<size_t> deleted = paused_ ? 0 : freed_.DeleteSome();
     meta_.RunMaintenance();
     if (!deleted && !std::exchange(fails, true))
-      LogWarning("failed to delete freed objects; will retry", {{"fs", fs_}, {"error", deleted.error()}});
+      LogWarning("failed to delete freed objects; will retry",
+                 {{"fs", meta_.fs()}, {"error", deleted.error()}});
     if (deleted && std::exchange(fails, false))
-      LogInfo("deletion of freed objects has resumed", {{"fs", fs_}});
+      LogInfo("deletion of freed objects has resumed", {{"fs", meta_.fs()}});
     MutexLock lock(mu_);
     // After a failure, pause long enough for another mount to take over.
     const SteadyTime until =

@@ -1,14 +1,12 @@
 // FreedObjects deletes the objects of a cluster file system that no extent refers to any more. The
-// metaservers track them but have no access to the data store, so one mount at a time does the deletion (see
-// ListFreed in metaserver.proto).
+// metaservers track them, and one client at a time does the deletion (see ListFreed in metaserver.proto).
 //
 // A freed object may still be a pending upload in another mount's write-back cache. If it were deleted now,
 // that upload would recreate it and leak it. Its deletion is therefore delayed until every such cache has
 // moved past it.
-//
-// The same thread runs ClusterMeta's periodic maintenance.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -45,28 +43,47 @@ class DeletionDelay {
   CacheRounds since_;
 };
 
+// Not thread-safe.
 class FreedObjects {
  public:
-  // Starts a thread that checks for freed objects every `interval`. `meta` and `objects` must outlive this
-  // object. `rounds` may be null if no mount can have a write-back cache.
-  FreedObjects(ClusterMeta& meta, object::ObjectStore& objects, FsId fs, Duration interval,
-               std::function<Result<CacheRounds>()> rounds);
-  // Waits for a deletion in progress.
-  ~FreedObjects();
+  using Rounds = std::function<Result<CacheRounds>()>;
+
+  // `meta` and `objects` must outlive this object. `rounds` may be null if no mount can have a write-back
+  // cache.
+  FreedObjects(ClusterMeta& meta, object::ObjectStore& objects, Rounds rounds)
+      : meta_(meta), objects_(objects), rounds_(std::move(rounds)) {}
 
   // Deletes one batch of objects for each copyset. Returns the number deleted, or the first error.
   Result<size_t> DeleteSome();
 
  private:
   Result<size_t> DeleteSome(CopysetClient& copyset);
-  void Run();
+  // Deletes the objects and returns the loans.
+  Status Release(std::span<const proto::FreedObject> freed);
 
   ClusterMeta& meta_;
   object::ObjectStore& objects_;
-  const FsId fs_;
-  const Duration interval_;
-  const std::function<Result<CacheRounds>()> rounds_;
+  const Rounds rounds_;
   std::map<uint64_t, DeletionDelay> held_;  // By copyset.
+};
+
+// The thread with which a mount deletes freed objects and runs ClusterMeta's periodic maintenance.
+// Thread-safe.
+class FreedObjectsThread {
+ public:
+  // Checks for freed objects every `interval`, unless `paused`, which must outlive this object, is set.
+  FreedObjectsThread(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
+                     FreedObjects::Rounds rounds, const std::atomic<bool>& paused);
+  // Waits for a deletion in progress.
+  ~FreedObjectsThread();
+
+ private:
+  void Run();
+
+  ClusterMeta& meta_;
+  FreedObjects freed_;
+  const Duration interval_;
+  const std::atomic<bool>& paused_;
   Mutex mu_;
   CondVar wake_;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;

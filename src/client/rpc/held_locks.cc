@@ -24,6 +24,15 @@ void LockToWire(const FileLock& lock, proto::FileLock* out) {
   out->set_pid(lock.pid);
 }
 
+FileLock LockFromWire(const proto::FileLock& lock) {
+  return {.kind = static_cast<meta::LockKind>(lock.kind()),
+          .type = static_cast<meta::LockType>(lock.type()),
+          .owner = lock.owner(),
+          .begin = lock.begin(),
+          .last = lock.last(),
+          .pid = lock.pid()};
+}
+
 // Returns whether the lock protects dirty data, which must be discarded if the lock is lost.
 bool GuardsData(const FileLock& lock) {
   return lock.type == meta::LockType::kWrite && lock.kind != meta::LockKind::kAppend;
@@ -97,9 +106,9 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
   auto response = copyset_.CallInGivenSession<proto::SetLockResponse>(session, MetaCall::kSetLock, request);
   const Code code = response ? Code::kOk : response.error().code();
   if (code == Code::kFenced) {
-    RETURN_IF_ERROR(copyset_.ReopenSession(session));
-    *again = true;
-    return {};
+    const Status reopened = copyset_.ReopenSession(session);
+    *again = reopened.ok();
+    return reopened;
   }
   MutexLock guard(mu_);
   *again = round != replays_ || session != session_ || code == Code::kBusy;
@@ -156,14 +165,24 @@ Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLoc
   LockToWire(wanted, request.mutable_lock());
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.CallInSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
-  const proto::FileLock& lock = response.lock();
-  if (lock.kind() == proto::LOCK_NONE) return std::optional<FileLock>();
-  return FileLock{.kind = static_cast<meta::LockKind>(lock.kind()),
-                  .type = static_cast<meta::LockType>(lock.type()),
-                  .owner = lock.owner(),
-                  .begin = lock.begin(),
-                  .last = lock.last(),
-                  .pid = response.same_session() ? lock.pid() : 0};
+  if (response.lock().kind() == proto::LOCK_NONE) return std::optional<FileLock>();
+  FileLock lock = LockFromWire(response.lock());
+  if (!response.same_session()) lock.pid = 0;
+  return lock;
+}
+
+Result<std::vector<ListedLock>> HeldLocks::List(InodeId inode) {
+  proto::GetLockRequest request;
+  request.set_inode_id(inode.value);
+  request.set_list(true);
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.CallInSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
+  std::vector<ListedLock> locks;
+  for (const proto::GetLockResponse::Listed& listed : response.listed()) {
+    locks.push_back({LockFromWire(listed.lock()), listed.session_owner()});
+    if (listed.waiting()) locks.back().waited = std::chrono::milliseconds(listed.waited_ms());
+  }
+  return locks;
 }
 
 bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>& which) {

@@ -14,6 +14,7 @@
 #include "base/ids.h"
 #include "base/mutex.h"
 #include "base/status.h"
+#include "client/meta_client.h"
 #include "client/rpc/copyset_client.h"
 #include "meta/file_locks.h"
 
@@ -31,6 +32,7 @@ class HeldLocks {
   Status Set(InodeId inode, const meta::FileLock& lock);
   // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
+  Result<std::vector<ListedLock>> List(InodeId inode);  // See LockClient::ListLocks.
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);

@@ -1,5 +1,7 @@
 #include "client/rpc/remote_meta.h"
 
+#include <sys/random.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -7,6 +9,7 @@
 #include "base/log.h"
 #include "client/request_context.h"
 #include "meta/extents.h"
+#include "meta/ops/loans.h"
 
 namespace curvefs::client {
 
@@ -248,7 +251,7 @@ Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId
   return found;
 }
 
-Result<InodeId> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
+Result<meta::Inode> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
   const OpenInodes::Creating creating = open_.BeginCreate();
   proto::CreateInodeRequest request;
   request.mutable_header()->set_partition_id(partition.value);
@@ -258,7 +261,7 @@ Result<InodeId> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
   ASSIGN_OR_RETURN(const meta::Inode created, InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(
                                                   MetaCall::kCreateInode, std::move(request))));
   RETURN_IF_ERROR(open_.Created(creating, created.id));
-  return created.id;
+  return created;
 }
 
 Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
@@ -572,8 +575,45 @@ Result<std::vector<meta::SharedObject>> RemoteMeta::ListUnderusedPacks(Partition
   return objects;
 }
 
-Result<ObjectId> RemoteMeta::AllocateObjectIds(uint32_t n) {
+Result<proto::SharedRange> RemoteMeta::LendRange(const meta::CloneRangeOp& op) {
+  RETURN_IF_ERROR(delegations_.Flush());
+  auto request = RequestFor<proto::LendRangeRequest>(op.from);
+  request.set_offset(op.from_offset);
+  request.set_len(op.len);
+  request.set_snapshot_id(op.from_snapshot.value);
+  std::array<uint64_t, meta::kMaxLoansPerCall> ids;
+  if (::getrandom(ids.data(), sizeof ids, 0) != sizeof ids)
+    return Fail(Code::kIo, "failed to get random numbers");
+  for (const uint64_t id : ids) request.add_loan_id(id | meta::kLoanBit);
+  ASSIGN_OR_RETURN(auto response,
+                   copyset_.Mutate<proto::LendRangeResponse>(MetaCall::kLendRange, std::move(request)));
+  return std::move(*response.mutable_range());
+}
+
+Result<meta::Inode> RemoteMeta::BorrowRange(const meta::CloneRangeOp& op, const proto::SharedRange& range) {
+  ASSIGN_OR_RETURN(const uint64_t session, SessionFor(op.to));
+  RETURN_IF_ERROR(delegations_.Flush());
+  const LeaseCache::MutationGuard bypass_cache(leases(), {op.to});
+  auto request = RequestFor<proto::BorrowRangeRequest>(op.to);
+  request.set_offset(op.to_offset);
+  request.set_kill_suid_gid(op.kill_suid_gid);
+  *request.mutable_range() = range;
+  return InodeOf(copyset_.Mutate<proto::BorrowRangeResponse>(MetaCall::kBorrowRange, std::move(request),
+                                                             Duration(), nullptr, session));
+}
+
+Status RemoteMeta::ReturnLoans(PartitionId lender, std::span<const ObjectId> loans) {
+  proto::ReturnLoansRequest request;
+  request.mutable_header()->set_partition_id(lender.value);
+  for (const ObjectId loan : loans) request.add_loan_id(loan.value);
+  const auto returned =
+      copyset_.Mutate<proto::ReturnLoansResponse>(MetaCall::kReturnLoans, std::move(request));
+  return returned ? Status() : returned.error();
+}
+
+Result<ObjectId> RemoteMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {
   proto::AllocateObjectIdsRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
   request.set_count(n);
   ASSIGN_OR_RETURN(
       const proto::AllocateObjectIdsResponse response,
@@ -679,11 +719,12 @@ Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
   return set ? Status() : set.error();
 }
 
-Result<std::vector<Limit>> RemoteMeta::ListQuotas() {
+Result<std::vector<Limit>> RemoteMeta::ListQuotas(bool owners) {
   RETURN_IF_ERROR(delegations_.Flush());
   std::vector<Limit> limits;
   for (;;) {
     proto::ListQuotasRequest request;
+    request.set_owners(owners);
     if (!limits.empty()) request.set_after_inode_id(limits.back().dir.value);
     ASSIGN_OR_RETURN(const auto response,
                      copyset_.Read<proto::ListQuotasResponse>(MetaCall::kListQuotas, request));

@@ -53,7 +53,7 @@ class RemoteMeta final {
   // with id 0.
   Result<std::vector<meta::Inode>> GetInodes(const std::vector<InodeId>& inodes);
   // Calls meta::ReserveInode. The inode counts as open until NoteClosed.
-  Result<InodeId> Reserve(PartitionId partition, uint32_t mode);
+  Result<meta::Inode> Reserve(PartitionId partition, uint32_t mode);
 
   Status NoteAccess(InodeId inode, Timestamp time);
 
@@ -61,7 +61,11 @@ class RemoteMeta final {
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests);
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests);
-  Result<ObjectId> AllocateObjectIds(uint32_t n);
+  // See meta/ops/loans.h. BorrowRange writes to op.to at op.to_offset.
+  Result<proto::SharedRange> LendRange(const meta::CloneRangeOp& op);
+  Result<meta::Inode> BorrowRange(const meta::CloneRangeOp& op, const proto::SharedRange& range);
+  Status ReturnLoans(PartitionId lender, std::span<const ObjectId> loans);
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n);
   // Returns the next few underused packs after `*cursor` and advances it. An empty cursor means the start on
   // entry, and the end on return.
   Result<std::vector<meta::SharedObject>> ListUnderusedPacks(PartitionId partition, std::string* cursor);
@@ -74,6 +78,7 @@ class RemoteMeta final {
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
+  Result<std::vector<ListedLock>> ListLocks(InodeId inode) { return locks_.List(inode); }
   // Returns the session under which the file is write-locked, 0 if it is not, or kFenced if the lock is lost.
   Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
@@ -91,7 +96,7 @@ class RemoteMeta final {
   };
   Result<UsageAndLimits> GetDirUsage(InodeId inode);
   Status SetQuota(InodeId dir, const meta::Quota& quota);
-  Result<std::vector<Limit>> ListQuotas();
+  Result<std::vector<Limit>> ListQuotas(bool owners);
   Result<std::vector<InodeId>> CheckUsage(bool repair);
 
   Duration AttrTtl(const meta::Inode& inode);

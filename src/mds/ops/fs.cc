@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/uuid.h"
 #include "mds/ops/operations.h"
+#include "proto/client_id.h"
 #include "proto/shared_numbers.h"
 
 namespace curvefs::mds {
@@ -33,6 +34,7 @@ Status CheckTrash(uint64_t seconds) {
 void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   *out = fs;
   if (out->has_codes()) out->mutable_codes()->clear_wrapped_key();
+  if (out->has_volume()) out->mutable_volume()->clear_password();
   if (out->has_s3_keys()) out->mutable_s3_keys()->clear_sealed();
   if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
@@ -53,15 +55,39 @@ Status CheckCodecs(const proto::ObjectCodes& codes) {
   return {};
 }
 
+Status CheckVolumeSize(uint64_t bytes) {
+  if (bytes >= kMinVolumeBytes && bytes <= kMaxVolumeBytes) return {};
+  return {Code::kInvalid, fmt::format("a volume must have 64 MiB to 1 PiB, not {} bytes", bytes)};
+}
+
+Status GrowVolume(uint64_t bytes, proto::FsInfo* fs) {
+  if (!fs->has_volume())
+    return {Code::kInvalid, "'" + fs->fs_name() + "' does not store its data on a volume"};
+  RETURN_IF_ERROR(CheckVolumeSize(bytes));
+  if (bytes < fs->volume().volume_size()) {
+    return {Code::kInvalid, fmt::format("the volume of '{}' has {} bytes and cannot shrink to {}",
+                                        fs->fs_name(), fs->volume().volume_size(), bytes)};
+  }
+  fs->mutable_volume()->set_volume_size(bytes);
+  return {};
+}
+
 // Checks the syntax of the data store's location.
 Status CheckStoreLocation(const proto::CreateFsRequest& request) {
-  if (request.directory().size() + request.s3().ByteSizeLong() + request.uuid().size() > kMaxText)
+  if (request.directory().size() + request.s3().ByteSizeLong() + request.volume().ByteSizeLong() +
+          request.uuid().size() >
+      kMaxText)
     return {Code::kInvalid, "the location of the data store exceeds 4096 bytes"};
   if (request.storage_case() == proto::CreateFsRequest::kDirectory && !request.directory().starts_with('/'))
     return {Code::kInvalid, "the data directory '" + request.directory() + "' must be an absolute path"};
   if (request.has_s3() && request.s3().bucket().empty())
     return {Code::kInvalid, "the S3 data store needs a bucket name"};
-  return {};
+  if (!request.has_volume()) return {};
+  const proto::Volume& volume = request.volume();
+  if (volume.volume_name().empty()) return {Code::kInvalid, "the volume needs a name"};
+  if (volume.block_size() != 0 && volume.block_size() != kVolumeBlockBytes)
+    return {Code::kInvalid, "the block size of a volume must be 4096"};
+  return volume.volume_size() == 0 ? Status() : CheckVolumeSize(volume.volume_size());
 }
 
 // The client has verified that the new endpoint serves the data; the MDS never contacts a store.
@@ -77,10 +103,12 @@ Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
   return {};
 }
 
-// Like Fill, but includes the wrapped encryption key, which only mounts receive.
-void FillForMount(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
+// Like Fill, but includes the wrapped encryption key and the volume's password, which only mounts receive.
+void FillForMount(const State& state, const OpContext& context, const proto::FsInfo& fs, proto::FsInfo* out) {
   Fill(state, fs, out);
+  FillMaintenance(context, out);
   if (fs.has_codes()) *out->mutable_codes() = fs.codes();
+  if (fs.has_volume()) *out->mutable_volume() = fs.volume();
 }
 
 // Removes an incomplete file system. None of its copysets has been created, so no tombstones are needed.
@@ -150,8 +178,6 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   RETURN_IF_ERROR(CheckName(request.fs_name()));
   if (request.storage_case() == proto::CreateFsRequest::STORAGE_NOT_SET)
     return {Code::kInvalid, "a file system needs a data store; specify one with --data"};
-  if (request.has_volume())
-    return {Code::kNotSupported, "block volumes are not supported yet; use S3 or a directory"};
   ASSIGN_OR_RETURN(const Layout layout, Layout::Make(request.block_size(), request.chunk_size()));
   RETURN_IF_ERROR(CheckTrash(request.trash_s()));
   RETURN_IF_ERROR(CheckCodecs(request.codes()));
@@ -191,12 +217,17 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   fs.set_block_size(layout.block_size);
   fs.set_chunk_size(layout.chunk_size);
   if (request.has_s3()) *fs.mutable_s3() = request.s3();
+  if (request.has_volume()) {
+    *fs.mutable_volume() = request.volume();
+    fs.mutable_volume()->set_block_size(kVolumeBlockBytes);
+  }
   if (request.storage_case() == proto::CreateFsRequest::kDirectory) fs.set_directory(request.directory());
   fs.set_uuid(request.uuid().empty() ? NewUuid(context) : request.uuid());
   fs.set_state(proto::FS_NEW);
   fs.set_require_token(request.require_token());
   fs.set_trash_s(request.trash_s());
   if (request.has_codes()) *fs.mutable_codes() = request.codes();
+  if (request.has_origin()) *fs.mutable_origin() = request.origin();
   fs.set_unclaimed(!request.claims());
   fs.set_creation_attempt(request.attempt());
   fs.set_incomplete(request.attempt() != 0);
@@ -244,6 +275,10 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   if (request.host().empty() || request.mount_dir().empty() ||
       request.host().size() + request.mount_dir().size() + request.client_uuid().size() > kMaxText)
     return {Code::kInvalid, "the host name or mount point of the mount is missing or too long"};
+  if (!request.client_id().empty() && !proto::IsClientId(request.client_id()))
+    return {Code::kInvalid, "a client id must have 12 hexadecimal digits"};
+  if (txn.state().Find<proto::EvictedClient>(EvictedClientKey(request.client_id())) != nullptr)
+    return {Code::kNotPermitted, proto::kEvictedError};
   if (fs->state() != proto::FS_INITED)
     return {Code::kBusy, "file system '" + request.fs_name() + "' is still being created; try again"};
   ASSIGN_OR_RETURN(const proto::FsToken* token,
@@ -273,7 +308,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
                                                           : "wait for its session to expire")};
     }
     response->set_session_id(existing->session_id());
-    FillForMount(txn.state(), *fs, response->mutable_fs());
+    FillForMount(txn.state(), context, *fs, response->mutable_fs());
     return {};
   }
   if (mounts >= kMaxSessions)  // Each mount needs a session on the copysets.
@@ -288,10 +323,11 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   mount.set_mount_dir(request.mount_dir());
   mount.set_client_uuid(request.client_uuid());
   mount.set_token_id(token_id);
+  mount.set_client_id(request.client_id());
   RETURN_IF_ERROR(CheckRate(context, mount, 1, mount.ByteSizeLong()));
   response->set_session_id(mount.session_id());
   txn.Put(std::move(mount));
-  FillForMount(txn.state(), *fs, response->mutable_fs());
+  FillForMount(txn.state(), context, *fs, response->mutable_fs());
   return {};
 }
 
@@ -364,6 +400,7 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
                       request.fs_name(), id)};
   }
   if (request.has_s3()) RETURN_IF_ERROR(ChangeS3Endpoint(request.s3(), &fs));
+  if (request.volume_size() != 0) RETURN_IF_ERROR(GrowVolume(request.volume_size(), &fs));
   if (request.claimed()) fs.set_unclaimed(false);
   if (request.completed_attempt() != 0) {
     if (request.completed_attempt() != fs.creation_attempt()) return Superseded(request.fs_name());

@@ -30,7 +30,9 @@ Status NoMasterKey() {
       "the MDS leader cannot store or read secrets without --master-key-file; give every MDS the same key"};
 }
 
-Result<proto::S3Keys> OpenKeys(const OpContext& context, const proto::FsInfo& fs, bool read_only) {
+}  // namespace
+
+Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only) {
   const std::string& sealed = (read_only ? fs.s3_read_keys() : fs.s3_keys()).sealed();
   if (sealed.empty())
     return Fail(Code::kNotFound,
@@ -44,8 +46,6 @@ Result<proto::S3Keys> OpenKeys(const OpContext& context, const proto::FsInfo& fs
                 "the stored S3 credentials are corrupt; replace them with 'curvefs fs keys set'");
   return keys;
 }
-
-}  // namespace
 
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*) {
@@ -70,7 +70,7 @@ Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysReques
 }
 
 void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountFsResponse* response) {
-  auto keys = OpenKeys(context, fs, response->read_only());
+  auto keys = OpenS3Keys(context, fs, response->read_only());
   if (!keys) return response->set_no_s3_keys_reason(keys.error().message());
   *response->mutable_s3_keys() = *std::move(keys);
 }

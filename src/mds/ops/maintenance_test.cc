@@ -71,7 +71,7 @@ TEST_F(MaintenanceTest, ReplacesFullPartition) {
   EXPECT_EQ(state_.All<proto::Partition>().size(), 8u);
 }
 
-TEST_F(MaintenanceTest, SealsFullCopysetUnlessItIsTheOnlyOne) {
+TEST_F(MaintenanceTest, SealsFullCopyset) {
   const uint32_t six = MakeFs("six", 6), one = MakeFs("one", 1);
   ASSERT_TRUE(Do([&](StateTxn& txn) { return MarkPartitionsFormatted(txn, six, {0, 1, 2, 3, 4, 5}); }).ok());
   ASSERT_TRUE(Do([&](StateTxn& txn) { return MarkPartitionsFormatted(txn, one, {0}); }).ok());
@@ -80,7 +80,6 @@ TEST_F(MaintenanceTest, SealsFullCopysetUnlessItIsTheOnlyOne) {
   auto seal = [&](uint32_t fs, uint32_t id) {
     return Do([&](StateTxn& txn) { return SealCopyset(txn, context_, fs, id); }).code();
   };
-  EXPECT_EQ(seal(one, 4), Code::kNotSupported);
   EXPECT_EQ(seal(six, 2), Code::kOk);
   EXPECT_EQ(CopysetsToSeal(state_, {2}), ByFs{});
   std::multiset<uint32_t> open;
@@ -88,6 +87,26 @@ TEST_F(MaintenanceTest, SealsFullCopysetUnlessItIsTheOnlyOne) {
     if (p.state() == proto::PARTITION_READ_WRITE) open.insert(p.copyset_id());
   });
   EXPECT_EQ(open, (std::multiset<uint32_t>{1, 1, 3, 3, 5, 5}));
+  EXPECT_EQ(seal(one, 4), Code::kOk);
+  EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(one, 0))->state(), proto::PARTITION_READ_ONLY);
+  EXPECT_EQ(state_.Find<proto::Partition>(PartitionKey(one, 1))->copyset_id(), 6u);
+}
+
+TEST_F(MaintenanceTest, AbandonedPartitionGetsAnEmptyCopysetAndNoInodes) {
+  const uint32_t fs = MakeFs("three", 3);
+  ASSERT_TRUE(Do([&](StateTxn& txn) { return MarkPartitionsFormatted(txn, fs, {0, 1, 2}); }).ok());
+  const auto abandon = [&](uint32_t copyset) {
+    proto::AbandonCopysetRequest request;
+    request.set_copyset_id(copyset);
+    return Do([&](StateTxn& txn) { return AbandonCopyset(txn, context_, request, nullptr); }).code();
+  };
+  EXPECT_EQ(abandon(1), Code::kNotSupported);
+  EXPECT_EQ(abandon(3), Code::kOk);
+  EXPECT_EQ(abandon(3), Code::kNotFound);
+  const proto::Partition* partition = state_.Find<proto::Partition>(PartitionKey(fs, 2));
+  EXPECT_EQ(partition->copyset_id(), 4u);
+  EXPECT_EQ(partition->state(), proto::PARTITION_READ_ONLY);
+  EXPECT_FALSE(partition->formatted());
 }
 
 TEST_F(MaintenanceTest, PurgesAllRowsOfDeletedFileSystem) {

@@ -29,7 +29,9 @@ inline constexpr uint32_t kMaxPartitionsPerTxn = 16;  // Created in one transact
 inline constexpr uint32_t kMaxObjectIdsPerRequest = 65'536;
 inline constexpr size_t kMaxPartitionsPerCopyset = 64;  // Further partitions go to a new copyset.
 inline constexpr size_t kReplicas = 3;                  // Per copyset, each in a different zone.
-inline constexpr uint32_t kEndOfPartitionIds = 1u << 24;
+inline constexpr uint32_t kEndOfPartitionIds = 1u << 23;
+
+using EventSink = std::function<void(std::string_view kind, std::string text, bool warning)>;
 
 // The leader's in-memory context for operations. It is not stored in etcd, is not rolled back with a
 // transaction, and is discarded when the leadership epoch ends.
@@ -55,6 +57,15 @@ struct OpContext {
     int64_t bytes = 0, at_s = 0;
   };
   std::map<std::pair<uint32_t, uint32_t>, Written> written;
+  // The claims of maintenance services, by file system id.
+  struct MaintenanceClaim {
+    uint64_t claimant = 0;
+    proto::MaintenanceStatus status;
+    int64_t renewed_s = 0;
+  };
+  std::map<uint32_t, MaintenanceClaim> maintenance;
+  // Reports something that the cluster did or noticed on its own, for the event log.
+  EventSink record_event = [](std::string_view, std::string, bool) {};
 };
 
 // ---- File systems and mounts (fs.cc)
@@ -97,6 +108,27 @@ Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysReques
 // are none.
 void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountFsResponse* response);
 
+// Returns the read-write or read-only credentials of the file system, or the reason why there are none.
+Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only);
+
+// ---- Maintenance services (service_claims.cc)
+
+// The comment that marks the token of a maintenance service.
+inline constexpr std::string_view kServiceTokenComment = "curvefs maintenance service";
+
+Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMaintenanceRequest& request,
+                        proto::ClaimMaintenanceResponse* response);
+// Sets FsInfo.maintenance in a response.
+void FillMaintenance(const OpContext& context, proto::FsInfo* fs);
+
+// ---- The event log and evictions (monitor.cc)
+
+// Numbers the event and stores it. It may replace an old one.
+void AppendEvent(StateTxn& txn, proto::Event event);
+Status ListEvents(const State& state, const proto::ListEventsRequest& request,
+                  proto::ListEventsResponse* response);
+Status EvictClient(StateTxn& txn, OpContext& context, const proto::EvictClientRequest& request);
+
 // ---- Mount tokens (token.cc)
 
 Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
@@ -111,9 +143,6 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
 // Returns kNotPermitted unless `token` may act for the mount. `now_s` is in seconds since 1970.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& token, int64_t now_s);
-// Returns kNotSupported if a token is confined to a subtree, which restricts the file system to one
-// partition.
-Status CheckNoConfinedTokens(const State& state, uint32_t fs);
 // Replaces the record of a token by a tombstone, and ends its mounts.
 void RevokeToken(StateTxn& txn, proto::FsToken token);
 
@@ -150,7 +179,8 @@ Status DeleteServer(StateTxn& txn, const proto::DeleteServerRequest& request);
 Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest& request,
                           proto::RegisterMetaserverResponse* response);
 // Registers a metaserver at its own request, and creates its pool, zone and server if necessary. Returns
-// kNotPermitted if it belongs to another cluster or presents the wrong registration token.
+// kNotPermitted if it belongs to another cluster or presents the wrong registration token. If
+// `request.verify_address` is set, the caller must have verified the address.
 Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetaserverRequest& request,
                    proto::RegisterMetaserverResponse* response);
 Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& request);
@@ -160,6 +190,8 @@ Status ListTopology(const State& state, proto::ListTopologyResponse* response);
 
 // ---- Partitions and copysets (partition.cc)
 
+Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCopysetRequest& request,
+                      proto::AbandonCopysetResponse* response);
 Status CreatePartition(StateTxn& txn, OpContext& context, const proto::CreatePartitionRequest& request,
                        proto::CreatePartitionResponse* response);
 Status ListPartition(const State& state, const proto::ListPartitionRequest& request,
@@ -181,10 +213,11 @@ std::string NewUuid(OpContext& context);
 std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state);
 // Maps file system ids to one copyset in `full` that still has writable partitions.
 std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<uint32_t>& full);
-// Makes the copyset's partitions read-only and creates as many new ones elsewhere; see ADR 0024. Returns
-// kNotSupported for a single-partition file system, which would lose features by growing. Other errors are
-// those of EnsurePartitions.
+// Makes the copyset's partitions read-only and creates as many new ones elsewhere; see ADR 0047. The errors
+// are those of EnsurePartitions.
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset);
+// Adds the routes of a file system, unless it has only one copyset.
+void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes);
 // Returns the DELETING file systems for which PurgeFs has work to do.
 std::vector<uint32_t> FileSystemsToPurge(const State& state);
 // Removes one batch of rows of a DELETING file system, and finally its own record. Its replicas are destroyed

@@ -44,12 +44,14 @@ Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   copyset.set_state(proto::COPYSET_PLANNED);
   copyset.set_fs_id(fs);
   copyset.set_uuid(NewUuid(context));
-  if (const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs))) copyset.set_fs_uuid(info->uuid());
+  const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs));
+  if (info != nullptr) copyset.set_fs_uuid(info->uuid());
   // All copysets need the same hash seed, because one transaction can write dentries in several partitions.
   const auto* root = txn.state().Find<proto::Partition>(PartitionKey(fs, 0));
   const auto* first =
       root == nullptr ? nullptr : txn.state().Find<proto::Copyset>(CopysetKey(root->copyset_id()));
   copyset.set_hash_seed(first != nullptr ? first->hash_seed() : context.random());
+  if (info != nullptr && info->has_origin()) copyset.set_hash_seed(info->origin().hash_seed());
   for (uint32_t id : place.metaservers) {
     auto* peer = copyset.add_peer();
     // The first replica on a metaserver has generation 0, so its id is the metaserver's (copyset.proto).
@@ -59,6 +61,25 @@ Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   const uint32_t id = copyset.copyset_id();
   txn.Put(std::move(copyset));
   return id;
+}
+
+// Moves the partitions of a copyset to a new, empty one, and applies `edit` to each.
+Status ReplaceCopyset(StateTxn& txn, OpContext& context, const proto::Copyset& row,
+                      const std::function<void(proto::Partition*)>& edit) {
+  proto::Copyset old;
+  old.CopyFrom(row);  // The transaction invalidates `row`.
+  ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, old.fs_id()));
+  std::vector<proto::Partition> partitions;
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(old.fs_id()), [&](const proto::Partition& p) {
+    if (p.copyset_id() == old.copyset_id()) partitions.push_back(p);
+  });
+  for (proto::Partition& partition : partitions) {
+    partition.set_copyset_id(copyset);
+    edit(&partition);
+    txn.Put(std::move(partition));
+  }
+  DeleteCopyset(txn, old);
+  return {};
 }
 
 }  // namespace
@@ -74,21 +95,21 @@ proto::Partition PartitionRow(uint32_t fs, uint32_t id) {
 
 Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t wanted,
                         const std::function<void(const proto::Partition&)>& on_created) {
-  if (wanted > kMaxPartitionsPerTxn)
-    return {Code::kInvalid,
-            fmt::format("at most {} partitions can be created at once", kMaxPartitionsPerTxn)};
   uint32_t have = 0;
   txn.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
     have += p.state() == proto::PARTITION_READ_WRITE;
   });
-  if (have < wanted) RETURN_IF_ERROR(CheckNoConfinedTokens(txn.state(), fs));
+  if (wanted > have + kMaxPartitionsPerTxn)
+    return {Code::kInvalid,
+            fmt::format("at most {} partitions can be created at once", kMaxPartitionsPerTxn)};
+  const size_t max_open = std::max<size_t>(kInitialPartitions, txn.state().All<proto::Metaserver>().size());
   for (; have < wanted; ++have) {
     const auto id = static_cast<uint32_t>(txn.NextIds(PartitionIds(fs)) - 1);  // Partition 0 holds the root.
     if (id >= kEndOfPartitionIds)
       return {Code::kNoSpace, fmt::format("file system {} has used up all partition ids", fs)};
     proto::Partition partition = PartitionRow(fs, id);
-    // Create up to kInitialPartitions open copysets, and then share them until they are full.
-    if (const auto open = OpenCopysets(txn.state(), fs); open.size() >= kInitialPartitions) {
+    // More open copysets than metaservers would add no capacity, so further partitions share them.
+    if (const auto open = OpenCopysets(txn.state(), fs); open.size() >= max_open) {
       partition.set_copyset_id(
           std::ranges::min_element(open, {}, [](const auto& c) { return c.second; })->first);
     } else {
@@ -114,21 +135,14 @@ std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<u
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset) {
   const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs));
   if (info == nullptr || info->state() != proto::FS_INITED) return {};
-  uint32_t in_use = 0, open = 0;
+  uint32_t open = 0;
   std::vector<uint32_t> full;
   txn.state().ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
-    in_use += p.formatted();
     open += p.state() == proto::PARTITION_READ_WRITE;
     if (p.copyset_id() == copyset) full.push_back(p.partition_id());
   });
-  if (in_use < 2)
-    return {Code::kNotSupported,
-            fmt::format("a single-partition file system does not grow automatically; run "
-                        "'curvefs fs update {} --partitions 3' to spread it over more metaservers",
-                        info->fs_name())};
   for (const uint32_t id : full) RETURN_IF_ERROR(MarkPartitionFull(txn, fs, id));
-  return EnsurePartitions(txn, context, fs, std::min(open, kMaxPartitionsPerTxn),
-                          [](const proto::Partition&) {});
+  return EnsurePartitions(txn, context, fs, open, [](const proto::Partition&) {});
 }
 
 std::vector<uint32_t> CopysetsToReplan(const State& state, const OpContext& context) {
@@ -147,18 +161,31 @@ Status ReplanCopyset(StateTxn& txn, OpContext& context, uint32_t id) {
   const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
   if (found == nullptr || found->state() != proto::COPYSET_PLANNED)
     return {};  // It has been created in the meantime.
-  const proto::Copyset old = *found;
-  ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, old.fs_id()));
-  std::vector<proto::Partition> partitions;
-  txn.state().ForEach<proto::Partition>(PartitionPrefix(old.fs_id()), [&](const proto::Partition& p) {
-    if (p.copyset_id() == id) partitions.push_back(p);
-  });
-  for (proto::Partition& partition : partitions) {
-    partition.set_copyset_id(copyset);
-    txn.Put(std::move(partition));
+  return ReplaceCopyset(txn, context, *found, [](proto::Partition*) {});
+}
+
+Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCopysetRequest& request,
+                      proto::AbandonCopysetResponse*) {
+  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(request.copyset_id()));
+  if (found == nullptr)
+    return {Code::kNotFound, fmt::format("copyset {} does not exist", request.copyset_id())};
+  const auto* root = txn.state().Find<proto::Partition>(PartitionKey(found->fs_id(), 0));
+  if (root == nullptr || root->copyset_id() == request.copyset_id()) {
+    return {Code::kNotSupported,
+            fmt::format(
+                "copyset {} holds the root directory and cannot be abandoned; restore one of its replicas",
+                request.copyset_id())};
   }
-  DeleteCopyset(txn, old);
-  return {};
+  size_t mounts = 0;
+  txn.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
+  if (mounts > 0)
+    return {Code::kBusy,
+            "the file system is mounted; unmount it everywhere first ('curvefs fs info' lists the mounts)"};
+  // Other partitions still refer to the lost inodes, so their ids must not be allocated again.
+  return ReplaceCopyset(txn, context, *found, [](proto::Partition* partition) {
+    partition->set_state(proto::PARTITION_READ_ONLY);
+    partition->set_formatted(false);
+  });
 }
 
 void DeleteCopyset(StateTxn& txn, const proto::Copyset& copyset) {
@@ -205,6 +232,24 @@ Status ListPartition(const State& state, const proto::ListPartitionRequest& requ
     }
   }
   return {};
+}
+
+void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes) {
+  std::map<uint32_t, proto::CopysetRoutes::Copyset> copysets;
+  state.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& partition) {
+    if (partition.formatted()) copysets[partition.copyset_id()].add_partition_id(partition.partition_id());
+  });
+  if (copysets.size() < 2) return;
+  for (auto& [id, route] : copysets) {
+    const auto* found = state.Find<proto::Copyset>(CopysetKey(id));
+    if (found == nullptr) continue;
+    proto::Copyset copyset = *found;
+    FillAddresses(state, &copyset);
+    route.set_copyset_id(id);
+    route.set_fs_uuid(copyset.fs_uuid());
+    for (const proto::CopysetPeer& peer : copyset.peer()) route.add_address(peer.address());
+    *routes->add_copyset() = std::move(route);
+  }
 }
 
 Status ListCopyset(const State& state, proto::ListCopysetResponse* response) {

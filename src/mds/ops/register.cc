@@ -13,10 +13,11 @@ Result<std::string> ClusterUuid(StateTxn& txn, OpContext& context, const std::st
   const auto* cluster = txn.state().Find<proto::ClusterInfo>(kClusterKey);
   std::string uuid = cluster == nullptr ? "" : cluster->uuid();
   if (!claimed_uuid.empty() && claimed_uuid != uuid) {
-    return Fail(Code::kNotPermitted,
-                fmt::format("the metaserver belongs to cluster {}, but this MDS serves {}; check --mds, "
-                            "or start the metaserver with an empty directory",
-                            claimed_uuid, uuid.empty() ? "a new cluster" : "cluster " + uuid));
+    return Fail(
+        Code::kNotPermitted,
+        fmt::format("the metaserver belongs to cluster {}, but this MDS serves {}; check --mds. If etcd has "
+                    "lost its data, do not erase the metaserver's directory, and run 'curvefs restore-mds'",
+                    claimed_uuid, uuid.empty() ? "a new cluster" : "cluster " + uuid));
   }
   if (uuid.empty()) {
     uuid = NewUuid(context);
@@ -46,15 +47,18 @@ Result<uint32_t> ServerFor(StateTxn& txn, const proto::RegisterMetaserverRequest
   return server_response.server().server_id();
 }
 
-// If a new metaserver registers at the address of a silent one, for example after a disk was replaced, clears
-// the old one's address. Its replicas are then replaced like those of any offline metaserver.
-void ReleaseSilentAddress(StateTxn& txn, const OpContext& context,
-                          const proto::RegisterMetaserverRequest& request) {
+// Takes the address of a registering metaserver from one that is silent or no longer listens there. If the
+// former is a new installation on the same machine, the latter's replicas are lost and are rebuilt at once.
+void ReleaseAddress(StateTxn& txn, const OpContext& context,
+                    const proto::RegisterMetaserverRequest& request) {
+  const auto* self = txn.state().Find<proto::Metaserver>(MetaserverKey(request.known_id()));
+  const bool is_new = self != nullptr && self->uuid() == request.uuid() && self->address().empty();
   for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {
-    if (row.address() != request.address() || row.uuid() == request.uuid() ||
-        !context.silent.contains(row.metaserver_id()))
+    if (row.address().empty() || row.address() != request.address() || row.uuid() == request.uuid() ||
+        (!request.verify_address() && !context.silent.contains(row.metaserver_id())))
       continue;
     proto::Metaserver moved = row;
+    moved.set_replaced(is_new && self->server_id() == row.server_id());
     moved.clear_address();
     moved.clear_grpc_address();
     return txn.Put(std::move(moved));  // Addresses are unique.
@@ -77,7 +81,7 @@ Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetas
   if (request.token().size() < kMinToken || request.token().size() > kMaxText)
     return {Code::kInvalid, "a metaserver's registration token must have 16 to 4096 bytes"};
   ASSIGN_OR_RETURN(const std::string cluster, ClusterUuid(txn, context, request.cluster_uuid()));
-  ReleaseSilentAddress(txn, context, request);
+  ReleaseAddress(txn, context, request);
   proto::RegisterMetaserverRequest on_server = request;
   // The first registration fixes the server, even if the host name changes later.
   for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {

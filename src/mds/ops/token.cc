@@ -48,6 +48,8 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     return {Code::kInvalid, "the token hash must be a SHA-256 digest"};
   if (request.comment().size() > kMaxComment)
     return {Code::kInvalid, "a token's comment must have at most 255 bytes"};
+  if (request.comment() == kServiceTokenComment)
+    return {Code::kInvalid, "this comment is reserved; choose another"};
   RETURN_IF_ERROR(CheckSubdir(request.subdir()));
   RETURN_IF_ERROR(CheckComplete(*fs));
   const uint32_t id = fs->fs_id();
@@ -60,11 +62,6 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     return {};
   }
   const bool confined = !request.subdir().empty() && !request.trust_client();
-  if (confined && txn.state().Find<proto::Partition>(PartitionKey(id, 1)) != nullptr)
-    return {Code::kNotSupported,
-            fmt::format("file system '{}' has several partitions, so metaservers cannot confine a token to a "
-                        "directory; use a separate file system, or add --trust-client",
-                        request.fs_name())};
   size_t tokens = 0, mounts = 0;
   txn.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const auto&) { ++tokens; });
   if (tokens >= kMaxTokens)
@@ -103,6 +100,7 @@ Status ListFsTokens(const State& state, const proto::ListFsTokensRequest& reques
                     proto::ListFsTokensResponse* response) {
   ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(state, request.fs_name()));
   state.ForEach<proto::FsToken>(TokenPrefix(fs->fs_id()), [&](const proto::FsToken& t) {
+    if (t.comment() == kServiceTokenComment) return;
     auto* out = response->add_token();
     *out = t;
     out->clear_hash();
@@ -178,16 +176,6 @@ Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto:
   const auto valid = CheckToken(state, fs, text, now_s);
   if (valid && !(*valid)->read_only() && (*valid)->subdir().empty()) return {};
   return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was created with another token"};
-}
-
-Status CheckNoConfinedTokens(const State& state, uint32_t fs) {
-  const proto::FsToken* token = FindToken(state, fs, [](const auto& t) { return t.confined(); });
-  if (token == nullptr) return {};
-  return {Code::kNotSupported,
-          fmt::format(
-              "token {} is confined to {}, which requires a single partition; revoke it and create a new one "
-              "with --trust-client",
-              token->token_id(), token->subdir())};
 }
 
 }  // namespace curvefs::mds

@@ -66,6 +66,23 @@ class TokenTest : public testing::Test {
     }
     return Mutate([&](StateTxn& txn) { return SetS3Keys(txn, context_, request, nullptr); });
   }
+  // The claimant's token is its number as text.
+  Code Claim(uint64_t claimant, const std::string& worker, const std::string& obstacle = "") {
+    proto::ClaimMaintenanceRequest request;
+    request.set_fs_id(7);
+    request.set_claimant(claimant);
+    request.mutable_status()->set_worker(worker);
+    request.mutable_status()->set_obstacle(obstacle);
+    request.set_token_hash(net::TokenHash(std::to_string(claimant)));
+    proto::ClaimMaintenanceResponse response;
+    return Mutate([&](StateTxn& txn) { return ClaimMaintenance(txn, context_, request, &response); }).code();
+  }
+  std::string Worker() {
+    proto::FsInfo fs;
+    fs.set_fs_id(7);
+    FillMaintenance(context_, &fs);
+    return fs.maintenance().worker();
+  }
   proto::AccessRules Rules() {
     proto::AccessRules rules;
     FillAccess(state_, &rules);
@@ -76,6 +93,35 @@ class TokenTest : public testing::Test {
   OpContext context_;
   int64_t now_ = 1'000;
 };
+
+TEST_F(TokenTest, MaintenanceClaimIsExclusiveUntilItEndsOrExpires) {
+  EXPECT_EQ(Claim(1, "one", "checking"), Code::kOk);
+  EXPECT_EQ(Worker(), "") << "mounts continue during a tentative claim";
+  EXPECT_EQ(Claim(2, "two"), Code::kBusy);
+  EXPECT_EQ(Claim(1, "one"), Code::kOk);
+  EXPECT_EQ(Claim(2, "", "unreachable"), Code::kBusy);
+  EXPECT_EQ(Worker(), "one");
+  now_ += 16;
+  EXPECT_EQ(Worker(), "");
+  EXPECT_EQ(Claim(2, "two"), Code::kOk);
+  EXPECT_EQ(Claim(2, "", "unreachable"), Code::kOk);
+  EXPECT_EQ(Claim(1, "one"), Code::kOk);
+}
+
+TEST_F(TokenTest, NewMaintenanceClaimRevokesTokenOfPreviousOne) {
+  ASSERT_TRUE(Make("user").has_value());
+  ASSERT_EQ(Claim(1, "one"), Code::kOk);
+  EXPECT_TRUE(Mount("/a", "1").has_value());
+  now_ += 16;
+  ASSERT_EQ(Claim(2, "two"), Code::kOk);
+  EXPECT_FALSE(Mount("/b", "1").has_value());
+  EXPECT_TRUE(Mount("/c", "2").has_value());
+  proto::ListFsTokensRequest request;
+  request.set_fs_name("home");
+  proto::ListFsTokensResponse listed;
+  ASSERT_TRUE(ListFsTokens(state_, request, &listed).ok());
+  EXPECT_EQ(listed.token_size(), 1);
+}
 
 // Session ids are public, so they must not authorize anything.
 TEST_F(TokenTest, RequiresMatchingTokenToActForAMount) {
@@ -258,7 +304,7 @@ TEST(MasterKey, RejectsDamagedSecretAndWrongOwner) {
   }
 }
 
-TEST_F(TokenTest, ConfinedTokenRequiresSinglePartition) {
+TEST_F(TokenTest, TokenIsConfinedUnlessTheClientIsTrusted) {
   proto::CreateFsTokenRequest request;
   request.set_fs_name("home");
   request.set_hash(net::TokenHash("part"));
@@ -270,17 +316,9 @@ TEST_F(TokenTest, ConfinedTokenRequiresSinglePartition) {
   ASSERT_EQ(make(), Code::kOk);
   EXPECT_EQ(Rules().fs(0).token(0).subdir(), "/a");
   EXPECT_TRUE(Mount("/m", "part").value().confined());
-  EXPECT_EQ(
-      Mutate([&](StateTxn& txn) { return EnsurePartitions(txn, context_, 7, 2, [](const auto&) {}); }).code(),
-      Code::kNotSupported);
 
   ASSERT_TRUE(Revoke(created.token().token_id()).ok());
   request.set_hash(net::TokenHash("another part"));
-  proto::Partition second;
-  second.set_fs_id(7);
-  second.set_partition_id(1);
-  ASSERT_TRUE(Mutate([&](StateTxn& txn) { return txn.Put(second), Status(); }).ok());
-  EXPECT_EQ(make(), Code::kNotSupported);
   request.set_trust_client(true);
   ASSERT_EQ(make(), Code::kOk);
   EXPECT_EQ(Rules().fs(0).token(0).subdir(), "");

@@ -149,6 +149,7 @@ Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest&
   metaserver.set_uuid(request.uuid());
   metaserver.set_server_id(request.server_id());
   metaserver.set_address(request.address());
+  metaserver.clear_replaced();
   metaserver.set_grpc_address(request.grpc_address());
   txn.Put(metaserver);
   return {};

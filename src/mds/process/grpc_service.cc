@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "mds/log_positions.h"
+#include "mds/process/audit.h"
 #include "net/grpc/credentials.h"
 #include "net/grpc/port.h"
 #include "proto/heartbeat.pb.h"
@@ -30,10 +31,11 @@ using Done = std::function<void(Status)>;
 
 // Returns true for the methods that any client may call. The others are for administrators and metaservers.
 bool IsPublicMethod(const std::string& method) {
-  static const std::set<std::string> methods{"MountFs",         "UmountFs",      "RefreshSession",
-                                             "GetFsInfo",       "ListFsInfo",    "SetWritebackCaches",
-                                             "ListTopology",    "ListPartition", "AllocateS3Chunk",
-                                             "ListMetaservers", "ListCopyset",   "GetOperators"};
+  static const std::set<std::string> methods{"MountFs",         "UmountFs",        "RefreshSession",
+                                             "GetFsInfo",       "ListFsInfo",      "SetWritebackCaches",
+                                             "ListTopology",    "ListPartition",   "AllocateS3Chunk",
+                                             "ListMetaservers", "ListCopyset",     "GetOperators",
+                                             "GetMdsReport",    "ListMountReports"};
   return methods.contains(method);
 }
 
@@ -44,24 +46,46 @@ void Finish(net::LimitedCall* call, const Status& status, Response* response) {
   call->Finish(grpc::Status::OK);
 }
 
+// Runs a mutation, and records it in the event log in the same transaction.
+template <typename Request, typename Operation>
+void MutateAndRecord(Mds& mds, const net::Caller& caller, const Request& request, const Operation& operation,
+                     Done done) {
+  const auto recorded = [&](StateTxn& txn, OpContext& context) -> Status {
+    const Audit audit = DescribeRequest(txn.state(), request);
+    RETURN_IF_ERROR(operation(txn, context));
+    if (!audit || txn.size() == 0) return {};
+    proto::Event event;
+    event.set_time_ns(Clock::System().Wall().ns);
+    event.set_kind(audit->kind);
+    event.set_text(audit->text);
+    event.set_actor(caller.description);
+    AppendEvent(txn, std::move(event));
+    return {};
+  };
+  mds.Mutate(recorded, std::move(done));
+}
+
 class GrpcServiceImpl final : public GrpcService {
  public:
-  explicit GrpcServiceImpl(Loop& loop)
+  GrpcServiceImpl(Loop& loop, Reporter reporter)
       : loop_(loop),
+        reporter_(std::move(reporter)),
         mds_service_(*this),
         topology_service_(*this),
         heartbeat_service_(*this),
-        schedule_service_(*this) {
+        schedule_service_(*this),
+        monitor_service_(*this) {
     mds_service_.RegisterMethods();
     topology_service_.RegisterMethods();
     heartbeat_service_.RegisterMethods();
     schedule_service_.RegisterMethods();
+    monitor_service_.RegisterMethods();
   }
 
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
     ASSIGN_OR_RETURN(port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxReplyBytes, kShutdownTimeout},
                                                 {&mds_service_, &topology_service_, &heartbeat_service_,
-                                                 &schedule_service_}));
+                                                 &schedule_service_, &monitor_service_}));
     SetServing(false);
     return {};
   }
@@ -72,6 +96,7 @@ class GrpcServiceImpl final : public GrpcService {
     port_->health().SetServingStatus("curvefs.proto.TopologyService", leads);
     port_->health().SetServingStatus("curvefs.proto.HeartbeatService", leads);
     port_->health().SetServingStatus("curvefs.proto.ScheduleService", leads);
+    port_->health().SetServingStatus("curvefs.proto.MonitorService", leads);
   }
   void SetShuttingDown() override { port_->health().SetServingStatus(false); }
   uint64_t requests() const override { return requests_; }
@@ -84,10 +109,12 @@ class GrpcServiceImpl final : public GrpcService {
         : owner_(owner), name_("/curvefs.proto." + std::move(name) + "/") {}
 
    protected:
-    // Registers a method. `work(mds, request, response, done)` runs on the loop.
+    // Registers a method. `work(mds, caller, request, response, done)` runs on the loop.
     template <typename Request, typename Response>
-    void Add(const std::string& method,
-             std::function<void(Mds&, const Request&, const std::shared_ptr<Response>&, Done)> work) {
+    void Add(
+        const std::string& method,
+        std::function<void(Mds&, const net::Caller&, const Request&, const std::shared_ptr<Response>&, Done)>
+            work) {
       names_.push_back(name_ + method);
       AddMethod(new grpc::internal::RpcServiceMethod(names_.back().c_str(),
                                                      grpc::internal::RpcMethod::NORMAL_RPC, nullptr));
@@ -103,7 +130,8 @@ class GrpcServiceImpl final : public GrpcService {
                 if (admitted.ok()) {
                   // Unknown fields from a client must not be stored in a row and passed on to others.
                   if (is_public) const_cast<Request*>(request)->DiscardUnknownFields();
-                  owner->template Handle<Request, Response>(*request, response, work, call, is_public);
+                  owner->template Handle<Request, Response>(*request, response, work, call, is_public,
+                                                            net::CallerOf(*context));
                 } else {
                   // Free the request now. It is not counted against any limit while the reply is pending.
                   Request().Swap(const_cast<Request*>(request));
@@ -115,16 +143,19 @@ class GrpcServiceImpl final : public GrpcService {
     template <typename Request, typename Response>
     void Mutate(const std::string& method,
                 Status (*operation)(StateTxn&, OpContext&, const Request&, Response*)) {
-      Add<Request, Response>(method, [operation](Mds& mds, const Request& request,
+      Add<Request, Response>(method, [operation](Mds& mds, const net::Caller& caller, const Request& request,
                                                  const std::shared_ptr<Response>& response, Done done) {
-        mds.Mutate([&](StateTxn& txn,
-                       OpContext& context) { return operation(txn, context, request, response.get()); },
-                   std::move(done));
+        MutateAndRecord(
+            mds, caller, request,
+            [&](StateTxn& txn, OpContext& context) {
+              return operation(txn, context, request, response.get());
+            },
+            std::move(done));
       });
     }
     template <typename Request, typename Response>
     void Read(const std::string& method, Status (*operation)(const State&, const Request&, Response*)) {
-      Add<Request, Response>(method, [operation](Mds& mds, const Request& request,
+      Add<Request, Response>(method, [operation](Mds& mds, const net::Caller&, const Request& request,
                                                  const std::shared_ptr<Response>& response, Done done) {
         mds.Read([&](const State& s) { return operation(s, request, response.get()); }, std::move(done));
       });
@@ -134,15 +165,16 @@ class GrpcServiceImpl final : public GrpcService {
     void Dispatch(const std::string& method,
                   std::function<Status(HeartbeatHandler&, const Request&, Response*)> f) {
       Add<Request, Response>(
-          method, [f = std::move(f)](Mds& mds, const Request& request,
+          method, [f = std::move(f)](Mds& mds, const net::Caller&, const Request& request,
                                      const std::shared_ptr<Response>& response, Done done) {
             mds.Dispatch([&](HeartbeatHandler& handler) { return f(handler, request, response.get()); },
                          std::move(done));
           });
     }
 
-   private:
     GrpcServiceImpl& owner_;
+
+   private:
     const std::string name_;
     std::list<std::string> names_;
   };
@@ -167,10 +199,15 @@ class GrpcServiceImpl final : public GrpcService {
     explicit ScheduleService(GrpcServiceImpl& owner) : Service(owner, "ScheduleService") {}
     void RegisterMethods();
   };
+  class MonitorService final : public Service {
+   public:
+    explicit MonitorService(GrpcServiceImpl& owner) : Service(owner, "MonitorService") {}
+    void RegisterMethods();
+  };
 
   template <typename Request, typename Response, typename Work>
   void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call,
-              bool is_public) {
+              bool is_public, net::Caller caller) {
     ++requests_;
     if (++open_ > kMaxOpen) {
       --open_;
@@ -178,28 +215,30 @@ class GrpcServiceImpl final : public GrpcService {
                     response);
     }
     // gRPC keeps the request and the response alive until the call is finished.
-    loop_.Post([this, &request, response, work, call, is_public, peer = call->peer()] {
-      auto reply = std::make_shared<Response>();
-      auto share = std::make_shared<net::HostLimit::Share>();
-      Done done = [this, reply, share, response, call](Status status) {
-        share->reset();
-        if (status.ok()) status = call->ReserveReply(reply->ByteSizeLong());
-        if (status.ok()) *response = std::move(*reply);
-        if (status.code() == Code::kNotLeader && mds_ != nullptr)
-          response->mutable_header()->mutable_leader()->set_address(mds_->leader());
-        --open_;
-        Finish(call, status, response);
-      };
-      if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is starting or shutting down"});
-      if (is_public && !pending_replies_.TryAcquire(peer, 1))
-        return done(
-            {Code::kUnavailable, "the MDS has too many pending replies to this client machine; try again"});
-      work(*mds_, request, reply, std::move(done));
-      if (is_public) *share = pending_replies_.Overdraw(peer, reply->ByteSizeLong());
-    });
+    loop_.Post(
+        [this, &request, response, work, call, is_public, peer = call->peer(), caller = std::move(caller)] {
+          auto reply = std::make_shared<Response>();
+          auto share = std::make_shared<net::HostLimit::Share>();
+          Done done = [this, reply, share, response, call](Status status) {
+            share->reset();
+            if (status.ok()) status = call->ReserveReply(reply->ByteSizeLong());
+            if (status.ok()) *response = std::move(*reply);
+            if (status.code() == Code::kNotLeader && mds_ != nullptr)
+              response->mutable_header()->mutable_leader()->set_address(mds_->leader());
+            --open_;
+            Finish(call, status, response);
+          };
+          if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is starting or shutting down"});
+          if (is_public && !pending_replies_.TryAcquire(peer, 1))
+            return done({Code::kUnavailable,
+                         "the MDS has too many pending replies to this client machine; try again"});
+          work(*mds_, caller, request, reply, std::move(done));
+          if (is_public) *share = pending_replies_.Overdraw(peer, reply->ByteSizeLong());
+        });
   }
 
   Loop& loop_;
+  const Reporter reporter_;
   Mds* mds_ = nullptr;  // Accessed only on the loop.
   std::atomic<int> open_{0};
   const net::CallLimits limits_;
@@ -209,6 +248,7 @@ class GrpcServiceImpl final : public GrpcService {
   TopologyService topology_service_;
   HeartbeatService heartbeat_service_;
   ScheduleService schedule_service_;
+  MonitorService monitor_service_;
   std::unique_ptr<net::GrpcPort> port_;
 };
 
@@ -220,13 +260,34 @@ void GrpcServiceImpl::MdsService::RegisterMethods() {
       "UmountFs", [](StateTxn& txn, OpContext& context, const proto::UmountFsRequest& q,
                      proto::UmountFsResponse*) { return UmountFs(txn, context, q); });
   Add<proto::RefreshSessionRequest, proto::RefreshSessionResponse>(
-      "RefreshSession", [](Mds& mds, const proto::RefreshSessionRequest& q, const auto&, Done done) {
-        mds.RefreshSession(q.fs_id(), q.session_id(), q.token(), std::move(done));
+      "RefreshSession",
+      [](Mds& mds, const net::Caller& caller, const proto::RefreshSessionRequest& q, const auto&, Done done) {
+        mds.RefreshSession(q.fs_id(), q.session_id(), q.token(),
+                           [&mds, &q, address = caller.address, done = std::move(done)](Status s) {
+                             if (s.ok() && q.has_report())
+                               mds.RecordMountReport(q.fs_id(), q.session_id(), q.report(), address);
+                             done(std::move(s));
+                           });
       });
-  Read<proto::GetFsInfoRequest, proto::GetFsInfoResponse>("GetFsInfo", &GetFsInfo);
-  Read<proto::ListFsInfoRequest, proto::ListFsInfoResponse>(
-      "ListFsInfo", [](const State& s, const proto::ListFsInfoRequest&, proto::ListFsInfoResponse* r) {
-        return ListFsInfo(s, r);
+  Add<proto::GetFsInfoRequest, proto::GetFsInfoResponse>(
+      "GetFsInfo",
+      [](Mds& mds, const net::Caller&, const proto::GetFsInfoRequest& q, const auto& r, Done done) {
+        const auto get = [&](const State& s) -> Status {
+          RETURN_IF_ERROR(GetFsInfo(s, q, r.get()));
+          FillMaintenance(mds.context(), r->mutable_fs());
+          return {};
+        };
+        mds.Read(get, std::move(done));
+      });
+  Add<proto::ListFsInfoRequest, proto::ListFsInfoResponse>(
+      "ListFsInfo",
+      [](Mds& mds, const net::Caller&, const proto::ListFsInfoRequest&, const auto& r, Done done) {
+        const auto list = [&](const State& s) -> Status {
+          RETURN_IF_ERROR(ListFsInfo(s, r.get()));
+          for (proto::FsInfo& fs : *r->mutable_fs()) FillMaintenance(mds.context(), &fs);
+          return {};
+        };
+        mds.Read(list, std::move(done));
       });
   Mutate<proto::UpdateFsInfoRequest, proto::UpdateFsInfoResponse>(
       "UpdateFsInfo", [](StateTxn& txn, OpContext&, const proto::UpdateFsInfoRequest& q,
@@ -247,6 +308,8 @@ void GrpcServiceImpl::MdsService::RegisterMethods() {
       "RevokeFsToken", [](StateTxn& txn, OpContext&, const proto::RevokeFsTokenRequest& q,
                           proto::RevokeFsTokenResponse*) { return RevokeFsToken(txn, q); });
   Mutate<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
+  Mutate<proto::ClaimMaintenanceRequest, proto::ClaimMaintenanceResponse>("ClaimMaintenance",
+                                                                          &ClaimMaintenance);
 }
 
 // In the order of topology.proto.
@@ -276,7 +339,19 @@ void GrpcServiceImpl::TopologyService::RegisterMethods() {
       "DeleteServer", [](StateTxn& txn, OpContext&, const DeleteServerRequest& q, DeleteServerResponse*) {
         return DeleteServer(txn, q);
       });
-  Mutate<RegisterMetaserverRequest, RegisterMetaserverResponse>("RegisterMetaserver", &JoinCluster);
+  Add<RegisterMetaserverRequest, RegisterMetaserverResponse>(
+      "RegisterMetaserver", [&owner = owner_](Mds& mds, const net::Caller& caller,
+                                              const RegisterMetaserverRequest& q, const auto& r, Done done) {
+        mds.VerifyAddress(
+            q, caller.address, [&owner, caller, &q, r, done = std::move(done)](const Status& verified) {
+              if (!verified.ok()) return done(verified);
+              if (owner.mds_ == nullptr) return done({Code::kUnavailable, "this MDS is shutting down"});
+              MutateAndRecord(
+                  *owner.mds_, caller, q,
+                  [&](StateTxn& txn, OpContext& context) { return JoinCluster(txn, context, q, r.get()); },
+                  done);
+            });
+      });
   Mutate<RetireMetaserverRequest, RetireMetaserverResponse>(
       "RetireMetaserver", [](StateTxn& txn, OpContext&, const RetireMetaserverRequest& q,
                              RetireMetaserverResponse*) { return RetireMetaserver(txn, q); });
@@ -286,6 +361,7 @@ void GrpcServiceImpl::TopologyService::RegisterMethods() {
   Read<ListTopologyRequest, ListTopologyResponse>(
       "ListTopology",
       [](const State& s, const ListTopologyRequest&, ListTopologyResponse* r) { return ListTopology(s, r); });
+  Mutate<AbandonCopysetRequest, AbandonCopysetResponse>("AbandonCopyset", &AbandonCopyset);
   Mutate<CreatePartitionRequest, CreatePartitionResponse>("CreatePartition", &CreatePartition);
   Read<ListPartitionRequest, ListPartitionResponse>("ListPartition", &ListPartition);
   Read<ListCopysetRequest, ListCopysetResponse>(
@@ -298,6 +374,9 @@ void GrpcServiceImpl::HeartbeatService::RegisterMethods() {
   Dispatch<proto::HeartbeatRequest, proto::HeartbeatResponse>(
       "Heartbeat", [](HeartbeatHandler& handler, const proto::HeartbeatRequest& q,
                       proto::HeartbeatResponse* r) { return handler.Heartbeat(q, r); });
+  Add<proto::RestoreMdsStateRequest, proto::RestoreMdsStateResponse>(
+      "RestoreMdsState", [](Mds& mds, const net::Caller&, const proto::RestoreMdsStateRequest& request,
+                            const auto&, Done done) { mds.RestoreState(request, std::move(done)); });
   Mutate<proto::ReportLogPositionRequest, proto::ReportLogPositionResponse>(
       "ReportLogPosition", [](StateTxn& txn, OpContext&, const proto::ReportLogPositionRequest& q,
                               proto::ReportLogPositionResponse* r) { return ReportLogPosition(txn, q, r); });
@@ -319,11 +398,34 @@ void GrpcServiceImpl::ScheduleService::RegisterMethods() {
       });
 }
 
+// In the order of monitor.proto.
+void GrpcServiceImpl::MonitorService::RegisterMethods() {
+  Add<proto::GetMdsReportRequest, proto::GetMdsReportResponse>(
+      "GetMdsReport", [&owner = owner_](Mds&, const net::Caller&, const auto&, const auto& r, Done done) {
+        owner.reporter_(r.get(), [done = std::move(done)] { done({}); });
+      });
+  Add<proto::ListMountReportsRequest, proto::ListMountReportsResponse>(
+      "ListMountReports", [](Mds& mds, const net::Caller&, const auto&, const auto& r, Done done) {
+        mds.Read([&](const State&) { return mds.ListMountReports(r.get()), Status(); }, std::move(done));
+      });
+  Read<proto::ListEventsRequest, proto::ListEventsResponse>("ListEvents", &ListEvents);
+  Add<proto::EvictClientRequest, proto::EvictClientResponse>(
+      "EvictClient",
+      [](Mds& mds, const net::Caller& caller, const proto::EvictClientRequest& q, const auto&, Done done) {
+        MutateAndRecord(
+            mds, caller, q, [&](StateTxn& txn, OpContext& context) { return EvictClient(txn, context, q); },
+            std::move(done));
+        // The replies to these heartbeats wait until the eviction is durable.
+        mds.Dispatch([](HeartbeatHandler& handler) { return handler.RequestAllHeartbeats(), Status(); },
+                     [](const Status&) {});
+      });
+}
+
 }  // namespace
 
 Result<std::unique_ptr<GrpcService>> GrpcService::Listen(Loop& loop, const std::string& address,
-                                                         const net::TlsFiles& tls) {
-  auto owner = std::make_unique<GrpcServiceImpl>(loop);
+                                                         const net::TlsFiles& tls, Reporter reporter) {
+  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter));
   RETURN_IF_ERROR(owner->Listen(address, tls));
   return owner;
 }

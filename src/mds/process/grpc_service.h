@@ -19,11 +19,14 @@ class GrpcService {
   // The maximum number of requests in progress. Further requests fail with kUnavailable.
   static constexpr int kMaxOpen = 4096;
 
+  // Serves GetMdsReport on the loop, and then calls the function. The response is valid until then.
+  using Reporter = std::function<void(proto::GetMdsReportResponse*, std::function<void()>)>;
+
   // Listens on "HOST:PORT"; port 0 chooses a free port. Requests run on `loop`, and are rejected while no Mds
   // is attached. `tls` must have all three files, or none for plain text. Returns kUnavailable if the address
   // cannot be bound, and kInvalid for bad TLS files.
   static Result<std::unique_ptr<GrpcService>> Listen(Loop& loop, const std::string& address,
-                                                     const net::TlsFiles& tls = {});
+                                                     const net::TlsFiles& tls, Reporter reporter);
   // Completes the requests in progress. The loop must keep running until the destructor returns.
   virtual ~GrpcService() = default;
 

@@ -20,26 +20,36 @@ Result<std::unique_ptr<MdsServer>> MdsServer::Start(MdsServerOptions options) {
 }
 
 Status MdsServer::Open() {
+  for (const net::TlsFiles* files : {&options_.tls, &options_.etcd.tls}) {
+    const int64_t expires_s = net::CertificateExpiry(*files);
+    if (expires_s != 0 && (certificate_expires_s_ == 0 || expires_s < certificate_expires_s_))
+      certificate_expires_s_ = expires_s;
+  }
   ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(options_.listen));
-  ASSIGN_OR_RETURN(grpc_, GrpcService::Listen(loop_, listen.ToString(), options_.tls));
+  ASSIGN_OR_RETURN(grpc_, GrpcService::Listen(loop_, listen.ToString(), options_.tls,
+                                              std::bind_front(&MdsServer::Report, this)));
   address_ = options_.advertise;
   if (address_.empty()) address_ = net::Address{listen.host, static_cast<uint16_t>(grpc_->port())}.ToString();
   if (options_.metrics_port >= 0) {
-    ASSIGN_OR_RETURN(http_,
-                     net::HttpService::Start(
-                         options_.metrics_host, options_.metrics_port, [this] { return MetricsText(); },
-                         [] { return std::string("serving\n"); }, options_.metrics_tls));
+    const net::Address metrics{options_.metrics_host, static_cast<uint16_t>(options_.metrics_port)};
+    ASSIGN_OR_RETURN(http_, net::HttpService::StartMetrics({metrics, options_.metrics_tls},
+                                                           [this] { return MetricsText(); }));
   }
   MdsOptions mds = options_.mds;
   mds.election.name = address_;
   // Called only on the loop.
   mds.random = [random = std::make_shared<std::mt19937_64>(std::random_device()())] { return (*random)(); };
   mds.serves = [this](bool serves) { grpc_->SetServing(serves); };
+  mds.record_event = std::bind_front(&MdsServer::RecordEvent, this);
   RETURN_IF_ERROR(mds.election.Check());
   // The lease is renewed after a third of its time, which leaves time to try every etcd member.
   EtcdOptions etcd = options_.etcd;
   etcd.attempt = std::min(etcd.attempt, mds.election.lease_time / 6);
   ASSIGN_OR_RETURN(coordinator_, ConnectEtcd(loop_, std::move(etcd)));
+  for (const std::string& endpoint : options_.etcd.endpoints) {
+    ASSIGN_OR_RETURN(etcd_members_.emplace_back(),
+                     ConnectEtcd(loop_, {.endpoints = {endpoint}, .tls = options_.etcd.tls}));
+  }
   ASSIGN_OR_RETURN(metaservers_, ConnectMetaservers(loop_, options_.metaserver_timeout, options_.tls));
   OnLoop([&] {
     mds_ = std::make_unique<Mds>(loop_, *coordinator_, metaservers_.get(), std::move(mds));
@@ -47,6 +57,37 @@ Status MdsServer::Open() {
     mds_->Start();
   });
   return {};
+}
+
+void MdsServer::Report(proto::GetMdsReportResponse* response, std::function<void()> done) {
+  constexpr Duration kEtcdProbeTimeout = std::chrono::milliseconds(1500);
+  response->mutable_server()->mutable_settings()->insert(options_.settings.begin(), options_.settings.end());
+  response->mutable_server()->set_certificate_expires_s(certificate_expires_s_);
+  response->mutable_server()->set_wall_time_ns(Clock::System().Wall().ns);
+  const auto left = std::make_shared<size_t>(etcd_members_.size());
+  for (size_t i = 0; i < etcd_members_.size(); ++i) {
+    proto::GetMdsReportResponse::EtcdMember* member = response->add_etcd();
+    member->set_address(options_.etcd.endpoints[i]);
+    etcd_members_[i]->Get(options_.mds.prefix, kEtcdProbeTimeout,
+                          [member, left, done](const Result<std::optional<Entry>>& read) {
+                            if (!read) member->set_error(read.error().ToString());
+                            if (--*left == 0) done();
+                          });
+  }
+}
+
+// An event is lost if this MDS stops being the leader before it is committed.
+void MdsServer::RecordEvent(std::string_view kind, std::string text, bool warning) {
+  proto::Event event;
+  event.set_time_ns(Clock::System().Wall().ns);
+  event.set_kind(std::string(kind));
+  event.set_text(std::move(text));
+  event.set_warning(warning);
+  loop_.Post([this, event = std::move(event)] {
+    if (mds_ && mds_->serves())
+      mds_->Mutate([&](StateTxn& txn, OpContext&) { return AppendEvent(txn, event), Status(); },
+                   [](const Status&) {});
+  });
 }
 
 void MdsServer::OnLoop(const std::function<void()>& f) {
@@ -78,6 +119,7 @@ MdsServer::~MdsServer() {
   OnLoop([&] {
     metaservers_.reset();
     coordinator_.reset();
+    etcd_members_.clear();
   });
   loop_.Stop();
 }
@@ -87,6 +129,8 @@ std::string MdsServer::MetricsText() {
   bool serves = false;
   Revision epoch = 0;
   uint64_t file_systems = 0, mounts = 0, metaservers = 0, copysets = 0, partitions = 0;
+  std::vector<proto::FsInfo> infos;
+  proto::ListMountReportsResponse reports;
   OnLoop([&] {
     if (!mds_) return;
     counters = mds_->counters();
@@ -95,12 +139,14 @@ std::string MdsServer::MetricsText() {
     if (!serves) return;
     const State& state = mds_->state();
     file_systems = state.All<proto::FsInfo>().size();
+    for (const auto& [key, fs] : state.All<proto::FsInfo>()) infos.push_back(fs);
+    mds_->ListMountReports(&reports);
     mounts = state.All<proto::Mountpoint>().size();
     metaservers = state.All<proto::Metaserver>().size();
     copysets = state.All<proto::Copyset>().size();
     partitions = state.All<proto::Partition>().size();
   });
-  curvefs::MetricsText out;
+  MetricsPage out;
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(Clock::System().Steady() - started_);
   out.Add("curvefs_uptime_seconds", "gauge", "Time since the process started.",
           static_cast<uint64_t>(uptime.count()));
@@ -126,6 +172,15 @@ std::string MdsServer::MetricsText() {
   out.Add("curvefs_mds_metaservers", "gauge", "Number of metaservers; 0 on a standby.", metaservers);
   out.Add("curvefs_mds_copysets", "gauge", "Number of copysets; 0 on a standby.", copysets);
   out.Add("curvefs_mds_partitions", "gauge", "Number of partitions; 0 on a standby.", partitions);
+  out.Add("curvefs_mds_mounts_with_store_errors", "gauge", "Mounts that report an error of their data store.",
+          static_cast<uint64_t>(std::ranges::count_if(
+              reports.mount(), [](const auto& m) { return !m.report().store_error().empty(); })));
+  out.Add("curvefs_certificate_expiry_timestamp_seconds", "gauge",
+          "When the first TLS certificate expires; 0 without TLS.",
+          static_cast<uint64_t>(certificate_expires_s_));
+  out.Begin("curvefs_fs_capacity_bytes", "gauge", "The capacity of a file system; 0 means no limit.");
+  for (const proto::FsInfo& fs : infos)
+    out.Sample({{"fs_id", std::to_string(fs.fs_id())}, {"fs", fs.fs_name()}}, fs.capacity());
   return out.text();
 }
 

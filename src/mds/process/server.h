@@ -22,7 +22,8 @@ struct MdsServerOptions {
   net::TlsFiles metrics_tls;  // All three files, or none.
   EtcdOptions etcd;
   net::TlsFiles tls;  // For gRPC from clients and to metaservers. All three files, or none.
-  MdsOptions mds;     // The server sets election.name, random and serves.
+  MdsOptions mds;     // The server sets election.name, random, serves and record_event.
+  std::map<std::string, std::string> settings;             // See ServerReport.settings.
   Duration metaserver_timeout = std::chrono::seconds(10);  // The timeout of a command to a metaserver.
   Duration shutdown_timeout = std::chrono::seconds(5);     // At shutdown, for commits and for resigning.
 };
@@ -44,13 +45,18 @@ class MdsServer {
  private:
   explicit MdsServer(MdsServerOptions options);
   Status Open();
+  void Report(proto::GetMdsReportResponse* response, std::function<void()> done);
+  void RecordEvent(std::string_view kind, std::string text, bool warning);
   // Runs `f` on the loop and waits for it.
   void OnLoop(const std::function<void()>& f);
 
   MdsServerOptions options_;
   std::string address_;
   SteadyTime started_;
+  int64_t certificate_expires_s_ = 0;
   ThreadLoop loop_;
+  std::vector<std::unique_ptr<Coordinator>>
+      etcd_members_;                          // One per endpoint, for health checks on the loop.
   std::unique_ptr<Coordinator> coordinator_;  // This and the next two members are used only on the loop.
   std::unique_ptr<Metaservers> metaservers_;
   std::unique_ptr<Mds> mds_;

@@ -131,6 +131,7 @@ void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
   request.set_fs_name(plan.fs.fs_name());
   request.set_block_size(plan.fs.block_size());
   request.set_chunk_size(plan.fs.chunk_size());
+  request.set_original_fs_id(plan.fs.origin().fs_id());
   request.set_encrypted(!plan.fs.codes().encrypted_with().empty());
   for (const uint32_t partition : plan.partitions) request.add_partition_id(partition);
   if (std::ranges::find(plan.partitions, 0u) != plan.partitions.end()) {

@@ -3,7 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/format.h"
+#include "base/hash.h"
 #include "base/log.h"
+#include "mds/state/state_copy.h"
 
 namespace curvefs::mds {
 namespace {
@@ -87,6 +90,7 @@ void HeartbeatHandler::RecordMembers() {
 
 void HeartbeatHandler::RecordEvent(Notice notice) {
   Log(notice.warning ? LogLevel::kWarning : LogLevel::kInfo, notice.text);
+  if (!notice.kind.empty()) context_.record_event(notice.kind, notice.text, notice.warning);
   if (events_.size() == kMaxEvents) events_.pop_front();
   events_.push_back({loop_.clock().Steady(), std::move(notice)});
 }
@@ -101,11 +105,91 @@ void HeartbeatHandler::AddPartitions(uint32_t fs, std::string reason,
                                          : FormatLogLine("failed to add partitions",
                                                          {{"fs", fs}, {"reason", reason}, {"error", s}});
             if (logged_.size() > kMaxLoggedEvents) logged_.clear();
-            if (logged_.insert(text).second) RecordEvent({text, !s.ok()});
+            if (logged_.insert(text).second) RecordEvent({text, !s.ok(), "fs"});
           }));
 }
 
+// The first leader that this MDS sees for a copyset may have been elected long ago.
+void HeartbeatHandler::RecordElections(const proto::HeartbeatRequest& heartbeat) {
+  for (const proto::CopysetStatus& replica : heartbeat.copyset()) {
+    if (!replica.leads()) continue;
+    uint64_t& term = leader_terms_.try_emplace(replica.copyset_id(), replica.term()).first->second;
+    if (replica.term() <= term) continue;
+    term = replica.term();
+    context_.record_event(
+        "election",
+        FormatLogLine(
+            "a copyset has a new leader",
+            {{"copyset", replica.copyset_id()}, {"metaserver", heartbeat.metaserver_id()}, {"term", term}}),
+        false);
+  }
+}
+
+void HeartbeatHandler::DeleteReplacedMetaservers() {
+  std::vector<uint32_t> replaced;
+  for (const auto& [key, row] : state_.All<proto::Metaserver>()) {
+    if (row.replaced()) replaced.push_back(row.metaserver_id());
+  }
+  for (const uint32_t id : replaced) {
+    proto::DeleteMetaserverRequest request;
+    request.set_metaserver_id(id);
+    // This fails for as long as the metaserver is a member of a copyset.
+    mutate_([request](StateTxn& txn, OpContext& context) { return DeleteMetaserver(txn, context, request); },
+            IfAlive([this, id](const Status& s) {
+              if (s.ok())
+                RecordEvent({FormatLogLine("deleted a metaserver that was reinstalled", {{"metaserver", id}}),
+                             false, "metaserver"});
+            }));
+  }
+}
+
+void HeartbeatHandler::Grow(uint32_t fs, size_t metaservers) {
+  constexpr size_t kMaxMarksPerRound = 32;  // Bounds the size of the transaction.
+  std::vector<proto::Partition> partitions;
+  std::map<uint32_t, size_t> index_of;  // By copyset.
+  std::vector<OpenCopyset> copysets;
+  state_.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& p) {
+    if (p.state() != proto::PARTITION_READ_WRITE) return;
+    partitions.push_back(p);
+    if (!index_of.try_emplace(p.copyset_id(), copysets.size()).second) return;
+    copysets.push_back(tracker_.Measure(p.copyset_id(), loop_.clock().Steady()));
+    copysets.back().crowded = p.crowded();
+  });
+  if (partitions.empty() || !std::ranges::all_of(partitions, &proto::Partition::formatted)) return;
+  const GrowthPlan plan = PlanGrowth(copysets, metaservers, tracker_.options().copyset_records);
+  if (const size_t more = std::min<size_t>(plan.copysets - copysets.size(), kMaxPartitionsPerTxn); more > 0) {
+    return AddPartitions(
+        fs, fmt::format("the file system has outgrown {} copysets", copysets.size()),
+        [fs, wanted = static_cast<uint32_t>(partitions.size() + more)](StateTxn& txn, OpContext& context) {
+          return EnsurePartitions(txn, context, fs, wanted, [](const proto::Partition&) {});
+        });
+  }
+  std::erase_if(partitions,
+                [&](const auto& p) { return p.crowded() == plan.crowded[index_of.at(p.copyset_id())]; });
+  if (partitions.empty()) return;
+  partitions.resize(std::min(partitions.size(), kMaxMarksPerRound));
+  // The operation runs before mutate_ returns. After a failure, the next round tries again.
+  mutate_(
+      [&](StateTxn& txn, OpContext&) {
+        for (proto::Partition& partition : partitions) {
+          partition.set_crowded(!partition.crowded());
+          txn.Put(partition);
+        }
+        return Status();
+      },
+      [](const Status&) {});
+}
+
 void HeartbeatHandler::RunMaintenance() {
+  DeleteReplacedMetaservers();
+  const auto usable = static_cast<size_t>(std::ranges::count_if(view_.metaservers, [](const auto& entry) {
+    return entry.second.health == Health::kOnline && !entry.second.retired && !entry.second.full;
+  }));
+  std::vector<uint32_t> file_systems;
+  for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
+    if (fs.state() == proto::FS_INITED) file_systems.push_back(fs.fs_id());
+  }
+  for (const uint32_t fs : file_systems) Grow(fs, usable);
   for (const auto& [fs, id] : CopysetsToSeal(state_, tracker_.FullCopysets())) {
     AddPartitions(fs, fmt::format("copyset {} is full", id),
                   [fs, id](StateTxn& txn, OpContext& context) { return SealCopyset(txn, context, fs, id); });
@@ -147,7 +231,7 @@ void HeartbeatHandler::Round() {
   if (const Status reports = CheckReports(); !reports.ok()) {
     for (const uint32_t id : Unreported()) RequestHeartbeat(id);
     if (tracker_.GracePeriodOver(now) && logged_.insert(reports.message()).second)
-      RecordEvent({reports.message(), true});
+      RecordEvent({reports.message(), true, "metaserver"});
   }
   RecordMembers();
   tracker_.TrackNewMetaservers(state_, now);
@@ -165,11 +249,58 @@ void HeartbeatHandler::Round() {
   loop_.After(tracker_.options().interval, IfAlive([this] { Round(); }));
 }
 
+void HeartbeatHandler::OfferStateCopy(const proto::HeartbeatRequest& request,
+                                      proto::HeartbeatResponse* response) {
+  constexpr size_t kMaxCopyBytes = 3 << 20;  // gRPC rejects messages above 4 MiB.
+  if (const SteadyTime now = loop_.clock().Steady(); now >= state_copy_due_) {
+    const bool was_too_large = state_copy_.size() > kMaxCopyBytes;
+    const proto::MdsStateCopy copy = MakeStateCopy(state_);
+    if (const uint64_t rows = Xxh3(copy.SerializeAsString()); rows != std::exchange(state_rows_hash_, rows)) {
+      state_copy_ = EncodeStateCopy(copy, loop_.clock().Wall());
+      state_copy_hash_ = Xxh3(state_copy_);
+    }
+    state_copy_due_ = now + std::chrono::milliseconds(250);
+    if (!was_too_large && state_copy_.size() > kMaxCopyBytes)
+      LogWarning("the MDS state is too large for the metaservers' copies; back up etcd",
+                 {{"bytes", state_copy_.size()}});
+  }
+  if (request.mds_state_hash() != state_copy_hash_ && state_copy_.size() <= kMaxCopyBytes)
+    response->set_mds_state(state_copy_);
+}
+
+Status HeartbeatHandler::CheckNewestCopy(const proto::MdsStateCopy& copy) const {
+  // The metaservers still use the interval of the former MDS, which may have had the default.
+  const Duration wait = 3 * std::max(tracker_.options().interval, HeartbeatOptions().interval);
+  const auto reported =
+      std::ranges::count_if(copy.metaserver_id(), [&](uint32_t id) { return foreign_copies_.contains(id); });
+  if (loop_.clock().Steady() < created_ + wait && reported < copy.metaserver_id_size())
+    return {Code::kWouldBlock, "not all metaservers have reported the age of their copy"};
+  if (2 * reported <= copy.metaserver_id_size())
+    return {Code::kStale,
+            "too few metaservers are running to verify that this copy of the MDS state is the newest; choose "
+            "the metaserver whose file 'mds-state' was modified last, and pass --force"};
+  const auto newest =
+      std::ranges::max_element(foreign_copies_, {}, [](const auto& entry) { return entry.second; });
+  if (newest == foreign_copies_.end() || newest->second <= copy.changed_ns()) return {};
+  return {Code::kStale,
+          fmt::format("metaserver {} has a newer copy of the MDS state; run the command with its directory",
+                      newest->first)};
+}
+
 Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& report,
                                    proto::HeartbeatResponse* response) {
   const SteadyTime now = loop_.clock().Steady();
   const proto::HeartbeatRequest request = HeartbeatTracker::WithoutForeignReplicas(state_, report);
+  const auto* cluster = state_.Find<proto::ClusterInfo>(kClusterKey);
+  if (cluster == nullptr || cluster->uuid() != report.cluster_uuid()) {
+    if (foreign_.size() > kMaxLoggedEvents) foreign_.clear();
+    if (foreign_.empty()) foreign_copies_.clear();
+    foreign_[report.metaserver_id()] = now;
+    foreign_copies_[report.metaserver_id()] = report.mds_state_ns();
+  }
   RETURN_IF_ERROR(tracker_.RecordHeartbeat(state_, request, now));
+  RecordElections(request);
+  OfferStateCopy(request, response);
   LogDebug("received a heartbeat",
            {{"metaserver", report.metaserver_id()}, {"replicas", report.copyset_size()}});
   // Without a digest, the metaserver has not yet compared its access rules with ours.
@@ -183,7 +314,7 @@ Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& report,
     if (replica.failure() != proto::OK) {
       if (logged_.size() > kMaxLoggedEvents) logged_.clear();
       if (const std::string text = FailureEvent(replica); logged_.insert(text).second)
-        RecordEvent({text, true});
+        RecordEvent({text, true, "replica"});
     }
     if (!replica.leads()) continue;
     copyset->second.leader = request.metaserver_id();
@@ -262,12 +393,16 @@ void HeartbeatHandler::RequestHeartbeat(uint32_t id) {
                                  IfAlive([this, id](const Status&) { requesting_.erase(id); }));
 }
 
+void HeartbeatHandler::RequestAllHeartbeats() {
+  for (const auto& [key, row] : state_.All<proto::Metaserver>()) {
+    if (!row.token().empty()) RequestHeartbeat(row.metaserver_id());
+  }
+}
+
 void HeartbeatHandler::PublishLastIds() {
   publish_due_ = std::exchange(publish_paused_, true);
   if (publish_due_) return;
-  for (const auto& [key, row] : state_.All<proto::Metaserver>()) {
-    if (MustReport(row)) RequestHeartbeat(row.metaserver_id());
-  }
+  RequestAllHeartbeats();
   loop_.After(kPublishPause, IfAlive([this] {
                 publish_paused_ = false;
                 if (publish_due_) PublishLastIds();
@@ -333,6 +468,10 @@ void HeartbeatHandler::GetOperators(proto::GetOperatorsResponse* response) const
 }
 
 void HeartbeatHandler::ListMetaservers(proto::ListMetaserversResponse* response) const {
+  for (const auto& [id, at] : foreign_) {
+    if (loop_.clock().Steady() - at < tracker_.options().unstable_after)
+      response->add_foreign_metaserver_id(id);
+  }
   tracker_.List(state_, loop_.clock().Steady(), response);
 }
 

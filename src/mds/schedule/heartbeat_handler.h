@@ -4,6 +4,7 @@
 
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <set>
 #include <string>
@@ -39,6 +40,11 @@ class HeartbeatHandler {
   // heartbeat from each. kNotFound: no file system has that UUID.
   Status GetAccessStatus(const proto::GetAccessStatusRequest& request,
                          proto::GetAccessStatusResponse* response);
+  // Requests a heartbeat from every metaserver, whose reply then carries the current state.
+  void RequestAllHeartbeats();
+  // Checks that no running metaserver has a newer copy of the state. See RestoreMdsStateRequest for the
+  // errors.
+  Status CheckNewestCopy(const proto::MdsStateCopy& copy) const;
   void GetOperators(proto::GetOperatorsResponse* response) const;
   void ListMetaservers(proto::ListMetaserversResponse* response) const;
   const Schedule& schedule() const { return schedule_; }
@@ -50,6 +56,9 @@ class HeartbeatHandler {
   // Adds partitions to a file system, unless another such change is in flight.
   void AddPartitions(uint32_t fs, std::string reason, std::function<Status(StateTxn&, OpContext&)> change);
   void RecordEvent(Notice notice);
+  void RecordElections(const proto::HeartbeatRequest& heartbeat);
+  void DeleteReplacedMetaservers();
+  void Grow(uint32_t fs, size_t metaservers);
   uint32_t NextGeneration();
   // Returns whether the state now contains everything that the heartbeat reports.
   bool CatchUpWith(const proto::HeartbeatRequest& heartbeat);
@@ -63,6 +72,8 @@ class HeartbeatHandler {
       if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
     };
   }
+
+  void OfferStateCopy(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response);
 
   Loop& loop_;
   const State& state_;
@@ -80,6 +91,11 @@ class HeartbeatHandler {
   };
   std::deque<Event> events_;      // Recent events, for `curvefs status`.
   std::set<uint32_t> recording_;  // Copysets whose members are being recorded.
+  std::string state_copy_;        // See state/state_copy.h.
+  uint64_t state_copy_hash_ = 0, state_rows_hash_ = 0;
+  std::map<uint32_t, int64_t> foreign_copies_;  // The time of the copy of each metaserver in `foreign_`.
+  const SteadyTime created_ = loop_.clock().Steady();
+  SteadyTime state_copy_due_{};
   bool reserving_ = false, purging_ = false;
   std::set<uint32_t> reported_;  // metaservers whose knowledge has been merged into the state
   bool reports_complete_ = false;
@@ -87,7 +103,9 @@ class HeartbeatHandler {
   std::set<uint32_t> requesting_;                      // metaservers with a RequestHeartbeat in flight
   std::set<uint32_t> extending_;                       // File systems that are getting partitions.
   std::set<uint32_t> replanning_;                      // Copysets that are being replanned.
-  std::set<std::string> logged_;                       // Events that have been logged.
+  std::map<uint32_t, SteadyTime> foreign_;     // The last heartbeat of each metaserver of another cluster.
+  std::map<uint64_t, uint64_t> leader_terms_;  // By copyset.
+  std::set<std::string> logged_;               // Events that have been logged.
 };
 
 }  // namespace curvefs::mds

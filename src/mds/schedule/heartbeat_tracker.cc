@@ -80,8 +80,34 @@ Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::Heartb
     const SteadyTime since = ready && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
     leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
               replica.peer(),       since,          replica.pairs()};
+    SampleLoad(replica, now);
   }
   return {};
+}
+
+void HeartbeatTracker::SampleLoad(const proto::CopysetStatus& leader, SteadyTime now) {
+  // A few clients cannot saturate a leader, and long waits without many mutations are due to recalls.
+  constexpr uint32_t kMinSessions = 6;
+  constexpr double kMinMutationsPerSecond = 50;
+  LoadSamples& samples = loads_[static_cast<uint32_t>(leader.copyset_id())];
+  const bool continues = samples.term == leader.term() && leader.mutations() >= samples.mutations;
+  if (continues && now - samples.at < options_.interval / 2) return;
+  const double seconds = std::chrono::duration<double>(now - samples.at).count();
+  const bool counts =
+      continues && leader.sessions() >= kMinSessions &&
+      static_cast<double>(leader.mutations() - samples.mutations) >= kMinMutationsPerSecond * seconds;
+  const double load =
+      counts ? static_cast<double>(leader.mutation_us() - samples.mutation_us) / 1e6 / seconds : 0;
+  samples = {leader.term(), leader.mutations(), leader.mutation_us(), now, load, samples.last};
+}
+
+OpenCopyset HeartbeatTracker::Measure(uint32_t copyset, SteadyTime now) const {
+  const auto leader = leaders_.find(copyset);
+  if (leader == leaders_.end()) return {};
+  const LoadSamples& samples = loads_.at(copyset);
+  return {.records = leader->second.records,
+          .load = std::min(samples.last, samples.previous),
+          .unavailable = now - leader->second.at > 3 * options_.interval};
 }
 
 std::set<uint32_t> HeartbeatTracker::FullCopysets() const {
@@ -115,7 +141,7 @@ Duration HeartbeatTracker::Silence(uint32_t metaserver, SteadyTime now) const {
 Health HeartbeatTracker::HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const {
   if (metaserver.token().empty()) return Health::kUnknown;
   const Duration silence = Silence(metaserver.metaserver_id(), now);
-  if (silence >= options_.offline_after) return Health::kOffline;
+  if (metaserver.replaced() || silence >= options_.offline_after) return Health::kOffline;
   if (silence >= options_.unstable_after) return Health::kUnstable;
   return heartbeats_.contains(metaserver.metaserver_id()) ? Health::kOnline : Health::kUnknown;
 }
@@ -135,6 +161,11 @@ HeartbeatTracker::MembersToRecord(const State& state) const {
 
 ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
   ClusterView view;
+  // The successor of a replaced metaserver receives replicas without a probation period.
+  std::set<uint32_t> reinstalled_servers;
+  for (const auto& [key, row] : state.All<proto::Metaserver>()) {
+    if (row.replaced()) reinstalled_servers.insert(row.server_id());
+  }
   for (const auto& [key, row] : state.All<proto::Metaserver>()) {
     MetaserverView one{.id = row.metaserver_id(), .health = HealthOf(row, now), .retired = row.retired()};
     const auto* zone = ZoneOf(state, row);
@@ -143,7 +174,9 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
       one.pool = zone->pool_id();
     }
     if (auto entry = heartbeats_.find(one.id); entry != heartbeats_.end()) {
-      one.stable = one.health == Health::kOnline && now - entry->second.online_since >= options_.stable_after;
+      one.stable =
+          one.health == Health::kOnline && (now - entry->second.online_since >= options_.stable_after ||
+                                            reinstalled_servers.contains(row.server_id()));
       const auto& report = entry->second.report;
       one.full = static_cast<double>(report.disk_free_bytes()) <
                  static_cast<double>(report.disk_bytes()) * (1 - options_.full_at);
@@ -216,7 +249,7 @@ std::vector<Notice> HeartbeatTracker::StuckReplicas(const ClusterView& view, Ste
                           {"applied", it.applied},
                           {"leader_applied", leader->second.applied},
                           {"stalled_for", now - it.since}}),
-           true});
+           true, "replica"});
     }
   }
   behind_ = std::move(behind);
@@ -235,8 +268,9 @@ std::vector<Notice> HeartbeatTracker::HealthChanges(const ClusterView& view, Ste
                        : bad ? FormatLogLine("metaserver is unstable", fields)
                              : FormatLogLine(fmt::format("metaserver is {}", ToString(metaserver.health)),
                                              {{"metaserver", id}});
+    const bool routine = !bad && logged == Health::kUnknown;
     logged = metaserver.health;
-    events.push_back({std::move(text), bad});
+    events.push_back({std::move(text), bad, routine ? "" : "metaserver"});
   }
   return events;
 }
@@ -282,6 +316,8 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
   response->set_interval_ms(static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.interval).count()));
   FillLastIds(state, response);
+  for (const auto& [key, row] : state.All<proto::EvictedClient>())
+    response->add_evicted_client_id(row.client_id());
   auto peer_of = [&](uint64_t replica, proto::CopysetPeer* peer) {
     peer->set_replica_id(replica);
     const auto* row = state.Find<proto::Metaserver>(MetaserverKey(MetaserverOfReplica(replica)));
@@ -295,6 +331,9 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
   auto entry = heartbeats_.find(metaserver);
   if (entry == heartbeats_.end()) return;
   FillAccessReply(state, entry->second.report, response);
+  std::set<uint32_t> file_systems;
+  for (const auto& replica : entry->second.report.copyset()) file_systems.insert(replica.fs_id());
+  for (const uint32_t fs : file_systems) FillRoutes(state, fs, response->mutable_routes());
   for (const auto& replica : entry->second.report.copyset()) {
     const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
     if (copyset != nullptr) {

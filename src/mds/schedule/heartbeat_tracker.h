@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "mds/schedule/growth.h"
 #include "mds/schedule/schedule.h"
 #include "mds/state/state.h"
 #include "proto/heartbeat.pb.h"
@@ -66,6 +67,8 @@ class HeartbeatTracker {
   std::set<uint32_t> AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
                                    SteadyTime now) const;
 
+  // Returns the size and the load of a copyset, which are 0 until its leader has reported.
+  OpenCopyset Measure(uint32_t copyset, SteadyTime now) const;
   // Describes all metaservers for `curvefs status`.
   void List(const State& state, SteadyTime now, proto::ListMetaserversResponse* response) const;
   const HeartbeatOptions& options() const { return options_; }
@@ -85,11 +88,18 @@ class HeartbeatTracker {
     SteadyTime members_since{};  // Since when the copyset has been READY with these members.
     uint64_t records = 0;
   };
+  // The mutations of a copyset's leader, as of the last sample.
+  struct LoadSamples {
+    uint64_t term = 0, mutations = 0, mutation_us = 0;
+    SteadyTime at{};
+    double last = 0, previous = 0;  // See OpenCopyset::load.
+  };
   struct Behind {
     uint64_t applied = 0;
     SteadyTime since{};
     bool logged = false;
   };
+  void SampleLoad(const proto::CopysetStatus& leader, SteadyTime now);
   Health HealthOf(const proto::Metaserver& metaserver, SteadyTime now) const;
   Duration Silence(uint32_t metaserver, SteadyTime now) const;
   bool IsOrphan(const State& state, const Schedule& schedule, const proto::CopysetStatus& replica,
@@ -99,6 +109,7 @@ class HeartbeatTracker {
   const SteadyTime begun_;
   std::map<uint32_t, Heartbeats> heartbeats_;
   std::map<uint32_t, Leader> leaders_;         // By copyset; the leader with the highest term.
+  std::map<uint32_t, LoadSamples> loads_;      // By copyset.
   std::map<uint32_t, uint64_t> terms_;         // By copyset; the highest term that any replica reported.
   std::map<uint32_t, SteadyTime> first_seen_;  // By metaserver; when it first appeared in the state.
   std::map<std::pair<uint32_t, uint64_t>, Behind> behind_;  // by copyset and replica

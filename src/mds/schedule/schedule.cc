@@ -49,6 +49,11 @@ bool TargetFailed(const Operator& op, const CopysetView& copyset, const ClusterV
   return target == view.metaservers.end() || target->second.health == Health::kOffline;
 }
 
+// Leadership transfers appear in the event log as elections.
+std::string_view EventKind(const Operator& op) {
+  return op.by == Scheduler::kLeader ? "" : op.by == Scheduler::kCopyset ? "rebalance" : "repair";
+}
+
 std::string Describe(std::string_view event, const Operator& op) {
   std::string text = FormatLogLine(event, {{"copyset", op.copyset}});
   if (op.add != 0) text = FormatLogLine(text, {{"to_metaserver", MetaserverOfReplica(op.add)}});
@@ -134,7 +139,7 @@ void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, 
     events->push_back({reason == "done"
                            ? Describe("finished a copyset change", op)
                            : FormatLogLine(Describe("abandoned a copyset change", op), {{"cause", reason}}),
-                       failed});
+                       failed, EventKind(op)});
     it = operators_.erase(it);
   }
 }
@@ -149,7 +154,7 @@ std::vector<Notice> Schedule::Tick(const ClusterView& view, SteadyTime now,
   if (!round.is_recovering()) round.BalanceCopysets();
   round.BalanceLeaders();
   for (Operator& op : round.begun()) {
-    events.push_back({Describe("started a copyset change", op), false});
+    events.push_back({Describe("started a copyset change", op), false, EventKind(op)});
   }
   return events;
 }

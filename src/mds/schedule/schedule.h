@@ -113,6 +113,7 @@ struct ScheduleOptions {
 struct Notice {
   std::string text;
   bool warning = false;
+  std::string_view kind;  // Its kind in the event log. Empty if it is too routine for that.
 };
 
 class Schedule {

@@ -3,6 +3,9 @@
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
+#include "base/format.h"
+#include "net/token.h"
+
 namespace curvefs::mds {
 namespace {
 
@@ -45,6 +48,10 @@ Result<std::string> MasterKey::Open(std::string_view owner, std::string_view sea
   return Fail(Code::kAccessDenied,
               "the MDS leader cannot decrypt the secret because its --master-key-file differs from the one "
               "that encrypted it; give every MDS the original key");
+}
+
+std::string MasterKey::Fingerprint() const {
+  return HexEncode(net::TokenHash(key_.view()).substr(0, 4));
 }
 
 }  // namespace curvefs::mds

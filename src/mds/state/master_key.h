@@ -22,6 +22,9 @@ class MasterKey {
   // Returns kAccessDenied if `sealed` is damaged, or was encrypted with another key or for another owner.
   Result<std::string> Open(std::string_view owner, std::string_view sealed) const;
 
+  // Returns eight hexadecimal digits of a hash, by which operators can compare keys.
+  std::string Fingerprint() const;
+
  private:
   explicit MasterKey(const DataKey& key) : key_(key) {}
   DataKey key_;

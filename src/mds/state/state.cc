@@ -59,6 +59,12 @@ std::string CacheKey(uint32_t fs, const std::string& id) {
 std::string CounterKey(const std::string& name) {
   return "counter/" + name;
 }
+std::string EventKey(uint32_t slot) {
+  return "event/" + Hex(slot);
+}
+std::string EvictedClientKey(const std::string& id) {
+  return "evicted/" + id;
+}
 std::string CopysetTombstone(uint32_t copyset, const std::string& uuid) {
   return "gone/" + Hex(copyset) + "/" + uuid;
 }
@@ -92,6 +98,8 @@ Status State::Load(const std::string& key, const std::string& value) {
   if (table == "cluster") return LoadRow<proto::ClusterInfo>(key, value);
   if (table == "token" || table == "revoked") return LoadRow<proto::FsToken>(key, value);
   if (table == "cache") return LoadRow<proto::WritebackCacheInfo>(key, value);
+  if (table == "event") return LoadRow<proto::Event>(key, value);
+  if (table == "evicted") return LoadRow<proto::EvictedClient>(key, value);
   if (table == "counter") return LoadRow<proto::Counter>(key, value);
   return {Code::kUnsupportedVersion,
           fmt::format("etcd key '{}' was written by a newer version; upgrade this MDS", key)};

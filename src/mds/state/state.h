@@ -38,6 +38,8 @@ std::string TokenPrefix(uint32_t fs);
 std::string RevokedTokenKey(uint32_t fs, const std::string& hash);  // An empty hash gives the prefix.
 std::string CacheKey(uint32_t fs, const std::string& id);           // An empty id gives the prefix.
 std::string CounterKey(const std::string& name);
+std::string EventKey(uint32_t slot);
+std::string EvictedClientKey(const std::string& id);
 inline constexpr const char* kClusterKey = "cluster/info";
 
 inline std::string KeyOf(const proto::FsInfo& m) {
@@ -72,6 +74,12 @@ inline std::string KeyOf(const proto::WritebackCacheInfo& m) {
 }
 inline std::string KeyOf(const proto::Counter& m) {
   return CounterKey(m.name());
+}
+inline std::string KeyOf(const proto::Event& m) {
+  return EventKey(m.slot());
+}
+inline std::string KeyOf(const proto::EvictedClient& m) {
+  return EvictedClientKey(m.client_id());
 }
 inline std::string KeyOf(const proto::ClusterInfo&) {
   return kClusterKey;
@@ -112,7 +120,7 @@ class State {
   std::tuple<Table<proto::FsInfo>, Table<proto::Mountpoint>, Table<proto::Pool>, Table<proto::Zone>,
              Table<proto::Server>, Table<proto::Metaserver>, Table<proto::Copyset>, Table<proto::Partition>,
              Table<proto::Counter>, Table<proto::ClusterInfo>, Table<proto::FsToken>,
-             Table<proto::WritebackCacheInfo>>
+             Table<proto::WritebackCacheInfo>, Table<proto::Event>, Table<proto::EvictedClient>>
       tables_;
 };
 

@@ -27,6 +27,12 @@ uint64_t NextSequence(const std::vector<ChunkRecord>& existing) {
   return SequenceAfter(existing.empty() ? 0 : existing.back().sequence);
 }
 
+// The size of the parts of a record that kRecordBytes does not cover.
+uint64_t VariableBytes(const ChunkRecord& record) {
+  const size_t extents = record.location.extents.size();
+  return record.inline_data.size() + (extents > 1 ? extents * sizeof(VolumeExtent) : 0);
+}
+
 Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
   uint64_t chunk = txn.fs().chunk_size;
   if (r.len == 0 || r.end() < r.offset || r.end() > txn.fs().max_file_size()) return Code::kFileTooBig;
@@ -353,13 +359,73 @@ Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kil
   return inode;
 }
 
+Result<SharedRange> ReadSharedRange(const Reader& reader, InodeId from, uint64_t offset, uint64_t len,
+                                    uint32_t max_records, uint64_t max_bytes) {
+  ASSIGN_OR_RETURN(const Inode file, reader.GetInode(from));
+  if (file.is_dir()) return Fail(Code::kIsDirectory);
+  if (!file.is_file() || len > file.length || offset > file.length - len) return Fail(Code::kInvalid);
+  // Avoid reading far more records than the result can hold.
+  Result<std::vector<ChunkRecord>> records;
+  for (const uint64_t chunk = reader.fs().chunk_size;; len /= 2) {
+    records = RecordsInRange(reader, from, offset, len,
+                             len > chunk ? max_bytes + max_records * kRecordBytes : UINT64_MAX);
+    if (records) break;
+    if (records.error().code() != Code::kTooBig) return Fail(records.error());
+  }
+  SharedRange range;
+  uint64_t bytes = 0;
+  for (const Piece& piece : Resolve(*records, offset, len)) {
+    uint64_t end = piece.end();
+    if (piece.record >= 0) {
+      if (range.records.size() >= max_records || bytes >= max_bytes) break;
+      const ChunkRecord& record = (*records)[static_cast<size_t>(piece.record)];
+      if (record.is_inline()) end = std::min(end, piece.offset + max_bytes - bytes);
+      range.records.push_back(SliceRecord(record, piece.offset, end));
+      range.records.back().offset -= offset;
+      bytes += VariableBytes(range.records.back());
+    }
+    range.len = end - offset;
+    if (end < piece.end()) break;
+  }
+  return range;
+}
+
+Result<Inode> WriteSharedRange(Txn& txn, const SharedRange& range, InodeId to, uint64_t offset,
+                               bool kill_suid_gid) {
+  ASSIGN_OR_RETURN(Inode file, GetFile(txn, to));
+  const uint64_t limit = txn.fs().max_file_size(), chunk = txn.fs().chunk_size;
+  if (range.len > limit || offset > limit - range.len) return Fail(Code::kFileTooBig);
+  std::vector<ChunkRecord> copies;  // Split at the target's chunk boundaries.
+  for (ChunkRecord record : range.records) {
+    if (record.len > chunk) return Fail(Code::kInvalid, "a chunk record is longer than a chunk");
+    record.offset += offset;
+    for (uint64_t at = record.offset; at < record.end(); at = copies.back().end())
+      copies.push_back(SliceRecord(record, at, std::min(record.end(), (at / chunk + 1) * chunk)));
+  }
+  // Add the new references before dropping the old ones, so that a shared object is not freed.
+  for (const auto& c : copies) {
+    if (c.in_object()) RETURN_IF_ERROR(txn.ChangeRefs(PartitionOf(to), c, +1));
+  }
+  RETURN_IF_ERROR(ClearRange(txn, &file, offset, range.len));
+  for (size_t i = 0; i < copies.size();) {
+    const uint32_t index = ChunkOf(txn, copies[i].offset);
+    ASSIGN_OR_RETURN(const auto existing, txn.ChunkRecords(to, index));
+    for (uint64_t sequence = NextSequence(existing);
+         i < copies.size() && ChunkOf(txn, copies[i].offset) == index; ++i)
+      txn.AddChunk(&file, copies[i], sequence++);
+  }
+  file.length = std::max(file.length, offset + range.len);
+  MarkDataModified(txn, &file, kill_suid_gid);
+  txn.PutInode(file);
+  return file;
+}
+
 Result<CloneReply> CloneRange(Txn& txn, const CloneRangeOp& request) {
   ASSIGN_OR_RETURN(Inode from, GetFile(txn, request.from));
   CloneReply reply;
   ASSIGN_OR_RETURN(reply.to, GetFile(txn, request.to));
   if (request.len == 0) return reply;
-  if (request.from_offset + request.len > from.length ||
-      request.from_offset + request.len < request.from_offset)
+  if (request.len > from.length || request.from_offset > from.length - request.len)
     return Fail(Code::kInvalid);
   if (const uint64_t limit = txn.fs().max_file_size();
       request.len > limit || request.to_offset > limit - request.len)
@@ -372,50 +438,11 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRangeOp& request) {
         RecordsInRange(txn, request.to, request.to_offset, len, kMaxOverwrittenBytes);
     if (overwritten_records || overwritten_records.error().code() != Code::kTooBig) break;
   }
-  ASSIGN_OR_RETURN(auto records, RecordsInRange(txn, request.from, request.from_offset, len));
-
-  // Turn the source's pieces into records of the target, split at the target's chunk boundaries.
-  std::vector<ChunkRecord> copies;
-  uint64_t end = request.to_offset, inline_bytes = 0;
-  const auto full = [&] {
-    return copies.size() >= request.max_records || inline_bytes >= kMaxBatchBytes / 4;
-  };
-  for (const Piece& piece : Resolve(records, request.from_offset, len)) {
-    for (uint64_t at = piece.offset; at < piece.end();) {
-      if (full()) break;
-      uint64_t to_offset = request.to_offset + (at - request.from_offset);
-      uint64_t n = piece.end() - at;
-      if (piece.record >= 0) {
-        n = std::min(n, txn.fs().chunk_size - to_offset % txn.fs().chunk_size);
-        ChunkRecord copy = SliceRecord(records[static_cast<size_t>(piece.record)], at, at + n);
-        copy.offset = to_offset;
-        inline_bytes += copy.inline_data.size();
-        copies.push_back(std::move(copy));
-      }
-      at += n;
-      end = to_offset + n;
-    }
-    if (full()) break;
-  }
-
-  // The source has been read, so it is safe to modify the target even if it is the same file. Add the new
-  // references before dropping the old ones, so that a shared object is not freed.
-  for (const auto& c : copies) {
-    if (c.in_object()) RETURN_IF_ERROR(txn.ChangeRefs(c, +1));
-  }
-  RETURN_IF_ERROR(ClearRange(txn, &reply.to, request.to_offset, end - request.to_offset));
-  for (size_t i = 0; i < copies.size();) {
-    uint32_t index = ChunkOf(txn, copies[i].offset);
-    ASSIGN_OR_RETURN(auto existing, txn.ChunkRecords(request.to, index));
-    uint64_t sequence = NextSequence(existing);
-    for (; i < copies.size() && ChunkOf(txn, copies[i].offset) == index; ++i) {
-      txn.AddChunk(&reply.to, copies[i], sequence++);
-    }
-  }
-  reply.bytes = end - request.to_offset;
-  reply.to.length = std::max(reply.to.length, end);
-  MarkDataModified(txn, &reply.to, request.kill_suid_gid);
-  txn.PutInode(reply.to);
+  ASSIGN_OR_RETURN(const SharedRange range, ReadSharedRange(txn, request.from, request.from_offset, len,
+                                                            request.max_records, kMaxBatchBytes / 4));
+  ASSIGN_OR_RETURN(reply.to,
+                   WriteSharedRange(txn, range, request.to, request.to_offset, request.kill_suid_gid));
+  reply.bytes = range.len;
   return reply;
 }
 
@@ -520,7 +547,7 @@ Result<std::vector<ChunkRecord>> RecordsInRange(const Reader& reader, InodeId in
   uint64_t bytes = 0;
   RETURN_IF_ERROR(reader.ScanChunks(inode, ChunkPrefix(reader.fs().fs, inode, first), to, offset, end,
                                     [&](ChunkRecord&& record) {
-                                      bytes += kRecordBytes + record.inline_data.size();
+                                      bytes += kRecordBytes + VariableBytes(record);
                                       records.push_back(std::move(record));
                                       return bytes <= max_bytes;
                                     }));

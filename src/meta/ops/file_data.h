@@ -91,10 +91,26 @@ struct CloneReply {
   Inode to;
 };
 
+// The contents of `len` bytes of a file. The records are ordered, do not overlap, and have offsets that are
+// relative to the start of the range. Holes have no records.
+struct SharedRange {
+  uint64_t len = 0;
+  std::vector<ChunkRecord> records;
+};
+
+// Returns a prefix of the range that has at most `max_records` records and about `max_bytes` of inline data.
+// It is not empty unless `len` is 0. Returns kInvalid if the range exceeds the file.
+Result<SharedRange> ReadSharedRange(const Reader& reader, InodeId from, uint64_t offset, uint64_t len,
+                                    uint32_t max_records, uint64_t max_bytes);
+
+// Overwrites the file at `offset` with `range`, and adds the references to its objects.
+Result<Inode> WriteSharedRange(Txn& txn, const SharedRange& range, InodeId to, uint64_t offset,
+                               bool kill_suid_gid);
+
 struct CloneRangeOp;
 
 // Implements copy_file_range(2) by sharing the source's objects with the target. The source range must lie
-// within the source file (kInvalid), and ranges within one file must not overlap. One call creates at most
+// within the source file (kInvalid), and ranges within one file must not overlap. One call shares at most
 // `max_records` records, so it may clone only a prefix.
 Result<CloneReply> CloneRange(Txn& txn, const CloneRangeOp& request);
 
@@ -108,6 +124,8 @@ struct CloneRangeOp {
   uint64_t len = 0;
   uint32_t max_records = kMaxRecords;
   bool kill_suid_gid = false;
+  // If set, `from` is read in this snapshot. Evaluate cannot do that, so the client uses a loan (loans.h).
+  SnapshotId from_snapshot;
 
   using Reply = CloneReply;
   OpFlags flags() const { return {.file_data = true, .needs_intact_locks = true}; }

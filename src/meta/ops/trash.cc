@@ -83,6 +83,10 @@ Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* 
   RETURN_IF_ERROR(CheckNameUnused(txn, trash, trash_name));
   RETURN_IF_ERROR(txn.RemoveDentry(parent, name, child));
   txn.AddDentry(&*hour, trash_name, child);
+  if (trash_name.size() == kMaxName) {
+    txn.Set(XattrKey(txn.fs().fs, child->id, kTrashNameXattr), std::string(name));
+    child->flags |= kHasXattrs;
+  }
   child->former_parent = parent->id;
   child->ctime = txn.now();
   txn.PutInode(*child);

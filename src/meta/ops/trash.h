@@ -21,6 +21,9 @@ std::optional<Timestamp> ParseHourName(std::string_view name);
 // Returns an entry's name in the trash, "<parent inode>-<inode>-<name>", truncated to kMaxName.
 std::string TrashName(InodeId parent, InodeId inode, std::string_view name);
 
+// Has the original name of an entry whose name in the trash has the maximum length.
+inline constexpr std::string_view kTrashNameXattr = "trusted.curvefs.name";
+
 // Moves the last name of `child` into the hourly directory `trash`, stores all three inodes and returns true.
 // A directory must be empty.
 //

@@ -8,6 +8,17 @@ namespace curvefs::metaserver {
 
 using meta::KeyKind;
 
+namespace {
+
+// Returns true if a directory gets another parent, unless it is known to be empty and to have been deleted.
+bool MovesContents(const UsageTree& tree, const meta::UsageChange& change) {
+  const auto& [inode, before, after] = change;
+  return after.is_dir && before.primary_parent && before.primary_parent != after.primary_parent &&
+         (after.user || tree.Below(inode) != Usage());
+}
+
+}  // namespace
+
 bool DelegationGuard::IsChecked(std::string_view key) const {
   return request_.mode.on_delegation != OnDelegation::kIgnore && !table_.unguarded() &&
          meta::OwnerOfKey(fs_.fs, key);
@@ -89,21 +100,28 @@ void DelegationGuard::CheckWrites(const meta::Txn& txn, const kv::WriteBatch& ba
         last_passed_ = InodeId();
         if (const auto inode = meta::DecodeInode(owner, value)) (void)CheckInode(*inode);
       });
-  if (tracker != nullptr) CheckQuotas(txn, tracker->usage());
+  if (tracker == nullptr) return;
+  // The entries of such a move are in other copysets, so CheckSubtrees does not see it.
+  if (any_confined && tracker->tree().has_proxies() &&
+      std::ranges::any_of(txn.usage_changes(), std::bind_front(&MovesContents, std::cref(tracker->tree())))) {
+    for (const uint64_t session : table_.HoldersIn(fs_.fs)) {
+      if (session != request_.session) conflict_.sessions.insert(session);
+    }
+  }
+  if (tracker->tree().has_quotas()) CheckQuotas(txn, tracker->usage());
 }
 
 // `usage` is null while a new leader is counting.
 void DelegationGuard::CheckQuotas(const meta::Txn& txn, const UsageTree* usage) {
-  if (usage != nullptr && !usage->has_quotas()) return;
   const bool by_holder = request_.mode.on_delegation == OnDelegation::kHolder;
   const std::vector<meta::UsageChange> changes = txn.usage_changes();
   if (usage == nullptr) {
     if (!by_holder && !changes.empty()) conflict_.sessions.merge(table_.HoldersIn(fs_.fs));
     return;
   }
-  for (const auto& [inode, before, after] : changes) {
-    // A directory that moves to the trash bypasses quotas, and is empty.
-    if (!after.is_dir || !before.primary_parent || txn.bypasses_quotas()) continue;
+  for (const meta::UsageChange& change : changes) {
+    if (!MovesContents(*usage, change)) continue;
+    const auto& [inode, before, after] = change;
     if (!std::ranges::equal(usage->QuotasAbove(before.primary_parent),
                             usage->QuotasAbove(after.primary_parent), {}, &QuotaUsage::dir, &QuotaUsage::dir))
       conflict_.sessions.merge(table_.HoldersIn(fs_.fs));

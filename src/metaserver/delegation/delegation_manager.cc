@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "meta/keys.h"
 #include "meta/lock_guard.h"
+#include "meta/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -55,11 +56,20 @@ void DelegationManager::Tick() {
   }
 }
 
+bool DelegationManager::HasOwnerQuotas(FsId fs) {
+  const UsageTracker* tracker = file_systems_.FindTracker(fs);
+  return tracker != nullptr && tracker->tree().has_owner_quotas();
+}
+
 Result<std::vector<QuotaUsage>> DelegationManager::QuotasAbove(FsId fs, const meta::Inode& inode) {
   const UsageTracker* tracker = file_systems_.FindTracker(fs);
-  if (tracker == nullptr) return std::vector<QuotaUsage>();
+  if (tracker == nullptr || !tracker->tree().has_quotas()) return std::vector<QuotaUsage>();
   if (tracker->usage() == nullptr) return Fail(NotDelegated("directory usage is being counted"));
-  return tracker->usage()->QuotasAbove(inode.is_dir() ? inode.id : inode.parent);
+  std::vector<QuotaUsage> quotas;
+  for (const InodeId subject : {inode.is_dir() ? inode.id : inode.parent, meta::UserSubject(inode.uid),
+                                meta::GroupSubject(inode.gid)})
+    std::ranges::copy(tracker->usage()->QuotasAbove(subject), std::back_inserter(quotas));
+  return quotas;
 }
 
 meta::Allowance DelegationManager::Unreserved(FsId fs, const QuotaUsage& quota, uint64_t session) const {
@@ -92,7 +102,8 @@ Result<meta::Inode> DelegationManager::CheckGrantable(InodeRef ref, bool regular
     return Fail(Code::kInvalid, "the inode cannot be delegated: it has the wrong type");
   if (const DelegationTable::Entry* own = table_.Find(ref); own != nullptr && own->session == session)
     return inode;
-  if (quota_changes_ > 0) return Fail(NotDelegated("a quota is being changed"));
+  if (quota_changes_ > 0 || !exchange_.MayDelegate(ref.fs, inode))
+    return Fail(NotDelegated("a quota is being changed"));
   if (inode.nlink == 0) return Fail(NotDelegated("it has been removed"));
   if (table_.FindCovering(ref.fs, inode) != nullptr || table_.HasDelegatedFiles(ref) ||
       table_.IsContended(ref, session))
@@ -153,7 +164,15 @@ Result<meta::Delegation> DelegationTxn::Grant(const meta::Inode& inode, InodeId 
       return Fail(NotDelegated("the session's allowance exceeds its quota"));
     account->quotas.push_back(quota.dir);
   }
-  const meta::Delegation delegation{.parent = meta::CoveringDirectory(inode), .under_quota = !quotas.empty()};
+  const bool owner_quotas = manager_.HasOwnerQuotas(fs_);
+  for (const InodeId owner : {meta::UserSubject(inode.uid), meta::GroupSubject(inode.gid)}) {
+    if (!owner_quotas || std::ranges::find(account->owners, owner) != account->owners.end()) continue;
+    if (account->owners.size() >= kMaxQuotasPerAccount)
+      return Fail(NotDelegated("the session has too many users"));
+    account->owners.push_back(owner);
+  }
+  const meta::Delegation delegation{.parent = meta::CoveringDirectory(inode),
+                                    .under_quota = owner_quotas || !quotas.empty()};
   Put(inode.id, delegation);
   return delegation;
 }
@@ -213,10 +232,13 @@ void DelegationTxn::ReplenishAllowance(meta::DelegationAccount* account, const m
   if (static_cast<int64_t>(holder().under_quota) + added_under_quota_ <= 0) {
     account->granted = account->used;
     account->quotas.clear();
+    account->owners.clear();
     return;
   }
   const UsageTracker* tracker = manager_.file_systems_.FindTracker(fs_);
-  if (account->quotas.empty() || tracker == nullptr || tracker->usage() == nullptr) return;
+  if ((account->quotas.empty() && account->owners.empty()) || tracker == nullptr ||
+      tracker->usage() == nullptr)
+    return;
   meta::Allowance target = kMaxAllowance;
   for (const InodeId dir : account->quotas) {
     for (const QuotaUsage& quota : tracker->usage()->QuotasAbove(dir)) {

@@ -21,10 +21,12 @@ class DelegationManager {
  public:
   // All arguments must outlive the manager.
   DelegationManager(DelegationTable& table, const ProposalQueue& proposals, FileSystemTable& file_systems,
-                    SessionManager& sessions, const SessionTable& session_table, const Clock& clock)
+                    UsageExchange& exchange, SessionManager& sessions, const SessionTable& session_table,
+                    const Clock& clock)
       : table_(table),
         proposals_(proposals),
         file_systems_(file_systems),
+        exchange_(exchange),
         sessions_(sessions),
         session_table_(session_table),
         clock_(clock) {}
@@ -49,6 +51,8 @@ class DelegationManager {
  private:
   friend class DelegationTxn;
 
+  bool HasOwnerQuotas(FsId fs);
+  // Includes the quotas of the inode's user and group.
   Result<std::vector<QuotaUsage>> QuotasAbove(FsId fs, const meta::Inode& inode);
   // Returns the space under a quota that is neither used nor reserved by sessions other than `session`.
   meta::Allowance Unreserved(FsId fs, const QuotaUsage& quota, uint64_t session) const;
@@ -57,6 +61,7 @@ class DelegationManager {
   DelegationTable& table_;
   const ProposalQueue& proposals_;
   FileSystemTable& file_systems_;
+  UsageExchange& exchange_;
   SessionManager& sessions_;
   const SessionTable& session_table_;
   const Clock& clock_;

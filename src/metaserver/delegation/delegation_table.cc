@@ -164,7 +164,7 @@ std::map<uint64_t, meta::Allowance> DelegationTable::ReservationsAgainst(InodeRe
 
 bool DelegationTable::IsContended(InodeRef inode, uint64_t session) const {
   const SteadyTime now = clock_.Steady();
-  return now < no_grants_until_ || contention_.IsContended(inode, session, now);
+  return now < no_grants_until_ || draining() || contention_.IsContended(inode, session, now);
 }
 
 // ---- Recalls

@@ -111,6 +111,11 @@ class DelegationTable {
   // Returns OK if nothing in `fs` is delegated. Otherwise recalls everything and returns kUnavailable.
   Status RecallAll(FsId fs);
 
+  // While the copyset is draining for a snapshot, it grants no delegations and prepares no transactions.
+  void BeginDraining() { draining_until_ = clock_.Steady() + std::chrono::seconds(1); }
+  void EndDraining() { draining_until_ = no_grants_until_ = {}; }
+  bool draining() const { return clock_.Steady() < draining_until_; }
+
   // Records that a request of `session` has used the inode.
   void NoteUse(InodeRef inode, uint64_t session) { contention_.NoteUse(inode, session, clock_.Steady()); }
   // Returns whether delegating the inode to `session` would probably cause a recall soon.
@@ -155,6 +160,7 @@ class DelegationTable {
   std::list<Waiter> waiters_;
   ContentionTracker contention_;
   SteadyTime no_grants_until_{};  // Keeps a recall of all delegations from being undone by new grants.
+  SteadyTime draining_until_{};
   int unguarded_ = 0;
   Counters counters_;
   InjectedBug<Bug> bug_;

@@ -166,8 +166,9 @@ TEST_F(ObjectGrantTest, ReplaceAndCloneRejectObjectOfAnotherFile) {
 
 TEST_F(ObjectGrantTest, RejectsIdsThatOthersWillUse) {
   const uint64_t of_bob = NewIds(bob), of_admin = NewIds(admin), own = NewIds(ann);
-  for (const uint64_t id : {of_bob, of_admin, own + 1, uint64_t{1} << 62, ~uint64_t{0}})
+  for (const uint64_t id : {of_bob, of_admin, own + 1, uint64_t{1} << 62, meta::kLoanBit - 1})
     EXPECT_EQ(Append(ann, {ann_file}, Object(id, bob_file)), Code::kAccessDenied) << id;
+  EXPECT_EQ(Append(ann, {ann_file}, Object(~uint64_t{0}, bob_file)), Code::kInvalid);
   EXPECT_EQ(Append(bob, {bob_file}, Object(of_bob)), Code::kOk);
 }
 

@@ -130,7 +130,11 @@ class DelegatedBatch {
       proto::ReplaceChunksRequest request;
       proto::ReplaceChunksResponse response;
       RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
-      return ReplaceChunks(txn_, request, &response);
+      const size_t known = txn_.new_objects().size();
+      RETURN_IF_ERROR(ReplaceChunks(txn_, request, &response));
+      for (const auto& file : request.file())
+        RETURN_IF_ERROR(ReleaseSkipped(file.inode_id(), file.after(), known));
+      return {};
     }
     std::optional<Status> status;
     meta::ForEachOpType([&]<typename Op>() {
@@ -160,10 +164,28 @@ class DelegatedBatch {
     proto::AppendChunksRequest request;
     proto::AppendChunksResponse response;
     RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
+    const size_t known = txn_.new_objects().size();
     RETURN_IF_ERROR(AppendChunks(txn_, request, &response));
     for (const auto& file : response.file()) {
       // The holder may have deleted the file, and the leader purged it, before its data was stored.
       if (file.status() != proto::OK && file.status() != proto::NOT_FOUND) return FromWire(file.status());
+    }
+    for (const auto& file : request.file())
+      RETURN_IF_ERROR(ReleaseSkipped(file.inode_id(), file.chunk(), known));
+    return {};
+  }
+
+  // The holder does not learn that an operation was skipped, so the leader releases the volume space of its
+  // objects. The transaction had `known` new objects before the operation.
+  Status ReleaseSkipped(uint64_t file, const google::protobuf::RepeatedPtrField<proto::S3ChunkInfo>& chunks,
+                        size_t known) {
+    const auto added = std::span(txn_.new_objects()).subspan(known);
+    for (const proto::S3ChunkInfo& chunk : chunks) {
+      if (!chunk.has_location() ||
+          std::ranges::find(added, ObjectId(chunk.chunk_id()), &meta::ObjectRef::object_id) != added.end())
+        continue;
+      ASSIGN_OR_RETURN(const meta::ChunkRecord record, FromWire(InodeId(file), chunk));
+      RETURN_IF_ERROR(meta::ReleaseUnusedObject(txn_, PartitionOf(record.object_inode), record.location));
     }
     return {};
   }

@@ -48,7 +48,36 @@ Status ServeListUnderusedPacks(const MetaTarget& target, const meta::Reader& rea
   return {};
 }
 
+Status ServeListFragmentedChunks(const MetaTarget& target, const meta::Reader& reader,
+                                 const proto::ListFragmentedChunksRequest& in,
+                                 proto::ListFragmentedChunksResponse* out) {
+  // The writer compacts its own data once it pauses. Reading a file any sooner could recall a delegation.
+  constexpr Duration kLeftToWriter = std::chrono::seconds(10);
+  const PartitionId partition(in.header().partition_id());
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
+  std::string next = in.after();
+  ASSIGN_OR_RETURN(const auto found, FindFragmentedChunks(reader, partition, &next));
+  out->set_last(next);
+  for (const auto& [inode_id, chunk_index] : found) {
+    const auto inode = reader.GetInode(inode_id);
+    if (!inode || inode->nlink == 0) continue;
+    const int64_t now = target.copyset->now().ns;
+    if (inode->ctime.ns > now - kLeftToWriter.count() && inode->ctime.ns < now + kLeftToWriter.count()) {
+      out->set_recent(out->recent() + 1);
+      continue;
+    }
+    proto::FragmentedChunk* chunk = out->add_chunk();
+    chunk->set_inode_id(inode_id.value);
+    chunk->set_chunk_index(chunk_index);
+  }
+  return {};
+}
+
 }  // namespace
+
+void ListFragmentedChunks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeListFragmentedChunks, target, bytes, std::move(reply), kControlRequest);
+}
 
 void ListUnderusedPacks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   RunAtLeader(&ServeListUnderusedPacks, target, bytes, std::move(reply), kControlRequest);
@@ -68,13 +97,13 @@ void DropFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback r
     if (target.subdir && (session == 0 || !target.copyset->object_jobs().Claim(session, txn.fs().fs,
                                                                                ObjectJobs::Job::kDelete)))
       return {Code::kBusy, "the freed objects are not assigned to this session; call ListFreed again"};
+    std::vector<meta::ObjectRef> objects;
     for (const proto::FreedObject& object : in.object())
-      txn.Del(
-          meta::FreeKey(txn.fs().fs, PartitionOf(InodeId(object.inode_id())), ObjectId(object.chunk_id())));
-    return {};
+      objects.push_back({.object_id = ObjectId(object.chunk_id()), .inode = InodeId(object.inode_id())});
+    return meta::DropFreedObjects(txn, objects);
   };
   RunMutation<proto::DropFreedRequest, proto::DropFreedResponse>(drop, target, bytes, std::move(reply),
-                                                                 kControlRequest);
+                                                                 kSpaceRequest);
 }
 
 // This is a control request: neither delegations nor the repair lock cover the generation.

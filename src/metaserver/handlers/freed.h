@@ -5,6 +5,7 @@
 
 namespace curvefs::metaserver::calls {
 
+void ListFragmentedChunks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
 void ListFreed(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 void DropFreed(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 void ListUnderusedPacks(const MetaTarget& target, std::string_view request, ReplyCallback reply);

@@ -18,6 +18,7 @@
 
 #include "meta/object_grants.h"
 #include "meta/subtree.h"
+#include "meta/volume_space.h"
 #include "metaserver/handlers/confinement.h"
 #include "metaserver/handlers/handlers.h"
 #include "metaserver/handlers/leases.h"
@@ -178,6 +179,7 @@ void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f,
     ASSIGN_OR_RETURN(const InodeId top, Confine(target, txn, request->header().session_id(), request.get()));
     Response response;
     RETURN_IF_ERROR(f(txn, *request, &response));
+    RETURN_IF_ERROR(meta::ConsumeReservations(txn));
     if (top) RETURN_IF_ERROR(meta::AnchorOrphans(txn, top));
     if (top) RETURN_IF_ERROR(meta::ConsumeObjectGrants(txn, target.principal));
     return response.SerializeAsString();

@@ -17,9 +17,11 @@
 #include "metaserver/handlers/names.h"
 #include "metaserver/handlers/repair.h"
 #include "metaserver/handlers/sessions.h"
+#include "metaserver/handlers/snapshots.h"
 #include "metaserver/handlers/state.h"
 #include "metaserver/handlers/transactions.h"
 #include "metaserver/handlers/usage.h"
+#include "metaserver/handlers/volume_space.h"
 #include "net/token.h"
 #include "proto/meta_methods.h"
 
@@ -84,6 +86,22 @@ constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kAcquireDelegation), "AcquireDelegation", true, &calls::AcquireDelegation},
     {to_underlying(MetaCall::kReadDelegated), "ReadDelegated", false, &calls::ReadDelegated},
     {to_underlying(MetaCall::kApplyOperations), "ApplyOperations", true, &calls::ApplyOperations},
+    {to_underlying(MetaCall::kListFragmentedChunks), "ListFragmentedChunks", false,
+     &calls::ListFragmentedChunks},
+    {to_underlying(MetaCall::kInitSpace), "InitSpace", true, &calls::InitSpace},
+    {to_underlying(MetaCall::kAllocateSpace), "AllocateSpace", true, &calls::AllocateSpace},
+    {to_underlying(MetaCall::kDeallocateSpace), "DeallocateSpace", true, &calls::DeallocateSpace},
+    {to_underlying(MetaCall::kStatSpace), "StatSpace", false, &calls::StatSpace},
+    {to_underlying(MetaCall::kUnInitSpace), "UnInitSpace", true, &calls::UnInitSpace},
+    {to_underlying(MetaCall::kMoveSpace), "MoveSpace", true, &calls::MoveSpace},
+    {to_underlying(MetaCall::kListSpace), "ListSpace", false, &calls::ListSpace},
+    {to_underlying(MetaCall::kLendRange), "LendRange", true, &calls::LendRange},
+    {to_underlying(MetaCall::kBorrowRange), "BorrowRange", true, &Run<&calls::BorrowRange>},
+    {to_underlying(MetaCall::kReturnLoans), "ReturnLoans", true, &Run<&calls::ReturnLoans>},
+    {to_underlying(MetaCall::kReadSnapshot), "ReadSnapshot", false, &calls::ReadSnapshot},
+    {to_underlying(MetaCall::kUpdateSnapshots), "UpdateSnapshots", true, &calls::UpdateSnapshots},
+    {to_underlying(MetaCall::kCaptureSnapshot), "CaptureSnapshot", true, &calls::CaptureSnapshot},
+    {to_underlying(MetaCall::kCloneEntries), "CloneEntries", true, &calls::CloneEntries},
 });
 
 // The handler of an operation that has a descriptor.

@@ -1,6 +1,6 @@
-// The dispatch table of MetaServerService. A handler decodes a request, checks it, evaluates it in the
-// copyset and encodes the response. Handlers know nothing about the transport, so gRPC and the RPC transport
-// share them.
+// The dispatch table of MetaServerService and SpaceAllocService. A handler decodes a request, checks it,
+// evaluates it in the copyset and encodes the response. Handlers know nothing about the transport, so gRPC
+// and the RPC transport share them.
 //
 // An operation with a descriptor gets its row automatically (ADR 0040). The other methods have hand-written
 // handlers, which handlers.cc lists.
@@ -48,7 +48,7 @@ using ReplyCallback = std::function<void(std::string)>;
 
 struct MetaMethod {
   uint16_t number;        // A proto::MetaCall.
-  std::string_view name;  // The name in MetaServerService.
+  std::string_view name;  // The name in the gRPC service.
   bool mutates;           // The method may modify replicated state.
   void (*run)(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 };

@@ -9,22 +9,26 @@
 #include "meta/ops/file_data.h"
 #include "metaserver/handlers/mounts_fixture_test.h"
 #include "metaserver/space.h"
+#include "proto/space.pb.h"
 
 namespace curvefs::metaserver {
 namespace {
 
 TEST_F(HandlersTest, EveryMethodOfTheServiceHasOneRow) {
   const auto* service = proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService");
-  ASSERT_NE(service, nullptr);
+  const auto* space = proto::InitSpaceRequest::descriptor()->file()->FindServiceByName("SpaceAllocService");
+  ASSERT_TRUE(service != nullptr && space != nullptr);
   std::set<std::string_view> rows;
   std::set<uint16_t> numbers;
   for (const MetaMethod& method : MetaMethods()) {
     EXPECT_TRUE(rows.insert(method.name).second) << method.name;
     EXPECT_TRUE(numbers.insert(method.number).second) << method.name;
     EXPECT_EQ(FindMetaMethod(method.number), &method);
-    EXPECT_NE(service->FindMethodByName(std::string(method.name)), nullptr) << method.name;
+    const std::string name(method.name);
+    EXPECT_TRUE(service->FindMethodByName(name) != nullptr || space->FindMethodByName(name) != nullptr)
+        << name;
   }
-  EXPECT_EQ(rows.size(), static_cast<size_t>(service->method_count()));
+  EXPECT_EQ(rows.size(), static_cast<size_t>(service->method_count() + space->method_count()));
   EXPECT_EQ(FindMetaMethod(uint16_t{1}), nullptr);
   EXPECT_EQ(FindMetaMethod(uint16_t{60'000}), nullptr);
 }

@@ -4,10 +4,14 @@
 
 #include "base/crc32c.h"
 #include "base/format.h"
+#include "meta/lock_guard.h"
 #include "meta/ops/attributes.h"
 #include "meta/ops/create.h"
 #include "meta/ops/file_data.h"
+#include "meta/ops/loans.h"
 #include "metaserver/handlers/handler_call.h"
+#include "metaserver/snapshot_calls.h"
+#include "metaserver/space.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::metaserver::calls {
@@ -21,13 +25,14 @@ constexpr int kMaxFiles = 10'000;   // In AppendChunks and ReplaceChunks.
 constexpr int kMaxChunks = 10'000;  // Per file.
 
 Result<std::vector<meta::ChunkRecord>> DecodeChunkRecords(
-    InodeId file, const google::protobuf::RepeatedPtrField<proto::S3ChunkInfo>& in) {
+    InodeId file, const google::protobuf::RepeatedPtrField<proto::S3ChunkInfo>& in, bool existing = false) {
   if (in.size() > kMaxChunks) return Fail(TooManyItems("chunk records", kMaxChunks));
   ASSIGN_OR_RETURN(auto records, FromWire(file, in));
   for (meta::ChunkRecord& record : records) {
     // The reference count is stored in the partition that the object's name refers to. Confinement replaces
     // the id of an unreachable file with 0.
-    if (file && record.in_object() && PartitionOf(record.object_inode) != PartitionOf(file)) {
+    if (meta::IsLoan(record.object_id)) return Fail(Code::kInvalid, "the object id is out of range");
+    if (file && !existing && record.in_object() && PartitionOf(record.object_inode) != PartitionOf(file)) {
       return Fail(Code::kInvalid,
                   fmt::format("object id {} is named after an inode outside the partition of inode {}",
                               record.object_id, file));
@@ -162,12 +167,52 @@ Status ReplaceChunks(Txn& txn, const proto::ReplaceChunksRequest& in, proto::Rep
   std::vector<meta::ReplaceRequest> requests;
   for (const auto& file : in.file()) {
     const InodeId inode(file.inode_id());
-    ASSIGN_OR_RETURN(auto before, DecodeChunkRecords(inode, file.before()));
+    ASSIGN_OR_RETURN(auto before, DecodeChunkRecords(inode, file.before(), /*existing=*/true));
     ASSIGN_OR_RETURN(auto after, DecodeChunkRecords(inode, file.after()));
     requests.push_back({.inode = inode, .before = std::move(before), .after = std::move(after)});
   }
   ASSIGN_OR_RETURN(const auto statuses, meta::ReplaceChunks(txn, requests));
   for (const Status& status : statuses) out->add_status(ToWire(status.code()));
+  return {};
+}
+
+void LendRange(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  const auto lend = [copyset = target.copyset](Txn& txn, const proto::LendRangeRequest& in,
+                                               proto::LendRangeResponse* out) -> Status {
+    const InodeId file(in.inode_id());
+    CloneSource source(txn, copyset->state_machine().view());
+    RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(file), SnapshotId(in.snapshot_id())));
+    std::vector<ObjectId> ids;
+    for (const uint64_t id : in.loan_id()) ids.emplace_back(id);
+    ASSIGN_OR_RETURN(const meta::SharedRange range,
+                     meta::LendRange(txn, source.reader(), file, in.offset(), in.len(), ids));
+    out->mutable_range()->set_len(range.len);
+    for (const meta::ChunkRecord& record : range.records)
+      out->mutable_range()->add_record(meta::EncodeChunk(InodeId(), record));
+    return {};
+  };
+  RunMutation<proto::LendRangeRequest, proto::LendRangeResponse>(lend, target, bytes, std::move(reply));
+}
+
+Status BorrowRange(Txn& txn, const proto::BorrowRangeRequest& in, proto::BorrowRangeResponse* out) {
+  if (in.range().record_size() > static_cast<int>(meta::kMaxLoansPerCall))
+    return TooManyItems("chunk records", meta::kMaxLoansPerCall);
+  meta::SharedRange range{.len = in.range().len()};
+  for (const std::string& encoded : in.range().record()) {
+    auto record = meta::DecodeChunk(InodeId(), 0, encoded);
+    if (!record) return {Code::kInvalid, record.error().message()};
+    range.records.push_back(*std::move(record));
+  }
+  ASSIGN_OR_RETURN(const meta::Inode inode,
+                   meta::BorrowRange(txn, range, InodeId(in.inode_id()), in.offset(), in.kill_suid_gid()));
+  ToWire(txn.fs().fs, inode, out->mutable_inode());
+  return {};
+}
+
+Status ReturnLoans(Txn& txn, const proto::ReturnLoansRequest& in, proto::ReturnLoansResponse*) {
+  if (in.loan_id_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("loans", kMaxListedFreed);
+  for (const uint64_t id : in.loan_id())
+    RETURN_IF_ERROR(meta::ReturnLoan(txn, PartitionId(in.header().partition_id()), ObjectId(id)));
   return {};
 }
 
@@ -177,8 +222,15 @@ void AllocateObjectIds(const MetaTarget& target, std::string_view bytes, ReplyCa
     if (in.count() == 0 || in.count() > kMaxObjectIdsPerRequest)
       return {Code::kInvalid, fmt::format("cannot allocate {} object ids: count must be 1 to {}", in.count(),
                                           kMaxObjectIdsPerRequest)};
-    ASSIGN_OR_RETURN(const ObjectId first,
-                     txn.AllocateObjectIds(PartitionId(in.header().partition_id()), in.count()));
+    RETURN_IF_ERROR(
+        meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
+    ASSIGN_OR_RETURN(std::optional<ObjectId> allocated,
+                     target.copyset->exchange().AllocateObjectIds(txn.fs().fs, in.count()));
+    if (!allocated) {
+      // The counter of partition 0 is the only one, which makes the ids unique in the file system.
+      ASSIGN_OR_RETURN(allocated, txn.AllocateObjectIds(PartitionId(0), in.count()));
+    }
+    const ObjectId first = *allocated;
     out->set_chunk_id(first.value);
     if (!target.subdir) return {};  // The caller can reach every object of the file system.
     return meta::GrantObjectIds(txn, PrincipalOf(in.header()), first, in.count(), target.copyset->now());
@@ -198,6 +250,7 @@ Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::G
   ASSIGN_OR_RETURN(const meta::SuperBlock super, meta::DecodeSuperBlock(value));
   out->set_block_size(super.block_size);
   out->set_chunk_size(super.chunk_size);
+  out->set_original_fs_id(super.original_fs.value);
   return {};
 }
 

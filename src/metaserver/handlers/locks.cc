@@ -45,21 +45,47 @@ Status ServeSetLock(const MetaTarget& target, const meta::Reader& reader, const 
   return target.copyset->sessions().SetLock(in.order(), {target.fs, InodeId(in.inode_id())}, lock);
 }
 
+void EncodeFileLock(const meta::FileLock& lock, proto::FileLock* out) {
+  out->set_kind(static_cast<proto::LockKind>(lock.kind));
+  out->set_type(static_cast<proto::LockType>(lock.type));
+  out->set_owner(lock.owner);
+  out->set_begin(lock.begin);
+  out->set_last(lock.last);
+  out->set_pid(lock.pid);
+}
+
+Status ListLocks(const MetaTarget& target, OpenFile file, proto::GetLockResponse* out) {
+  constexpr int kMaxListedLocks = 1'000;
+  RETURN_IF_ERROR(CheckLocksKnown(target));
+  const auto add = [&](const meta::FileLock& lock) {
+    proto::GetLockResponse::Listed* listed = out->add_listed();
+    EncodeFileLock(lock, listed->mutable_lock());
+    listed->set_session_owner(target.copyset->session_table().OwnerOf(lock.session));
+    return listed;
+  };
+  const LockTable& locks = target.copyset->sessions().locks();
+  for (const meta::FileLock& lock : locks.LocksOf(file)) {
+    if (out->listed_size() < kMaxListedLocks) add(lock);
+  }
+  for (const auto& [lock, waited] : locks.WaitersOf(file, Clock::System().Steady())) {
+    if (out->listed_size() == 2 * kMaxListedLocks) break;
+    proto::GetLockResponse::Listed* listed = add(lock);
+    listed->set_waiting(true);
+    listed->set_waited_ms(static_cast<uint64_t>(waited / std::chrono::milliseconds(1)));
+  }
+  return {};
+}
+
 Status ServeGetLock(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,
                     proto::GetLockResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
+  if (in.list()) return ListLocks(target, {target.fs, InodeId(in.inode_id())}, out);
   ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), in.lock()));
   RETURN_IF_ERROR(CheckLocksKnown(target));
   const meta::FileLock* held =
       target.copyset->sessions().locks().Conflict({target.fs, InodeId(in.inode_id())}, lock);
   if (held == nullptr) return {};
-  proto::FileLock* lock_out = out->mutable_lock();
-  lock_out->set_kind(static_cast<proto::LockKind>(held->kind));
-  lock_out->set_type(static_cast<proto::LockType>(held->type));
-  lock_out->set_owner(held->owner);
-  lock_out->set_begin(held->begin);
-  lock_out->set_last(held->last);
-  lock_out->set_pid(held->pid);
+  EncodeFileLock(*held, out->mutable_lock());
   out->set_same_session(held->session == lock.session);
   return {};
 }

@@ -16,7 +16,7 @@ constexpr int kMaxRanges = 100;
 
 // ---- Writing
 
-// The holder may write the namespace, attributes and extents, but not sessions, transactions or quotas.
+// The holder may write the records of the file system, but not its super block, sessions or transactions.
 bool MayWrite(meta::KeyKind kind) {
   switch (kind) {
     case meta::KeyKind::kInode:
@@ -28,6 +28,15 @@ bool MayWrite(meta::KeyKind kind) {
     case meta::KeyKind::kRefs:
     case meta::KeyKind::kLink:
     case meta::KeyKind::kShared:
+    case meta::KeyKind::kLoan:
+    case meta::KeyKind::kQuota:
+    case meta::KeyKind::kCatalog:
+    case meta::KeyKind::kMarker:
+    case meta::KeyKind::kVersion:
+    case meta::KeyKind::kPin:
+    case meta::KeyKind::kRetained:
+    case meta::KeyKind::kSpace:
+    case meta::KeyKind::kVolume:
     case meta::KeyKind::kPartition:
       return true;
     default:
@@ -48,7 +57,7 @@ bool MayWriteIn(const meta::Txn& txn, std::string_view key) {
 Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::string_view value) {
   meta::ParsedKey parsed;
   const bool known = meta::ParseKey(key, &parsed);
-  const bool removable = type == kv::RecordType::kDel && (!known || parsed.kind == meta::KeyKind::kQuota);
+  const bool removable = type == kv::RecordType::kDel && !known;
   if (!MayWriteIn(txn, key) || (!removable && (!known || !MayWrite(parsed.kind))))
     return {Code::kInvalid, "the repair lock does not allow writing this record"};
   if (type == kv::RecordType::kDel) {
@@ -63,7 +72,7 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
     txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {
     ASSIGN_OR_RETURN(const meta::FreeObject object, meta::DecodeFreeObject(parsed.object_id, value));
-    txn.PutFreed({object.object_id, object.block, object.compaction, object.inode});
+    txn.PutFreed({object.object_id, object.block, object.compaction, object.inode, object.location});
   } else {
     txn.Set(key, std::string(value));
   }

@@ -4,6 +4,7 @@
 
 #include "meta/ops/file_data.h"
 #include "metaserver/handlers/handler_call.h"
+#include "proto/client_id.h"
 
 namespace curvefs::metaserver::calls {
 namespace {
@@ -77,6 +78,8 @@ void OpenSession(const MetaTarget& at, std::string_view bytes, ReplyCallback rep
   MetaTarget target = at;
   auto request = Decode<proto::OpenSessionRequest>(target, bytes, reply);
   if (!request) return;
+  if (target.copyset->options().is_evicted(request->owner()))
+    return reply(FailureOf(target, {Code::kNotPermitted, proto::kEvictedError}));
   target.copyset->sessions().OpenSession(request->owner(), target.link ? target.link->machine() : "",
                                          target.principal,
                                          [target, reply = std::move(reply)](Result<uint64_t> session) {

@@ -59,6 +59,9 @@ void PinState(const MetaTarget& at, std::string_view bytes, ReplyCallback reply)
   MetaTarget target = at;
   auto request = Decode<proto::PinStateRequest>(target, bytes, reply);
   if (!request) return;
+  if (request->drain()) {
+    if (const Status s = target.copyset->Drain(target.fs); !s.ok()) return reply(FailureOf(target, s));
+  }
   target.copyset->PinState(
       OwnerOf(target), std::chrono::milliseconds(request->hold_ms()),
       [target, reply = std::move(reply)](const Result<uint64_t>& pin) {

@@ -91,6 +91,20 @@ Status ServeListTransactions(const MetaTarget& target, const meta::Reader& reade
 
 // ---- Mutations. These check transaction locks themselves.
 
+// Finish cannot fail, so the quotas are checked when the writes are prepared. Removing a name is always
+// allowed.
+Status CheckPreparedQuotas(const MetaTarget& target, const meta::Txn& txn, PartitionId partition,
+                           const meta::TransactionId& id) {
+  meta::Txn finished(txn.view(), txn.fs(), txn.now());
+  RETURN_IF_ERROR(meta::Finish(finished, partition, id, /*committed=*/true));
+  for (const meta::UsageChange& change : finished.usage_changes()) {
+    const meta::Inode before = txn.GetInode(change.inode).value_or(meta::Inode());
+    const meta::Inode after = finished.GetInode(change.inode).value_or(meta::Inode());
+    if (after.nlink < before.nlink || after.former_parent) return {};
+  }
+  return target.copyset->exchange().CheckQuotas(finished);
+}
+
 template <typename Request, typename Response, typename F>
 void RunOnTransaction(F f, const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   auto evaluate = [f, target](meta::Txn& txn, const Request& in, Response* out) -> Status {
@@ -115,11 +129,13 @@ void ListTransactions(const MetaTarget& target, std::string_view bytes, ReplyCal
 }
 
 void PrepareTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto prepare = [](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
-                    const proto::PrepareTransactionRequest& in, proto::PrepareTransactionResponse*,
-                    meta::LockedBy* by) -> Status {
+  auto prepare = [target](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
+                          const proto::PrepareTransactionRequest& in, proto::PrepareTransactionResponse*,
+                          meta::LockedBy* by) -> Status {
     ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(in.part()));
-    return meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, by);
+    if (target.copyset->delegations().table().draining()) return {Code::kStale, "a snapshot is being taken"};
+    RETURN_IF_ERROR(meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, by));
+    return part.writes.empty() ? Status() : CheckPreparedQuotas(target, txn, partition, id);
   };
   RunOnTransaction<proto::PrepareTransactionRequest, proto::PrepareTransactionResponse>(
       prepare, target, bytes, std::move(reply));

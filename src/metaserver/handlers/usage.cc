@@ -5,17 +5,17 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-void EncodeUsage(const Usage& usage, proto::DirUsage* out) {
-  out->set_files(usage.files);
-  out->set_subdirs(usage.subdirs);
-  out->set_bytes(usage.bytes);
-}
-
 void EncodeUsage(const QuotaUsage& limit, proto::DirLimit* out) {
   out->set_inode_id(limit.dir.value);
   out->set_bytes(limit.quota.bytes);
   out->set_inodes(limit.quota.inodes);
-  EncodeUsage(limit.used, out->mutable_used());
+  UsageToWire(limit.total(), out->mutable_used());
+}
+
+Result<const UsageTree*> CompleteUsage(const MetaTarget& target, FsId fs) {
+  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(fs));
+  RETURN_IF_ERROR(target.copyset->exchange().CheckUsageComplete(fs));
+  return usage;
 }
 
 // The usage counters include mutations that are proposed but not committed. Running the query as an empty
@@ -39,21 +39,27 @@ void RunUsageQuery(Status (*f)(const MetaTarget&, const meta::Reader&, const Req
 Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
                         const proto::GetDirUsageRequest& in, proto::GetDirUsageResponse* out) {
   ASSIGN_OR_RETURN(const meta::Inode inode, reader.GetInode(InodeId(in.inode_id())));
-  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(reader.fs().fs));
-  if (inode.is_dir()) EncodeUsage(usage->Below(inode.id), out->mutable_usage());
-  for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent))
-    EncodeUsage(limit, out->add_limit());
+  ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
+  if (inode.is_dir()) UsageToWire(usage->Below(inode.id), out->mutable_usage());
+  for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent)) {
+    if (!limit.proxy) EncodeUsage(limit, out->add_limit());
+  }
   return {};
 }
 
 Status ServeListQuotas(const MetaTarget& target, const meta::Reader& reader,
                        const proto::ListQuotasRequest& in, proto::ListQuotasResponse* out) {
-  ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(reader.fs().fs));
+  ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
+  if (target.subdir && in.owners())
+    return {Code::kAccessDenied, "the usage of users and groups needs a token for the whole file system"};
   ASSIGN_OR_RETURN(const meta::Subtree tree,
-                   meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/"));
-  for (const QuotaUsage& limit : usage->AllQuotas()) {
+                   meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/",
+                                     target.copyset->exchange().remote_tree(reader.fs().fs)));
+  for (const QuotaUsage& limit : in.owners() ? usage->AllOwners() : usage->AllQuotas()) {
     if (limit.dir.value <= in.after_inode_id()) continue;
-    if (target.subdir && !tree.CheckDirectory(limit.dir).ok()) continue;
+    const Status inside = target.subdir ? tree.CheckDirectory(limit.dir) : Status();
+    if (inside.code() == Code::kUnavailable) return inside;
+    if (!inside.ok()) continue;
     EncodeUsage(limit, out->add_limit());
     if (static_cast<size_t>(out->limit_size()) == kMaxListed) break;
   }

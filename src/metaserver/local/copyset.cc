@@ -9,6 +9,8 @@
 #include "base/cancellation.h"
 #include "base/log.h"
 #include "meta/ops/create.h"
+#include "meta/ops/loans.h"
+#include "meta/volume_space.h"
 #include "metaserver/space.h"
 
 namespace curvefs::metaserver {
@@ -80,11 +82,13 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
   RETURN_IF_ERROR(store_->Load());
   kv::JournalOptions journal_options = options_.journal;
   journal_options.read_only = options_.read_only;
-  ASSIGN_OR_RETURN(journal_,
-                   kv::Journal::Open(
-                       disk_, dir_ + "/journal", store_->applied(),
-                       [this](Seq seq, std::string_view batch) { return store_->Apply(batch, seq); },
-                       journal_options, &recovery_));
+  meta::VersionKeeper versions;
+  ASSIGN_OR_RETURN(journal_, kv::Journal::Open(
+                                 disk_, dir_ + "/journal", store_->applied(),
+                                 [&](Seq seq, std::string_view batch) {
+                                   return meta::ApplyWithVersions(*store_, versions, batch, seq);
+                                 },
+                                 journal_options, &recovery_));
   journal_->SetBarrier([this](Seq upto) { return SyncObjects(upto); });
   recovered_journal_ = journal_.get();
 
@@ -99,13 +103,20 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
     ASSIGN_OR_RETURN(super_, meta::DecodeSuperBlock(value));
   }
   fs_ = {.fs = super_.fs, .hash_seed = super_.hash_seed, .chunk_size = super_.chunk_size};
+  RETURN_IF_ERROR(ForEachPartition(*store_, [&](FsId fs, PartitionId partition) {
+    if (fs == kFs) partitions_.push_back(partition);
+    return true;
+  }));
   if (options_.read_only) return Status();
 
   // Resume the deletions and purges that the previous mount did not finish.
   std::vector<object::ObjectName> freed;
   OrphanPurger purger;
-  RETURN_IF_ERROR(FindFreed(*store_, fs_.fs, PartitionId(0), &freed));
-  RETURN_IF_ERROR(purger.EnqueueAll(*store_, fs_.fs, PartitionId(0)));
+  for (const PartitionId partition : partitions_) {
+    RETURN_IF_ERROR(FindFreed(*store_, fs_.fs, partition, &freed));
+    RETURN_IF_ERROR(purger.EnqueueAll(*store_, fs_.fs, partition));
+  }
+  for (object::ObjectName& name : freed) name.fs = super_.object_fs();
   {
     MutexLock pending(mu_);
     for (const auto& name : freed) freed_.push_back({0, name});
@@ -139,15 +150,22 @@ Status Copyset::Commit(meta::Txn& txn) {
                         dir_)};
   }
   RETURN_IF_ERROR(store_->Writable());
+  RETURN_IF_ERROR(meta::ConsumeReservations(txn));
   ASSIGN_OR_RETURN(const std::vector<meta::UsageChange> usage_changes, usage_.Check(txn));
   ASSIGN_OR_RETURN(const kv::WriteBatch batch, txn.ToBatch());
-  const bool has_objects = !txn.new_objects().empty() || !txn.freed_objects().empty();
+  ASSIGN_OR_RETURN(const auto versions, versions_.Prepare(*store_, batch.encoded()));
+  const bool has_objects =
+      !txn.new_objects().empty() || !txn.freed_objects().empty() || !versions.released.empty();
   // Register the objects first, because a concurrent Sync may write the batch as soon as it is appended.
   const Seq next = journal_->last() + 1;
   if (has_objects) {
     MutexLock lock(mu_);
-    for (const auto& o : txn.new_objects()) unsynced_.push_back({next, NameOf(fs_.fs, o)});
-    for (const auto& o : txn.freed_objects()) freed_.push_back({next, NameOf(fs_.fs, o)});
+    for (const auto& o : txn.new_objects()) unsynced_.push_back({next, NameOf(super_.object_fs(), o)});
+    for (const auto* objects : {&txn.freed_objects(), &versions.released}) {
+      for (const auto& o : *objects) {
+        if (!versions.retained.contains(o.object_id)) freed_.push_back({next, NameOf(super_.object_fs(), o)});
+      }
+    }
   }
   auto seq = journal_->Append(batch.encoded());
   if (!seq) {
@@ -159,7 +177,9 @@ Status Copyset::Commit(meta::Txn& txn) {
     return seq.error();
   }
   CURVEFS_CHECK(*seq == next);
-  if (Status s = store_->Apply(batch.encoded(), *seq); !s.ok()) {
+  const std::string with_versions =
+      versions.records.empty() ? "" : std::string(batch.encoded()).append(versions.records.encoded());
+  if (Status s = store_->Apply(with_versions.empty() ? batch.encoded() : with_versions, *seq); !s.ok()) {
     failed_ = true;
     LogError("failed to apply a journaled mutation to the metadata store; unmount and run `curvefs fsck`",
              {{"path", dir_}, {"error", s}});
@@ -276,14 +296,20 @@ Status Copyset::DeleteFreed() {
     left -= batch.size();
     std::vector<object::ObjectName> names;
     names.reserve(batch.size());
-    for (const auto& p : batch) names.push_back(p.name);
+    for (const auto& p : batch) {
+      if (!meta::IsLoan(p.name.object_id)) names.push_back(p.name);
+    }
     tried = true;
     Status s = objects_.DeleteMany(names);
     if (s.ok()) {
-      s = Mutate([&](meta::Txn& txn) {
-        for (const auto& name : names)
-          txn.Del(meta::FreeKey(fs_.fs, PartitionOf(name.inode), name.object_id));
-        return Status();
+      s = Mutate([&](meta::Txn& txn) -> Status {
+        std::vector<meta::ObjectRef> deleted;
+        for (const auto& [seq, name] : batch) {
+          deleted.push_back({.object_id = name.object_id, .inode = name.inode});
+          if (meta::IsLoan(name.object_id))
+            RETURN_IF_ERROR(meta::ReturnLoan(txn, PartitionId(name.block), name.object_id));
+        }
+        return meta::DropFreedObjects(txn, deleted);
       });
     }
     MutexLock lock(mu_);

@@ -26,6 +26,7 @@
 #include "base/status.h"
 #include "kv/journal.h"
 #include "kv/store.h"
+#include "meta/snapshots.h"
 #include "meta/txn.h"
 #include "metaserver/engine.h"
 #include "metaserver/orphan_purger.h"
@@ -80,6 +81,8 @@ class Copyset {
 
   const meta::SuperBlock& super() const { return super_; }
   const meta::FsContext& fs() const { return fs_; }
+  // There are several only if the file system was restored from a cluster.
+  const std::vector<PartitionId>& partitions() const { return partitions_; }
   const kv::JournalRecovery& recovery() const { return recovery_; }
 
   // Evaluates f(meta::Txn&), which returns a Status or a Result<T>, and commits the transaction if `f`
@@ -117,6 +120,7 @@ class Copyset {
   // Sets the quota of a directory; see WriteQuota.
   Status SetQuota(InodeId dir, const meta::Quota& quota);
   std::vector<QuotaUsage> ListQuotas() const;
+  std::vector<QuotaUsage> ListOwners() const;  // Empty before TrackUsage.
   // Recounts usage while mutations continue, and returns the directories whose counters were wrong. With
   // `repair`, also corrects them.
   Result<std::vector<InodeId>> CheckUsage(bool repair);
@@ -170,6 +174,7 @@ class Copyset {
   meta::SuperBlock super_;  // Constant after Open, except for the capacity, which strand_ guards.
   meta::FsContext fs_;      // Constant after Open, except for track_usage, which strand_ guards.
   kv::JournalRecovery recovery_;
+  std::vector<PartitionId> partitions_;  // Constant after Open.
   std::unique_ptr<File> lock_;
   std::unique_ptr<kv::KVStore> store_;
   std::unique_ptr<kv::Journal> journal_;
@@ -177,6 +182,7 @@ class Copyset {
   std::atomic<kv::Journal*> recovered_journal_{nullptr};
 
   Strand strand_;  // Serializes writes to store_ and appends to journal_.
+  meta::VersionKeeper versions_ CURVEFS_GUARDED_BY(strand_);
   std::atomic<uint64_t> changes_{0};
   std::atomic<bool> commit_failing_{false};
   std::atomic<bool> failed_{false};  // The store has diverged from the journal, so all mutations fail.
@@ -206,6 +212,7 @@ class Copyset {
   Mutex pack_scan_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
   // The next key of the scan for underused packs. Empty between scans.
   std::string pack_scan_cursor_ CURVEFS_GUARDED_BY(pack_scan_mu_);
+  size_t pack_scan_partition_ CURVEFS_GUARDED_BY(pack_scan_mu_) = 0;  // An index into partitions_.
   uint32_t pack_scan_idle_calls_ CURVEFS_GUARDED_BY(pack_scan_mu_) = 0;
   std::atomic<uint64_t> sweep_below_{0};  // A deferred sweep covers the object ids below this. 0: none.
   SteadyTime sweep_after_{};              // Constant after Open.

@@ -70,8 +70,8 @@ Status Copyset::Sweep(uint64_t from, uint64_t below, uint64_t unused_from) {
   std::vector<object::ObjectName> lost, candidates;
   uint64_t highest = 0;
   RETURN_IF_ERROR(objects_.List(ObjectId(from), [&](const object::ObjectName& name) {
-    if (name.object_id.value >= below) return false;
-    if (name.fs != fs_.fs) return true;
+    if (name.object_id.value >= below || object::IsBackupObject(name)) return false;
+    if (name.fs != super_.object_fs()) return true;
     if (name.object_id.value < kMaxPlausibleId) highest = std::max(highest, name.object_id.value);
     (name.object_id.value >= unused_from ? lost : candidates).push_back(name);
     return true;
@@ -114,7 +114,7 @@ Result<std::vector<object::ObjectName>> Copyset::FindUnreferenced(
         }
         if (it->second.contains(name.object_id)) continue;
         std::string shared;  // A pack outlives the inode in its name.
-        if (!store_->Get(meta::SharedKey(fs_.fs, PartitionId(0), name.object_id), &shared).ok())
+        if (!store_->Get(meta::SharedKey(fs_.fs, PartitionOf(name.inode), name.object_id), &shared).ok())
           suspects.push_back(name);
       }
       return {};
@@ -128,18 +128,28 @@ Result<std::vector<object::ObjectName>> Copyset::FindUnreferenced(
   return suspects;
 }
 
-// Returns the object ids at or above `from` that a record references, and all that are queued for deletion.
+// Returns the object ids at or above `from` that a record references, and all that are queued for deletion or
+// retained for a snapshot.
 Result<std::set<ObjectId>> Copyset::FindReferencedIds(const meta::Reader& reader, ObjectId from) const {
   std::set<ObjectId> used;
-  std::string begin = meta::KindPrefix(fs_.fs, PartitionId(0), meta::KeyKind::kChunk);
-  RETURN_IF_ERROR(
-      reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-        meta::ParsedKey parsed;
-        if (!meta::ParseKey(key, &parsed)) return true;
-        auto record = meta::DecodeChunk(parsed.inode, parsed.sequence, value);
-        if (record && record->object_id >= from) used.insert(record->object_id);
-        return true;
-      }));
+  const auto add = [&](std::string_view, std::string_view value) {
+    const auto record = meta::DecodeChunk(InodeId(), 0, value);
+    if (record && record->object_id >= from) used.insert(record->object_id);
+    return true;
+  };
+  for (const PartitionId partition : partitions_) {
+    for (const meta::KeyKind kind : {meta::KeyKind::kChunk, meta::KeyKind::kLoan}) {
+      const std::string begin = meta::KindPrefix(fs_.fs, partition, kind);
+      RETURN_IF_ERROR(reader.view().Scan(begin, kv::PrefixEnd(begin), add));
+    }
+    const std::string begin = meta::KindPrefix(fs_.fs, partition, meta::KeyKind::kRetained);
+    RETURN_IF_ERROR(
+        reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
+          if (meta::ParsedKey parsed; meta::ParseKey(key, &parsed) && parsed.object_id >= from)
+            used.insert(parsed.object_id);
+          return true;
+        }));
+  }
   MutexLock lock(mu_);
   for (const auto& p : freed_) used.insert(p.name.object_id);
   return used;
@@ -150,15 +160,18 @@ Result<std::set<ObjectId>> Copyset::FindReferencedIds(const meta::Reader& reader
 void Copyset::ScanForUnderusedPacks() {
   MutexLock one_at_a_time(pack_scan_mu_);
   constexpr uint32_t kCallsBetweenScans = 200;  // Calls are a few seconds apart.
-  if (pack_scan_cursor_.empty() && ++pack_scan_idle_calls_ % kCallsBetweenScans != 0) return;
+  if (pack_scan_cursor_.empty() && pack_scan_partition_ == 0 &&
+      ++pack_scan_idle_calls_ % kCallsBetweenScans != 0)
+    return;
   std::vector<meta::SharedObject> found;
   std::string next = pack_scan_cursor_;
+  const PartitionId partition = partitions_[pack_scan_partition_];
   const Status s = Read([&](const meta::Reader& reader) {
-    return metaserver::FindUnderusedPacks(reader.view(), fs_.fs, PartitionId(0), kPackScanSlice, &next,
-                                          &found);
+    return metaserver::FindUnderusedPacks(reader.view(), fs_.fs, partition, kPackScanSlice, &next, &found);
   });
   if (!s.ok()) return;  // The next call retries.
   pack_scan_cursor_ = std::move(next);
+  if (pack_scan_cursor_.empty()) pack_scan_partition_ = (pack_scan_partition_ + 1) % partitions_.size();
   MutexLock lock(mu_);
   for (const meta::SharedObject& object : found) {
     if (underused_packs_.size() < kMaxUnderusedPacks) underused_packs_.insert(object.object_id);
@@ -179,8 +192,10 @@ std::vector<meta::SharedObject> Copyset::NextUnderusedPacks(uint32_t max) {
   return Read([&](const meta::Reader& reader) {
     for (ObjectId object_id : object_ids) {
       std::string value;
-      if (!reader.view().Get(meta::SharedKey(fs_.fs, PartitionId(0), object_id), &value).ok()) continue;
-      if (auto object = meta::DecodeShared(object_id, value)) objects.push_back(*std::move(object));
+      for (const PartitionId partition : partitions_) {
+        if (!reader.view().Get(meta::SharedKey(fs_.fs, partition, object_id), &value).ok()) continue;
+        if (auto object = meta::DecodeShared(object_id, value)) objects.push_back(*std::move(object));
+      }
     }
     return objects;
   });

@@ -71,6 +71,13 @@ std::vector<QuotaUsage> Copyset::ListQuotas() const {
   });
 }
 
+std::vector<QuotaUsage> Copyset::ListOwners() const {
+  return strand_.Read([&]() CURVEFS_REQUIRES_SHARED(strand_) {
+    const UsageTree* tree = usage_.usage();
+    return tree != nullptr ? tree->AllOwners() : std::vector<QuotaUsage>();
+  });
+}
+
 Status Copyset::AnnounceLength(InodeId file, uint64_t end, bool exactly) {
   return strand_.Run([&]() CURVEFS_REQUIRES(strand_) -> Status {
     if (!usage_.started()) return {};
@@ -88,8 +95,7 @@ Status Copyset::SetQuota(InodeId dir, const meta::Quota& quota) {
   }));
   strand_.Run([&]() CURVEFS_REQUIRES(strand_) {
     // Another thread may have removed the directory, and its quota with it.
-    auto inode = meta::Reader(*store_, fs_).GetInode(dir);
-    if (!inode || inode->nlink == 0) return;
+    if (!SubjectExists(meta::Reader(*store_, fs_), dir)) return;
     if (dir == kRootInode) super_ = super;
     usage_.SetQuota(dir, quota);
   });

@@ -15,6 +15,7 @@
 #include "meta/keys.h"
 #include "meta/ops/create.h"
 #include "meta/store_generation.h"
+#include "metaserver/process/inspection.h"
 #include "metaserver/process/server.h"
 #include "metaserver/space.h"
 #include "proto/copyset.pb.h"
@@ -186,38 +187,104 @@ void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetS
   reply(response.SerializeAsString());
 }
 
-// Visits the event loops one after another. The last one sends the reply.
-void List(MetaServer& server, std::string_view, ReplyCallback reply) {
-  struct Walk {
-    MetaServer& server;
-    proto::ListCopysetsResponse response;
-    ReplyCallback reply;
-    void Visit(size_t number, std::shared_ptr<Walk> self) {
-      CopysetLoop& loop = server.LoopAt(number);
-      loop.loop().Post([this, number, &loop, self = std::move(self)]() mutable {
-        for (const auto& [id, hosted] : loop.copysets())
-          FillStatus(server, loop, *hosted, response.add_status());
-        for (const auto& [id, broken] : loop.broken()) {
-          proto::CopysetStatus* out = response.add_status();
-          out->set_copyset_id(id.value);
-          out->set_replica_id(broken.description.self.value);
-          out->set_fs_id(broken.description.fs.value);
-          out->set_hash_seed(broken.description.hash_seed);
-          out->set_copyset_uuid(broken.description.uuid);
-          out->set_fs_uuid(broken.description.fs_uuid);
-          out->set_failure(ToWire(broken.error.code()));
-          out->set_failure_message(broken.error.message());
-          out->set_loop(static_cast<uint32_t>(loop.number()));
-        }
-        if (number + 1 < server.loops()) return Visit(number + 1, std::move(self));
-        reply(response.SerializeAsString());
+// Calls visit(loop, response) on the event loops one after another, starting at `number`, and then replies.
+template <typename Response, typename Visit>
+void CollectFromLoops(MetaServer& server, size_t number, Response response, Visit visit,
+                      ReplyCallback reply) {
+  CopysetLoop& loop = server.LoopAt(number);
+  loop.loop().Post(
+      [&server, &loop, response = std::move(response), visit, reply = std::move(reply)]() mutable {
+        visit(loop, &response);
+        if (loop.number() + 1 == server.loops()) return reply(response.SerializeAsString());
+        CollectFromLoops(server, loop.number() + 1, std::move(response), visit, std::move(reply));
       });
+}
+
+void FillReport(MetaServer& server, const HostedCopyset& hosted, proto::CopysetStatus* out) {
+  const Scrubber& scrubber = hosted.copyset->scrubber();
+  proto::ScrubStatus* scrub = out->mutable_scrub();
+  scrub->set_passes(scrubber.passes());
+  scrub->set_age_ms(static_cast<uint64_t>(scrubber.age() / std::chrono::milliseconds(1)));
+  scrub->set_interval_ms(static_cast<uint64_t>(scrubber.interval() / std::chrono::milliseconds(1)));
+  scrub->set_diverged(scrubber.diverged());
+  DescribeLoad(hosted, out->mutable_load());
+  DescribeQuotas(hosted, out->mutable_load());
+  for (const proto::CopysetPeer& peer : out->peer()) {
+    if (peer.replica_id() != out->replica_id() &&
+        !server.IsPeerAlive(hosted.description.id, raft::ReplicaId(peer.replica_id())))
+      out->add_unreachable_replica_id(peer.replica_id());
+  }
+}
+
+void List(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
+  proto::ListCopysetsRequest request;
+  if (Status s = proto::ParseRequest(bytes, &request); !s.ok()) return reply(EncodeFailure(s, 0, ""));
+  proto::ListCopysetsResponse first;
+  first.set_metaserver_id(static_cast<uint32_t>(server.id()));
+  first.set_loops(static_cast<uint32_t>(server.loops()));
+  if (request.with_report()) *first.mutable_server() = server.Report();
+  const auto visit = [&server](CopysetLoop& loop, proto::ListCopysetsResponse* response) {
+    for (const auto& [id, hosted] : loop.copysets()) {
+      proto::CopysetStatus* out = response->add_status();
+      FillStatus(server, loop, *hosted, out);
+      if (response->has_server()) FillReport(server, *hosted, out);
+      out->set_mutation_us(
+          static_cast<uint64_t>(hosted->meters->mutations.sum() / std::chrono::microseconds(1)));
+      out->set_sessions(static_cast<uint32_t>(hosted->copyset->session_table().size()));
+      out->set_mutations(hosted->meters->mutations.count());
+    }
+    for (const auto& [id, broken] : loop.broken()) {
+      proto::CopysetStatus* out = response->add_status();
+      out->set_copyset_id(id.value);
+      out->set_replica_id(broken.description.self.value);
+      out->set_fs_id(broken.description.fs.value);
+      out->set_hash_seed(broken.description.hash_seed);
+      out->set_copyset_uuid(broken.description.uuid);
+      out->set_fs_uuid(broken.description.fs_uuid);
+      out->set_failure(ToWire(broken.error.code()));
+      out->set_failure_message(broken.error.message());
+      out->set_loop(static_cast<uint32_t>(loop.number()));
     }
   };
-  auto walk = std::make_shared<Walk>(Walk{server, {}, std::move(reply)});
-  walk->response.set_metaserver_id(static_cast<uint32_t>(server.id()));
-  walk->response.set_loops(static_cast<uint32_t>(server.loops()));
-  walk->Visit(0, walk);
+  CollectFromLoops(server, 0, std::move(first), visit, std::move(reply));
+}
+
+void ListSessions(MetaServer& server, std::string_view, ReplyCallback reply) {
+  const auto visit = [](CopysetLoop& loop, proto::ListSessionsResponse* response) {
+    for (const auto& [id, hosted] : loop.copysets()) {
+      if (!hosted->group->leads()) continue;
+      response->add_copyset_id(id.value);
+      DescribeSessions(*hosted, response->mutable_session());
+    }
+  };
+  CollectFromLoops(server, 0, proto::ListSessionsResponse(), visit, std::move(reply));
+}
+
+void Scrub(CallContext call, HostedCopyset& hosted, const proto::ScrubCopysetRequest&, ReplyCallback reply) {
+  reply(EncodeReply(call.server, &hosted, hosted.copyset->scrubber().StartPass()));
+}
+
+void ServeInspectInodes(CallContext, HostedCopyset& hosted, const proto::InspectInodesRequest& in,
+                        ReplyCallback reply) {
+  proto::InspectInodesResponse response;
+  InspectInodes(hosted, in, &response);
+  reply(response.SerializeAsString());
+}
+
+void ServeInspectDirectory(CallContext call, HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
+                           ReplyCallback reply) {
+  proto::InspectDirectoryResponse response;
+  const Status s = InspectDirectory(hosted, in, &response);
+  reply(s.ok() ? response.SerializeAsString() : EncodeReply(call.server, &hosted, s));
+}
+
+void ServeSyncUsage(CallContext call, HostedCopyset& hosted, const proto::SyncUsageRequest& in,
+                    ReplyCallback reply) {
+  hosted.copyset->SyncUsage(in, [call, id = hosted.description.id,
+                                 reply = std::move(reply)](const Result<proto::SyncUsageResponse>& response) {
+    reply(response ? response->SerializeAsString()
+                   : EncodeReply(call.server, call.loop.Find(id), response.error()));
+  });
 }
 
 void ChangePeers(CallContext call, HostedCopyset& hosted, const proto::ChangePeersRequest& in,
@@ -328,7 +395,8 @@ void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetR
                          .block_size = layout->block_size,
                          .created = Clock::System().Wall(),
                          .hash_seed = d.hash_seed,
-                         .encrypted = in.encrypted()};
+                         .encrypted = in.encrypted(),
+                         .original_fs = FsId(in.original_fs_id())};
   const uint32_t mode = in.root_mode() != 0 ? in.root_mode() : 0755;
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
@@ -379,6 +447,18 @@ void TakeOverStore(CallContext call, HostedCopyset& hosted, const proto::TakeOve
       std::move(done));
 }
 
+void GetBacklog(CallContext, HostedCopyset& hosted, const proto::GetBacklogRequest& in, ReplyCallback reply) {
+  const meta::FsContext fs{.fs = FsId(in.fs_id())};
+  const auto backlog = MeasureBacklog(meta::Reader(hosted.copyset->state_machine().view(), fs));
+  if (!backlog) return reply(EncodeFailure(backlog.error(), 0, ""));
+  proto::GetBacklogResponse response;
+  response.set_leads(hosted.group->leads());
+  response.set_freed_objects(backlog->freed_objects);
+  response.set_unclaimed_accounts(backlog->unclaimed_accounts);
+  response.set_fingerprint(backlog->fingerprint);
+  reply(response.SerializeAsString());
+}
+
 template <typename Request, void (*F)(CallContext, HostedCopyset&, const Request&, ReplyCallback),
           bool is_command = true>
 constexpr auto kOnCopyset = &Run<Request, &OnCopyset<Request, F>, is_command>;
@@ -396,6 +476,13 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
     {1050, "RequestHeartbeat", true, &RequestHeartbeat},
     {1060, "TakeOverStore", true, kOnCopyset<proto::TakeOverStoreRequest, &TakeOverStore>},
+    {1070, "GetBacklog", true, kOnCopyset<proto::GetBacklogRequest, &GetBacklog, false>},
+    {1080, "ScrubCopyset", true, kOnCopyset<proto::ScrubCopysetRequest, &Scrub, false>},
+    {1081, "ListSessions", true, &ListSessions},
+    {1082, "InspectInodes", true, kOnCopyset<proto::InspectInodesRequest, &ServeInspectInodes, false>},
+    {1083, "InspectDirectory", true,
+     kOnCopyset<proto::InspectDirectoryRequest, &ServeInspectDirectory, false>},
+    {kSyncUsageMethod, "SyncUsage", true, kOnCopyset<proto::SyncUsageRequest, &ServeSyncUsage, false>},
 });
 
 }  // namespace

@@ -12,6 +12,8 @@ namespace curvefs::metaserver {
 
 class MetaServer;
 
+inline constexpr uint16_t kSyncUsageMethod = 1090;  // Metaservers call it themselves.
+
 struct AdminMethod {
   uint16_t number;        // The method id on the RPC transport. Never reuse one.
   std::string_view name;  // The method name in CopysetService.

@@ -34,6 +34,8 @@ CopysetLoop::CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft
       parts_(parts),
       options_(options),
       tick_(tick),
+      peers_(parts.routes != nullptr ? std::make_unique<PeerConnections>(loop_, *parts.routes, parts.dialer)
+                                     : nullptr),
       syncer_(parts.sync->ForLoop(loop_)),
       background_(parts.background->ForLoop(loop_)),
       engine_(std::move(engine)) {}
@@ -51,6 +53,7 @@ void CopysetLoop::Clear() {
   for (auto& [id, hosted] : copysets_) host_->Close(id);
   copysets_.clear();
   host_.reset();
+  peers_.reset();
 }
 
 std::unique_ptr<HostedCopyset> CopysetLoop::NewHostedCopyset(const CopysetDescription& d) {
@@ -79,9 +82,11 @@ Status CopysetLoop::Add(std::unique_ptr<HostedCopyset> hosted, bool create) {
 // May run on any thread that has exclusive access to the replica.
 Status CopysetLoop::OpenState(HostedCopyset& hosted) const {
   const CopysetDescription& d = hosted.description;
+  ReplicatedOptions options = parts_.copyset;
+  if (peers_) options.peers = peers_->PeersOf(d.id.value, d.fs_uuid);
   ASSIGN_OR_RETURN(hosted.copyset,
                    ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.initial_members,
-                                           hosted.fs, Clock::System(), *background_, parts_.copyset));
+                                           hosted.fs, Clock::System(), *background_, std::move(options)));
   return {};
 }
 

@@ -14,6 +14,7 @@
 #include "base/disk.h"
 #include "base/metrics.h"
 #include "metaserver/handlers/handlers.h"
+#include "metaserver/process/peer_routes.h"
 #include "metaserver/process/rollback_guard.h"
 #include "metaserver/process/server_dir.h"
 #include "metaserver/process/sync_thread.h"
@@ -55,6 +56,8 @@ class CopysetLoop {
     BackgroundThread* background = nullptr;
     RollbackGuard* rollback_guard = nullptr;
     ReplicatedOptions copyset;
+    PeerRoutes* routes = nullptr;  // Null in a cluster without an MDS.
+    net::DialerOptions dialer;     // For connections to other metaservers.
     // `route` registers a replica with the Raft transport. `address_of` returns its HOST:PORT, or an empty
     // string.
     std::function<void(raft::GroupId, raft::ReplicaId)> route;
@@ -126,6 +129,7 @@ class CopysetLoop {
   const raft::GroupOptions options_;
   const Duration tick_;
   net::AsioLoop loop_;
+  std::unique_ptr<PeerConnections> peers_;  // Null without routes.
   std::unique_ptr<raft::LogSyncer> syncer_;
   std::unique_ptr<Background> background_;
   std::unique_ptr<raft::Engine> engine_;

@@ -14,6 +14,7 @@
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
 #include "proto/metaserver.pb.h"
+#include "proto/space.pb.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -72,14 +73,18 @@ class BytesService final : public grpc::Service {
   const net::CallLimits limits_;
 };
 
+uint16_t NumberOfMetaMethod(const std::string& name) {
+  const MetaMethod* method = FindMetaMethod(std::string_view(name));
+  return method == nullptr ? uint16_t{0} : method->number;
+}
+
 class GrpcServiceImpl final : public GrpcService {
  public:
   explicit GrpcServiceImpl(MetaServer& server)
       : meta_(server, *proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService"),
-              [](const std::string& name) {
-                const MetaMethod* method = FindMetaMethod(std::string_view(name));
-                return method == nullptr ? uint16_t{0} : method->number;
-              }),
+              &NumberOfMetaMethod),
+        space_(server, *proto::InitSpaceRequest::descriptor()->file()->FindServiceByName("SpaceAllocService"),
+               &NumberOfMetaMethod),
         copysets_(server,
                   *proto::CreateCopysetRequest::descriptor()->file()->FindServiceByName("CopysetService"),
                   [](const std::string& name) {
@@ -88,15 +93,15 @@ class GrpcServiceImpl final : public GrpcService {
                     return uint16_t{0};
                   }) {}
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
-    ASSIGN_OR_RETURN(port_,
-                     net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &copysets_}));
+    ASSIGN_OR_RETURN(
+        port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &space_, &copysets_}));
     return {};
   }
   int port() const override { return port_->port(); }
   void SetServing(bool serving) override { port_->health().SetServingStatus(serving); }
 
  private:
-  BytesService meta_, copysets_;
+  BytesService meta_, space_, copysets_;
   std::unique_ptr<net::GrpcPort> port_;
 };
 

@@ -4,10 +4,12 @@
 #include <utility>
 
 #include "base/format.h"
+#include "base/hash.h"
 #include "base/log.h"
 #include "metaserver/process/admin_calls.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
+#include "proto/shared_numbers.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -42,6 +44,13 @@ bool IsRejection(const Status& s) {
   return s.code() == Code::kNotPermitted || s.code() == Code::kInvalid || s.code() == Code::kExists;
 }
 
+proto::MdsStateCopy SummaryOfCopy(const std::string& encoded) {
+  proto::MdsStateCopy copy;
+  if (!copy.ParseFromString(encoded)) copy.Clear();
+  copy.clear_row();
+  return copy;
+}
+
 }  // namespace
 
 Result<MetaserverId> Heartbeats::Identify(const MdsOptions& options) {
@@ -62,7 +71,9 @@ Heartbeats::Heartbeats(MdsOptions options, MetaServer& server, std::string grpc_
     : options_(std::move(options)),
       server_(server),
       grpc_address_(std::move(grpc_address)),
-      last_ids_(Disk::Posix(), options_.dir) {}
+      last_ids_(Disk::Posix(), options_.dir),
+      mds_state_(SummaryOfCopy(
+          Disk::Posix().ReadWholeFile(options_.dir + proto::kMdsStateFile, 64 << 20).value_or(""))) {}
 
 Result<std::unique_ptr<Heartbeats>> Heartbeats::Start(MdsOptions options, MetaServer& server,
                                                       std::string grpc_address) {
@@ -103,7 +114,8 @@ Heartbeats::~Heartbeats() {
 Status Heartbeats::Register(Duration limit) {
   proto::RegisterMetaserverRequest request = RequestOf(options_, registration_);
   request.set_known_id(static_cast<uint32_t>(server_.id()));
-  request.set_address(server_.address().ToString());
+  request.set_address(server_.advertised_address().ToString());
+  request.set_verify_address(true);
   request.set_grpc_address(grpc_address_);
   proto::RegisterMetaserverResponse response;
   RETURN_IF_ERROR(link_->Register(request, &response, limit));
@@ -174,6 +186,8 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
   request.set_sessions(server_.sessions());
   request.set_mds_epoch(server_.mds_epoch());
   last_ids_.Report(&request);
+  request.set_mds_state_hash(mds_state_hash_);
+  request.set_mds_state_ns(mds_state_.changed_ns());
   request.set_access_digest(access_digest_);
   if (!access_digest_.empty())
     *request.mutable_extra_access() = server_.access().RulesMissingFrom(mds_access_);
@@ -194,7 +208,10 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
                                    kMaxHeartbeatInterval);
   for (const auto& peer : response.peer())
     server_.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
+  server_.SetEvictedClients({response.evicted_client_id().begin(), response.evicted_client_id().end()});
+  server_.SetRoutes(response.routes());
   StoreAccess(response);
+  if (!response.mds_state().empty()) StoreMdsState(response.mds_state(), request);
   if (const Status s = last_ids_.Raise(response); !s.ok())
     LogWarning("failed to store the last ids from the MDS", {{"error", s}});
   for (const auto& command : response.command()) ExecuteCommand(command);
@@ -215,6 +232,23 @@ void Heartbeats::StoreAccess(const proto::HeartbeatResponse& response) {
       LogWarning("failed to drop the access rules of a deleted file system",
                  {{"fs_uuid", uuid}, {"error", s}});
   }
+}
+
+void Heartbeats::StoreMdsState(const std::string& copy, const proto::HeartbeatRequest& sent) {
+  const std::string path = options_.dir + proto::kMdsStateFile;
+  proto::MdsStateCopy summary = SummaryOfCopy(copy);
+  // The MDS forgets a file system that still has replicas here if it is restored from an old backup or copy.
+  const bool loses_fs = std::ranges::any_of(sent.copyset(), [&](const auto& replica) {
+    return std::ranges::count(mds_state_.fs_id(), replica.fs_id()) >
+           std::ranges::count(summary.fs_id(), replica.fs_id());
+  });
+  if (loses_fs) (void)Disk::Posix().Rename(path, path + ".previous");
+  const Status s = Disk::Posix().WriteFileAtomically(path, copy);
+  if (s.ok()) {
+    mds_state_hash_ = Xxh3(copy);
+    mds_state_ = std::move(summary);
+  }
+  if (!s.ok()) LogWarning("failed to store the copy of the MDS state", {{"error", s}});
 }
 
 void Heartbeats::ExecuteCommand(const proto::HeartbeatCommand& command) {

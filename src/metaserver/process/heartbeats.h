@@ -46,6 +46,7 @@ class Heartbeats {
   Status Register(Duration limit);
   Status SendHeartbeat(Duration* interval);
   void StoreAccess(const proto::HeartbeatResponse& response);
+  void StoreMdsState(const std::string& copy, const proto::HeartbeatRequest& sent);
   void ExecuteCommand(const proto::HeartbeatCommand& command);
   std::string CallServer(uint16_t method, const std::string& request);
 
@@ -55,6 +56,8 @@ class Heartbeats {
   Registration registration_;
   std::unique_ptr<MdsLink> link_;
   LastIds last_ids_;
+  uint64_t mds_state_hash_ = 0;    // Of the copy that this process has stored.
+  proto::MdsStateCopy mds_state_;  // The stored copy, without its rows.
   // The last access rules of the MDS that were stored, and their digest, which is empty until then.
   proto::AccessRules mds_access_;
   std::string access_digest_;

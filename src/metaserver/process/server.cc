@@ -9,6 +9,7 @@
 #include "base/protowire.h"
 #include "metaserver/process/admin_calls.h"
 #include "metaserver/process/retained_replicas.h"
+#include "proto/client_id.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 #include "proto/shared_numbers.h"
@@ -26,6 +27,7 @@ struct PeekedHeader {
   raft::GroupId copyset;
   Duration timeout{};
   uint32_t fs = 0;
+  uint64_t session = 0;
   std::string_view token;
 };
 bool Peek(std::string_view request, PeekedHeader* out) {
@@ -38,6 +40,7 @@ bool Peek(std::string_view request, PeekedHeader* out) {
         out->copyset = raft::GroupId(header.number());
       if (header.field() == proto::RequestHeader::kFsIdFieldNumber)
         out->fs = static_cast<uint32_t>(header.number());
+      if (header.field() == proto::RequestHeader::kSessionIdFieldNumber) out->session = header.number();
       if (header.field() == proto::RequestHeader::kTokenFieldNumber) out->token = header.bytes();
       if (header.field() == proto::RequestHeader::kTimeoutMsFieldNumber)
         out->timeout = std::chrono::milliseconds(std::min<uint64_t>(header.number(), UINT32_MAX));
@@ -55,6 +58,13 @@ bool NeedsWriteAccess(const MetaMethod& method) {
     return true;  // These claim a job that modifies the data store.
   return method.mutates && call != MetaCall::kOpenSession && call != MetaCall::kRenewSession &&
          call != MetaCall::kCloseSession;
+}
+
+// The header is field 1 of every response, and a parser merges two occurrences of it.
+void AppendRecallWait(Duration wait, std::string* response) {
+  proto::CloseSessionResponse any;
+  any.mutable_header()->set_recall_wait_us(static_cast<uint32_t>(wait / std::chrono::microseconds(1)));
+  any.AppendToString(response);
 }
 
 // A recall must never be lost silently, so a failed send closes the connection. The client then drops its
@@ -114,6 +124,10 @@ Status MetaServer::Open() {
     std::random_device random;
     return std::uniform_int_distribution<uint64_t>()(random);
   };
+  options_.copyset.is_evicted = [this](std::string_view owner) {
+    const MutexLock lock(evicted_mu_);
+    return !evicted_.empty() && evicted_.contains(proto::ClientIdOf(owner));
+  };
   if (dir_->engine() == MetaEngine::kRocksdb)
     options_.copyset.rocks.memory = kv::MakeRocksMemory(options_.meta_memory);
   {
@@ -140,19 +154,23 @@ Status MetaServer::Open() {
 }
 
 Status MetaServer::Listen() {
-  CopysetLoop::Parts parts{.disk = &Disk::Posix(),
-                           .dir = dir_.get(),
-                           .log = log_.get(),
-                           .sync = sync_.get(),
-                           .background = background_.get(),
-                           .rollback_guard = rollback_guard_.get(),
-                           .copyset = options_.copyset,
-                           .route =
-                               [this](raft::GroupId group, raft::ReplicaId replica) {
-                                 transport_->SetRoute(group, replica, MetaserverOf(replica));
-                               },
-                           .forget_routes = [this](raft::GroupId group) { transport_->RemoveRoutes(group); },
-                           .address_of = [this](raft::ReplicaId replica) { return AddressOf(replica); }};
+  if (options_.has_mds)
+    routes_ = std::make_unique<PeerRoutes>(Disk::Posix(), options_.dir, [this] { RequestHeartbeat(); });
+  CopysetLoop::Parts parts{
+      .disk = &Disk::Posix(),
+      .dir = dir_.get(),
+      .log = log_.get(),
+      .sync = sync_.get(),
+      .background = background_.get(),
+      .rollback_guard = rollback_guard_.get(),
+      .copyset = options_.copyset,
+      .routes = routes_.get(),
+      .dialer = {.connection = {.tls = options_.tls}, .hello = {.cluster = options_.cluster}},
+      .route = [this](
+                   raft::GroupId group,
+                   raft::ReplicaId replica) { transport_->SetRoute(group, replica, MetaserverOf(replica)); },
+      .forget_routes = [this](raft::GroupId group) { transport_->RemoveRoutes(group); },
+      .address_of = [this](raft::ReplicaId replica) { return AddressOf(replica); }};
   // The transport needs a loop and the loops need the transport, so they are connected afterwards.
   for (size_t i = 0; i < options_.loops; ++i)
     loops_.push_back(
@@ -213,6 +231,8 @@ Status MetaServer::Listen() {
                                                        }},
                                                   lanes));
   address_ = listener_->address();
+  advertised_address_ = options_.advertise.host.empty() ? address_ : options_.advertise;
+  if (advertised_address_.port == 0) advertised_address_.port = address_.port;
   return {};
 }
 
@@ -334,8 +354,8 @@ void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.token, request, std::move(reply),
-                      std::move(link), arrived);
+    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.session, header.token, request,
+                      std::move(reply), std::move(link), arrived);
   loop.loop().Post([this, method, &loop, header, token = std::string(header.token),
                     bytes = std::string(request), reply = std::move(reply), link = std::move(link),
                     arrived]() mutable {
@@ -343,14 +363,14 @@ void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback
       return reply(EncodeFailure(
           {Code::kUnavailable, "the request timed out in the metaserver's queue; it was not executed"}, 0,
           ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), token, bytes, std::move(reply),
+    HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.session, token, bytes, std::move(reply),
                std::move(link), arrived);
   });
 }
 
 void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
-                            std::string_view token, std::string_view request, ReplyCallback reply,
-                            std::shared_ptr<ClientLink> link, SteadyTime arrived) {
+                            uint64_t session, std::string_view token, std::string_view request,
+                            ReplyCallback reply, std::shared_ptr<ClientLink> link, SteadyTime arrived) {
   HostedCopyset* hosted = loop.Find(id);
   if (hosted == nullptr) {
     // The replica may have moved. kNotLeader makes the client try another server; kNotFound would become
@@ -373,11 +393,15 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   target.subdir = std::move(right.subdir);
   target.read_only = right.read_only;
   target.link = std::move(link);
+  hosted->copyset->session_table().CountRequest(session);
+  const auto wait = std::make_shared<RecallWait>();
+  const RecallWait::Scope scope(wait);
   method.run(target, request,
-             [&copyset_latency, &method_latency, arrived, reply = std::move(reply)](std::string bytes) {
+             [&copyset_latency, &method_latency, arrived, wait, reply = std::move(reply)](std::string bytes) {
                const Duration took = Clock::System().Steady() - arrived;
                copyset_latency.Record(took);
                method_latency.Record(took);
+               if (wait->total > Duration()) AppendRecallWait(wait->total, &bytes);
                reply(std::move(bytes));
              });
 }
@@ -430,10 +454,37 @@ void MetaServer::SetPeerAddress(raft::ReplicaId replica, const std::string& text
 
 std::string MetaServer::AddressOf(raft::ReplicaId replica) const {
   const MetaserverId id = MetaserverOf(replica);
-  if (id == dir_->id()) return address_.ToString();
+  if (id == dir_->id()) return advertised_address_.ToString();
   const MutexLock lock(mu_);
   auto it = addresses_.find(id);
   return it == addresses_.end() ? std::string() : it->second.ToString();
+}
+
+proto::ServerReport MetaServer::Report() const {
+  proto::ServerReport report = options_.report;
+  if (const auto space = Disk::Posix().Space(options_.dir)) {
+    report.set_disk_bytes(space->total_bytes);
+    report.set_disk_free_bytes(space->free_bytes);
+  }
+  report.set_wall_time_ns(Clock::System().Wall().ns);
+  return report;
+}
+
+void MetaServer::SetEvictedClients(std::set<std::string> ids) {
+  {
+    const MutexLock lock(evicted_mu_);
+    if (evicted_ == ids) return;
+    evicted_ = std::move(ids);
+  }
+  for (auto& loop : loops_) {
+    loop->loop().Post([&loop = *loop] {
+      for (const auto& [id, hosted] : loop.copysets()) hosted->copyset->FenceEvictedClients();
+    });
+  }
+}
+
+void MetaServer::SetRoutes(const proto::CopysetRoutes& routes) {
+  if (routes_) routes_->Update(routes);
 }
 
 void MetaServer::RequestHeartbeat() {

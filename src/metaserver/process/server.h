@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -28,17 +29,21 @@
 #include "metaserver/process/sync_thread.h"
 #include "net/listener.h"
 #include "net/server.h"
+#include "proto/monitor.pb.h"
 #include "raft/net_transport.h"
 
 namespace curvefs::metaserver {
 
 struct ServerOptions {
   std::string dir;
-  MetaserverId id = 0;                         // 0 means the id that is stored in `dir`.
-  net::Address listen;                         // Port 0 picks a free port.
+  MetaserverId id = 0;  // 0 means the id that is stored in `dir`.
+  net::Address listen;  // Port 0 picks a free port.
+  // The address that others use. Port 0 means that of `listen`. Without a host, it is `listen`.
+  net::Address advertise;
   std::map<MetaserverId, net::Address> peers;  // May include this metaserver.
   std::string cluster;                         // Connections with another cluster name are rejected.
   std::shared_ptr<net::TlsContext> tls;        // Null disables TLS.
+  bool has_mds = false;  // The server receives routes with SetRoutes, so file systems can span copysets.
   size_t loops = 1;
   Duration tick = std::chrono::milliseconds(60);  // The election timeout is 10 to 20 ticks.
   // The maximum relative clock drift that leader leases tolerate (see ADR 0009). If unset, every read needs a
@@ -52,6 +57,7 @@ struct ServerOptions {
   uint64_t snapshot_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
   uint64_t client_rate = 0;                       // Requests per second and connection. 0 means unlimited.
   Duration handover_limit = std::chrono::seconds(3);  // How long HandOver waits.
+  proto::ServerReport report;  // The settings and the certificate expiry to report to health checks.
   // Create the Raft engine and the threads that run it (see raft/etcd/etcd_engine.h). They are injected so
   // that this library does not link the Go code.
   std::function<std::unique_ptr<raft::Engine>()> make_engine;
@@ -78,6 +84,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
               std::shared_ptr<ClientLink> link = nullptr);
   // The listening address, including the port that was actually bound.
   const net::Address& address() const { return address_; }
+  const net::Address& advertised_address() const { return advertised_address_; }
   MetaserverId id() const { return dir_->id(); }
   const std::string& dir() const { return options_.dir; }
   const std::string& directory_copy_id() const { return dir_->copy_id(); }
@@ -103,6 +110,14 @@ class MetaServer final : public raft::NetTransport::Receiver {
   void SetPeerAddress(raft::ReplicaId replica, const std::string& address);
   std::string AddressOf(raft::ReplicaId replica) const;
   std::string MetricsText();
+  proto::ServerReport Report() const;
+  // Whether Raft messages arrive from the metaserver of `replica`.
+  bool IsPeerAlive(raft::GroupId group, raft::ReplicaId replica) const {
+    return transport_->IsPeerAlive(group, replica);
+  }
+  // Replaces the ids of the clients that must not have sessions, and starts to fence them.
+  void SetEvictedClients(std::set<std::string> ids);
+  void SetRoutes(const proto::CopysetRoutes& routes);  // Blocks for the disk.
   // Runs the heartbeat trigger, if one is set. The trigger must not block or call into the server; it is
   // not running and will not run again once it has been replaced.
   void RequestHeartbeat();
@@ -122,13 +137,14 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status Listen();
   void StopLoops();
   Status Quarantine(bool all);
-  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
+  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs, uint64_t session,
                   std::string_view token, std::string_view request, ReplyCallback reply,
                   std::shared_ptr<ClientLink> link, SteadyTime arrived);
 
   ServerOptions options_;
   std::unique_ptr<ServerDir> dir_;
   std::unique_ptr<Access> access_;
+  std::unique_ptr<PeerRoutes> routes_;  // Null without an MDS.
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<RollbackGuard> rollback_guard_;
   std::unique_ptr<SyncThread> sync_;
@@ -137,7 +153,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::unique_ptr<raft::NetTransport> transport_;
   std::unique_ptr<net::Server> server_;
   std::unique_ptr<net::Listener> listener_;
-  net::Address address_;
+  net::Address address_, advertised_address_;
   SteadyTime started_;
   bool stopped_ = false;
 
@@ -151,6 +167,9 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::map<MetaserverId, net::Address> addresses_ CURVEFS_GUARDED_BY(mu_);
   std::atomic<uint64_t> mds_epoch_{0};
   std::function<void()> heartbeat_trigger_ CURVEFS_GUARDED_BY(mu_);
+
+  Mutex evicted_mu_;
+  std::set<std::string> evicted_ CURVEFS_GUARDED_BY(evicted_mu_);
 
   std::vector<TimeHistogram> method_times_;  // In the order of MetaMethods().
 };

@@ -3,7 +3,9 @@
 #include <string>
 #include <vector>
 
+#include "metaserver/process/inspection.h"
 #include "metaserver/process/server.h"
+#include "proto/client_id.h"
 
 namespace curvefs::metaserver {
 
@@ -17,11 +19,16 @@ std::string MetaServer::MetricsText() {
     std::shared_ptr<const TimeHistogram> apply;
     size_t delegations;
     DelegationTable::Counters delegation_counters;
+    bool diverged;
+    Duration scrub_age;
+    std::string fs;
+    proto::CopysetLoad load;
   };
   struct LoopRow {
     uint64_t copysets = 0, runs = 0, syncs = 0;
   };
   std::vector<Row> rows;
+  google::protobuf::RepeatedPtrField<proto::SessionInfo> sessions;
   std::vector<LoopRow> loops(loops_.size());
   Mutex mu;  // The loops run concurrently.
   OnEveryLoop([&](CopysetLoop& loop) {
@@ -33,16 +40,41 @@ std::string MetaServer::MetricsText() {
           {std::to_string(id.value), hosted->group->status(), store.pairs, store.memory_bytes, LogBytes(id),
            hosted->copyset->session_table().size(), hosted->copyset->session_table().open_files(),
            hosted->meters, hosted->copyset->state_machine().apply_times(),
-           hosted->copyset->delegations().table().size(), hosted->copyset->delegations().table().counters()});
+           hosted->copyset->delegations().table().size(), hosted->copyset->delegations().table().counters(),
+           hosted->copyset->scrubber().diverged(), hosted->copyset->scrubber().age(),
+           std::to_string(hosted->description.fs.value)});
+      DescribeLoad(*hosted, &rows.back().load);
+      DescribeSessions(*hosted, &sessions);
     }
   });
 
-  curvefs::MetricsText out;
+  MetricsPage out;
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(Clock::System().Steady() - started_);
   out.Add("curvefs_metaserver_id", "gauge", "The id of this metaserver.", id());
   out.Add("curvefs_uptime_seconds", "gauge", "Time since the process started.",
           static_cast<uint64_t>(uptime.count()));
   out.Add("curvefs_sessions", "gauge", "Open client connections.", server_->sessions());
+  const proto::ServerReport report = Report();
+  out.Add("curvefs_disk_bytes", "gauge", "Size of the file system of the data directory.",
+          report.disk_bytes());
+  out.Add("curvefs_disk_free_bytes", "gauge", "Free space of that file system.", report.disk_free_bytes());
+  out.Add("curvefs_certificate_expiry_timestamp_seconds", "gauge",
+          "When the first TLS certificate expires; 0 without TLS.",
+          static_cast<uint64_t>(report.certificate_expires_s()));
+  out.Begin("curvefs_client_requests_total", "counter",
+            "Requests of a client to the copysets that this metaserver leads.");
+  for (const proto::SessionInfo& session : sessions)
+    out.Sample({{"client", proto::ClientIdOf(session.owner())}, {"fs_id", std::to_string(session.fs_id())}},
+               session.requests());
+  const auto usage = [&](std::string_view name, std::string_view help,
+                         uint64_t (proto::CopysetLoad::*value)() const) {
+    out.Begin(name, "gauge", help);
+    for (const Row& row : rows) out.Sample({{"fs_id", row.fs}, {"copyset", row.id}}, (row.load.*value)());
+  };
+  usage("curvefs_fs_used_bytes", "File data of the file system in this replica's partitions.",
+        &proto::CopysetLoad::bytes);
+  usage("curvefs_fs_used_inodes", "Inodes of the file system in this replica's partitions.",
+        &proto::CopysetLoad::inodes);
   out.Begin("curvefs_loop_copysets", "gauge", "Copysets that run on the event loop.");
   for (size_t i = 0; i < loops.size(); ++i) out.Sample({{"loop", std::to_string(i)}}, loops[i].copysets);
   out.Begin("curvefs_loop_engine_runs_total", "counter",
@@ -112,6 +144,11 @@ std::string MetaServer::MetricsText() {
         [](const Row& r) { return r.status.sending_snapshots; });
   gauge("curvefs_copyset_stopped", "1 if the replica has stopped after a failure. The log has the cause.",
         [](const Row& r) { return !r.status.failure.ok(); });
+  gauge("curvefs_copyset_diverged", "1 if a scrub has found that the replica differs from its leader.",
+        [](const Row& r) { return r.diverged; });
+  gauge("curvefs_copyset_scrub_age_seconds",
+        "Time since the last complete scrub, or since the replica was opened.",
+        [](const Row& r) { return r.scrub_age / std::chrono::seconds(1); });
   gauge("curvefs_copyset_asleep", "1 if the Raft group is quiescent: it is idle and sends no heartbeats.",
         [](const Row& r) { return r.status.quiescent; });
   gauge("curvefs_copyset_voters", "Voting members.",
@@ -136,9 +173,11 @@ std::string MetaServer::MetricsText() {
           [](const Row& r) { return r.delegation_counters.grants; });
   counter("curvefs_copyset_delegation_recalls_total", "Delegations recalled.",
           [](const Row& r) { return r.delegation_counters.recalls; });
-  counter("curvefs_copyset_delegation_recall_microseconds_total",
-          "Time from the recall of a delegation to its return, summed over all recalls.",
-          [](const Row& r) { return r.delegation_counters.recall_time / std::chrono::microseconds(1); });
+  out.Begin("curvefs_copyset_delegation_recall_seconds_total", "counter",
+            "Time from the recall of a delegation to its return, summed over all recalls.");
+  for (const Row& row : rows)
+    out.Sample({{"copyset", row.id}},
+               std::chrono::duration<double>(row.delegation_counters.recall_time).count());
   counter("curvefs_copyset_fenced_holders_total", "Sessions that were fenced because they ignored a recall.",
           [](const Row& r) { return r.delegation_counters.fenced_holders; });
   out.BeginHistogram("curvefs_copyset_commit_seconds",

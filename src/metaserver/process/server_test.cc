@@ -21,6 +21,7 @@
 #include "net/http/http_service.h"
 #include "proto/copyset.pb.h"
 #include "proto/meta_wire.h"
+#include "proto/space.pb.h"
 #include "raft/etcd/etcd_engine.h"
 
 namespace curvefs::metaserver {
@@ -227,6 +228,15 @@ TEST_F(ServerTest, ServesGrpcWithHealthAndReflection) {
   proto::ListCopysetsResponse listed;
   ASSERT_TRUE(listed.ParseFromString(bytes));
   EXPECT_EQ(listed.status_size(), 1);
+  proto::InitSpaceRequest init;
+  *init.mutable_header() = create.header();
+  init.set_volume_size(kMinVolumeBytes);
+  bytes.clear();
+  EXPECT_EQ(call("/curvefs.proto.SpaceAllocService/InitSpace", init.SerializeAsString(), &bytes),
+            grpc::StatusCode::OK);
+  proto::InitSpaceResponse initialized;
+  ASSERT_TRUE(initialized.ParseFromString(bytes));
+  EXPECT_EQ(initialized.volume_size(), kMinVolumeBytes);
   // In grpc.health.v1, field 1 is 1 for SERVING and 2 for NOT_SERVING.
   bytes.clear();
   EXPECT_EQ(call("/grpc.health.v1.Health/Check", "", &bytes), grpc::StatusCode::OK);
@@ -268,8 +278,7 @@ TEST_F(ServerTest, ExportsMetrics) {
   ASSERT_EQ(Create(7), Code::kOk);
   Format(7);
   ASSERT_EQ(Make(7, "f"), Code::kOk);
-  auto http = net::HttpService::Start(
-      "127.0.0.1", 0, [&] { return server->MetricsText(); }, [] { return "serving\n"; });
+  auto http = net::HttpService::StartMetrics({{"127.0.0.1", 0}}, [&] { return server->MetricsText(); });
   ASSERT_TRUE(http.has_value());
   httplib::Client client("127.0.0.1", (*http)->port());
   auto page = client.Get("/metrics");
@@ -282,7 +291,8 @@ TEST_F(ServerTest, ExportsMetrics) {
         "curvefs_copyset_open_files{copyset=\"7\"} 0\n", "curvefs_log_sync_seconds_count "})
     EXPECT_NE(page->body.find(line), std::string::npos) << line;
   EXPECT_EQ(client.Get("/health")->body, "serving\n");
-  EXPECT_FALSE(net::HttpService::Start("127.0.0.1", (*http)->port(), nullptr, nullptr).has_value())
+  EXPECT_FALSE(
+      net::HttpService::Start({{"127.0.0.1", static_cast<uint16_t>((*http)->port())}}, nullptr).has_value())
       << "the port is in use";
 }
 

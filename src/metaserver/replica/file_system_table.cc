@@ -93,6 +93,14 @@ Status FileSystemTable::StartTracking(FileSystem* fs) {
   return {};
 }
 
+UsageTracker* FileSystemTable::Track(FsId id) {
+  const auto found = file_systems_.find(id);
+  if (found == file_systems_.end()) return nullptr;
+  if (!found->second.usage.started() && StartTracking(&found->second).ok())
+    ContinueCounting(UsageTracker::kCountSlice);
+  return FindTracker(id);
+}
+
 void FileSystemTable::RestartTracking(FsId fs) {
   auto found = file_systems_.find(fs);
   if (found != file_systems_.end() && found->second.usage.started()) (void)StartTracking(&found->second);
@@ -155,8 +163,8 @@ void FileSystemTable::CommitQuotaChange(FsId id, InodeId dir, const meta::Quota&
   FileSystem& fs = found->second;
   if (dir == kRootInode) fs.super = super;
   // A later mutation may have removed the directory, and its quota with it.
-  const auto inode = meta::Reader(proposals_.proposed_state(), fs.context).GetInode(dir);
-  if (inode && inode->nlink > 0) fs.usage.SetQuota(dir, quota);
+  if (SubjectExists(meta::Reader(proposals_.proposed_state(), fs.context), dir))
+    fs.usage.SetQuota(dir, quota);
 }
 
 }  // namespace curvefs::metaserver

@@ -1,9 +1,9 @@
 // FileSystemTable lists the file systems that have partitions in a copyset, with the super block and the
 // UsageTracker of each.
 //
-// The leader tracks the usage of a file system if it has quotas, or from the first usage query on. Counters
-// include pending proposals. A new leader counts from scratch, which takes about 2 seconds per million
-// inodes, and does not enforce quotas until it has finished.
+// The leader tracks the usage of a file system if it has quotas or spans several copysets, or from the first
+// usage query on. Counters include pending proposals. A new leader counts from scratch, which takes about 2
+// seconds per million inodes, and does not enforce quotas until it has finished.
 //
 // Valid only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -47,6 +47,8 @@ class FileSystemTable {
 
   // Returns the usage tracker, or null if the usage of the file system is not being tracked.
   UsageTracker* FindTracker(FsId fs);
+  // Like FindTracker, but starts tracking if that is possible.
+  UsageTracker* Track(FsId fs);
   // Discards the counters of a tracked file system and counts again.
   void RestartTracking(FsId fs);
   // The holder of a repair lock does not update the counters, so call this when it is released.

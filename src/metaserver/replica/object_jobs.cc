@@ -1,5 +1,6 @@
 #include "metaserver/replica/object_jobs.h"
 
+#include "meta/volume_space.h"
 #include "metaserver/space.h"
 
 namespace curvefs::metaserver {
@@ -7,7 +8,7 @@ namespace curvefs::metaserver {
 bool ObjectJobs::Claim(uint64_t session, FsId fs, Job job) {
   Owner& owner = claims_[{fs, job}];
   const SteadyTime now = clock_.Steady();
-  if (owner.session != session && now < owner.until) return false;
+  if (owner.session != session && now < owner.until && SessionExists(state_, owner.session)) return false;
   owner = {.session = session, .until = now + kClaimTime};
   return true;
 }
@@ -24,6 +25,23 @@ Result<std::vector<object::ObjectName>> ObjectJobs::ListFreed(uint64_t session, 
   RETURN_IF_ERROR(failure);
   if (!names.empty() && !Claim(session, fs, Job::kDelete)) names.clear();
   return names;
+}
+
+Result<uint64_t> ObjectJobs::FindReclaimableOwner(const meta::Reader& reader, PartitionId partition) {
+  ASSIGN_OR_RETURN(const auto owners, meta::ListSpaceOwners(reader, partition));
+  const SteadyTime now = clock_.Steady();
+  auto& ended = ended_[{reader.fs().fs, partition}];
+  const auto known = std::exchange(ended, {});
+  uint64_t reclaimable = 0;
+  for (const uint64_t owner : owners) {
+    if (owner != meta::kReleasedOwner) {
+      if (SessionExists(state_, owner)) continue;
+      const SteadyTime since = ended[owner] = known.contains(owner) ? known.at(owner) : now;
+      if (now - since < std::chrono::seconds(kVolumeQuarantineSeconds)) continue;
+    }
+    if (reclaimable == 0) reclaimable = owner;
+  }
+  return reclaimable;
 }
 
 }  // namespace curvefs::metaserver

@@ -1,5 +1,6 @@
-// Metaservers have no access to the data store, so clients delete freed objects and repack underused packs.
-// ObjectJobs assigns each of these jobs to one session per file system, to avoid duplicate work.
+// Clients, which include the maintenance service, delete freed objects, repack underused packs and reclaim
+// volume space. ObjectJobs assigns the first two jobs to one session per file system, to avoid duplicate
+// work, and decides when space may be reclaimed.
 //
 // It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -15,6 +16,7 @@
 #include "base/ids.h"
 #include "base/status.h"
 #include "kv/view.h"
+#include "meta/txn.h"
 #include "object/object_store.h"
 
 namespace curvefs::metaserver {
@@ -22,7 +24,7 @@ namespace curvefs::metaserver {
 class ObjectJobs {
  public:
   enum class Job { kDelete, kRepack };
-  // A session loses a job if it does not renew its claim for this long.
+  // A session loses a job when it ends, or if it does not renew its claim for this long.
   static constexpr Duration kClaimTime = std::chrono::seconds(30);
 
   // `applied_state` and `clock` must outlive this object.
@@ -33,7 +35,13 @@ class ObjectJobs {
   // Returns up to `max` freed objects for the session to delete, and claims kDelete if there are any. Returns
   // none if another session has that job.
   Result<std::vector<object::ObjectName>> ListFreed(uint64_t session, FsId fs, size_t max);
-  void Clear() { claims_.clear(); }
+  // Returns the owner of volume space in the partition that a client may reclaim now, or 0. That is
+  // meta::kReleasedOwner, or a session that this leader has known to be over for the quarantine period.
+  Result<uint64_t> FindReclaimableOwner(const meta::Reader& reader, PartitionId partition);
+  void Clear() {
+    claims_.clear();
+    ended_.clear();
+  }
 
  private:
   struct Owner {
@@ -44,6 +52,8 @@ class ObjectJobs {
   const kv::View& state_;
   const Clock& clock_;
   std::map<std::pair<FsId, Job>, Owner> claims_;
+  // For each partition, when each session with a reservation was first seen to have ended.
+  std::map<std::pair<FsId, PartitionId>, std::map<uint64_t, SteadyTime>> ended_;
 };
 
 }  // namespace curvefs::metaserver

@@ -36,6 +36,13 @@ bool OrphanCollector::MayPurge(InodeRef orphan) const {
   return !sessions_.IsOpen(orphan);
 }
 
+bool OrphanCollector::HasPendingPurge(FsId fs) const {
+  for (auto it = intact_.lower_bound({fs, InodeId()}); it != intact_.end() && it->first.fs == fs; ++it) {
+    if (it->second <= scans_ + 2 && !sessions_.IsOpen(it->first)) return true;
+  }
+  return purger_.has_steps_in_flight();
+}
+
 void OrphanCollector::Scan() {
   constexpr size_t kMaxOrphansPerPartition = 20'000;
   ++scans_;

@@ -44,6 +44,8 @@ class OrphanCollector {
   // looked it up before the last unlink may still open it.
   bool IsIntact(InodeRef orphan) const { return intact_.contains(orphan); }
   void MarkPurgeStarted(InodeRef orphan) { intact_.erase(orphan); }
+  // Returns true if an orphan of the file system is being purged, or will be within two scans.
+  bool HasPendingPurge(FsId fs) const;
 
  private:
   static constexpr int kScansToWaitForLink = 60;

@@ -61,6 +61,10 @@ class ReadViews {
   // Ends the pin's pause. Fails with kStale if the pause had already ended, and with kNotFound if the pin
   // does not exist.
   Status Resume(uint64_t pin, PinOwner owner);
+  bool IsPausing(uint64_t pin, PinOwner owner) {
+    const Pin* found = FindPin(pin, owner);
+    return found != nullptr && found->pauses;
+  }
   // Returns null if the pin does not exist, is not captured yet, or has lost its view.
   const kv::View* Find(uint64_t pin, PinOwner owner, SteadyTime now);
   void Drop(uint64_t pin, PinOwner owner);

@@ -1,8 +1,12 @@
 #include "metaserver/replica/replicated_copyset.h"
 
 #include "base/format.h"
+#include "base/log.h"
 #include "meta/keys.h"
 #include "meta/ops/create.h"
+#include "meta/transaction.h"
+#include "metaserver/sharing/usage_subscriber.h"
+#include "metaserver/space.h"
 #include "metaserver/usage_tracker.h"
 
 namespace curvefs::metaserver {
@@ -49,15 +53,17 @@ ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_
       delegation_table_(clock),
       file_systems_(default_fs, proposals_, repair_lock_table_, clock),
       read_leases_(proposals_, file_systems_, repair_lock_table_, delegation_table_, session_table_, clock),
-      pipeline_(proposals_, file_systems_, repair_lock_table_, delegation_table_, read_leases_, pins_, clock,
-                [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
+      exchange_(options_.peers, proposals_, file_systems_, delegation_table_, clock),
+      pipeline_(proposals_, file_systems_, repair_lock_table_, delegation_table_, read_leases_, pins_,
+                exchange_, clock, [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
       sessions_(session_table_, pipeline_, proposals_, file_systems_, repair_lock_table_, delegation_table_,
                 read_leases_, pins_, clock, options_.session_timeout,
                 [this] { return options_.handle_salt(); }),
-      delegations_(delegation_table_, proposals_, file_systems_, sessions_, session_table_, clock),
+      delegations_(delegation_table_, proposals_, file_systems_, exchange_, sessions_, session_table_, clock),
       repair_locks_(repair_lock_table_, proposals_, file_systems_, read_leases_, delegation_table_, sessions_,
                     session_table_, clock),
-      orphans_(pipeline_, proposals_, file_systems_, repair_lock_table_, session_table_, pins_) {
+      orphans_(pipeline_, proposals_, file_systems_, repair_lock_table_, session_table_, pins_),
+      scrubber_(proposals_, clock, options_.scrub_interval) {
   state_machine_->set_observer(this);
 }
 
@@ -81,11 +87,13 @@ void ReplicatedCopyset::Attach(raft::Group* group) {
 
 void ReplicatedCopyset::BeforeApply(std::string_view batch) {
   if (!pins_.empty()) pins_.BeforeApply(batch);
+  scrubber_.BeforeApply(batch);
 }
 
 void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
   if (!leads) {
     CURVEFS_CHECK(proposals_.empty());  // The group has failed all proposals by now.
+    exchange_.StepDown();
     sessions_.StepDown();
     file_systems_.StepDown();
     object_jobs_.Clear();
@@ -107,11 +115,14 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
   if (s.ok()) s = file_systems_.BecomeLeader();
   // Without its reply cache, the leader could execute a request twice.
   if (!s.ok()) CheckFailed(__FILE__, __LINE__, "the new leader failed to load its state:", s.ToString());
+  exchange_.BecomeLeader(term);
 }
 
 void ReplicatedCopyset::Tick() {
   read_leases_.Tick();
   delegations_.Tick();
+  exchange_.Tick();
+  scrubber_.Tick();
   if (!pins_.empty()) pins_.Tick(clock_.Steady());
 }
 
@@ -120,8 +131,21 @@ void ReplicatedCopyset::RunMaintenance() {
   delegation_table_.RunMaintenance();
   repair_locks_.RunMaintenance();
   sessions_.RunMaintenance();
+  FenceEvictedClients();
+  exchange_.Activate();
   file_systems_.ContinueCounting();
   if (!sessions_.in_grace_period()) orphans_.Scan();
+}
+
+void ReplicatedCopyset::FenceEvictedClients() {
+  for (const SessionTable::Info& info : session_table_.List(clock_.Steady())) {
+    if (!options_.is_evicted(info.owner)) continue;
+    sessions_.EndSession(info.session, [this, owner = info.owner](const Status& s) {
+      if (!s.ok()) return;
+      repair_locks_.Refresh();
+      LogInfo("fenced the session of an evicted client", {{"client", owner}});
+    });
+  }
 }
 
 void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions,
@@ -137,7 +161,14 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
   const meta::FsContext context = FileSystemTable::MakeContext(super);
   meta::Txn txn(proposals_.proposed_state(), context, clock_.Wall());
   Status s = AddPartitions(txn, super, partitions, mode, uid, gid);
-  auto reload = [this, done](const Status& result) { done(result.ok() ? file_systems_.Reload() : result); };
+  auto reload = [this, done, fs = super.fs, added = !txn.empty()](const Status& result) {
+    const Status reloaded = result.ok() ? file_systems_.Reload() : result;
+    if (reloaded.ok() && proposals_.leads()) {
+      if (added) file_systems_.RestartTracking(fs);  // The usage tree must know the new partitions.
+      exchange_.Activate();
+    }
+    done(reloaded);
+  };
   if (!s.ok() || txn.empty()) return pipeline_.ReplyAfterPending(std::move(s), std::move(reload));
   const RequestPipeline::Evaluation unchecked(pipeline_, super.fs,
                                               {.mutation = true, .mode = kControlRequest});
@@ -156,8 +187,38 @@ void ReplicatedCopyset::SetQuota(FsId fs, InodeId dir, const meta::Quota& quota,
       [this, fs, dir, quota, super, done = std::move(done)](const Status& s) {
         if (s.ok()) file_systems_.CommitQuotaChange(fs, dir, quota, *super);
         delegations_.EndQuotaChange();
-        done(s);
+        s.ok() ? exchange_.AnnounceQuota(fs, dir, done) : done(s);
       });
+}
+
+void ReplicatedCopyset::SyncUsage(const proto::SyncUsageRequest& request, SyncDone done) {
+  constexpr uint32_t kCount = UsageSubscriber::kObjectIdsPerRange;
+  if (!request.wants_object_ids()) return exchange_.Serve(request, done);
+  Mutate(
+      FsId(request.fs_id()), [](meta::Txn& txn) { return txn.AllocateObjectIds(PartitionId(0), kCount); },
+      [this, request, done = std::move(done)](const Result<ObjectId>& first) {
+        exchange_.Serve(request, [&](Result<proto::SyncUsageResponse> response) {
+          if (response && first) {
+            response->set_first_object_id(first->value);
+            response->set_object_ids(kCount);
+          }
+          done(std::move(response));
+        });
+      });
+}
+
+Status ReplicatedCopyset::Drain(FsId fs) {
+  if (!proposals_.leads()) return Code::kNotLeader;
+  delegation_table_.BeginDraining();
+  Status s = delegation_table_.RecallAll(fs);
+  RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {
+    bool prepared = false;
+    if (s.ok() && owner == fs)
+      s = meta::ForEachIntent(ProposedState(fs), partition, [&](auto&, auto&) { return !(prepared = true); });
+    if (prepared) s = {Code::kUnavailable, "cross-partition transactions are in progress; retry"};
+    return s.ok();
+  }));
+  return s;
 }
 
 void ReplicatedCopyset::PinState(PinOwner owner, Duration max_pause,

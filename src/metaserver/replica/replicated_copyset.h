@@ -13,9 +13,11 @@
 //   DelegationManager     delegations and their recall
 //   RepairLockManager     the exclusive lock of fsck --repair
 //   FileSystemTable       super blocks, directory usage and quotas
+//   UsageExchange         usage, quotas and subtree tokens across copysets
 //   OrphanCollector       purging of deleted files
 //   ObjectJobs            which client deletes and repacks objects
 //   ReadViews             point-in-time views for fsck, gc and dump
+//   Scrubber              comparison of the replicas
 //
 // Not thread-safe: all methods run on the event loop of the Raft group. A callback may run before the call
 // returns.
@@ -49,6 +51,7 @@
 #include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
 #include "metaserver/replica/request_pipeline.h"
+#include "metaserver/replica/scrubber.h"
 #include "metaserver/replica/session_manager.h"
 #include "metaserver/replica/state_machine.h"
 #include "metaserver/session/session_table.h"
@@ -63,6 +66,10 @@ struct ReplicatedOptions {
   Duration session_timeout = std::chrono::seconds(30);
   // Added to the ids of sessions and pins so that they cannot be guessed. Random except in simulations.
   std::function<uint64_t()> handle_salt = [] { return uint64_t{0}; };
+  Duration scrub_interval = std::chrono::hours(6);
+  // Returns true if the client with this session description must not have sessions.
+  std::function<bool(std::string_view owner)> is_evicted = [](std::string_view) { return false; };
+  std::shared_ptr<PeerCopysets> peers;  // Null in a cluster without an MDS.
 };
 
 class ReplicatedCopyset final : private CopysetStateMachine::Observer {
@@ -87,6 +94,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // Fences expired sessions, trims the reply cache, counts usage and purges orphans. Call it about once a
   // second. It does nothing on a follower.
   void RunMaintenance();
+  // Ends the sessions for which ReplicatedOptions::is_evicted is true. RunMaintenance does that too.
+  void FenceEvictedClients();
 
   // See RequestPipeline::Mutate, SessionManager::MutateOnce and RequestPipeline::Read. The overloads without
   // `fs` use the default file system.
@@ -135,6 +144,12 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // Sets the quota of a directory; see WriteQuota.
   void SetQuota(FsId fs, InodeId dir, const meta::Quota& quota, std::function<void(Status)> done);
 
+  // Serves the leader of another copyset; see UsageExchange.
+  void SyncUsage(const proto::SyncUsageRequest& request, SyncDone done);
+
+  // Prepares for a snapshot; see PinStateRequest.drain. Fails with kUnavailable until no delegations and no
+  // prepared transactions are left.
+  Status Drain(FsId fs);
   // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
   // resulting state. See ReadViews. Fails with kUnavailable while delegations are being recalled.
   void PinState(PinOwner owner, Duration max_pause, std::function<void(Result<uint64_t>)> done);
@@ -151,9 +166,11 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   DelegationManager& delegations() { return delegations_; }
   RepairLockManager& repair_locks() { return repair_locks_; }
   FileSystemTable& file_systems() { return file_systems_; }
+  UsageExchange& exchange() { return exchange_; }
   OrphanCollector& orphans() { return orphans_; }
   ObjectJobs& object_jobs() { return object_jobs_; }
   ReadViews& pins() { return pins_; }
+  Scrubber& scrubber() { return scrubber_; }
 
   const kv::KVStore& store() const { return state_machine_->store(); }
   const ReplicatedOptions& options() const { return options_; }
@@ -180,11 +197,13 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   DelegationTable delegation_table_;
   FileSystemTable file_systems_;
   ReadLeaseManager read_leases_;
+  UsageExchange exchange_;
   RequestPipeline pipeline_;
   SessionManager sessions_;
   DelegationManager delegations_;
   RepairLockManager repair_locks_;
   OrphanCollector orphans_;
+  Scrubber scrubber_;
 };
 
 }  // namespace curvefs::metaserver

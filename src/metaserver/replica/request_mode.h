@@ -47,6 +47,8 @@ inline constexpr RequestMode kUncheckedRequest{.txn_locks = TxnLocks::kSkip};
 inline constexpr RequestMode kSessionStateRequest{.on_delegation = OnDelegation::kIgnore};
 inline constexpr RequestMode kAccessTimeRequest{.on_delegation = OnDelegation::kIgnore, .access_times = true};
 inline constexpr RequestMode kHolderRequest{.on_delegation = OnDelegation::kHolder};
+// For the space of a volume, which no delegation covers.
+inline constexpr RequestMode kSpaceRequest{.on_delegation = OnDelegation::kIgnore};
 // For bookkeeping, such as a session renewal, and for the holder of the repair lock.
 inline constexpr RequestMode kControlRequest{TxnLocks::kSkip, RepairLockCheck::kSkip, OnDelegation::kIgnore};
 

@@ -12,25 +12,40 @@ RequestPipeline::Evaluation::Evaluation(RequestPipeline& pipeline, FsId fs, Dele
       locks_(state_, pipeline.file_systems_.ContextOf(fs), pipeline.clock_.Wall(), std::nullopt,
              meta::LockGuard::Partitions::kSome),
       delegations_(request.mode.txn_locks == TxnLocks::kCheck ? locks_ : state_, pipeline.delegations_,
-                   pipeline.file_systems_.ContextOf(fs), request) {}
+                   pipeline.file_systems_.ContextOf(fs), request) {
+  pipeline.exchange_.BeginEvaluation();
+}
 
 RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation, meta::Txn* txn) {
   const uint64_t session = evaluation.request_.session;
+  if (exchange_.MustWait(evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn))
+    return [this](std::function<void(Status)> then) { exchange_.Wait(std::move(then)); };
   // A batch that cannot be built is rejected by Commit.
   const kv::WriteBatch batch = txn != nullptr ? txn->ToBatch().value_or(kv::WriteBatch()) : kv::WriteBatch();
   if (!batch.empty())
     evaluation.delegations_.CheckWrites(*txn, batch, file_systems_.FindTracker(txn->fs().fs));
   if (const DelegationConflict& conflict = evaluation.delegations_.conflict(); !conflict.empty()) {
-    return [this, conflict, session](std::function<void(Status)> then) {
+    return Timed([this, conflict, session](std::function<void(Status)> then) {
       delegations_.Recall(conflict, session, std::move(then));
-    };
+    });
   }
   if (batch.empty()) return nullptr;
   const uint64_t recall =
       read_leases_.RecallConflicts(session, read_leases_.WriteSetOf(batch, evaluation.request_.mode));
   if (recall == 0) return nullptr;
-  return [this, recall](std::function<void(Status)> then) {
+  return Timed([this, recall](std::function<void(Status)> then) {
     read_leases_.OnRecallDone(recall, [then = std::move(then)] { then(Status()); });
+  });
+}
+
+RequestPipeline::Recall RequestPipeline::Timed(Recall recall) {
+  if (RecallWait::Current() == nullptr) return recall;
+  return [this, recall = std::move(recall), wait = RecallWait::Current()](std::function<void(Status)> then) {
+    recall([this, wait, began = clock_.Steady(), then = std::move(then)](Status s) {
+      wait->total += clock_.Steady() - began;
+      const RecallWait::Scope scope(wait);
+      then(std::move(s));
+    });
   };
 }
 
@@ -66,6 +81,7 @@ Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, Pro
       if (counted) file_systems_.RestartTracking(fs);
       if (effects->delegations.any) CURVEFS_CHECK(delegations_.Load(proposals_.proposed_state()).ok());
     }
+    if (s.ok()) exchange_.AfterCommit();
     done(s);
   }));
   read_leases_.BeginMutation(effects->leases, session);

@@ -3,8 +3,8 @@
 // A mutation passes these stages:
 //   1. It is rejected if another session holds the repair lock.
 //   2. It is evaluated against the applied state plus all pending proposals.
-//   3. Conflicting delegations and then conflicting read leases are recalled. After waiting for a recall, the
-//      mutation starts over.
+//   3. It obtains quota from other copysets. Conflicting delegations and then conflicting read leases are
+//      recalled. After waiting for any of these, the mutation starts over.
 //   4. Its writes are checked against transaction locks and quotas.
 //   5. The batch is proposed to Raft, and the caller gets the result once the batch is applied.
 //
@@ -30,8 +30,10 @@
 #include "metaserver/replica/proposal_queue.h"
 #include "metaserver/replica/read_lease_manager.h"
 #include "metaserver/replica/read_views.h"
+#include "metaserver/replica/recall_wait.h"
 #include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
+#include "metaserver/sharing/usage_exchange.h"
 
 namespace curvefs::metaserver {
 
@@ -41,13 +43,14 @@ class RequestPipeline {
   // mutation turns into an orphan.
   RequestPipeline(ProposalQueue& proposals, FileSystemTable& file_systems, RepairLockTable& repair_locks,
                   DelegationTable& delegations, ReadLeaseManager& read_leases, ReadViews& pins,
-                  const Clock& clock, std::function<void(InodeRef)> on_new_orphan)
+                  UsageExchange& exchange, const Clock& clock, std::function<void(InodeRef)> on_new_orphan)
       : proposals_(proposals),
         file_systems_(file_systems),
         repair_locks_(repair_locks),
         delegations_(delegations),
         read_leases_(read_leases),
         pins_(pins),
+        exchange_(exchange),
         clock_(clock),
         on_new_orphan_(std::move(on_new_orphan)) {}
 
@@ -94,22 +97,23 @@ class RequestPipeline {
   template <typename F, typename Done>
   void Read(FsId fs, F f, Done done, RequestMode mode, uint64_t session) {
     using R = decltype(f(std::declval<const meta::Reader&>()));
-    proposals_.group().Read(
-        [this, fs, mode, session, f = std::move(f), done = std::move(done)](const Status& s) {
-          if (!s.ok()) return done(ErrorAs<R>(s));
-          if (Status admitted = repair_locks_.Admit(fs, session, mode.repair_lock); !admitted.ok())
-            return done(ErrorAs<R>(admitted));
-          Evaluation evaluation(*this, fs, {.session = session, .mode = mode});
-          R result = f(meta::Reader(evaluation.view(), file_systems_.ContextOf(fs)));
-          if (const Recall recall = RecallConflicts(evaluation, nullptr)) {
-            return recall([this, fs, mode, session, f, done](const Status& recalled) {
-              if (!recalled.ok()) return done(ErrorAs<R>(recalled));
-              Read(fs, f, done, mode, session);
-            });
-          }
-          if (const Status* error = ErrorOf(result)) RecordLockConflict(*error, evaluation);
-          done(std::move(result));
+    proposals_.group().Read([this, fs, mode, session, f = std::move(f), done = std::move(done),
+                             wait = RecallWait::Current()](const Status& s) {
+      const RecallWait::Scope scope(wait);
+      if (!s.ok()) return done(ErrorAs<R>(s));
+      if (Status admitted = repair_locks_.Admit(fs, session, mode.repair_lock); !admitted.ok())
+        return done(ErrorAs<R>(admitted));
+      Evaluation evaluation(*this, fs, {.session = session, .mode = mode});
+      R result = f(meta::Reader(evaluation.view(), file_systems_.ContextOf(fs)));
+      if (const Recall recall = RecallConflicts(evaluation, nullptr)) {
+        return recall([this, fs, mode, session, f, done](const Status& recalled) {
+          if (!recalled.ok()) return done(ErrorAs<R>(recalled));
+          Read(fs, f, done, mode, session);
         });
+      }
+      if (const Status* error = ErrorOf(result)) RecordLockConflict(*error, evaluation);
+      done(std::move(result));
+    });
   }
 
   // The remaining methods are the building blocks of Mutate, for callers that evaluate a transaction
@@ -159,6 +163,9 @@ class RequestPipeline {
   }
 
  private:
+  // Returns a function that also adds the time of the recall to the current RecallWait.
+  Recall Timed(Recall recall);
+
   // These helpers treat Status and Result<T> alike. ErrorOf returns null on success.
   static const Status* ErrorOf(const Status& s) { return s.ok() ? nullptr : &s; }
   template <typename T>
@@ -180,6 +187,7 @@ class RequestPipeline {
   DelegationTable& delegations_;
   ReadLeaseManager& read_leases_;
   ReadViews& pins_;
+  UsageExchange& exchange_;
   const Clock& clock_;
   const std::function<void(InodeRef)> on_new_orphan_;
   meta::LockedBy locked_by_;

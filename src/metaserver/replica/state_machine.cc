@@ -61,7 +61,8 @@ Status CopysetStateMachine::Apply(std::span<const raft::Entry> entries) {
 
 Status CopysetStateMachine::ApplyEntries(std::span<const raft::Entry> entries) {
   for (const raft::Entry& e : entries) {
-    const std::string_view payload = raft::BytesOf(e.payload);
+    std::string_view payload = raft::BytesOf(e.payload);
+    std::string with_versions;
     raft::SnapshotMeta position = position_;
     position.term = e.term;
     raft::MemberChange change;
@@ -69,6 +70,8 @@ Status CopysetStateMachine::ApplyEntries(std::span<const raft::Entry> entries) {
     if (!data && raft::DecodeChange(payload, &change)) (void)raft::ApplyChange(change, &position.members);
     if (data) {
       if (auto verified = kv::WriteBatch::Verify(payload); !verified) return verified.error();
+      ASSIGN_OR_RETURN(const auto changes, versions_.Prepare(*store_, payload));
+      if (!changes.records.empty()) payload = with_versions.append(payload).append(changes.records.encoded());
       if (observer_ != nullptr) observer_->BeforeApply(payload);
     }
     if (position == position_) {
@@ -173,6 +176,7 @@ void CopysetStateMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, cons
         --background_jobs_;
         if (work->status.ok()) {
           std::swap(store_, work->store);
+          versions_.Reset();
           snapshot_ = position_ = meta;
           ++background_jobs_;
           background_.Run([this, work] { files_->Discard(std::move(work->store)); },

@@ -1,6 +1,6 @@
 // CopysetStateMachine is the Raft state machine of one replica: a KVStore and its Raft snapshots.
 //
-// A log entry is a batch of puts and deletes, so applying it involves no file system logic. The store also
+// A log entry is a batch of puts and deletes, to which only meta::VersionKeeper adds records. The store also
 // records the membership and the term of the last applied entry under kMembersKey, which makes every saved
 // state a self-describing Raft snapshot. state_files.h describes the files.
 //
@@ -22,6 +22,7 @@
 #include "base/metrics.h"
 #include "base/status.h"
 #include "kv/store.h"
+#include "meta/snapshots.h"
 #include "metaserver/engine.h"
 #include "metaserver/replica/background.h"
 #include "metaserver/replica/state_files.h"
@@ -108,6 +109,7 @@ class CopysetStateMachine final : public raft::StateMachine {
   const std::unique_ptr<StateFiles> files_;
   std::unique_ptr<kv::KVStore> store_;
   const CurrentStoreView view_{store_};
+  meta::VersionKeeper versions_;
   Observer* observer_ = nullptr;
 
   raft::SnapshotMeta snapshot_;  // The newest durable state.

@@ -7,7 +7,15 @@
 
 namespace curvefs::metaserver {
 
+namespace {
+
+// Longer than the interval at which a waiting client repeats its request.
+constexpr Duration kLockWaiterTimeout = std::chrono::milliseconds(500);
+
+}  // namespace
+
 void LockTable::Clear() {
+  denied_.clear();
   holders_.clear();
   files_.clear();
   append_waiters_.clear();
@@ -84,6 +92,43 @@ bool LockTable::MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime 
 }
 
 Status LockTable::Set(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {
+  if (now - denied_pruned_at_ > kLockWaiterTimeout) {
+    std::erase_if(denied_, [&](const auto& entry) { return now - entry.second.last > kLockWaiterTimeout; });
+    denied_pruned_at_ = now;
+  }
+  Status s = TrySet(order, file, lock, now);
+  const std::tuple key{file, lock.session, lock.owner, lock.kind};
+  if (s.code() != Code::kWouldBlock) {
+    denied_.erase(key);
+  } else if (denied_.size() < kMaxLocks || denied_.contains(key)) {
+    Denied& denied = denied_.try_emplace(key, Denied{.first = now}).first->second;
+    denied.lock = lock;
+    denied.last = now;
+  }
+  return s;
+}
+
+std::vector<std::pair<meta::FileLock, Duration>> LockTable::WaitersOf(OpenFile file, SteadyTime now) const {
+  std::vector<std::pair<meta::FileLock, Duration>> waiters;
+  for (const auto& [key, denied] : denied_) {
+    if (std::get<OpenFile>(key) == file && denied.first < denied.last &&
+        now - denied.last <= kLockWaiterTimeout)
+      waiters.emplace_back(denied.lock, now - denied.first);
+  }
+  return waiters;
+}
+
+std::span<const meta::FileLock> LockTable::LocksOf(OpenFile file) const {
+  const auto it = files_.find(file);
+  return it == files_.end() ? std::span<const meta::FileLock>() : it->second.all();
+}
+
+size_t LockTable::CountHeldBy(uint64_t session) const {
+  const auto it = holders_.find(session);
+  return it == holders_.end() ? 0 : it->second.locks;
+}
+
+Status LockTable::TrySet(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now) {
   Holder& holder = holders_[lock.session];
   if (holder.must_replay)
     return {Code::kUnavailable, "the session must replay its locks after the failover first"};

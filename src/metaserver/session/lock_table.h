@@ -10,6 +10,8 @@
 #include <cstdint>
 #include <map>
 #include <set>
+#include <span>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -39,6 +41,11 @@ class LockTable {
   // Returns a lock that conflicts with `wanted`, or null.
   const meta::FileLock* Conflict(OpenFile file, const meta::FileLock& wanted) const;
   size_t size() const;
+  size_t CountHeldBy(uint64_t session) const;
+  std::span<const meta::FileLock> LocksOf(OpenFile file) const;  // Valid until the table changes.
+  // Clients wait for a lock by repeating their request. Returns the requests that are being repeated, each
+  // with the time since the first.
+  std::vector<std::pair<meta::FileLock, Duration>> WaitersOf(OpenFile file, SteadyTime now) const;
   // Returns true if another session holds a lock in the file system, or has yet to replay its locks.
   bool HeldByOthers(uint64_t session, FsId fs) const;
 
@@ -53,6 +60,11 @@ class LockTable {
     uint64_t last_holder = 0;  // The session that held the lock when the wait began.
     SteadyTime first, last;    // The times of the first and the latest denied request.
   };
+  struct Denied {
+    meta::FileLock lock;
+    SteadyTime first, last;
+  };
+  Status TrySet(uint64_t order, OpenFile file, const meta::FileLock& lock, SteadyTime now);
   bool MayAppend(OpenFile file, const meta::FileLock& lock, SteadyTime now);
   Status CheckOrder(Holder* holder, uint64_t order) const;
   void ApplyLock(Holder* holder, OpenFile file, const meta::FileLock& lock);
@@ -61,6 +73,9 @@ class LockTable {
   std::map<uint64_t, Holder> holders_;
   std::map<OpenFile, meta::FileLocks> files_;
   std::map<OpenFile, Waiters> append_waiters_;
+  // The last request of each owner, if it was denied. The key is {file, session, owner, kind}.
+  std::map<std::tuple<OpenFile, uint64_t, uint64_t, meta::LockKind>, Denied> denied_;
+  SteadyTime denied_pruned_at_{};
   size_t awaiting_replay_ = 0;
 };
 

@@ -253,6 +253,15 @@ void SessionTable::DecrementOpenCount(OpenFile file) {
   if (--it->second == 0) open_.erase(it);
 }
 
+void SessionTable::CountRequest(uint64_t session) {
+  if (const auto it = sessions_.find(session); it != sessions_.end()) ++it->second.requests;
+}
+
+std::string SessionTable::OwnerOf(uint64_t session) const {
+  const auto it = sessions_.find(session);
+  return it != sessions_.end() ? it->second.owner : "";
+}
+
 std::vector<SessionTable::Info> SessionTable::List(SteadyTime now) const {
   std::vector<Info> list;
   for (const auto& [id, e] : sessions_) {
@@ -263,7 +272,9 @@ std::vector<SessionTable::Info> SessionTable::List(SteadyTime now) const {
                     .bytes = e.bytes,
                     .in_flight = e.in_flight.size(),
                     .open_files = e.open.size(),
-                    .idle = now - e.last_contact});
+                    .idle = now - e.last_contact,
+                    .machine = e.machine.value_or(""),
+                    .requests = e.requests});
   }
   return list;
 }

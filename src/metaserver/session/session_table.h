@@ -100,6 +100,10 @@ class SessionTable {
   SteadyTime LastContact(uint64_t session) const;  // The zero time point for an unknown session.
   size_t open_files() const { return open_.size(); }
 
+  // Counts a request for monitoring. Ignores an unknown session.
+  void CountRequest(uint64_t session);
+  std::string OwnerOf(uint64_t session) const;  // Empty for an unknown session.
+
   size_t size() const { return sessions_.size(); }
   struct Info {
     uint64_t session = 0;
@@ -107,6 +111,8 @@ class SessionTable {
     uint64_t acknowledged = 0;
     size_t cached_replies = 0, bytes = 0, in_flight = 0, open_files = 0;
     Duration idle{};
+    std::string machine;
+    uint64_t requests = 0;
   };
   std::vector<Info> List(SteadyTime now) const;
 
@@ -125,6 +131,7 @@ class SessionTable {
     std::map<uint64_t, size_t> cached;  // The size of each committed reply, by sequence number.
     std::map<uint64_t, InFlight> in_flight;
     size_t bytes = 0;  // The total of `cached` and `in_flight`.
+    uint64_t requests = 0;
     bool ending = false;
     FsId repair_lock;                   // As of Load.
     std::map<OpenFile, uint64_t> open;  // The value is the order of the last open.

@@ -1,5 +1,6 @@
 #include "net/grpc/credentials.h"
 
+#include <absl/strings/str_replace.h>
 #include <grpc/support/log.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/security/server_credentials.h>
@@ -11,6 +12,8 @@
 #include <iterator>
 
 #include "base/format.h"
+#include "base/printable.h"
+#include "net/host_limit.h"
 
 namespace curvefs::net {
 namespace {
@@ -60,6 +63,25 @@ bool PeerMayServe(const grpc::ServerContextBase& context) {
   const auto certificates = peer->FindPropertyValues("x509_pem_cert");
   if (certificates.empty()) return !peer->IsPeerAuthenticated();
   return MayServe({certificates.front().data(), certificates.front().size()});
+}
+
+Caller CallerOf(const grpc::ServerContextBase& context) {
+  constexpr size_t kMaxNameBytes = 128;
+  const auto printable = [](grpc::string_ref text) {
+    return TruncatePrintable({text.data(), text.size()}, kMaxNameBytes);
+  };
+  // The peer is "ipv4:ADDRESS:PORT" or "ipv6:[ADDRESS]:PORT", whose brackets may be escaped.
+  const std::string host(HostOf(context.peer()));
+  Caller caller{.address = absl::StrReplaceAll(
+                    host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
+  const auto user = context.client_metadata().find(kUserMetadataKey);
+  if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
+  caller.description += caller.address;
+  if (const auto auth = context.auth_context()) {
+    for (const grpc::string_ref& name : auth->FindPropertyValues("x509_common_name"))
+      caller.description += " with certificate " + printable(name);
+  }
+  return caller;
 }
 
 void SilenceGrpc() {

@@ -1,30 +1,52 @@
-// HttpService: serves GET /metrics and GET /health over HTTP or HTTPS.
+// HttpService is a small HTTP or HTTPS server on libmicrohttpd, for metrics and the web console.
 //
-// The port may be exposed to untrusted clients, so it allows at most 64 connections, each limited to 30
-// seconds and 64 KiB of input. That rules out Debian's cpp-httplib, which buffers lines of any length and
-// ties up a thread for each slow client.
+// The port may be exposed to untrusted clients, so the number of connections per host, their idle time and
+// the size of a request are limited. Request bodies are refused.
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 
 #include "base/status.h"
+#include "net/hello.h"
 #include "net/tls.h"
 
 namespace curvefs::net {
 
+struct HttpRequest {
+  std::string method;
+  std::string path;                            // Decoded, and without the query.
+  std::map<std::string, std::string> query;    // Decoded.
+  std::map<std::string, std::string> headers;  // The names are in lower case.
+};
+
+struct HttpResponse {
+  unsigned status = 200;
+  std::string body;
+  std::string content_type = "text/plain; charset=utf-8";
+  std::map<std::string, std::string> headers;
+};
+
+struct HttpOptions {
+  Address address;                         // Port 0 means any free port.
+  TlsFiles tls;                            // All three files, or none for plain HTTP.
+  bool require_client_certificate = true;  // With `tls`, a client must present a certificate from its CA.
+};
+
 class HttpService {
  public:
-  // Returns the body of a page. Each page is generated on its own thread, one call at a time. The health page
-  // must not block.
-  using Page = std::function<std::string()>;
+  static constexpr unsigned kMaxConnectionsPerHost = 64;
 
-  // Starts serving. Port 0 means any free port. With `tls`, clients must present a certificate from its CA.
+  // Runs on the thread of the connection, concurrently with other calls. It may block.
+  using Handler = std::function<HttpResponse(const HttpRequest&)>;
   // Returns kUnavailable if the address cannot be bound, and kInvalid if the TLS files are unusable.
-  static Result<std::unique_ptr<HttpService>> Start(const std::string& host, int port, Page metrics,
-                                                    Page health, const TlsFiles& tls = {});
-  ~HttpService();  // Waits for running Page calls and drops the requests in flight.
+  static Result<std::unique_ptr<HttpService>> Start(const HttpOptions& options, Handler handler);
+  // Serves /metrics and /health. `metrics` returns the page, and is called by one thread at a time.
+  static Result<std::unique_ptr<HttpService>> StartMetrics(const HttpOptions& options,
+                                                           std::function<std::string()> metrics);
+  ~HttpService();  // Waits for the handlers that are running.
 
   int port() const;
 

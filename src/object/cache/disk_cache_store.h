@@ -96,6 +96,7 @@ class DiskCacheStore final : public ObjectStore {
   Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
   Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
+  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
   Result<DiskSpace> Space() override { return inner_->Space(); }
 
   // Waits until all pending uploads are done. Periodically calls `keep_going`, if it is set, with the

@@ -670,7 +670,9 @@ TEST_F(WritebackTest, DeadDiskLosesOnlyItsPendingObjects) {
   EXPECT_TRUE(store_->Sync(std::vector{Name(1)}).ok()) << "a failed deletion must not repeat the report";
   disk_.ClearFaults();
   while (store_->stats().waiting_objects > 0) std::this_thread::yield();
-  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1}) << "the disk has recovered";
+  // The disk may have recovered between a failed read and the attempt to quarantine the object.
+  const bool quarantined = disk_.Files().contains("/cache/uuid/damaged/" + Name(1).ToString());
+  EXPECT_EQ(IdsInStore(), quarantined ? std::set<uint64_t>{} : std::set<uint64_t>{1});
   EXPECT_EQ(store_->lost(), 1u);
 }
 

@@ -23,6 +23,7 @@ class CodecStore final : public ObjectStore {
       : inner_(std::move(inner)), options_(std::move(options)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
+  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
   Status Sync(std::span<const ObjectName> names) override { return inner_->Sync(names); }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;

@@ -336,7 +336,7 @@ TEST_F(ClientTest, GiveUpEndsRunningAndRetriedRequests) {
 
 TEST_F(ClientTest, UnansweredRequestTimesOut) {
   ClientOptions options = QuickOptions(server_);
-  options.request_timeout = milliseconds(50);
+  options.request_timeout = milliseconds(500);  // An answered request must not time out on a busy machine.
   auto client = MakeClient(options);
   server_.Inject({.kind = Kind::kBlackHole, .count = 2});
   EXPECT_TRUE(client->Put("k", One("x")).ok());

@@ -8,7 +8,7 @@
 #include "base/format.h"
 #include "base/limits.h"
 #include "object/object_format.h"
-#include "object/s3/table_cache.h"
+#include "object/table_cache.h"
 
 namespace curvefs::object::s3 {
 namespace {

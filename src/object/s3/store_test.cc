@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "object/object_format.h"
 #include "object/s3/s3_fixture_test.h"
-#include "object/s3/table_cache.h"
+#include "object/table_cache.h"
 
 namespace curvefs::object::s3 {
 namespace {

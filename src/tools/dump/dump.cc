@@ -7,8 +7,11 @@
 #include "base/printable.h"
 #include "base/uuid.h"
 #include "fs/data_stack.h"
+#include "meta/delegation.h"
 #include "meta/keys.h"
 #include "meta/records.h"
+#include "meta/volume_space.h"
+#include "metaserver/space.h"
 #include "tools/offline.h"
 
 namespace curvefs::tools {
@@ -29,7 +32,8 @@ constexpr KindName kKinds[] = {
     {KeyKind::kInode, "inode"}, {KeyKind::kDentry, "dentry"},       {KeyKind::kChunk, "chunk"},
     {KeyKind::kXattr, "xattr"}, {KeyKind::kOrphan, "orphan"},       {KeyKind::kFree, "free"},
     {KeyKind::kRefs, "refs"},   {KeyKind::kShared, "shared"},       {KeyKind::kLink, "link"},
-    {KeyKind::kQuota, "quota"}, {KeyKind::kPartition, "partition"}, {KeyKind::kSuperBlock, "super"}};
+    {KeyKind::kQuota, "quota"}, {KeyKind::kPartition, "partition"}, {KeyKind::kSuperBlock, "super"},
+    {KeyKind::kSpace, "space"}, {KeyKind::kVolume, "volume"}};
 
 void PutBytes(Json* j, const std::string& field, std::string_view bytes) {
   if (IsPrintableUtf8(bytes)) {
@@ -62,6 +66,16 @@ class Fields {
       pairs.emplace_back(j[0].get<uint64_t>(), j[1].get<uint64_t>());
     }
     return pairs;
+  }
+  // Reads an array of [offset, length] pairs.
+  VolumeExtents Extents(const char* field) {
+    VolumeExtents extents;
+    for (const auto& [offset, length] : Pairs(field)) extents.push_back({offset, length});
+    if (!std::ranges::all_of(extents, &VolumeExtent::IsValid)) return Wrong(field), VolumeExtents();
+    return extents;
+  }
+  VolumeLocation Location() {
+    return {Number("volume_owner"), Number("volume_data_bytes"), Extents("volume_extents")};
   }
   uint32_t Number32(const char* field) {
     uint64_t value = Number(field);
@@ -99,6 +113,25 @@ class Fields {
 template <typename T>
 void Put(Json* j, const char* field, T value) {
   if (value != T{}) (*j)[field] = value;
+}
+
+void PutExtents(Json* j, const char* field, const VolumeExtents& extents) {
+  for (const VolumeExtent& extent : extents) (*j)[field].push_back({extent.offset, extent.length});
+}
+
+void PutLocation(Json* j, const VolumeLocation& location) {
+  Put(j, "volume_owner", location.owner);
+  Put(j, "volume_data_bytes", location.data_bytes);
+  PutExtents(j, "volume_extents", location.extents);
+}
+
+Result<std::string> SpaceFromJson(Fields& f) {
+  const uint64_t group = f.Number32("group");
+  const VolumeExtents extents = ExtentSet(f.Extents("extents")).extents();
+  if (extents.empty() || extents.front().offset / meta::kSpaceGroupBytes != group ||
+      (extents.back().end() - 1) / meta::kSpaceGroupBytes != group)
+    return Fail(Code::kInvalid, "field 'extents' must list blocks of the group");
+  return meta::EncodeSpaceGroup(group, extents);
 }
 
 Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
@@ -154,6 +187,7 @@ Status ChunkToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     (*j)["object_offset"] = c.object_offset;
     (*j)["object_size"] = c.object_size;
     (*j)["digest"] = c.digest;
+    PutLocation(j, c.location);
   } else if (c.is_inline()) {
     PutBytes(j, "data", c.inline_data);
     (*j)["data_crc"] = c.inline_crc;
@@ -173,6 +207,7 @@ std::string ChunkFromJson(InodeId inode, uint64_t sequence, Fields& f) {
   c.object_offset = f.Number("object_offset");
   c.object_size = f.Number("object_size");
   c.digest = f.Number32("digest");
+  c.location = f.Location();
   c.inline_data = f.Bytes("data");
   c.inline_crc = f.Number32("data_crc");
   return meta::EncodeChunk(inode, c);
@@ -214,11 +249,17 @@ Result<std::string> SuperFromJson(Fields& f) {
 
 Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
   switch (key.kind) {
-    case KeyKind::kSession:  // Only clusters have these kinds. They are dumped raw.
+    case KeyKind::kSession:  // These kinds are dumped raw.
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
+    case KeyKind::kLoan:
+    case KeyKind::kCatalog:
+    case KeyKind::kMarker:
+    case KeyKind::kVersion:
+    case KeyKind::kPin:
+    case KeyKind::kRetained:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -243,6 +284,19 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
       (*j)["inodes"] = p.inodes;
       (*j)["bytes"] = p.bytes;
       Put(j, "sweep_from", p.sweep_from);
+      Put(j, "volume_bytes", p.volume_bytes);
+      return {};
+    }
+    case KeyKind::kSpace: {
+      ASSIGN_OR_RETURN(const VolumeExtents extents, meta::DecodeSpaceGroup(key.space_group, value));
+      PutExtents(j, "extents", extents);
+      return {};
+    }
+    case KeyKind::kVolume: {
+      ASSIGN_OR_RETURN(const meta::VolumeRecord volume, meta::DecodeVolume(value));
+      (*j)["size"] = volume.size;
+      Put(j, "pool_bytes", volume.pool_bytes);
+      Put(j, "external_bytes", volume.external_bytes);
       return {};
     }
     case KeyKind::kFree: {
@@ -250,6 +304,7 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
       (*j)["block"] = o.block;
       Put(j, "compaction", o.compaction);
       (*j)["inode"] = o.inode.value;
+      PutLocation(j, o.location);
       return {};
     }
     case KeyKind::kRefs: {
@@ -316,6 +371,11 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kShared:
       j["chunk"] = key.object_id.value;
       break;
+    case KeyKind::kSpace:
+      j["owner"] = key.space_owner;
+      j["group"] = key.space_group;
+      break;
+    case KeyKind::kVolume:
     case KeyKind::kPartition:
     case KeyKind::kSuperBlock:
     case KeyKind::kSession:
@@ -323,6 +383,12 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kGrant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
+    case KeyKind::kLoan:
+    case KeyKind::kCatalog:
+    case KeyKind::kMarker:
+    case KeyKind::kVersion:
+    case KeyKind::kPin:
+    case KeyKind::kRetained:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -358,7 +424,8 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
     case KeyKind::kFree: {
       const ObjectId object_id(f.Number("chunk"));
       return Pair{meta::FreeKey(fs, partition, object_id),
-                  meta::EncodeFreeObject({object_id, f.Number32("block"), f.Number32("compaction"), inode})};
+                  meta::EncodeFreeObject(
+                      {object_id, f.Number32("block"), f.Number32("compaction"), inode, f.Location()})};
     }
     case KeyKind::kRefs:
       return Pair{meta::RefsKey(fs, partition, ObjectId(f.Number("chunk"))),
@@ -370,9 +437,17 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
       return Pair{meta::SharedKey(fs, partition, object.object_id), meta::EncodeShared(object)};
     }
     case KeyKind::kPartition:
-      return Pair{meta::PartitionKey(fs, partition),
-                  meta::EncodePartition({f.Number("next_inode"), f.Number("next_chunk"), f.Number("inodes"),
-                                         f.Number("bytes"), f.Number("sweep_from")})};
+      return Pair{
+          meta::PartitionKey(fs, partition),
+          meta::EncodePartition({f.Number("next_inode"), f.Number("next_chunk"), f.Number("inodes"),
+                                 f.Number("bytes"), f.Number("sweep_from"), f.Number("volume_bytes")})};
+    case KeyKind::kSpace: {
+      ASSIGN_OR_RETURN(std::string value, SpaceFromJson(f));
+      return Pair{meta::SpaceKey(fs, partition, f.Number("owner"), f.Number32("group")), std::move(value)};
+    }
+    case KeyKind::kVolume:
+      return Pair{meta::VolumeKey(fs),
+                  meta::EncodeVolume({f.Number("size"), f.Number("pool_bytes"), f.Number("external_bytes")})};
     case KeyKind::kSuperBlock: {
       ASSIGN_OR_RETURN(std::string value, SuperFromJson(f));
       return Pair{meta::SuperBlockKey(fs), std::move(value)};
@@ -382,6 +457,12 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
     case KeyKind::kGrant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
+    case KeyKind::kLoan:
+    case KeyKind::kCatalog:
+    case KeyKind::kMarker:
+    case KeyKind::kVersion:
+    case KeyKind::kPin:
+    case KeyKind::kRetained:
     case KeyKind::kLock:
     case KeyKind::kIntent:
     case KeyKind::kDecision:
@@ -437,6 +518,96 @@ Result<Pair> PairFromJson(std::string_view line) {
   return PairFromObject(j);
 }
 
+namespace {
+
+Result<uint64_t> WriteLines(const kv::View& view, FsId fs, DumpHeader described, Json header,
+                            const std::function<Status(const std::string&)>& line) {
+  const fs::StoreUrl& url = described.url;
+  if (!url.data.empty()) header["data"] = url.data;
+  if (url.in_s3()) {
+    header["s3_endpoint"] = url.s3_endpoint;
+    header["s3_region"] = url.s3_region;
+    header["s3_style"] = url.s3_style;
+    PutBytes(&header, "s3_ca", url.s3_ca);
+    header["s3_sse"] = url.s3_sse;
+    header["s3_storage_class"] = url.s3_storage_class;
+  }
+  // Damaged metadata without a super block can be dumped, but loaded only into a directory.
+  std::string encoded;
+  if (const auto super = view.Get(meta::SuperBlockKey(fs), &encoded).ok() ? meta::DecodeSuperBlock(encoded)
+                                                                          : Fail(Code::kNotFound)) {
+    fs::DescribeImage(*super, &described.image);
+    RETURN_IF_ERROR(metaserver::ForEachPartition(view, [&](FsId owner, PartitionId partition) {
+      if (owner == fs) described.image.set_partitions(partition.value + 1);
+      return true;
+    }));
+    header["image"] = Base64Encode(described.image.SerializeAsString());
+  }
+  RETURN_IF_ERROR(line(header.dump()));
+  uint64_t pairs = 0;
+  Status failure;
+  RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {
+    failure = line(PairToJson(key, value));
+    ++pairs;
+    return failure.ok();
+  }));
+  RETURN_IF_ERROR(failure);
+  Json end;
+  end["kind"] = "end";
+  end["pairs"] = pairs;
+  RETURN_IF_ERROR(line(end.dump()));
+  return pairs;
+}
+
+fs::StoreUrl UrlIn(Fields& f) {
+  return {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
+          f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
+}
+
+}  // namespace
+
+Result<uint64_t> WriteDump(const kv::View& view, FsId fs, DumpHeader described,
+                           const std::function<Status(const std::string&)>& line) {
+  Json header{{"curvefs_dump", kDumpVersion}, {"cluster", true}, {"uuid", described.image.uuid()}};
+  PutBytes(&header, "name", described.image.name());
+  return WriteLines(view, fs, std::move(described), std::move(header), line);
+}
+
+Result<DumpHeader> ParseDumpHeader(const std::string& line) {
+  const auto json = ParseLine(line);
+  const Status malformed(Code::kInvalid, "line 1: not the header of a complete dump");
+  if (!json) return Fail(malformed);
+  Fields f(*json);
+  if (f.Number("curvefs_dump") > kDumpVersion)
+    return Fail(Code::kUnsupportedVersion,
+                "the dump was written by a newer curvefs; load it with that version");
+  DumpHeader header{.url = UrlIn(f), .from_cluster = json->contains("cluster")};
+  const std::string image = Base64Decode(f.Bytes("image")).value_or("");
+  if (!f.status().ok() || image.empty() || !header.image.ParseFromString(image)) return Fail(malformed);
+  return header;
+}
+
+Result<uint64_t> ReadDumpRecords(const std::function<bool(std::string*)>& next, const fs::RecordSink& sink) {
+  std::string line;
+  for (uint64_t pairs = 0;; ++pairs) {
+    const auto wrong = [&](const std::string& what) {
+      return Fail(Code::kInvalid, fmt::format("line {}: {}", pairs + 2, what));
+    };
+    if (!next(&line)) return wrong("the dump is truncated: its end line is missing");
+    const auto j = ParseLine(line);
+    if (!j) return wrong(j.error().message());
+    if (Fields(*j).Bytes("kind") == "end") {
+      if (Fields(*j).Number("pairs") == pairs) return pairs;
+      return wrong("the dump is incomplete: the number of records does not match its end line");
+    }
+    const auto pair = PairFromObject(*j);
+    if (!pair) return wrong(pair.error().message());
+    if (pair->key.empty() || pair->key.size() > kMaxKey || pair->value.size() > kMaxValue)
+      return wrong("key or value too long");
+    RETURN_IF_ERROR(sink(pair->key, pair->value));
+  }
+}
+
 Result<uint64_t> Dump(Disk& disk, const std::string& path,
                       const std::function<Status(const std::string&)>& line) {
   fs::DirLockHolder user{.command = "dump"};
@@ -450,15 +621,6 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
   header["uuid"] = d.uuid;
   PutBytes(&header, "name", d.name);
   header["engine"] = EngineName(d.engine);
-  if (!d.url.data.empty()) {
-    header["data"] = d.url.data;
-    header["s3_endpoint"] = d.url.s3_endpoint;
-    header["s3_region"] = d.url.s3_region;
-    header["s3_style"] = d.url.s3_style;
-    PutBytes(&header, "s3_ca", d.url.s3_ca);
-    header["s3_sse"] = d.url.s3_sse;
-    header["s3_storage_class"] = d.url.s3_storage_class;
-  }
   if (d.compress != object::Compression::kNone) header["compress"] = object::CompressionName(d.compress);
   if (!d.wrapped_key.empty()) header["wrapped_key"] = d.wrapped_key;
   // A directory that is loaded from the dump is a copy, and does not own a shared data store.
@@ -466,19 +628,10 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
     header["store_generation"] = d.store_generation;
     header["directory_id"] = d.directory_id;
   }
-  RETURN_IF_ERROR(line(header.dump()));
-  uint64_t pairs = 0;
-  Status failure;
-  RETURN_IF_ERROR(store->view().Scan("", "", [&](std::string_view key, std::string_view value) {
-    failure = line(PairToJson(key, value));
-    ++pairs;
-    return failure.ok();
-  }));
-  RETURN_IF_ERROR(failure);
-  Json end;
-  end["kind"] = "end";
-  end["pairs"] = pairs;
-  RETURN_IF_ERROR(line(end.dump()));
+  DumpHeader described{.url = d.url};
+  fs::DescribeImage(d, &described.image);
+  ASSIGN_OR_RETURN(const uint64_t pairs,
+                   WriteLines(store->view(), FsId(1), std::move(described), std::move(header), line));
   RETURN_IF_ERROR(dir->MarkClean());
   return pairs;
 }
@@ -507,8 +660,7 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   fresh.uuid = f.Bytes("uuid");
   fresh.name = f.Bytes("name");
   ASSIGN_OR_RETURN(fresh.engine, fs::ParseEngine(engine.empty() ? f.Bytes("engine") : std::string(engine)));
-  fresh.url = {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
-               f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
+  fresh.url = UrlIn(f);
   if (header->contains("compress")) {
     ASSIGN_OR_RETURN(fresh.compress, object::ParseCompression(f.Bytes("compress")));
   }
@@ -523,28 +675,16 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
                                              /*read_only=*/false));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = true}));
   kv::WriteBatch batch;
-  uint64_t pairs = 0;
-  while (true) {
-    if (!read()) return wrong("the dump is truncated: its end line is missing");
-    auto j = ParseLine(line);
-    if (!j) return wrong(j.error().message());
-    if (Fields(*j).Bytes("kind") == "end") {
-      if (Fields(*j).Number("pairs") != pairs)
-        return wrong("the dump is incomplete: the number of records does not match its end line");
-      break;
-    }
-    auto pair = PairFromObject(*j);
-    if (!pair) return wrong(pair.error().message());
-    if (pair->key.empty() || pair->key.size() > kMaxKey || pair->value.size() > kMaxValue)
-      return wrong("key or value too long");
-    batch.Set(pair->key, pair->value);
-    ++pairs;
-    if (batch.count() >= kBatchRecords || batch.encoded().size() >= kBatchBytes) {
-      RETURN_IF_ERROR(store->Commit(batch));
-      batch.Clear();
-    }
-  }
+  kv::WriteBatch
+      markers;  // These come last, because later records would be treated as changes since a snapshot.
+  ASSIGN_OR_RETURN(const uint64_t pairs,
+                   ReadDumpRecords(next, [&](std::string_view key, std::string_view value) -> Status {
+                     (meta::KindOfKey(key) == KeyKind::kMarker ? markers : batch).Set(key, value);
+                     if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) return {};
+                     return store->Commit(std::exchange(batch, {}));
+                   }));
   RETURN_IF_ERROR(store->Commit(batch));
+  RETURN_IF_ERROR(store->Commit(markers));
   RETURN_IF_ERROR(store->Finish());
   RETURN_IF_ERROR(dir->MarkReady());
   RETURN_IF_ERROR(dir->MarkClean());

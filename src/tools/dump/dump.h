@@ -1,4 +1,4 @@
-// Exports the metadata of a standalone file system as JSON Lines, and imports it again. A dump has a header
+// Exports the metadata of a file system as JSON Lines, and imports it again. A dump has a header
 // line, one line for each key-value pair, and an end line.
 //
 // A pair is written as decoded fields if those encode back to exactly the same bytes. Otherwise it is written
@@ -13,7 +13,9 @@
 
 #include "base/disk.h"
 #include "base/status.h"
+#include "fs/backup.h"
 #include "fs/fs_dir.h"
+#include "kv/view.h"
 
 namespace curvefs::tools {
 
@@ -34,5 +36,18 @@ Result<uint64_t> Dump(Disk& disk, const std::string& dir,
 // dump contains no objects, so DIR/objects must be copied separately.
 Result<uint64_t> Load(Disk& disk, const std::string& dir, const std::function<bool(std::string*)>& next,
                       std::string_view engine);
+
+// What a dump says about its file system, for moving it between a directory and a cluster (tools/import.h).
+struct DumpHeader {
+  proto::FsImage image;
+  fs::StoreUrl url;
+  bool from_cluster = false;
+};
+// Writes a dump of `view`. It fills in the parts of the image that the records determine.
+Result<uint64_t> WriteDump(const kv::View& view, FsId fs, DumpHeader header,
+                           const std::function<Status(const std::string&)>& line);
+// These read the first line of a dump, and the following ones. They return kInvalid for a malformed dump.
+Result<DumpHeader> ParseDumpHeader(const std::string& line);
+Result<uint64_t> ReadDumpRecords(const std::function<bool(std::string*)>& next, const fs::RecordSink& sink);
 
 }  // namespace curvefs::tools

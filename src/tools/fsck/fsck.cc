@@ -79,7 +79,7 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
 Result<uint64_t> HighestObjectId(object::ObjectStore& objects) {
   uint64_t highest = 0;
   RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const object::ObjectName& name) {
-    highest = std::max(highest, name.object_id.value);
+    if (!object::IsBackupObject(name)) highest = std::max(highest, name.object_id.value);
     return true;
   }));
   return highest;
@@ -106,7 +106,9 @@ Status Checker::Run() {
   RETURN_IF_ERROR(ScanEntries());
   CheckReachability();
   CheckInodes();
+  CheckLoans();
   CheckPartitions();
+  CheckSpace();
   RETURN_IF_ERROR(CheckObjects());
   for (const auto& [id, inode] : edited_inodes_) Set(meta::InodeKey(fs_, id), meta::EncodeInode(inode));
   return {};
@@ -227,7 +229,7 @@ Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects
   CURVEFS_CHECK(!options.repair);
   ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
   Checker checker(*checkpoint.store, objects, DepthOf(options.deep), options.progress,
-                  [&] { return state.ReferencedObjects(); });
+                  [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   FsckReport report;

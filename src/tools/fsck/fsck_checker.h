@@ -18,10 +18,12 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "kv/scratch_memory.h"
 #include "kv/view.h"
 #include "meta/keys.h"
 #include "meta/records.h"
 #include "meta/txn.h"
+#include "meta/volume_space.h"
 #include "object/object_store.h"
 #include "proto/shared_numbers.h"
 #include "tools/fsck/fsck.h"
@@ -67,17 +69,27 @@ class Checker {
     bool freed = false;                   // The object is queued for deletion.
     bool listed_in_store = false;         // The object appears in the listing of the store.
     std::optional<uint64_t> listed_size;  // The size in that listing, if the store reports sizes.
-    bool shared = false;                  // The object is a pack, with a record of the files that share it.
+    bool retained = false;            // The object is freed, but not queued, because a snapshot may have it.
+    uint64_t versions = 0, pins = 0;  // The saved extents that reference the object, and the stored count.
+    bool shared = false;              // The object is a pack, with a record of the files that share it.
+
+    bool needed() const { return uses > 0 || versions > 0; }
   };
 
+  struct LoanFacts {
+    ObjectFacts counts;                    // The borrower counts references as for an object.
+    std::optional<PartitionId> lender;     // The partition that has the record of the loan.
+    std::optional<meta::ChunkRecord> use;  // One of the borrower's records.
+  };
   // What is verified for each object: its existence, also its size, or also its checksums.
   enum class Depth { kNames, kSizes, kBytes };
   using Progress = std::function<void(uint64_t done, uint64_t total)>;
-  // For a file system that is in use, where the view is out of date. Returns the ids of the objects that are
+  // For a file system that is in use, where the view is out of date. Returns those of the object ids that are
   // referenced now. It is called after the objects were examined; ids are never reused, so a missing object
   // that is still referenced is lost. Unreferenced objects are then not reported, because most belong to
   // writes in progress.
-  using ReferencedNow = std::function<Result<std::unordered_set<uint64_t>>()>;
+  using ReferencedNow =
+      std::function<Result<std::unordered_set<uint64_t>>(const std::unordered_set<uint64_t>&)>;
 
   Checker(const kv::View& view, object::ObjectStore& objects, Depth depth, Progress progress = nullptr,
           ReferencedNow referenced_now = nullptr)
@@ -111,16 +123,16 @@ class Checker {
     return n;
   }
   uint64_t objects_in_use() const {
-    return std::ranges::count_if(object_facts_, [](const auto& c) { return c.second.uses > 0; });
+    return std::ranges::count_if(object_facts_, [](const auto& c) { return c.second.needed(); });
   }
   bool found_any_in_use() const {
     return std::ranges::any_of(object_facts_,
-                               [](const auto& c) { return c.second.uses > 0 && c.second.listed_in_store; });
+                               [](const auto& c) { return c.second.needed() && c.second.listed_in_store; });
   }
-  FsId fs() const { return fs_; }
+  FsId object_fs() const { return object_fs_; }
   uint64_t objects_freed() const {
     return std::ranges::count_if(object_facts_,
-                                 [](const auto& c) { return c.second.freed && c.second.uses == 0; });
+                                 [](const auto& c) { return c.second.freed && !c.second.needed(); });
   }
   // Stores the totals in `report`.
   void Describe(FsckReport* report) const;
@@ -130,7 +142,8 @@ class Checker {
   Status ScanAll();
   void ScanPair(std::string_view key, std::string_view value);
   void ScanExtent(const meta::ParsedKey& key, std::string_view raw_key, std::string_view value);
-  void CountObjectUse(const meta::ChunkRecord& record, InodeId user);
+  void CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user);
+  void CountVersion(const meta::ChunkRecord& record, PartitionId partition);
   void CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& record, std::string_view raw_key);
 
   // fsck_tree.cc: checks dentries, directories, reachability and counters.
@@ -151,6 +164,8 @@ class Checker {
 
   // fsck_data.cc: checks reference counts, partitions and objects.
   Status CheckObjects();
+  void CheckPins(const ObjectFacts& object);
+  void CheckLoans();
   void CheckRefs(const ObjectFacts& object);
   struct Verdict;
   Status VerifyObjects();
@@ -160,12 +175,20 @@ class Checker {
   std::string DescribeInode(const std::vector<InodeId>& ids) const;
   void CheckPartitions();
 
+  // fsck_space.cc: checks that every block of a volume has exactly one owner.
+  void CheckSpace();
+  ExtentSet CheckObjectSpace(uint64_t volume_size);
+  void CheckSpaceAccounts(ExtentSet unowned, meta::VolumeRecord* totals);
+
   void AddFinding(Finding::Level level, std::string_view kind, std::string what);
   void Set(std::string key, std::string value) { repairs_[std::move(key)] = std::move(value); }
   void Drop(std::string_view key) { repairs_[std::string(key)] = std::nullopt; }
   // Returns the inode with the repairs so far. Changes to it become a repair at the end of the pass.
   meta::Inode* EditInode(InodeId id);
   InodeFacts* Find(InodeId id);
+  ObjectFacts& FactsOf(ObjectId id) {
+    return meta::IsLoan(id) ? loans_[id.value].counts : object_facts_[id.value];
+  }
   // Returns text such as "inode 12 (/a/b)".
   std::string DescribeInode(InodeId id) const;
   std::string PathOf(InodeId id) const;
@@ -175,22 +198,31 @@ class Checker {
   const Depth depth_;
   const Progress progress_;
   const ReferencedNow referenced_now_;
-  FsId fs_{1};
+  FsId fs_{1}, object_fs_{1};
   uint64_t hash_seed_ = 0;
   uint64_t chunk_size_ = 0;  // 0 if unknown.
   bool encrypted_ = false;   // According to the superblock.
   std::optional<meta::SuperBlock> super_;
-  std::unordered_map<uint64_t, InodeFacts> inodes_;
-  std::unordered_map<uint64_t, ObjectFacts> object_facts_;  // Keyed by object id.
+  kv::ScratchMemory scratch_;  // For the tables that grow with the file system.
+  std::pmr::unordered_map<uint64_t, InodeFacts> inodes_{&scratch_};
+  std::pmr::unordered_map<uint64_t, ObjectFacts> object_facts_{&scratch_};  // Keyed by object id.
+  std::pmr::unordered_map<uint64_t, LoanFacts> loans_{&scratch_};           // Keyed by loan id.
   struct PartitionFacts {
     std::optional<meta::PartitionRecord> stored;
-    uint64_t inodes = 0, bytes = 0, highest_inode = 0;
+    uint64_t inodes = 0, bytes = 0, volume_bytes = 0, highest_inode = 0;
   };
   void NoteObjectId(ObjectId id) {
     if (id.value < proto::kFirstMdsObjectId) highest_object_id_ = std::max(highest_object_id_, id.value);
   }
   uint64_t highest_object_id_ = 0;  // Among the ids that partition 0 allocates.
   std::map<uint32_t, PartitionFacts> partitions_;
+  std::optional<meta::VolumeRecord> volume_;
+  struct SpaceRecord {
+    meta::SpaceAccount account;
+    uint64_t group = 0;
+    VolumeExtents extents;
+  };
+  std::vector<SpaceRecord> space_records_;
   std::string incomplete_;  // Describes a dentry that points into a missing partition.
   std::map<InodeId, meta::Inode> edited_inodes_;
   // Dentries that point to a directory whose parent field names a different directory.

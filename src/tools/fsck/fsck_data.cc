@@ -10,6 +10,7 @@
 
 #include "base/format.h"
 #include "base/mutex.h"
+#include "meta/snapshots.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {
@@ -23,13 +24,32 @@ constexpr size_t kVerifiers = 16;     // Objects that are verified concurrently.
 
 using Level = Finding::Level;
 
+void Checker::CheckPins(const ObjectFacts& object) {
+  const ObjectId id = object.name.object_id;
+  if (object.pins != object.versions) {
+    AddFinding(Level::kRepairable, "snapshot-pins",
+               fmt::format("snapshots have {} extents of object id {}, but its record says {}",
+                           object.versions, id, object.pins));
+    const std::string key = meta::PinKey(fs_, object.partition, id);
+    object.versions > 0 ? Set(key, meta::EncodePinCount(object.versions)) : Drop(key);
+  }
+  if (object.uses > 0 || !object.retained || object.versions > 0) return;
+  AddFinding(Level::kRepairable, "snapshot-pins",
+             fmt::format("object id {} is retained, but no snapshot has it", id));
+  Drop(meta::RetainedKey(fs_, object.partition, id));
+  const object::ObjectName& name = object.name;
+  Set(meta::FreeKey(fs_, object.partition, id),
+      meta::EncodeFreeObject({id, name.block, name.compaction, name.inode, name.location}));
+}
+
 void Checker::CheckRefs(const ObjectFacts& object) {
   const ObjectId object_id = object.name.object_id;
+  CheckPins(object);
   if (object.uses > 0 && object.freed) {
     AddFinding(Level::kRepairable, "freed-in-use",
                fmt::format("object {} is queued for deletion, but {} uses it", object.name.ToString(),
                            DescribeInode(object.user)));
-    Drop(meta::FreeKey(fs_, object.partition, object_id));
+    Drop((object.retained ? meta::RetainedKey : meta::FreeKey)(fs_, object.partition, object_id));
   }
   if (object.uses == 0 && object.shared) {
     AddFinding(Level::kRepairable, "reference-count",
@@ -52,6 +72,33 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   }
 }
 
+void Checker::CheckLoans() {
+  uint64_t unused = 0;
+  for (auto& [number, loan] : loans_) {
+    const ObjectId id(number);
+    loan.counts.name.object_id = id;
+    CheckRefs(loan.counts);
+    if (loan.lender && !loan.counts.needed() && !loan.counts.freed) {
+      ++unused;
+      Drop(meta::LoanKey(fs_, *loan.lender, id));
+    }
+    if (loan.lender || !loan.use) continue;
+    AddFinding(Level::kRepairable, "loan",
+               fmt::format("{} shares object id {}, but partition {} has no record of that",
+                           DescribeInode(loan.counts.user), loan.use->object_id, loan.use->lender));
+    meta::ChunkRecord record = *loan.use;
+    record.loan = ObjectId();
+    record.lender = PartitionId();
+    Set(meta::LoanKey(fs_, PartitionOf(record.object_inode), id), meta::EncodeChunk(InodeId(), record));
+    CountObjectUse(record, PartitionOf(record.object_inode), loan.counts.user);
+  }
+  if (unused == 0) return;
+  AddFinding(Level::kNote, "unused-loan",
+             fmt::format("{} extents are reserved for copies between partitions that are in progress or were "
+                         "interrupted; --repair releases them",
+                         unused));
+}
+
 // The result for one object. An error without a `kind` means that the object could not be examined.
 struct Checker::Verdict {
   const ObjectFacts* object = nullptr;
@@ -64,7 +111,8 @@ struct Checker::Verdict {
 Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
   const auto lost = [](const Status& s) { return s.code() == Code::kNotFound || s.code() == Code::kCorrupt; };
   if (depth_ == Depth::kNames) {
-    if (object.listed_in_store) return {.object = &object};
+    // A volume cannot be listed.
+    if (object.listed_in_store || !object.name.location.empty()) return {.object = &object};
     return {&object, Status(Code::kNotFound, "is missing"), "missing-object"};
   }
   // A size from the listing saves a request.
@@ -89,9 +137,9 @@ Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
 // Verifies objects in parallel to hide the latency of the store. The findings are sorted by object name, so
 // the report is deterministic.
 Status Checker::VerifyObjects() {
-  std::vector<const ObjectFacts*> used;
+  std::pmr::vector<const ObjectFacts*> used(&scratch_);
   for (const auto& [object_id, object] : object_facts_) {
-    if (object.uses > 0) used.push_back(&object);
+    if (object.needed()) used.push_back(&object);
   }
   std::ranges::sort(used, {}, [](const ObjectFacts* o) { return o->name; });
   std::atomic<size_t> next{0};
@@ -120,13 +168,22 @@ Status Checker::VerifyObjects() {
     if (v.kind == nullptr) return v.status;
   }
   if (referenced_now_ && !bad.empty()) {
-    ASSIGN_OR_RETURN(const auto named, referenced_now_());
+    std::unordered_set<uint64_t> candidates;
+    for (const Verdict& v : bad) candidates.insert(v.object->name.object_id.value);
+    ASSIGN_OR_RETURN(const auto named, referenced_now_(candidates));
     std::erase_if(bad, [&](const Verdict& v) { return !named.contains(v.object->name.object_id.value); });
   }
   ASSIGN_OR_RETURN(const Users affected, FindAffected(bad));
   for (const Verdict& v : bad) {
     const std::string what = v.status.message().empty() ? v.status.ToString() : v.status.message();
     const auto found = affected.find(v.object->name.object_id.value);
+    if (found == affected.end() && (!v.deep || v.object->versions > 0)) {
+      deep_errors_ += v.deep;
+      AddFinding(Level::kLost, v.kind,
+                 fmt::format("object {} of a snapshot or backup{}{}", v.object->name.ToString(),
+                             v.deep ? ": " : " ", what));
+      continue;
+    }
     if (found == affected.end()) {
       AddFinding(Level::kNote, "damaged-unused",
                  fmt::format("object {}: {}; no file uses the damaged part, and repacking will remove it",
@@ -192,9 +249,10 @@ std::string Checker::DescribeInode(const std::vector<InodeId>& ids) const {
 Status Checker::CheckObjects() {
   uint64_t listed = 0;
   RETURN_IF_ERROR(objects_.ListDetails(ObjectId(0), [&](const object::ObjectDetails& object) {
+    if (object::IsBackupObject(object.name)) return true;
     if (progress_) progress_(++listed, 0);
     auto found = object_facts_.find(object.name.object_id.value);
-    if (found != object_facts_.end() && (found->second.uses > 0 || found->second.freed) &&
+    if (found != object_facts_.end() && (found->second.needed() || found->second.freed) &&
         found->second.name == object.name) {
       found->second.listed_in_store = true;
       found->second.listed_size = object.size;
@@ -227,6 +285,7 @@ void Checker::CheckPartitions() {
     meta::PartitionRecord right = stored;
     right.inodes = facts.inodes;
     right.bytes = facts.bytes;
+    right.volume_bytes = facts.volume_bytes;
     // A partition that has never allocated an inode has no counter.
     if (facts.highest_inode > kRootInode.value)
       right.next_inode = std::max(stored.next_inode, facts.highest_inode + 1);
@@ -241,6 +300,7 @@ void Checker::CheckPartitions() {
     };
     check("number of inodes", stored.inodes, right.inodes);
     check("number of bytes", stored.bytes, right.bytes);
+    check("volume space in use", stored.volume_bytes, right.volume_bytes);
     check("next inode id", stored.next_inode, right.next_inode);
     check("next object id", stored.next_object_id, right.next_object_id);
   }

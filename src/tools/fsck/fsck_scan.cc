@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/format.h"
 #include "meta/acl.h"
+#include "meta/snapshots.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {
@@ -24,10 +25,23 @@ Status Checker::ScanAll() {
   std::string encoded;
   if (Status s = view_.Get(meta::SuperBlockKey(fs_), &encoded); !s.ok() && s.code() != Code::kNotFound)
     return s;
+  object_fs_ = fs_;
   if (const auto super = meta::DecodeSuperBlock(encoded)) {
+    object_fs_ = super->object_fs();
     chunk_size_ = super->chunk_size;
     encrypted_ = super->encrypted;
   }
+  // Growing the tables would access their elements in a random order, which is slow once they are on disk.
+  size_t inodes = 0, extents = 0;
+  RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view key, std::string_view) {
+    const auto kind =
+        key.size() < meta::kKeyHeader ? KeyKind() : static_cast<KeyKind>(key[meta::kKeyHeader - 1]);
+    inodes += kind == KeyKind::kInode;
+    extents += kind == KeyKind::kChunk;
+    return true;
+  }));
+  inodes_.reserve(inodes);
+  object_facts_.reserve(extents);
   return view_.Scan("", "", [&](std::string_view key, std::string_view value) {
     ScanPair(key, value);
     return true;
@@ -88,28 +102,65 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kQuota:
       if (!meta::DecodeQuota(value)) malformed("quota");
       return;
+    case KeyKind::kCatalog:
+      return;
+    case KeyKind::kMarker:
+      if (!meta::DecodeMarker(key.snapshot, value)) malformed("snapshot");
+      return;
+    case KeyKind::kVersion: {
+      const auto version = meta::DecodeVersion(raw_key, value);
+      if (!version) return malformed("saved version");
+      if (const auto extent = version->PinnedExtent()) CountVersion(*extent, key.partition);
+      return;
+    }
+    case KeyKind::kPin:
+      if (!key.object_id) return;  // See meta::RetainedVolumeBytes.
+      FactsOf(key.object_id).pins = meta::DecodePinCount(value);
+      FactsOf(key.object_id).partition = key.partition;
+      return;
+    case KeyKind::kRetained:
     case KeyKind::kFree: {
       auto object = meta::DecodeFreeObject(key.object_id, value);
       if (!object) return malformed("free object");
-      ObjectFacts& facts = object_facts_[key.object_id.value];
+      ObjectFacts& facts = FactsOf(key.object_id);
       facts.freed = true;
+      facts.retained = key.kind == KeyKind::kRetained;
       facts.partition = key.partition;
       if (facts.uses == 0)
-        facts.name = {key.object_id, object->block, object->compaction, fs_, object->inode};
+        facts.name = {key.object_id, object->block, object->compaction,
+                      object_fs_,    object->inode, object->location};
       NoteObjectId(key.object_id);
       return;
     }
     case KeyKind::kRefs: {
       auto refs = meta::DecodeRefs(value);
       if (!refs) return malformed("reference count");
-      object_facts_[key.object_id.value].refs = *refs;
-      object_facts_[key.object_id.value].partition = key.partition;
+      FactsOf(key.object_id).refs = *refs;
+      FactsOf(key.object_id).partition = key.partition;
       return;
     }
     case KeyKind::kShared: {
       if (!meta::DecodeShared(key.object_id, value)) return malformed("shared object");
-      object_facts_[key.object_id.value].shared = true;
-      object_facts_[key.object_id.value].partition = key.partition;
+      FactsOf(key.object_id).shared = true;
+      FactsOf(key.object_id).partition = key.partition;
+      return;
+    }
+    case KeyKind::kLoan: {
+      const auto record = meta::DecodeChunk(InodeId(), 0, value);
+      if (!record || !record->in_object()) return malformed("loan");
+      loans_[key.object_id.value].lender = key.partition;
+      return CountObjectUse(*record, key.partition, record->object_inode);
+    }
+    case KeyKind::kSpace: {
+      auto extents = meta::DecodeSpaceGroup(key.space_group, value);
+      if (!extents) return malformed("volume space");
+      space_records_.push_back({{key.partition, key.space_owner}, key.space_group, *std::move(extents)});
+      return;
+    }
+    case KeyKind::kVolume: {
+      const auto volume = meta::DecodeVolume(value);
+      if (!volume || key.partition != PartitionId(0)) return malformed("volume");
+      volume_ = *volume;
       return;
     }
     case KeyKind::kPartition: {
@@ -135,27 +186,52 @@ void Checker::ScanExtent(const meta::ParsedKey& key, std::string_view raw_key, s
     AddFinding(Level::kRepairable, "value", fmt::format("malformed extent record of inode {}", key.inode));
     return Drop(raw_key);
   }
-  if (record->in_object()) CountObjectUse(*record, key.inode);
+  if (record->in_object()) CountObjectUse(*record, key.partition, key.inode);
   CheckRecord(key, *record, raw_key);
 }
 
-void Checker::CountObjectUse(const meta::ChunkRecord& record, InodeId user) {
+void Checker::CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user) {
+  if (record.loan) {
+    LoanFacts& loan = loans_[record.loan.value];
+    loan.use = record;
+    loan.counts.partition = partition;
+    loan.counts.user = user;
+    ++loan.counts.uses;
+    return;
+  }
   ObjectFacts& facts = object_facts_[record.object_id.value];
-  const object::ObjectName name{record.object_id, record.block, record.compaction, fs_, record.object_inode};
+  const object::ObjectName name{record.object_id, record.block,        record.compaction,
+                                object_fs_,       record.object_inode, record.location};
   if (facts.uses == 0) {
     facts.name = name;
     facts.size = record.object_size;
     facts.digest = record.digest;
     facts.user = user;
     facts.partition = PartitionOf(record.object_inode);
-  } else if (facts.name != name || facts.size != record.object_size || facts.digest != record.digest) {
-    AddFinding(Level::kLost, "object-name",
-               fmt::format("inodes {} and {} disagree about the name, size or checksum of object {}",
-                           facts.user, user, name.ToString()));
+    if (!record.location.empty())
+      partitions_[facts.partition.value].volume_bytes += TotalLength(record.location.extents);
+  } else if (facts.name != name || facts.name.location != name.location || facts.size != record.object_size ||
+             facts.digest != record.digest) {
+    AddFinding(
+        Level::kLost, "object-name",
+        fmt::format("inodes {} and {} disagree about the name, location, size or checksum of object {}",
+                    facts.user, user, name.ToString()));
   }
   ++facts.uses;
   facts.live += record.len;
   NoteObjectId(record.object_id);
+}
+
+void Checker::CountVersion(const meta::ChunkRecord& record, PartitionId partition) {
+  ObjectFacts& facts = FactsOf(record.counted_id());
+  ++facts.versions;
+  facts.partition = partition;
+  if (record.loan || facts.uses > 0) return;
+  facts.name = {record.object_id, record.block,        record.compaction,
+                object_fs_,       record.object_inode, record.location};
+  facts.size = record.object_size;
+  facts.digest = record.digest;
+  facts.user = record.object_inode;
 }
 
 void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& record,

@@ -6,6 +6,7 @@
 #include "base/printable.h"
 #include "meta/acl.h"
 #include "meta/ops/create.h"
+#include "meta/owner_subject.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {
@@ -56,7 +57,7 @@ Status Checker::ScanEntries() {
         }
         break;
       case KeyKind::kQuota:
-        if (owner == nullptr || !owner->is_dir()) ownerless("a quota");
+        if (!meta::IsOwnerSubject(key.inode) && (owner == nullptr || !owner->is_dir())) ownerless("a quota");
         break;
       case KeyKind::kLink: {
         std::string ignored;

@@ -24,15 +24,21 @@ Status WithAdvice(const Status& s) {
   return {s.code(), s.message() + "; if nothing has been written recently, give --older-than 0s"};
 }
 
-// Returns the unreferenced objects that are old enough.
+// Returns the unreferenced objects that are old enough. One that compaction has written must also have the
+// age `compacted_older_than`.
 Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
                                         object::ObjectStore& objects, const GcOptions& options,
-                                        GcReport* report) {
+                                        Duration compacted_older_than, GcReport* report) {
+  const auto min_age = [&](const object::ObjectDetails& object) {
+    return std::max(options.older_than, object.name.compaction > 0 ? compacted_older_than : Duration());
+  };
+  const bool needs_ages =
+      std::ranges::any_of(checker.leaked(), [&](const auto& o) { return min_age(o).count() > 0; });
   std::vector<GcObject> old;
   Timestamp now = clock.Wall();
   // A deletion must not depend on the local clock. Reading the store's clock needs a write, so a dry run does
   // not.
-  if (options.remove && options.older_than.count() > 0 && !checker.leaked().empty()) {
+  if (options.remove && needs_ages) {
     auto store_time = objects.StoreTime();
     if (!store_time) return Fail(WithAdvice(store_time.error()));
     now = *store_time;
@@ -41,13 +47,13 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
   for (const auto& leaked : checker.leaked()) {
     if (options.progress) options.progress(++examined, checker.leaked().size());
     GcObject object{.name = leaked.name, .size = leaked.size.value_or(0)};
-    if (options.older_than.count() > 0) {
+    if (min_age(leaked).count() > 0) {
       Result<Timestamp> written =
           leaked.written.ns != 0 ? Result<Timestamp>(leaked.written) : objects.WrittenAt(leaked.name);
       if (!written && written.error().code() == Code::kNotFound) continue;
       if (!written) return Fail(WithAdvice(written.error()));
       object.age = Duration(now.ns - written->ns);
-      if (object.age < options.older_than) {
+      if (object.age < min_age(leaked)) {
         ++report->kept_young;
         continue;
       }
@@ -111,7 +117,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
                     path));
   }
   GcReport report;
-  ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, &report));
+  ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, Duration(), &report));
   RETURN_IF_ERROR(ReportAndDelete(checker, old, *objects, options, &report));
   if (options.remove && report.kept_young == 0) RETURN_IF_ERROR(dir->MarkCopy(false));
   RETURN_IF_ERROR(dir->MarkClean());
@@ -131,8 +137,10 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
         "list them");
   }
   GcReport report;
-  ASSIGN_OR_RETURN(std::vector<GcObject> old, OldEnough(checker, clock, objects, options, &report));
-  std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.fs(); });
+  // A maintenance service may be compacting even if the file system is not mounted.
+  ASSIGN_OR_RETURN(std::vector<GcObject> old,
+                   OldEnough(checker, clock, objects, options, kMaxCommitDelay, &report));
+  std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.object_fs(); });
   if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
     return Fail(Code::kInvalid,
                 "the data store has objects, but none that the metadata references; check that it is not the "
@@ -141,7 +149,9 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   // A mount may have uploaded an object and then waited for an election. It commits the extent as soon as it
   // finds the new leader.
   if (!old.empty()) {
-    ASSIGN_OR_RETURN(const auto referenced, state.ReferencedObjects(kMinLeaderTenure));
+    std::unordered_set<uint64_t> candidates;
+    for (const GcObject& object : old) candidates.insert(object.name.object_id.value);
+    ASSIGN_OR_RETURN(const auto referenced, state.ReferencedObjects(candidates, kMinLeaderTenure));
     std::erase_if(old,
                   [&](const GcObject& object) { return referenced.contains(object.name.object_id.value); });
   }

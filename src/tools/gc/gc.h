@@ -16,6 +16,9 @@ namespace curvefs::tools {
 
 class ClusterState;
 
+// A client that can reach its metaservers commits the extents of an object within this time after the upload.
+inline constexpr Duration kMaxCommitDelay = std::chrono::minutes(10);
+
 struct GcOptions {
   bool remove = false;                          // If false, objects are only listed.
   Duration older_than = std::chrono::hours(1);  // Younger objects are skipped. With 0, ages are not fetched.
@@ -46,7 +49,8 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& dir, cons
                     object::ObjectStore* objects = nullptr);
 
 // Like Gc, for a cluster file system, which may be in use. An object counts as garbage only if it is
-// unreferenced both before and after the store is listed. Also returns the errors of
+// unreferenced both before and after the store is listed. One that compaction has written must also be
+// older than kMaxCommitDelay. Also returns the errors of
 // ClusterState::ReadCheckpoint.
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options);

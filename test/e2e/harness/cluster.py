@@ -1,6 +1,7 @@
 """Clusters on the local machine."""
 import itertools
 import json
+import re
 import signal
 
 from harness import system
@@ -54,8 +55,8 @@ class Cluster:
         return {row["name"]: row for row in self.json("cluster", "status", self.dir, code=(0, 1))["processes"]}
 
     def pids(self):
-        """Returns the ids of the running processes by name."""
-        return {name: row["pid"] for name, row in self.processes().items() if row.get("pid")}
+        """Returns the ids of the running servers by name."""
+        return {name: row["pid"] for name, row in self.processes().items() if row.get("pid") and name != "console"}
 
     def supervisor_pid(self):
         return system.parent_of(next(iter(self.pids().values())))
@@ -67,7 +68,7 @@ class Cluster:
         """Kills processes. The supervisor does not restart them."""
         for name in names:
             self.curvefs("cluster", "kill", self.dir, name)
-        wait_until(lambda: not self.pids().keys() & set(names), f"{names} have exited")
+        wait_until(lambda: not any(self.processes()[name].get("pid") for name in names), f"{names} have exited")
 
     def start(self, *names):
         for name in names:
@@ -83,6 +84,17 @@ class Cluster:
         self.kill("mds1")
         self.start_custom_mds()
 
+    def command_of(self, name, options):
+        """Returns the command line of a running server, with the values of the dictionary `options` set."""
+        program, *words = system.command_line_of(self.pids()[name])
+        return [program, *itertools.chain(*(dict(zip(words[::2], words[1::2])) | options).items())]
+
+    def restart_with(self, name, options, wrapper=(), env=None):
+        """Restarts a server outside the supervisor with other options, and returns its process."""
+        command = self.command_of(name, options)
+        self.kill(name)
+        return self.box.spawn(*wrapper, *command, env=env)
+
     def start_custom_mds(self):
         self.custom_mds = self.box.spawn(*self._custom_mds_command)
         retry(lambda: self.json("fs", "list"), "the new MDS serves requests")
@@ -91,6 +103,15 @@ class Cluster:
         """Returns the report of `curvefs status`."""
         output = self.curvefs("status", "--json", code=None).stdout
         return json.loads(output) if output else {"health": "unknown", "problems": []}
+
+    def wait_for_finding(self, check, **patterns):
+        """Waits until the health check has a finding whose fields match the regular expressions, and returns it."""
+        def find():
+            return next((finding for row in self.status().get("checks", []) if row["name"] == check
+                         for finding in row["findings"]
+                         if all(re.search(pattern, finding[field]) for field, pattern in patterns.items())), None)
+        return wait_until(find, lambda: f"{check} reports {patterns}:\n{self.curvefs('status', code=None).output}",
+                          interval=0.2)
 
     def wait_until_healthy(self, timeout=DEADLINE):
         retry(lambda: self.curvefs("status"), "the cluster is healthy", timeout)

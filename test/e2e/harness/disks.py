@@ -1,10 +1,13 @@
 """Small, read-only and failing disks. The sandbox unmounts them."""
 import contextlib
+import fcntl
+import os
+import struct
 
 import pytest
 
 from harness import system
-from harness.util import require_programs, require_root
+from harness.util import opened, require_programs, require_root
 
 
 def mount_image(box, image, name):
@@ -67,3 +70,10 @@ def immutable(box, path):
         yield
     finally:
         box.run("chattr", "-i", path)
+
+
+def cut_power(disk):
+    """Shuts the ext4 file system down without flushing anything. It must then be mounted again."""
+    shutdown, without_log_flush = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH
+    with opened(disk, os.O_RDONLY) as fd:
+        fcntl.ioctl(fd, shutdown, struct.pack("I", without_log_flush))

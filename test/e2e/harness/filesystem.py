@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from harness import system
-from harness.util import DEADLINE, MOUNT_FAILED, read_log, require_fuse, wait_until
+from harness.util import DEADLINE, MOUNT_FAILED, files_below, read_log, require_fuse, wait_until
 
 
 class Mount:
@@ -166,6 +166,10 @@ class FileSystem:
         """Checks that the file system is undamaged and that fsck finds no unreferenced object."""
         assert self.fsck()["leaked_objects"] == 0
 
+    def object_count(self):
+        """Returns the number of objects in a data store that is a directory."""
+        return sum(bool(re.fullmatch(r"[\d_]+", path.name)) for path in files_below(self.store))
+
     def count_garbage(self):
         """Returns the number of unreferenced objects that gc finds."""
         return self.json("gc", *self.target, "--older-than", "0s", timeout=900)["found"]
@@ -186,4 +190,5 @@ class Standalone(FileSystem):
 
     def __init__(self, box, name="fs"):
         self.dir = box / name
+        self.store = self.dir / "objects"  # the default data store
         super().__init__(box, ["--standalone", self.dir], [self.dir])

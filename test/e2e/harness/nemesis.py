@@ -21,6 +21,7 @@ from harness.workloads import RenameStorm, Sequence
 RECOVERY_DEADLINE = 2 * DEADLINE
 SESSION_TIMEOUT = 30  # seconds; the default of the metaservers
 SMALL_DISK_MIB = 256
+MAX_PARTITIONS = 12
 
 
 class VolatileDisk:
@@ -212,7 +213,7 @@ class Nemesis:
                                          data="s3://bucket/fs" if use_s3 else None)
         self.cluster.wait_until_healthy()
 
-        self.has_storms = partitions > 1
+        self.has_storms, self._partitions = partitions > 1, partitions
         cache = self._small_disks["mount2"] = disks.tmpfs_disk(box, SMALL_DISK_MIB, "cache")
         self.clients = [Client(self.fs, 1, seed, self.has_storms),
                         Client(self.fs, 2, seed, self.has_storms, "--writeback", "--cache-dir", cache)]
@@ -223,6 +224,8 @@ class Nemesis:
             RenameStorm.create_directories(root)
             for path in list(root.glob("d?")):
                 os.renames(path, root / "storm" / path.name)
+            # The leaders then also divide a quota among themselves.
+            box.curvefs("quota", "set", root / "storm", "--inodes", 10_000_000)
         for client in self.clients:
             client.start_load()
 
@@ -255,6 +258,8 @@ class Nemesis:
         with contextlib.ExitStack() as recovery:
             for name in names:
                 recovery.enter_context(self.faults[name]())
+            if self.has_storms and self._partitions < MAX_PARTITIONS and self.rng.random() < 0.5:
+                self._grow()
             time.sleep(self.rng.uniform(1, max_seconds))
         self._log("faults removed")
         for client in self.clients:
@@ -262,6 +267,13 @@ class Nemesis:
         self.cluster.wait_until_healthy(RECOVERY_DEADLINE)
         self._observe(self.rng.choice(self.clients))
         time.sleep(self.rng.uniform(0.5, max(0.5, max_seconds / 4)))
+
+    def _grow(self):
+        """Asks for another partition. The faults may make the request fail."""
+        self._partitions += 1
+        self._log(f"grow to {self._partitions} partitions")
+        self.box.spawn(self.box.program("curvefs"), "fs", "update", self.fs.name, "--partitions", self._partitions,
+                       env=self.cluster.env, log=f"grow{self._partitions}")
 
     def _other(self, client):
         return self.clients[client is self.clients[0]]

@@ -1,7 +1,9 @@
 """Waiting, prerequisites and small file operations."""
 import contextlib
+import hashlib
 import os
 import shutil
+import stat
 import time
 from pathlib import Path
 
@@ -118,6 +120,39 @@ def has_data(path, data):
 def create_empty_files(directory, count):
     for i in range(count):
         os.close(os.open(f"{directory}/{i}", os.O_WRONLY | os.O_CREAT, 0o644))
+
+
+def fill_tree(root):
+    """Creates a tree with every kind of file and attribute, and syncs it."""
+    for i in range(4):
+        directory = root / f"d{i}"
+        (directory / "empty").mkdir(0o750, parents=True)
+        for name, size in ("small", 100), ("packed", 40 * KIB), ("large", MIB + i):
+            write_synced(directory / name, os.urandom(size))
+        with opened(directory / "sparse") as fd:
+            os.pwrite(fd, b"end", 5 * MIB)
+            os.fsync(fd)
+        os.symlink("large", directory / "link")
+        os.mkfifo(directory / "fifo")
+        os.link(root / "d0/packed", directory / "hard")
+        os.setxattr(directory / "small", "user.color", b"blue")
+        os.chown(directory / "small", 1000 + i, 100)
+        os.utime(directory / "large", ns=(1, 1_234_567_890_123_456_789))
+    fsync(root)
+
+
+def describe_tree(root, directory_times=True):
+    """Returns the contents and attributes of everything below `root`, except inode numbers, atime and ctime."""
+    def describe(path):
+        st = path.lstat()
+        is_dir = stat.S_ISDIR(st.st_mode)
+        contents = (hashlib.sha1(path.read_bytes()).hexdigest() if stat.S_ISREG(st.st_mode)
+                    else os.readlink(path) if stat.S_ISLNK(st.st_mode) else None)
+        xattrs = {name: os.getxattr(path, name) for name in os.listxattr(path, follow_symlinks=False)}
+        return (st.st_mode, st.st_uid, st.st_gid, st.st_nlink, st.st_size,
+                st.st_mtime_ns if directory_times or not is_dir else None, contents, xattrs)
+
+    return {str(path.relative_to(root)): describe(path) for path in root.rglob("*")}
 
 
 def mode_of(path):

@@ -1,13 +1,40 @@
 """Background workloads that run while a test injects faults, and the checks of what they leave."""
 import collections
 import errno
+import functools
+import itertools
 import mmap
 import os
 import random
 import time
 
 from harness.filesystem import counter_at
-from harness.util import DEADLINE, fsync, wait_until, write_synced
+from harness.util import DEADLINE, KIB, MIB, fsync, retry, wait_until, write_synced
+
+
+def used_space(path):
+    stats = os.statvfs(path)
+    return (stats.f_blocks - stats.f_bfree) * stats.f_frsize
+
+
+def random_data(seed, size):
+    return random.Random(seed).randbytes(size)
+
+
+def fill_with_mixed_files(mount, files, target_bytes, rng, prefix=""):
+    """Adds files of 1 KiB to 16 MiB until the sizes of all `files` add up to `target_bytes`.
+
+    `files` maps each name to a function that returns the file's data. A write that finds the file system full is
+    retried, because deleted files free their space in the background.
+    """
+    remaining = target_bytes - sum(data.args[1] for data in files.values())
+    while remaining > 0:
+        size = min(remaining, int(KIB * (16 * MIB / KIB) ** rng.random()))
+        seed = rng.getrandbits(64)
+        name = f"{prefix}{seed:x}"
+        files[name] = functools.partial(random_data, seed, size)
+        retry(lambda: write_synced(mount / name, files[name]()), f"{name} fits with {remaining} bytes to go")
+        remaining -= size
 
 
 class Syncer:
@@ -88,6 +115,21 @@ class SyncedFiles(Workload):
         """Checks the files, after stop(), through any mount."""
         assert len(os.listdir(directory)) == self.steps
         assert [i for i in range(self.steps) if (directory / str(i)).read_bytes() != b"file %d" % i] == []
+
+
+class Snapshots(Workload):
+    """Takes a snapshot every few seconds, through each mount in turn, and retains every tenth. Commands may fail."""
+
+    def __init__(self, box, paths):
+        self._box, self._paths = box, paths
+        super().__init__(box)
+
+    def step(self):
+        for command, number in ("create", self.steps), ("delete", self.steps - 2):
+            if command == "create" or number % 10 != 0:
+                self._box.curvefs("snapshot", command, self._paths[self.steps % len(self._paths)], f"s{number}",
+                                  code=None, timeout=10 * DEADLINE)
+        time.sleep(2)
 
 
 class Sequence(Workload):
@@ -333,3 +375,13 @@ class RenameStorm(Workload):
         if len(set(directories)) != len(directories):
             problems.append("a renamed directory also exists under its old name")
         return problems
+
+
+def fill_until_full(directory, data):
+    """Writes `data` to the files 0, 1, ... without fsync until ENOSPC. Returns the number that were closed."""
+    for count in itertools.count():
+        try:
+            (directory / str(count)).write_bytes(data)
+        except OSError as error:
+            assert error.errno == errno.ENOSPC, error
+            return count

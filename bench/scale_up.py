@@ -1,0 +1,178 @@
+#!/usr/bin/env python3
+"""Measures a cluster of three metaservers on one machine with many files, file systems or mounts.
+
+  files N         creates N empty files through two mounts, then kills a leader and restarts it
+  file-systems N  creates N file systems
+  mounts N        mounts one file system N times, then kills its leader
+
+Needs root, /dev/fuse and etcd.
+"""
+import argparse
+import concurrent.futures
+import contextlib
+import json
+import multiprocessing
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+FILES_PER_DIRECTORY = 1000
+
+
+def curvefs(*args):
+    return subprocess.run([options.curvefs, *map(str, args)], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def report(name, value):
+    print(f"| {name} | {value} |", flush=True)
+
+
+def metaservers():
+    processes = json.loads(curvefs("cluster", "status", base / "cluster", "--json"))["processes"]
+    return [process["pid"] for process in processes if process["name"].startswith("metaserver")]
+
+
+def resident_bytes():
+    """Returns the memory of the largest metaserver."""
+    return max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in metaservers()) * os.sysconf("SC_PAGESIZE")
+
+
+def cpu_seconds(pid):
+    return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+
+
+def measure_idle_cpu(seconds=15):
+    """Reports the CPU use of the metaservers, and returns the pid of the busiest."""
+    before = {pid: cpu_seconds(pid) for pid in metaservers()}
+    time.sleep(seconds)
+    used = {pid: 100 * (cpu_seconds(pid) - start) / seconds for pid, start in before.items()}
+    report("Idle CPU of each metaserver", ", ".join(f"{percent:.1f}%" for percent in used.values()))
+    return max(used, key=used.get)
+
+
+def create_fs(name):
+    curvefs("fs", "create", name, "--data", f"dir:{base}/objects/{name}", "--mds", mds)
+
+
+def mount(index):
+    path = base / f"mount{index}"
+    path.mkdir()
+    curvefs("mount", f"mds://{mds}/bench", path)
+    mounted.append(path)
+    return path
+
+
+def commit_in(directory):
+    """Returns the seconds that one durable mutation takes."""
+    start = time.monotonic()
+    os.utime(directory)
+    fd = os.open(directory, os.O_RDONLY)
+    os.fsync(fd)
+    os.close(fd)
+    return time.monotonic() - start
+
+
+def create_files(top, count, worker, counts):
+    for job in range(count // FILES_PER_DIRECTORY):
+        (top / f"d{job}").mkdir()
+        os.chdir(top / f"d{job}")
+        for i in range(FILES_PER_DIRECTORY):
+            os.mknod(f"file{i:06}")
+        counts[worker] += FILES_PER_DIRECTORY
+    commit_in(top)
+
+
+def measure_files():
+    create_fs("bench")
+    tops = [mount(i) / f"top{i}" for i in range(2)]
+    probe = mount(2) / "probe"
+    for path in *tops, probe:
+        path.mkdir()
+    empty, counts = resident_bytes(), multiprocessing.RawArray("q", len(tops))
+    workers = [multiprocessing.Process(target=create_files, args=(top, options.count // len(tops), i, counts))
+               for i, top in enumerate(tops)]
+    for worker in workers:
+        worker.start()
+    samples, slowest = [], 0
+    while all(worker.is_alive() for worker in workers):
+        samples.append((time.monotonic(), sum(counts)))
+        slowest = max(slowest, commit_in(probe))
+        time.sleep(0.05)
+    for worker in workers:
+        worker.join()
+    tenth = len(samples) // 10
+    first, last = ((b[1] - a[1]) / (b[0] - a[0]) for a, b in ((samples[0], samples[tenth]), (samples[-tenth], samples[-1])))
+    report("Files", f"{sum(counts):,}")
+    report("Creations/s in the first and last tenth", f"{first:,.0f} and {last:,.0f} ({last / first:.2f})")
+    report("Slowest commit of a third mount", f"{slowest:.2f} s")
+    report("Resident memory per file", f"{(resident_bytes() - empty) / sum(counts):.0f} bytes")
+    disk = sum(path.stat().st_size for path in (base / "cluster").rglob("*") if path.is_file())
+    report("Disk space per file and replica", f"{disk / 3 / sum(counts):.0f} bytes")
+    start = time.monotonic()
+    fsck = subprocess.Popen([options.curvefs, "fsck", f"mds://{mds}/bench"], stdout=subprocess.DEVNULL)
+    _, status, usage = os.wait4(fsck.pid, 0)
+    report("fsck", f"{time.monotonic() - start:.0f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
+    victim, start = metaservers()[0], time.monotonic()
+    os.kill(victim, signal.SIGKILL)
+    for directory in [probe, *(tops[0] / f"d{i}" for i in range(0, options.count // 2000, options.count // 40000))]:
+        commit_in(directory)
+    report("Failover", f"{time.monotonic() - start:.2f} s")
+    while any(subprocess.run([options.curvefs, "ok-to-stop", server, "--mds", mds], capture_output=True).returncode
+              for server in "123"):
+        time.sleep(0.2)
+    report("Restart, until the replicas have caught up", f"{time.monotonic() - start:.1f} s")
+
+
+def measure_file_systems():
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(create_fs, (f"fs{i}" for i in range(options.count))))
+    time.sleep(10)
+    report("Resident memory of the largest metaserver", f"{resident_bytes() >> 20} MiB")
+    measure_idle_cpu()
+
+
+def measure_mounts():
+    create_fs("bench")
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        paths = list(pool.map(mount, range(options.count)))
+    leader = measure_idle_cpu()
+    start = time.monotonic()
+    os.kill(leader, signal.SIGKILL)
+    with concurrent.futures.ThreadPoolExecutor(64) as pool:
+        list(pool.map(lambda path: (path / path.name).mkdir(), paths))
+    report("Time from killing the leader until every mount has created a directory", f"{time.monotonic() - start:.1f} s")
+
+
+def unmount_all():
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda path: curvefs("umount", path), mounted))
+
+
+MEASUREMENTS = {"files": measure_files, "file-systems": measure_file_systems, "mounts": measure_mounts}
+parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+parser.add_argument("what", choices=MEASUREMENTS)
+parser.add_argument("count", type=int)
+parser.add_argument("--engine", default="memory", choices=["memory", "rocksdb"])
+parser.add_argument("--curvefs", default=Path(__file__).resolve().parent.parent / "build/release/curvefs")
+parser.add_argument("--work", default=tempfile.gettempdir(), help="the directory for the cluster's files")
+options = parser.parse_args()
+
+with contextlib.ExitStack() as cleanup:
+    base = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="curvefs-scale.", dir=options.work)))
+    (base / "objects").mkdir()
+    # `cluster up` starts the servers that are next to the program, and has no option for the engine.
+    programs = Path(options.curvefs).parent
+    options.curvefs = shutil.copy(options.curvefs, base)
+    for name, extra in ("curvefs-mds", ""), ("curvefs-metaserver", f"--meta-engine {options.engine}"):
+        (base / name).write_text(f'#!/bin/sh\nexec "{programs / name}" "$@" {extra}\n')
+        (base / name).chmod(0o700)
+    mds = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json",
+                             base / "cluster"))["mds"]
+    cleanup.callback(curvefs, "cluster", "down", base / "cluster")
+    mounted = []
+    cleanup.callback(unmount_all)
+    MEASUREMENTS[options.what]()

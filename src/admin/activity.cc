@@ -1,0 +1,341 @@
+#include "admin/activity.h"
+
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_split.h>
+
+#include <algorithm>
+#include <set>
+#include <tuple>
+#include <utility>
+
+#include "base/format.h"
+#include "base/printable.h"
+#include "client/rpc/pause.h"
+#include "proto/client_id.h"
+
+namespace curvefs::admin {
+namespace {
+
+constexpr uint64_t kRateLifetimeMs = 6'000;  // A busy mount reports every two seconds.
+
+// A mount is not trusted to report sensible numbers.
+proto::MountReport CurrentReport(const proto::ListMountReportsResponse::Entry& entry) {
+  proto::MountReport report = entry.report();
+  const auto rate = [&](double value) {
+    return entry.silent_ms() <= kRateLifetimeMs && value > 0 ? std::min(value, 1e15) : 0;
+  };
+  report.set_operations_per_second(rate(report.operations_per_second()));
+  report.set_read_bytes_per_second(rate(report.read_bytes_per_second()));
+  report.set_written_bytes_per_second(rate(report.written_bytes_per_second()));
+  report.set_mean_latency_us(rate(report.mean_latency_us()));
+  report.set_version(TruncatePrintable(report.version(), 32));
+  report.set_store_error(ToPrintable(report.store_error()));
+  return report;
+}
+
+struct SessionListing {
+  std::vector<proto::SessionInfo> sessions;
+  std::set<uint32_t> missing;  // The copysets for which no leader has replied.
+};
+
+Result<SessionListing> ListSessions(const Cluster& cluster, const ClusterReport& report) {
+  std::vector<std::string> addresses;
+  for (const auto& [id, probed] : report.metaservers) {
+    if (probed.reply) addresses.push_back(report.AddressOf(id));
+  }
+  std::vector<Result<proto::ListSessionsResponse>> replies(addresses.size());
+  ForEachInParallel(addresses.size(), [&](size_t i) {
+    replies[i] = CallMetaserver<proto::ListSessionsResponse>(
+        cluster, addresses[i], client::AdminCall::kListSessions, proto::ListSessionsRequest());
+  });
+  SessionListing listing;
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
+    if (copyset.state() == proto::COPYSET_READY && fs != nullptr && fs->state() == proto::FS_INITED)
+      listing.missing.insert(copyset.copyset_id());
+  }
+  for (const auto& reply : replies) {
+    if (!reply && reply.error().code() == Code::kNotPermitted) return Fail(reply.error());
+    if (!reply) continue;
+    listing.sessions.insert(listing.sessions.end(), reply->session().begin(), reply->session().end());
+    for (const uint64_t id : reply->copyset_id()) listing.missing.erase(static_cast<uint32_t>(id));
+  }
+  return listing;
+}
+
+Result<ClusterReport> CollectFromLeader(Cluster& cluster) {
+  ASSIGN_OR_RETURN(ClusterReport report, CollectClusterReport(cluster, Verification::kNone));
+  if (report.mds_leader().empty())
+    return Fail(Code::kUnavailable, "no MDS is the leader; see 'curvefs status'");
+  return report;
+}
+
+template <typename Row, typename Key>
+void RetainBusiest(std::vector<Row>* rows, size_t max_rows, Key load) {
+  std::erase_if(*rows, [&](const Row& row) { return load(row) <= 0; });
+  std::ranges::stable_sort(*rows, std::greater(), load);
+  rows->resize(std::min(rows->size(), max_rows));
+}
+
+std::vector<ClusterLoad::Directory> BusiestDirectories(Cluster& cluster, const ClusterReport& report,
+                                                       const std::vector<ClientInfo>& clients,
+                                                       size_t max_rows) {
+  constexpr size_t kMaxInodesPerFs = 2'000;
+  using Weighted = std::pair<uint64_t, double>;
+  std::map<uint32_t, std::map<uint64_t, double>> sampled;  // Operations per second, by file system and inode.
+  for (const ClientInfo& client : clients) {
+    for (const uint64_t inode : client.report.sampled_inode_id())
+      sampled[client.fs_id][inode] +=
+          client.report.operations_per_second() / client.report.sampled_inode_id_size();
+  }
+  NamespaceInspector inspector(cluster, report);
+  std::map<std::pair<uint32_t, uint64_t>, double> by_directory;
+  for (const auto& [fs, weights] : sampled) {
+    std::vector<Weighted> heaviest(weights.begin(), weights.end());
+    RetainBusiest(&heaviest, kMaxInodesPerFs, [](const Weighted& entry) { return entry.second; });
+    std::vector<uint64_t> inodes;
+    for (const Weighted& entry : heaviest) inodes.push_back(entry.first);
+    std::map<uint64_t, uint64_t> directory_of = inspector.DirectoriesOf(fs, inodes);
+    for (const auto& [inode, rate] : heaviest) by_directory[{fs, directory_of[inode]}] += rate;
+  }
+  std::vector<std::pair<std::pair<uint32_t, uint64_t>, double>> busiest(by_directory.begin(),
+                                                                        by_directory.end());
+  RetainBusiest(&busiest, max_rows, [](const auto& entry) { return entry.second; });
+  std::vector<ClusterLoad::Directory> directories;
+  for (const auto& [key, rate] : busiest) {
+    const std::string path = key.second == 0 ? "<deleted files>" : inspector.PathOf(key.first, key.second);
+    directories.push_back({report.FindFs(key.first)->fs_name(),
+                           path.empty() ? fmt::format("<inode {}>", key.second) : path, rate});
+  }
+  return directories;
+}
+
+}  // namespace
+
+ClientInfo ParseSessionOwner(const std::string& owner) {
+  ClientInfo client{.id = proto::ClientIdOf(owner), .path = ToPrintable(owner)};
+  const std::vector<std::string> words = absl::StrSplit(owner, absl::MaxSplits(' ', 3));
+  if (words.size() == 4 && words[0] == client.id && absl::SimpleAtoi(words[2], &client.pid)) {
+    client.host = ToPrintable(words[1]);
+    client.path = ToPrintable(words[3]);
+  }
+  return client;
+}
+
+Result<std::vector<ClientInfo>> ListClients(const Cluster& cluster, const ClusterReport& report) {
+  ASSIGN_OR_RETURN(const SessionListing listing, ListSessions(cluster, report));
+  if (!listing.missing.empty())
+    cluster.Warn(fmt::format("the sessions of copyset {} are missing, because no leader replied",
+                             fmt::join(listing.missing, ", ")));
+  std::map<std::pair<uint32_t, std::string>, ClientInfo> clients;  // By file system and id.
+  for (const proto::SessionInfo& session : listing.sessions) {
+    ClientInfo parsed = ParseSessionOwner(session.owner());
+    parsed.silent_ms = session.idle_ms();
+    ClientInfo& client = clients.try_emplace({session.fs_id(), parsed.id}, parsed).first->second;
+    if (!session.address().empty()) client.address = session.address();
+    client.silent_ms = std::min(client.silent_ms, session.idle_ms());
+    client.open_files += session.open_files();
+    client.locks += session.locks();
+    client.delegations += session.delegations();
+    client.requests += session.requests();
+  }
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    for (const proto::Mountpoint& mount : fs.mountpoints()) {
+      const auto entry = report.mounts.find(mount.session_id());
+      if (mount.client_id().empty() || entry == report.mounts.end()) continue;
+      const ClientInfo from_mds{.id = mount.client_id(),
+                                .host = ToPrintable(mount.host()),
+                                .path = ToPrintable(mount.mount_dir()),
+                                .pid = entry->second.report().pid(),
+                                .silent_ms = entry->second.silent_ms()};
+      ClientInfo& client = clients.try_emplace({fs.fs_id(), mount.client_id()}, from_mds).first->second;
+      client.silent_ms = std::min(client.silent_ms, from_mds.silent_ms);
+      if (client.address.empty()) client.address = entry->second.address();
+      client.report = CurrentReport(entry->second);
+    }
+  }
+  std::vector<ClientInfo> list;
+  for (auto& [key, client] : clients) {
+    const proto::FsInfo* fs = report.FindFs(key.first);
+    if (fs == nullptr) continue;
+    client.fs_id = key.first;
+    client.fs = fs->fs_name();
+    list.push_back(std::move(client));
+  }
+  std::ranges::sort(list, {}, [](const ClientInfo& c) { return std::tie(c.fs, c.host, c.path, c.id); });
+  return list;
+}
+
+Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id) {
+  ASSIGN_OR_RETURN(const ClusterReport report, CollectFromLeader(cluster));
+  ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients, ListClients(cluster, report));
+  const auto client = std::ranges::find(clients, id, &ClientInfo::id);
+  if (client == clients.end())
+    return Fail(Code::kNotFound,
+                fmt::format("no client has the id '{}'; see 'curvefs client list'", ToPrintable(id)));
+  proto::EvictClientRequest request;
+  request.set_client_id(id);
+  RETURN_IF_ERROR(
+      StatusOnly(cluster.mds().Call<proto::EvictClientResponse>("MonitorService/EvictClient", request)));
+  for (const SteadyTime deadline = Clock::System().Steady() + cluster.options().timeout;;
+       client::PauseFor(std::chrono::milliseconds(20))) {
+    ASSIGN_OR_RETURN(const SessionListing listing, ListSessions(cluster, report));
+    const bool unknown = std::ranges::any_of(report.copysets.copyset(), [&](const proto::Copyset& copyset) {
+      return copyset.fs_id() == client->fs_id && listing.missing.contains(copyset.copyset_id());
+    });
+    if (!unknown && std::ranges::none_of(listing.sessions, [&](const auto& session) {
+          return proto::ClientIdOf(session.owner()) == id;
+        }))
+      return *client;
+    if (Clock::System().Steady() > deadline) {
+      return Fail(Code::kTimedOut,
+                  fmt::format("client {} is evicted, but not every copyset has confirmed that it is fenced; "
+                              "they fence it as soon as they work again. See 'curvefs status'",
+                              id));
+    }
+  }
+}
+
+Result<proto::ListEventsResponse> ListEvents(Cluster& cluster, uint64_t after) {
+  proto::ListEventsRequest request;
+  request.set_after(after);
+  return cluster.mds().Call<proto::ListEventsResponse>("MonitorService/ListEvents", request);
+}
+
+// ---- NamespaceInspector
+
+Result<const proto::ListPartitionResponse*> NamespaceInspector::PartitionsOf(uint32_t fs) {
+  if (!partitions_.contains(fs)) {
+    proto::ListPartitionRequest request;
+    request.set_fs_id(fs);
+    ASSIGN_OR_RETURN(auto listed, cluster_.mds().Call<proto::ListPartitionResponse>(
+                                      "TopologyService/ListPartition", request));
+    partitions_[fs] = std::move(listed);
+  }
+  return &partitions_[fs];
+}
+
+Result<uint32_t> NamespaceInspector::CopysetOf(uint32_t fs, uint64_t inode) {
+  ASSIGN_OR_RETURN(const proto::ListPartitionResponse* listed, PartitionsOf(fs));
+  const auto found = std::ranges::find(listed->partition(), PartitionOf(InodeId(inode)).value,
+                                       &proto::Partition::partition_id);
+  if (found == listed->partition().end())
+    return Fail(Code::kNotFound, fmt::format("inode {} is in no partition", inode));
+  return found->copyset_id();
+}
+
+template <typename Response, typename Request>
+Result<Response> NamespaceInspector::CallLeader(uint32_t copyset, client::AdminCall call, Request request) {
+  const auto row = std::ranges::find(report_.copysets.copyset(), copyset, &proto::Copyset::copyset_id);
+  const proto::CopysetStatus* leader =
+      row != report_.copysets.copyset().end() ? report_.FindLeader(*row) : nullptr;
+  if (leader == nullptr) return Fail(Code::kNotLeader, fmt::format("copyset {} has no leader", copyset));
+  request.mutable_header()->set_copyset_id(copyset);
+  return CallMetaserver<Response>(cluster_, report_.AddressOf(leader->replica_id()), call, request);
+}
+
+std::map<uint64_t, uint64_t> NamespaceInspector::DirectoriesOf(uint32_t fs,
+                                                               const std::vector<uint64_t>& inodes) {
+  std::map<uint32_t, proto::InspectInodesRequest> requests;
+  for (const uint64_t inode : inodes) {
+    if (const auto copyset = CopysetOf(fs, inode)) requests[*copyset].add_inode_id(inode);
+  }
+  std::map<uint64_t, uint64_t> directories;
+  for (const auto& [copyset, request] : requests) {
+    const auto reply =
+        CallLeader<proto::InspectInodesResponse>(copyset, client::AdminCall::kInspectInodes, request);
+    for (int i = 0; reply && i < std::min(reply->inode_size(), request.inode_id_size()); ++i) {
+      const uint64_t dir =
+          reply->inode(i).is_directory() ? request.inode_id(i) : reply->inode(i).parent_inode_id();
+      if (dir != 0) directories[request.inode_id(i)] = dir;
+    }
+  }
+  return directories;
+}
+
+std::string NamespaceInspector::PathOf(uint32_t fs, uint64_t dir) {
+  if (dir == kRootInode.value) return "/";
+  // The empty entry also ends a cycle, which concurrent renames could produce.
+  if (const auto [known, added] = paths_.try_emplace({fs, dir}); !added) return known->second;
+  const auto find = [&]() -> Result<std::string> {
+    proto::InspectInodesRequest get;
+    get.add_inode_id(dir);
+    ASSIGN_OR_RETURN(const uint32_t copyset, CopysetOf(fs, dir));
+    ASSIGN_OR_RETURN(const auto got, CallLeader<proto::InspectInodesResponse>(
+                                         copyset, client::AdminCall::kInspectInodes, get));
+    if (got.inode_size() != 1 || got.inode(0).parent_inode_id() == 0) return "";
+    proto::InspectDirectoryRequest search;
+    search.set_inode_id(got.inode(0).parent_inode_id());
+    search.set_find_inode_id(dir);
+    ASSIGN_OR_RETURN(const uint32_t parent_copyset, CopysetOf(fs, search.inode_id()));
+    ASSIGN_OR_RETURN(const auto found, CallLeader<proto::InspectDirectoryResponse>(
+                                           parent_copyset, client::AdminCall::kInspectDirectory, search));
+    const std::string parent = found.entry().empty() ? "" : PathOf(fs, search.inode_id());
+    return parent.empty() ? "" : (parent == "/" ? "" : parent) + "/" + ToPrintable(found.entry(0).name());
+  };
+  const std::string path = find().value_or("");
+  return paths_[{fs, dir}] = path;
+}
+
+Result<proto::InspectDirectoryResponse> NamespaceInspector::UsageBelow(uint32_t fs, uint64_t dir) {
+  const auto inspect = [&](uint64_t inode, bool usage_only) -> Result<proto::InspectDirectoryResponse> {
+    ASSIGN_OR_RETURN(const uint32_t copyset, CopysetOf(fs, inode));
+    proto::InspectDirectoryRequest request;
+    request.set_inode_id(inode);
+    request.set_usage_only(usage_only);
+    return CallLeader<proto::InspectDirectoryResponse>(copyset, client::AdminCall::kInspectDirectory,
+                                                       request);
+  };
+  ASSIGN_OR_RETURN(proto::InspectDirectoryResponse directory, inspect(dir, /*usage_only=*/false));
+  for (const auto& entry : directory.remote_entry()) {
+    if (!entry.is_directory()) continue;
+    ASSIGN_OR_RETURN(const auto remote, inspect(entry.inode_id(), /*usage_only=*/true));
+    *(*directory.add_entry() = entry).mutable_usage() = remote.usage();
+  }
+  return directory;
+}
+
+// ---- Load
+
+Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
+  ASSIGN_OR_RETURN(const ClusterReport before, CollectFromLeader(cluster));
+  ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients_before, ListClients(cluster, before));
+  const SteadyTime began = Clock::System().Steady();
+  client::PauseFor(interval);
+  ASSIGN_OR_RETURN(const ClusterReport report, CollectFromLeader(cluster));
+  ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients, ListClients(cluster, report));
+  const double seconds = std::chrono::duration<double>(Clock::System().Steady() - began).count();
+  // A counter starts again at 0 after a restart or an election.
+  const auto rate = [&](uint64_t now, uint64_t earlier) {
+    return static_cast<double>(now >= earlier ? now - earlier : now) / seconds;
+  };
+
+  ClusterLoad load;
+  std::map<std::pair<uint32_t, std::string>, uint64_t> requests_before;
+  for (const ClientInfo& client : clients_before)
+    requests_before[{client.fs_id, client.id}] = client.requests;
+  for (const ClientInfo& client : clients)
+    load.clients.push_back({client, rate(client.requests, requests_before[{client.fs_id, client.id}])});
+  RetainBusiest(&load.clients, max_rows, [](const ClusterLoad::Client& c) {
+    return c.info.report.operations_per_second() + c.requests_per_second;
+  });
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    const proto::CopysetStatus* earlier =
+        leader != nullptr ? before.FindReplica(copyset.copyset_id(), leader->replica_id()) : nullptr;
+    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
+    if (earlier == nullptr || fs == nullptr) continue;
+    const double reads = rate(leader->load().reads(), earlier->load().reads());
+    const double mutations = rate(leader->load().mutations(), earlier->load().mutations());
+    if (reads + mutations == 0) continue;
+    load.copysets.push_back(
+        {copyset.copyset_id(), fs->fs_name(), report.AddressOf(leader->replica_id()), reads, mutations,
+         rate(leader->load().request_us(), earlier->load().request_us()) / (reads + mutations)});
+  }
+  RetainBusiest(&load.copysets, max_rows,
+                [](const ClusterLoad::Copyset& c) { return c.reads_per_second + c.mutations_per_second; });
+  load.directories = BusiestDirectories(cluster, report, clients, max_rows);
+  return load;
+}
+
+}  // namespace curvefs::admin

@@ -1,0 +1,89 @@
+// Shows who uses a cluster and how: its clients, their load, the event log, and where the space is.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "admin/report.h"
+
+namespace curvefs::admin {
+
+struct ClientInfo {
+  std::string id;  // See proto/client_id.h.
+  uint32_t fs_id = 0;
+  std::string fs;
+  std::string host, path;  // For a client that is not a mount, `path` is its description.
+  std::string address;     // Its IP address. Empty if it is unknown.
+  uint32_t pid = 0;
+  uint64_t silent_ms = 0;  // The time since it last contacted a server.
+  uint64_t open_files = 0, locks = 0, delegations = 0;
+  uint64_t requests = 0;      // To the current leaders of its copysets.
+  proto::MountReport report;  // Its rates are 0 if the report is outdated.
+};
+// Splits the description of a session into the id, host, pid and path of its client.
+ClientInfo ParseSessionOwner(const std::string& owner);
+
+// Returns the clients that have a session with the MDS or a copyset, ordered by file system, host and path.
+// Warns if a copyset has no leader that replies.
+Result<std::vector<ClientInfo>> ListClients(const Cluster& cluster, const ClusterReport& report);
+// Evicts a client, and waits until no copyset has a session of it. Returns kNotFound if there is no such
+// client.
+Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id);
+
+// Returns the events with a number above `after`, oldest first.
+Result<proto::ListEventsResponse> ListEvents(Cluster& cluster, uint64_t after);
+
+// Reads the directory tree of a file system without a token. The results may be slightly outdated. Not
+// thread-safe.
+class NamespaceInspector {
+ public:
+  // The arguments must outlive the inspector.
+  NamespaceInspector(Cluster& cluster, const ClusterReport& report) : cluster_(cluster), report_(report) {}
+
+  // Maps each inode that exists to itself if it is a directory, and otherwise to its parent.
+  std::map<uint64_t, uint64_t> DirectoriesOf(uint32_t fs, const std::vector<uint64_t>& inodes);
+  // Returns an empty string if the path cannot be determined.
+  std::string PathOf(uint32_t fs, uint64_t dir);
+  // Returns the recursive usage of a directory and of its largest entries. Fails with kUnavailable while the
+  // usage is being counted.
+  Result<proto::InspectDirectoryResponse> UsageBelow(uint32_t fs, uint64_t dir);
+
+ private:
+  Result<const proto::ListPartitionResponse*> PartitionsOf(uint32_t fs);
+  Result<uint32_t> CopysetOf(uint32_t fs, uint64_t inode);
+  template <typename Response, typename Request>
+  Result<Response> CallLeader(uint32_t copyset, client::AdminCall call, Request request);
+
+  Cluster& cluster_;
+  const ClusterReport& report_;
+  std::map<uint32_t, proto::ListPartitionResponse> partitions_;
+  std::map<std::pair<uint32_t, uint64_t>, std::string> paths_;
+};
+
+// The load of a cluster. Each list has the busiest entries first, and omits idle ones.
+struct ClusterLoad {
+  struct Client {
+    ClientInfo info;
+    double requests_per_second = 0;
+  };
+  struct Directory {
+    std::string fs, path;
+    double operations_per_second =
+        0;  // On the directory and the files directly in it. An estimate from samples.
+  };
+  struct Copyset {
+    uint32_t id = 0;
+    std::string fs, leader;
+    double reads_per_second = 0, mutations_per_second = 0, mean_latency_us = 0;
+  };
+  std::vector<Client> clients;
+  std::vector<Directory> directories;
+  std::vector<Copyset> copysets;
+};
+// Samples the cluster twice, `interval` apart, and returns at most `max_rows` entries per list.
+Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows);
+
+}  // namespace curvefs::admin

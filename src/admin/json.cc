@@ -1,0 +1,188 @@
+#include "admin/json.h"
+
+#include <algorithm>
+
+#include "base/format.h"
+#include "fs/cluster_data.h"
+
+namespace curvefs::admin {
+namespace {
+
+Json MetaserverToJson(const ClusterReport& report, const proto::Metaserver& m) {
+  const auto probed = report.metaservers.find(m.metaserver_id());
+  const bool up = probed != report.metaservers.end() && probed->second.reply.has_value();
+  const proto::ListCopysetsResponse& reply =
+      up ? *probed->second.reply : proto::ListCopysetsResponse::default_instance();
+  Json json{{"id", m.metaserver_id()},
+            {"address", m.address()},
+            {"host", ""},
+            {"zone", ""},
+            {"answers", up},
+            {"retired", m.retired()},
+            {"replicas", reply.status_size()},
+            {"leads", std::ranges::count_if(reply.status(), &proto::CopysetStatus::leads)},
+            {"disk_bytes", reply.server().disk_bytes()},
+            {"disk_free_bytes", reply.server().disk_free_bytes()}};
+  const auto server = std::ranges::find(report.topology.server(), m.server_id(), &proto::Server::server_id);
+  if (server == report.topology.server().end()) return json;
+  json["host"] = server->host_name();
+  const auto zone = std::ranges::find(report.topology.zone(), server->zone_id(), &proto::Zone::zone_id);
+  if (zone != report.topology.zone().end()) json["zone"] = zone->name();
+  return json;
+}
+
+Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
+  Json json{
+      {"name", fs.fs_name()},      {"id", fs.fs_id()},         {"ready", fs.state() == proto::FS_INITED},
+      {"state", FsStateName(fs)},  {"mounts", fs.mount_num()}, {"data", fs::DataStoreText(fs)},
+      {"capacity", fs.capacity()}, {"inodes", fs.inodes()},    {"volume_bytes", fs.volume().volume_size()},
+      {"used_bytes", nullptr},     {"used_inodes", nullptr}};
+  if (const auto usage = report.UsageOf(fs.fs_id())) {
+    json["used_bytes"] = usage->bytes();
+    json["used_inodes"] = usage->inodes();
+  }
+  return json;
+}
+
+}  // namespace
+
+const char* FsStateName(const proto::FsInfo& fs) {
+  if (fs.state() == proto::FS_DELETING) return fs.data_left() ? "data left" : "deleting";
+  if (fs.incomplete()) return "incomplete";
+  return fs.state() == proto::FS_NEW ? "creating" : "ready";
+}
+
+Json ChecksToJson(const std::vector<HealthCheck>& checks) {
+  Json json = Json::array();
+  for (const HealthCheck& check : checks) {
+    Json findings = Json::array();
+    for (const Finding& f : check.findings)
+      findings.push_back({{"severity", SeverityName(f.severity)},
+                          {"object", f.object},
+                          {"cause", f.cause},
+                          {"action", f.action}});
+    json.push_back({{"name", check.name},
+                    {"severity", SeverityName(check.severity())},
+                    {"evidence", check.evidence},
+                    {"findings", std::move(findings)}});
+  }
+  return json;
+}
+
+Json StatusToJson(const ClusterReport& report, const Health& health) {
+  Json json{{"health", LevelName(health.level)},
+            {"problems", Json::array()},
+            {"checks", ChecksToJson(health.checks)},
+            {"leader", report.mds_leader()},
+            {"mds", Json::array()},
+            {"metaservers", Json::array()},
+            {"file_systems", Json::array()}};
+  for (const Severity severity : {Severity::kError, Severity::kWarning, Severity::kUnknown}) {
+    for (const HealthCheck& check : health.checks) {
+      for (const Finding& f : check.findings) {
+        if (f.severity == severity) json["problems"].push_back(f.object + ": " + f.cause);
+      }
+    }
+  }
+  for (const MdsReport& m : report.mds)
+    json["mds"].push_back({{"address", m.address}, {"answers", m.reply.has_value()}, {"leads", m.leads}});
+  for (const proto::Metaserver& m : report.topology.metaserver())
+    json["metaservers"].push_back(MetaserverToJson(report, m));
+  for (const proto::FsInfo& fs : report.file_systems.fs())
+    json["file_systems"].push_back(FileSystemToJson(report, fs));
+  json["copysets"] = {{"all", report.copysets.copyset_size()},
+                      {"led", health.copysets_with_leader},
+                      {"whole", health.copysets_fully_replicated}};
+  return json;
+}
+
+Json CopysetsToJson(const ClusterReport& report) {
+  Json json = Json::array();
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    Json replicas = Json::array();
+    for (const proto::CopysetPeer& peer : leader != nullptr ? leader->peer() : copyset.peer()) {
+      const proto::CopysetStatus* replica = report.FindReplica(copyset.copyset_id(), peer.replica_id());
+      const bool down = replica == nullptr || replica->failure() != proto::OK || replica->removed();
+      const std::string lag = down || leader == nullptr ? "" : report.DescribeLag(*replica, *leader);
+      const char* state = down                          ? "down"
+                          : replica->scrub().diverged() ? "diverged"
+                          : peer.learner()              ? "joining"
+                          : replica == leader           ? "leader"
+                          : leader == nullptr           ? "leaderless"
+                          : lag.empty()                 ? "follower"
+                                                        : "lagging";
+      replicas.push_back(
+          {{"metaserver", static_cast<uint32_t>(peer.replica_id())},
+           {"state", state},
+           {"lag", lag.empty() ? 0 : leader->commit() - std::min(leader->commit(), replica->applied())},
+           {"detail", replica != nullptr && down ? replica->failure_message() : lag}});
+    }
+    json.push_back(
+        {{"id", copyset.copyset_id()}, {"fs_id", copyset.fs_id()}, {"replicas", std::move(replicas)}});
+  }
+  return json;
+}
+
+std::string OperatorGoal(const proto::OperatorState& op) {
+  std::vector<std::string> parts;
+  // The low 32 bits of a replica ID are the ID of its metaserver.
+  if (op.add_replica() != 0)
+    parts.push_back(fmt::format("add a replica on metaserver {}", static_cast<uint32_t>(op.add_replica())));
+  if (op.remove_replica() != 0)
+    parts.push_back(
+        fmt::format("remove the replica on metaserver {}", static_cast<uint32_t>(op.remove_replica())));
+  if (op.lead_metaserver() != 0)
+    parts.push_back(fmt::format("transfer leadership to metaserver {}", op.lead_metaserver()));
+  return fmt::format("{}", fmt::join(parts, ", "));
+}
+
+Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
+  Json json{{"grace_period_left_ms", r.grace_period_left_ms()},
+            {"operators", Json::array()},
+            {"events", Json::array()}};
+  for (const auto& op : r.operator_()) {
+    json["operators"].push_back({{"copyset", op.copyset_id()},
+                                 {"scheduler", op.scheduler()},
+                                 {"goal", OperatorGoal(op)},
+                                 {"reason", op.reason()},
+                                 {"add_replica", op.add_replica()},
+                                 {"remove_replica", op.remove_replica()},
+                                 {"lead_metaserver", op.lead_metaserver()},
+                                 {"step", op.step()},
+                                 {"step_at", op.step_at()},
+                                 {"age_ms", op.age_ms()},
+                                 {"left_ms", op.left_ms()}});
+  }
+  for (const auto& e : r.event())
+    json["events"].push_back({{"age_ms", e.age_ms()}, {"warning", e.warning()}, {"text", e.text()}});
+  return json;
+}
+
+Json ClientToJson(const ClientInfo& c) {
+  return {{"id", c.id},
+          {"fs", c.fs},
+          {"host", c.host},
+          {"path", c.path},
+          {"address", c.address},
+          {"pid", c.pid},
+          {"version", c.report.version()},
+          {"silent_ms", c.silent_ms},
+          {"open_files", c.open_files},
+          {"locks", c.locks},
+          {"delegations", c.delegations},
+          {"operations_per_second", c.report.operations_per_second()},
+          {"read_bytes_per_second", c.report.read_bytes_per_second()},
+          {"written_bytes_per_second", c.report.written_bytes_per_second()},
+          {"mean_latency_us", c.report.mean_latency_us()},
+          {"pending_upload_bytes", c.report.pending_upload_bytes()},
+          {"store_error", c.report.store_error()}};
+}
+
+Json EventToJson(const proto::Event& e) {
+  return {{"number", e.number()}, {"time_ms", e.time_ns() / 1'000'000},
+          {"kind", e.kind()},     {"warning", e.warning()},
+          {"text", e.text()},     {"actor", e.actor()}};
+}
+
+}  // namespace curvefs::admin

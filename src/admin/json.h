@@ -1,0 +1,27 @@
+// The JSON forms that the commands and the web console share.
+#pragma once
+
+#include <nlohmann/json.hpp>
+
+#include "admin/activity.h"
+#include "admin/health.h"
+
+namespace curvefs::admin {
+
+using Json = nlohmann::ordered_json;
+
+// The output of `curvefs status --json`.
+Json StatusToJson(const ClusterReport& report, const Health& health);
+Json ChecksToJson(const std::vector<HealthCheck>& checks);
+// Each copyset with its replicas, and each of those with its role, state and lag.
+Json CopysetsToJson(const ClusterReport& report);
+Json OperatorsToJson(const proto::GetOperatorsResponse& operators);
+Json ClientToJson(const ClientInfo& client);
+Json EventToJson(const proto::Event& event);
+
+// Returns "ready", "creating", "incomplete", "deleting" or "data left".
+const char* FsStateName(const proto::FsInfo& fs);
+// Returns, for example, "add a replica on metaserver 4, remove the replica on metaserver 2".
+std::string OperatorGoal(const proto::OperatorState& op);
+
+}  // namespace curvefs::admin

@@ -1,0 +1,24 @@
+// The destination of `curvefs restore` and `curvefs load`: a new standalone or cluster file system.
+#pragma once
+
+#include <string>
+
+#include "admin/cluster.h"
+#include "tools/import.h"
+
+namespace curvefs::cli {
+
+struct ImportTarget {
+  std::string dir, engine;        // For a standalone file system.
+  admin::ClusterOptions cluster;  // Used if `dir` is empty.
+  std::string name;               // In the cluster. Empty means the name of the original.
+  fs::ObjectsOptions store;       // `data` is required.
+  bool takeover = false;
+};
+
+// Creates the file system, and prints what the operator must know next. After a failure, a cluster file
+// system is deleted again, without its data.
+Status ImportFileSystem(const ImportTarget& target, const proto::FsImage& image,
+                        const tools::RecordSource& records);
+
+}  // namespace curvefs::cli

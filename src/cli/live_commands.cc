@@ -1,0 +1,485 @@
+// `curvefs stats`, `profile`, `trace`, `locks` and `bench`, which examine one mount.
+#include <signal.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+#include <memory>
+#include <sstream>
+
+#include "admin/activity.h"
+#include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
+#include "client/rpc/pause.h"
+#include "config/values.h"
+#include "fs/control_client.h"
+#include "fs/mount_meters.h"
+#include "fs/mount_source.h"
+#include "fs/mount_table.h"
+#include "tools/bench/bench.h"
+#include "vfs/virtual_names.h"
+
+namespace curvefs::cli {
+namespace {
+
+struct LiveArgs {
+  std::string path;
+  Duration interval = std::chrono::seconds(1);
+  Duration duration{}, slower_than{};
+  uint64_t count = 0, rows = 8;
+  bool json = false;
+  tools::BenchOptions bench;
+};
+
+uint64_t NumberField(const fs::ControlFields& fields, const char* name) {
+  return fs::FieldOr<uint64_t>(fields, name, 0);
+}
+
+std::string TextField(const fs::ControlFields& fields, const char* name) {
+  return fs::FieldOr<std::string>(fields, name, "");
+}
+
+// Unlike fs::FindPathInMount, this follows a symbolic link in the last component, and needs no metaserver if
+// `path` is a mount point.
+Result<std::string> FindMountPoint(const std::string& path) {
+  const std::string absolute = fs::AbsolutePath(path);
+  if (fs::FindMount(absolute)) return absolute;
+  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(absolute));
+  return found.mount_point;
+}
+
+// ---- stats
+
+using MountStats = std::map<std::string, uint64_t>;
+
+Result<MountStats> ReadMountStats(const std::string& mount_point) {
+  const std::string path = fmt::format("{}/{}", mount_point, vfs::kStatsName);
+  std::ifstream in(path);
+  if (!in) return Fail(FromErrno(errno, path));
+  std::ostringstream text;
+  text << in.rdbuf();
+  return fs::ParseStats(text.str());
+}
+
+Json StatsBetween(MountStats& before, MountStats& now, double seconds) {
+  const auto grown = [&](const char* name) {
+    return static_cast<double>(now[name] - std::min(now[name], before[name]));
+  };
+  const auto ratio = [](double part, double whole) { return whole > 0 ? Json(part / whole) : Json(); };
+  // A miss in memory goes to the disk cache, if there is one.
+  const double reads = grown("data_read_hits") + grown("data_read_misses");
+  return {
+      {"time_ms", Clock::System().Wall().ns / 1'000'000},
+      {"operations_per_second", grown("operation_count") / seconds},
+      {"mean_latency_us", ratio(grown("operation_microseconds"), grown("operation_count"))},
+      {"read_bytes_per_second", grown("operation_read_bytes") / seconds},
+      {"written_bytes_per_second", grown("operation_written_bytes") / seconds},
+      {"metadata_requests_per_second",
+       (grown("meta_calls") + grown("meta_changes") + grown("meta_reads")) / seconds},
+      {"cache_hit_ratio", ratio(std::min(reads, grown("data_read_hits") + grown("cache_hits")), reads)},
+      {"store_requests_per_second",
+       (grown("store_get_requests") + grown("store_put_requests") + grown("store_delete_requests")) /
+           seconds},
+      {"store_get_bytes_per_second", grown("store_get_bytes") / seconds},
+      {"store_put_bytes_per_second", grown("store_put_bytes") / seconds},
+      {"errors", grown("operation_errors") + grown("store_get_errors") + grown("store_put_errors") +
+                     grown("store_delete_errors")},
+      {"unstored_bytes", now["data_dirty_bytes"] + now["data_flushing_bytes"] + now["cache_waiting_bytes"]},
+      {"delegations", now["delegation_held"]},
+      {"cpu_ratio", grown("process_cpu_microseconds") / seconds / 1e6},
+      {"memory_bytes", now["process_memory_bytes"]}};
+}
+
+void PrintStatsLine(const Json& s, bool with_heading) {
+  constexpr const char* kFormat =
+      "{:8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>5} {:>7} {:>6} {:>6} {:>6} {:>8} {:>5} {:>4} {:>6}\n";
+  if (with_heading) {
+    Print(kFormat, "time", "ops/s", "latency", "read/s", "write/s", "meta/s", "cache", "store/s", "get/s",
+          "put/s", "errors", "unstored", "deleg", "cpu", "memory");
+  }
+  const auto number = [&](const char* name) { return RoundedRate(s[name].get<double>()); };
+  const auto percent = [&](const char* name) {
+    return s[name].is_null() ? "-" : fmt::format("{:.0f}%", 100 * s[name].get<double>());
+  };
+  const auto size = [&](const char* name) {
+    double value = s[name].get<double>();
+    const char* unit = "BKMGTP";
+    for (; value >= 1000 && unit[1] != '\0'; ++unit) value /= 1024;
+    return value == 0 ? "0" : fmt::format("{:.{}f}{}", value, value < 10 ? 1 : 0, *unit);
+  };
+  const Json& latency = s["mean_latency_us"];
+  Print(
+      kFormat, LocalTimeText(Clock::System().Wall(), "%H:%M:%S"), number("operations_per_second"),
+      latency.is_null() ? "-" : RoundedDuration(Duration(static_cast<int64_t>(latency.get<double>() * 1000))),
+      size("read_bytes_per_second"), size("written_bytes_per_second"), number("metadata_requests_per_second"),
+      percent("cache_hit_ratio"), number("store_requests_per_second"), size("store_get_bytes_per_second"),
+      size("store_put_bytes_per_second"), number("errors"), size("unstored_bytes"), number("delegations"),
+      percent("cpu_ratio"), size("memory_bytes"));
+}
+
+Status RunStats(const LiveArgs& args) {
+  constexpr uint64_t kLinesPerHeading = 22;
+  RETURN_IF_ERROR(CheckInterval(args.interval));
+  ASSIGN_OR_RETURN(const std::string mount_point, FindMountPoint(args.path));
+  ASSIGN_OR_RETURN(MountStats before, ReadMountStats(mount_point));
+  SteadyTime before_at = Clock::System().Steady();
+  for (uint64_t line = 0; args.count == 0 || line < args.count; ++line) {
+    client::PauseFor(args.interval);
+    ASSIGN_OR_RETURN(MountStats now, ReadMountStats(mount_point));
+    const SteadyTime at = Clock::System().Steady();
+    const Json stats =
+        StatsBetween(before, now, std::chrono::duration<double>(at - std::exchange(before_at, at)).count());
+    args.json ? PrintJsonLine(stats) : PrintStatsLine(stats, line % kLinesPerHeading == 0);
+    if (std::fflush(stdout) != 0) break;
+    before = std::move(now);
+  }
+  return {};
+}
+
+// ---- trace and profile
+
+// See fs/trace.h.
+Status FollowOperations(const std::string& path, Duration duration,
+                        const std::function<void(const fs::ControlFields&)>& on_line) {
+  ASSIGN_OR_RETURN(const std::string mount_point, FindMountPoint(path));
+  const auto milliseconds =
+      static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(duration).count());
+  return admin::StatusOnly(
+      fs::ControlClient(mount_point).Call({"trace", {{"milliseconds", milliseconds}}}, on_line));
+}
+
+void PrintOperation(const fs::ControlFields& f, bool json) {
+  const auto error = static_cast<int>(NumberField(f, "errno"));
+  const char* error_name = ::strerrorname_np(error);
+  const std::string result = NumberField(f, "queued") != 0 ? "queued"
+                             : error == 0                  ? "ok"
+                             : error_name != nullptr       ? error_name
+                                                           : std::to_string(error);
+  const std::string operation = TextField(f, "operation");
+  const bool transfers = operation == "read" || operation == "write";
+  if (json) {
+    Json line{{"time_ns", NumberField(f, "time_ns")},
+              {"operation", operation},
+              {"path", TextField(f, "path")},
+              {"result", result},
+              {"process", TextField(f, "process")}};
+    if (f.contains("new_path")) line["new_path"] = TextField(f, "new_path");
+    for (const char* name : {"pid", "uid", "total_ns", "metadata_ns", "store_ns", "recall_ns"})
+      line[name] = NumberField(f, name);
+    if (transfers)
+      line.update(Json{{"offset", NumberField(f, "offset")}, {"bytes", NumberField(f, "bytes")}});
+    return PrintJsonLine(line);
+  }
+  const Timestamp time{static_cast<int64_t>(NumberField(f, "time_ns"))};
+  std::string details = f.contains("new_path") ? " -> " + TextField(f, "new_path") : "";
+  if (transfers)
+    details = fmt::format(" offset={} bytes={}", NumberField(f, "offset"), NumberField(f, "bytes"));
+  details += fmt::format(" {} {}", result, RoundedDuration(Duration(NumberField(f, "total_ns"))));
+  for (const std::string wait : {"metadata", "store", "recall"}) {
+    if (const Duration waited(NumberField(f, (wait + "_ns").c_str())); waited >= std::chrono::microseconds(1))
+      details += fmt::format(" {}={}", wait, RoundedDuration(waited));
+  }
+  Print("{}.{:06} {}[{}] {} {}{}\n", LocalTimeText(time, "%H:%M:%S"), time.nsec() / 1000,
+        TextField(f, "process"), NumberField(f, "pid"), operation, TextField(f, "path"), details);
+}
+
+Status RunTrace(const LiveArgs& args) {
+  bool started = false;
+  return FollowOperations(args.path, args.duration, [&](const fs::ControlFields& fields) {
+    if (fields.contains("operation")) {
+      if (Duration(NumberField(fields, "total_ns")) >= args.slower_than) PrintOperation(fields, args.json);
+      return;
+    }
+    std::fflush(stdout);
+    if (!std::exchange(started, true)) std::fputs("tracing; press Ctrl-C to stop\n", stderr);
+    if (const uint64_t dropped = NumberField(fields, "dropped"))
+      PrintWarning(fmt::format("{} were too fast to be traced", CountOf(dropped, "operation")));
+  });
+}
+
+// Sums operations by their kind, their process and their path.
+class Profile {
+ public:
+  void Add(const fs::ControlFields& f) {
+    dropped_ += NumberField(f, "dropped");
+    if (!f.contains("operation")) return;
+    const std::string keys[] = {TextField(f, "operation"),
+                                fmt::format("{}[{}]", TextField(f, "process"), NumberField(f, "pid")),
+                                TextField(f, "path")};
+    for (size_t group = 0; group < std::size(kGroups); ++group) {
+      Row& row = rows_[group][keys[group]];
+      ++row.count;
+      row.max_ns = std::max(row.max_ns, NumberField(f, "total_ns"));
+      for (size_t i = 0; i < std::size(kSums); ++i) row.sums[i] += NumberField(f, kSums[i]);
+    }
+  }
+
+  void Print(double seconds, size_t max_rows, bool as_json) const {
+    constexpr auto kRight = Table::kRight;
+    Json json{{"seconds", seconds}, {"dropped", dropped_}};
+    std::string text;
+    for (size_t group = 0; group < std::size(kGroups); ++group) {
+      std::vector<std::pair<std::string, Row>> rows(rows_[group].begin(), rows_[group].end());
+      std::ranges::stable_sort(rows, std::greater(), [](const auto& entry) { return entry.second.sums[0]; });
+      rows.resize(std::min(rows.size(), max_rows));
+      Json& list = json[kGroups[group].first] = Json::array();
+      Table table({{"OPS/S", kRight},
+                   {"TOTAL", kRight},
+                   {"MEAN", kRight},
+                   {"MAX", kRight},
+                   {"METADATA", kRight},
+                   {"STORE", kRight},
+                   {"RECALL", kRight},
+                   {"DATA", kRight},
+                   {kGroups[group].second}});
+      for (const auto& [name, row] : rows) {
+        list.push_back({{"name", name}, {"count", row.count}, {"max_ns", row.max_ns}});
+        for (size_t i = 0; i < std::size(kSums); ++i) list.back()[kSums[i]] = row.sums[i];
+        const auto time = [](uint64_t ns) { return RoundedDuration(Duration(ns)); };
+        table.AddRow(RoundedRate(static_cast<double>(row.count) / seconds), time(row.sums[0]),
+                     time(row.sums[0] / row.count), time(row.max_ns), time(row.sums[1]), time(row.sums[2]),
+                     time(row.sums[3]), ByteRate(static_cast<double>(row.sums[4]) / seconds), name);
+      }
+      text += (group > 0 ? "\n" : "") + table.ToString();
+    }
+    if (dropped_ > 0)
+      text += fmt::format("\n{} were too fast to be counted\n", CountOf(dropped_, "operation"));
+    as_json ? PrintJsonLine(json) : PrintScreen(text);
+    std::fflush(stdout);
+  }
+
+ private:
+  static constexpr std::pair<const char*, const char*> kGroups[] = {
+      {"operations", "OPERATION"}, {"processes", "PROCESS"}, {"paths", "PATH"}};
+  static constexpr const char* kSums[] = {"total_ns", "metadata_ns", "store_ns", "recall_ns", "bytes"};
+  struct Row {
+    uint64_t count = 0, max_ns = 0;
+    uint64_t sums[std::size(kSums)] = {};
+  };
+  std::map<std::string, Row> rows_[std::size(kGroups)];
+  uint64_t dropped_ = 0;
+};
+
+Status RunProfile(const LiveArgs& args) {
+  RETURN_IF_ERROR(CheckInterval(args.interval));
+  Profile profile;
+  uint64_t shown = 0;
+  SteadyTime began = Clock::System().Steady();
+  const auto show = [&] {
+    const SteadyTime now = Clock::System().Steady();
+    std::exchange(profile, {})
+        .Print(std::chrono::duration<double>(now - std::exchange(began, now)).count(), args.rows, args.json);
+    ++shown;
+  };
+  // The end of the trace ends the last interval.
+  RETURN_IF_ERROR(
+      FollowOperations(args.path, args.interval * args.count, [&](const fs::ControlFields& fields) {
+        profile.Add(fields);
+        if (shown + 1 != args.count && Clock::System().Steady() - began >= args.interval) show();
+      }));
+  show();
+  return {};
+}
+
+// ---- locks
+
+// Returns the locks that the kernel manages, in the form of the control command. proc(5) describes the file.
+Result<std::vector<fs::ControlFields>> ReadKernelLocks(const std::string& path) {
+  struct stat st{};
+  if (::stat(path.c_str(), &st) != 0) return Fail(FromErrno(errno, path));
+  const std::string wanted = fmt::format("{:02x}:{:02x}:{}", major(st.st_dev), minor(st.st_dev), st.st_ino);
+  std::vector<fs::ControlFields> locks;
+  std::ifstream table("/proc/locks");
+  for (std::string line; std::getline(table, line);) {
+    const bool waiting = line.contains("->");
+    std::istringstream words(line.substr(line.find(waiting ? '>' : ':') + 1));
+    std::string kind, mode, type, file, last;
+    int64_t pid = 0;
+    uint64_t begin = 0;
+    if (!(words >> kind >> mode >> type >> pid >> file >> begin >> last) || file != wanted) continue;
+    locks.push_back({{"kind", std::string(kind == "FLOCK"   ? "flock"
+                                          : kind == "LEASE" ? "lease"
+                                                            : "fcntl")},
+                     {"write", type == "WRITE"},
+                     {"begin", begin},
+                     {"last", config::ParseCount(last).value_or(UINT64_MAX)},
+                     {"pid", static_cast<uint64_t>(std::max<int64_t>(pid, 0))}});
+    if (waiting) locks.back()["waited_ms"] = uint64_t{0};
+  }
+  return locks;
+}
+
+Status RunLocks(const LiveArgs& args) {
+  ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(fs::AbsolutePath(args.path)));
+  ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(target.mount_point));
+  std::vector<fs::ControlFields> locks;
+  // The kernel manages all locks of a standalone file system, and the locks on directories.
+  if (fs::IsClusterSource(mount.source) && !target.is_dir) {
+    RETURN_IF_ERROR(
+        admin::StatusOnly(fs::ControlClient(target.mount_point)
+                              .Call({"locks", {{"inode", target.inode}}},
+                                    [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
+  } else {
+    ASSIGN_OR_RETURN(locks, ReadKernelLocks(args.path));
+  }
+  Json json{{"holders", Json::array()}, {"waiters", Json::array()}};
+  Table table({{"STATE"}, {"KIND"}, {"MODE"}, {"BYTES"}, {"PID", Table::kRight}, {"CLIENT"}, {"MOUNT"}});
+  for (const fs::ControlFields& lock : locks) {
+    const admin::ClientInfo client =
+        lock.contains("client") ? admin::ParseSessionOwner(TextField(lock, "client"))
+                                : admin::ClientInfo{.host = fs::HostName(), .path = target.mount_point};
+    const bool waiting = lock.contains("waited_ms"), to_end = NumberField(lock, "last") >= INT64_MAX;
+    const uint64_t begin = NumberField(lock, "begin"), last = NumberField(lock, "last"),
+                   waited_ms = NumberField(lock, "waited_ms");
+    const char* mode = fs::FieldOr<bool>(lock, "write", false) ? "write" : "read";
+    Json row{{"kind", TextField(lock, "kind")},
+             {"mode", mode},
+             {"begin", begin},
+             {"last", to_end ? Json() : Json(last)},
+             {"pid", NumberField(lock, "pid")},
+             {"client", client.id},
+             {"host", client.host},
+             {"path", client.path}};
+    if (waited_ms > 0) row["waited_ms"] = waited_ms;
+    json[waiting ? "waiters" : "holders"].push_back(std::move(row));
+    table.AddRow(!waiting        ? "held"
+                 : waited_ms > 0 ? "waiting " + RoundedMilliseconds(waited_ms)
+                                 : "waiting",
+                 TextField(lock, "kind"), mode,
+                 to_end ? fmt::format("{}-end", begin) : fmt::format("{}-{}", begin, last),
+                 NumberField(lock, "pid"), client.id.empty() ? "-" : client.id,
+                 client.host + ":" + client.path);
+  }
+  args.json ? PrintJson(json) : locks.empty() ? Print("{} has no locks\n", args.path) : table.Print();
+  return {};
+}
+
+// ---- bench
+
+Status RunBench(const LiveArgs& args) {
+  static std::atomic<bool> interrupted{false};
+  if (args.bench.time < std::chrono::seconds(1)) return {Code::kInvalid, "--time must be at least 1s"};
+  // The first signal lets the benchmark remove its files.
+  struct sigaction action{};
+  action.sa_handler = [](int) { interrupted = true; };
+  action.sa_flags = static_cast<int>(SA_RESETHAND | SA_RESTART);
+  for (const int signal : {SIGINT, SIGTERM}) ::sigaction(signal, &action, nullptr);
+  std::optional<ProgressLine> progress(std::in_place, "starting");
+  tools::BenchOptions options = args.bench;
+  options.cancelled = [] { return interrupted.load(); };
+  options.on_step = [&](const std::string& name, size_t index, size_t steps) {
+    progress->SetActivity(index < steps ? fmt::format("step {} of {}: {}", index + 1, steps, name) : name);
+  };
+  ASSIGN_OR_RETURN(const std::vector<tools::BenchRow> rows, tools::RunBenchmark(args.path, options));
+  progress.reset();
+  Json json = Json::array();
+  Table table({{"WORKLOAD"},
+               {"OPS/S", Table::kRight},
+               {"THROUGHPUT", Table::kRight},
+               {"TIME/OP", Table::kRight},
+               {"COUNT", Table::kRight}});
+  for (const tools::BenchRow& row : rows) {
+    const double seconds = std::chrono::duration<double>(row.elapsed).count();
+    const double operations = static_cast<double>(row.operations) / seconds,
+                 bytes = static_cast<double>(row.bytes) / seconds;
+    json.push_back({{"name", row.name},
+                    {"operations", row.operations},
+                    {"seconds", seconds},
+                    {"operations_per_second", operations},
+                    {"bytes_per_second", bytes}});
+    table.AddRow(row.name, RoundedRate(operations), row.bytes > 0 ? ByteRate(bytes) : "",
+                 RoundedDuration(row.elapsed * options.threads / row.operations), row.operations);
+  }
+  args.json ? PrintJson(json) : table.Print();
+  return {};
+}
+
+Command& AddLiveCommand(Command& parent, const char* name, const char* summary,
+                        const std::shared_ptr<LiveArgs>& args, Status (*run)(const LiveArgs&),
+                        const char* positional = "MNT",
+                        const char* help = "A mount point, or a path below one.") {
+  Command& command = parent.AddCommand(name, summary);
+  command.AddPositional(positional, &args->path, help).Required();
+  AddJsonFlag(command, &args->json);
+  command.SetAction([args, run] { return run(*args); });
+  return command;
+}
+
+constexpr char kTraceNote[] =
+    "Operations that the kernel serves from its caches do not appear. Only root and the user who mounted the "
+    "file system can run this command.";
+
+}  // namespace
+
+void AddStatsCommand(Command& parent) {
+  auto args = std::make_shared<LiveArgs>();
+  Command& command =
+      AddLiveCommand(parent, "stats", "Show the load of a mount, one line per second", args, &RunStats);
+  command.SetDescription(
+      "The columns show the operations that reach the mount's process with their mean latency and data "
+      "rates, metadata "
+      "requests, the hit rate of the data caches, requests to the data store with their data rates, errors, "
+      "data that is not "
+      "in the store yet, delegations, and the CPU and memory use of the process.");
+  AddLiveOptions(command, &args->interval, &args->count);
+  command.AddExample("curvefs stats /mnt");
+}
+
+void AddProfileCommand(Command& parent) {
+  auto args = std::make_shared<LiveArgs>();
+  args->interval = std::chrono::seconds(2);
+  Command& command = AddLiveCommand(
+      parent, "profile", "Show where a mount's time goes, by operation, process and path", args, &RunProfile);
+  command.SetDescription(kTraceNote);
+  AddLiveOptions(command, &args->interval, &args->count);
+  command.AddOption("--rows", "N", &args->rows, "Number of rows per table.").InRange(1, 1000);
+  command.AddExample("curvefs profile /mnt");
+  command.AddExample("curvefs profile /mnt --interval 1m --count 1", "Summarize one minute.");
+}
+
+void AddTraceCommand(Command& parent) {
+  auto args = std::make_shared<LiveArgs>();
+  Command& command =
+      AddLiveCommand(parent, "trace", "Show each operation of a mount as it completes", args, &RunTrace);
+  command.SetDescription(
+      fmt::format("A line has the process, the operation, its path, its result and its duration. It also has "
+                  "the time that the operation "
+                  "waited for the metadata, for the data store, and for other mounts to return leases or "
+                  "delegations.\n\n{}",
+                  kTraceNote));
+  command.AddOption("--slower-than", "TIME", &args->slower_than,
+                    "Show only operations that take at least this long.");
+  command.AddOption("--duration", "TIME", &args->duration, "Stop after this time.");
+  command.AddExample("curvefs trace /mnt --slower-than 10ms");
+}
+
+void AddLocksCommand(Command& parent) {
+  auto args = std::make_shared<LiveArgs>();
+  AddLiveCommand(parent, "locks", "Show who holds or waits for the locks on a file, on all machines", args,
+                 &RunLocks, "PATH", "A file in a mount.")
+      .AddExample("curvefs locks /mnt/app.db");
+}
+
+void AddBenchCommand(Command& parent) {
+  auto args = std::make_shared<LiveArgs>();
+  Command& command =
+      AddLiveCommand(parent, "bench", "Measure large files, small files and metadata for a minute", args,
+                     &RunBench, "MNT", "A writable directory. It may be in any file system, for comparison.");
+  command.SetDescription(
+      "The benchmark writes up to 5 GiB, but at most a quarter of the free space, and removes it afterwards. "
+      "The time of a "
+      "write includes a final sync. Reads bypass the kernel's cache, but the mount's own caches may serve "
+      "them.");
+  command.AddOption("--time", "TIME", &args->bench.time, "Approximate limit on the duration.");
+  command.AddOption("--threads", "N", &args->bench.threads, "Number of threads.").InRange(1, 256);
+  command.AddExample("curvefs bench /mnt");
+}
+
+}  // namespace curvefs::cli

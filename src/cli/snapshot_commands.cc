@@ -1,0 +1,378 @@
+// `curvefs snapshot`, `curvefs backup`, `curvefs clone` and `curvefs trash`. The mount process does the work.
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <cstdio>
+#include <filesystem>
+
+#include "base/format.h"
+#include "base/printable.h"
+#include "base/uuid.h"
+#include "cli/commands.h"
+#include "cli/common_options.h"
+#include "cli/output.h"
+#include "cli/table.h"
+#include "config/values.h"
+#include "fs/control_client.h"
+
+namespace curvefs::cli {
+namespace {
+
+struct SnapshotArgs {
+  std::string path, name, other;
+  std::optional<uint64_t> hourly, daily, weekly, backups, id;
+  std::optional<std::string> every;
+  bool all = false, json = false;
+};
+
+uint64_t NumberIn(const fs::ControlFields& fields, const std::string& name) {
+  return fs::FieldOr<uint64_t>(fields, name, 0);
+}
+std::string TextIn(const fs::ControlFields& fields, const std::string& name) {
+  return fs::FieldOr<std::string>(fields, name, "");
+}
+std::string PathIn(const fs::ControlFields& fields) {
+  return ToPrintable(Base64Decode(TextIn(fields, "path")).value_or("?"));
+}
+std::string TimeIn(const fs::ControlFields& fields, const std::string& name) {
+  return LocalTimeText(Timestamp{static_cast<int64_t>(NumberIn(fields, name))}, "%Y-%m-%d %H:%M:%S");
+}
+std::string SizeIn(const fs::ControlFields& fields, const std::string& name) {
+  return fields.contains(name) ? config::RoundedSize(NumberIn(fields, name)) : "-";
+}
+
+Json FieldsToJson(const fs::ControlFields& fields) {
+  Json json = Json::object();
+  for (const auto& [name, value] : fields) std::visit([&](const auto& v) { json[name] = v; }, value);
+  if (fields.contains("path")) json["path"] = PathIn(fields);
+  return json;
+}
+
+Json RowsToJson(const std::vector<fs::ControlFields>& rows) {
+  Json json = Json::array();
+  for (const fs::ControlFields& row : rows) json.push_back(FieldsToJson(row));
+  return json;
+}
+
+// Runs a command, shows its counts as progress, and appends its other progress lines to `rows`, which may be
+// null.
+Result<fs::ControlFields> CallMount(const fs::ControlClient& mount, const fs::ControlRequest& request,
+                                    const std::string& activity,
+                                    std::vector<fs::ControlFields>* rows = nullptr) {
+  ProgressLine progress(activity);
+  return mount.Call(request, [&](const fs::ControlFields& fields) {
+    if (fields.contains("done")) return progress.ShowCount(NumberIn(fields, "done"), 0, "records");
+    if (rows != nullptr) rows->push_back(fields);
+  });
+}
+
+Result<fs::ControlFields> CallMount(const SnapshotArgs& args, const fs::ControlRequest& request,
+                                    const std::string& activity,
+                                    std::vector<fs::ControlFields>* rows = nullptr) {
+  ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(args.path));
+  return CallMount(mount, request, activity, rows);
+}
+
+Status RunSnapshotCreate(const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(
+      const auto created,
+      CallMount(args, {"snapshot_create", {{"name", Base64Encode(args.name)}}}, "creating the snapshot"));
+  PrintResult(args.json, FieldsToJson(created), fmt::format("created the snapshot '{}'\n", args.name));
+  return {};
+}
+
+Status RunSnapshotDelete(const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(
+      const auto deleted,
+      CallMount(args, {"snapshot_delete", {{"name", Base64Encode(args.name)}}}, "deleting the snapshot"));
+  PrintResult(args.json, FieldsToJson(deleted), fmt::format("deleted the snapshot '{}'\n", args.name));
+  return {};
+}
+
+Status RunSnapshotList(const SnapshotArgs& args) {
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(
+      admin::StatusOnly(CallMount(args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
+  Table table({{"NAME"}, {"CREATED"}, {"RETAINED", Table::kRight}, {"UNIQUE", Table::kRight}});
+  for (const auto& row : rows)
+    table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"), SizeIn(row, "retained_bytes"),
+                 SizeIn(row, "unique_bytes"));
+  PrintResult(args.json, RowsToJson(rows), rows.empty() ? "there are no snapshots\n" : table.ToString());
+  return {};
+}
+
+Status RunSnapshotDiff(const SnapshotArgs& args) {
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(admin::StatusOnly(CallMount(
+      args, {"snapshot_diff", {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}}},
+      "comparing", &rows)));
+  if (args.json) PrintJson(RowsToJson(rows));
+  for (size_t i = 0; !args.json && i < rows.size(); ++i)
+    Print("{} {}\n", TextIn(rows[i], "change"), PathIn(rows[i]));
+  return {};
+}
+
+Status RunSchedule(const SnapshotArgs& args) {
+  fs::ControlFields changes;
+  for (const auto& [name, value] : {std::pair("hourly", args.hourly), std::pair("daily", args.daily),
+                                    std::pair("weekly", args.weekly), std::pair("backups", args.backups)}) {
+    if (value) changes[name] = *value;
+  }
+  if (args.backups == 0)
+    return {Code::kInvalid, "--keep must be at least 1; use --every off to stop automatic backups"};
+  if (args.every) {
+    ASSIGN_OR_RETURN(const Duration every,
+                     *args.every == "off" ? Duration() : config::ParseDuration(*args.every));
+    if (*args.every != "off" && every < std::chrono::seconds(1))
+      return {Code::kInvalid, "--every must be 'off' or at least 1s"};
+    changes["backup_interval_s"] = static_cast<uint64_t>(every / std::chrono::seconds(1));
+  }
+  ASSIGN_OR_RETURN(const auto schedule, CallMount(args, {"schedule", changes}, "updating the schedule"));
+  const uint64_t interval = NumberIn(schedule, "backup_interval_s");
+  PrintResult(
+      args.json, FieldsToJson(schedule),
+      fmt::format("snapshots: {} hourly, {} daily, {} weekly\nbackups: {}, retaining {}\n",
+                  NumberIn(schedule, "hourly"), NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"),
+                  interval == 0 ? "on request" : "every " + FormatDuration(std::chrono::seconds(interval)),
+                  NumberIn(schedule, "backups")));
+  return {};
+}
+
+Status RunBackupCreate(const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(const auto backup, CallMount(args, {"backup_create", {}}, "backing up"));
+  PrintResult(args.json, FieldsToJson(backup),
+              fmt::format("created backup {} with {} in {}\n", NumberIn(backup, "id"),
+                          CountOf(NumberIn(backup, "inodes"), "inode"), SizeIn(backup, "stored_bytes")));
+  return {};
+}
+
+Result<std::vector<fs::ControlFields>> ShowBackups(const SnapshotArgs& args,
+                                                   const fs::ControlFields& request) {
+  const bool verify = request.contains("verify");
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(admin::StatusOnly(
+      CallMount(args, {"backup_list", request}, verify ? "verifying" : "listing the backups", &rows)));
+  Table table({{"BACKUP"}, {"CREATED"}, {"INODES", Table::kRight}, {"SIZE", Table::kRight}, {"STATE"}});
+  for (const auto& row : rows) {
+    const std::string state = row.contains("error") ? "unusable: " + TextIn(row, "error")
+                              : verify              ? "verified"
+                                                    : "complete";
+    const bool exposed = !row.contains("error") && !fs::FieldOr<bool>(row, "protected", false);
+    table.AddRow(NumberIn(row, "id"), row.contains("created_ns") ? TimeIn(row, "created_ns") : "-",
+                 NumberIn(row, "inodes"), SizeIn(row, "stored_bytes"),
+                 state + (exposed ? ", but its objects are not protected" : ""));
+  }
+  PrintResult(args.json, RowsToJson(rows), rows.empty() ? "there are no backups\n" : table.ToString());
+  return rows;
+}
+
+Status RunBackupList(const SnapshotArgs& args) {
+  return admin::StatusOnly(ShowBackups(args, {}));
+}
+
+Status RunBackupVerify(const SnapshotArgs& args) {
+  std::vector<fs::ControlFields> all;
+  if (!args.id && !args.all)
+    RETURN_IF_ERROR(admin::StatusOnly(CallMount(args, {"backup_list", {}}, "listing the backups", &all)));
+  std::erase_if(all, [](const auto& row) { return row.contains("incomplete"); });
+  fs::ControlFields request{{"verify", true}};
+  if (args.id || !all.empty()) request["id"] = args.id ? *args.id : NumberIn(all.back(), "id");
+  ASSIGN_OR_RETURN(const auto rows, ShowBackups(args, request));
+  if (rows.empty()) return {Code::kNotFound, "there is no such backup; 'curvefs backup create' makes one"};
+  const auto bad = std::ranges::count_if(rows, [](const auto& row) { return row.contains("error"); });
+  return bad == 0 ? Status()
+                  : Status(Code::kCorrupt, fmt::format("{} cannot be restored; create a new one",
+                                                       CountOf(static_cast<uint64_t>(bad), "backup")));
+}
+
+// The mount builds the copy under a temporary name, and the rename makes it appear at once.
+Status RunClone(const SnapshotArgs& args) {
+  std::filesystem::path target = std::filesystem::absolute(args.other).lexically_normal();
+  if (!target.has_filename()) target = target.parent_path();
+  ASSIGN_OR_RETURN(const fs::PathInMount source, fs::FindPathInMount(args.path));
+  ASSIGN_OR_RETURN(const fs::PathInMount parent, fs::FindPathInMount(target.parent_path() / "."));
+  if (source.mount_point != parent.mount_point)
+    return {Code::kCrossDevice, "the source and the target must be in the same mount; use cp between mounts"};
+  if (struct stat st{}; ::lstat(target.c_str(), &st) == 0) return FromErrno(EEXIST, args.other);
+  const std::string name = ".curvefs-clone-" + NewUuid();
+  ASSIGN_OR_RETURN(
+      const auto cloned,
+      CallMount(fs::ControlClient(source.mount_point),
+                {"clone", {{"source", source.inode}, {"parent", parent.inode}, {"name", name}}}, "cloning"));
+  const std::filesystem::path temporary = target.parent_path() / name;
+  if (::renameat2(AT_FDCWD, temporary.c_str(), AT_FDCWD, target.c_str(), RENAME_NOREPLACE) != 0) {
+    const Status failure = FromErrno(errno, "create " + args.other);
+    std::error_code ignored;
+    std::filesystem::remove_all(temporary, ignored);
+    return failure;
+  }
+  const int fd = ::open(target.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const Status synced = fd >= 0 && ::fsync(fd) == 0 ? Status() : FromErrno(errno, "sync " + args.other);
+  if (fd >= 0) ::close(fd);
+  RETURN_IF_ERROR(synced);
+  PrintResult(args.json, FieldsToJson(cloned),
+              fmt::format("cloned {}\n", CountOf(NumberIn(cloned, "inodes"), "inode")));
+  return {};
+}
+
+// Sends a trash command for a path that need not exist. Sets `mount_point`.
+Result<fs::ControlFields> CallTrash(const SnapshotArgs& args, const std::string& command,
+                                    std::string* mount_point, std::vector<fs::ControlFields>* rows) {
+  std::error_code error;
+  const std::filesystem::path path =
+      std::filesystem::weakly_canonical(std::filesystem::absolute(args.path), error);
+  if (error) return Fail(FromErrno(error.value(), args.path));
+  std::filesystem::path existing = path;
+  while (!std::filesystem::exists(existing, error) && existing.has_relative_path())
+    existing = existing.parent_path();
+  ASSIGN_OR_RETURN(const fs::ControlClient found, fs::ControlClient::For(existing));
+  *mount_point = found.mount_point();
+  std::string inside = path.string().substr(std::min(path.string().size(), mount_point->size()));
+  if (inside.ends_with('/')) inside.pop_back();
+  return CallMount(fs::ControlClient(*mount_point, /*any_user=*/true),
+                   {command, {{"path", Base64Encode(inside)}, {"all", args.all}}}, "reading the trash", rows);
+}
+
+Status RunTrashList(const SnapshotArgs& args) {
+  std::string mount_point;
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(args, "trash_list", &mount_point, &rows)));
+  Table table({{"DELETED"}, {"UID", Table::kRight}, {"SIZE", Table::kRight}, {"PATH"}});
+  for (auto& row : rows) {
+    row["path"] = Base64Encode(mount_point + Base64Decode(TextIn(row, "path")).value_or("?"));
+    const bool is_dir = fs::FieldOr<bool>(row, "directory", false);
+    table.AddRow(TimeIn(row, "deleted_ns"), NumberIn(row, "uid"), is_dir ? "-" : SizeIn(row, "bytes"),
+                 PathIn(row) + (is_dir ? "/" : ""));
+  }
+  PrintResult(args.json, RowsToJson(rows),
+              rows.empty() ? fmt::format("the trash has nothing from {}\n", args.path) : table.ToString());
+  return {};
+}
+
+Status RunTrashRestore(const SnapshotArgs& args) {
+  std::string mount_point;
+  ASSIGN_OR_RETURN(const auto result, CallTrash(args, "trash_restore", &mount_point, nullptr));
+  const auto entries = [&](const char* name) { return CountOf(NumberIn(result, name), "entry", "entries"); };
+  PrintResult(args.json, FieldsToJson(result),
+              fmt::format("restored {}{}\n", entries("restored"),
+                          NumberIn(result, "older") == 0
+                              ? ""
+                              : fmt::format("; {} deleted earlier stayed in the trash (see --all)",
+                                            entries("older"))));
+  if (NumberIn(result, "denied") > 0)
+    return {
+        Code::kAccessDenied,
+        fmt::format("{} stayed in the trash, because you may not write to the directory", entries("denied"))};
+  if (NumberIn(result, "conflicts") > 0)
+    return {
+        Code::kExists,
+        fmt::format("{} stayed in the trash, because the name is in use; rename the current file and repeat",
+                    entries("conflicts"))};
+  return {};
+}
+
+// Adds a command whose first argument is a path.
+Command& AddPathCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& args, const std::string& name,
+                        std::string summary, Status (*run)(const SnapshotArgs&), std::string example,
+                        std::string path_name = "MNT",
+                        std::string path_help = "A mount point, or any path in a mount.") {
+  Command& command = parent.AddCommand(name, std::move(summary));
+  command.AddPositional(std::move(path_name), &args->path, std::move(path_help)).Required();
+  AddJsonFlag(command, &args->json);
+  command.AddExample(std::move(example));
+  command.SetAction([args, run] { return run(*args); });
+  return command;
+}
+
+}  // namespace
+
+void AddSnapshotCommand(Command& parent) {
+  auto args = std::make_shared<SnapshotArgs>();
+  Command& group = parent.AddCommand("snapshot", "Create, list, compare and delete snapshots");
+  group.SetDescription(
+      "A snapshot is one consistent moment of the whole file system. Users read it at MNT/.snapshots/NAME.");
+  group.AddExample("curvefs snapshot create /mnt before-upgrade");
+  AddPathCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
+                 "curvefs snapshot create /mnt before-upgrade")
+      .AddPositional("NAME", &args->name, "Name of the new snapshot.")
+      .Required();
+  AddPathCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
+                 "curvefs snapshot list /mnt")
+      .SetDescription(
+          "RETAINED is the data that the snapshot has and the live file system does not. UNIQUE is the part "
+          "of it that "
+          "no other snapshot or backup has, which deleting the snapshot returns.");
+  AddPathCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
+                 "curvefs snapshot delete /mnt before-upgrade")
+      .AddPositional("NAME", &args->name, "Name of the snapshot.")
+      .Required();
+  Command& diff = AddPathCommand(group, args, "diff", "List the paths that have changed since a snapshot",
+                                 &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
+  diff.SetDescription(
+      "Each path is marked as added (+), removed (-) or modified (M). A rename is a removal and an "
+      "addition.");
+  diff.AddPositional("OLD", &args->name, "Name of the earlier snapshot.").Required();
+  diff.AddPositional("NEW", &args->other, "Name of the later snapshot. Default: the present.");
+  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
+                                     &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
+  schedule.SetDescription(
+      "The mounts follow the schedule. A count of 0 stops taking snapshots of that kind, and leaves the "
+      "existing ones.");
+  schedule.AddOption("--hourly", "N", &args->hourly, "Take a snapshot every hour, and retain the last N.");
+  schedule.AddOption("--daily", "N", &args->daily, "Take a snapshot every day, and retain the last N.");
+  schedule.AddOption("--weekly", "N", &args->weekly, "Take a snapshot every week, and retain the last N.");
+}
+
+void AddBackupCommand(Command& parent) {
+  auto args = std::make_shared<SnapshotArgs>();
+  Command& group = parent.AddCommand("backup", "Back up the metadata into the data store");
+  group.SetDescription(
+      "With a backup, the data store alone is enough for 'curvefs restore'. If the data is in S3, the mounts "
+      "create one every hour.");
+  group.AddExample("curvefs backup create /mnt");
+  AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
+                 "curvefs backup create /mnt");
+  AddPathCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
+  Command& verify =
+      AddPathCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
+                     &RunBackupVerify, "curvefs backup verify /mnt");
+  verify.AddOption("--backup", "ID", &args->id, "The backup to check. Default: the newest.");
+  verify.AddFlag("--all", &args->all, "Check all backups.");
+  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
+                                     &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
+  schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");
+  schedule.AddOption("--keep", "N", &args->backups,
+                     "Number of backups to retain, including manual ones. Default: 24.");
+}
+
+void AddCloneCommand(Command& parent) {
+  auto args = std::make_shared<SnapshotArgs>();
+  Command& command = AddPathCommand(parent, args, "clone", "Copy a tree without copying its data", &RunClone,
+                                    "curvefs clone /mnt/.snapshots/monday/project /mnt/project-monday", "SRC",
+                                    "A file or directory in a mount or in one of its snapshots.");
+  command.SetDescription(
+      "DST appears whole or not at all. Owners, modes, times, extended attributes and hard links are "
+      "preserved. Only root "
+      "and the user who mounted the file system can run this command.");
+  command.AddPositional("DST", &args->other, "A new name in the same mount.").Required();
+}
+
+void AddTrashCommand(Command& parent) {
+  auto args = std::make_shared<SnapshotArgs>();
+  Command& group = parent.AddCommand("trash", "List and restore deleted files");
+  group.SetDescription(
+      "Users see the entries that they own, and those that were deleted from their directories.");
+  group.AddExample("curvefs trash restore /mnt/project");
+  const char* path_help = "A path in a mount, which need not exist any more.";
+  AddPathCommand(group, args, "list", "List what was deleted at or below a path", &RunTrashList,
+                 "curvefs trash list /mnt/project", "PATH", path_help);
+  Command& restore =
+      AddPathCommand(group, args, "restore", "Restore the last deletion at or below a path", &RunTrashRestore,
+                     "curvefs trash restore /mnt/project", "PATH", path_help);
+  restore.SetDescription(
+      "A deletion, such as one rm -rf, is a series of entries with no pause of a minute. Existing files are "
+      "never replaced.");
+  restore.AddFlag("--all", &args->all, "Also restore what was deleted earlier.");
+}
+
+}  // namespace curvefs::cli

@@ -1,0 +1,161 @@
+#include "client/snapshot/snapshot_meta.h"
+
+#include <algorithm>
+
+#include "base/format.h"
+#include "client/snapshot/snapshots.h"
+
+namespace curvefs::client {
+
+InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
+  if (!inode) return inode;
+  const MutexLock lock(mu_);
+  const PartitionId next(kFirstSnapshotPartition.value + static_cast<uint32_t>(parts_.size()));
+  const auto [found, added] = partition_of_.try_emplace({snapshot, PartitionOf(inode)}, next);
+  if (added) parts_.push_back(found->first);
+  CURVEFS_CHECK(found->second < kSnapshotsDirectoryPartition);
+  return MakeInodeId(found->second, inode.value);
+}
+
+meta::Inode SnapshotMeta::Present(SnapshotId snapshot, meta::Inode inode) {
+  const bool is_top = inode.id == live_.root();
+  inode.id = Present(snapshot, inode.id);
+  inode.parent = !is_top                  ? Present(snapshot, inode.parent)
+                 : IsSnapshotInode(root_) ? root_
+                                          : kSnapshotsDirectory;
+  return inode;
+}
+
+Result<SnapshotMeta::Origin> SnapshotMeta::OriginOf(InodeId id) {
+  if (!IsSnapshotInode(id)) return Origin{SnapshotId(), id};
+  const size_t index = PartitionOf(id).value - kFirstSnapshotPartition.value;
+  const MutexLock lock(mu_);
+  if (index >= parts_.size()) return Fail(Code::kStale, "the inode is not in a snapshot");
+  return Origin{parts_[index].first, MakeInodeId(parts_[index].second, id.value)};
+}
+
+Result<meta::Inode> SnapshotMeta::RootOf(const proto::Snapshot& snapshot) {
+  const SnapshotId id(snapshot.id());
+  const auto root =
+      reader_.Read(id, [&](const meta::Reader& reader) { return reader.GetInode(live_.root()); });
+  if (root && root->nlink > 0) return Present(id, *root);
+  if (!root && root.error().code() != Code::kNotFound && root.error().code() != Code::kStale) return root;
+  return Fail(
+      Code::kNotFound,
+      fmt::format("the mounted directory did not exist when the snapshot '{}' was taken", snapshot.name()));
+}
+
+Status SnapshotMeta::MountSnapshot(std::string_view name) {
+  ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
+  ASSIGN_OR_RETURN(const meta::Inode root, RootOf(snapshot));
+  root_ = root.id;
+  return {};
+}
+
+template <typename Op>
+Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
+  if constexpr (std::is_same_v<Op, meta::GetInodeOp>) {
+    // A link count of 1 means that the number of subdirectories is unknown.
+    return meta::Inode{.id = kSnapshotsDirectory,
+                       .mode = S_IFDIR | 0555,
+                       .nlink = 1,
+                       .atime = started_,
+                       .mtime = started_,
+                       .ctime = started_,
+                       .parent = root_};
+  } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
+    ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, op.name));
+    return RootOf(snapshot);
+  } else if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
+    ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalog(client_));
+    std::ranges::sort(*catalog.mutable_snapshot(), {}, &proto::Snapshot::id);
+    std::vector<meta::DirEntry> entries;
+    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+      const uint64_t cookie = meta::kMaxReservedCookie + snapshot.id();
+      if (!IsVisible(snapshot) || cookie <= op.cookie || entries.size() == op.max_entries) continue;
+      const auto root = RootOf(snapshot);
+      if (root) entries.push_back({snapshot.name(), {root->id, S_IFDIR >> 12}, cookie, *root});
+      if (!root && root.error().code() != Code::kNotFound) return Fail(root.error());
+    }
+    return entries;
+  } else if constexpr (std::is_same_v<Op, meta::GetXattrOp>) {
+    return Fail(Code::kNoAttribute);
+  } else {
+    return typename Op::Reply();
+  }
+}
+
+template <typename Op>
+Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
+  if constexpr (meta::kIsMutation<Op>) {
+    return Fail(IsSnapshotInode(op.routing_inode()) ? Code::kReadOnly : Code::kCrossDevice);
+  } else {
+    if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op);
+    ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.routing_inode()));
+    Op real = op;
+    if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
+      real.dir = origin.inode;
+      ASSIGN_OR_RETURN(auto entries, reader_.List(origin.snapshot, real));
+      for (meta::DirEntry& entry : entries) {
+        entry.dentry.inode = Present(origin.snapshot, entry.dentry.inode);
+        if (entry.inode.id) entry.inode = Present(origin.snapshot, std::move(entry.inode));
+      }
+      return entries;
+    } else {
+      if constexpr (std::is_same_v<Op, meta::LookupOp>) {
+        real.parent = origin.inode;
+      } else {
+        real.inode = origin.inode;
+      }
+      auto reply =
+          reader_.Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
+      if constexpr (std::is_same_v<typename Op::Reply, meta::Inode>) {
+        if (reply) return Present(origin.snapshot, *std::move(reply));
+      }
+      return reply;
+    }
+  }
+}
+
+Result<meta::CloneReply> SnapshotMeta::Run(const meta::CloneRangeOp& op) {
+  if (IsSnapshotInode(op.to)) return Fail(Code::kReadOnly);
+  ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.from));
+  meta::CloneRangeOp real = op;
+  real.from = origin.inode;
+  real.from_snapshot = origin.snapshot;
+  auto reply = live_.Execute(real);
+  if (reply || reply.error().code() != Code::kAccessDenied) return reply;
+  return Fail(Code::kCrossDevice,
+              "a token for a directory cannot share data with a snapshot; copy it with cp");
+}
+
+Result<meta::AnyReply> SnapshotMeta::ExecuteAny(const meta::AnyOp& any) {
+  return std::visit(
+      [&]<typename Op>(const Op& op) -> Result<meta::AnyReply> {
+        if (std::ranges::any_of(op.operands(), &IsSnapshotInode, &meta::Operand::inode)) return Run(op);
+        // A real entry takes precedence. It can exist if this mount's root is a subdirectory for other
+        // mounts.
+        if constexpr (std::is_same_v<Op, meta::LookupOp>) {
+          if (op.parent == root_ && op.name.view() == kSnapshotsName) {
+            const auto real = live_.Execute(op);
+            return real || real.error().code() != Code::kNotFound ? real : GetInode(kSnapshotsDirectory);
+          }
+        } else if constexpr (std::is_same_v<Op, meta::RenameOp>) {
+          if (op.new_parent == root_ && op.new_name.view() == kSnapshotsName)
+            return Fail(Code::kNotPermitted);
+        }
+        return live_.ExecuteAny(any);
+      },
+      any);
+}
+
+Result<std::vector<meta::ChunkRecord>> SnapshotMeta::GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                     uint64_t len) {
+  if (!IsSnapshotInode(inode)) return live_.GetChunkRecords(inode, offset, len);
+  ASSIGN_OR_RETURN(const Origin origin, OriginOf(inode));
+  return reader_.Read(origin.snapshot, [&](const meta::Reader& reader) {
+    return meta::RecordsInRange(reader, origin.inode, offset, len);
+  });
+}
+
+}  // namespace curvefs::client

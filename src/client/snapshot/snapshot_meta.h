@@ -1,0 +1,161 @@
+// SnapshotMeta adds the read-only directory /.snapshots to a MetaClient, or presents one snapshot as the
+// whole file system.
+//
+// An inode of a snapshot needs an id that differs from that of the live inode. Each pair of a snapshot and a
+// partition therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
+#pragma once
+
+#include "client/meta_client.h"
+#include "client/snapshot/snapshot_reader.h"
+
+namespace curvefs::client {
+
+inline constexpr std::string_view kSnapshotsName = ".snapshots";  // In the root of a mount.
+
+class SnapshotMeta final : public MetaClient {
+ public:
+  // Both arguments must outlive this object.
+  SnapshotMeta(MetaClient& live, SnapshotClient& client)
+      : live_(live), client_(client), reader_(client), root_(live.root()) {}
+
+  // Makes the snapshot the root. Call it before other threads use this object. Returns kNotFound if the
+  // snapshot does not exist or lacks the mounted directory.
+  Status MountSnapshot(std::string_view name);
+
+  struct Origin {
+    SnapshotId snapshot;  // 0 for a live inode.
+    InodeId inode;
+  };
+  // Returns kStale for an id that this object has not returned.
+  Result<Origin> OriginOf(InodeId id);
+
+  FsId fs() const override { return live_.fs(); }
+  FsId object_fs() const override { return live_.object_fs(); }
+  InodeId root() const override { return root_; }
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
+  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& op) override {
+    return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateIn(partition, op);
+  }
+  Status NoteAccess(InodeId inode, Timestamp time) override {
+    return IsSnapshotInode(inode) ? Status(Code::kReadOnly) : live_.NoteAccess(inode, time);
+  }
+  Result<meta::Inode> OpenInode(InodeId inode) override {
+    return IsSnapshotInode(inode) ? GetInode(inode) : live_.OpenInode(inode);
+  }
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& op) override {
+    return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateOpen(op);
+  }
+  void NoteClosed(InodeId inode) override {
+    if (!IsSnapshotInode(inode)) live_.NoteClosed(inode);
+  }
+  void ReleaseOrphan(InodeId inode) override { live_.ReleaseOrphan(inode); }
+
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
+  Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) override {
+    return live_.AppendChunks(requests);
+  }
+  Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override {
+    return live_.ReplaceChunks(requests);
+  }
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
+    return live_.NextUnderusedPacks(max);
+  }
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override {
+    return partition >= kFirstSnapshotPartition ? Fail(Code::kReadOnly)
+                                                : live_.AllocateObjectIds(partition, n);
+  }
+
+  // A file in a snapshot cannot change, so its locks never conflict.
+  Status SetLock(InodeId inode, const meta::FileLock& lock) override {
+    return IsSnapshotInode(inode) ? Status() : live_.SetLock(inode, lock);
+  }
+  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& lock) override {
+    return IsSnapshotInode(inode) ? std::nullopt : live_.LockConflict(inode, lock);
+  }
+  Result<std::vector<ListedLock>> ListLocks(InodeId inode) override {
+    return IsSnapshotInode(inode) ? std::vector<ListedLock>() : live_.ListLocks(inode);
+  }
+  bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
+    return !IsSnapshotInode(inode) && live_.HoldsLock(inode, which);
+  }
+  bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
+    return !IsSnapshotInode(inode) && live_.ReleaseLocks(inode, which);
+  }
+  Status CheckLocks(InodeId inode) override {
+    return IsSnapshotInode(inode) ? Status() : live_.CheckLocks(inode);
+  }
+  void WatchLocks(std::function<void(InodeId)> lost) override { live_.WatchLocks(std::move(lost)); }
+
+  Result<MetaUsage> Usage() override { return live_.Usage(); }
+  Status TrackUsage() override { return live_.TrackUsage(); }
+  bool tracks_usage() const override { return live_.tracks_usage(); }
+  Result<DirUsage> UsageBelow(InodeId dir) override {
+    return IsSnapshotInode(dir)
+               ? Fail(Code::kNotSupported, "the usage of directories in snapshots is not tracked")
+               : live_.UsageBelow(dir);
+  }
+  Status AnnounceLength(InodeId file, uint64_t end, bool exactly) override {
+    return live_.AnnounceLength(file, end, exactly);
+  }
+  std::vector<Limit> LimitsAbove(InodeId inode) override {
+    return live_.LimitsAbove(IsSnapshotInode(inode) ? live_.root() : inode);
+  }
+  Status SetQuota(InodeId dir, const meta::Quota& quota) override {
+    return IsSnapshotInode(dir) ? Status(Code::kReadOnly) : live_.SetQuota(dir, quota);
+  }
+  Result<std::vector<Limit>> ListQuotas() override { return live_.ListQuotas(); }
+  Result<std::vector<Limit>> ListOwners() override { return live_.ListOwners(); }
+  Result<std::vector<InodeId>> CheckUsage(bool repair) override { return live_.CheckUsage(repair); }
+
+  bool shared() const override { return !IsSnapshotInode(root_) && live_.shared(); }
+  Duration AttrTtl(const meta::Inode& inode) override {
+    return IsSnapshotInode(inode.id) ? kSnapshotTtl : live_.AttrTtl(inode);
+  }
+  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override {
+    return dir == kSnapshotsDirectory ? Duration()
+           : IsSnapshotInode(inode)   ? kSnapshotTtl
+                                      : live_.NameTtl(dir, name, inode);
+  }
+  void WatchAttributes(AttributeWatcher watcher) override { live_.WatchAttributes(std::move(watcher)); }
+  bool IsDelegated(InodeId inode) override { return !IsSnapshotInode(inode) && live_.IsDelegated(inode); }
+  bool DeferData(InodeId file, std::optional<uint64_t> version) override {
+    return !IsSnapshotInode(file) && live_.DeferData(file, version);
+  }
+  bool IsDataDeferred(InodeId file) override { return !IsSnapshotInode(file) && live_.IsDataDeferred(file); }
+  void HandleDeferredData(DeferredDataHandler handler) override {
+    live_.HandleDeferredData(std::move(handler));
+  }
+
+  Status Sync() override { return live_.Sync(); }
+  uint64_t LostWriteCount() override { return live_.LostWriteCount(); }
+  std::string StatsText() override { return live_.StatsText(); }
+
+ private:
+  static constexpr Duration kSnapshotTtl = std::chrono::hours(1);
+
+  // Executes an operation that has an operand in a snapshot.
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
+  // Executes a read of the directory /.snapshots itself.
+  template <typename Op>
+  Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op);
+  Result<meta::Inode> RootOf(const proto::Snapshot& snapshot);
+
+  InodeId Present(SnapshotId snapshot, InodeId inode);
+  meta::Inode Present(SnapshotId snapshot, meta::Inode inode);
+
+  MetaClient& live_;
+  SnapshotClient& client_;
+  SnapshotReader reader_;
+  InodeId root_;
+  const Timestamp started_ = Clock::System().Wall();
+  Mutex mu_;  // No other lock is acquired while this one is held.
+  using Part = std::pair<SnapshotId, PartitionId>;
+  std::vector<Part> parts_ CURVEFS_GUARDED_BY(mu_);  // Indexed from kFirstSnapshotPartition.
+  absl::flat_hash_map<Part, PartitionId> partition_of_ CURVEFS_GUARDED_BY(mu_);
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,519 @@
+// The web console. It polls the JSON API and rebuilds the parts of the page that have changed.
+//
+// Names of files, hosts and file systems are untrusted. They reach the page only as text nodes and attribute
+// values through el(). Never use innerHTML here.
+'use strict';
+
+const POLL_MS = 2000;
+const CHART_SPAN_MS = 120000;
+const MAX_ROWS = 300;
+const SVG_TAGS = new Set(['svg', 'g', 'rect', 'line', 'circle', 'text', 'title']);
+
+const state = {
+  cluster: null,  // The last reply of /api/cluster.
+  samples: [],    // The points of the charts.
+  events: null,   // These three are null while loading, and an Error after a failure.
+  directory: null,
+  quotas: null,
+  fsId: null,     // The file system and the directories below its root that the treemap shows.
+  path: [],
+};
+
+// ---- Building blocks
+
+const byId = id => document.getElementById(id);
+
+// `spec` is a tag name followed by classes, such as "div.card". A leading object holds attributes.
+function el(spec, ...children) {
+  const [tag, ...classes] = spec.split('.');
+  const node = SVG_TAGS.has(tag) ? document.createElementNS('http://www.w3.org/2000/svg', tag)
+                                 : document.createElement(tag);
+  node.classList.add(...classes.filter(Boolean));
+  const attributes = children[0]?.constructor === Object ? children.shift() : {};
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name === 'style') Object.entries(value).forEach(([key, text]) => node.style.setProperty(key, text));
+    else if (name === 'onclick') node.addEventListener('click', value);
+    else node.setAttribute(name, value);
+  }
+  node.append(...children.flat().filter(child => child !== null && child !== false));
+  return node;
+}
+
+// Leaves unchanged content alone, which preserves the selection and the focus.
+function show(id, node) {
+  if (!byId(id).firstChild?.isEqualNode(node)) byId(id).replaceChildren(node);
+}
+
+const card = (title, ...content) => el('div.card', el('h2', title), ...content);
+const empty = (...text) => el('div.empty', ...text);
+const pill = (tone, text = tone) => el(`span.pill.${tone}`, text);
+const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
+
+// Returns a placeholder for a value that is loading or has failed, or null if it is ready.
+function placeholder(value) {
+  return value === null ? empty('Loading…') : value instanceof Error ? empty(value.message) : null;
+}
+
+function meter(used, limit) {
+  const fraction = Math.min(used / limit, 1);
+  const width = `${(100 * fraction).toFixed(1)}%`;
+  return el(`div.meter.${fraction >= 0.9 ? 'warning' : ''}`, el('div', {style: {width}}));
+}
+
+// A column is [heading, cell(row), class].
+function table(columns, rows, rowClass = () => '') {
+  const cells = row => columns.map(([, cell, style = '']) => el(`td.${style}`, cell(row)));
+  return el('div.scroll', el('table',
+      el('thead', el('tr', columns.map(([heading, , style = '']) => el(`th.${style}`, heading)))),
+      el('tbody', rows.slice(0, MAX_ROWS).map(row => el(`tr.${rowClass(row)}`, cells(row))))),
+    rows.length > MAX_ROWS && empty(`${count(rows.length - MAX_ROWS)} more are not shown.`));
+}
+
+function scaled(value, base, units) {
+  let unit = 0;
+  for (; value >= base && unit + 1 < units.length; unit++) value /= base;
+  return `${Number(value.toFixed(value < 10 ? 1 : 0))}${units[unit]}`;
+}
+const bytes = value => scaled(value, 1024, [' B', ' KiB', ' MiB', ' GiB', ' TiB', ' PiB']);
+const rate = value => `${bytes(value)}/s`;
+const count = value => Math.round(value).toLocaleString('en-US');
+const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
+const latency = microseconds => scaled(microseconds, 1000, [' µs', ' ms', ' s']);
+const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);
+
+// Resolves to the entered text, or to null if the user cancels.
+function ask({title, text, action, input = false}) {
+  byId('dialog-title').textContent = title;
+  byId('dialog-text').textContent = text;
+  byId('dialog-ok').textContent = action;
+  Object.assign(byId('dialog-input'), {hidden: !input, value: ''});
+  const dialog = byId('dialog');
+  dialog.returnValue = '';
+  dialog.showModal();
+  byId(input ? 'dialog-input' : 'dialog-cancel').focus();
+  return new Promise(resolve => {
+    dialog.onclose = () => resolve(dialog.returnValue === 'ok' ? byId('dialog-input').value.trim() : null);
+  });
+}
+
+// ---- The API
+
+async function api(path, method = 'GET') {
+  const token = sessionStorage.getItem('token');
+  const headers = token ? {Authorization: `Bearer ${encodeURIComponent(token)}`} : {};
+  let response, body;
+  try {
+    response = await fetch(`api/${path}`, {method, headers, signal: AbortSignal.timeout(60000)});
+    body = await response.json();
+  } catch {
+    throw new Error('The console does not reply. Check that "curvefs console" is running.');
+  }
+  if (!response.ok) throw Object.assign(new Error(`${capitalized(body.error)}.`), {status: response.status});
+  return body;
+}
+
+async function askForToken() {
+  const token = await ask({title: 'Enter the token', action: 'Continue', input: true,
+                           text: 'It is in the token file of the console, or in the address that it printed.'});
+  if (token) sessionStorage.setItem('token', token);
+  return Boolean(token);
+}
+
+async function evict(client) {
+  const text = `${client.host}:${client.path} loses its locks and its unsynced changes, and must be mounted again.`;
+  if (await ask({title: `Evict client ${client.id}?`, text, action: 'Evict'}) === null) return;
+  for (;;) {
+    try {
+      await api(`evict?client=${encodeURIComponent(client.id)}`, 'POST');
+      return refresh();
+    } catch (error) {
+      if (error.status !== 401) return ask({title: 'The eviction failed', text: error.message, action: 'Close'});
+      if (!await askForToken()) return;
+    }
+  }
+}
+
+// ---- Overview
+
+const charts = {};
+
+function createCharts() {
+  const color = name => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
+  const create = (id, format, least, series) => {
+    charts[id]?.destroy();
+    charts[id] = new Chart(byId(id), {
+      type: 'line',
+      data: {datasets: series.map(([label, key, tone]) => ({
+        label, key, data: [], borderColor: color(tone), backgroundColor: `${color(tone)}22`, fill: true,
+        borderWidth: 2, pointRadius: 0, cubicInterpolationMode: 'monotone'}))},
+      options: {
+        animation: false, maintainAspectRatio: false, interaction: {mode: 'index', intersect: false},
+        plugins: {
+          legend: {align: 'end', labels: {boxWidth: 8, boxHeight: 8, color: color('muted')}},
+          tooltip: {callbacks: {title: ([point]) => `${Math.round(-point.parsed.x)} s ago`,
+                                label: point => `${point.dataset.label}: ${format(point.parsed.y)}`}},
+        },
+        scales: {
+          x: {type: 'linear', min: -CHART_SPAN_MS / 1000, max: 0, grid: {display: false, borderColor: color('line')},
+              ticks: {color: color('muted'), stepSize: 30, callback: value => value ? `${value} s` : 'now'}},
+          y: {min: 0, suggestedMax: least, grid: {color: color('line'), drawBorder: false},
+              ticks: {color: color('muted'), maxTicksLimit: 4, callback: format}},
+        },
+      },
+    });
+  };
+  // Decimal units give the axis round labels.
+  create('throughput', value => scaled(value, 1000, [' B/s', ' kB/s', ' MB/s', ' GB/s']), 1e6,
+         [['Read', 'read', 'accent'], ['Write', 'written', 'second']]);
+  create('operations', value => scaled(value, 1000, ['/s', 'k/s', 'M/s']), 10,
+         [['All mounts', 'operations', 'accent']]);
+  create('latency', latency, 100, [['Per operation', 'latency', 'second']]);
+}
+
+function addSample(cluster) {
+  if (!cluster.leader || state.samples.at(-1)?.time === cluster.time_ms) return;
+  const operations = sum(cluster.clients, c => c.operations_per_second);
+  state.samples = state.samples.filter(sample => cluster.time_ms - sample.time <= CHART_SPAN_MS);
+  state.samples.push({
+    time: cluster.time_ms, operations,
+    read: sum(cluster.clients, c => c.read_bytes_per_second),
+    written: sum(cluster.clients, c => c.written_bytes_per_second),
+    latency: operations && sum(cluster.clients, c => c.mean_latency_us * c.operations_per_second) / operations,
+  });
+}
+
+const isMount = client => client.host !== '';
+const limitOf = fs => fs.capacity || fs.volume_bytes;
+const usedText = fs => fs.used_bytes === null ? 'unknown'
+                     : bytes(fs.used_bytes) + (limitOf(fs) ? ` of ${bytes(limitOf(fs))}` : '');
+
+function checkRow(check) {
+  const shown = check.findings.slice(0, 5);
+  return el('div.check', {'data-check': check.name},
+    pill(check.severity), el('strong', check.name), el('span.muted', check.evidence || 'This check needs the MDS.'),
+    shown.map(f => el(`div.finding.${f.severity}`,
+                      `${capitalized(f.object)}: ${f.cause}.`, el('div.muted', `Next step: ${f.action}.`))),
+    check.findings.length > shown.length &&
+      el('div.finding.unknown', `${check.findings.length - shown.length} more; see "curvefs status --json".`));
+}
+
+function renderOverview(cluster) {
+  const figure = (label, value, note, tone = '') =>
+    el(`div.card.figure.${tone}`, el('span.muted', label), el('strong', cluster.leader || tone ? value : '–'),
+       el('span.muted', note));
+  const passed = cluster.checks.filter(c => ['ok', 'notice'].includes(c.severity)).length;
+  const up = cluster.metaservers.filter(m => m.answers).length;
+  show('figures', el('div.figures',
+    figure('Health', capitalized(cluster.health), `${passed} of ${cluster.checks.length} checks pass`, cluster.health),
+    figure('Metaservers', `${up} of ${cluster.metaservers.length}`, 'are up'),
+    figure('Copysets', `${cluster.copysets.whole} of ${cluster.copysets.all}`, 'are fully replicated'),
+    figure('Data', bytes(sum(cluster.file_systems, fs => fs.used_bytes)),
+           `${count(sum(cluster.file_systems, fs => fs.used_inodes))} inodes`),
+    figure('Mounts', count(sum(cluster.file_systems, fs => fs.mounts)),
+           `of ${plural(cluster.file_systems.length, 'file system')}`)));
+
+  const rank = check => ['error', 'warning', 'unknown', 'notice', 'ok'].indexOf(check.severity);
+  show('checks', card('Health checks', [...cluster.checks].sort((a, b) => rank(a) - rank(b)).map(checkRow)));
+
+  const item = (name, text, used, limit) =>
+    el('div.item', el('div.row', name, el('span.muted.tight', text)), limit > 0 && meter(used, limit));
+  const largest = [...cluster.file_systems].sort((a, b) => b.used_bytes - a.used_bytes).slice(0, 6);
+  const fullest = cluster.metaservers.filter(m => m.disk_bytes)
+    .sort((a, b) => a.disk_free_bytes / a.disk_bytes - b.disk_free_bytes / b.disk_bytes).slice(0, 6)
+    .sort((a, b) => a.id - b.id);
+  show('capacity', el('div.stack',
+    card('File systems', largest.length === 0 ? noFileSystems(cluster) : largest.map(fs =>
+      item(el('a', {href: `#filesystems/${fs.id}`}, fs.name), usedText(fs), fs.used_bytes, limitOf(fs)))),
+    card('Metaserver disks', fullest.length === 0 ? empty('No metaserver replies.') : fullest.map(m =>
+      item(`${m.id} on ${m.host}`, `${bytes(m.disk_free_bytes)} free`, m.disk_bytes - m.disk_free_bytes,
+           m.disk_bytes)))));
+
+  for (const chart of Object.values(charts)) {
+    for (const dataset of chart.data.datasets)
+      dataset.data = state.samples.map(s => ({x: (s.time - cluster.time_ms) / 1000, y: s[dataset.key]}));
+    chart.update();
+  }
+}
+
+const withoutLeader = () => empty('This is unknown while the MDS has no leader.');
+const noFileSystems = cluster => cluster.leader
+  ? empty('There is no file system yet. Create one with ', el('code', 'curvefs fs create'), '.') : withoutLeader();
+
+// ---- Topology
+
+// Draws one column per metaserver and one row per copyset, whose replicas a line connects.
+function copysetDiagram(cluster, zones) {
+  const LEFT = 190, COLUMN = 120, GAP = 14, TOP = 62, ROW = 34, NOTE = 430;
+  const isWhole = copyset => copyset.replicas.every(r => ['leader', 'follower'].includes(r.state));
+  const rows = [...cluster.replication].sort((a, b) => isWhole(a) - isWhole(b)).slice(0, MAX_ROWS);
+  const height = TOP + ROW * rows.length - 8;
+  const parts = [], centers = new Map();
+  let x = LEFT;
+  for (const [zone, metaservers] of zones) {
+    const width = COLUMN * metaservers.length;
+    parts.push(el('rect.zone', {x, y: 0, width, height, rx: 8}),
+               el('text.muted', {x: x + width / 2, y: 18, 'text-anchor': 'middle'}, zone));
+    metaservers.forEach((m, i) => {
+      centers.set(m.id, x + COLUMN * (i + 0.5));
+      parts.push(el('text', {x: centers.get(m.id), y: 36, 'text-anchor': 'middle'}, `metaserver ${m.id}`));
+    });
+    x += width + GAP;
+  }
+  rows.forEach((copyset, i) => {
+    const y = TOP + ROW * i, replicas = copyset.replicas.filter(r => centers.has(r.metaserver));
+    const xs = replicas.map(r => centers.get(r.metaserver));
+    const fs = cluster.file_systems.find(f => f.id === copyset.fs_id);
+    const operator = cluster.operators.find(op => op.copyset === copyset.id);
+    const troubles = replicas.filter(r => !['leader', 'follower', 'leaderless'].includes(r.state))
+      .map(r => `${r.state} on metaserver ${r.metaserver}${r.lag ? ` (${count(r.lag)} entries behind)` : ''}`);
+    if (!replicas.some(r => r.state === 'leader')) troubles.unshift('no leader');
+    parts.push(
+      el('text', {x: 0, y: y + 4}, `copyset ${copyset.id}`),
+      el('text.muted', {x: 90, y: y + 4}, (fs?.name ?? '').slice(0, 13)),
+      xs.length > 0 && el('line.link', {x1: Math.min(...xs), x2: Math.max(...xs), y1: y, y2: y}),
+      ...replicas.map((r, k) => el(`g.replica.${r.state}`, el('title', `${r.state} ${r.detail}`),
+        el('circle', {cx: xs[k], cy: y, r: 10}),
+        el('text', {x: xs[k], y: y + 4.5, 'text-anchor': 'middle'},
+           {leader: 'L', down: '×', lagging: '!', diverged: '≠', joining: '+', leaderless: '?'}[r.state] ?? ''))),
+      el('text.muted', {x, y: y + 4},
+         capitalized(operator ? `in progress: ${operator.goal}` : troubles.join(', ') || 'in sync')));
+  });
+  return el('div.scroll', el('svg', {width: x + NOTE, height, role: 'img', 'aria-label': 'Replicas by metaserver'},
+                             parts));
+}
+
+function renderTopology(cluster) {
+  const zones = new Map();
+  for (const m of [...cluster.metaservers].sort((a, b) => a.zone.localeCompare(b.zone) || a.id - b.id))
+    zones.set(m.zone, [...zones.get(m.zone) ?? [], m]);
+  const server = (name, note, status) =>
+    el('div.item', el('div.row', el('strong', name), status), note && el('span.muted', note));
+  show('zones', el('div.zones',
+    card('MDS', cluster.mds.map(m => server(m.address, null,
+      m.answers ? pill(m.leads ? 'ok' : 'unknown', m.leads ? 'leader' : 'standby') : pill('down')))),
+    [...zones].map(([zone, metaservers]) => card(`Zone ${zone}`, metaservers.map(m => server(
+      `metaserver ${m.id} on ${m.host}`,
+      m.answers ? `${m.address} · ${plural(m.replicas, 'replica')} · leads ${m.leads}` : m.address || 'no address',
+      !m.answers ? pill('down') : m.retired ? pill('notice', 'retired') : pill('ok', 'up')))))));
+  show('copysets', el('div.stack',
+    card('Copysets', !cluster.leader ? withoutLeader()
+      : cluster.replication.length === 0 ? empty('The first file system creates the first copyset.')
+      : copysetDiagram(cluster, zones)),
+    card('Repairs and moves', cluster.operators.length === 0 ? empty('None is in progress.') : table([
+      ['Copyset', op => op.copyset], ['Goal', op => op.goal], ['Reason', op => op.reason],
+      ['Next step', op => op.step], ['Age', op => `${Math.round(op.age_ms / 1000)} s`, 'number'],
+    ], cluster.operators))));
+}
+
+// ---- File systems
+
+// Lays out items, largest first, in a rectangle. This is the squarified treemap of Bruls, Huizing and van Wijk.
+function squarify(items, width, height) {
+  const scale = width * height / sum(items, item => item.bytes), tiles = [];
+  let x = 0, y = 0;
+  for (let start = 0; start < items.length;) {
+    const side = Math.min(width, height);
+    const thicknessOf = row => sum(row, item => item.bytes) * scale / side;
+    const worstRatio = row => Math.max(...row.map(item => {
+      const ratio = item.bytes * scale / thicknessOf(row) ** 2;
+      return Math.max(ratio, 1 / ratio);
+    }));
+    let end = start + 1;
+    while (end < items.length && worstRatio(items.slice(start, end + 1)) <= worstRatio(items.slice(start, end))) end++;
+    const row = items.slice(start, end), thickness = thicknessOf(row), vertical = width >= height;
+    let offset = 0;
+    for (const item of row) {
+      const length = item.bytes * scale / thickness;
+      tiles.push(vertical ? {item, x, y: y + offset, w: thickness, h: length}
+                          : {item, x: x + offset, y, w: length, h: thickness});
+      offset += length;
+    }
+    if (vertical) [x, width] = [x + thickness, width - thickness];
+    else [y, height] = [y + thickness, height - thickness];
+    start = end;
+  }
+  return tiles;
+}
+
+function zoomTo(path) {
+  Object.assign(state, {path, directory: null});
+  render();
+  loadView();
+}
+
+function treemap(directory) {
+  const WIDTH = 1200, HEIGHT = 360;
+  const items = directory.entries.filter(entry => entry.bytes > 0);
+  const rest = directory.bytes - sum(items, item => item.bytes);
+  if (rest > 0) items.push({name: 'other entries', bytes: rest});
+  if (items.length === 0) return empty('This directory holds no data.');
+  const percent = (value, whole) => `${(100 * value / whole).toFixed(3)}%`;
+  const path = state.path;
+  return el('div.treemap', squarify(items.sort((a, b) => b.bytes - a.bytes), WIDTH, HEIGHT).map((tile, i) => {
+    const {item} = tile, name = item.name + (item.directory ? '/' : '');
+    const size = bytes(item.bytes) + (item.directory ? ` in ${plural(item.files, 'file')}` : '');
+    return el(item.directory ? 'button.tile' : 'div.tile.file', {
+      title: `${name}: ${size}`, 'data-inode': item.inode ?? '',
+      style: {left: percent(tile.x, WIDTH), top: percent(tile.y, HEIGHT), width: percent(tile.w, WIDTH),
+              height: percent(tile.h, HEIGHT), '--hue': (222 + 47 * i) % 360},
+      onclick: () => item.directory && zoomTo([...path, item]),
+    }, tile.w > 50 && tile.h > 26 && [el('span', name), ...tile.h > 46 ? [el('span', size)] : []]);
+  }));
+}
+
+function renderFileSystems(cluster) {
+  show('fs-list', card('File systems', cluster.file_systems.length === 0 ? noFileSystems(cluster) : table([
+    ['Name', fs => el('a', {href: `#filesystems/${fs.id}`}, fs.name)],
+    ['State', fs => pill(fs.ready ? 'ok' : 'notice', fs.state)],
+    ['Used', fs => [usedText(fs), limitOf(fs) > 0 && meter(fs.used_bytes, limitOf(fs))], 'tight'],
+    ['Inodes', fs => count(fs.used_inodes ?? 0) + (fs.inodes ? ` of ${count(fs.inodes)}` : ''), 'number'],
+    ['Mounts', fs => fs.mounts, 'number'],
+    ['Data store', fs => fs.data, 'mono'],
+  ], cluster.file_systems, fs => fs.id === state.fsId ? 'selected' : '')));
+  const fs = cluster.file_systems.find(f => f.id === state.fsId);
+  if (!fs) return ['treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
+
+  const crumbs = [fs, ...state.path].flatMap((step, depth) =>
+    [el('button', {onclick: () => zoomTo(state.path.slice(0, depth))}, step.name), '/']);
+  show('treemap', card(['Where the space is', el('span.crumbs', crumbs)],
+                       placeholder(state.directory) ?? treemap(state.directory)));
+  const limit = (used, most, format) => most ? [`${format(used)} of ${format(most)}`, meter(used, most)] : format(used);
+  show('fs-quotas', card('Fullest quotas', placeholder(state.quotas) ?? (state.quotas.length === 0
+    ? empty('No directory has a quota. Set one with ', el('code', 'curvefs quota set'), '.')
+    : table([['Directory', q => q.path], ['Data', q => limit(q.used_bytes, q.bytes, bytes), 'tight'],
+             ['Inodes', q => limit(q.used_inodes, q.inodes, count), 'tight']], state.quotas))));
+  const mounts = cluster.clients.filter(client => client.fs === fs.name && isMount(client));
+  show('fs-mounts', card('Mounts', mounts.length === 0 ? empty('This file system is not mounted.') : table([
+    ['Host', c => c.host], ['Mount point', c => c.path, 'mono'],
+    ['Ops/s', c => count(c.operations_per_second), 'number'],
+  ], mounts)));
+}
+
+// ---- Clients and events
+
+function renderClients(cluster) {
+  const condition = c => c.store_error ? el('span.pill.error', {title: c.store_error}, 'store error')
+    : c.silent_ms > 15000 ? pill('warning', `silent for ${Math.round(c.silent_ms / 1000)} s`) : pill('ok', 'active');
+  const clients = [...cluster.clients].sort((a, b) => isMount(b) - isMount(a));
+  show('clients', card('Clients', cluster.clients_error ? empty(capitalized(cluster.clients_error))
+    : !cluster.leader ? withoutLeader()
+    : clients.length === 0 ? empty('No client is connected. Mount a file system with ', el('code', 'curvefs mount'), '.')
+    : table([
+      ['Client', c => [el('div', isMount(c) ? `${c.host}:${c.path}` : c.path),
+        el('div.muted.mono', [c.id, c.address, c.pid && `pid ${c.pid}`, c.version].filter(Boolean).join(' · '))]],
+      ['File system', c => c.fs], ['State', condition],
+      ['Ops/s', c => count(c.operations_per_second), 'number'],
+      ['Read', c => rate(c.read_bytes_per_second), 'number'],
+      ['Write', c => rate(c.written_bytes_per_second), 'number'],
+      ['Open files', c => count(c.open_files), 'number'], ['Locks', c => count(c.locks), 'number'],
+      ['Delegations', c => count(c.delegations), 'number'],
+      ['', c => isMount(c) && el('button', {'data-evict': c.id, onclick: () => evict(c)}, 'Evict'), 'number'],
+    ], clients)));
+}
+
+function renderEvents() {
+  if (placeholder(state.events)) return show('event-list', placeholder(state.events));
+  const filter = byId('event-filter').value.toLowerCase();
+  const events = state.events.filter(e => `${e.kind} ${e.text} ${e.actor}`.toLowerCase().includes(filter)).reverse();
+  show('event-list', events.length === 0 ? empty('No event matches.') : table([
+    ['Time', e => new Date(e.time_ms).toLocaleString('sv-SE'), 'tight'],
+    ['Kind', e => pill(e.warning ? 'warning' : 'unknown', e.kind)],
+    ['Event', e => e.text], ['Requested by', e => el('span.muted', e.actor)],
+  ], events));
+}
+
+// ---- Navigation and polling
+
+const VIEWS = {overview: renderOverview, topology: renderTopology, filesystems: renderFileSystems,
+               clients: renderClients, events: renderEvents};
+
+function currentView() {
+  const name = location.hash.slice(1).split('/')[0];
+  return Object.hasOwn(VIEWS, name) ? name : 'overview';
+}
+
+function render() {
+  const view = currentView();
+  for (const name of Object.keys(VIEWS)) {
+    byId(name).hidden = name !== view || !state.cluster;
+    const link = document.querySelector(`nav a[href="#${name}"]`);
+    if (name === view) link.setAttribute('aria-current', 'page');
+    else link.removeAttribute('aria-current');
+  }
+  if (!state.cluster) return;
+  const fsId = Number(location.hash.split('/')[1]) || state.fsId || state.cluster.file_systems[0]?.id || null;
+  if (fsId !== state.fsId) Object.assign(state, {fsId, path: [], directory: null, quotas: null});
+  VIEWS[view](state.cluster);
+}
+
+// Loads what only the current view needs.
+async function loadView() {
+  const {fsId, path} = state, load = url => api(url).catch(error => error);
+  if (currentView() === 'events') state.events = await load('events');
+  if (currentView() === 'filesystems' && fsId) {
+    const [directory, quotas] = await Promise.all(
+      [load(`directory?fs=${fsId}&inode=${path.at(-1)?.inode ?? 1}`), load(`quotas?fs=${fsId}`)]);
+    if (fsId === state.fsId && path === state.path) Object.assign(state, {directory, quotas});
+  }
+  render();
+}
+
+async function refresh() {
+  let failure = null;
+  try {
+    state.cluster = await api('cluster');
+    addSample(state.cluster);
+  } catch (error) {
+    failure = error;
+  }
+  const locked = failure?.status === 401;
+  const health = locked ? 'locked' : failure ? 'unreachable' : state.cluster.health;
+  Object.assign(byId('health'), {className: `pill ${health}`, textContent: health});
+  document.title = `CurveFS: ${health}`;
+  document.querySelector('main').classList.toggle('stale', failure !== null);
+  byId('error').hidden = !failure;
+  if (failure) {
+    show('error', el('div', failure.message, state.cluster && ' The page shows the last known state.',
+                     locked && el('button', {onclick: () => askForToken().then(refresh)}, 'Enter the token')));
+  }
+  render();
+  if (!failure) await loadView();
+}
+
+async function poll() {
+  try {
+    if (!document.hidden) await refresh();
+  } finally {
+    setTimeout(poll, POLL_MS);
+  }
+}
+
+function applyTheme() {
+  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  document.documentElement.dataset.theme = localStorage.getItem('theme') ?? system;
+  byId('theme').textContent = document.documentElement.dataset.theme === 'dark' ? 'Light' : 'Dark';
+  createCharts();
+  render();
+}
+
+// The token is in the fragment, which browsers never send, and is removed from the history.
+function takeToken() {
+  if (!location.hash.startsWith('#token=')) return;
+  sessionStorage.setItem('token', location.hash.slice('#token='.length));
+  history.replaceState(null, '', '#overview');
+}
+
+addEventListener('hashchange', () => {
+  takeToken();
+  render();
+  loadView();
+});
+byId('event-filter').addEventListener('input', render);
+byId('theme').addEventListener('click', () => {
+  localStorage.setItem('theme', document.documentElement.dataset.theme === 'dark' ? 'light' : 'dark');
+  applyTheme();
+});
+matchMedia('(prefers-color-scheme: dark)').addEventListener('change', applyTheme);
+takeToken();
+applyTheme();
+poll();

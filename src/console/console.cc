@@ -1,0 +1,181 @@
+#include "console/console.h"
+
+#include <utility>
+
+#include "admin/topology.h"
+#include "base/log.h"
+#include "base/printable.h"
+#include "config/values.h"
+#include "console/assets.h"
+
+namespace curvefs::console {
+namespace {
+
+using admin::Json;
+
+constexpr Duration kSampleLifetime = std::chrono::seconds(1);
+
+unsigned HttpStatusOf(Code code) {
+  switch (code) {
+    case Code::kInvalid:
+      return 400;
+    case Code::kAccessDenied:
+      return 401;
+    case Code::kNotPermitted:
+      return 403;
+    case Code::kNotFound:
+      return 404;
+    case Code::kNotSupported:
+      return 501;
+    default:
+      return 503;
+  }
+}
+
+Result<uint64_t> NumberParameter(const net::HttpRequest& request, const std::string& name) {
+  const auto found = request.query.find(name);
+  if (found == request.query.end()) return Fail(Code::kInvalid, "the parameter '" + name + "' is missing");
+  return config::ParseCount(found->second);
+}
+
+// Inode ids are strings, because JavaScript's numbers have only 53 bits.
+Json DirectoryToJson(const proto::InspectDirectoryResponse& directory) {
+  Json json{
+      {"bytes", directory.usage().bytes()}, {"files", directory.usage().files()}, {"entries", Json::array()}};
+  for (const auto& entry : directory.entry()) {
+    json["entries"].push_back({{"name", ToPrintable(entry.name())},
+                               {"inode", std::to_string(entry.inode_id())},
+                               {"directory", entry.is_directory()},
+                               {"bytes", entry.usage().bytes()},
+                               {"files", entry.usage().files()}});
+  }
+  return json;
+}
+
+Json QuotasToJson(admin::NamespaceInspector& inspector, const admin::ClusterReport& report, uint32_t fs) {
+  constexpr size_t kMaxQuotasShown = 20;
+  Json json = Json::array();
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::CopysetStatus* leader = copyset.fs_id() == fs ? report.FindLeader(copyset) : nullptr;
+    for (int i = 0; leader != nullptr && i < leader->load().quota_size() && json.size() < kMaxQuotasShown;
+         ++i) {
+      const proto::DirLimit& q = leader->load().quota(i);
+      const std::string path = inspector.PathOf(fs, q.inode_id());
+      json.push_back({{"path", path.empty() ? fmt::format("<inode {}>", q.inode_id()) : path},
+                      {"bytes", q.bytes()},
+                      {"inodes", q.inodes()},
+                      {"used_bytes", q.used().bytes()},
+                      {"used_inodes", q.used().files() + q.used().subdirs()}});
+    }
+  }
+  return json;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Console>> Console::Start(ConsoleOptions options) {
+  CURVEFS_CHECK(!options.token.empty());
+  if (options.https && !options.cluster.tls.given())
+    return Fail(Code::kInvalid, "--https needs --tls-ca, --tls-cert and --tls-key");
+  options.cluster.on_warning = nullptr;  // The health checks show the same problems.
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(options.cluster));
+  std::unique_ptr<Console> console(
+      new Console(std::move(cluster), {options.token, net::IsLoopbackHost(options.listen.host)}));
+  const net::HttpOptions http{.address = options.listen,
+                              .tls = options.https ? options.cluster.tls : net::TlsFiles(),
+                              .require_client_certificate = false};
+  ASSIGN_OR_RETURN(console->http_,
+                   net::HttpService::Start(http, std::bind_front(&Console::Serve, console.get())));
+  return console;
+}
+
+Console::~Console() {
+  cluster_.mds().Stop();
+}
+
+net::HttpResponse Console::Serve(const net::HttpRequest& request) {
+  net::HttpResponse response{404, "not found\n"};
+  if (request.path.starts_with("/api/")) {
+    const Status allowed = CheckAccess(policy_, request);
+    const Result<Json> result = allowed.ok() ? ServeApi(request) : Fail(allowed);
+    // Only this console may make the page ask for a token.
+    const Code code = result ? Code::kOk : result.error().code();
+    response = {result                                        ? 200
+                : allowed.ok() && code == Code::kAccessDenied ? 503
+                                                              : HttpStatusOf(code),
+                (result ? *result : Json{{"error", result.error().message()}})
+                    .dump(-1, ' ', false, Json::error_handler_t::replace),
+                "application/json"};
+  } else if (const auto asset = FindAsset(request.path)) {
+    response = {200, std::string(asset->content), std::string(asset->content_type)};
+  } else if (request.path == "/health") {
+    response = {200, "serving\n"};
+  }
+  response.headers = {{"Content-Security-Policy",
+                       "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"},
+                      {"X-Content-Type-Options", "nosniff"},
+                      {"Referrer-Policy", "same-origin"},
+                      {"Cache-Control", "no-store"}};
+  return response;
+}
+
+Result<Json> Console::ServeApi(const net::HttpRequest& request) {
+  const std::string route = request.method + " " + request.path;
+  if (route == "GET /api/cluster") {
+    ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());
+    return sample->json;
+  }
+  if (route == "GET /api/events") {
+    ASSIGN_OR_RETURN(const auto events, admin::ListEvents(cluster_, 0));
+    Json json = Json::array();
+    for (const proto::Event& event : events.event()) json.push_back(admin::EventToJson(event));
+    return json;
+  }
+  if (route == "GET /api/directory" || route == "GET /api/quotas") {
+    ASSIGN_OR_RETURN(const uint64_t fs, NumberParameter(request, "fs"));
+    ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());
+    admin::NamespaceInspector inspector(cluster_, sample->report);
+    if (route == "GET /api/quotas") return QuotasToJson(inspector, sample->report, static_cast<uint32_t>(fs));
+    ASSIGN_OR_RETURN(const uint64_t inode, NumberParameter(request, "inode"));
+    ASSIGN_OR_RETURN(const auto directory, inspector.UsageBelow(static_cast<uint32_t>(fs), inode));
+    return DirectoryToJson(directory);
+  }
+  if (route == "POST /api/evict" && request.query.contains("client")) {
+    ASSIGN_OR_RETURN(const admin::ClientInfo client,
+                     admin::EvictClient(cluster_, request.query.at("client")));
+    LogInfo("evicted a client", {{"client", client.id}, {"host", client.host}, {"path", client.path}});
+    return Json{{"evicted", client.id}};
+  }
+  return Fail(Code::kNotFound, "the API has no such method");
+}
+
+Result<Console::SamplePtr> Console::RecentSample() {
+  const MutexLock lock(sample_mu_);
+  if (sampled_at_ == SteadyTime() || Clock::System().Steady() - sampled_at_ > kSampleLifetime) {
+    sample_ = TakeSample();
+    sampled_at_ = Clock::System().Steady();
+  }
+  return sample_;
+}
+
+Result<Console::SamplePtr> Console::TakeSample() {
+  const auto sample = std::make_shared<Sample>();
+  ASSIGN_OR_RETURN(sample->report, admin::CollectClusterReport(cluster_, admin::Verification::kReplicas));
+  const admin::ClusterReport& report = sample->report;
+  admin::NamespaceInspector inspector(cluster_, report);
+  Json& json = sample->json = admin::StatusToJson(
+      report, admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector)));
+  json["time_ms"] = report.time.ns / 1'000'000;
+  json["replication"] = admin::CopysetsToJson(report);
+  json["clients"] = json["operators"] = Json::array();
+  if (report.mds_leader().empty()) return sample;
+  if (const auto operators = admin::ListOperators(cluster_))
+    json["operators"] = admin::OperatorsToJson(*operators)["operators"];
+  const auto clients = admin::ListClients(cluster_, report);
+  if (!clients) json["clients_error"] = clients.error().message();
+  for (const admin::ClientInfo& client : clients.value_or(std::vector<admin::ClientInfo>()))
+    json["clients"].push_back(admin::ClientToJson(client));
+  return sample;
+}
+
+}  // namespace curvefs::console

@@ -1,0 +1,54 @@
+// The web console: a static page and a JSON API on top of admin/. It has no state of its own, and contacts
+// the cluster only while a browser asks.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "admin/json.h"
+#include "base/mutex.h"
+#include "console/access.h"
+#include "net/http/http_service.h"
+
+namespace curvefs::console {
+
+struct ConsoleOptions {
+  admin::ClusterOptions cluster;
+  net::Address listen;
+  bool https = false;  // Serves with the certificate in `cluster.tls`.
+  std::string token;   // Required. See access.h.
+};
+
+// Thread-safe.
+class Console {
+ public:
+  // Starts serving, whether or not the cluster is reachable. Returns the errors of HttpService::Start and
+  // Cluster::Connect.
+  static Result<std::unique_ptr<Console>> Start(ConsoleOptions options);
+  ~Console();
+
+  int port() const { return http_->port(); }
+
+ private:
+  struct Sample {
+    admin::ClusterReport report;
+    admin::Json json;
+  };
+  using SamplePtr = std::shared_ptr<const Sample>;
+
+  Console(admin::Cluster cluster, AccessPolicy policy)
+      : cluster_(std::move(cluster)), policy_(std::move(policy)) {}
+  net::HttpResponse Serve(const net::HttpRequest& request);
+  Result<admin::Json> ServeApi(const net::HttpRequest& request);
+  Result<SamplePtr> RecentSample();
+  Result<SamplePtr> TakeSample();
+
+  admin::Cluster cluster_;
+  const AccessPolicy policy_;
+  Mutex sample_mu_;  // Held while a sample is taken, so that all browsers share it.
+  Result<SamplePtr> sample_ CURVEFS_GUARDED_BY(sample_mu_);
+  SteadyTime sampled_at_ CURVEFS_GUARDED_BY(sample_mu_){};
+  std::unique_ptr<net::HttpService> http_;
+};
+
+}  // namespace curvefs::console

@@ -1,0 +1,61 @@
+// Backups of the metadata in the file system's own data store. See ADR 0050 and docs/reference/formats.md.
+//
+// A backup has the records of one snapshot in compressed *parts*, and a *manifest* that is written last. The
+// snapshot exists for as long as the backup is retained, and protects its objects. All functions block.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <vector>
+
+#include "base/gcm.h"
+#include "client/snapshot/snapshots.h"
+#include "fs/fs_dir.h"
+#include "object/object_store.h"
+#include "proto/backup.pb.h"
+
+namespace curvefs::fs {
+
+inline constexpr uint32_t kDefaultRetainedBackups = 24;
+
+using RecordSink = std::function<Status(std::string_view key, std::string_view value)>;
+// Receives the number of records so far. An error cancels the operation.
+using BackupProgress = std::function<Status(uint64_t records)>;
+
+// Sets the fields that `description` or `super` determines.
+void DescribeImage(const FsDescription& description, proto::FsImage* image);
+void DescribeImage(const meta::SuperBlock& super, proto::FsImage* image);
+
+// What a mount needs to manage its backups.
+struct BackupSite {
+  client::SnapshotClient& client;
+  object::ObjectStore& store;  // Below the caches and codecs.
+  std::optional<DataKey> key;
+  proto::FsImage image;  // Without the fields from the super block.
+};
+
+// Creates a backup. `precondition` is as for CreateSnapshot. After a failure, the backup is removed.
+Result<proto::BackupManifest> CreateBackup(
+    const BackupSite& site, const BackupProgress& progress,
+    const std::function<Status(const proto::SnapshotCatalog&)>& precondition);
+// Deletes the backups beyond the number in the schedule, and those that a later one has overtaken. Their
+// snapshots are only marked.
+Status ExpireBackups(const BackupSite& site);
+
+struct ListedBackup {
+  uint64_t id = 0;  // The time of its creation in UTC, as the decimal number YYYYMMDDhhmmss.
+  Result<proto::BackupManifest>
+      manifest;  // kNotFound if the backup is incomplete, and kCorrupt if it is damaged.
+};
+// Returns the backups in a store, oldest first.
+Result<std::vector<ListedBackup>> ListBackups(object::ObjectStore& store);
+
+// Passes the records of a backup to `sink`, in key order. Returns kCorrupt if a part is missing, damaged or
+// encrypted with another key; earlier records have been passed by then.
+Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
+                  const std::optional<DataKey>& key, const RecordSink& sink);
+// Reads the whole backup, and returns the number of its extents whose objects are missing from the store.
+Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
+                              const std::optional<DataKey>& key, const BackupProgress& progress);
+
+}  // namespace curvefs::fs

@@ -1,0 +1,228 @@
+#include "fs/snapshot_commands.h"
+
+#include <algorithm>
+
+#include "base/format.h"
+#include "fs/clone_tree.h"
+#include "fs/file_system.h"
+#include "fs/snapshot_service.h"
+#include "fs/trash_index.h"
+
+namespace curvefs::fs {
+namespace {
+
+// Paths are in base64, because JSON cannot hold bytes that are not UTF-8.
+Result<std::string> PathArgument(const ControlFields& arguments, const std::string& name) {
+  return Base64Decode(FieldOr<std::string>(arguments, name, ""));
+}
+
+Status ReportOrStop(ControlProgress& progress, const ControlFields& fields) {
+  return progress.Report(fields) ? Status() : Status(Code::kInterrupted);
+}
+
+// Reports "done" a few times per second.
+BackupProgress CountReporter(ControlProgress& progress) {
+  return [&progress, next = SteadyTime()](uint64_t done) mutable -> Status {
+    const SteadyTime now = Clock::System().Steady();
+    if (now < next) return progress.cancelled() ? Code::kInterrupted : Code::kOk;
+    next = now + std::chrono::milliseconds(200);
+    return ReportOrStop(progress, {{"done", done}});
+  };
+}
+
+ControlFields SnapshotFields(const proto::Snapshot& snapshot) {
+  return {{"name", snapshot.name()}, {"created_ns", static_cast<uint64_t>(snapshot.created_ns())}};
+}
+
+ControlFields BackupFields(const proto::BackupManifest& manifest) {
+  return {{"id", manifest.id()},
+          {"created_ns", static_cast<uint64_t>(manifest.created_ns())},
+          {"inodes", manifest.inodes()},
+          {"stored_bytes", manifest.stored_bytes()}};
+}
+
+Result<ControlFields> SnapshotCreate(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
+  ASSIGN_OR_RETURN(const std::string name, PathArgument(arguments, "name"));
+  RETURN_IF_ERROR(client::CheckSnapshotName(name));
+  ASSIGN_OR_RETURN(const proto::Snapshot snapshot, fs.snapshots().Create(name, proto::Snapshot::MANUAL));
+  return SnapshotFields(snapshot);
+}
+
+Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
+  client::SnapshotClient& client = fs.snapshots().client();
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
+  auto spaces = client::MeasureSnapshots(client, catalog);
+  // A token for a directory cannot see the space.
+  if (!spaces && spaces.error().code() != Code::kAccessDenied) return Fail(spaces.error());
+  for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+    if (!client::IsVisible(snapshot)) continue;
+    ControlFields fields = SnapshotFields(snapshot);
+    if (spaces) {
+      fields["retained_bytes"] = (*spaces)[SnapshotId(snapshot.id())].retained_bytes;
+      fields["unique_bytes"] = (*spaces)[SnapshotId(snapshot.id())].unique_bytes;
+    }
+    RETURN_IF_ERROR(ReportOrStop(progress, fields));
+  }
+  return ControlFields();
+}
+
+Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& arguments,
+                                     ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const std::string name, PathArgument(arguments, "name"));
+  ASSIGN_OR_RETURN(const proto::Snapshot snapshot, client::FindSnapshot(fs.snapshots().client(), name));
+  RETURN_IF_ERROR(
+      fs.snapshots().Delete([&](const proto::Snapshot& other) { return other.id() == snapshot.id(); },
+                            [&] { return progress.cancelled(); }));
+  return SnapshotFields(snapshot);
+}
+
+// Without "new", compares with a temporary snapshot of the present.
+Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& arguments,
+                                   ControlProgress& progress) {
+  SnapshotService& service = fs.snapshots();
+  ASSIGN_OR_RETURN(const std::string old_name, PathArgument(arguments, "old"));
+  ASSIGN_OR_RETURN(const std::string new_name, PathArgument(arguments, "new"));
+  ASSIGN_OR_RETURN(const auto top, fs.snapshot_meta().OriginOf(fs.root()));
+  ASSIGN_OR_RETURN(const proto::Snapshot from, client::FindSnapshot(service.client(), old_name));
+  ASSIGN_OR_RETURN(const proto::Snapshot to, new_name.empty()
+                                                 ? service.Create("", proto::Snapshot::TEMPORARY)
+                                                 : client::FindSnapshot(service.client(), new_name));
+  const Status compared = client::DiffSnapshots(
+      service.client(), top.inode, SnapshotId(from.id()), SnapshotId(to.id()),
+      [&](char change, const std::string& path) {
+        return ReportOrStop(progress, {{"change", std::string(1, change)}, {"path", Base64Encode(path)}});
+      });
+  if (new_name.empty())
+    RETURN_IF_ERROR(service.Delete([&](const proto::Snapshot& other) { return other.id() == to.id(); }));
+  RETURN_IF_ERROR(compared);
+  return ControlFields();
+}
+
+// Sets the fields of the schedule that are given, and returns all of them.
+Result<ControlFields> SetSchedule(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
+  SnapshotService& service = fs.snapshots();
+  if (arguments.contains("backup_interval_s")) {
+    if (const auto site = service.Site(); !site) return Fail(site.error());
+  }
+  if (!arguments.empty()) {
+    RETURN_IF_ERROR(service.UpdateSchedule([&](proto::SnapshotSchedule& s) {
+      const auto count = [&](const char* name, uint32_t current) {
+        return static_cast<uint32_t>(
+            std::min<uint64_t>(FieldOr<uint64_t>(arguments, name, current), client::kMaxSnapshots));
+      };
+      s.set_hourly(count("hourly", s.hourly()));
+      s.set_daily(count("daily", s.daily()));
+      s.set_weekly(count("weekly", s.weekly()));
+      s.set_backups(count("backups", s.backups()));
+      if (arguments.contains("backup_interval_s"))
+        s.set_backup_interval_s(FieldOr<uint64_t>(arguments, "backup_interval_s", 0));
+    }));
+  }
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(service.client()));
+  const proto::SnapshotSchedule& s = catalog.schedule();
+  return ControlFields{
+      {"hourly", uint64_t{s.hourly()}},
+      {"daily", uint64_t{s.daily()}},
+      {"weekly", uint64_t{s.weekly()}},
+      {"backups", uint64_t{s.backups() != 0 ? s.backups() : kDefaultRetainedBackups}},
+      {"backup_interval_s", static_cast<uint64_t>(service.BackupInterval(s) / std::chrono::seconds(1))}};
+}
+
+Result<ControlFields> BackupCreate(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const proto::BackupManifest manifest, fs.snapshots().Backup(CountReporter(progress)));
+  return BackupFields(manifest);
+}
+
+// Reports each backup, or only the one with "id". With "verify", also reads it. A bad one has the field
+// "error".
+Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const BackupSite site, fs.snapshots().Site());
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(site.client));
+  ASSIGN_OR_RETURN(const auto backups, ListBackups(site.store));
+  for (const auto& [id, manifest] : backups) {
+    if (FieldOr<uint64_t>(arguments, "id", id) != id) continue;
+    ControlFields fields =
+        manifest ? BackupFields(*manifest) : ControlFields{{"id", id}, {"error", manifest.error().message()}};
+    if (!manifest && manifest.error().code() == Code::kNotFound) fields["incomplete"] = true;
+    fields["protected"] = std::ranges::any_of(catalog.snapshot(), [&](const proto::Snapshot& s) {
+      return s.backup_id() == id && s.state() == proto::Snapshot::READY;
+    });
+    if (manifest && FieldOr<bool>(arguments, "verify", false)) {
+      const auto missing = VerifyBackup(site.store, *manifest, site.key, CountReporter(progress));
+      if (!missing && missing.error().code() != Code::kCorrupt) return Fail(missing.error());
+      if (!missing) fields["error"] = missing.error().message();
+      if (missing && *missing > 0)
+        fields["error"] = fmt::format("the objects of {} extents are missing", *missing);
+    }
+    RETURN_IF_ERROR(ReportOrStop(progress, fields));
+  }
+  return ControlFields();
+}
+
+Status CheckMountWritable(FileSystem& fs) {
+  return fs.read_only() || fs.vfs().remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
+                                                          : Status();
+}
+
+Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& arguments,
+                                   ControlProgress& progress) {
+  RETURN_IF_ERROR(CheckMountWritable(fs));
+  ASSIGN_OR_RETURN(const uint64_t inodes,
+                   CloneTree(fs.snapshot_meta(), fs.snapshots().client(), fs.vfs(),
+                             InodeId(FieldOr<uint64_t>(arguments, "source", 0)),
+                             InodeId(FieldOr<uint64_t>(arguments, "parent", 0)),
+                             FieldOr<std::string>(arguments, "name", ""), CountReporter(progress)));
+  return ControlFields{{"inodes", inodes}};
+}
+
+Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
+  TrashIndex index(fs.meta(), progress.user());
+  RETURN_IF_ERROR(index.Load());
+  for (const TrashIndex::Entry* entry : index.Below(path)) {
+    const meta::Inode& inode = entry->inode;
+    RETURN_IF_ERROR(ReportOrStop(progress, {{"path", Base64Encode(entry->path)},
+                                            {"directory", inode.is_dir()},
+                                            {"uid", uint64_t{inode.uid}},
+                                            {"bytes", inode.is_dir() ? 0 : inode.length},
+                                            {"deleted_ns", static_cast<uint64_t>(inode.ctime.ns)}}));
+  }
+  return ControlFields();
+}
+
+Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& arguments,
+                                   ControlProgress& progress) {
+  RETURN_IF_ERROR(CheckMountWritable(fs));
+  ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
+  TrashIndex index(fs.meta(), progress.user());
+  RETURN_IF_ERROR(index.Load());
+  ASSIGN_OR_RETURN(
+      const TrashIndex::Restored restored,
+      index.Restore(path, FieldOr<bool>(arguments, "all", false), [&](InodeId dir, std::string_view name) {
+        fs.vfs().NoteExternalChange(dir, name);
+        return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+      }));
+  RETURN_IF_ERROR(fs.meta().Sync());
+  return ControlFields{{"restored", restored.entries},
+                       {"older", restored.older},
+                       {"conflicts", restored.conflicts},
+                       {"denied", restored.denied}};
+}
+
+}  // namespace
+
+void AddSnapshotCommands(ControlServer& server, FileSystem& fs) {
+  const auto on_fs = [&fs](auto command) { return std::bind_front(command, std::ref(fs)); };
+  server.Add("snapshot_create", on_fs(&SnapshotCreate));
+  server.Add("snapshot_list", on_fs(&SnapshotList));
+  server.Add("snapshot_delete", on_fs(&SnapshotDelete));
+  server.Add("snapshot_diff", on_fs(&SnapshotDiff));
+  server.Add("schedule", on_fs(&SetSchedule));
+  server.Add("backup_create", on_fs(&BackupCreate));
+  server.Add("backup_list", on_fs(&BackupList));
+  server.Add("clone", on_fs(&CloneCommand));
+  server.AddForAllUsers("trash_list", on_fs(&TrashList));
+  server.AddForAllUsers("trash_restore", on_fs(&TrashRestore));
+}
+
+}  // namespace curvefs::fs

@@ -1,0 +1,13 @@
+// The control commands for snapshots, backups, clones and the trash.
+#pragma once
+
+#include "fs/control_server.h"
+
+namespace curvefs::fs {
+
+class FileSystem;
+
+// `fs` must outlive `server`. It need not be open yet.
+void AddSnapshotCommands(ControlServer& server, FileSystem& fs);
+
+}  // namespace curvefs::fs

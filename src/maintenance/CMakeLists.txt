@@ -1,0 +1,1 @@
+curvefs_folder(maintenance USES curvefs_admin)

@@ -1,0 +1,102 @@
+// FsMaintainer is a client of one cluster file system that only does maintenance: it deletes freed objects,
+// reclaims volume space, expires the trash, compacts fragmented chunks and repacks underused packs.
+//
+// It is not a mount: the MDS does not record it, and it takes neither read leases nor delegations. Every step
+// is one that a mount could take, so it may be killed at any time. See ADR 0044.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "admin/cluster.h"
+#include "client/cluster_meta.h"
+#include "client/rpc/freed_objects.h"
+#include "client/space/space_manager.h"
+#include "data/data_cache.h"
+#include "fs/objects.h"
+#include "proto/mds.pb.h"
+
+namespace curvefs::maintenance {
+
+// Totals since the service started.
+struct Counters {
+  std::atomic<uint64_t> objects_deleted{0}, reclaimed_bytes{0}, trash_entries_removed{0};
+  std::atomic<uint64_t> chunks_checked{0}, rewrites{0}, rewritten_bytes{0}, errors{0};
+};
+
+struct MaintainerOptions {
+  std::string name;  // Describes the sessions to operators.
+  std::string token;
+  fs::ObjectsOptions store;
+  // Called after each piece of work with its cost in bytes. It blocks to enforce the rate limit.
+  std::function<void(uint64_t bytes)> throttle;
+};
+
+// Returns an error if this process cannot maintain `fs`, without using a token. The reasons are
+// encryption, a data store that is unreachable, and a data directory of another user.
+Status CheckMaintainable(const proto::FsInfo& fs, const fs::ObjectsOptions& store);
+
+// Not thread-safe, except for Cancel.
+class FsMaintainer {
+ public:
+  // `cluster` and `counters` must outlive the result. Returns kNotOwner if another copy of the metadata owns
+  // the data store, and the errors of fs::OpenDataStore and ClusterMeta::Open.
+  static Result<std::unique_ptr<FsMaintainer>> Open(admin::Cluster& cluster, const proto::FsInfo& fs,
+                                                    MaintainerOptions options, Counters& counters);
+  ~FsMaintainer();
+
+  // Applies changes to the S3 endpoint, the size of the volume and the retention of the trash.
+  Status ApplySettings(const proto::FsInfo& fs);
+  // Deletes one batch of freed objects, and reclaims one batch of volume space. Returns true if there was
+  // any.
+  Result<bool> FreeSpace();
+
+  // A pass expires the trash, and then scans each partition for chunks and packs to rewrite.
+  void BeginPass();
+  // Takes a bounded step of the pass. After an error, the next call continues the pass.
+  Status ContinuePass();
+  bool in_pass() const { return phase_ != Phase::kDone; }
+  // Whether the pass left out chunks or packs that a later pass should examine.
+  bool skipped_chunks() const { return skipped_chunks_; }
+  size_t queued_chunks() const { return chunks_.size(); }
+
+  // Makes current and future requests fail soon.
+  void Cancel();
+
+ private:
+  class Index;
+  enum class Phase { kTrash, kChunks, kPacks, kDone };
+
+  FsMaintainer(MaintainerOptions options, Counters& counters);
+  Status OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs);
+  Status OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs);
+  Status ExpireTrash();
+  Status ScanChunks(PartitionId partition);
+  Status CompactNextChunk();
+  Status Repack(PartitionId partition);
+
+  const MaintainerOptions options_;
+  Counters& counters_;
+  Duration trash_retention_{};
+
+  // Each member uses those above it.
+  fs::OpenedObjects opened_;
+  std::unique_ptr<client::ClusterMeta> meta_;
+  std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
+  std::unique_ptr<client::FreedObjects> freed_;
+  std::unique_ptr<Index> index_;
+  std::unique_ptr<data::DataCache> data_;
+
+  Phase phase_ = Phase::kDone;
+  std::vector<PartitionId> partitions_;  // Those that the pass has not finished. It works on the last one.
+  std::string cursor_;
+  std::deque<meta::SharedObject::User> chunks_;
+  bool skipped_chunks_ = false;
+};
+
+}  // namespace curvefs::maintenance

@@ -1,0 +1,79 @@
+// The claims with which maintenance services divide the file systems among themselves. See ADR 0044.
+#include <optional>
+#include <utility>
+
+#include "mds/ops/operations.h"
+#include "net/token.h"
+
+namespace curvefs::mds {
+namespace {
+
+constexpr int64_t kClaimSeconds = 15;
+constexpr int64_t kObstacleSeconds = 7'200;  // A service that has declined tries again within this time.
+
+// Returns null if the claim has expired. A clock that was set back also ends it.
+const OpContext::MaintenanceClaim* FindClaim(const OpContext& context, uint32_t fs) {
+  const auto found = context.maintenance.find(fs);
+  if (found == context.maintenance.end()) return nullptr;
+  const int64_t age = context.now_s() - found->second.renewed_s;
+  const int64_t limit = found->second.status.worker().empty() ? kObstacleSeconds : kClaimSeconds;
+  return age >= 0 && age <= limit ? &found->second : nullptr;
+}
+
+// Makes `hash` the only token of a maintenance service for the file system.
+Status InstallServiceToken(StateTxn& txn, const OpContext& context, uint32_t fs, const std::string& hash) {
+  if (hash.size() != net::kTokenHashBytes) return {Code::kInvalid, "the token hash must be a SHA-256 digest"};
+  if (txn.state().Find<proto::FsToken>(RevokedTokenKey(fs, hash)) != nullptr)
+    return {Code::kNotPermitted, "the token of this maintenance service has been revoked"};
+  std::optional<proto::FsToken> previous;
+  bool installed = false;
+  txn.state().ForEach<proto::FsToken>(TokenPrefix(fs), [&](const proto::FsToken& token) {
+    installed |= token.hash() == hash;
+    if (token.hash() != hash && token.comment() == kServiceTokenComment) previous = token;
+  });
+  if (previous) RevokeToken(txn, *std::move(previous));
+  if (installed) return {};
+  proto::FsToken token;
+  token.set_fs_id(fs);
+  token.set_token_id(static_cast<uint32_t>(txn.NextIds(kTokenIds)));
+  token.set_hash(hash);
+  token.set_created_s(context.now_s());
+  token.set_comment(std::string(kServiceTokenComment));
+  txn.Put(std::move(token));
+  return {};
+}
+
+}  // namespace
+
+Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMaintenanceRequest& request,
+                        proto::ClaimMaintenanceResponse* response) {
+  RETURN_IF_ERROR(context.reports);  // Checked here because a rollback does not restore the claims.
+  const uint32_t id = request.fs_id();
+  const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
+  if (fs == nullptr || fs->state() != proto::FS_INITED) {
+    context.maintenance.erase(id);
+    return FsNotFound(id);
+  }
+  if (request.claimant() == 0 || request.status().ByteSizeLong() > kMaxText)
+    return {Code::kInvalid, "a maintenance claim needs a claimant, and its status is limited to 4096 bytes"};
+  if (const auto* claim = FindClaim(context, id);
+      claim != nullptr && claim->claimant != request.claimant() && !claim->status.worker().empty())
+    return {Code::kBusy, fmt::format("{} maintains '{}'", claim->status.worker(), fs->fs_name())};
+  if (!request.status().worker().empty()) {
+    if (auto keys = OpenS3Keys(context, *fs, /*read_only=*/false))
+      *response->mutable_s3_keys() = *std::move(keys);
+    if (fs->require_token() && !request.token_hash().empty())
+      RETURN_IF_ERROR(InstallServiceToken(txn, context, id, request.token_hash()));
+  }
+  context.maintenance[id] = {request.claimant(), request.status(), context.now_s()};
+  return {};
+}
+
+void FillMaintenance(const OpContext& context, proto::FsInfo* fs) {
+  const auto* claim = FindClaim(context, fs->fs_id());
+  if (claim == nullptr) return;
+  *fs->mutable_maintenance() = claim->status;
+  if (!claim->status.obstacle().empty()) fs->mutable_maintenance()->clear_worker();  // A tentative claim.
+}
+
+}  // namespace curvefs::mds

@@ -1,0 +1,423 @@
+#include "meta/snapshots.h"
+
+#include <algorithm>
+
+#include "base/bytes.h"
+#include "base/format.h"
+#include "base/protowire.h"
+#include "meta/delegation.h"
+
+namespace curvefs::meta {
+namespace {
+
+constexpr size_t kPartitionPrefixBytes = kKeyHeader - 1;
+constexpr size_t kVersionSuffixBytes = 5;  // A zero byte and the snapshot id.
+constexpr char kVersionAbsent = 0, kVersionPresent = 1;
+
+// The partition's counters change with most mutations, so the marker has a copy instead.
+bool HasVersions(KeyKind kind) {
+  return kind != KeyKind::kPartition && std::ranges::find(kSnapshotKinds, kind) != std::end(kSnapshotKinds);
+}
+
+// Quotas are excluded, because those of users and groups have ids above all inodes.
+bool BelongsToInode(KeyKind kind) {
+  using enum KeyKind;
+  return kind == kInode || kind == kDentry || kind == kChunk || kind == kXattr || kind == kLink ||
+         kind == kOrphan;
+}
+
+FsId FsOfKey(std::string_view key) {
+  return FsId(static_cast<uint32_t>(GetBe(key.data(), 4)));
+}
+
+uint64_t FirstLaterInode(const SnapshotMarker& marker) {
+  return std::max(marker.counters.next_inode, kRootInode.value + 1);
+}
+
+// Returns the end of the versions of `key`.
+std::string VersionsEnd(std::string_view key) {
+  return VersionPrefix(key) + '\1';
+}
+
+Result<std::optional<std::string>> FindValue(const kv::View& view, std::string_view key) {
+  std::string value;
+  const Status s = view.Get(key, &value);
+  if (s.code() == Code::kNotFound) return std::nullopt;
+  RETURN_IF_ERROR(s);
+  return value;
+}
+
+// Collects the records that VersionKeeper adds to one batch.
+class VersionWriter {
+ public:
+  explicit VersionWriter(const kv::View& state) : state_(state) {}
+
+  // `value` is nullopt for a deletion.
+  Status SaveVersion(const SnapshotMarker& newest, std::string_view key,
+                     std::optional<std::string_view> value) {
+    const std::string version_key = VersionKey(key, newest.id);
+    size_t saved = 0;
+    std::string absent;
+    RETURN_IF_ERROR(state_.Scan(version_key, VersionsEnd(key), [&](std::string_view k, std::string_view v) {
+      if (++saved == 1 && v == std::string_view(&kVersionAbsent, 1)) absent = k;
+      return saved < 2;
+    }));
+    // A record that was created and deleted between two snapshots leaves nothing behind.
+    if (saved == 1 && !absent.empty() && !value) changes_.records.Del(absent);
+    if (saved > 0) return {};
+    ASSIGN_OR_RETURN(const std::optional<std::string> old, FindValue(state_, key));
+    if (old == value) return {};
+    const std::string encoded = old ? kVersionPresent + *old : std::string(1, kVersionAbsent);
+    changes_.records.Set(version_key, encoded);
+    CountPin(version_key, encoded, +1);
+    return {};
+  }
+
+  Status NotePruned(std::string_view version_key) {
+    ASSIGN_OR_RETURN(const std::optional<std::string> encoded, FindValue(state_, version_key));
+    if (encoded) CountPin(version_key, *encoded, -1);
+    return {};
+  }
+
+  void NoteFreed(std::string_view key, std::string_view value) {
+    objects_[WithKind(key, KeyKind::kPin)].freed = value;
+  }
+
+  // The batch refers to a retained object again.
+  Status NoteRevived(std::string_view key) {
+    ASSIGN_OR_RETURN(const std::optional<std::string> retained, FindValue(state_, key));
+    if (retained) CountRetained(key, *retained, -1);
+    return {};
+  }
+
+  Result<VersionKeeper::Changes> Finish() {
+    for (const auto& [pin_key, object] : objects_) RETURN_IF_ERROR(UpdatePin(pin_key, object));
+    for (const auto& [key, added] : volume_bytes_) {
+      ASSIGN_OR_RETURN(const std::optional<std::string> stored, FindValue(state_, key));
+      const int64_t bytes = static_cast<int64_t>(DecodePinCount(stored.value_or(""))) + added;
+      bytes > 0 ? changes_.records.Set(key, EncodePinCount(static_cast<uint64_t>(bytes)))
+                : changes_.records.Del(key);
+    }
+    return std::move(changes_);
+  }
+
+ private:
+  struct Object {
+    int64_t pins_added = 0;
+    std::optional<std::string_view> freed;  // The value of the record with which the batch frees the object.
+  };
+
+  static std::string WithKind(std::string_view key, KeyKind kind) {
+    std::string changed(key);
+    changed[kPartitionPrefixBytes] = static_cast<char>(kind);
+    return changed;
+  }
+
+  void CountPin(std::string_view version_key, std::string_view encoded, int delta) {
+    const auto version = DecodeVersion(version_key, encoded);
+    if (const auto extent = version ? version->PinnedExtent() : std::nullopt)
+      objects_[PinKey(FsOfKey(version_key), PartitionOfKey(version_key), extent->counted_id())].pins_added +=
+          delta;
+  }
+
+  void CountRetained(std::string_view key, std::string_view value, int sign) {
+    const auto object = DecodeFreeObject(ObjectId(), value);
+    if (object && !object->location.empty())
+      volume_bytes_[PinKey(FsOfKey(key), PartitionOfKey(key), ObjectId())] +=
+          sign * static_cast<int64_t>(TotalLength(object->location.extents));
+  }
+
+  Status UpdatePin(const std::string& pin_key, const Object& object) {
+    ParsedKey parsed;
+    if (!ParseKey(pin_key, &parsed) || !parsed.object_id) return {};
+    ASSIGN_OR_RETURN(const std::optional<std::string> stored, FindValue(state_, pin_key));
+    const int64_t pins = static_cast<int64_t>(DecodePinCount(stored.value_or(""))) + object.pins_added;
+    const std::string free_key = WithKind(pin_key, KeyKind::kFree),
+                      retained_key = WithKind(pin_key, KeyKind::kRetained);
+    if (pins > 0) {
+      if (object.pins_added != 0) changes_.records.Set(pin_key, EncodePinCount(static_cast<uint64_t>(pins)));
+      if (!object.freed) return {};
+      changes_.records.Del(free_key);
+      changes_.records.Set(retained_key, *object.freed);
+      CountRetained(pin_key, *object.freed, +1);
+      changes_.retained.insert(parsed.object_id);
+      return {};
+    }
+    if (!stored) return {};
+    changes_.records.Del(pin_key);
+    ASSIGN_OR_RETURN(const std::optional<std::string> retained, FindValue(state_, retained_key));
+    if (!retained) return {};
+    changes_.records.Del(retained_key);
+    changes_.records.Set(free_key, *retained);
+    CountRetained(pin_key, *retained, -1);
+    if (const auto o = DecodeFreeObject(parsed.object_id, *retained))
+      changes_.released.push_back({o->object_id, o->block, o->compaction, o->inode, o->location});
+    return {};
+  }
+
+  const kv::View& state_;
+  VersionKeeper::Changes changes_;
+  std::map<std::string, Object> objects_;        // By the key of the pin record.
+  std::map<std::string, int64_t> volume_bytes_;  // Changes of RetainedVolumeBytes, by key.
+};
+
+}  // namespace
+
+// ---- Records
+
+bool SnapshotMarker::Covers(std::string_view key) const {
+  return !BelongsToInode(KindOfKey(key)) || key.size() < kInodePrefix ||
+         GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader) < FirstLaterInode(*this);
+}
+
+std::string EncodeMarker(const SnapshotMarker& marker) {
+  std::string out;
+  ProtoWriter w(&out);
+  w.Bytes(1, EncodePartition(marker.counters));
+  w.Bytes(2, marker.secret);
+  w.Varint(3, marker.highest.value);
+  return out;
+}
+
+Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value) {
+  SnapshotMarker marker{.id = id};
+  ProtoReader r(value);
+  while (r.Next()) {
+    if (r.field() == 1) {
+      ASSIGN_OR_RETURN(marker.counters, DecodePartition(r.bytes()));
+    }
+    if (r.field() == 2) marker.secret = r.bytes();
+    if (r.field() == 3) marker.highest = SnapshotId(static_cast<uint32_t>(r.number()));
+  }
+  if (!r.ok()) return Fail(Code::kCorrupt, "malformed snapshot record");
+  return marker;
+}
+
+Result<SnapshotMarker> GetMarker(const Reader& reader, PartitionId partition, SnapshotId id) {
+  ASSIGN_OR_RETURN(const auto value, FindValue(reader.view(), MarkerKey(reader.fs().fs, partition, id)));
+  if (!value) return Fail(Code::kNotFound, fmt::format("snapshot {} does not exist or has been deleted", id));
+  return DecodeMarker(id, *value);
+}
+
+Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition) {
+  std::vector<SnapshotMarker> markers;
+  const std::string end = kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kMarker));
+  RETURN_IF_ERROR(view.Scan(
+      MarkerKey(fs, partition, SnapshotId(1)), end, [&](std::string_view key, std::string_view value) {
+        ParsedKey parsed;  // fsck reports malformed records.
+        auto marker = ParseKey(key, &parsed) ? DecodeMarker(parsed.snapshot, value) : Fail(Code::kCorrupt);
+        if (marker) markers.push_back(*std::move(marker));
+        return true;
+      }));
+  return markers;
+}
+
+std::optional<Version> DecodeVersion(std::string_view key, std::string_view value) {
+  if (key.size() <= kKeyHeader + kVersionSuffixBytes || value.empty()) return std::nullopt;
+  Version version{
+      .key = std::string(key.substr(0, key.size() - kVersionSuffixBytes)).erase(kPartitionPrefixBytes, 1),
+      .snapshot = SnapshotId(static_cast<uint32_t>(GetBe(key.end() - 4, 4)))};
+  if (value.front() != kVersionAbsent) version.value = value.substr(1);
+  return version;
+}
+
+std::optional<ChunkRecord> Version::PinnedExtent() const {
+  ParsedKey parsed;
+  if (!value || KindOfKey(key) != KeyKind::kChunk || !ParseKey(key, &parsed)) return std::nullopt;
+  auto record = DecodeChunk(parsed.inode, parsed.sequence, *value);
+  return record && record->in_object() ? std::optional(*std::move(record)) : std::nullopt;
+}
+
+std::string EncodePinCount(uint64_t count) {
+  std::string out;
+  ProtoWriter(&out).Varint(1, count);
+  return out;
+}
+
+uint64_t DecodePinCount(std::string_view value) {
+  ProtoReader r(value);
+  return r.Next() && r.field() == 1 ? r.number() : 0;
+}
+
+Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition) {
+  ASSIGN_OR_RETURN(const auto value, FindValue(reader.view(), PinKey(reader.fs().fs, partition, ObjectId())));
+  return DecodePinCount(value.value_or(""));
+}
+
+// ---- Creating and deleting
+
+Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret) {
+  if (!id) return Code::kInvalid;
+  if (GetMarker(txn, partition, id)) return {};
+  const auto history = GetMarker(txn, partition, SnapshotId());
+  if (!history && history.error().code() != Code::kNotFound) return history.error();
+  if (history && history->highest >= id) return {Code::kStale, "a later snapshot was taken first"};
+  ASSIGN_OR_RETURN(const PartitionRecord counters, txn.GetPartition(partition));
+  txn.Set(MarkerKey(txn.fs().fs, partition, id), EncodeMarker({.counters = counters, .secret = secret}));
+  txn.Set(MarkerKey(txn.fs().fs, partition, SnapshotId()), EncodeMarker({.highest = id}));
+  return {};
+}
+
+Result<std::optional<std::string>> PruneSnapshots(Txn& txn, PartitionId partition,
+                                                  const std::set<SnapshotId>& keep, SnapshotId last,
+                                                  const std::string& cursor) {
+  constexpr size_t kVersionsPerStep = 2'000;
+  const std::string all = KindPrefix(txn.fs().fs, partition, KeyKind::kVersion);
+  if (!cursor.empty() && !cursor.starts_with(all))
+    return Fail(Code::kInvalid, "the cursor is not from this partition");
+  ASSIGN_OR_RETURN(const std::vector<SnapshotMarker> markers,
+                   ListMarkers(txn.view(), txn.fs().fs, partition));
+  bool removed_marker = false;
+  for (const SnapshotMarker& marker : markers) {
+    if (marker.id > last || keep.contains(marker.id)) continue;
+    txn.Del(MarkerKey(txn.fs().fs, partition, marker.id));
+    removed_marker = true;
+  }
+  if (removed_marker) return all;  // Pending batches may still add versions for these markers.
+
+  std::vector<std::string> unused;
+  std::optional<std::string> next;
+  Version previous;
+  size_t scanned = 0;
+  RETURN_IF_ERROR(txn.view().Scan(
+      std::max(cursor, all), kv::PrefixEnd(all), [&](std::string_view key, std::string_view value) {
+        auto version = DecodeVersion(key, value);
+        if (!version) return true;
+        if (version->key != previous.key) {
+          if (scanned >= kVersionsPerStep) next = key;
+          previous.snapshot = SnapshotId();
+        }
+        if (next) return false;
+        ++scanned;
+        // The version serves the snapshots since the previous version. The newest of them has the most
+        // inodes.
+        const auto after = std::ranges::upper_bound(markers, version->snapshot, {}, &SnapshotMarker::id);
+        const SnapshotMarker* user = after == markers.begin() ? nullptr : &*std::prev(after);
+        if (user == nullptr || user->id <= previous.snapshot || !user->Covers(version->key))
+          unused.emplace_back(key);
+        previous = *std::move(version);
+        return true;
+      }));
+  for (const std::string& key : unused) txn.Del(key);
+  return next;
+}
+
+// ---- SnapshotView
+
+Status SnapshotView::Get(std::string_view key, std::string* value) const {
+  bool found = false;
+  RETURN_IF_ERROR(Scan(key, std::string(key) + '\0', [&](std::string_view, std::string_view v) {
+    found = true;
+    *value = v;
+    return false;
+  }));
+  return found ? Status() : Status(Code::kNotFound);
+}
+
+// Merges the live records with the versions, in windows that grow while the caller wants more.
+Status SnapshotView::Scan(std::string_view begin, std::string_view wanted_end, const Visitor& visit) const {
+  if (begin.size() < kKeyHeader) return {Code::kInvalid, "a snapshot can only be scanned by kind of record"};
+  if (PartitionOfKey(begin) != partition_) return Code::kWrongPartition;
+  const KeyKind kind = KindOfKey(begin);
+  if (kind == KeyKind::kPartition && begin.size() == kKeyHeader)
+    visit(begin, EncodePartition(marker_.counters));
+  if (!HasVersions(kind)) return {};
+  std::string end(begin.substr(0, kKeyHeader));
+  if (BelongsToInode(kind) && FirstLaterInode(marker_) <= kInodeCounterMask) {
+    PutBe(&end, FirstLaterInode(marker_), kInodePrefix - kKeyHeader);
+  } else {
+    end = kv::PrefixEnd(end);
+  }
+  if (!wanted_end.empty() && wanted_end < end) end = wanted_end;
+
+  constexpr size_t kMaxWindowPairs = 512, kMaxWindowBytes = 1 << 20;
+  size_t window = 16;
+  for (std::string from(begin); from < end; window = std::min(2 * window, kMaxWindowPairs)) {
+    std::string until = end;
+    std::map<std::string, std::optional<std::string>> saved;
+    std::vector<std::pair<std::string, std::string>> live;
+    size_t bytes = 0;
+    RETURN_IF_ERROR(state_.Scan(from, until, [&](std::string_view key, std::string_view value) {
+      if (live.size() == window || bytes > kMaxWindowBytes) {
+        until = key;
+        return false;
+      }
+      bytes += live.emplace_back(key, value).second.size();
+      return true;
+    }));
+    bytes = 0;
+    // If `until` is a key followed by a zero byte, the versions of that key sort after its prefix.
+    const std::string versions_end = until.back() == '\0'
+                                         ? kv::PrefixEnd(VersionPrefix(until) + "\xff\xff\xff\xff")
+                                         : VersionPrefix(until);
+    RETURN_IF_ERROR(
+        state_.Scan(VersionPrefix(from), versions_end, [&](std::string_view key, std::string_view value) {
+          auto version = DecodeVersion(key, value);
+          if (version && version->key >= until) return false;
+          if (!version || version->key < from || version->snapshot < marker_.id ||
+              saved.contains(version->key))
+            return true;
+          if (saved.size() == window || bytes > kMaxWindowBytes) {
+            until = version->key;
+            return false;
+          }
+          bytes += value.size();
+          saved.emplace(std::move(version->key), version->value);
+          return true;
+        }));
+    auto old = saved.begin();
+    for (auto now = live.begin(); old != saved.end() || (now != live.end() && now->first < until);) {
+      if (old != saved.end() && (now == live.end() || old->first <= now->first)) {
+        if (now != live.end() && now->first == old->first) ++now;
+        if (old->second && !visit(old->first, *old->second)) return {};
+        ++old;
+      } else {
+        if (!visit(now->first, now->second)) return {};
+        ++now;
+      }
+    }
+    from = std::move(until);
+  }
+  return {};
+}
+
+// ---- VersionKeeper
+
+Result<const SnapshotMarker*> VersionKeeper::NewestMarker(const kv::View& state, std::string_view key) {
+  const uint64_t partition = GetBe(key.data(), kPartitionPrefixBytes);
+  auto found = newest_.find(partition);
+  if (found == newest_.end()) {
+    ASSIGN_OR_RETURN(const auto markers, ListMarkers(state, FsOfKey(key), PartitionOfKey(key)));
+    found = newest_.emplace(partition, markers.empty() ? std::nullopt : std::optional(markers.back())).first;
+  }
+  return found->second ? &*found->second : nullptr;
+}
+
+Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std::string_view batch) {
+  VersionWriter writer(state);
+  bool markers_change = false;
+  const auto prepare = [&](bool set, std::string_view key, std::string_view value) -> Status {
+    const KeyKind kind = KindOfKey(key);
+    markers_change |= kind == KeyKind::kMarker;
+    if (kind == KeyKind::kVersion && !set) return writer.NotePruned(key);
+    if (kind == KeyKind::kRetained && !set) return writer.NoteRevived(key);
+    if (kind == KeyKind::kFree ? !set : !HasVersions(kind)) return {};
+    ASSIGN_OR_RETURN(const SnapshotMarker* newest, NewestMarker(state, key));
+    if (newest == nullptr || !newest->Covers(key)) return {};
+    if (kind != KeyKind::kFree)
+      return writer.SaveVersion(*newest, key, set ? std::optional(value) : std::nullopt);
+    writer.NoteFreed(key, value);
+    return {};
+  };
+  Status failure;
+  kv::WriteBatch::ForEachTrusted(
+      batch, [&](kv::RecordType type, std::string_view key, std::string_view value) {
+        if (failure.ok() && key.size() >= kKeyHeader && key.size() < kMaxKey - 2 * kVersionSuffixBytes)
+          failure = prepare(type == kv::RecordType::kSet, key, value);
+      });
+  if (markers_change) Reset();
+  RETURN_IF_ERROR(failure);
+  return writer.Finish();
+}
+
+}  // namespace curvefs::meta

@@ -1,0 +1,119 @@
+// The records behind file system snapshots. See ADR 0049.
+//
+// A snapshot starts as one *marker* in each partition. When a record changes for the first time after a
+// marker, its old value is saved as a *version* with the id of that snapshot. A snapshot therefore sees the
+// oldest version whose id is not lower than its own, and otherwise the live record.
+//
+// A saved extent *pins* its object. A pinned object that loses its last reference is *retained* instead of
+// being queued for deletion, until its last version is pruned.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "meta/txn.h"
+
+namespace curvefs::meta {
+
+// The kinds of records that a snapshot contains, in key order.
+inline constexpr KeyKind kSnapshotKinds[] = {KeyKind::kChunk,      KeyKind::kDentry, KeyKind::kLoan,
+                                             KeyKind::kInode,      KeyKind::kLink,   KeyKind::kOrphan,
+                                             KeyKind::kPartition,  KeyKind::kQuota,  KeyKind::kRefs,
+                                             KeyKind::kSuperBlock, KeyKind::kShared, KeyKind::kXattr};
+
+struct SnapshotMarker {
+  SnapshotId id;  // From the key. The marker with id 0 only records `highest`.
+  PartitionRecord counters;
+  std::string secret;  // The same in all partitions. It authenticates the proofs of subtree tokens.
+  SnapshotId highest;  // The highest id that the partition has ever had.
+
+  // Returns false for the records of an inode that was created after the snapshot. They need no versions.
+  bool Covers(std::string_view key) const;
+};
+std::string EncodeMarker(const SnapshotMarker& marker);
+Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value);
+// Returns kNotFound if the partition has no such snapshot.
+Result<SnapshotMarker> GetMarker(const Reader& reader, PartitionId partition, SnapshotId id);
+// Returns the markers of the partition's snapshots, oldest first.
+Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition);
+
+struct Version {
+  std::string key;  // Of the record.
+  SnapshotId snapshot;
+  std::optional<std::string_view> value;  // nullopt: the record did not exist. Points into the encoded value.
+
+  // Returns the extent, if this is a version of one that refers to an object.
+  std::optional<ChunkRecord> PinnedExtent() const;
+};
+std::optional<Version> DecodeVersion(std::string_view key, std::string_view value);  // nullopt: malformed.
+
+// The value of a pin record: the number of versions that refer to the object.
+std::string EncodePinCount(uint64_t count);
+uint64_t DecodePinCount(std::string_view value);  // Returns 0 if it is malformed.
+
+// Returns the space that the partition's retained objects occupy on a volume. The pin record with id 0 holds
+// it.
+Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition);
+
+// Starts a snapshot in the partition, or does nothing if it exists. Returns kStale if a later one has
+// existed.
+Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret);
+
+// Performs one bounded step of deleting the snapshots up to `last` that are not in `keep`. Returns the
+// `cursor` for the next step, or nullopt after the last step. The first cursor is empty. A step must be
+// applied before the next is evaluated.
+Result<std::optional<std::string>> PruneSnapshots(Txn& txn, PartitionId partition,
+                                                  const std::set<SnapshotId>& keep, SnapshotId last,
+                                                  const std::string& cursor);
+
+// One partition as of a snapshot. `state` must be an applied state, because pending batches have no versions
+// yet, and must not change during a call. A scan must stay within one kind of record. Keys of other
+// partitions give kWrongPartition.
+class SnapshotView final : public kv::View {
+ public:
+  SnapshotView(const kv::View& state, PartitionId partition, SnapshotMarker marker)
+      : state_(state), partition_(partition), marker_(std::move(marker)) {}
+
+  Status Get(std::string_view key, std::string* value) const override;
+  Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override;
+  const SnapshotMarker& marker() const { return marker_; }
+
+ private:
+  const kv::View& state_;
+  const PartitionId partition_;
+  const SnapshotMarker marker_;
+};
+
+// Saves versions and retains objects as batches are applied to one store. The result depends only on the
+// state and the batch, so replicas and replays agree without logging it. Not thread-safe.
+class VersionKeeper {
+ public:
+  struct Changes {
+    kv::WriteBatch records;           // To be applied atomically with the batch, and after its records.
+    std::set<ObjectId> retained;      // Objects that the batch frees, but that must not be deleted.
+    std::vector<ObjectRef> released;  // Retained objects that may now be deleted.
+  };
+  // Call it for every batch, before the batch is applied to `state`.
+  Result<Changes> Prepare(const kv::View& state, std::string_view batch);
+  // Call it when the state has been replaced.
+  void Reset() { newest_.clear(); }
+
+ private:
+  // Returns the newest marker of the key's partition, or null if it has none.
+  Result<const SnapshotMarker*> NewestMarker(const kv::View& state, std::string_view key);
+
+  std::map<uint64_t, std::optional<SnapshotMarker>> newest_;  // By file system and partition.
+};
+
+// Applies an encoded batch to `store`, with the records from `keeper`.
+template <typename Store>
+Status ApplyWithVersions(Store& store, VersionKeeper& keeper, std::string_view batch, Seq seq) {
+  ASSIGN_OR_RETURN(const VersionKeeper::Changes changes, keeper.Prepare(store, batch));
+  if (changes.records.empty()) return store.Apply(batch, seq);
+  return store.Apply(std::string(batch).append(changes.records.encoded()), seq);
+}
+
+}  // namespace curvefs::meta

@@ -1,0 +1,156 @@
+#include "metaserver/handlers/snapshots.h"
+
+#include "base/bytes.h"
+#include "meta/delegation.h"
+#include "metaserver/handlers/handler_call.h"
+#include "metaserver/snapshot_calls.h"
+#include "net/token.h"
+
+namespace curvefs::metaserver::calls {
+namespace {
+
+// A snapshot never changes, so neither transactions nor delegations concern it.
+constexpr RequestMode kSnapshotRequest{.txn_locks = TxnLocks::kSkip, .on_delegation = OnDelegation::kIgnore};
+
+// Confines the reads of one request to the directory `top` as it was in the snapshot.
+//
+// An inode is inside if its ancestors in this partition lead to `top`, or to an inode for which the client
+// has a proof. The client gets a proof with each dentry that cannot be followed upward in that way.
+class SnapshotSubtree {
+ public:
+  SnapshotSubtree(const meta::SnapshotView& view, const meta::FsContext& fs, InodeId top)
+      : reader_(view, fs), secret_(view.marker().secret), top_(top) {}
+
+  // Adds the proofs that could grant access to `out` if those in `in` do not.
+  Status Check(const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
+    inside_ = {top_};
+    for (const auto& proof : in.proof()) {
+      if (proof.mac() == MacOf(InodeId(proof.inode_id()))) inside_.emplace(proof.inode_id());
+    }
+    for (const auto& range : in.range()) {
+      const InodeId inode = meta::OwnerOfKey(reader_.fs().fs, range.begin());
+      if (!inode || range.end() > kv::PrefixEnd(range.begin().substr(0, meta::kInodePrefix)))
+        return {Code::kAccessDenied, "a token for a directory may read a snapshot only inode by inode"};
+      RETURN_IF_ERROR(CheckInode(inode, out));
+    }
+    return {};
+  }
+
+  void AddProofs(proto::ReadSnapshotResponse* out) const {
+    for (const auto& part : out->part()) {
+      for (const auto& pair : part.pair()) {
+        if (meta::KindOfKey(pair.key()) != meta::KeyKind::kDentry) break;
+        const InodeId child = meta::DecodeDentry(pair.value()).value_or(meta::Dentry()).inode;
+        const InodeId dir = meta::OwnerOfKey(reader_.fs().fs, pair.key());
+        if (reader_.GetInode(child).value_or(meta::Inode()).parent == dir) continue;
+        auto* proof = out->add_proof();
+        proof->set_inode_id(child.value);
+        proof->set_mac(MacOf(child));
+      }
+    }
+  }
+
+ private:
+  // The input has a fixed length, so prefixing the secret is a secure MAC.
+  std::string MacOf(InodeId inode) const {
+    std::string input = secret_;
+    PutBe(&input, top_.value, 8);
+    PutBe(&input, inode.value, 8);
+    return net::TokenHash(input);
+  }
+
+  Status CheckInode(InodeId inode, proto::ReadSnapshotResponse* out) {
+    std::vector<InodeId> path;
+    for (InodeId at = inode; !inside_.contains(at);) {
+      path.push_back(at);
+      const auto found = reader_.GetInode(at);
+      if (++steps_ > kMaxSteps) return {Code::kTooBig, "too many directories in one request"};
+      if (!found || !found->parent || at == kRootInode || PartitionOf(found->parent) != PartitionOf(at)) {
+        out->add_missing_proof(inode.value);
+        out->add_missing_proof(at.value);
+        return {};
+      }
+      at = found->parent;
+    }
+    inside_.insert(path.begin(), path.end());
+    return {};
+  }
+
+  static constexpr size_t kMaxSteps = 100'000;
+  const meta::Reader reader_;
+  const std::string secret_;
+  const InodeId top_;
+  std::set<InodeId> inside_;
+  size_t steps_ = 0;
+};
+
+Status ServeReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
+                         const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
+  const PartitionId partition(in.header().partition_id());
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
+  if (!target.subdir || in.snapshot_id() == 0) return metaserver::ReadSnapshot(reader, in, out);
+  proto::ReadSnapshotRequest empty;
+  ASSIGN_OR_RETURN(const InodeId top, Confine(target, reader, in.header().session_id(), &empty));
+  ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
+                   meta::GetMarker(reader, partition, SnapshotId(in.snapshot_id())));
+  const meta::SnapshotView view(reader.view(), partition, std::move(marker));
+  SnapshotSubtree subtree(view, reader.fs(), top);
+  RETURN_IF_ERROR(subtree.Check(in, out));
+  if (out->missing_proof_size() > 0) return {};
+  RETURN_IF_ERROR(metaserver::ReadSnapshot(reader, in, out));
+  subtree.AddProofs(out);
+  return {};
+}
+
+Status EvaluateUpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
+                               proto::UpdateSnapshotsResponse* out) {
+  if (in.has_capture()) return {Code::kInvalid, "a snapshot can only be started with CaptureSnapshot"};
+  RETURN_IF_ERROR(
+      meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
+  return metaserver::UpdateSnapshots(txn, in, out);
+}
+
+}  // namespace
+
+void ReadSnapshot(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeReadSnapshot, target, bytes, std::move(reply), kSnapshotRequest);
+}
+
+void UpdateSnapshots(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunMutation<proto::UpdateSnapshotsRequest, proto::UpdateSnapshotsResponse>(
+      &EvaluateUpdateSnapshots, target, bytes, std::move(reply), kSnapshotRequest);
+}
+
+// This is the only mutation that runs during a pause. The mutations that wait are ordered after it as soon as
+// it has been proposed.
+void CaptureSnapshot(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  MetaTarget target = at;
+  const auto request = Decode<proto::UpdateSnapshotsRequest>(target, bytes, reply);
+  if (!request) return;
+  const PinOwner owner{target.fs, target.principal};
+  const auto capture = [target, request, owner](meta::Txn& txn) -> Result<std::string> {
+    if (!request->has_capture()) return Fail(Code::kInvalid, "the request has no snapshot");
+    for (const uint32_t partition : request->capture().partition_id())
+      RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), target.fs, PartitionId(partition)));
+    proto::UpdateSnapshotsResponse response;
+    RETURN_IF_ERROR(metaserver::UpdateSnapshots(txn, *request, &response));
+    // A retry of a request that has succeeded writes nothing.
+    if (!txn.empty() && !target.copyset->pins().IsPausing(request->capture().pin(), owner))
+      return Fail(Code::kStale, "mutations had already resumed");
+    return response.SerializeAsString();
+  };
+  target.copyset->Mutate(target.fs, capture, ReplySender(target, std::move(reply)), kSnapshotRequest);
+  target.copyset->delegations().table().EndDraining();
+  target.copyset->pins().Drop(request->capture().pin(), owner);
+}
+
+void CloneEntries(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  const auto clone = [copyset = target.copyset](meta::Txn& txn, const proto::CloneEntriesRequest& in,
+                                                proto::CloneEntriesResponse* out) {
+    return metaserver::CloneEntries(txn, copyset->state_machine().view(), in, out);
+  };
+  RunMutation<proto::CloneEntriesRequest, proto::CloneEntriesResponse>(clone, target, bytes,
+                                                                       std::move(reply));
+}
+
+}  // namespace curvefs::metaserver::calls

@@ -1,0 +1,18 @@
+// The handlers of SpaceAllocService (proto/space.proto).
+#pragma once
+
+#include <string_view>
+
+#include "metaserver/handlers/handlers.h"
+
+namespace curvefs::metaserver::calls {
+
+void InitSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void AllocateSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void DeallocateSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void StatSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void UnInitSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void MoveSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+void ListSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
+
+}  // namespace curvefs::metaserver::calls

@@ -1,0 +1,150 @@
+#include "metaserver/process/inspection.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "meta/ops/names.h"
+#include "metaserver/snapshot_calls.h"
+#include "metaserver/space.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+constexpr size_t kMaxQuotasReported = 100;
+// These bound how long a request blocks the event loop, to about 10 ms.
+constexpr size_t kMaxEntriesSearched = 100'000, kMaxEntriesMeasured = 20'000;
+constexpr size_t kMaxEntriesReported = 100;
+
+double UsedFraction(const QuotaUsage& q) {
+  const auto fraction = [](uint64_t used, uint64_t limit) {
+    return limit == 0 ? 0 : static_cast<double>(used) / static_cast<double>(limit);
+  };
+  return std::max(fraction(q.total().bytes, q.quota.bytes), fraction(q.total().entries(), q.quota.inodes));
+}
+
+}  // namespace
+
+void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::CopysetLoad* out) {
+  std::string encoded;
+  const auto catalog = GetSnapshotCatalog(reader);
+  if (!catalog || !reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &encoded).ok()) return;
+  Timestamp last = meta::DecodeSuperBlock(encoded).value_or(meta::SuperBlock()).created;
+  for (const proto::Snapshot& snapshot : catalog->snapshot()) {
+    if (snapshot.uploaded()) last = std::max(last, Timestamp{snapshot.created_ns()});
+  }
+  out->set_backup_age_s(static_cast<uint64_t>(std::max<int64_t>(now.sec() - last.sec(), 0)));
+  if (catalog->schedule().has_backup_interval_s())
+    out->set_backup_interval_s(catalog->schedule().backup_interval_s());
+}
+
+void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out) {
+  const CopysetMeters& meters = *hosted.meters;
+  out->set_reads(meters.reads.count());
+  out->set_mutations(meters.mutations.count());
+  out->set_request_us(
+      static_cast<uint64_t>((meters.reads.sum() + meters.mutations.sum()) / std::chrono::microseconds(1)));
+  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
+  (void)ForEachPartition(reader.view(), [&](FsId fs, PartitionId partition) {  // Best effort.
+    if (fs != hosted.description.fs) return true;
+    const meta::PartitionRecord counters = reader.GetPartition(partition).value_or(meta::PartitionRecord());
+    if (partition == PartitionId(0) && reader.GetInode(kRootInode))
+      DescribeBackups(reader, hosted.copyset->now(), out);
+    out->set_inodes(out->inodes() + counters.inodes);
+    out->set_bytes(out->bytes() + counters.bytes);
+    out->set_volume_bytes(out->volume_bytes() + counters.volume_bytes +
+                          meta::RetainedVolumeBytes(reader, partition).value_or(0));
+    return true;
+  });
+}
+
+void DescribeQuotas(const HostedCopyset& hosted, proto::CopysetLoad* out) {
+  const UsageTracker* tracker =
+      hosted.group->leads() ? hosted.copyset->file_systems().FindTracker(hosted.description.fs) : nullptr;
+  if (tracker == nullptr || tracker->usage() == nullptr || !tracker->usage()->has_quotas()) return;
+  std::vector<QuotaUsage> quotas = tracker->usage()->AllQuotas();
+  std::erase_if(quotas, [](const QuotaUsage& q) { return q.dir == kRootInode; });
+  std::ranges::stable_sort(quotas, std::greater(), UsedFraction);
+  quotas.resize(std::min(quotas.size(), kMaxQuotasReported));
+  for (const QuotaUsage& q : quotas) {
+    proto::DirLimit* limit = out->add_quota();
+    limit->set_inode_id(q.dir.value);
+    limit->set_bytes(q.quota.bytes);
+    limit->set_inodes(q.quota.inodes);
+    UsageToWire(q.total(), limit->mutable_used());
+  }
+}
+
+void DescribeSessions(const HostedCopyset& hosted,
+                      google::protobuf::RepeatedPtrField<proto::SessionInfo>* out) {
+  ReplicatedCopyset& copyset = *hosted.copyset;
+  const auto& holders = copyset.delegations().table().holders();
+  for (const SessionTable::Info& session : copyset.session_table().List(Clock::System().Steady())) {
+    proto::SessionInfo* info = out->Add();
+    info->set_fs_id(hosted.description.fs.value);
+    info->set_owner(session.owner);
+    info->set_address(session.machine);
+    info->set_requests(session.requests);
+    info->set_idle_ms(static_cast<uint64_t>(session.idle / std::chrono::milliseconds(1)));
+    info->set_open_files(session.open_files);
+    info->set_locks(copyset.sessions().locks().CountHeldBy(session.session));
+    if (const auto holder = holders.find(session.session); holder != holders.end())
+      info->set_delegations(holder->second.inodes.size());
+  }
+}
+
+void InspectInodes(const HostedCopyset& hosted, const proto::InspectInodesRequest& in,
+                   proto::InspectInodesResponse* out) {
+  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
+  for (const uint64_t id : in.inode_id()) {
+    const meta::Inode inode = reader.GetInode(InodeId(id)).value_or(meta::Inode());
+    proto::InspectInodesResponse::Entry* entry = out->add_inode();
+    entry->set_parent_inode_id(inode.parent.value);
+    entry->set_is_directory(inode.is_dir());
+  }
+}
+
+Status InspectDirectory(const HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
+                        proto::InspectDirectoryResponse* out) {
+  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
+  const InodeId dir(in.inode_id());
+  size_t visited = 0;
+  if (in.find_inode_id() != 0) {
+    return meta::ListDirectory(reader, dir, 0, [&](const meta::ListedEntry& entry) {
+      if (entry.dentry.inode.value != in.find_inode_id()) return ++visited < kMaxEntriesSearched;
+      out->add_entry()->set_name(std::string(entry.name));
+      return false;
+    });
+  }
+  if (!hosted.group->leads()) return Code::kNotLeader;
+  ASSIGN_OR_RETURN(const UsageTree* tree, hosted.copyset->file_systems().GetUsage(hosted.description.fs));
+  UsageToWire(tree->Below(dir), out->mutable_usage());
+  if (in.usage_only()) return {};
+  std::vector<proto::InspectDirectoryResponse::Entry> entries;
+  RETURN_IF_ERROR(meta::ListDirectory(reader, dir, 0, [&](const meta::ListedEntry& listed) {
+    const meta::Inode inode = reader.GetInode(listed.dentry.inode).value_or(meta::Inode());
+    if (!tree->IsLocal(listed.dentry.inode)) {
+      if (static_cast<size_t>(out->remote_entry_size()) < kMaxEntriesReported) {
+        proto::InspectDirectoryResponse::Entry* entry = out->add_remote_entry();
+        entry->set_name(std::string(listed.name));
+        entry->set_inode_id(listed.dentry.inode.value);
+        entry->set_is_directory(S_ISDIR(listed.dentry.type << 12));
+      }
+    } else if (inode.parent == dir) {  // A file with several names is charged to its primary parent only.
+      proto::InspectDirectoryResponse::Entry& entry = entries.emplace_back();
+      entry.set_name(std::string(listed.name));
+      entry.set_inode_id(inode.id.value);
+      entry.set_is_directory(inode.is_dir());
+      UsageToWire(
+          inode.is_dir() ? tree->Below(inode.id) : Usage{.files = 1, .bytes = meta::ShareOf(inode).bytes},
+          entry.mutable_usage());
+    }
+    return ++visited < kMaxEntriesMeasured;
+  }));
+  const auto end = entries.begin() + static_cast<ptrdiff_t>(std::min(entries.size(), kMaxEntriesReported));
+  std::ranges::partial_sort(entries, end, std::greater(),
+                            [](const auto& entry) { return entry.usage().bytes(); });
+  out->mutable_entry()->Add(entries.begin(), end);
+  return {};
+}
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,24 @@
+// Describes a replica's load, sessions and directories for monitoring. The functions run on the copyset's
+// event loop. They read the applied state without recalling delegations, so recent changes may be missing.
+#pragma once
+
+#include "base/status.h"
+#include "metaserver/process/copyset_loop.h"
+#include "proto/copyset.pb.h"
+
+namespace curvefs::metaserver {
+
+// Fills in everything except the quotas, which take longer to find.
+void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out);
+// Adds the directory quotas of which the most is used. Does nothing on a follower.
+void DescribeQuotas(const HostedCopyset& hosted, proto::CopysetLoad* out);
+// Appends nothing on a follower.
+void DescribeSessions(const HostedCopyset& hosted,
+                      google::protobuf::RepeatedPtrField<proto::SessionInfo>* out);
+// See InspectInodesRequest and InspectDirectoryRequest.
+void InspectInodes(const HostedCopyset& hosted, const proto::InspectInodesRequest& in,
+                   proto::InspectInodesResponse* out);
+Status InspectDirectory(const HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
+                        proto::InspectDirectoryResponse* out);
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,38 @@
+// RecallWait sums the time that one request has waited for recalls, which its reply reports to the client.
+//
+// The handlers between the transport and the RequestPipeline do not pass it on. Instead it is the thread's
+// current one while the request runs, and the pipeline makes it current again when the request resumes. Not
+// thread-safe.
+#pragma once
+
+#include <memory>
+#include <utility>
+
+#include "base/clock.h"
+
+namespace curvefs::metaserver {
+
+struct RecallWait {
+  using Ptr = std::shared_ptr<RecallWait>;
+
+  // Makes `wait`, which may be null, the current one for the lifetime of the scope.
+  class Scope {
+   public:
+    explicit Scope(Ptr wait) : outer_(std::exchange(Current(), std::move(wait))) {}
+    ~Scope() { Current() = std::move(outer_); }
+    Scope(const Scope&) = delete;
+    Scope& operator=(const Scope&) = delete;
+
+   private:
+    Ptr outer_;
+  };
+
+  static Ptr& Current() {
+    thread_local Ptr current;
+    return current;
+  }
+
+  Duration total{};
+};
+
+}  // namespace curvefs::metaserver

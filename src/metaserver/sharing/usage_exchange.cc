@@ -1,0 +1,359 @@
+#include "metaserver/sharing/usage_exchange.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "meta/lock_guard.h"
+#include "meta/owner_subject.h"
+#include "meta/transaction.h"
+#include "metaserver/sharing/usage_authority.h"
+#include "metaserver/sharing/usage_subscriber.h"
+#include "proto/meta_wire.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+constexpr Duration kMaxExchangeWait = std::chrono::seconds(1);  // The client then retries.
+constexpr int kIncarnationBitsPerTerm = 24;
+
+// A lookup in inode 0 of a partition asks for the outcome of the transaction with that name.
+constexpr InodeId kAbortedOutcome(1), kCommittedOutcome(2);
+
+Status WaitingForPeerError() {
+  return {Code::kUnavailable, "the metaserver is waiting for another copyset; retry"};
+}
+
+}  // namespace
+
+// The exchange for one UsageTree.
+class UsageExchange::Incarnation final : public UsageHost, public std::enable_shared_from_this<Incarnation> {
+ public:
+  Incarnation(UsageExchange& exchange, FsId fs, const UsageTracker& tracker)
+      : exchange_(exchange),
+        fs_(fs),
+        tree_(tracker.tree()),
+        generation_(tracker.generation()),
+        number_(++exchange.last_incarnation_) {}
+
+  bool IsFor(const UsageTracker& tracker) const { return tracker.generation() == generation_; }
+
+  UsageTree& tree() override { return tree_; }
+  SteadyTime now() const override { return exchange_.clock_.Steady(); }
+  uint64_t incarnation() const override { return number_; }
+
+  InodeId ParentOf(InodeId dir) override { return state().GetDirectory(dir).value_or(meta::Inode()).parent; }
+  InodeId Lookup(InodeId id, std::string_view name) override {
+    if (id == MakeInodeId(PartitionOf(id), 0)) {
+      const auto transaction = TransactionIdOf(name);
+      const auto committed =
+          transaction ? exchange_.LocalOutcome(fs_, PartitionOf(id), *transaction) : std::nullopt;
+      return !committed ? InodeId() : *committed ? kCommittedOutcome : kAbortedOutcome;
+    }
+    if (name.empty()) {
+      const meta::Inode inode = state().GetInode(id).value_or(meta::Inode());
+      return inode.parent ? inode.parent : inode.former_parent;
+    }
+    const meta::Dentry entry = state().GetDentry(id, name).value_or(meta::Dentry());
+    return S_ISDIR(entry.type << 12) ? entry.inode : InodeId();
+  }
+
+  meta::Allowance Reserved(InodeId subject) override {
+    meta::Allowance sum;
+    for (const auto& [session, amount] : exchange_.delegations_.ReservationsAgainst({fs_, subject}))
+      sum += amount;
+    return sum;
+  }
+  bool Recall(InodeId subject) override {
+    DelegationTable& table = exchange_.delegations_;
+    if (!subject) return table.RecallAll(fs_).ok();
+    DelegationConflict conflict;
+    for (const auto& [session, amount] : table.ReservationsAgainst({fs_, subject}))
+      conflict.sessions.insert(session);
+    if (!conflict.empty()) table.Recall(conflict, 0, nullptr);
+    return conflict.empty();
+  }
+
+  uint64_t CopysetOf(InodeId subject) override { return exchange_.peers_->CopysetOf(PartitionOf(subject)); }
+  std::vector<uint64_t> OtherCopysets() override { return exchange_.peers_->Others(); }
+  void Send(uint64_t copyset, proto::SyncUsageRequest request, SyncDone done) override {
+    request.set_fs_id(fs_.value);
+    request.set_from_copyset_id(exchange_.proposals_.group().id().value);
+    request.set_incarnation(number_);
+    exchange_.peers_->Sync(
+        copyset, std::move(request),
+        [weak = weak_from_this(), done = std::move(done)](Result<proto::SyncUsageResponse> reply) {
+          const std::shared_ptr<Incarnation> self = weak.lock();
+          if (self == nullptr || self->exchange_.Current(self->fs_) != self.get()) return;
+          done(std::move(reply));
+          self->exchange_.Advance();
+        });
+  }
+
+  void Wake() override { exchange_.wake_ = true; }
+  void Deny(InodeId subject, const meta::Allowance& needed) override {
+    exchange_.denied_[subject] = needed;
+    Wake();
+  }
+
+ private:
+  meta::Reader state() const {
+    return {exchange_.proposals_.proposed_state(), exchange_.file_systems_.ContextOf(fs_)};
+  }
+
+  UsageExchange& exchange_;
+  const FsId fs_;
+  UsageTree& tree_;
+  const uint64_t generation_, number_;
+
+ public:
+  // These use the members above when they are constructed.
+  UsageSubscriber subscriber{*this};
+  UsageAuthority authority{*this};
+};
+
+UsageExchange::UsageExchange(std::shared_ptr<PeerCopysets> peers, const ProposalQueue& proposals,
+                             FileSystemTable& file_systems, DelegationTable& delegations, const Clock& clock)
+    : peers_(std::move(peers)),
+      proposals_(proposals),
+      file_systems_(file_systems),
+      delegations_(delegations),
+      clock_(clock) {}
+
+UsageExchange::~UsageExchange() = default;
+
+// ---- Lifetime
+
+void UsageExchange::BecomeLeader(raft::Term term) {
+  last_incarnation_ = term << kIncarnationBitsPerTerm;
+  Activate();
+}
+
+void UsageExchange::StepDown() {
+  active_ = false;
+  current_.reset();
+  denied_.clear();
+  for (const Waiter& waiter : std::exchange(waiters_, {})) waiter.then(Code::kNotLeader);
+}
+
+void UsageExchange::Activate() {
+  const FsId fs = file_systems_.default_fs();
+  if (active_ || peers_ == nullptr || !file_systems_.Contains(fs)) return;
+  const Status has_root = meta::CheckPartitionPresent(proposals_.applied_state(), fs, PartitionId(0));
+  active_ = has_root.code() == Code::kWrongPartition || !peers_->Others().empty();
+  (void)Current(fs);
+}
+
+UsageExchange::Incarnation* UsageExchange::Current(FsId fs) {
+  const UsageTracker* tracker =
+      active_ && fs == file_systems_.default_fs() ? file_systems_.Track(fs) : nullptr;
+  if (tracker == nullptr) return nullptr;
+  if (current_ == nullptr || !current_->IsFor(*tracker))
+    current_ = std::make_shared<Incarnation>(*this, fs, *tracker);
+  return current_.get();
+}
+
+// The waiters run before the next report, so that they can use a grant before a round takes it back.
+void UsageExchange::Advance() {
+  if (std::exchange(advancing_, true)) return;
+  do {
+    if (std::exchange(wake_, false)) {
+      for (const Waiter& waiter : std::exchange(waiters_, {})) waiter.then({});
+      if (!wake_) denied_.clear();
+    }
+    if (Incarnation* current = Current(file_systems_.default_fs())) {
+      current->subscriber.Pump();
+      current->authority.Pump();
+    }
+  } while (wake_);
+  advancing_ = false;
+}
+
+void UsageExchange::Tick() {
+  if (!active_) return;
+  // Usage is needed soon, and one slice takes only a few milliseconds.
+  file_systems_.ContinueCounting(4 * UsageTracker::kCountSlice);
+  const auto waiting =
+      std::ranges::find_if(waiters_, [now = clock_.Steady()](const Waiter& w) { return w.deadline > now; });
+  const std::vector<Waiter> expired(std::make_move_iterator(waiters_.begin()),
+                                    std::make_move_iterator(waiting));
+  waiters_.erase(waiters_.begin(), waiting);
+  for (const Waiter& waiter : expired) waiter.then(WaitingForPeerError());
+  Advance();
+}
+
+void UsageExchange::AfterCommit() {
+  Incarnation* current = Current(file_systems_.default_fs());
+  if (current != nullptr && (current->tree().has_moved_directories() || current->subscriber.recalling() ||
+                             current->authority.recalling()))
+    Advance();
+}
+
+void UsageExchange::Serve(const proto::SyncUsageRequest& request, const SyncDone& done) {
+  if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
+  if (request.report_size() > kMaxSyncEntries || request.lookup_size() > kMaxSyncEntries)
+    return done(Fail(Code::kTooBig, "the usage report has too many entries"));
+  const FsId fs(request.fs_id());
+  active_ |= peers_ != nullptr && fs == file_systems_.default_fs() && file_systems_.Contains(fs);
+  Incarnation* current = Current(fs);
+  if (current == nullptr)
+    return done(Fail(Code::kUnavailable, "the copyset is not tracking this file system's usage"));
+  if (request.poke()) current->subscriber.OnPoke(request.from_copyset_id(), request.incarnation());
+  done(request.poke() ? proto::SyncUsageResponse() : current->authority.Serve(request));
+  Advance();
+}
+
+// ---- Requests
+
+Status UsageExchange::Block() {
+  blocked_ = true;
+  return WaitingForPeerError();
+}
+
+meta::RemoteTree* UsageExchange::remote_tree(FsId fs) {
+  return Current(fs) != nullptr ? this : nullptr;
+}
+
+bool UsageExchange::IsRemote(InodeId inode) {
+  return !current_->tree().IsLocal(inode);
+}
+
+Result<InodeId> UsageExchange::ParentOf(InodeId dir) {
+  if (const auto parent = current_->tree().ParentOfProxy(dir)) return *parent;
+  return Fail(Block());
+}
+
+Result<InodeId> UsageExchange::Lookup(InodeId inode, std::string_view name) {
+  if (const auto found = current_->subscriber.Lookup(inode, name)) return *found;
+  return Fail(Block());
+}
+
+Status UsageExchange::CheckUsageComplete(FsId fs) {
+  const Incarnation* current = Current(fs);
+  return current == nullptr || current->authority.ready() ? Status() : Block();
+}
+
+Result<std::optional<ObjectId>> UsageExchange::AllocateObjectIds(FsId fs, uint32_t count) {
+  if (!active_ || fs != file_systems_.default_fs()) return std::nullopt;
+  Incarnation* current = Current(fs);
+  if (current == nullptr) return Fail(Block());
+  if (current->tree().IsLocal(kRootInode)) return std::nullopt;
+  if (count > UsageSubscriber::kObjectIdsPerRange)
+    return Fail(Code::kInvalid, "only partition 0 can allocate that many object ids at once");
+  if (const auto first = current->subscriber.TakeObjectIds(count)) return first;
+  return Fail(Block());
+}
+
+// A decision that is only proposed could still be lost.
+std::optional<bool> UsageExchange::LocalOutcome(FsId fs, PartitionId coordinator,
+                                                const meta::TransactionId& id) const {
+  std::string value;
+  if (!proposals_.applied_state().Get(meta::DecisionKey(fs, coordinator, id), &value).ok())
+    return std::nullopt;
+  const auto decision = meta::DecodeDecision(value);
+  return decision ? std::optional(decision->committed) : std::nullopt;
+}
+
+Result<std::optional<bool>> UsageExchange::FindOutcome(FsId fs, PartitionId coordinator,
+                                                       const meta::TransactionId& id) {
+  const InodeId decisions = MakeInodeId(coordinator, 0);
+  if (Current(fs) == nullptr || !IsRemote(decisions)) return LocalOutcome(fs, coordinator, id);
+  ASSIGN_OR_RETURN(const InodeId outcome, Lookup(decisions, ToWire(id)));
+  return outcome ? std::optional(outcome == kCommittedOutcome) : std::nullopt;
+}
+
+Status UsageExchange::CheckQuotas(meta::Txn& txn) {
+  if (MustWait(&txn)) return Block();
+  const UsageTracker* tracker = file_systems_.FindTracker(txn.fs().fs);
+  if (tracker == nullptr) return {};
+  const auto checked = tracker->Check(txn);
+  return checked ? Status() : checked.error();
+}
+
+bool UsageExchange::Admit(Incarnation& current, const meta::Txn& txn) {
+  const std::vector<meta::UsageChange> changes = txn.usage_changes();
+  bool known = true;
+  for (const auto& [inode, before, after] : changes) {
+    const bool grows = after.bytes > before.bytes;
+    if (after.primary_parent && (grows || after.primary_parent != before.primary_parent))
+      known &= current.subscriber.KnowsQuotasAbove(after.primary_parent);
+    if (after.user && (grows || after.user != before.user || after.group != before.group)) {
+      for (const InodeId owner : {after.user, after.group})
+        known &= current.subscriber.KnowsQuotasAbove(owner);
+    }
+  }
+  if (!known || txn.bypasses_quotas()) return known;
+  std::vector<std::pair<QuotaUsage, meta::Allowance>> missing;
+  bool charged = false, exceeded = false;
+  for (const auto& [quota, growth] : current.tree().Growth(changes)) {
+    charged |= growth != meta::Allowance();
+    if (LimitedPart(growth, quota.quota) == meta::Allowance()) continue;
+    if (!quota.proxy && !current.authority.ready()) return false;
+    if (quota.Headroom().Contains(growth)) continue;
+    // The check of the quota rejects the mutation.
+    const auto denied = denied_.find(quota.dir);
+    if (denied != denied_.end() && growth.Contains(denied->second)) return true;
+    exceeded |= !quota.proxy && !current.authority.IsShared(quota.dir);
+    missing.emplace_back(quota, LimitedPart(growth, quota.quota));
+  }
+  // A directory that moves under a quota is charged with what other copysets have below it now.
+  for (const auto& [inode, before, after] : changes) {
+    if (charged && before.primary_parent != after.primary_parent && !current.authority.Refresh(inode))
+      return false;
+  }
+  if (exceeded) return true;
+  for (const auto& [quota, needed] : missing) {
+    quota.proxy ? current.subscriber.RequestQuota(quota.dir, needed)
+                : current.authority.RequestQuota(quota.dir, needed);
+  }
+  return missing.empty();
+}
+
+bool UsageExchange::MustWait(const meta::Txn* txn) {
+  if (std::exchange(blocked_, false)) return true;
+  Incarnation* current = txn != nullptr ? Current(txn->fs().fs) : nullptr;
+  return current != nullptr && current->tree().complete() && !Admit(*current, *txn);
+}
+
+// This does not wake any waiter, because the caller is still evaluating a request.
+void UsageExchange::Wait(std::function<void(Status)> then) {
+  waiters_.push_back({clock_.Steady() + kMaxExchangeWait, std::move(then)});
+  if (Incarnation* current = Current(file_systems_.default_fs())) {
+    current->subscriber.Pump();
+    current->authority.Pump();
+  }
+}
+
+bool UsageExchange::MayDelegate(FsId fs, const meta::Inode& inode) {
+  Incarnation* current = Current(fs);
+  if (current == nullptr) return true;
+  if (current->subscriber.recalling() || current->authority.recalling()) return false;
+  if (!current->tree().complete()) return true;  // If a quota turns up later, the delegation is recalled.
+  if (current->tree().has_quotas() && !current->authority.ready()) return false;
+  return std::ranges::all_of(std::array{inode.is_dir() ? inode.id : inode.parent,
+                                        meta::UserSubject(inode.uid), meta::GroupSubject(inode.gid)},
+                             [&](InodeId subject) { return current->subscriber.KnowsQuotasAbove(subject); });
+}
+
+void UsageExchange::AnnounceQuota(FsId fs, InodeId subject, std::function<void(Status)> done) {
+  // Every subscriber has the root, and learns with it that owners have quotas.
+  std::vector<InodeId> subjects{subject};
+  if (meta::IsOwnerSubject(subject)) subjects.push_back(kRootInode);
+  if (Incarnation* current = Current(fs)) {
+    for (const InodeId id : subjects) current->authority.OnQuotaChanged(id);
+  }
+  AwaitRounds(fs, std::move(subjects), std::move(done));
+}
+
+void UsageExchange::AwaitRounds(FsId fs, std::vector<InodeId> subjects, std::function<void(Status)> done) {
+  const Incarnation* current = Current(fs);
+  if (current == nullptr ||
+      std::ranges::none_of(subjects, [&](InodeId id) { return current->authority.InRound(id); }))
+    return done({});
+  // A round has its own time limit.
+  Wait([this, fs, subjects = std::move(subjects), done = std::move(done)](const Status& s) {
+    s.code() == Code::kNotLeader ? done(s) : AwaitRounds(fs, subjects, done);
+  });
+}
+
+}  // namespace curvefs::metaserver

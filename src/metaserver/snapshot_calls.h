@@ -1,0 +1,38 @@
+// Evaluates the requests that read, manage and clone snapshots (metaserver.proto). The standalone copyset and
+// the replicated copyset both use these functions. They do not check tokens.
+#pragma once
+
+#include <optional>
+
+#include "meta/snapshots.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::metaserver {
+
+// The state that a copy is made from: a snapshot of one partition, or the transaction's own view.
+class CloneSource {
+ public:
+  // `applied` is the applied state. Both arguments must outlive this object.
+  CloneSource(const meta::Txn& txn, const kv::View& applied) : txn_(txn), applied_(applied) {}
+  // Does nothing for id 0. Returns kNotFound if the snapshot has been deleted.
+  Status UseSnapshot(PartitionId partition, SnapshotId id);
+  meta::Reader reader() const { return {snapshot_ ? *snapshot_ : txn_.view(), txn_.fs()}; }
+
+ private:
+  const meta::Txn& txn_;
+  const kv::View& applied_;
+  std::optional<meta::SnapshotView> snapshot_;
+};
+
+// `applied` must be the applied state.
+Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotRequest& in,
+                    proto::ReadSnapshotResponse* out);
+Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
+                       proto::UpdateSnapshotsResponse* out);
+Status CloneEntries(meta::Txn& txn, const kv::View& applied, const proto::CloneEntriesRequest& in,
+                    proto::CloneEntriesResponse* out);
+
+// Returns an empty catalog if the state has none.
+Result<proto::SnapshotCatalog> GetSnapshotCatalog(const meta::Reader& reader);
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,113 @@
+#include "object/metered_store.h"
+
+#include <utility>
+
+#include "base/format.h"
+
+namespace curvefs::object {
+namespace {
+
+constexpr Duration kStoreErrorLifetime = std::chrono::minutes(5);
+constexpr Duration kStoreStallTime = std::chrono::seconds(10);
+
+class MeteredStore final : public ObjectStore {
+ public:
+  MeteredStore(std::unique_ptr<ObjectStore> inner, StoreMeter& meter)
+      : inner_(std::move(inner)), meter_(meter) {}
+
+  Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
+    const SteadyTime began = meter_.Begin();
+    auto digest = inner_->Put(name, data);
+    meter_.End(StoreMeter::kPut, began, digest ? Status() : digest.error(), TotalSize(data));
+    return digest;
+  }
+  Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
+    const SteadyTime began = meter_.Begin();
+    Status s = inner_->Read(name, digest, offset, out, n);
+    meter_.End(StoreMeter::kGet, began, s, n);
+    return s;
+  }
+  Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
+    const SteadyTime began = meter_.Begin();
+    auto whole = inner_->ReadWhole(name, digest);
+    meter_.End(StoreMeter::kGet, began, whole ? Status() : whole.error(), whole ? (*whole)->size() : 0);
+    return whole;
+  }
+  Status Delete(const ObjectName& name) override {
+    const SteadyTime began = meter_.Begin();
+    Status s = inner_->Delete(name);
+    meter_.End(StoreMeter::kDelete, began, s, 0);
+    return s;
+  }
+  Status DeleteMany(std::span<const ObjectName> names) override {
+    const SteadyTime began = meter_.Begin();
+    Status s = inner_->DeleteMany(names);
+    meter_.End(StoreMeter::kDelete, began, s, 0);
+    return s;
+  }
+
+  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
+  Status Sync(std::span<const ObjectName> names) override { return inner_->Sync(names); }
+  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
+    inner_->Prefetch(name, offset, n);
+  }
+  Result<ObjectStat> Stat(const ObjectName& name) override { return inner_->Stat(name); }
+  Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(name); }
+  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign) override {
+    return inner_->List(from, visit, foreign);
+  }
+  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
+                     uint64_t* foreign) override {
+    return inner_->ListDetails(from, visit, foreign);
+  }
+  Result<DiskSpace> Space() override { return inner_->Space(); }
+
+ private:
+  const std::unique_ptr<ObjectStore> inner_;
+  StoreMeter& meter_;
+};
+
+}  // namespace
+
+SteadyTime StoreMeter::Begin() {
+  const SteadyTime now = Clock::System().Steady();
+  if (in_flight_.fetch_add(1, std::memory_order_relaxed) == 0)
+    progress_at_.store(now, std::memory_order_relaxed);
+  return now;
+}
+
+void StoreMeter::End(Kind kind, SteadyTime began, const Status& result, uint64_t bytes) {
+  const SteadyTime now = Clock::System().Steady();
+  progress_at_.store(now, std::memory_order_relaxed);
+  in_flight_.fetch_sub(1, std::memory_order_relaxed);
+  totals_[kind].latency.Record(now - began);
+  if (result.ok()) {
+    totals_[kind].bytes.fetch_add(bytes, std::memory_order_relaxed);
+    return failed_at_[kind].store({}, std::memory_order_relaxed);
+  }
+  if (result.code() == Code::kNotFound || result.code() == Code::kInterrupted) return;
+  ++totals_[kind].errors;
+  const MutexLock lock(mu_);
+  errors_[kind] = result.ToString();
+  failed_at_[kind] = now;
+}
+
+std::string StoreMeter::CurrentProblem() const {
+  const SteadyTime now = Clock::System().Steady();
+  const MutexLock lock(mu_);
+  for (size_t kind = 0; kind < kKinds; ++kind) {
+    const SteadyTime at = failed_at_[kind];
+    if (at != SteadyTime() && now - at < kStoreErrorLifetime) return errors_[kind];
+  }
+  if (const Duration stalled = now - progress_at_.load(); in_flight_ > 0 && stalled > kStoreStallTime)
+    return fmt::format("no request has completed for {}s", stalled / std::chrono::seconds(1));
+  return {};
+}
+
+std::unique_ptr<ObjectStore> MakeMeteredStore(std::unique_ptr<ObjectStore> store, StoreMeter& meter) {
+  return std::make_unique<MeteredStore>(std::move(store), meter);
+}
+
+}  // namespace curvefs::object

@@ -1,0 +1,47 @@
+// Measures the requests to a data store, and remembers whether it is failing.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "base/metrics.h"
+#include "base/mutex.h"
+#include "object/object_store.h"
+
+namespace curvefs::object {
+
+// Thread-safe.
+class StoreMeter {
+ public:
+  enum Kind { kPut, kGet, kDelete, kKinds };
+  static constexpr const char* kKindNames[kKinds] = {"put", "get", "delete"};
+  struct Totals {
+    TimeHistogram latency;  // Includes the store's own retries.
+    std::atomic<uint64_t> bytes{0}, errors{0};
+  };
+
+  // Bracket a request. A missing object and a cancellation do not count as errors.
+  SteadyTime Begin();
+  void End(Kind kind, SteadyTime began, const Status& result, uint64_t bytes);
+
+  const Totals& totals(Kind kind) const { return totals_[kind]; }
+  // Describes an error of the last five minutes that no success of the same kind has followed, or requests
+  // that make no progress. Otherwise returns an empty string.
+  std::string CurrentProblem() const;
+
+ private:
+  std::array<Totals, kKinds> totals_;
+  std::atomic<uint32_t> in_flight_{0};
+  std::atomic<SteadyTime> progress_at_{};
+  std::array<std::atomic<SteadyTime>, kKinds> failed_at_{};  // Zero after a success.
+  mutable Mutex mu_;                                         // A leaf lock.
+  std::array<std::string, kKinds> errors_ CURVEFS_GUARDED_BY(mu_);
+};
+
+// Returns a store that forwards to `store`. `meter` must outlive it.
+std::unique_ptr<ObjectStore> MakeMeteredStore(std::unique_ptr<ObjectStore> store, StoreMeter& meter);
+
+}  // namespace curvefs::object

@@ -1,0 +1,180 @@
+#include "tools/import.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <ranges>
+
+#include "base/bytes.h"
+#include "base/format.h"
+#include "base/uuid.h"
+#include "fs/cluster_data.h"
+#include "meta/delegation.h"
+#include "meta/snapshots.h"
+#include "tools/offline.h"
+
+namespace curvefs::tools {
+namespace {
+
+constexpr size_t kImportBatchBytes = 512 << 10;
+
+// The copy is cheap on the same disk, and makes the new directory independent.
+Status CopyObjects(const std::string& from, const std::string& to) {
+  using enum std::filesystem::copy_options;
+  std::error_code error;
+  std::filesystem::copy(from, to, recursive | create_hard_links, error);
+  if (error) std::filesystem::copy(from, to, recursive | skip_existing, error);
+  if (error) return FromErrno(error.value(), "copy the objects from " + from);
+  const int fd = ::open(to.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const Status synced = fd >= 0 && ::syncfs(fd) == 0 ? Status() : FromErrno(errno, "sync " + to);
+  if (fd >= 0) ::close(fd);
+  return synced;
+}
+
+Result<fs::FsDescription> DescriptionOfImage(const proto::FsImage& image) {
+  fs::FsDescription description{.uuid = image.uuid(),
+                                .name = image.name(),
+                                .chunk_size = image.chunk_size(),
+                                .block_size = image.block_size(),
+                                .wrapped_key = image.wrapped_key()};
+  ASSIGN_OR_RETURN(description.compress, object::ParseCompression(image.compression()));
+  return description;
+}
+
+Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOptions& options,
+                          OpenedBackup* backup) {
+  ASSIGN_OR_RETURN(backup->manifest, listed.manifest);
+  if (!backup->image.ParseFromString(backup->manifest.image()))
+    return {Code::kCorrupt, "its manifest is malformed"};
+  ASSIGN_OR_RETURN(const fs::FsDescription description, DescriptionOfImage(backup->image));
+  ASSIGN_OR_RETURN(backup->key,
+                   fs::UnwrapDataKey({description, *options.store.data}, options.secret, /*needed=*/true));
+  ASSIGN_OR_RETURN(backup->missing_extents,
+                   fs::VerifyBackup(*backup->store, backup->manifest, backup->key, options.progress));
+  if (backup->missing_extents == 0 || options.allow_missing_objects) return {};
+  return {Code::kCorrupt,
+          fmt::format("the objects of {} extents are missing (--allow-missing-objects restores the rest)",
+                      backup->missing_extents)};
+}
+
+}  // namespace
+
+Status ImportRecords(const RecordSource& records, FsId fs,
+                     const std::function<Status(const kv::WriteBatch&)>& commit) {
+  std::string fs_prefix, key;
+  PutBe(&fs_prefix, fs.value, 4);
+  kv::WriteBatch batch;
+  const auto add = [&](std::string_view original, std::string_view value) -> Status {
+    batch.Set(key.assign(fs_prefix).append(original.substr(fs_prefix.size())), value);
+    if (batch.encoded().size() < kImportBatchBytes) return {};
+    RETURN_IF_ERROR(commit(batch));
+    batch.Clear();
+    return {};
+  };
+  // Markers come last, because later records would be treated as changes since the snapshot.
+  std::vector<std::pair<std::string, std::string>> markers;
+  RETURN_IF_ERROR(records([&](std::string_view original, std::string_view value) -> Status {
+    if (original.size() < meta::kKeyHeader) return {Code::kCorrupt, "a record has a malformed key"};
+    if (meta::KindOfKey(original) == meta::KeyKind::kSuperBlock) return {};
+    if (meta::KindOfKey(original) != meta::KeyKind::kMarker) return add(original, value);
+    markers.emplace_back(original, value);
+    return {};
+  }));
+  for (const auto& [original, value] : markers) RETURN_IF_ERROR(add(original, value));
+  return batch.empty() ? Status() : commit(batch);
+}
+
+Status ImportStandalone(Disk& disk, const std::string& path, const proto::FsImage& image, fs::StoreUrl url,
+                        metaserver::MetaEngine engine, const RecordSource& records) {
+  ASSIGN_OR_RETURN(fs::FsDescription description, DescriptionOfImage(image));
+  const bool own_objects = url.data.starts_with(fs::kDirectoryData);
+  if (!own_objects) description.url = url;
+  description.engine = engine;
+  description.state = fs::FsDescription::State::kLoading;
+  meta::SuperBlock super{.fs = FsId(1),
+                         .name = image.name(),
+                         .chunk_size = image.chunk_size(),
+                         .block_size = image.block_size(),
+                         .created = Clock::System().Wall(),
+                         .hash_seed = image.hash_seed(),
+                         .capacity_bytes = image.capacity_bytes(),
+                         .capacity_inodes = image.capacity_inodes(),
+                         .encrypted = !image.wrapped_key().empty(),
+                         .original_fs = FsId(image.object_fs_id())};
+  ASSIGN_OR_RETURN(super.uuid, UuidBytes(image.uuid()));
+  ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, description,
+                                                   {.command = "restore"}, /*read_only=*/false));
+  ASSIGN_OR_RETURN(const auto store, OfflineStore::Open(disk, *dir, {.write = true}));
+  kv::WriteBatch first;
+  first.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
+  RETURN_IF_ERROR(store->Commit(first));
+  RETURN_IF_ERROR(
+      ImportRecords(records, super.fs, [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
+  RETURN_IF_ERROR(store->Finish());
+  if (own_objects)
+    RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));
+  RETURN_IF_ERROR(dir->MarkReady());
+  return dir->MarkClean();
+}
+
+Status OpenedBackup::ReadRecords(const fs::RecordSink& sink) const {
+  constexpr SnapshotId kId(1);
+  const FsId fs(1);  // The import replaces it.
+  ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
+  RETURN_IF_ERROR(fs::ReadBackup(
+      *store, manifest, key, [&](std::string_view record_key, std::string_view value) -> Status {
+        RETURN_IF_ERROR(sink(record_key, value));
+        if (meta::KindOfKey(record_key) != meta::KeyKind::kPartition) return {};
+        const PartitionId partition = meta::PartitionOfKey(record_key);
+        ASSIGN_OR_RETURN(const meta::PartitionRecord counters, meta::DecodePartition(value));
+        RETURN_IF_ERROR(
+            sink(meta::MarkerKey(fs, partition, SnapshotId()), meta::EncodeMarker({.highest = kId})));
+        return sink(meta::MarkerKey(fs, partition, kId),
+                    meta::EncodeMarker({.counters = counters, .secret = std::string(secret.view())}));
+      }));
+  proto::SnapshotCatalog catalog;
+  if (!catalog.mutable_schedule()->ParseFromString(manifest.schedule()))
+    return {Code::kCorrupt, "its manifest is malformed"};
+  catalog.set_last_id(kId.value);
+  proto::Snapshot& snapshot = *catalog.add_snapshot();
+  snapshot.set_id(kId.value);
+  snapshot.set_kind(proto::Snapshot::BACKUP);
+  snapshot.set_state(proto::Snapshot::READY);
+  snapshot.set_created_ns(manifest.created_ns());
+  snapshot.set_backup_id(manifest.id());
+  snapshot.set_uploaded(true);
+  return sink(meta::CatalogKey(fs), catalog.SerializeAsString());
+}
+
+Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
+  OpenedBackup backup;
+  const std::string& source = *options.store.data;
+  ASSIGN_OR_RETURN(backup.store, fs::OpenStoreOfUnknownFs(disk, options.store));
+  ASSIGN_OR_RETURN(const auto all, fs::ListBackups(*backup.store));
+  const auto newest_first = all | std::views::reverse;
+  // A backup that is in progress or was interrupted has never been reported as complete.
+  const auto chosen = std::ranges::find_if(newest_first, [&](const fs::ListedBackup& listed) {
+    return options.id != 0 ? listed.id == options.id
+                           : listed.manifest || listed.manifest.error().code() != Code::kNotFound;
+  });
+  if (chosen == newest_first.end()) {
+    std::string ids;
+    for (const fs::ListedBackup& listed : all) ids += listed.manifest ? fmt::format(" {}", listed.id) : "";
+    return Fail(Code::kNotFound,
+                ids.empty() ? fmt::format("{} has no complete backup; check the location", source)
+                            : fmt::format("{} has no backup {}; it has:{}", source, options.id, ids));
+  }
+  const Status s = VerifyChosenBackup(*chosen, options, &backup);
+  if (s.ok()) return backup;
+  if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound) return Fail(s);
+  const auto previous = std::find_if(std::next(chosen), newest_first.end(),
+                                     [](const auto& listed) { return listed.manifest.has_value(); });
+  return Fail(Code::kCorrupt,
+              fmt::format("backup {} cannot be restored: {}; {}", chosen->id, s.message(),
+                          previous == newest_first.end()
+                              ? "there is no earlier backup"
+                              : fmt::format("the previous one is available with --backup {}", previous->id)));
+}
+
+}  // namespace curvefs::tools

@@ -1,0 +1,51 @@
+// Creates a file system from the records of another one, for `curvefs restore` and `curvefs load`. The result
+// refers to the objects of the original, and does not own its data store until a takeover. See ADR 0050.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "base/disk.h"
+#include "fs/backup.h"
+#include "fs/data_stack.h"
+#include "fs/objects.h"
+#include "kv/write_batch.h"
+
+namespace curvefs::tools {
+
+// Passes all records of the original to the sink, and returns its first error.
+using RecordSource = std::function<Status(const fs::RecordSink&)>;
+
+// Passes the records to `commit` in batches, with the file system id `fs`. The super block is omitted.
+Status ImportRecords(const RecordSource& records, FsId fs,
+                     const std::function<Status(const kv::WriteBatch&)>& commit);
+
+// Creates a standalone file system in the missing or empty directory `dir`. If `url.data` is dir:PATH, the
+// objects in PATH/objects are linked or else copied into `dir`. After a failure, `dir` cannot be mounted.
+Status ImportStandalone(Disk& disk, const std::string& dir, const proto::FsImage& image, fs::StoreUrl url,
+                        metaserver::MetaEngine engine, const RecordSource& records);
+
+// A backup that has been verified.
+struct OpenedBackup {
+  std::unique_ptr<object::ObjectStore> store;
+  proto::BackupManifest manifest;
+  proto::FsImage image;
+  std::optional<DataKey> key;
+  uint64_t missing_extents = 0;
+
+  // The records, followed by a snapshot that continues to protect the objects of the backup.
+  Status ReadRecords(const fs::RecordSink& sink) const;
+};
+
+struct OpenBackupOptions {
+  fs::ObjectsOptions store;  // `data` is s3://BUCKET/PREFIX or dir:PATH.
+  uint64_t id = 0;           // 0 means the newest one that was completed.
+  fs::Secret secret;
+  bool allow_missing_objects = false;
+  fs::BackupProgress progress;
+};
+// Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt
+// and names the previous one.
+Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options);
+
+}  // namespace curvefs::tools

@@ -1,0 +1,155 @@
+"""The web console, through its HTTP interface and in Chromium.
+
+With CURVEFS_SCREENSHOTS=DIR in the environment of pytest, the tests save a picture of each page there.
+"""
+import http.client
+import json
+import os
+import subprocess
+import urllib.parse
+
+import pytest
+
+from harness import system
+from harness.util import MIB, require_programs, wait_until, write_synced
+
+SCREENSHOTS = os.environ.get("CURVEFS_SCREENSHOTS")
+HOSTILE = '<img src=x onerror="document.title=1">'
+
+
+def console_of(cluster):
+    """Returns the address and the token of the console that `curvefs cluster up` has started."""
+    return cluster.processes()["console"]["address"], (cluster.dir / "console.token").read_text().strip()
+
+
+def request(address, method, path, **headers):
+    connection = http.client.HTTPConnection(address)
+    connection.request(method, path, headers={name.replace("_", "-"): value for name, value in headers.items()})
+    response = connection.getresponse()
+    return response.status, response.read()
+
+
+def test_changes_need_the_token_and_the_same_origin(cluster, cluster_fs):
+    mount = cluster_fs.mount()
+    address, token = console_of(cluster)
+    evict = "/api/evict?client=" + next(client["id"] for client in cluster.json("client", "list")
+                                        if client["path"] == str(mount))
+    bearer = f"Bearer {token}"
+    assert request(address, "GET", "/api/cluster")[0] == 200
+    assert request(address, "GET", "/api/cluster", Host="rebound.example")[0] == 401
+    assert request(address, "GET", evict, Authorization=bearer)[0] == 404
+    assert request(address, "POST", evict)[0] == 401
+    assert request(address, "POST", evict, Authorization="Bearer wrong", Cookie=f"token={token}")[0] == 401
+    assert request(address, "POST", evict, Authorization=bearer, Origin="http://attacker.example")[0] == 403
+    assert request(address, "GET", "/../../etc/passwd")[0] == 404
+    assert request(address, "GET", "/api/directory?fs=x")[0] == 400
+    write_synced(mount / "not-evicted", b"data")
+
+
+def test_other_addresses_need_the_token_for_everything(box, cluster):
+    process = box.spawn(box.program("curvefs"), "console", "--mds", cluster.mds, "--listen", "0.0.0.0:0", "--json",
+                        stdout=subprocess.PIPE)
+    url = urllib.parse.urlsplit(json.loads(process.stdout.readline())["url"])
+    address = f"127.0.0.1:{url.port}"
+    assert request(address, "GET", "/api/cluster")[0] == 401
+    assert request(address, "GET", "/api/cluster", Authorization="Bearer " + url.fragment.removeprefix("token="))[0] == 200
+
+
+class Browser:
+    """Headless Chromium with a window of the size of a laptop's screen."""
+
+    def __init__(self, box):
+        require_programs("chromium", "chromedriver")
+        webdriver = pytest.importorskip("selenium.webdriver")
+        port = system.free_ports(1)[0]
+        box.spawn("chromedriver", f"--port={port}", log="chromedriver", env={"HOME": box.path, "TMPDIR": box.path})
+        wait_until(lambda: request(f"127.0.0.1:{port}", "GET", "/status"), "chromedriver listens", retry_on=OSError)
+        options = webdriver.ChromeOptions()
+        for flag in ("--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking",
+                     "--no-proxy-server", "--disable-dev-shm-usage", "--window-size=1366,1000", "--hide-scrollbars"):
+            options.add_argument(flag)
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        self.driver = webdriver.Remote(f"http://127.0.0.1:{port}", options=options)
+
+    def run(self, script, *args):
+        return self.driver.execute_script(script, *args)
+
+    def wait_for(self, selector, text=""):
+        """Waits until a visible element matches the selector and contains the text."""
+        wait_until(lambda: self._find(selector, text, "true"),
+                   lambda: f"{selector} shows {text!r}:\n{self.run('return document.body.innerText')}")
+
+    def click(self, selector, text=""):
+        # The page may replace an element at any time, so one script both finds and clicks it.
+        wait_until(lambda: self._find(selector, text, "(found.click(), true)"), f"{selector} can be clicked")
+
+    def _find(self, selector, text, result):
+        return self.run("const found = [...document.querySelectorAll(arguments[0])].find("
+                        "  e => e.getClientRects().length && e.textContent.includes(arguments[1]));"
+                        f"return found && {result}", selector, text)
+
+    def check_page(self, name):
+        assert self.run("return document.documentElement.scrollWidth <= innerWidth"), f"{name} is too wide"
+        if SCREENSHOTS:
+            self.driver.save_screenshot(f"{SCREENSHOTS}/{name}.png")
+
+
+def test_pages_follow_the_cluster(box, private_cluster):
+    cluster, browser = private_cluster, Browser(box)
+    address, token = console_of(cluster)
+    browser.driver.get(f"http://{address}/")
+    browser.wait_for("#capacity", "There is no file system yet")
+    browser.check_page("empty")
+
+    fs = cluster.create_fs(box, "--capacity", "1GiB", name="home")
+    mount = fs.mount()
+    for name, size in ((f"{HOSTILE}/inner", 9), ("data/train", 20), ("data/test", 6), ("notes", 3)):
+        (mount / name).parent.mkdir(exist_ok=True)
+        write_synced(mount / name, os.urandom(size * MIB))
+    box.curvefs("quota", "set", mount / HOSTILE, "--bytes", "100MiB")
+    browser.wait_for("#health", "healthy")
+    wait_until(lambda: write_synced(mount / "load", os.urandom(MIB))
+               or browser.run("return Chart.getChart('throughput').data.datasets[1].data.some(p => p.y > 0)"),
+               "the chart shows the writes")
+    browser.check_page("overview")
+
+    browser.click("nav a", "File systems")
+    browser.wait_for("#fs-quotas", HOSTILE)
+    browser.wait_for("button.tile", "data/")
+    browser.check_page("filesystems")
+    browser.click("button.tile", HOSTILE)
+    browser.wait_for(".tile", "inner")
+    assert browser.run("return document.querySelectorAll('main img').length") == 0
+
+    browser.click("#theme")
+    browser.click("nav a", "Topology")
+    browser.wait_for("#copysets", "In sync")
+    cluster.kill("metaserver1")
+    browser.wait_for("#health", "degraded")
+    browser.wait_for("g.replica.down")
+    browser.check_page("topology")
+    browser.click("nav a", "Overview")
+    browser.wait_for("[data-check=metaservers]", "unreachable")
+    browser.check_page("degraded")
+    browser.click("#theme")
+    assert [entry for entry in browser.driver.get_log("browser") if entry["level"] == "SEVERE"] == []
+    resources = browser.run("return performance.getEntriesByType('resource').map(entry => entry.name)")
+    assert resources and all(url.startswith(f"http://{address}/") for url in resources)
+
+    browser.click("nav a", "Clients")
+    browser.wait_for("#clients", str(mount))
+    browser.check_page("clients")
+    browser.click("[data-evict]")
+    browser.click("#dialog-ok", "Evict")
+    browser.wait_for("#dialog-title", "Enter the token")
+    browser.run("document.getElementById('dialog-input').value = arguments[0]", token)
+    browser.click("#dialog-ok")
+    browser.click("nav a", "Events")
+    browser.wait_for("#event-list", "evicted a client")
+    browser.check_page("events")
+    mount.kill()
+
+    cluster.kill("console")
+    browser.wait_for("#error", "does not reply")
+    browser.check_page("unreachable")
+    browser.driver.quit()

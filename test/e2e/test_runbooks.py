@@ -1,0 +1,164 @@
+"""Causes each loss that docs/disaster-recovery.md covers, and executes the commands of its runbook."""
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from harness.cluster import METASERVERS, Cluster
+from harness.util import OPERATION_FAILED, describe_tree, fill_tree, wait_until, write_synced
+
+GUIDE = (Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md").read_text()
+
+
+class Site:
+    """A cluster with a mounted file system that has two partitions and its data in S3."""
+
+    def __init__(self, box, cluster, s3):
+        self.box, self.cluster = box, cluster
+        self.fs = cluster.create_fs(box, *s3.options, "--partitions", 2, name="home", data="s3://bucket/home")
+        self.mount = self.fs.mount()
+        self.project = self.mount / "project"
+        fill_tree(self.project)
+        self.expected = describe_tree(self.project)
+        self.env = {"PATH": f"{box.build_dir}:{os.environ['PATH']}", "FS": "home", "MNT": self.mount.path,
+                    "STORE": "s3://bucket/home", "ENDPOINT": s3.endpoint, "REGION": s3.region,
+                    "DIR": cluster.dir / METASERVERS[0]}
+
+    def runbook(self, title):
+        """Returns one function for each block of commands in the section."""
+        section = GUIDE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+        return [lambda block=block, **env: self.box.shell(block, env={**self.cluster.env, **self.env, **env})
+                for block in re.findall(r"```sh\n(.*?)```", section, re.S)]
+
+    def destroy(self, *names):
+        self.cluster.kill(*names)
+        for name in names:
+            shutil.rmtree(self.cluster.dir / name)
+
+    def assert_intact(self):
+        """Checks the files through a new mount, and that the file system accepts writes."""
+        with self.fs.mount() as mount:
+            assert describe_tree(mount / "project") == self.expected
+            write_synced(mount / "new", os.urandom(1 << 20))
+        self.fs.fsck()
+
+
+@pytest.fixture
+def site(box, private_cluster, s3):
+    return Site(box, private_cluster, s3)
+
+
+def test_a_deleted_tree(box, site):
+    enable, drill = site.runbook("Prepare")
+    from_trash, from_snapshot = site.runbook("A deleted tree")
+    enable()
+    drill()
+    site.mount.umount()
+    site.fs.mount()  # A running mount needs up to ten seconds to notice the trash.
+    box.shell(f"rm {site.project}/d*/hard")  # The trash has only the last name of a file.
+    expected, restored = describe_tree(site.project), describe_tree(site.project, directory_times=False)
+    box.curvefs("snapshot", "create", site.mount, "monday")
+    box.run("rm", "-rf", site.project)
+    from_trash()
+    assert describe_tree(site.project, directory_times=False) == restored
+    from_snapshot()
+    assert describe_tree(site.mount / "project-monday") == expected
+    site.fs.fsck()
+
+
+def test_a_disk(site):
+    (wait,) = site.runbook("A disk")
+    site.cluster.replace_mds("--heartbeat-interval", "500ms")
+    site.destroy(METASERVERS[0])
+    site.cluster.start(METASERVERS[0])
+    wait()
+    site.assert_intact()
+
+
+def test_a_majority(site):
+    find, recover, finish = site.runbook("A majority")
+    survivor, *lost = METASERVERS
+    site.cluster.replace_mds("--heartbeat-interval", "500ms")  # Each step of a rebuild takes one heartbeat.
+    site.mount.umount()
+    address = site.cluster.processes()[survivor]["address"]
+    replicas = {row["copyset"]: peer["replica"] for row in site.cluster.json("copyset", "list")
+                for peer in row["peers"] if peer["address"] == address}
+    site.fs.fsck()  # This leaves the survivor time to receive the last changes.
+    site.destroy(*lost)
+    find()
+    site.cluster.kill(survivor)
+    for copyset, replica in replicas.items():
+        recover(COPYSET=copyset, REPLICA=replica)
+    site.cluster.start(*METASERVERS)
+    finish()
+    site.assert_intact()
+
+
+def test_etcd(site):
+    (restore,) = site.runbook("etcd")
+    wait_until(lambda: b"home" in (site.env["DIR"] / "mds-state").read_bytes(), "the metaserver has the state",
+               retry_on=OSError)
+    site.cluster.kill("mds1")
+    site.destroy("etcd1")
+    site.cluster.start("etcd1", "mds1")
+    write_synced(site.mount / "during", b"x" * (1 << 20))
+    restore()
+    site.assert_intact()
+    write_synced(site.mount / "after", b"y" * (1 << 20))
+    assert site.cluster.create_fs(site.box).info()["id"] > site.fs.info()["id"]
+    site.cluster.curvefs("restore-mds", site.env["DIR"], code=OPERATION_FAILED, says="nothing to restore")
+    site.fs.fsck()
+
+
+def test_stale_copy_of_the_mds_state_is_refused(box, private_cluster):
+    cluster, stale = private_cluster, box.mkdir("stale")
+    current = cluster.dir / METASERVERS[0]
+    cluster.replace_mds("--heartbeat-interval", "500ms")
+    wait_until(lambda: shutil.copy(current / "mds-state", stale), "there is a copy", retry_on=OSError)
+    fs = cluster.create_fs(box, name="latecomer")
+    wait_until(lambda: b"latecomer" in (current / "mds-state").read_bytes(), "the copy has the file system")
+
+    def lose_etcd():
+        cluster.custom_mds.kill()
+        cluster.kill("etcd1")
+        shutil.rmtree(cluster.dir / "etcd1")
+        cluster.start("etcd1")
+        cluster.start_custom_mds()
+
+    lose_etcd()
+    cluster.curvefs("restore-mds", stale, code=OPERATION_FAILED, says="has a newer copy")
+    cluster.curvefs("restore-mds", stale, "--force", says="0 file systems")
+    wait_until((current / "mds-state.previous").exists, "the metaserver has received the stale state")
+    lose_etcd()
+    cluster.curvefs("restore-mds", current, "--previous", says="1 file system")
+    cluster.wait_until_healthy()
+    write_synced(fs.mount() / "file", b"data")
+
+
+def test_etcd_is_lost_while_all_servers_are_down(box, site):
+    site.mount.umount()
+    cluster, directory = site.cluster, site.env["DIR"]
+    wait_until(lambda: b"home" in (directory / "mds-state").read_bytes(), "there is a copy", retry_on=OSError)
+    cluster.kill("mds1", *METASERVERS)
+    site.destroy("etcd1")
+    cluster.start("etcd1", "mds1")
+    cluster.curvefs("restore-mds", directory, code=OPERATION_FAILED, says="--force")
+    cluster.curvefs("restore-mds", directory, "--force")
+    cluster.start(*METASERVERS)
+    cluster.wait_until_healthy()
+    site.assert_intact()
+
+
+def test_the_whole_cluster(box, site):
+    (restore,) = site.runbook("The whole cluster")
+    box.curvefs("backup", "create", site.mount)
+    site.mount.kill()
+    site.cluster.down()
+    shutil.rmtree(site.cluster.dir)
+    site.cluster = Cluster(box).up_small()
+    site.fs = site.cluster.fs(box, "home")
+    restore()
+    box.curvefs("umount", site.mount)
+    site.assert_intact()

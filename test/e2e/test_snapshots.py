@@ -1,0 +1,345 @@
+"""Snapshots, clones, backups, restores and the trash, on standalone and cluster file systems."""
+import errno
+import itertools
+import os
+import pathlib
+import shutil
+
+import pytest
+
+from harness import system
+from harness.filesystem import Standalone
+from harness.sandbox import ANY_FAILURE
+from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, files_below, fill_tree, has_data, partition_of,
+                          raises_errno, wait_until, write_in_synced_pieces, write_synced)
+from harness.workloads import used_space
+
+
+@pytest.fixture(params=["standalone", "cluster"])
+def fs(request, box):
+    """A new file system. In a cluster, it has three partitions."""
+    if request.param == "standalone":
+        return Standalone(box)
+    return request.getfixturevalue("cluster").create_fs(box, "--partitions", 3)
+
+
+def snapshot(mount, command, *args, **options):
+    return mount.box.json("snapshot", command, mount, *args, **options)
+
+
+def backup_objects(store, backup):
+    """Returns the manifest and the parts of a backup."""
+    return sorted(store.rglob(f"{(1 << 63) + backup}_*"))
+
+
+def test_snapshot_keeps_the_tree_and_returns_its_space(box, fs):
+    mount = fs.mount()
+    fill_tree(mount / "tree")
+    write_in_synced_pieces(mount / "tree/fragments", os.urandom(4 * MIB), MIB // 8)
+    expected = describe_tree(mount / "tree")
+    with raises_errno(errno.ENOENT):
+        os.stat(mount / ".snapshots/first")
+    snapshot(mount, "create", "first")
+    box.curvefs("snapshot", "create", mount, "first", code=OPERATION_FAILED, says="exists")
+    box.curvefs("snapshot", "create", mount, "a/b", code=ANY_FAILURE)
+
+    box.curvefs("compact", mount / "tree/fragments")
+    write_synced(mount / "tree/d0/large", b"new" * MIB)
+    (mount / "tree/d1/small").rename(mount / "tree/d2/moved")
+    assert {(row["change"], row["path"]) for row in snapshot(mount, "diff", "first")} >= {
+        ("M", "/tree/d0/large"), ("-", "/tree/d1/small"), ("+", "/tree/d2/moved")}
+    changed = describe_tree(mount / "tree")
+    snapshot(mount, "create", "second")
+    shutil.rmtree(mount / "tree")
+    assert os.listdir(mount) == [] and sorted(os.listdir(mount / ".snapshots")) == ["first", "second"]
+    with raises_errno(errno.EROFS):
+        write_synced(mount / ".snapshots/first/tree/d0/small", b"")
+    with raises_errno(errno.EROFS):
+        (mount / ".snapshots/first/tree/d0/small").unlink()
+    mount.umount()
+    fs.fsck()
+    fs.curvefs("gc", *fs.target, "--older-than", "0s", "--delete", *(["--idle"] if fs.env else []))
+
+    with fs.mount("--snapshot", "first") as old:
+        assert describe_tree(old / "tree") == expected
+        with raises_errno(errno.EROFS):
+            (old / "new").mkdir()
+    fs.assert_mount_fails("--snapshot", "third", says="third")
+    mount = fs.mount()
+    assert describe_tree(mount / ".snapshots/first/tree") == expected
+    first, second = snapshot(mount, "list")
+    assert first["retained_bytes"] > first["unique_bytes"] >= MIB and second["unique_bytes"] >= 3 * MIB
+    snapshot(mount, "delete", "first")
+    assert not (mount / ".snapshots/first").exists()
+    assert describe_tree(mount / ".snapshots/second/tree") == changed
+    snapshot(mount, "delete", "second")
+    wait_until(lambda: fs.object_count() == 0, "the objects are deleted")
+    mount.umount()
+    fs.assert_no_leaks()
+
+
+def test_snapshot_is_one_moment_of_all_mounts_and_partitions(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    writer, admin = fs.mount(), fs.mount()
+    directories = [f"d{i}" for i in range(6)]
+    for name in directories:
+        (writer / name).mkdir()
+    assert len({partition_of(writer / name) for name in directories}) == 3
+    (writer / "d0/token").touch()
+
+    def write():
+        for i in itertools.count():
+            (writer / directories[i % 6] / str(i)).write_text(str(i))
+            (box / "closed").write_text(str(i + 1))
+            if i % 5 == 0:
+                (writer / directories[i // 5 % 6] / "token").rename(writer / directories[(i // 5 + 1) % 6] / "token")
+            if (box / "stop").exists():
+                return
+
+    child = box.fork(write)
+    closed = []
+    for i in range(8):
+        closed.append(wait_until(lambda: int((box / "closed").read_text()), "a file is closed",
+                                 retry_on=(OSError, ValueError)))
+        snapshot(admin, "create", i)
+    (box / "stop").touch()
+    child.join()
+    for i, count in enumerate(closed):
+        files = list((writer / f".snapshots/{i}").glob("*/*"))
+        numbers = {int(path.name): path for path in files if path.name != "token"}
+        assert len(files) == len(numbers) + 1 and sorted(numbers) == list(range(len(numbers)))
+        assert len(numbers) >= count and all(numbers[n].read_text() == str(n) for n in range(count))
+    fs.fsck()
+
+
+def test_snapshots_keep_permissions_and_subtree_limits(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    with fs.mount() as mount:
+        fill_tree(mount / "home/a")
+        (mount / "secret").mkdir(0o700)
+        (mount / "secret/file").write_text("secret")
+        expected = describe_tree(mount / "home/a")
+        snapshot(mount, "create", "old")
+        (mount / "secret").chmod(0o755)
+        assert box.call_as_user(GUEST, lambda: [os.access(mount / path, os.R_OK) for path in (
+            "secret/file", ".snapshots/old/secret/file", ".snapshots/old/home")]) == [True, False, True]
+        shutil.rmtree(mount / "home/a/d0")
+    _, token = fs.create_token("a", "--subdir", "/home/a")
+    with fs.mount("--token-file", token) as mount:
+        assert describe_tree(mount / ".snapshots/old") == expected
+        for command in ("create", "new"), ("delete", "old"):
+            box.curvefs("snapshot", command[0], mount, command[1], code=OPERATION_FAILED)
+        box.curvefs("backup", "create", mount, code=OPERATION_FAILED)
+
+
+def test_schedule_takes_snapshots_and_retains_backups(box, fs):
+    mount = fs.mount()
+    snapshot(mount, "schedule", "--hourly", 2, "--daily", 1)
+    wait_until(lambda: {name.split("-")[0] for name in os.listdir(mount / ".snapshots")} == {"hourly", "daily"},
+               "the snapshots exist")
+    box.curvefs("backup", "schedule", mount, "--every", "1s", "--keep", 2)
+    seen = set()
+
+    def has_expired_backups():
+        current = {row["id"] for row in box.json("backup", "list", mount) if "error" not in row}
+        seen.update(current)
+        return len(seen) >= 3 and len(current) == 2
+
+    wait_until(has_expired_backups, "old backups have expired")
+
+
+def test_overdue_backup_is_a_health_warning(box, private_cluster):
+    fs = private_cluster.create_fs(box)
+    with fs.mount() as mount:
+        box.curvefs("backup", "schedule", mount, "--every", "2s")
+    with fs.mount("--read-only"):
+        private_cluster.wait_for_finding("backups", object=fs.name)
+
+
+def test_clone_shares_the_data(box, fs):
+    mount = fs.mount()
+    fill_tree(mount / "tree")
+    expected = describe_tree(mount / "tree")
+    snapshot(mount, "create", "old")
+    objects = fs.object_count()
+    box.curvefs("clone", mount / "tree", mount / "live")
+    box.curvefs("clone", mount / "tree", mount / "live", code=OPERATION_FAILED, says="exists")
+    assert describe_tree(mount / "live") == expected
+    write_synced(mount / "live/d0/small", b"changed")
+    assert describe_tree(mount / "tree") == expected
+    for name in "tree", "live":
+        shutil.rmtree(mount / name)
+    box.curvefs("clone", mount / ".snapshots/old/tree", mount / "copy")
+    box.curvefs("clone", mount / ".snapshots/old/tree/d0/large", mount / "file")
+    assert fs.object_count() <= objects + 1 and sorted(os.listdir(mount)) == ["copy", "file"]
+    snapshot(mount, "delete", "old")
+    mount.umount()
+    fs.fsck()
+    mount = fs.mount()
+    assert describe_tree(mount / "copy") == expected
+    assert has_data(mount / "file", (mount / "copy/d0/large").read_bytes())
+    box.run("rm", "-r", mount / "copy", mount / "file")
+    wait_until(lambda: fs.object_count() == 0, "the objects are deleted")
+
+
+def test_encrypted_file_system_migrates_to_a_cluster_and_back(box, cluster, s3):
+    box.env.update(CURVEFS_PASSPHRASE="correct horse")
+    store = ["--from", "s3://bucket/moving", *s3.options]
+    first, second, third = Standalone(box, "first"), cluster.fs(box, "migrated"), Standalone(box, "third")
+    with first.mount("--data", "s3://bucket/moving", *s3.options, "--compress", "zstd") as mount:
+        fill_tree(mount / "tree")
+        box.curvefs("quota", "set", mount / "tree", "--inodes", 100)
+        expected = describe_tree(mount / "tree")
+        box.curvefs("backup", "create", mount)
+    second.curvefs("restore", *store, env={"CURVEFS_PASSPHRASE": "wrong"}, code=ANY_FAILURE, says="passphrase")
+    second.curvefs("restore", *store, "--name", second.name, "--takeover")
+    with first.mount(says="curvefs takeover") as mount, raises_errno(errno.EROFS):
+        (mount / "new").mkdir()
+
+    second.update("--partitions", 3)
+    with second.mount() as mount:
+        assert describe_tree(mount / "tree") == expected
+        fill_tree(mount / "more")
+        box.curvefs("clone", mount / "tree", mount / "more/d1/clone")
+        more = describe_tree(mount / "more")
+        box.curvefs("backup", "create", mount)
+        box.curvefs("backup", "verify", mount)
+    second.fsck()
+    box.curvefs("restore", *store, "--standalone", third.dir, "--takeover")
+    third.fsck()
+    with third.mount() as mount:
+        assert describe_tree(mount / "tree") == expected and describe_tree(mount / "more") == more
+        with raises_errno(errno.EDQUOT):
+            for i in range(100):
+                (mount / f"tree/{i}").touch()
+        (mount / "more/d0/large").rename(mount / "more/d2/moved")
+        fill_tree(mount / "more/d2/new")
+        shutil.rmtree(mount / "more")
+    third.fsck()
+
+
+def test_drill_is_harmless_and_a_damaged_backup_is_refused(box, cluster):
+    fs, drill = cluster.create_fs(box, "--partitions", 3), Standalone(box, "drill")
+    mount = fs.mount()
+    fill_tree(mount / "tree")
+    expected = describe_tree(mount / "tree")
+    older = box.json("backup", "create", mount)["id"]
+    shutil.rmtree(mount / "tree")
+    newer = box.json("backup", "create", mount)["id"]
+    mount.umount()
+    fs.assert_clean_after_gc()
+
+    manifest, part = backup_objects(fs.store, newer)
+    restore = ["restore", "--from", f"dir:{fs.store}"]
+    damaged = bytearray(part.read_bytes())
+    damaged[20] ^= 1
+    part.write_bytes(damaged)
+    for damage in (lambda: None), part.unlink:
+        damage()
+        box.curvefs(*restore, "--standalone", drill.dir, code=OPERATION_FAILED, says=f"--backup {older}")
+        assert not drill.dir.exists()
+    with fs.mount() as mount:
+        box.curvefs("backup", "verify", mount, code=OPERATION_FAILED, says="cannot be restored")
+
+    before = {path: path.stat().st_mtime_ns for path in files_below(fs.store)}
+    box.curvefs(*restore, "--standalone", drill.dir, "--backup", older)
+    cluster.curvefs(*restore, "--name", "drill", "--backup", older)
+    for copy in drill, cluster.fs(box, "drill"):
+        with copy.mount() as mount:
+            assert describe_tree(mount / "tree") == expected
+        copy.fsck()
+    with cluster.fs(box, "drill").mount() as mount, raises_errno(errno.EROFS):
+        (mount / "tree/d0/large").unlink()
+    cluster.curvefs("fs", "delete", "drill", "--yes", "--data", code=ANY_FAILURE)
+    assert {path: path.stat().st_mtime_ns for path in files_below(fs.store)} == before
+    write_synced(fs.mount() / "new", os.urandom(MIB))
+
+
+def test_dump_and_load_of_a_cluster(box, cluster):
+    fs, copy = cluster.create_fs(box, "--partitions", 3), cluster.fs(box, "loaded")
+    with fs.mount() as mount:
+        fill_tree(mount / "tree")
+        expected = describe_tree(mount / "tree")
+        box.write("dump", fs.curvefs("dump", fs.url).stdout)
+        assert snapshot(mount, "list") == []
+    fs.curvefs("load", box / "dump", copy.url, "--data", f"dir:{fs.store}")
+    assert describe_tree(copy.mount() / "tree") == expected
+    copy.fsck()
+
+
+def test_users_restore_their_own_deletions(box, fs):
+    if fs.env:
+        fs.update("--trash", "1d")
+    mount = fs.mount(*([] if fs.env else ["--trash", "1d"]))
+    home, private = mount / "home", mount / "private"
+    fill_tree(home / "project")
+    fill_tree(private)
+    for last in "ab":
+        (home / "project" / ("n" * 254 + last)).write_text(last)
+    box.shell(f"rm {home}/project/d*/hard")  # The trash has only the last name of a file.
+    box.run("chown", "-R", f"{GUEST}:{GUEST}", home)
+    expected = describe_tree(home, directory_times=False)
+    as_guest = [*system.as_user(GUEST), shutil.copy(box.program("curvefs"), box / "curvefs")]
+    box.run(*system.as_user(GUEST), "rm", "-rf", home / "project")
+    shutil.rmtree(private)
+
+    listing = box.run(*as_guest, "trash", "list", mount).stdout
+    assert f"{home}/project/d0/large" in listing and "private" not in listing
+    box.run(*as_guest, "trash", "restore", private, code=ANY_FAILURE)
+    box.run(*as_guest, "snapshot", "create", mount, "mine", code=ANY_FAILURE)
+    box.run(*as_guest, "trash", "restore", home / "project")
+    assert describe_tree(home, directory_times=False) == expected and not private.exists()
+    private.mkdir()
+    (private / "d0").write_text("in the way")
+    box.curvefs("trash", "restore", private, code=OPERATION_FAILED, says="the name is in use")
+    assert (private / "d0").read_text() == "in the way" and (private / "d1/large").exists()
+    mount.umount()
+    fs.fsck()
+
+
+def test_trash_restore_respects_permissions(box, standalone):
+    mount = standalone.mount("--trash", "1d")
+    group = 2000
+    as_member = ["setpriv", "--reuid", GUEST, "--regid", GUEST, "--groups", group]
+    restore = [*as_member, shutil.copy(box.program("curvefs"), box / "curvefs"), "trash", "restore"]
+    box.shell(f"""
+        mkdir -m 700 taken locked; mkdir -m 777 locked/open; mkdir -m 2770 team; mkdir own; chgrp {group} team
+        touch taken/key locked/open/file team/file own/setuid; chmod 4755 own/setuid
+        chown {GUEST} locked/open/file team/file own
+        rm -r taken locked/open/file team/file own/setuid
+        mkdir -m 700 taken; chown {GUEST} taken""", cwd=mount)
+    box.curvefs("trash", "restore", mount / "taken", code=OPERATION_FAILED, says="the name is in use")
+    box.run(*restore, mount)
+    assert [path.relative_to(mount) for path in files_below(mount.path) if ".trash" not in path.parts] == [
+        pathlib.Path("team/file")]
+
+
+def test_space_of_snapshots_counts_on_a_volume(box, standalone):
+    box.run("truncate", "-s", "128M", box / "volume")
+    mount = standalone.mount("--data", f"volume:{box.path}/volume")
+    write_synced(mount / "file", os.urandom(80 * MIB))
+    snapshot(mount, "create", "old")
+    (mount / "file").unlink()
+    wait_until(lambda: snapshot(mount, "list")[0]["retained_bytes"] >= 80 * MIB, "the file is deleted")
+    with raises_errno(errno.ENOSPC):
+        write_synced(mount / "file", os.urandom(70 * MIB))
+    (mount / "file").unlink()
+    wait_until(lambda: 80 * MIB < used_space(mount) < 90 * MIB, "the snapshot's space counts")
+    box.curvefs("clone", mount / ".snapshots/old/file", mount / "file")
+    snapshot(mount, "delete", "old")
+    wait_until(lambda: 80 * MIB < used_space(mount) < 90 * MIB, "the space counts once")
+    snapshot(mount, "create", "new")
+    (mount / "file").unlink()
+    snapshot(mount, "delete", "new")
+    wait_until(lambda: used_space(mount) < 10 * MIB, "the space is free")
+    mount.umount()
+    standalone.fsck()
+
+
+def test_trash_that_a_user_has_prepared_is_refused(box, standalone):
+    with standalone.mount() as mount:
+        (mount / ".trash").mkdir()
+        os.chown(mount / ".trash", GUEST, GUEST)
+        (mount / "secret").touch()
+    with standalone.mount("--trash", "1d") as mount, raises_errno(errno.EPERM):
+        (mount / "secret").unlink()
