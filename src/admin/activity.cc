@@ -50,8 +50,8 @@ Result<SessionListing> ListSessions(const Cluster& cluster, const ClusterReport&
   });
   SessionListing listing;
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
-    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
-    if (copyset.state() == proto::COPYSET_READY && fs != nullptr && fs->state() == proto::FS_INITED)
+    if (copyset.state() == proto::COPYSET_READY &&
+        std::ranges::count(report.FileSystemsIn(copyset), proto::FS_INITED, &proto::FsInfo::state) > 0)
       listing.missing.insert(copyset.copyset_id());
   }
   for (const auto& reply : replies) {
@@ -181,7 +181,7 @@ Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id) {
        client::PauseFor(std::chrono::milliseconds(20))) {
     ASSIGN_OR_RETURN(const SessionListing listing, ListSessions(cluster, report));
     const bool unknown = std::ranges::any_of(report.copysets.copyset(), [&](const proto::Copyset& copyset) {
-      return copyset.fs_id() == client->fs_id && listing.missing.contains(copyset.copyset_id());
+      return HoldsFs(copyset, client->fs_id) && listing.missing.contains(copyset.copyset_id());
     });
     if (!unknown && std::ranges::none_of(listing.sessions, [&](const auto& session) {
           return proto::ClientIdOf(session.owner()) == id;
@@ -225,12 +225,14 @@ Result<uint32_t> NamespaceInspector::CopysetOf(uint32_t fs, uint64_t inode) {
 }
 
 template <typename Response, typename Request>
-Result<Response> NamespaceInspector::CallLeader(uint32_t copyset, client::AdminCall call, Request request) {
+Result<Response> NamespaceInspector::CallLeader(uint32_t fs, uint32_t copyset, client::AdminCall call,
+                                                Request request) {
   const auto row = std::ranges::find(report_.copysets.copyset(), copyset, &proto::Copyset::copyset_id);
   const proto::CopysetStatus* leader =
       row != report_.copysets.copyset().end() ? report_.FindLeader(*row) : nullptr;
   if (leader == nullptr) return Fail(Code::kNotLeader, fmt::format("copyset {} has no leader", copyset));
   request.mutable_header()->set_copyset_id(copyset);
+  request.mutable_header()->set_fs_id(fs);
   return CallMetaserver<Response>(cluster_, report_.AddressOf(leader->replica_id()), call, request);
 }
 
@@ -243,7 +245,7 @@ std::map<uint64_t, uint64_t> NamespaceInspector::DirectoriesOf(uint32_t fs,
   std::map<uint64_t, uint64_t> directories;
   for (const auto& [copyset, request] : requests) {
     const auto reply =
-        CallLeader<proto::InspectInodesResponse>(copyset, client::AdminCall::kInspectInodes, request);
+        CallLeader<proto::InspectInodesResponse>(fs, copyset, client::AdminCall::kInspectInodes, request);
     for (int i = 0; reply && i < std::min(reply->inode_size(), request.inode_id_size()); ++i) {
       const uint64_t dir =
           reply->inode(i).is_directory() ? request.inode_id(i) : reply->inode(i).parent_inode_id();
@@ -262,14 +264,14 @@ std::string NamespaceInspector::PathOf(uint32_t fs, uint64_t dir) {
     get.add_inode_id(dir);
     ASSIGN_OR_RETURN(const uint32_t copyset, CopysetOf(fs, dir));
     ASSIGN_OR_RETURN(const auto got, CallLeader<proto::InspectInodesResponse>(
-                                         copyset, client::AdminCall::kInspectInodes, get));
+                                         fs, copyset, client::AdminCall::kInspectInodes, get));
     if (got.inode_size() != 1 || got.inode(0).parent_inode_id() == 0) return "";
     proto::InspectDirectoryRequest search;
     search.set_inode_id(got.inode(0).parent_inode_id());
     search.set_find_inode_id(dir);
     ASSIGN_OR_RETURN(const uint32_t parent_copyset, CopysetOf(fs, search.inode_id()));
     ASSIGN_OR_RETURN(const auto found, CallLeader<proto::InspectDirectoryResponse>(
-                                           parent_copyset, client::AdminCall::kInspectDirectory, search));
+                                           fs, parent_copyset, client::AdminCall::kInspectDirectory, search));
     const std::string parent = found.entry().empty() ? "" : PathOf(fs, search.inode_id());
     return parent.empty() ? "" : (parent == "/" ? "" : parent) + "/" + ToPrintable(found.entry(0).name());
   };
@@ -283,7 +285,7 @@ Result<proto::InspectDirectoryResponse> NamespaceInspector::UsageBelow(uint32_t 
     proto::InspectDirectoryRequest request;
     request.set_inode_id(inode);
     request.set_usage_only(usage_only);
-    return CallLeader<proto::InspectDirectoryResponse>(copyset, client::AdminCall::kInspectDirectory,
+    return CallLeader<proto::InspectDirectoryResponse>(fs, copyset, client::AdminCall::kInspectDirectory,
                                                        request);
   };
   ASSIGN_OR_RETURN(proto::InspectDirectoryResponse directory, inspect(dir, /*usage_only=*/false));
@@ -323,13 +325,15 @@ Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_
     const proto::CopysetStatus* leader = report.FindLeader(copyset);
     const proto::CopysetStatus* earlier =
         leader != nullptr ? before.FindReplica(copyset.copyset_id(), leader->replica_id()) : nullptr;
-    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
-    if (earlier == nullptr || fs == nullptr) continue;
+    const std::vector<const proto::FsInfo*> held = report.FileSystemsIn(copyset);
+    if (earlier == nullptr || held.empty()) continue;
+    const std::string fs =
+        held.size() == 1 ? held[0]->fs_name() : fmt::format("<{} file systems>", held.size());
     const double reads = rate(leader->load().reads(), earlier->load().reads());
     const double mutations = rate(leader->load().mutations(), earlier->load().mutations());
     if (reads + mutations == 0) continue;
     load.copysets.push_back(
-        {copyset.copyset_id(), fs->fs_name(), report.AddressOf(leader->replica_id()), reads, mutations,
+        {copyset.copyset_id(), fs, report.AddressOf(leader->replica_id()), reads, mutations,
          rate(leader->load().request_us(), earlier->load().request_us()) / (reads + mutations)});
   }
   RetainBusiest(&load.copysets, max_rows,

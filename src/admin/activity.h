@@ -55,7 +55,7 @@ class NamespaceInspector {
   Result<const proto::ListPartitionResponse*> PartitionsOf(uint32_t fs);
   Result<uint32_t> CopysetOf(uint32_t fs, uint64_t inode);
   template <typename Response, typename Request>
-  Result<Response> CallLeader(uint32_t copyset, client::AdminCall call, Request request);
+  Result<Response> CallLeader(uint32_t fs, uint32_t copyset, client::AdminCall call, Request request);
 
   Cluster& cluster_;
   const ClusterReport& report_;

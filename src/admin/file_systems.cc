@@ -188,6 +188,7 @@ Status SendLimitsToRoot(Cluster& cluster, const proto::FsInfo& fs) {
   ASSIGN_OR_RETURN(const client::CopysetRoute root, client::FindRoot(cluster.mds(), fs.fs_id()));
   proto::SetLimitsRequest request;
   request.mutable_header()->set_copyset_id(root.copyset);
+  request.mutable_header()->set_fs_id(fs.fs_id());
   request.mutable_header()->set_fs_uuid(fs.uuid());
   request.set_bytes(fs.capacity());
   request.set_inodes(fs.inodes());

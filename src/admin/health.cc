@@ -114,6 +114,16 @@ void ForEachCopysetInUse(const ClusterReport& report, F f) {
   }
 }
 
+// Calls f(fs, usage) for the part of each file system that the leader of a copyset has reported.
+template <typename F>
+void ForEachUsage(const ClusterReport& report, F f) {
+  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    if (leader == nullptr) return;
+    for (const proto::FsInfo* fs : report.FileSystemsIn(copyset)) f(fs, UsageIn(*leader, fs->fs_id()));
+  });
+}
+
 // ---- The checks
 
 void CheckMds(const ClusterReport& report, HealthCheck* check) {
@@ -431,19 +441,16 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
 
 // Only mounts create backups, and a file system without mounts does not change.
 void CheckBackups(const ClusterReport& report, HealthCheck* check) {
-  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
-    const proto::CopysetStatus* leader = report.FindLeader(copyset);
-    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
-    if (leader == nullptr || fs == nullptr || fs->mount_num() == 0) return;
-    const proto::CopysetLoad& load = leader->load();
-    const uint64_t interval = load.has_backup_interval_s() ? load.backup_interval_s()
-                              : fs->has_s3()               ? proto::kDefaultBackupIntervalSeconds
-                                                           : 0;
-    if (interval == 0 || load.backup_age_s() <= 2 * interval) return;
+  ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    if (fs->mount_num() == 0) return;
+    const uint64_t interval = usage.has_backup_interval_s() ? usage.backup_interval_s()
+                              : fs->has_s3()                ? proto::kDefaultBackupIntervalSeconds
+                                                            : 0;
+    if (interval == 0 || usage.backup_age_s() <= 2 * interval) return;
     AddFinding(
         check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
         fmt::format("no backup has been completed for {} s, although one is due every {} s",
-                    load.backup_age_s(), interval),
+                    usage.backup_age_s(), interval),
         "run 'curvefs backup create MNT' on a read-write mount of the whole file system, and check its log");
   });
   check->evidence = "no automatic backup is overdue";
@@ -471,11 +478,8 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
     examine([&] { return "the volume of " + name(); }, usage->volume_bytes(), fs.volume().volume_size(), true,
             "grow the volume");
   }
-  ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
-    const proto::CopysetStatus* leader = report.FindLeader(copyset);
-    const proto::FsInfo* fs = report.FindFs(copyset.fs_id());
-    if (leader == nullptr || fs == nullptr) return;
-    for (const proto::DirLimit& quota : leader->load().quota()) {
+  ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    for (const proto::DirLimit& quota : usage.quota()) {
       const auto name = [&] {
         const std::string path = name_directory && check->findings.size() < kMaxNamed
                                      ? name_directory(fs->fs_id(), quota.inode_id())

@@ -118,8 +118,10 @@ Json CopysetsToJson(const ClusterReport& report) {
            {"lag", lag.empty() ? 0 : leader->commit() - std::min(leader->commit(), replica->applied())},
            {"detail", replica != nullptr && down ? replica->failure_message() : lag}});
     }
-    json.push_back(
-        {{"id", copyset.copyset_id()}, {"fs_id", copyset.fs_id()}, {"replicas", std::move(replicas)}});
+    json.push_back({{"id", copyset.copyset_id()},
+                    {"fs_id", copyset.fs_id()},
+                    {"tenants", copyset.tenant_fs_id_size()},
+                    {"replicas", std::move(replicas)}});
   }
   return json;
 }

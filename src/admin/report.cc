@@ -187,15 +187,31 @@ const proto::FsInfo* ClusterReport::FindFs(uint32_t id) const {
   return found != file_systems.fs().end() ? &*found : nullptr;
 }
 
+bool HoldsFs(const proto::Copyset& copyset, uint32_t fs) {
+  return copyset.fs_id() == fs || std::ranges::count(copyset.tenant_fs_id(), fs) > 0;
+}
+
+const proto::FsUsage& UsageIn(const proto::CopysetStatus& replica, uint32_t fs) {
+  const auto found = std::ranges::find(replica.file_system(), fs, &proto::FsUsage::fs_id);
+  return found != replica.file_system().end() ? *found : proto::FsUsage::default_instance();
+}
+
+std::vector<const proto::FsInfo*> ClusterReport::FileSystemsIn(const proto::Copyset& copyset) const {
+  std::vector<const proto::FsInfo*> found{FindFs(copyset.fs_id())};
+  for (const uint32_t id : copyset.tenant_fs_id()) found.push_back(FindFs(id));
+  std::erase(found, nullptr);
+  return found;
+}
+
 std::string ClusterReport::mds_leader() const {
   const auto found = std::ranges::find_if(mds, &MdsReport::leads);
   return found != mds.end() ? found->address : "";
 }
 
-std::optional<proto::CopysetLoad> ClusterReport::UsageOf(uint32_t fs) const {
-  proto::CopysetLoad sum;
+std::optional<proto::FsUsage> ClusterReport::UsageOf(uint32_t fs) const {
+  proto::FsUsage sum;
   for (const proto::Copyset& copyset : copysets.copyset()) {
-    if (copyset.fs_id() != fs || copyset.state() != proto::COPYSET_READY) continue;
+    if (!HoldsFs(copyset, fs) || copyset.state() != proto::COPYSET_READY) continue;
     const proto::CopysetStatus* newest = nullptr;
     for (const proto::CopysetPeer& peer : copyset.peer()) {
       const proto::CopysetStatus* replica = FindReplica(copyset.copyset_id(), peer.replica_id());
@@ -203,9 +219,9 @@ std::optional<proto::CopysetLoad> ClusterReport::UsageOf(uint32_t fs) const {
         newest = replica;
     }
     if (newest == nullptr) return std::nullopt;
-    sum.set_bytes(sum.bytes() + newest->load().bytes());
-    sum.set_inodes(sum.inodes() + newest->load().inodes());
-    sum.set_volume_bytes(sum.volume_bytes() + newest->load().volume_bytes());
+    sum.set_bytes(sum.bytes() + UsageIn(*newest, fs).bytes());
+    sum.set_inodes(sum.inodes() + UsageIn(*newest, fs).inodes());
+    sum.set_volume_bytes(sum.volume_bytes() + UsageIn(*newest, fs).volume_bytes());
   }
   return sum;
 }

@@ -30,6 +30,11 @@ struct MdsReport : Probed<proto::GetMdsReportResponse> {
   bool leads = false;
 };
 
+// Returns true if the copyset has partitions of the file system. `copyset` must come from ListCopysets.
+bool HoldsFs(const proto::Copyset& copyset, uint32_t fs);
+// Returns the entry of CopysetStatus.file_system for `fs`, or an empty one.
+const proto::FsUsage& UsageIn(const proto::CopysetStatus& replica, uint32_t fs);
+
 struct ClusterReport {
   // Returns null if the replica's metaserver did not report it.
   const proto::CopysetStatus* FindReplica(uint32_t copyset, uint64_t replica) const;
@@ -40,9 +45,10 @@ struct ClusterReport {
   // Returns the address of a metaserver, or of the metaserver of a replica. Empty if it is unknown.
   std::string AddressOf(uint64_t metaserver_or_replica) const;
   const proto::FsInfo* FindFs(uint32_t id) const;
+  std::vector<const proto::FsInfo*> FileSystemsIn(const proto::Copyset& copyset) const;
   std::string mds_leader() const;  // Its address, or empty.
   // The sum over the file system's copysets, without quotas. Unset if a copyset has no running replica.
-  std::optional<proto::CopysetLoad> UsageOf(uint32_t fs) const;
+  std::optional<proto::FsUsage> UsageOf(uint32_t fs) const;
 
   Timestamp time;
   std::vector<MdsReport> mds;

@@ -104,11 +104,14 @@ Status ListCopysetsFromMds(const CopysetArgs& args) {
                     {"uuid", c.uuid()},
                     {"fs", c.fs_id()},
                     {"fs_uuid", c.fs_uuid()},
+                    {"tenants", std::vector<uint32_t>(c.tenant_fs_id().begin(), c.tenant_fs_id().end())},
                     {"state", state},
                     {"epoch", c.epoch()},
                     {"pool", c.pool_id()},
                     {"peers", std::move(peers)}});
-    table.AddRow(c.copyset_id(), c.fs_id(), state, c.epoch(), replicas);
+    const std::string fs =
+        c.fs_id() != 0 ? std::to_string(c.fs_id()) : fmt::format("shared by {}", c.tenant_fs_id_size());
+    table.AddRow(c.copyset_id(), fs, state, c.epoch(), replicas);
   }
   args.json ? PrintJson(json) : table.Print();
   return {};

@@ -1,8 +1,12 @@
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
+#include <exception>
 #include <string>
+#include <system_error>
 
 #include "base/daemon.h"
+#include "base/log.h"
 #include "base/private_path.h"
 #include "cli/commands.h"
 #include "config/command_line.h"
@@ -23,6 +27,24 @@ int FlushOutput(int exit_code) {
   const Status status = flushed ? Status(Code::kIo, "standard output: the output is incomplete")
                                 : FromErrno(errno, "standard output");
   return config::ReportError("", status, exit_code == kExitOk ? int{kExitFailed} : exit_code);
+}
+
+// The standard library throws if it cannot start a thread, and no caller could continue without the thread.
+void ExitWhenThreadsAreExhausted() {
+  static const std::terminate_handler previous = std::set_terminate([] {
+    try {
+      if (const std::exception_ptr error = std::current_exception()) std::rethrow_exception(error);
+    } catch (const std::system_error& error) {
+      if (error.code() == std::errc::resource_unavailable_try_again) {
+        LogError(
+            "failed to start a thread; check the free memory, 'ulimit -u', kernel.pid_max and the "
+            "control group's pids.max");
+        std::_Exit(kExitFailed);
+      }
+    } catch (...) {
+    }
+    previous();
+  });
 }
 
 // mount.fuse appends "dev" and "suid" unless the list has their opposites. They must not weaken a mount.
@@ -65,6 +87,7 @@ std::unique_ptr<Command> MakeRootCommand() {
 int CurvefsMain(int argc, char** argv) {
   UsePrivateUmask();
   AllowManyOpenFiles();
+  ExitWhenThreadsAreExhausted();
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);
   if (name == "mount.curvefs" || name == "mount.fuse.curvefs") return MountHelperMain(argc, argv);

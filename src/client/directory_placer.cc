@@ -13,11 +13,12 @@ constexpr uint64_t kSiblingsToSpread = 3;
 }  // namespace
 
 void DirectoryPlacer::SetPartitions(std::span<const Routes::Partition> partitions) {
-  partitions_.clear();
+  partitions_.assign(partitions.begin(), partitions.end());
+  if (!std::ranges::is_sorted(partitions_, {}, &Routes::Partition::id))
+    std::ranges::sort(partitions_, {}, &Routes::Partition::id);
   targets_.clear();
   const bool any_roomy = std::ranges::any_of(partitions, [](const auto& p) { return p.grows && !p.crowded; });
   for (const Routes::Partition& partition : partitions) {
-    partitions_[partition.id] = partition;
     if (partition.grows && !(partition.crowded && any_roomy)) targets_.push_back(partition.id);
   }
 }
@@ -31,11 +32,13 @@ bool DirectoryPlacer::WantsToLeave(InodeId parent, const Routes::Partition& part
 PartitionId DirectoryPlacer::Place(InodeId parent) {
   siblings_ = std::exchange(last_parent_, parent) == parent ? siblings_ + 1 : 1;
   budget_ = std::min(budget_ + 1, kMaxSpreadBurst * kCreationsPerSpread);
-  const auto partition = partitions_.find(PartitionOf(parent));
-  if (targets_.empty() || partition == partitions_.end() || !WantsToLeave(parent, partition->second))
+  const auto partition =
+      std::ranges::lower_bound(partitions_, PartitionOf(parent), {}, &Routes::Partition::id);
+  if (targets_.empty() || partition == partitions_.end() || partition->id != PartitionOf(parent) ||
+      !WantsToLeave(parent, *partition))
     return PartitionOf(parent);
   // The root is on every path and is seldom delegated, and a full partition must not continue to grow.
-  if (parent != kRootInode && partition->second.grows) {
+  if (parent != kRootInode && partition->grows) {
     if (budget_ < kCreationsPerSpread) return PartitionOf(parent);
     budget_ -= kCreationsPerSpread;
   }

@@ -7,7 +7,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <span>
 #include <unordered_set>
 #include <vector>
@@ -33,9 +32,9 @@ class DirectoryPlacer {
  private:
   bool WantsToLeave(InodeId parent, const Routes::Partition& partition) const;
 
-  std::map<PartitionId, Routes::Partition> partitions_;
-  std::vector<PartitionId> targets_;  // Those that receive the directories that leave.
-  uint64_t next_;                     // Rotates through `targets_`.
+  std::vector<Routes::Partition> partitions_;  // Sorted by id.
+  std::vector<PartitionId> targets_;           // Those that receive the directories that leave.
+  uint64_t next_;                              // Rotates through `targets_`.
   uint64_t budget_ = kMaxSpreadBurst * kCreationsPerSpread;
   // The directories that this mount has created recently, in two generations.
   std::unordered_set<InodeId> created_, created_earlier_;

@@ -1,5 +1,5 @@
-// Tests DirectoryPlacer, and simulates it together with the MDS's PlanGrowth. CURVEFS_SIM_METASERVERS sets
-// the size of the simulated cluster, which gets 10 million files per metaserver.
+// Tests DirectoryPlacer, and simulates it together with the MDS's PlanGrowth and ChoosePlacement.
+// CURVEFS_SIM_METASERVERS sets the size of the simulated cluster, which gets 10 million files per metaserver.
 #include "client/directory_placer.h"
 
 #include <gtest/gtest.h>
@@ -10,7 +10,9 @@
 #include <set>
 
 #include "base/format.h"
+#include "mds/ops/operations.h"
 #include "mds/schedule/growth.h"
+#include "mds/schedule/placement.h"
 
 namespace curvefs::client {
 namespace {
@@ -70,11 +72,26 @@ struct TreeShape {
   size_t parent_choices;          // A new directory goes into one of this many latest ones; 0 means the top.
 };
 
-// Each partition has its own copyset. Replicas go to the metaservers with the fewest, as the scheduler
-// arranges.
+// Each partition has its own copyset. The metaservers are in ten zones.
 class PlacementSimulation {
  public:
-  explicit PlacementSimulation(size_t metaservers) : metaservers_(metaservers) { AddPartition(); }
+  explicit PlacementSimulation(size_t metaservers) : metaservers_(metaservers) {
+    mds::StateTxn txn(state_);
+    mds::OpContext context;
+    for (size_t i = 0; i < metaservers; ++i) {
+      proto::RegisterMetaserverRequest request;
+      request.set_uuid(fmt::format("uuid{}", i));
+      request.set_token(fmt::format("the token of metaserver {}", i));
+      request.set_pool("pool");
+      request.set_zone(fmt::format("zone{}", i % 10));
+      request.set_host_name(fmt::format("host{}", i));
+      request.set_address(fmt::format("host{}:8200", i));
+      proto::RegisterMetaserverResponse response;
+      CURVEFS_CHECK(JoinCluster(txn, context, request, &response).ok());
+    }
+    txn.TakeChanges();
+    AddPartition();
+  }
 
   void Run(const TreeShape& shape, uint64_t files) {
     std::vector<Mount> mounts(std::max<size_t>(metaservers_ / 10, 8));
@@ -91,8 +108,10 @@ class PlacementSimulation {
 
   double FullestToMean() const {
     std::vector<double> held(metaservers_);
-    for (size_t i = 0; i < 3 * records_.size(); ++i)
-      held[i % metaservers_] += static_cast<double>(records_[i / 3]);
+    for (const auto& [key, copyset] : state_.All<proto::Copyset>()) {
+      for (const auto& peer : copyset.peer())
+        held.at(peer.replica_id() - 1) += static_cast<double>(records_[copyset.copyset_id() - 1]);
+    }
     return std::ranges::max(held) * static_cast<double>(metaservers_) / std::reduce(held.begin(), held.end());
   }
   double CrossingFraction() const {
@@ -110,6 +129,13 @@ class PlacementSimulation {
   void AddPartition() {
     partitions_.push_back({.id = PartitionId(static_cast<uint32_t>(records_.size())), .grows = true});
     records_.push_back(0);
+    proto::Copyset copyset;
+    copyset.set_copyset_id(static_cast<uint32_t>(records_.size()));
+    const auto placement = mds::ChoosePlacement(state_, mds::kReplicas, {}, random_());
+    for (const uint32_t id : placement.value().metaservers) copyset.add_peer()->set_replica_id(id);
+    mds::StateTxn txn(state_);
+    txn.Put(std::move(copyset));
+    txn.TakeChanges();
   }
 
   void AddDirectory(const TreeShape& shape, Mount* mount) {
@@ -145,6 +171,7 @@ class PlacementSimulation {
   }
 
   const size_t metaservers_;
+  mds::State state_;
   std::mt19937_64 random_{1};
   std::vector<Routes::Partition> partitions_;
   std::vector<uint64_t> records_;

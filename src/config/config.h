@@ -138,6 +138,7 @@ struct MdsConfig {
   Duration unstable_after = std::chrono::seconds(20);
   Duration offline_after = std::chrono::minutes(10);
   uint64_t copyset_records = 16'000'000;
+  uint64_t share_copysets_after = 16;
   std::string log_file = "-";
   std::string log_level = "info";
 

@@ -71,6 +71,9 @@ std::vector<Option> MakeMdsTable() {
                  "A copyset is full at this many records; a small file needs three. The MDS then creates "
                  "another copyset for new directories. A file system starts to spread at an eighth of this "
                  "size."),
+           Count("share-copysets-after", &C::share_copysets_after, 0, uint64_t{1} << 20,
+                 "Once the cluster has this many copysets per metaserver, new file systems share copysets "
+                 "until they grow. Before that, each gets its own."),
        }},
       {"Logging",
        {

@@ -56,10 +56,10 @@ Json QuotasToJson(admin::NamespaceInspector& inspector, const admin::ClusterRepo
   constexpr size_t kMaxQuotasShown = 20;
   Json json = Json::array();
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
-    const proto::CopysetStatus* leader = copyset.fs_id() == fs ? report.FindLeader(copyset) : nullptr;
-    for (int i = 0; leader != nullptr && i < leader->load().quota_size() && json.size() < kMaxQuotasShown;
-         ++i) {
-      const proto::DirLimit& q = leader->load().quota(i);
+    const proto::CopysetStatus* leader = admin::HoldsFs(copyset, fs) ? report.FindLeader(copyset) : nullptr;
+    if (leader == nullptr) continue;
+    for (const proto::DirLimit& q : admin::UsageIn(*leader, fs).quota()) {
+      if (json.size() == kMaxQuotasShown) break;
       const std::string path = inspector.PathOf(fs, q.inode_id());
       json.push_back({{"path", path.empty() ? fmt::format("<inode {}>", q.inode_id()) : path},
                       {"bytes", q.bytes()},

@@ -39,9 +39,11 @@ class ReplicaPoll {
   };
 
   // Queries all servers in parallel.
-  ReplicaPoll(const std::vector<net::Address>& servers, net::ClientOptions options, uint64_t copyset) {
+  ReplicaPoll(const std::vector<net::Address>& servers, net::ClientOptions options, uint64_t copyset,
+              FsId fs) {
     proto::GetCopysetStatusRequest request;
     request.mutable_header()->set_copyset_id(copyset);
+    request.mutable_header()->set_fs_id(fs.value);
     for (const net::Address& address : servers) {
       options.dialer.address = address;
       auto* client = clients_.emplace_back(std::make_unique<net::BlockingClient>(options)).get();
@@ -132,6 +134,7 @@ class ClusterGeneration final : public MetadataGeneration {
       request.mutable_header()->set_copyset_id(replica.reply.status().copyset_id());
       request.mutable_header()->set_copyset_uuid(replica.reply.status().copyset_uuid());
       request.mutable_header()->set_fs_uuid(replica.reply.status().fs_uuid());
+      request.mutable_header()->set_fs_id(options_.fs.value);
       request.set_fs_id(options_.fs.value);
       request.set_store_generation(store_generation);
       const auto type = static_cast<net::FrameType>(client::AdminCall::kTakeOverStore);
@@ -198,7 +201,7 @@ class ClusterGeneration final : public MetadataGeneration {
 
   Result<State> Attempt(bool locate, const Call& call) {
     ASSIGN_OR_RETURN(const client::CopysetRoute route, Route(locate));
-    ReplicaPoll poll(route.servers, connection_, route.copyset);
+    ReplicaPoll poll(route.servers, connection_, route.copyset, options_.fs);
     ASSIGN_OR_RETURN(const auto replicas, poll.Await());
     UpdateRoute(route.copyset, replicas);
     // A leader has a majority, so fewer replies would be an unrepresentative sample of the directories.

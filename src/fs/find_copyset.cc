@@ -24,7 +24,17 @@ Result<proto::GetCopysetStatusResponse> FetchCopysetStatus(const MountSource& so
     if (!client) return Fail(std::move(client).error());
     proto::GetCopysetStatusRequest request;
     request.mutable_header()->set_copyset_id(source.copyset);
+    request.mutable_header()->set_fs_id(source.tenant);
     auto response = client->Call<proto::GetCopysetStatusResponse>(client::AdminCall::kStatus, request);
+    if (response && response->status().fs_id() == 0 && source.tenant == 0) {
+      return Fail(Code::kInvalid,
+                  fmt::format("copyset {} is shared; append the id of the file system, as in {}/FS_ID",
+                              source.copyset, source.ToString()));
+    }
+    if (response && source.tenant != 0 && response->status().fs_id() != source.tenant) {
+      last = {Code::kNotFound, fmt::format("it does not hold file system {}", source.tenant)};
+      continue;
+    }
     if (response && !response->super_uuid().empty()) return response;
     unformatted |= response.has_value();
     if (response) continue;

@@ -21,7 +21,8 @@ bool IsClusterSource(std::string_view text) {
 std::string MountSource::ToString() const {
   std::string list;
   for (const net::Address& address : servers) list += (list.empty() ? "" : ",") + address.ToString();
-  return std::string(by_name() ? kMds : kMeta) + list + "/" + (by_name() ? fs : std::to_string(copyset));
+  return std::string(by_name() ? kMds : kMeta) + list + "/" + (by_name() ? fs : std::to_string(copyset)) +
+         (tenant != 0 ? fmt::format("/{}", tenant) : "");
 }
 
 Result<MountSource> ParseMountSource(std::string_view text) {
@@ -30,11 +31,11 @@ Result<MountSource> ParseMountSource(std::string_view text) {
   auto wrong = [&](const std::string& why) {
     return Fail(Code::kInvalid, fmt::format("invalid source '{}': {}; expected {}", whole, why,
                                             by_name ? "mds://HOST:PORT[,HOST:PORT...]/NAME"
-                                                    : "meta://HOST:PORT[,HOST:PORT...]/COPYSET"));
+                                                    : "meta://HOST:PORT[,HOST:PORT...]/COPYSET[/FS_ID]"));
   };
   if (!IsClusterSource(text)) return wrong("it does not begin with mds:// or meta://");
   text.remove_prefix(by_name ? kMds.size() : kMeta.size());
-  const size_t slash = text.rfind('/');
+  const size_t slash = by_name ? text.rfind('/') : text.find('/');
   if (slash == std::string_view::npos)
     return wrong(by_name ? "the file system name is missing" : "the copyset id is missing");
   MountSource source;
@@ -43,9 +44,14 @@ Result<MountSource> ParseMountSource(std::string_view text) {
     if (last.empty()) return wrong("the file system name is missing");
     source.fs = last;
   } else {
-    const auto [end, error] = std::from_chars(last.data(), last.data() + last.size(), source.copyset);
-    if (error != std::errc() || end != last.data() + last.size() || source.copyset == 0)
-      return wrong(fmt::format("'{}' is not a copyset id", last));
+    const auto parse_id = [](std::string_view digits, auto* id) {
+      const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), *id);
+      return error == std::errc() && end == digits.data() + digits.size() && *id != 0;
+    };
+    const std::string_view copyset = last.substr(0, last.find('/'));
+    if (!parse_id(copyset, &source.copyset)) return wrong(fmt::format("'{}' is not a copyset id", copyset));
+    if (copyset != last && !parse_id(last.substr(copyset.size() + 1), &source.tenant))
+      return wrong(fmt::format("'{}' is not a file system id", last.substr(copyset.size() + 1)));
   }
   for (std::string_view list = text.substr(0, slash); !list.empty();) {
     const size_t comma = std::min(list.find(','), list.size());

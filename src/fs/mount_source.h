@@ -2,6 +2,7 @@
 //
 //   mds://HOST:PORT[,HOST:PORT...]/NAME      The MDS locates the metadata and the data.
 //   meta://HOST:PORT[,HOST:PORT...]/COPYSET  One copyset, without an MDS. For tests and emergencies.
+//   meta://HOST:PORT[,HOST:PORT...]/COPYSET/FS_ID  Likewise, for one file system in a shared copyset.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +19,7 @@ struct MountSource {
   std::vector<net::Address> servers;  // The MDS or metaserver addresses.
   std::string fs;                     // The file system name. Empty for meta://.
   uint64_t copyset = 0;               // Set only for meta://.
+  uint32_t tenant = 0;                // The FS_ID of a meta:// source, or 0.
 
   bool by_name() const { return !fs.empty(); }
   std::string ToString() const;

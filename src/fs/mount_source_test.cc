@@ -12,12 +12,16 @@ TEST(MountSource, ParsesCopysetForm) {
   ASSERT_EQ(source->servers.size(), 2u);
   EXPECT_EQ(source->servers[1], (net::Address{"host.example", 8201}));
   EXPECT_EQ(source->ToString(), "meta://10.0.0.1:8200,host.example:8201/17");
+  source = ParseMountSource("meta://h:1/17/4");
+  EXPECT_EQ(source->tenant, 4u);
+  EXPECT_EQ(source->ToString(), "meta://h:1/17/4");
 }
 
 TEST(MountSource, ErrorShowsExpectedSyntax) {
-  for (const char* text : {"", "meta://", "meta:///1", "meta://h:1", "meta://h:1/", "meta://h:1/0",
-                           "meta://h:1/x", "meta://h:1/1x", "meta://h/1", "meta://h:99999/1",
-                           "meta://h:1,,h:2/1", "http://h:1/1", "meta://h:1/18446744073709551616"}) {
+  for (const char* text :
+       {"", "meta://", "meta:///1", "meta://h:1", "meta://h:1/", "meta://h:1/0", "meta://h:1/x",
+        "meta://h:1/1x", "meta://h:1/1/", "meta://h:1/1/0", "meta://h/1", "meta://h:99999/1",
+        "meta://h:1,,h:2/1", "http://h:1/1", "meta://h:1/18446744073709551616"}) {
     auto source = ParseMountSource(text);
     ASSERT_FALSE(source) << text;
     EXPECT_EQ(source.error().code(), Code::kInvalid) << text;

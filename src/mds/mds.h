@@ -39,6 +39,7 @@ struct MdsOptions {
   StateWriterOptions state_writer;  // The prefix is derived from the one above.
   HeartbeatOptions heartbeat;
   ScheduleOptions schedule;
+  uint64_t share_copysets_after = OpContext().share_copysets_after;
 };
 
 struct MdsCounters {

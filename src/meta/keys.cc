@@ -113,6 +113,12 @@ std::string ReplyCacheKey(uint64_t session, uint64_t sequence) {
   return k;
 }
 
+std::string TenantKey(FsId fs) {
+  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kTenant);
+  PutBe(&k, fs.value, 4);
+  return k;
+}
+
 std::string GrantPrefix(FsId fs) {
   std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kGrant);
   PutBe(&k, fs.value, 4);
@@ -240,6 +246,9 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
       out->delegated_fs = FsId(static_cast<uint32_t>(r.Be(4)));
       if (out->kind == KeyKind::kDelegation) out->inode = InodeId(r.Be(8));
       if (out->kind == KeyKind::kAccount) out->partition = PartitionId(static_cast<uint32_t>(r.Be(4)));
+      break;
+    case KeyKind::kTenant:
+      out->delegated_fs = FsId(static_cast<uint32_t>(r.Be(4)));
       break;
     case KeyKind::kSpace:
       out->space_owner = r.Be(8);

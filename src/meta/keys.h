@@ -42,6 +42,7 @@
 //   'G' grant        file system id (4), last object id (8)               See meta/object_grants.h.
 //   'W' delegation   session id (8), file system id (4), inode id (8)     See meta/delegation.h.
 //   'A' account      session id (8), file system id (4), partition id (4)
+//   'Z' tenant       file system id (4)      See meta/tenants.h.
 //
 // An inode id consists of the partition id and a 40-bit inode counter. A dentry is stored in the partition of
 // its parent, and all other records of an inode in the inode's own partition.
@@ -76,6 +77,7 @@ enum class KeyKind : char {
   kGrant = 'G',
   kDelegation = 'W',
   kAccount = 'A',
+  kTenant = 'Z',
   kLock = 'K',
   kIntent = 'T',
   kDecision = 'V',
@@ -130,6 +132,7 @@ std::string SuperBlockKey(FsId fs);
 std::string SessionKey(uint64_t session);
 std::string ReplyCachePrefix(uint64_t session);
 std::string ReplyCacheKey(uint64_t session, uint64_t sequence);
+std::string TenantKey(FsId fs);
 std::string GrantPrefix(FsId fs);
 std::string GrantKey(FsId fs, ObjectId last);
 // The common prefix of a session's records of one kind: kReplyCache, kDelegation or kAccount.
@@ -172,7 +175,7 @@ struct ParsedKey {
   ObjectId object_id;         // F R U G H p d
   SnapshotId snapshot;        // s
   uint64_t session = 0;       // E Y W A
-  FsId delegated_fs;          // W A. For A, `partition` is the account's.
+  FsId delegated_fs;          // W A Z. For A, `partition` is the account's.
   TransactionId transaction;  // T V
   uint64_t space_owner = 0;   // B
   uint64_t space_group = 0;   // B

@@ -241,7 +241,7 @@ Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t
 
 QuotaUsage UsageTree::Describe(const Node& node) {
   const Node::Shared shared = node.shared ? *node.shared : Node::Shared();
-  return {node.id, node.quota, node.below, shared.remote, shared.elsewhere, node.proxy};
+  return {node.id, node.quota, node.below, shared.remote, shared.elsewhere + shared.held, node.proxy};
 }
 
 QuotaUsage UsageTree::Describe(InodeId subject) const {
@@ -367,7 +367,15 @@ void UsageTree::Share(InodeId subject, const Usage& remote, const meta::Allowanc
   if (Find(subject) == nullptr && !meta::IsOwnerSubject(subject) && subject != kRootInode) return;
   Node* node = NodeOf(subject);
   if (!node->shared) node->shared = std::make_unique<Node::Shared>();
-  *node->shared = {remote, elsewhere};
+  node->shared->remote = remote;
+  node->shared->elsewhere = elsewhere;
+}
+
+void UsageTree::Hold(InodeId subject, const meta::Allowance& amount) {
+  const auto found = nodes_.find(subject);
+  if (found == nodes_.end()) return;
+  if (!found->second.shared) found->second.shared = std::make_unique<Node::Shared>();
+  found->second.shared->held = amount;
 }
 
 std::vector<InodeId> UsageTree::TakeChangedProxies() {

@@ -52,7 +52,7 @@ struct QuotaUsage {
   meta::Quota quota;
   Usage used;                   // By this copyset.
   Usage remote{};               // By other copysets. Unknown, and zero, for a proxy.
-  meta::Allowance elsewhere{};  // The part of the quota that this copyset must leave to the others.
+  meta::Allowance elsewhere{};  // The part of the quota that is left to other copysets, or is held.
   bool proxy = false;
 
   Usage total() const { return used + remote; }
@@ -135,6 +135,8 @@ class UsageTree {
   void CopyProxyParents(const UsageTree& other);
   // Sets QuotaUsage::remote and QuotaUsage::elsewhere. A local directory also starts to report its moves.
   void Share(InodeId subject, const Usage& remote, const meta::Allowance& elsewhere);
+  // Adds `amount` to QuotaUsage::elsewhere, in place of the amount of the last call.
+  void Hold(InodeId subject, const meta::Allowance& amount);
   void set_remote_owner_quotas(bool any) { remote_owner_quotas_ = any; }
   // Returns and clears the proxies that are new or unresolved or whose usage has changed.
   std::vector<InodeId> TakeChangedProxies();
@@ -152,7 +154,7 @@ class UsageTree {
     meta::Quota quota;
     struct Shared {
       Usage remote;
-      meta::Allowance elsewhere;
+      meta::Allowance elsewhere, held;
     };
     std::unique_ptr<Shared> shared;  // Null for most nodes.
   };

@@ -115,6 +115,69 @@ def test_moves_cannot_exceed_a_quota(box, sharded_fs):
     (mount / "staging").rename(mount / "q/staging")
 
 
+def test_move_of_a_directory_is_charged_with_its_current_usage(box, sharded_fs):
+    mount = sharded_fs.mount("--sync-metadata")
+    (mount / "q").mkdir()
+    box.curvefs("quota", "set", mount / "q", "--bytes", "1M")
+    for name in spread(mount / "staging") * 5:
+        (mount / "staging" / name / "big").touch()
+        os.truncate(mount / "staging" / name / "big", 2048 * KIB)
+        with raises_errno(errno.EDQUOT):
+            (mount / "staging").rename(mount / "q/staging")
+        (mount / "staging" / name / "big").unlink()
+        (mount / "staging").rename(mount / "q/staging")
+        (mount / "q/staging").rename(mount / "staging")
+
+
+def test_replacing_a_file_cannot_exceed_a_quota(box, sharded_fs):
+    mount = sharded_fs.mount()
+    inside, outside = spread(mount / "q"), spread(mount / "free")
+    box.curvefs("quota", "set", mount / "q", "--bytes", "1M")
+    for source, target in itertools.product(outside, inside):
+        # Both inodes are in the partition of `source`.
+        (mount / "free" / source / "small").touch()
+        (mount / "free" / source / "small").rename(mount / "q" / target / "small")
+        write_synced(mount / "free" / source / "big", bytes(2048 * KIB))
+        with raises_errno(errno.EDQUOT):
+            (mount / "free" / source / "big").rename(mount / "q" / target / "small")
+
+
+@pytest.mark.parametrize("kind", ["files", "directories"])
+def test_concurrent_moves_use_a_quota_exactly(box, sharded_fs, kind):
+    mounts = [sharded_fs.mount() for _ in range(3)]
+    inside, outside = spread(mounts[0] / "q"), spread(mounts[0] / "free")
+    box.curvefs("quota", "set", mounts[0] / "q", "--bytes", 10 * 300 * KIB)
+    movers = list(itertools.product(range(3), outside))
+    for (i, source), n in itertools.product(movers, range(2)):
+        path = mounts[0] / "free" / source / f"{i}-{source}-{n}"
+        for file in [path / name / "f" for name in spread(path)] if kind == "directories" else [path]:
+            write_synced(file, bytes(100 * KIB if kind == "directories" else 300 * KIB))
+
+    def move(i, source):
+        moved = 0
+        for name in (f"{i}-{source}-{n}" for n in range(2)):
+            try:
+                (mounts[i] / "free" / source / name).rename(mounts[i] / "q" / inside[i] / name)
+                moved += 1
+            except OSError as error:
+                assert error.errno == errno.EDQUOT
+        return moved
+
+    assert sum(child.join() for child in [box.fork(move, *mover) for mover in movers]) == 10
+
+
+def test_quota_holds_while_a_new_leader_counts(box, private_cluster):
+    fs = private_cluster.create_fs(box)
+    mount = fs.mount()
+    (mount / "q").mkdir()
+    create_empty_files(mount / "q", 8_000)  # The new leader counts 2,000 inodes before it serves requests.
+    box.curvefs("quota", "set", mount / "q", "--inodes", 8_000)
+    private_cluster.kill(fs.leader_process(fs.copysets()[0]))
+    with raises_errno(errno.EDQUOT):
+        (mount / "q/one-more").touch()
+    (mount / "outside").touch()
+
+
 def test_user_and_group_quotas(box, sharded_fs):
     a, b = (sharded_fs.mount("-o", "allow_other") for _ in range(2))
     names = spread(a / "shared")

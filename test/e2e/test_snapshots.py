@@ -67,8 +67,13 @@ def test_snapshot_keeps_the_tree_and_returns_its_space(box, fs):
     fs.assert_mount_fails("--snapshot", "third", says="third")
     mount = fs.mount()
     assert describe_tree(mount / ".snapshots/first/tree") == expected
-    first, second = snapshot(mount, "list")
-    assert first["retained_bytes"] > first["unique_bytes"] >= MIB and second["unique_bytes"] >= 3 * MIB
+
+    # The data of deleted files counts once the leaders have purged them.
+    def space_is_attributed():
+        first, second = snapshot(mount, "list")
+        return first["retained_bytes"] > first["unique_bytes"] >= MIB and second["unique_bytes"] >= 3 * MIB
+
+    wait_until(space_is_attributed, lambda: f"the snapshots hold the deleted data: {snapshot(mount, 'list')}")
     snapshot(mount, "delete", "first")
     assert not (mount / ".snapshots/first").exists()
     assert describe_tree(mount / ".snapshots/second/tree") == changed

@@ -2,7 +2,9 @@
 #pragma once
 
 #include <cstdint>
+#include <iterator>
 #include <map>
+#include <set>
 #include <string>
 
 #include "test/sim/world.h"
@@ -25,12 +27,19 @@ enum class ClusterBug {
 using EventCounts = std::map<std::string, uint64_t>;
 
 struct Cluster {
-  static constexpr uint32_t kCopysets = 3, kPartitions = 4;  // Two partitions share a copyset.
+  // The size of a file system that does not grow. Two partitions share a copyset.
+  static constexpr uint32_t kCopysets = 3, kPartitions = 4;
+
+  GroupId RandomCopyset() {
+    return std::next(routes.begin(), static_cast<ptrdiff_t>(world.random().Below(routes.size())))->second;
+  }
 
   World world;
   ClusterBug bug = ClusterBug::kNone;
+  bool grows = false;  // The file system starts with one partition, and the MDS adds more.
   bool faults_enabled = false;
   std::map<PartitionId, GroupId> routes;  // Only formatted partitions.
+  std::set<GroupId> created{};            // The copysets of which the MDS has created a replica.
   EventCounts counts;
 };
 

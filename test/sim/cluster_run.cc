@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <list>
 #include <optional>
+#include <set>
 
 #include "test/sim/control_plane.h"
 #include "test/sim/copyset_machine.h"
@@ -30,9 +31,9 @@ WorldOptions WorldOf(const ClusterOptions& run) {
 class ClusterRun {
  public:
   explicit ClusterRun(const ClusterOptions& options)
-      : cluster_{.world = World(WorldOf(options)), .bug = options.bug},
+      : cluster_{.world = World(WorldOf(options)), .bug = options.bug, .grows = options.grows},
         load_(kFs, {.seed = options.seed,
-                    .partitions = Cluster::kPartitions,
+                    .partitions = options.grows ? 1 : Cluster::kPartitions,
                     .moves = options.moves,
                     .skip_rename_lock = options.bug == ClusterBug::kNoRenameLock}) {
     if (options.mds) control_.emplace(cluster_);
@@ -88,9 +89,15 @@ class ClusterRun {
       world_.Run(random.Between(10 * kMillisecond, 800 * kMillisecond));
       const size_t machine = random.Below(world_.options().machines),
                    other = random.Below(world_.options().machines);
-      const GroupId group = world_.group(random.Below(Cluster::kCopysets));
+      const GroupId group = cluster_.RandomCopyset();
       InjectFault(world_, random.Below(kFaultKinds), group, machine, other);
       if (control_) control_->InjectFault();
+      if (cluster_.grows) {
+        const size_t before = cluster_.routes.size();
+        control_->RefreshRoutes();
+        cluster_.counts["partitions added during faults"] += cluster_.routes.size() - before;
+        load_.set_partitions(static_cast<uint32_t>(cluster_.routes.size()));
+      }
       // A transaction takes dozens of consecutive messages, so few would finish without fault-free periods.
       if (random.Percent(20)) world_.StopRandomFaults();
     }
@@ -118,10 +125,12 @@ class ClusterRun {
 
   void Check() {
     meta::TreeCheck tree;
-    for (size_t g = 0; g < Cluster::kCopysets; ++g) {
-      world_.CheckConverged(world_.group(g));
+    std::set<GroupId> groups;
+    for (const auto& [partition, group] : cluster_.routes) groups.insert(group);
+    for (const GroupId group : groups) {
+      world_.CheckConverged(group);
       if (!world_.failure().empty()) return;
-      tree.Add(Leader(world_.group(g))->copyset()->store(), metaserver::CopysetStateMachine::kMembersKey);
+      tree.Add(Leader(group)->copyset()->store(), metaserver::CopysetStateMachine::kMembersKey);
     }
     if (const std::string wrong = tree.Findings(load_.changes()); !wrong.empty()) world_.Fail(wrong);
   }

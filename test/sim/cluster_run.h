@@ -13,6 +13,7 @@ struct ClusterOptions {
   uint64_t seed = 1;
   bool moves = false;  // The workload mostly moves directories into each other.
   bool mds = false;    // MDS instances create and repair the copysets, and one machine fails permanently.
+  bool grows = false;  // With `mds`: the file system outgrows its copysets during the faults.
   ClusterBug bug = ClusterBug::kNone;
   bool trace = false;
 };

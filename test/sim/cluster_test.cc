@@ -70,6 +70,9 @@ TEST(RandomCluster, MdsReplacesFailedMachine) {
   RunMany({.mds = true}, 6,
           {{"commits", 100}, {"promotions under load", 8}, {"MDS failovers", 15}, {"replicas destroyed", 2}});
 }
+TEST(RandomCluster, FileSystemGrowsDuringFaults) {
+  RunMany({.mds = true, .grows = true}, 6, {{"commits", 50}, {"partitions added during faults", 30}});
+}
 TEST(Simulator, MdsRunIsDeterministic) {
   ExpectDeterministic({.seed = 4, .mds = true});
 }

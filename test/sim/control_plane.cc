@@ -64,6 +64,8 @@ void ControlPlane::After(Duration delay, Task task) {
 
 void ControlPlane::Start(size_t n) {
   mds::MdsOptions options = OptionsOf(n, cluster_.bug);
+  // The tree has a few hundred records, so the number of copysets doubles, and some of them fill up.
+  if (cluster_.grows) options.heartbeat.copyset_records = 160;
   options.random = [this] { return world_.random().Next(); };
   options.serves = [this, n](bool serves) {
     world_.Trace(NameOf(n) + (serves ? " starts serving" : " stops serving"));
@@ -113,7 +115,7 @@ void ControlPlane::InjectFault() {
 
 void ControlPlane::LoseMachine() {
   size_t machine = world_.random().Below(kMachines);
-  const GroupId group = world_.group(world_.random().Below(Cluster::kCopysets));
+  const GroupId group = cluster_.RandomCopyset();
   while (!world_.replica_on(group, machine)) machine = (machine + 1) % kMachines;
   world_.Trace(fmt::format("machine {} fails permanently", machine));
   world_.Lose(machine);
@@ -148,14 +150,15 @@ void ControlPlane::Register(size_t machine) {
 bool ControlPlane::MakeFs() {
   mds::Mds* mds = Leader();
   if (mds == nullptr || world_.now() < kRegistrationPeriod) return false;
-  auto create = [](mds::StateTxn& d, mds::OpContext& v) -> Status {
+  auto create = [grows = cluster_.grows](mds::StateTxn& d, mds::OpContext& v) -> Status {
     proto::CreateFsRequest request;
     request.set_fs_name("fs");
     request.set_directory("/objects");
-    request.set_partitions(Cluster::kCopysets);
+    request.set_partitions(grows ? 1 : Cluster::kCopysets);
     proto::CreateFsResponse response;
     RETURN_IF_ERROR(CreateFs(d, v, request, &response));
-    // The remaining partitions share these copysets, because the simulated world has no others.
+    if (grows) return Status();
+    // The remaining partitions share these copysets.
     const uint32_t fs = response.fs().fs_id();
     for (uint32_t id = Cluster::kCopysets; id < Cluster::kPartitions; ++id) {
       proto::Partition partition =
@@ -166,21 +169,44 @@ bool ControlPlane::MakeFs() {
     return Status();
   };
   if (mds->state().All<proto::FsInfo>().empty()) mds->Mutate(create, [](const Status&) {});
-  for (const auto& [key, p] : mds->state().All<proto::Partition>()) {
-    CURVEFS_CHECK(p.copyset_id() <= Cluster::kCopysets);
-    if (p.formatted()) cluster_.routes[PartitionId(p.partition_id())] = GroupId(p.copyset_id());
-  }
-  if (cluster_.routes.size() < Cluster::kPartitions) return false;
+  RefreshRoutes();
+  if (cluster_.routes.size() < (cluster_.grows ? 1 : Cluster::kPartitions)) return false;
   CheckVoterCount();
   return true;
 }
 
+void ControlPlane::RefreshRoutes() {
+  const mds::Mds* mds = Leader();
+  if (mds == nullptr) return;
+  for (const auto& [key, p] : mds->state().All<proto::Partition>()) {
+    if (!p.formatted()) return;
+    const GroupId group(p.copyset_id());
+    if (cluster_.routes.try_emplace(PartitionId(p.partition_id()), group).first->second != group)
+      world_.Fail(fmt::format("partition {} has moved to another copyset", p.partition_id()));
+  }
+}
+
+void ControlPlane::CallMetaserver(const std::string& address, std::function<void(Metaserver&, Done)> call,
+                                  Done done) {
+  const auto once = [waiting = std::make_shared<Done>(std::move(done))](const Status& s) {
+    if (*waiting) std::exchange(*waiting, nullptr)(s);
+  };
+  world_.At(kHeartbeatTimeout, [once] { once(Code::kTimedOut); });
+  const auto lost = [this] { return cluster_.faults_enabled && world_.random().Percent(10); };
+  Post([=, this, machine = std::stoul(address)] {
+    if (!world_.up(machine) || lost()) return;
+    call(nodes_.at(machine).metaserver, [=, this](const Status& s) {
+      if (!lost()) Post([once, s] { once(s); });
+    });
+  });
+}
+
 void ControlPlane::Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) {
-  Post([=, this] { done(nodes_.at(std::stoul(address)).metaserver.Create(request)); });
+  CallMetaserver(address, [request](Metaserver& server, Done reply) { reply(server.Create(request)); }, done);
 }
 
 void ControlPlane::Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) {
-  Post([=, this] { nodes_.at(std::stoul(address)).metaserver.Format(request, done); });
+  CallMetaserver(address, [request](Metaserver& server, Done reply) { server.Format(request, reply); }, done);
 }
 
 void ControlPlane::RequestHeartbeat(const std::string&, Done done) {

@@ -23,6 +23,8 @@ class ControlPlane final : private Loop, private Clock, private mds::Metaservers
 
   // Creates the file system and fills Cluster::routes. Call repeatedly until it returns true.
   bool MakeFs();
+  // Adds the formatted partitions to Cluster::routes, in the order of their ids. Does nothing without an MDS.
+  void RefreshRoutes();
   // Occasionally kills an MDS, disconnects it from etcd for a while, or expires all etcd leases.
   void InjectFault();
   // Permanently fails a machine that has a replica.
@@ -47,12 +49,13 @@ class ControlPlane final : private Loop, private Clock, private mds::Metaservers
   const Clock& clock() const override { return *this; }
   Timestamp Wall() const override { return {Steady().time_since_epoch().count()}; }
   SteadyTime Steady() const override { return SteadyTime(std::chrono::microseconds(world_.now() + 1)); }
-  // The MDS makes these calls before faults are enabled, so they are never lost.
+  // During faults, these calls or their replies are sometimes lost.
   void Create(const std::string& address, const proto::CreateCopysetRequest& request, Done done) override;
   void Format(const std::string& address, const proto::FormatCopysetRequest& request, Done done) override;
   void RequestHeartbeat(const std::string& address, Done done) override;  // Always times out.
   void Probe(const std::string&, uint32_t, Done done) override { done({}); }
 
+  void CallMetaserver(const std::string& address, std::function<void(Metaserver&, Done)> call, Done done);
   void Start(size_t n);
   size_t PickServingMds();  // Returns a random MDS if none is serving.
   mds::Mds* Leader();

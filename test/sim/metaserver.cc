@@ -9,16 +9,18 @@ namespace curvefs::sim {
 
 void Metaserver::Describe(proto::HeartbeatRequest* heartbeat) const {
   heartbeat->set_mds_epoch(mds_epoch_);
-  for (size_t g = 0; g < Cluster::kCopysets; ++g) {
-    const raft::Group* replica = world_.replica(world_.group(g), machine_);
+  for (const GroupId group : cluster_.created) {
+    const raft::Group* replica = world_.replica(group, machine_);
     if (replica == nullptr) continue;
     const raft::GroupStatus status = replica->status();
     proto::CopysetStatus* out = heartbeat->add_copyset();
-    out->set_copyset_id(world_.group(g).value);
+    out->set_copyset_id(group.value);
     out->set_replica_id(status.self.value);
     out->set_leads(status.leads);
     out->set_term(status.term);
     out->set_applied(status.applied);
+    out->set_copyset_uuid(uuids_.at(group));
+    out->set_pairs(world_.state(group, machine_)->copyset()->store().stats().pairs);
     for (const ReplicaId voter : status.members.voters) out->add_peer()->set_replica_id(voter.value);
     for (const ReplicaId learner : status.members.learners) {
       proto::CopysetPeer* peer = out->add_peer();
@@ -56,6 +58,8 @@ Status Metaserver::Create(const proto::CreateCopysetRequest& request) {
   Members first;
   for (const proto::CopysetPeer& peer : request.peer()) first.voters.emplace_back(peer.replica_id());
   std::ranges::sort(first.voters);
+  cluster_.created.insert(group);
+  uuids_[group] = request.header().copyset_uuid();
   world_.Place(group, machine_, id, first);
   return {};
 }
@@ -87,7 +91,10 @@ void Metaserver::Change(const proto::ChangePeersRequest& request) {
 void Metaserver::Destroy(const proto::DestroyCopysetRequest& request) {
   if (Target(request.header()) == nullptr) return;
   const GroupId group(request.header().copyset_id());
-  if (world_.newest_members(group).IsVoter(world_.replica_on(group, machine_)))
+  // The MDS replaces a new copyset whose creation is stuck, but no client knows of such a copyset.
+  const bool in_use =
+      std::ranges::any_of(cluster_.routes, [&](const auto& route) { return route.second == group; });
+  if (in_use && world_.newest_members(group).IsVoter(world_.replica_on(group, machine_)))
     return world_.Fail("the MDS ordered the destruction of a voter");
   ++cluster_.counts["replicas destroyed"];
   world_.Leave(group, machine_);

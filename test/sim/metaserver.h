@@ -4,6 +4,8 @@
 #pragma once
 
 #include <functional>
+#include <map>
+#include <string>
 
 #include "proto/heartbeat.pb.h"
 #include "test/sim/cluster.h"
@@ -30,6 +32,7 @@ class Metaserver {
   World& world_;
   const size_t machine_;
   uint64_t mds_epoch_ = 0;
+  std::map<GroupId, std::string> uuids_;
 };
 
 }  // namespace curvefs::sim

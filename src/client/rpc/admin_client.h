@@ -25,6 +25,7 @@ enum class AdminCall : uint16_t {
   kDestroy = 1030,
   kDigest = 1031,
   kFormat = 1032,
+  kDropFileSystem = 1033,
   kSetLimits = 1040,
   kTakeOverStore = 1060,
   kGetBacklog = 1070,

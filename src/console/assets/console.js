@@ -269,7 +269,7 @@ function copysetDiagram(cluster, zones) {
     if (!replicas.some(r => r.state === 'leader')) troubles.unshift('no leader');
     parts.push(
       el('text', {x: 0, y: y + 4}, `copyset ${copyset.id}`),
-      el('text.muted', {x: 90, y: y + 4}, (fs?.name ?? '').slice(0, 13)),
+      el('text.muted', {x: 90, y: y + 4}, (fs?.name ?? (copyset.fs_id ? '' : `shared by ${copyset.tenants}`)).slice(0, 13)),
       xs.length > 0 && el('line.link', {x1: Math.min(...xs), x2: Math.max(...xs), y1: y, y2: y}),
       ...replicas.map((r, k) => el(`g.replica.${r.state}`, el('title', `${r.state} ${r.detail}`),
         el('circle', {cx: xs[k], cy: y, r: 10}),

@@ -71,6 +71,7 @@ bool RestoreRuleOf(StateTxn& txn, const proto::FsInfo& fs, const proto::AccessRu
 }  // namespace
 
 void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
+  if (id == 0) return FillAccess(state, rules);  // A shared copyset can hold any file system.
   const auto* fs = state.Find<proto::FsInfo>(FsKey(id));
   // Rules cannot be withdrawn, and the settings of an incomplete file system may still be replaced.
   if (fs == nullptr || !fs->require_token() || fs->incomplete()) return;

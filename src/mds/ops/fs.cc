@@ -111,13 +111,14 @@ void FillForMount(const State& state, const OpContext& context, const proto::FsI
   if (fs.has_volume()) *out->mutable_volume() = fs.volume();
 }
 
-// Removes an incomplete file system. None of its copysets has been created, so no tombstones are needed.
+// Removes an incomplete file system. None of its partitions has been created, so no tombstones are needed.
 void RemoveIncomplete(StateTxn& txn, const proto::FsInfo fs) {
   std::vector<proto::Partition> partitions;
   txn.state().ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()),
                                         [&](const proto::Partition& p) { partitions.push_back(p); });
   for (const proto::Partition& partition : partitions) {
     txn.Remove(partition);
+    if (IsSharedCopyset(txn.state(), partition.copyset_id())) continue;
     proto::Copyset copyset;
     copyset.set_copyset_id(partition.copyset_id());
     txn.Remove(copyset);
@@ -232,6 +233,9 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   fs.set_creation_attempt(request.attempt());
   fs.set_incomplete(request.attempt() != 0);
   txn.Put(fs);
+  // A restored file system brings its own hash seed, but all tenants of a copyset have the same one.
+  if (request.partitions() == 1 && !request.has_origin())
+    RETURN_IF_ERROR(JoinSharedCopyset(txn, context, fs.fs_id()));
   RETURN_IF_ERROR(EnsurePartitions(txn, context, fs.fs_id(),
                                    request.partitions() != 0 ? request.partitions() : kInitialPartitions,
                                    [](const proto::Partition&) {}));

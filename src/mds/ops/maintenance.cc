@@ -47,6 +47,7 @@ std::map<const char*, uint64_t> HighestIds(const proto::HeartbeatRequest& heartb
   for (const auto& replica : heartbeat.copyset()) {
     note(kCopysetIds, replica.copyset_id());
     note(kFsIds, replica.fs_id());
+    for (const auto& tenant : replica.file_system()) note(kFsIds, tenant.fs_id());
     note_replica(replica.replica_id());
     for (const auto& peer : replica.peer()) {
       if (!peer.learner())
@@ -102,18 +103,34 @@ const proto::Copyset* CopysetCreatedSinceBackup(const State& state,
   for (const auto& replica : heartbeat.copyset()) {
     const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
     if (copyset != nullptr && copyset->state() == proto::COPYSET_PLANNED &&
-        copyset->uuid() == replica.copyset_uuid() && replica.partition_id_size() > 0)
+        copyset->uuid() == replica.copyset_uuid() &&
+        replica.partition_id_size() + replica.file_system_size() > 0)
       return copyset;
   }
   return nullptr;
 }
 
-void MarkCreated(StateTxn& txn, proto::Copyset copyset) {
-  if (const auto* found = txn.state().Find<proto::FsInfo>(FsKey(copyset.fs_id()))) {
-    proto::FsInfo fs = *found;
-    fs.set_incomplete(false);
-    txn.Put(std::move(fs));
+// Likewise for a tenant of a shared copyset. Returns its id, or 0.
+uint32_t TenantCreatedSinceBackup(const State& state, const proto::HeartbeatRequest& heartbeat) {
+  for (const auto& replica : heartbeat.copyset()) {
+    for (const auto& tenant : replica.file_system()) {
+      const auto* fs = state.Find<proto::FsInfo>(FsKey(tenant.fs_id()));
+      if (fs != nullptr && fs->incomplete() && fs->uuid() == tenant.fs_uuid()) return fs->fs_id();
+    }
   }
+  return 0;
+}
+
+void MarkComplete(StateTxn& txn, uint32_t id) {
+  const auto* found = txn.state().Find<proto::FsInfo>(FsKey(id));
+  if (found == nullptr) return;
+  proto::FsInfo fs = *found;
+  fs.set_incomplete(false);
+  txn.Put(std::move(fs));
+}
+
+void MarkCreated(StateTxn& txn, proto::Copyset copyset) {
+  MarkComplete(txn, copyset.fs_id());
   copyset.set_state(proto::COPYSET_READY);
   txn.Put(std::move(copyset));
 }
@@ -173,7 +190,8 @@ uint64_t CommandEpoch(const State& state, uint64_t elected) {
 }
 
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_epoch) {
-  if (KnowsLaterEpoch(heartbeat, command_epoch) || CopysetCreatedSinceBackup(state, heartbeat) != nullptr)
+  if (KnowsLaterEpoch(heartbeat, command_epoch) || CopysetCreatedSinceBackup(state, heartbeat) != nullptr ||
+      TenantCreatedSinceBackup(state, heartbeat) != 0)
     return true;
   if (!MissingCopysets(state, heartbeat).empty() || !MissingPartitions(state, heartbeat).empty()) return true;
   return std::ranges::any_of(HighestIds(heartbeat),
@@ -184,6 +202,7 @@ Status CatchUp(StateTxn& txn, const proto::HeartbeatRequest& heartbeat, uint64_t
   const uint64_t epoch = CommandEpoch(txn.state(), elected);
   if (KnowsLaterEpoch(heartbeat, epoch)) SkipIds(txn, kEpochOffset, heartbeat.mds_epoch() - elected + 1);
   if (const auto* created = CopysetCreatedSinceBackup(txn.state(), heartbeat)) MarkCreated(txn, *created);
+  MarkComplete(txn, TenantCreatedSinceBackup(txn.state(), heartbeat));
   for (const auto& [counter, id] : HighestIds(heartbeat)) SkipIds(txn, counter, id);
   for (const proto::Copyset& copyset : MissingCopysets(txn.state(), heartbeat)) txn.Put(copyset);
   for (const proto::Partition& partition : MissingPartitions(txn.state(), heartbeat)) {
@@ -226,7 +245,11 @@ Status PurgeFs(StateTxn& txn, uint32_t id) {
   txn.state().ForEach<proto::Partition>(PartitionPrefix(id), [&](const proto::Partition& partition) {
     if (partitions.size() < kMaxRowsPerTxn) partitions.push_back(partition);
   });
-  for (const auto& partition : partitions) txn.Remove(partition);
+  for (const auto& partition : partitions) {
+    if (IsSharedCopyset(txn.state(), partition.copyset_id()))
+      SkipIds(txn, TenantTombstone(partition.copyset_id(), id, fs.uuid()).c_str(), 1);
+    txn.Remove(partition);
+  }
   if (partitions.size() == kMaxRowsPerTxn) return {};
   // Next, delete its copysets, except those that hold partitions of another file system.
   std::set<uint32_t> used;

@@ -29,6 +29,7 @@ inline constexpr uint32_t kMaxPartitionsPerTxn = 16;  // Created in one transact
 inline constexpr uint32_t kMaxObjectIdsPerRequest = 65'536;
 inline constexpr size_t kMaxPartitionsPerCopyset = 64;  // Further partitions go to a new copyset.
 inline constexpr size_t kReplicas = 3;                  // Per copyset, each in a different zone.
+inline constexpr size_t kMaxTenants = 50;               // File systems in a shared copyset.
 inline constexpr uint32_t kEndOfPartitionIds = 1u << 23;
 
 using EventSink = std::function<void(std::string_view kind, std::string text, bool warning)>;
@@ -42,6 +43,7 @@ struct OpContext {
   uint64_t object_id_batch = 1 << 20;  // Object ids that are reserved at a time.
   std::function<uint64_t()> random = [] { return uint64_t{0}; };
   uint32_t session_time_ms = 0;
+  uint64_t share_copysets_after = 16;  // Copysets per metaserver. See ADR 0051.
   std::optional<MasterKey> master_key;
   std::function<int64_t()> now_s = [] { return int64_t{0}; };  // Seconds since 1970.
   std::set<uint32_t> unreachable;  // Metaservers that must not receive new replicas.
@@ -213,6 +215,12 @@ std::string NewUuid(OpContext& context);
 std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state);
 // Maps file system ids to one copyset in `full` that still has writable partitions.
 std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<uint32_t>& full);
+// Returns true if the state has the copyset, and several file systems can use it.
+bool IsSharedCopyset(const State& state, uint32_t copyset);
+// Creates partition 0 of a new file system in a shared copyset, if the cluster has enough copysets to share.
+Status JoinSharedCopyset(StateTxn& txn, OpContext& context, uint32_t fs);
+// The counter whose existence permits dropping a file system from a shared copyset.
+std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs_uuid);
 // Makes the copyset's partitions read-only and creates as many new ones elsewhere; see ADR 0047. The errors
 // are those of EnsurePartitions.
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset);

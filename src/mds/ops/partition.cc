@@ -9,8 +9,7 @@
 namespace curvefs::mds {
 namespace {
 
-// Maps each copyset of a file system that can take more partitions to its number of partitions. A copyset
-// holds partitions of only one file system.
+// Maps each of a file system's own copysets that can take more partitions to its number of partitions.
 std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
   std::map<uint32_t, size_t> partitions;
   std::set<uint32_t> open;
@@ -19,7 +18,7 @@ std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
     if (p.state() == proto::PARTITION_READ_WRITE) open.insert(p.copyset_id());
   });
   std::erase_if(partitions, [&](const auto& c) {
-    return !open.contains(c.first) || c.second >= kMaxPartitionsPerCopyset;
+    return !open.contains(c.first) || c.second >= kMaxPartitionsPerCopyset || IsSharedCopyset(state, c.first);
   });
   return partitions;
 }
@@ -35,6 +34,7 @@ Status MarkPartitionFull(StateTxn& txn, uint32_t fs, uint32_t id) {
   return {};
 }
 
+// `fs` is 0 for a shared copyset.
 Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   ASSIGN_OR_RETURN(const Placement place,
                    ChoosePlacement(txn.state(), kReplicas, context.unreachable, context.random()));
@@ -70,9 +70,13 @@ Status ReplaceCopyset(StateTxn& txn, OpContext& context, const proto::Copyset& r
   old.CopyFrom(row);  // The transaction invalidates `row`.
   ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, old.fs_id()));
   std::vector<proto::Partition> partitions;
-  txn.state().ForEach<proto::Partition>(PartitionPrefix(old.fs_id()), [&](const proto::Partition& p) {
+  for (const auto& [key, p] : txn.state().All<proto::Partition>()) {
     if (p.copyset_id() == old.copyset_id()) partitions.push_back(p);
-  });
+  }
+  // The file systems may have other copysets, which have the same seed.
+  proto::Copyset replacement = *txn.state().Find<proto::Copyset>(CopysetKey(copyset));
+  replacement.set_hash_seed(old.hash_seed());
+  txn.Put(std::move(replacement));
   for (proto::Partition& partition : partitions) {
     partition.set_copyset_id(copyset);
     edit(&partition);
@@ -91,6 +95,46 @@ proto::Partition PartitionRow(uint32_t fs, uint32_t id) {
   partition.set_start(id == 0 ? kRootInode.value : MakeInodeId(PartitionId(id), 0).value);
   partition.set_end(MakeInodeId(PartitionId(id), kInodeCounterMask).value);
   return partition;
+}
+
+bool IsSharedCopyset(const State& state, uint32_t id) {
+  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+  return copyset != nullptr && copyset->fs_id() == 0;
+}
+
+std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs_uuid) {
+  return CopysetTombstone(copyset, fmt::format("{}/{}", fs, fs_uuid));
+}
+
+Status JoinSharedCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
+  const State& state = txn.state();
+  const size_t metaservers = state.All<proto::Metaserver>().size();
+  if (state.All<proto::Copyset>().size() < context.share_copysets_after * metaservers) return {};
+  std::map<uint32_t, size_t> tenants;  // By copyset.
+  for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
+    const auto unreachable = [&](const proto::CopysetPeer& peer) {
+      return context.unreachable.contains(static_cast<uint32_t>(peer.replica_id()));
+    };
+    if (copyset.fs_id() == 0 && std::ranges::none_of(copyset.peer(), unreachable))
+      tenants[copyset.copyset_id()] = 0;
+  }
+  for (const auto& [key, p] : state.All<proto::Partition>()) {
+    // A tenant that has outgrown the copyset still has files in it, so the copyset accepts no others.
+    if (const auto found = tenants.find(p.copyset_id()); found != tenants.end())
+      found->second += p.state() == proto::PARTITION_READ_WRITE ? 1 : kMaxTenants;
+  }
+  std::erase_if(tenants, [](const auto& entry) { return entry.second >= kMaxTenants; });
+  const auto emptiest = std::ranges::min_element(tenants, {}, [](const auto& c) { return c.second; });
+  proto::Partition partition = PartitionRow(fs, static_cast<uint32_t>(txn.NextIds(PartitionIds(fs)) - 1));
+  // There is one open copyset for every three metaservers, so that new file systems use all of them.
+  if (emptiest != tenants.end() && (emptiest->second == 0 || tenants.size() >= metaservers / kReplicas)) {
+    partition.set_copyset_id(emptiest->first);
+  } else {
+    ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, 0));
+    partition.set_copyset_id(copyset);
+  }
+  txn.Put(std::move(partition));
+  return {};
 }
 
 Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t wanted,
@@ -239,23 +283,31 @@ void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes) {
   state.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& partition) {
     if (partition.formatted()) copysets[partition.copyset_id()].add_partition_id(partition.partition_id());
   });
-  if (copysets.size() < 2) return;
+  const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+  if (copysets.size() < 2 || info == nullptr) return;
   for (auto& [id, route] : copysets) {
     const auto* found = state.Find<proto::Copyset>(CopysetKey(id));
     if (found == nullptr) continue;
     proto::Copyset copyset = *found;
     FillAddresses(state, &copyset);
     route.set_copyset_id(id);
-    route.set_fs_uuid(copyset.fs_uuid());
+    route.set_fs_uuid(info->uuid());
     for (const proto::CopysetPeer& peer : copyset.peer()) route.add_address(peer.address());
     *routes->add_copyset() = std::move(route);
   }
 }
 
 Status ListCopyset(const State& state, proto::ListCopysetResponse* response) {
+  std::map<uint32_t, proto::Copyset*> shared;
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
-    *response->add_copyset() = copyset;
-    FillAddresses(state, &*response->mutable_copyset()->rbegin());
+    proto::Copyset* out = response->add_copyset();
+    *out = copyset;
+    FillAddresses(state, out);
+    if (copyset.fs_id() == 0) shared[copyset.copyset_id()] = out;
+  }
+  for (const auto& [key, p] : state.All<proto::Partition>()) {
+    if (const auto found = shared.find(p.copyset_id()); found != shared.end())
+      found->second->add_tenant_fs_id(p.fs_id());
   }
   return {};
 }

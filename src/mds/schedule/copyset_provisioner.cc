@@ -21,7 +21,7 @@ Plans PlansOf(const State& state) {
     if (fs == nullptr || !fs->incomplete()) plans.copysets.push_back(copyset);
   }
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
-    if (fs.state() == proto::FS_DELETING) continue;
+    if (fs.state() == proto::FS_DELETING || fs.incomplete()) continue;
     const auto* root = state.Find<proto::Partition>(PartitionKey(fs.fs_id(), 0));
     const auto* first =
         root == nullptr ? nullptr : state.Find<proto::Copyset>(CopysetKey(root->copyset_id()));
@@ -59,7 +59,7 @@ void CopysetProvisioner::Scan() {
     if (copysets_.insert(copyset.copyset_id()).second) CreateCopyset(copyset);
   }
   for (const Plans::Format& format : plans.formats) {
-    if (formats_.insert(format.copyset.copyset_id()).second) Format(format, 0);
+    if (formats_.emplace(format.copyset.copyset_id(), format.fs.fs_id()).second) Format(format, 0);
   }
   loop_.After(kScanInterval, IfAlive([this] { Scan(); }));
 }
@@ -120,14 +120,17 @@ void CopysetProvisioner::CreateCopyset(const proto::Copyset& copyset) {
 
 // Tries one replica after another until it finds the leader.
 void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
-  const uint32_t id = plan.copyset.copyset_id();
+  const std::pair id(plan.copyset.copyset_id(), plan.fs.fs_id());
   if (peer >= plan.copyset.peer_size()) {
     formats_.erase(id);  // The next scan retries.
     return;
   }
   proto::FormatCopysetRequest request;
   FillHeader(plan.copyset, CommandEpoch(state_, epoch_), request.mutable_header());
+  request.mutable_header()->set_fs_id(plan.fs.fs_id());
+  request.mutable_header()->set_fs_uuid(plan.fs.uuid());
   request.set_fs_id(plan.fs.fs_id());
+  request.set_requires_token(plan.fs.require_token());
   request.set_fs_name(plan.fs.fs_name());
   request.set_block_size(plan.fs.block_size());
   request.set_chunk_size(plan.fs.chunk_size());

@@ -65,8 +65,9 @@ class CopysetProvisioner {
   const MutateFn mutate_;
   const std::function<bool()> may_provision_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  std::set<uint32_t> copysets_, formats_;  // Ids of the copysets being created or formatted.
-  std::set<std::string> logged_;           // Failures that have been logged.
+  std::set<uint32_t> copysets_;                      // Those being created.
+  std::set<std::pair<uint32_t, uint32_t>> formats_;  // The copysets and file systems being formatted.
+  std::set<std::string> logged_;                     // Failures that have been logged.
 };
 
 }  // namespace curvefs::mds

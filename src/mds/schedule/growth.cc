@@ -36,4 +36,8 @@ GrowthPlan PlanGrowth(std::span<const OpenCopyset> copysets, size_t metaservers,
   return plan;
 }
 
+bool OutgrowsSharedCopyset(const OpenCopyset& tenant, uint64_t max_records) {
+  return tenant.records >= max_records || tenant.load >= kBusyLoad;
+}
+
 }  // namespace curvefs::mds

@@ -26,4 +26,8 @@ struct GrowthPlan {
 // `metaservers` is the number that can receive replicas. A copyset is full at `full_records`.
 GrowthPlan PlanGrowth(std::span<const OpenCopyset> copysets, size_t metaservers, uint64_t full_records);
 
+// Returns true if a file system must stop creating directories in a shared copyset. `tenant` describes its
+// part of the copyset, and `max_records` is its share of a full one.
+bool OutgrowsSharedCopyset(const OpenCopyset& tenant, uint64_t max_records);
+
 }  // namespace curvefs::mds

@@ -152,10 +152,17 @@ void HeartbeatHandler::Grow(uint32_t fs, size_t metaservers) {
     if (p.state() != proto::PARTITION_READ_WRITE) return;
     partitions.push_back(p);
     if (!index_of.try_emplace(p.copyset_id(), copysets.size()).second) return;
-    copysets.push_back(tracker_.Measure(p.copyset_id(), loop_.clock().Steady()));
+    copysets.push_back(tracker_.Measure(p.copyset_id(), fs, loop_.clock().Steady()));
     copysets.back().crowded = p.crowded();
   });
   if (partitions.empty() || !std::ranges::all_of(partitions, &proto::Partition::formatted)) return;
+  if (const uint32_t first = partitions.front().copyset_id();
+      IsSharedCopyset(state_, first) &&
+      OutgrowsSharedCopyset(copysets.front(), tracker_.options().copyset_records / kMaxTenants)) {
+    return AddPartitions(
+        fs, fmt::format("the file system has outgrown the shared copyset {}", first),
+        [fs, first](StateTxn& txn, OpContext& context) { return SealCopyset(txn, context, fs, first); });
+  }
   const GrowthPlan plan = PlanGrowth(copysets, metaservers, tracker_.options().copyset_records);
   if (const size_t more = std::min<size_t>(plan.copysets - copysets.size(), kMaxPartitionsPerTxn); more > 0) {
     return AddPartitions(

@@ -41,6 +41,21 @@ void FillAccessReply(const State& state, const proto::HeartbeatRequest& heartbea
   }
 }
 
+// Only a tombstone permits this. An unknown file system may be missing because of an etcd restore.
+void DropDeletedTenants(const State& state, const proto::CopysetStatus& leader, uint64_t epoch,
+                        proto::HeartbeatResponse* response) {
+  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(leader.copyset_id())));
+  if (copyset == nullptr) return;
+  for (const proto::FsUsage& tenant : leader.file_system()) {
+    const std::string tombstone = TenantTombstone(copyset->copyset_id(), tenant.fs_id(), tenant.fs_uuid());
+    if (state.Find<proto::Counter>(CounterKey(tombstone)) == nullptr) continue;
+    proto::CopysetRequestHeader* header = response->add_command()->mutable_drop()->mutable_header();
+    FillHeader(*copyset, epoch, header);
+    header->set_fs_id(tenant.fs_id());
+    header->set_fs_uuid(tenant.fs_uuid());
+  }
+}
+
 }  // namespace
 
 Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::HeartbeatRequest& heartbeat,
@@ -80,6 +95,7 @@ Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::Heartb
     const SteadyTime since = ready && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
     leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
               replica.peer(),       since,          replica.pairs()};
+    for (const auto& tenant : replica.file_system()) leader.tenant_inodes[tenant.fs_id()] = tenant.inodes();
     SampleLoad(replica, now);
   }
   return {};
@@ -98,16 +114,28 @@ void HeartbeatTracker::SampleLoad(const proto::CopysetStatus& leader, SteadyTime
       static_cast<double>(leader.mutations() - samples.mutations) >= kMinMutationsPerSecond * seconds;
   const double load =
       counts ? static_cast<double>(leader.mutation_us() - samples.mutation_us) / 1e6 / seconds : 0;
-  samples = {leader.term(), leader.mutations(), leader.mutation_us(), now, load, samples.last};
+  LoadSamples next{leader.term(), leader.mutations(), leader.mutation_us(), now, load, samples.last};
+  const auto busiest = std::ranges::max_element(leader.file_system(), {}, [&](const proto::FsUsage& tenant) {
+    return tenant.mutations() - std::min(tenant.mutations(), samples.tenant_mutations[tenant.fs_id()]);
+  });
+  if (busiest != leader.file_system().end()) next.busiest_tenant = busiest->fs_id();
+  for (const auto& tenant : leader.file_system()) next.tenant_mutations[tenant.fs_id()] = tenant.mutations();
+  samples = std::move(next);
 }
 
-OpenCopyset HeartbeatTracker::Measure(uint32_t copyset, SteadyTime now) const {
+OpenCopyset HeartbeatTracker::Measure(uint32_t copyset, uint32_t fs, SteadyTime now) const {
+  constexpr uint64_t kRecordsPerFile = 3;
   const auto leader = leaders_.find(copyset);
   if (leader == leaders_.end()) return {};
   const LoadSamples& samples = loads_.at(copyset);
-  return {.records = leader->second.records,
-          .load = std::min(samples.last, samples.previous),
-          .unavailable = now - leader->second.at > 3 * options_.interval};
+  OpenCopyset measured{.records = leader->second.records,
+                       .load = std::min(samples.last, samples.previous),
+                       .unavailable = now - leader->second.at > 3 * options_.interval};
+  if (const auto& tenants = leader->second.tenant_inodes; !tenants.empty()) {
+    measured.records = tenants.contains(fs) ? kRecordsPerFile * tenants.at(fs) : 0;
+    if (samples.busiest_tenant != fs) measured.load = 0;
+  }
+  return measured;
 }
 
 std::set<uint32_t> HeartbeatTracker::FullCopysets() const {
@@ -185,7 +213,8 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
   }
   for (const auto& [key, row] : state.All<proto::Copyset>()) {
     const auto* fs = state.Find<proto::FsInfo>(FsKey(row.fs_id()));
-    if (row.state() != proto::COPYSET_READY || fs == nullptr || fs->state() == proto::FS_DELETING) continue;
+    const bool in_use = row.fs_id() == 0 || (fs != nullptr && fs->state() != proto::FS_DELETING);
+    if (row.state() != proto::COPYSET_READY || !in_use) continue;
     CopysetView& copyset = view.copysets[row.copyset_id()];
     copyset.id = row.copyset_id();
     copyset.pool = row.pool_id();
@@ -332,7 +361,11 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
   if (entry == heartbeats_.end()) return;
   FillAccessReply(state, entry->second.report, response);
   std::set<uint32_t> file_systems;
-  for (const auto& replica : entry->second.report.copyset()) file_systems.insert(replica.fs_id());
+  for (const auto& replica : entry->second.report.copyset()) {
+    file_systems.insert(replica.fs_id());
+    for (const auto& tenant : replica.file_system()) file_systems.insert(tenant.fs_id());
+    if (replica.leads()) DropDeletedTenants(state, replica, epoch, response);
+  }
   for (const uint32_t fs : file_systems) FillRoutes(state, fs, response->mutable_routes());
   for (const auto& replica : entry->second.report.copyset()) {
     const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
@@ -387,8 +420,13 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
 std::set<uint32_t> HeartbeatTracker::AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
                                                    SteadyTime now) const {
   std::set<uint32_t> pending;
+  const auto* root =
+      state.Find<proto::Partition>(PartitionKey(fs, 0));  // Only it can be in a shared copyset.
+  const auto holds_fs = [&](const auto& copyset) {
+    return copyset.fs_id() == fs || (root != nullptr && root->copyset_id() == copyset.copyset_id());
+  };
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
-    if (copyset.fs_id() != fs) continue;
+    if (!holds_fs(copyset)) continue;
     for (const auto& peer : copyset.peer()) pending.insert(MetaserverOfReplica(peer.replica_id()));
     if (const auto leader = leaders_.find(copyset.copyset_id()); leader != leaders_.end()) {
       for (const auto& peer : leader->second.members) pending.insert(MetaserverOfReplica(peer.replica_id()));
@@ -399,9 +437,7 @@ std::set<uint32_t> HeartbeatTracker::AccessPending(const State& state, const Sch
   }
   // A replica that is not a member yet may be joining on the command of an operator or of an earlier MDS.
   for (const auto& [id, entry] : heartbeats_) {
-    if (now - entry.last < options_.unstable_after &&
-        std::ranges::any_of(
-            entry.report.copyset(), [&](const auto& replica) { return replica.fs_id() == fs; }))
+    if (now - entry.last < options_.unstable_after && std::ranges::any_of(entry.report.copyset(), holds_fs))
       pending.insert(id);
   }
   proto::AccessRules rules;

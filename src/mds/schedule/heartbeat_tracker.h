@@ -67,8 +67,9 @@ class HeartbeatTracker {
   std::set<uint32_t> AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
                                    SteadyTime now) const;
 
-  // Returns the size and the load of a copyset, which are 0 until its leader has reported.
-  OpenCopyset Measure(uint32_t copyset, SteadyTime now) const;
+  // Returns the size and the load of a copyset, which are 0 until its leader has reported. For a shared
+  // copyset, returns the size of `fs`, and attributes the whole load to the busiest tenant.
+  OpenCopyset Measure(uint32_t copyset, uint32_t fs, SteadyTime now) const;
   // Describes all metaservers for `curvefs status`.
   void List(const State& state, SteadyTime now, proto::ListMetaserversResponse* response) const;
   const HeartbeatOptions& options() const { return options_; }
@@ -87,12 +88,15 @@ class HeartbeatTracker {
     google::protobuf::RepeatedPtrField<proto::CopysetPeer> members;
     SteadyTime members_since{};  // Since when the copyset has been READY with these members.
     uint64_t records = 0;
+    std::map<uint32_t, uint64_t> tenant_inodes{};  // By file system.
   };
   // The mutations of a copyset's leader, as of the last sample.
   struct LoadSamples {
     uint64_t term = 0, mutations = 0, mutation_us = 0;
     SteadyTime at{};
-    double last = 0, previous = 0;  // See OpenCopyset::load.
+    double last = 0, previous = 0;                    // See OpenCopyset::load.
+    std::map<uint32_t, uint64_t> tenant_mutations{};  // By file system.
+    uint32_t busiest_tenant = 0;  // In the last interval. 0 if the copyset has no tenants.
   };
   struct Behind {
     uint64_t applied = 0;

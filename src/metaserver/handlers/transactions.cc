@@ -91,18 +91,29 @@ Status ServeListTransactions(const MetaTarget& target, const meta::Reader& reade
 
 // ---- Mutations. These check transaction locks themselves.
 
-// Finish cannot fail, so the quotas are checked when the writes are prepared. Removing a name is always
-// allowed.
-Status CheckPreparedQuotas(const MetaTarget& target, const meta::Txn& txn, PartitionId partition,
-                           const meta::TransactionId& id) {
+// Finish cannot fail, so quota is reserved when the writes are prepared. Removing a name is always allowed,
+// even if another name inherits the charge or the trash needs new directories.
+Status ReservePreparedQuotas(const MetaTarget& target, const meta::Txn& txn, PartitionId partition,
+                             const meta::TransactionId& id) {
   meta::Txn finished(txn.view(), txn.fs(), txn.now());
   RETURN_IF_ERROR(meta::Finish(finished, partition, id, /*committed=*/true));
-  for (const meta::UsageChange& change : finished.usage_changes()) {
+  std::vector<meta::UsageChange> charged;
+  bool trashes = false;
+  for (meta::UsageChange change : finished.usage_changes()) {
     const meta::Inode before = txn.GetInode(change.inode).value_or(meta::Inode());
     const meta::Inode after = finished.GetInode(change.inode).value_or(meta::Inode());
-    if (after.nlink < before.nlink || after.former_parent) return {};
+    if (before.nlink > 0 && change.after.bytes <= change.before.bytes) {
+      trashes |= after.former_parent && after.parent;
+      if (after.former_parent) change.after = {};
+      if (change.after.primary_parent && !after.is_dir() && after.nlink < before.nlink) continue;
+    }
+    charged.push_back(change);
   }
-  return target.copyset->exchange().CheckQuotas(finished);
+  if (trashes)
+    std::erase_if(charged,
+                  [](const auto& change) { return change.after.is_dir && !change.before.primary_parent; });
+  return target.copyset->exchange().ReserveQuotas(finished, charged,
+                                                  meta::IntentKey(txn.fs().fs, partition, id));
 }
 
 template <typename Request, typename Response, typename F>
@@ -135,7 +146,7 @@ void PrepareTransaction(const MetaTarget& target, std::string_view bytes, ReplyC
     ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(in.part()));
     if (target.copyset->delegations().table().draining()) return {Code::kStale, "a snapshot is being taken"};
     RETURN_IF_ERROR(meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, by));
-    return part.writes.empty() ? Status() : CheckPreparedQuotas(target, txn, partition, id);
+    return part.writes.empty() ? Status() : ReservePreparedQuotas(target, txn, partition, id);
   };
   RunOnTransaction<proto::PrepareTransactionRequest, proto::PrepareTransactionResponse>(
       prepare, target, bytes, std::move(reply));

@@ -121,13 +121,17 @@ proto::AccessRules Access::RulesMissingFrom(const proto::AccessRules& base) cons
 }
 
 Result<Access::Right> Access::Check(const Request& request, Timestamp now) const {
-  if (!any_) return Right();
+  if (!any_ && !request.needs_rules) return Right();
   std::shared_ptr<const Table> table;
   {
     const MutexLock lock(mu_);
     table = table_;
   }
   const auto fs = table->find(request.fs_uuid);
+  if (fs == table->end() && request.needs_rules) {
+    return Fail(Code::kUnavailable,
+                fmt::format("the metaserver has not received the tokens of file system {} yet", request.fs));
+  }
   if (fs == table->end()) return Right();
   if (request.token.empty()) {
     return Fail(Code::kNotPermitted,

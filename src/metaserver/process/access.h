@@ -37,6 +37,7 @@ class Access {
     std::string_view fs_uuid;  // The file system of the copyset that the request addresses.
     std::string_view token;    // Empty if the request has none.
     bool mutates = false;      // The request modifies more than its own session.
+    bool needs_rules = false;  // The file system is known to require a token.
   };
   struct Right {
     bool read_only = false;
@@ -44,7 +45,8 @@ class Access {
     // Confines requests to a directory, such as "/a/b". May be null.
     std::shared_ptr<const std::string> subdir;
   };
-  // Returns what the request's token grants, or kNotPermitted if it does not allow the request.
+  // Returns what the request's token grants, or kNotPermitted if it does not allow the request. Fails with
+  // kUnavailable if the request needs rules that have not arrived yet.
   Result<Right> Check(const Request& request, Timestamp now) const;
 
  private:

@@ -47,23 +47,32 @@ template <typename Request>
 constexpr bool kRequiresUuids = std::is_same_v<Request, proto::CreateCopysetRequest> ||
                                 std::is_same_v<Request, proto::FormatCopysetRequest> ||
                                 std::is_same_v<Request, proto::ChangePeersRequest> ||
+                                std::is_same_v<Request, proto::DropFileSystemRequest> ||
                                 std::is_same_v<Request, proto::DestroyCopysetRequest>;
 
 // Fails if this metaserver has a replica with the id in `header`, but of another copyset or file system.
-Status CheckUuids(const CopysetLoop& loop, const proto::CopysetRequestHeader& header, bool required) {
+Status CheckUuids(CopysetLoop& loop, const proto::CopysetRequestHeader& header, bool required) {
   const CopysetDescription* here = loop.FindDescription(raft::GroupId(header.copyset_id()));
   const auto matches = [&](const std::string& named, const std::string& actual) {
     return named == actual || (named.empty() && !required);
   };
-  if (here == nullptr ||
-      (matches(header.copyset_uuid(), here->uuid) && matches(header.fs_uuid(), here->fs_uuid)))
-    return {};
-  return {
-      Code::kNotPermitted,
-      fmt::format("copyset {} on this metaserver has uuid '{}' and belongs to file system '{}', but the "
-                  "command names '{}' and '{}'; ids can be reused after an etcd restore, so check "
-                  "'curvefs copyset list --json'",
-                  header.copyset_id(), here->uuid, here->fs_uuid, header.copyset_uuid(), header.fs_uuid())};
+  if (here == nullptr) return {};
+  std::string fs_uuid = here->fs_uuid;
+  if (!here->fs) {
+    const HostedCopyset* hosted = loop.Find(here->id);
+    const auto tenant = hosted != nullptr ? hosted->Identify(FsId(header.fs_id())) : Fail(Code::kNotFound);
+    fs_uuid = tenant ? tenant->uuid : header.fs_uuid();
+  }
+  if (matches(header.copyset_uuid(), here->uuid) && matches(header.fs_uuid(), fs_uuid)) return {};
+  return {Code::kNotPermitted,
+          fmt::format("copyset {} on this metaserver has uuid '{}' and belongs to file system '{}', but the "
+                      "command names '{}' and '{}'; ids can be reused after an etcd restore, so check "
+                      "'curvefs copyset list --json'",
+                      header.copyset_id(), here->uuid, fs_uuid, header.copyset_uuid(), header.fs_uuid())};
+}
+
+FsId FsOf(const HostedCopyset& hosted, const proto::CopysetRequestHeader& header) {
+  return hosted.shared() ? FsId(header.fs_id()) : hosted.description.fs;
 }
 
 // Decodes the request and runs F on the event loop of the copyset. Only commands are checked against the MDS
@@ -106,7 +115,8 @@ void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallba
   auto refuse = [&](std::string_view reason) {
     reply(EncodeFailure({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)}, 0, ""));
   };
-  if (!d.id || !d.self || !d.fs) return refuse("the copyset, replica and file system ids must not be 0");
+  if (!d.id || !d.self || (!d.fs && d.uuid.empty()))
+    return refuse("the copyset, replica and file system ids must not be 0");
   if (MetaserverOf(d.self) != call.server.id()) {
     return refuse(fmt::format("replica {} belongs to metaserver {}, but this is metaserver {}", d.self,
                               MetaserverOf(d.self), call.server.id()));
@@ -173,13 +183,18 @@ void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset
   out->set_loop(static_cast<uint32_t>(loop.number()));
 }
 
-void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetStatusRequest&,
+void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetStatusRequest& in,
                ReplyCallback reply) {
   proto::GetCopysetStatusResponse response;
   FillStatus(call.server, call.loop, hosted, response.mutable_status());
   response.set_copied_directory_id(call.server.directory_copy_id());
+  const FsId fs = FsOf(hosted, in.header());
+  if (const auto tenant = hosted.Identify(fs)) {
+    response.mutable_status()->set_fs_id(fs.value);
+    response.mutable_status()->set_fs_uuid(tenant->uuid);
+  }
   std::string value;
-  if (hosted.copyset->store().Get(meta::SuperBlockKey(hosted.description.fs), &value).ok()) {
+  if (hosted.copyset->store().Get(meta::SuperBlockKey(fs), &value).ok()) {
     const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
     response.set_super_uuid(super.uuid);
     response.set_store_generation(super.store_generation);
@@ -208,7 +223,7 @@ void FillReport(MetaServer& server, const HostedCopyset& hosted, proto::CopysetS
   scrub->set_interval_ms(static_cast<uint64_t>(scrubber.interval() / std::chrono::milliseconds(1)));
   scrub->set_diverged(scrubber.diverged());
   DescribeLoad(hosted, out->mutable_load());
-  DescribeQuotas(hosted, out->mutable_load());
+  for (proto::FsUsage& usage : *out->mutable_file_system()) DescribeQuotas(hosted, &usage);
   for (const proto::CopysetPeer& peer : out->peer()) {
     if (peer.replica_id() != out->replica_id() &&
         !server.IsPeerAlive(hosted.description.id, raft::ReplicaId(peer.replica_id())))
@@ -227,6 +242,8 @@ void List(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
     for (const auto& [id, hosted] : loop.copysets()) {
       proto::CopysetStatus* out = response->add_status();
       FillStatus(server, loop, *hosted, out);
+      if (response->has_server() || hosted->shared())
+        DescribeFileSystems(*hosted, out->mutable_file_system());
       if (response->has_server()) FillReport(server, *hosted, out);
       out->set_mutation_us(
           static_cast<uint64_t>(hosted->meters->mutations.sum() / std::chrono::microseconds(1)));
@@ -267,14 +284,14 @@ void Scrub(CallContext call, HostedCopyset& hosted, const proto::ScrubCopysetReq
 void ServeInspectInodes(CallContext, HostedCopyset& hosted, const proto::InspectInodesRequest& in,
                         ReplyCallback reply) {
   proto::InspectInodesResponse response;
-  InspectInodes(hosted, in, &response);
+  InspectInodes(hosted, FsOf(hosted, in.header()), in, &response);
   reply(response.SerializeAsString());
 }
 
 void ServeInspectDirectory(CallContext call, HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
                            ReplyCallback reply) {
   proto::InspectDirectoryResponse response;
-  const Status s = InspectDirectory(hosted, in, &response);
+  const Status s = InspectDirectory(hosted, FsOf(hosted, in.header()), in, &response);
   reply(s.ok() ? response.SerializeAsString() : EncodeReply(call.server, &hosted, s));
 }
 
@@ -384,6 +401,13 @@ void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetR
   const CopysetDescription& d = hosted.description;
   if (in.fs_id() == 0)
     return reply(EncodeFailure({Code::kInvalid, "the file system id must not be 0"}, 0, ""));
+  std::optional<meta::Tenant> tenant;
+  if (hosted.shared()) {
+    if (in.header().fs_id() != in.fs_id() || in.header().fs_uuid().empty())
+      return reply(
+          EncodeFailure({Code::kInvalid, "only the MDS can add a file system to a shared copyset"}, 0, ""));
+    tenant = {.fs = FsId(in.fs_id()), .uuid = in.header().fs_uuid(), .requires_token = in.requires_token()};
+  }
   const auto layout = Layout::Make(in.block_size(), in.chunk_size());
   if (!layout) return reply(EncodeFailure(layout.error(), 0, ""));
   meta::SuperBlock super{.fs = FsId(in.fs_id()),
@@ -406,18 +430,34 @@ void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetR
   };
   hosted.copyset->Format(
       super, partitions, mode, in.root_uid(), in.root_gid(),
-      [call, id = d.id, limits = meta::Quota{in.bytes(), in.inodes()}, done](const Status& s) {
+      [call, id = d.id, fs = super.fs, limits = meta::Quota{in.bytes(), in.inodes()}, done](const Status& s) {
         // Set the limits after kExists too, because an earlier attempt may have failed before this step.
         HostedCopyset* formatted = call.loop.Find(id);
         if (!limits.any() || formatted == nullptr || (!s.ok() && s.code() != Code::kExists)) return done(s);
-        formatted->copyset->SetQuota(formatted->description.fs, kRootInode, limits,
+        formatted->copyset->SetQuota(fs, kRootInode, limits,
                                      [done, s](const Status& set) { done(set.ok() ? s : set); });
-      });
+      },
+      tenant);
+}
+
+void DropFileSystem(CallContext call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in,
+                    ReplyCallback reply) {
+  if (!hosted.shared()) {
+    return reply(EncodeFailure(
+        {Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead", hosted.description.id)},
+        0, ""));
+  }
+  const FsId fs(in.header().fs_id());
+  hosted.tenant_mutations.erase(fs);
+  hosted.copyset->DropTenant(fs,
+                             [call, id = hosted.description.id, reply = std::move(reply)](const Status& s) {
+                               reply(EncodeReply(call.server, call.loop.Find(id), s));
+                             });
 }
 
 void SetLimits(CallContext call, HostedCopyset& hosted, const proto::SetLimitsRequest& in,
                ReplyCallback reply) {
-  hosted.copyset->SetQuota(hosted.description.fs, kRootInode, {in.bytes(), in.inodes()},
+  hosted.copyset->SetQuota(FsOf(hosted, in.header()), kRootInode, {in.bytes(), in.inodes()},
                            [call, id = hosted.description.id, reply = std::move(reply)](const Status& s) {
                              reply(EncodeReply(call.server, call.loop.Find(id), s));
                            });
@@ -473,6 +513,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1030, "DestroyCopyset", true, &Run<proto::DestroyCopysetRequest, &Destroy>},
     {1031, "GetStateDigest", true, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
     {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},
+    {1033, "DropFileSystem", true, kOnCopyset<proto::DropFileSystemRequest, &DropFileSystem>},
     {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
     {1050, "RequestHeartbeat", true, &RequestHeartbeat},
     {1060, "TakeOverStore", true, kOnCopyset<proto::TakeOverStoreRequest, &TakeOverStore>},

@@ -28,6 +28,14 @@ Status RolledBackError(MetaserverId id) {
 
 }  // namespace
 
+Result<meta::Tenant> HostedCopyset::Identify(FsId id) const {
+  if (!shared()) return meta::Tenant{.fs = description.fs, .uuid = description.fs_uuid};
+  auto tenant = meta::FindTenant(copyset->state_machine().view(), id);
+  if (tenant ? !tenant->dropped : tenant.error().code() != Code::kNotFound) return tenant;
+  return Fail(Code::kNotFound,
+              fmt::format("copyset {} holds no partition of file system {}", description.id, id));
+}
+
 CopysetLoop::CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft::Engine> engine,
                          const raft::GroupOptions& options, Duration tick)
     : number_(number),
@@ -83,7 +91,10 @@ Status CopysetLoop::Add(std::unique_ptr<HostedCopyset> hosted, bool create) {
 Status CopysetLoop::OpenState(HostedCopyset& hosted) const {
   const CopysetDescription& d = hosted.description;
   ReplicatedOptions options = parts_.copyset;
-  if (peers_) options.peers = peers_->PeersOf(d.id.value, d.fs_uuid);
+  if (peers_) {
+    options.peers = peers_->PeersOf(
+        d.id.value, [&hosted](FsId fs) { return hosted.Identify(fs).value_or(meta::Tenant()).uuid; });
+  }
   ASSIGN_OR_RETURN(hosted.copyset,
                    ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.initial_members,
                                            hosted.fs, Clock::System(), *background_, std::move(options)));

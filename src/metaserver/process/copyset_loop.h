@@ -34,6 +34,11 @@ struct CopysetMeters {
 
 // A replica that is open on this loop.
 struct HostedCopyset {
+  bool shared() const { return !description.fs; }
+  // Returns the identity of a file system in this replica. A copyset that is not shared returns its own for
+  // every id. Fails with kNotFound if a shared copyset does not have the file system, or has dropped it.
+  Result<meta::Tenant> Identify(FsId id) const;
+
   CopysetDescription description;
   meta::FsContext fs;
   std::unique_ptr<ReplicatedCopyset> copyset;
@@ -44,6 +49,7 @@ struct HostedCopyset {
   bool admitted = false;  // RollbackGuard::MayParticipate has returned true.
   std::shared_ptr<CopysetMeters> meters =
       std::make_shared<CopysetMeters>();  // Shared with the metrics endpoint.
+  std::map<FsId, uint64_t> tenant_mutations;
 };
 
 class CopysetLoop {

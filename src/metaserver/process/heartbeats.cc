@@ -210,7 +210,7 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
     server_.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
   server_.SetEvictedClients({response.evicted_client_id().begin(), response.evicted_client_id().end()});
   server_.SetRoutes(response.routes());
-  StoreAccess(response);
+  StoreAccess(response, request);
   if (!response.mds_state().empty()) StoreMdsState(response.mds_state(), request);
   if (const Status s = last_ids_.Raise(response); !s.ok())
     LogWarning("failed to store the last ids from the MDS", {{"error", s}});
@@ -220,7 +220,7 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
   return {};
 }
 
-void Heartbeats::StoreAccess(const proto::HeartbeatResponse& response) {
+void Heartbeats::StoreAccess(const proto::HeartbeatResponse& response, const proto::HeartbeatRequest& sent) {
   if (response.has_access()) {
     if (const Status s = server_.access().AddRules(response.access()); !s.ok())
       return LogWarning("failed to store access rules from the MDS", {{"error", s}});
@@ -228,6 +228,11 @@ void Heartbeats::StoreAccess(const proto::HeartbeatResponse& response) {
     access_digest_ = response.access_digest();
   }
   for (const std::string& uuid : response.deleted_fs_uuid()) {
+    // The rules protect a tenant of a shared copyset until it has been dropped.
+    if (std::ranges::any_of(sent.copyset(), [&](const auto& replica) {
+          return std::ranges::count(replica.file_system(), uuid, &proto::FsUsage::fs_uuid) > 0;
+        }))
+      continue;
     if (const Status s = server_.DropAccessRules(uuid); !s.ok())
       LogWarning("failed to drop the access rules of a deleted file system",
                  {{"fs_uuid", uuid}, {"error", s}});
@@ -238,9 +243,12 @@ void Heartbeats::StoreMdsState(const std::string& copy, const proto::HeartbeatRe
   const std::string path = options_.dir + proto::kMdsStateFile;
   proto::MdsStateCopy summary = SummaryOfCopy(copy);
   // The MDS forgets a file system that still has replicas here if it is restored from an old backup or copy.
+  const auto is_lost = [&](uint32_t fs) {
+    return std::ranges::count(mds_state_.fs_id(), fs) > std::ranges::count(summary.fs_id(), fs);
+  };
   const bool loses_fs = std::ranges::any_of(sent.copyset(), [&](const auto& replica) {
-    return std::ranges::count(mds_state_.fs_id(), replica.fs_id()) >
-           std::ranges::count(summary.fs_id(), replica.fs_id());
+    return is_lost(replica.fs_id()) ||
+           std::ranges::any_of(replica.file_system(), is_lost, &proto::FsUsage::fs_id);
   });
   if (loses_fs) (void)Disk::Posix().Rename(path, path + ".previous");
   const Status s = Disk::Posix().WriteFileAtomically(path, copy);
@@ -274,6 +282,7 @@ void Heartbeats::ExecuteCommand(const proto::HeartbeatCommand& command) {
   if (command.has_change()) execute("ChangePeers", command.change());
   if (command.has_transfer()) execute("TransferLeader", command.transfer());
   if (command.has_destroy()) execute("DestroyCopyset", command.destroy());
+  if (command.has_drop()) execute("DropFileSystem", command.drop());
 }
 
 }  // namespace curvefs::metaserver

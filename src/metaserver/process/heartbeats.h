@@ -45,7 +45,7 @@ class Heartbeats {
   void Run();
   Status Register(Duration limit);
   Status SendHeartbeat(Duration* interval);
-  void StoreAccess(const proto::HeartbeatResponse& response);
+  void StoreAccess(const proto::HeartbeatResponse& response, const proto::HeartbeatRequest& sent);
   void StoreMdsState(const std::string& copy, const proto::HeartbeatRequest& sent);
   void ExecuteCommand(const proto::HeartbeatCommand& command);
   std::string CallServer(uint16_t method, const std::string& request);

@@ -22,9 +22,18 @@ double UsedFraction(const QuotaUsage& q) {
   return std::max(fraction(q.total().bytes, q.quota.bytes), fraction(q.total().entries(), q.quota.inodes));
 }
 
-}  // namespace
+meta::Reader AppliedState(const HostedCopyset& hosted, const meta::FsContext& context) {
+  return {hosted.copyset->state_machine().view(), context};
+}
 
-void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::CopysetLoad* out) {
+// A follower has no FileSystemTable, so this is built from the replica's description.
+meta::FsContext ContextOf(const HostedCopyset& hosted, FsId fs) {
+  meta::FsContext context = hosted.fs;
+  context.fs = fs;
+  return context;
+}
+
+void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::FsUsage* out) {
   std::string encoded;
   const auto catalog = GetSnapshotCatalog(reader);
   if (!catalog || !reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &encoded).ok()) return;
@@ -37,29 +46,43 @@ void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::CopysetLo
     out->set_backup_interval_s(catalog->schedule().backup_interval_s());
 }
 
+}  // namespace
+
 void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out) {
   const CopysetMeters& meters = *hosted.meters;
   out->set_reads(meters.reads.count());
   out->set_mutations(meters.mutations.count());
   out->set_request_us(
       static_cast<uint64_t>((meters.reads.sum() + meters.mutations.sum()) / std::chrono::microseconds(1)));
-  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
-  (void)ForEachPartition(reader.view(), [&](FsId fs, PartitionId partition) {  // Best effort.
-    if (fs != hosted.description.fs) return true;
+}
+
+void DescribeFileSystems(const HostedCopyset& hosted,
+                         google::protobuf::RepeatedPtrField<proto::FsUsage>* out) {
+  (void)ForEachPartition(hosted.copyset->store(), [&](FsId fs, PartitionId partition) {  // Best effort.
+    const auto tenant = hosted.Identify(fs);
+    if (!tenant || tenant->fs != fs) return true;
+    proto::FsUsage* usage =
+        !out->empty() && out->rbegin()->fs_id() == fs.value ? &*out->rbegin() : out->Add();
+    usage->set_fs_id(fs.value);
+    usage->set_fs_uuid(tenant->uuid);
+    if (const auto counted = hosted.tenant_mutations.find(fs); counted != hosted.tenant_mutations.end())
+      usage->set_mutations(counted->second);
+    const meta::FsContext context = ContextOf(hosted, fs);
+    const meta::Reader reader = AppliedState(hosted, context);
     const meta::PartitionRecord counters = reader.GetPartition(partition).value_or(meta::PartitionRecord());
     if (partition == PartitionId(0) && reader.GetInode(kRootInode))
-      DescribeBackups(reader, hosted.copyset->now(), out);
-    out->set_inodes(out->inodes() + counters.inodes);
-    out->set_bytes(out->bytes() + counters.bytes);
-    out->set_volume_bytes(out->volume_bytes() + counters.volume_bytes +
-                          meta::RetainedVolumeBytes(reader, partition).value_or(0));
+      DescribeBackups(reader, hosted.copyset->now(), usage);
+    usage->set_inodes(usage->inodes() + counters.inodes);
+    usage->set_bytes(usage->bytes() + counters.bytes);
+    usage->set_volume_bytes(usage->volume_bytes() + counters.volume_bytes +
+                            meta::RetainedVolumeBytes(reader, partition).value_or(0));
     return true;
   });
 }
 
-void DescribeQuotas(const HostedCopyset& hosted, proto::CopysetLoad* out) {
+void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out) {
   const UsageTracker* tracker =
-      hosted.group->leads() ? hosted.copyset->file_systems().FindTracker(hosted.description.fs) : nullptr;
+      hosted.group->leads() ? hosted.copyset->file_systems().FindTracker(FsId(out->fs_id())) : nullptr;
   if (tracker == nullptr || tracker->usage() == nullptr || !tracker->usage()->has_quotas()) return;
   std::vector<QuotaUsage> quotas = tracker->usage()->AllQuotas();
   std::erase_if(quotas, [](const QuotaUsage& q) { return q.dir == kRootInode; });
@@ -80,7 +103,7 @@ void DescribeSessions(const HostedCopyset& hosted,
   const auto& holders = copyset.delegations().table().holders();
   for (const SessionTable::Info& session : copyset.session_table().List(Clock::System().Steady())) {
     proto::SessionInfo* info = out->Add();
-    info->set_fs_id(hosted.description.fs.value);
+    info->set_fs_id((hosted.shared() ? session.fs : hosted.description.fs).value);
     info->set_owner(session.owner);
     info->set_address(session.machine);
     info->set_requests(session.requests);
@@ -92,9 +115,10 @@ void DescribeSessions(const HostedCopyset& hosted,
   }
 }
 
-void InspectInodes(const HostedCopyset& hosted, const proto::InspectInodesRequest& in,
+void InspectInodes(const HostedCopyset& hosted, FsId fs, const proto::InspectInodesRequest& in,
                    proto::InspectInodesResponse* out) {
-  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
+  const meta::FsContext context = ContextOf(hosted, fs);
+  const meta::Reader reader = AppliedState(hosted, context);
   for (const uint64_t id : in.inode_id()) {
     const meta::Inode inode = reader.GetInode(InodeId(id)).value_or(meta::Inode());
     proto::InspectInodesResponse::Entry* entry = out->add_inode();
@@ -103,9 +127,10 @@ void InspectInodes(const HostedCopyset& hosted, const proto::InspectInodesReques
   }
 }
 
-Status InspectDirectory(const HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
+Status InspectDirectory(const HostedCopyset& hosted, FsId fs, const proto::InspectDirectoryRequest& in,
                         proto::InspectDirectoryResponse* out) {
-  const meta::Reader reader(hosted.copyset->state_machine().view(), hosted.fs);
+  const meta::FsContext context = ContextOf(hosted, fs);
+  const meta::Reader reader = AppliedState(hosted, context);
   const InodeId dir(in.inode_id());
   size_t visited = 0;
   if (in.find_inode_id() != 0) {
@@ -116,7 +141,7 @@ Status InspectDirectory(const HostedCopyset& hosted, const proto::InspectDirecto
     });
   }
   if (!hosted.group->leads()) return Code::kNotLeader;
-  ASSIGN_OR_RETURN(const UsageTree* tree, hosted.copyset->file_systems().GetUsage(hosted.description.fs));
+  ASSIGN_OR_RETURN(const UsageTree* tree, hosted.copyset->file_systems().GetUsage(fs));
   UsageToWire(tree->Below(dir), out->mutable_usage());
   if (in.usage_only()) return {};
   std::vector<proto::InspectDirectoryResponse::Entry> entries;

@@ -8,17 +8,19 @@
 
 namespace curvefs::metaserver {
 
-// Fills in everything except the quotas, which take longer to find.
 void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out);
+// Appends an entry for each file system, without the quotas, which take longer to find.
+void DescribeFileSystems(const HostedCopyset& hosted,
+                         google::protobuf::RepeatedPtrField<proto::FsUsage>* out);
 // Adds the directory quotas of which the most is used. Does nothing on a follower.
-void DescribeQuotas(const HostedCopyset& hosted, proto::CopysetLoad* out);
+void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out);
 // Appends nothing on a follower.
 void DescribeSessions(const HostedCopyset& hosted,
                       google::protobuf::RepeatedPtrField<proto::SessionInfo>* out);
 // See InspectInodesRequest and InspectDirectoryRequest.
-void InspectInodes(const HostedCopyset& hosted, const proto::InspectInodesRequest& in,
+void InspectInodes(const HostedCopyset& hosted, FsId fs, const proto::InspectInodesRequest& in,
                    proto::InspectInodesResponse* out);
-Status InspectDirectory(const HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
+Status InspectDirectory(const HostedCopyset& hosted, FsId fs, const proto::InspectDirectoryRequest& in,
                         proto::InspectDirectoryResponse* out);
 
 }  // namespace curvefs::metaserver

@@ -67,19 +67,19 @@ void PeerRoutes::RequestUpdate() {
 
 class PeerConnections::Peers final : public PeerCopysets {
  public:
-  Peers(PeerConnections& connections, uint64_t self, std::string fs_uuid)
-      : connections_(connections), self_(self), fs_uuid_(std::move(fs_uuid)) {}
+  Peers(PeerConnections& connections, uint64_t self, std::function<std::string(FsId)> uuid_of)
+      : connections_(connections), self_(self), uuid_of_(std::move(uuid_of)) {}
 
-  uint64_t CopysetOf(PartitionId partition) override {
-    const auto fs = connections_.routes_.Find(fs_uuid_);
+  uint64_t CopysetOf(FsId id, PartitionId partition) override {
+    const auto fs = connections_.routes_.Find(uuid_of_(id));
     if (const auto found = fs->copyset_of.find(partition); found != fs->copyset_of.end())
       return found->second != self_ ? found->second : 0;
     connections_.routes_.RequestUpdate();
     return 0;
   }
 
-  std::vector<uint64_t> Others() override {
-    const auto fs = connections_.routes_.Find(fs_uuid_);
+  std::vector<uint64_t> Others(FsId id) override {
+    const auto fs = connections_.routes_.Find(uuid_of_(id));
     std::vector<uint64_t> others;
     for (const auto& [copyset, addresses] : fs->addresses) {
       if (copyset != self_) others.push_back(copyset);
@@ -89,18 +89,21 @@ class PeerConnections::Peers final : public PeerCopysets {
 
   void Sync(uint64_t copyset, proto::SyncUsageRequest request, SyncDone done) override {
     request.mutable_header()->set_copyset_id(copyset);
-    request.mutable_header()->set_fs_uuid(fs_uuid_);
-    connections_.Call(fs_uuid_, copyset, request.SerializeAsString(), kPeerCallAttempts, std::move(done));
+    request.mutable_header()->set_fs_id(request.fs_id());
+    request.mutable_header()->set_fs_uuid(uuid_of_(FsId(request.fs_id())));
+    connections_.Call(request.header().fs_uuid(), copyset, request.SerializeAsString(), kPeerCallAttempts,
+                      std::move(done));
   }
 
  private:
   PeerConnections& connections_;
   const uint64_t self_;
-  const std::string fs_uuid_;
+  const std::function<std::string(FsId)> uuid_of_;
 };
 
-std::shared_ptr<PeerCopysets> PeerConnections::PeersOf(uint64_t copyset, std::string fs_uuid) {
-  return std::make_shared<Peers>(*this, copyset, std::move(fs_uuid));
+std::shared_ptr<PeerCopysets> PeerConnections::PeersOf(uint64_t copyset,
+                                                       std::function<std::string(FsId)> uuid_of) {
+  return std::make_shared<Peers>(*this, copyset, std::move(uuid_of));
 }
 
 void PeerConnections::Call(const std::string& fs_uuid, uint64_t copyset, std::string bytes, int attempts_left,

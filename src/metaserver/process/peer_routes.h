@@ -53,8 +53,9 @@ class PeerConnections {
   PeerConnections(net::AsioLoop& loop, PeerRoutes& routes, net::DialerOptions dialer)
       : loop_(loop), routes_(routes), dialer_(std::move(dialer)) {}
 
-  // Thread-safe. The result must not be used after this object has been destroyed.
-  std::shared_ptr<PeerCopysets> PeersOf(uint64_t copyset, std::string fs_uuid);
+  // Thread-safe. The result must not be used after this object has been destroyed. It calls `uuid_of` on the
+  // loop.
+  std::shared_ptr<PeerCopysets> PeersOf(uint64_t copyset, std::function<std::string(FsId)> uuid_of);
 
  private:
   class Peers;

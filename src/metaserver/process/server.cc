@@ -378,10 +378,14 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
     return reply(
         EncodeFailure({Code::kNotLeader, fmt::format("copyset {} is not on this metaserver", id)}, 0, ""));
   }
+  Result<meta::Tenant> tenant = hosted->shared() ? hosted->Identify(fs) : meta::Tenant();
+  if (!tenant)  // A follower's state may lag.
+    return reply(FailureOf(hosted->target, hosted->group->leads() ? tenant.error() : Code::kNotLeader));
   auto checked = access_->Check({.fs = fs.value,
-                                 .fs_uuid = hosted->description.fs_uuid,
+                                 .fs_uuid = hosted->shared() ? tenant->uuid : hosted->description.fs_uuid,
                                  .token = token,
-                                 .mutates = NeedsWriteAccess(method)},
+                                 .mutates = NeedsWriteAccess(method),
+                                 .needs_rules = tenant->requires_token},
                                 Clock::System().Wall());
   if (!checked) return reply(EncodeFailure(checked.error(), 0, ""));
   Access::Right& right = *checked;
@@ -393,7 +397,8 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   target.subdir = std::move(right.subdir);
   target.read_only = right.read_only;
   target.link = std::move(link);
-  hosted->copyset->session_table().CountRequest(session);
+  hosted->copyset->session_table().CountRequest(session, fs);
+  if (hosted->shared() && method.mutates) ++hosted->tenant_mutations[fs];
   const auto wait = std::make_shared<RecallWait>();
   const RecallWait::Scope scope(wait);
   method.run(target, request,

@@ -21,8 +21,7 @@ std::string MetaServer::MetricsText() {
     DelegationTable::Counters delegation_counters;
     bool diverged;
     Duration scrub_age;
-    std::string fs;
-    proto::CopysetLoad load;
+    google::protobuf::RepeatedPtrField<proto::FsUsage> file_systems{};
   };
   struct LoopRow {
     uint64_t copysets = 0, runs = 0, syncs = 0;
@@ -41,9 +40,8 @@ std::string MetaServer::MetricsText() {
            hosted->copyset->session_table().size(), hosted->copyset->session_table().open_files(),
            hosted->meters, hosted->copyset->state_machine().apply_times(),
            hosted->copyset->delegations().table().size(), hosted->copyset->delegations().table().counters(),
-           hosted->copyset->scrubber().diverged(), hosted->copyset->scrubber().age(),
-           std::to_string(hosted->description.fs.value)});
-      DescribeLoad(*hosted, &rows.back().load);
+           hosted->copyset->scrubber().diverged(), hosted->copyset->scrubber().age()});
+      DescribeFileSystems(*hosted, &rows.back().file_systems);
       DescribeSessions(*hosted, &sessions);
     }
   });
@@ -67,14 +65,17 @@ std::string MetaServer::MetricsText() {
     out.Sample({{"client", proto::ClientIdOf(session.owner())}, {"fs_id", std::to_string(session.fs_id())}},
                session.requests());
   const auto usage = [&](std::string_view name, std::string_view help,
-                         uint64_t (proto::CopysetLoad::*value)() const) {
+                         uint64_t (proto::FsUsage::*value)() const) {
     out.Begin(name, "gauge", help);
-    for (const Row& row : rows) out.Sample({{"fs_id", row.fs}, {"copyset", row.id}}, (row.load.*value)());
+    for (const Row& row : rows) {
+      for (const proto::FsUsage& fs : row.file_systems)
+        out.Sample({{"fs_id", std::to_string(fs.fs_id())}, {"copyset", row.id}}, (fs.*value)());
+    }
   };
   usage("curvefs_fs_used_bytes", "File data of the file system in this replica's partitions.",
-        &proto::CopysetLoad::bytes);
+        &proto::FsUsage::bytes);
   usage("curvefs_fs_used_inodes", "Inodes of the file system in this replica's partitions.",
-        &proto::CopysetLoad::inodes);
+        &proto::FsUsage::inodes);
   out.Begin("curvefs_loop_copysets", "gauge", "Copysets that run on the event loop.");
   for (size_t i = 0; i < loops.size(); ++i) out.Sample({{"loop", std::to_string(i)}}, loops[i].copysets);
   out.Begin("curvefs_loop_engine_runs_total", "counter",

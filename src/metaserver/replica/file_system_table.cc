@@ -64,6 +64,12 @@ Status FileSystemTable::Reload() {
   return {};
 }
 
+std::vector<FsId> FileSystemTable::List() const {
+  std::vector<FsId> ids;
+  for (const auto& [id, fs] : file_systems_) ids.push_back(id);
+  return ids;
+}
+
 const meta::FsContext& FileSystemTable::ContextOf(FsId fs) const {
   auto found = file_systems_.find(fs);
   return found == file_systems_.end() ? default_fs_ : found->second.context;

@@ -3,7 +3,7 @@
 //
 // The leader tracks the usage of a file system if it has quotas or spans several copysets, or from the first
 // usage query on. Counters include pending proposals. A new leader counts from scratch, which takes about 2
-// seconds per million inodes, and does not enforce quotas until it has finished.
+// seconds per million inodes. If there are quotas, UsageExchange delays growth until it has finished.
 //
 // Valid only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -42,6 +42,7 @@ class FileSystemTable {
 
   FsId default_fs() const { return default_fs_.fs; }
   bool Contains(FsId fs) const { return file_systems_.contains(fs); }
+  std::vector<FsId> List() const;
   // Returns the context of the default file system if `fs` is unknown.
   const meta::FsContext& ContextOf(FsId fs) const;
 

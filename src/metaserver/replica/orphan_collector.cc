@@ -57,7 +57,8 @@ void OrphanCollector::Scan() {
   purger_.ClearQueue();
   const kv::View& state = proposals_.applied_state();
   const Status s = ForEachPartition(state, [&](FsId fs, PartitionId partition) {
-    return repair_locks_.IsLocked(fs) ||
+    const bool dropped = !file_systems_.ContextOf(fs).fs;
+    return dropped || repair_locks_.IsLocked(fs) ||
            purger_.EnqueueAll(state, fs, partition, kMaxOrphansPerPartition).ok();
   });
   if (!s.ok()) LogWarning("failed to list orphans", {{"copyset", proposals_.group().id()}, {"error", s}});

@@ -1,10 +1,12 @@
-// RecallWait sums the time that one request has waited for recalls, which its reply reports to the client.
+// RecallWait sums the time that one request has waited for recalls, which its reply reports to the client. It
+// also holds what UsageExchange must remember about the request while it waits.
 //
 // The handlers between the transport and the RequestPipeline do not pass it on. Instead it is the thread's
 // current one while the request runs, and the pipeline makes it current again when the request resumes. Not
 // thread-safe.
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <utility>
 
@@ -33,6 +35,8 @@ struct RecallWait {
   }
 
   Duration total{};
+  // When the request first needed remote usage: the incarnation, and the last round that it had started.
+  uint64_t usage_incarnation = 0, usage_round = 0;
 };
 
 }  // namespace curvefs::metaserver

@@ -1,5 +1,7 @@
 #include "metaserver/replica/replicated_copyset.h"
 
+#include <algorithm>
+
 #include "base/format.h"
 #include "base/log.h"
 #include "meta/keys.h"
@@ -135,6 +137,38 @@ void ReplicatedCopyset::RunMaintenance() {
   exchange_.Activate();
   file_systems_.ContinueCounting();
   if (!sessions_.in_grace_period()) orphans_.Scan();
+  if (!file_systems_.default_fs()) PurgeDroppedTenants();
+}
+
+void ReplicatedCopyset::DropTenant(FsId fs, std::function<void(Status)> done) {
+  if (!proposals_.leads()) return done(Code::kNotLeader);
+  const auto tenant = meta::FindTenant(proposals_.proposed_state(), fs);
+  if (!tenant) return done(tenant.error().code() == Code::kNotFound ? Status() : tenant.error());
+  const Status rejected = proposals_.Propose(meta::DropTenant(*tenant), [this, done](const Status& s) {
+    done(s.ok() ? file_systems_.Reload() : s);
+  });
+  if (!rejected.ok()) done(rejected);
+}
+
+// Proposes one batch at a time, so that the other tenants' requests interleave with it.
+void ReplicatedCopyset::PurgeDroppedTenants() {
+  constexpr size_t kRecordsPerBatch = 1'000;
+  if (purging_tenant_ || !proposals_.leads()) return;
+  const Status s = [this]() -> Status {
+    ASSIGN_OR_RETURN(const auto tenants, meta::ListTenants(proposals_.applied_state()));
+    const auto dropped = std::ranges::find_if(tenants, &meta::Tenant::dropped);
+    if (dropped == tenants.end()) return {};
+    ASSIGN_OR_RETURN(const kv::WriteBatch batch,
+                     meta::PurgeTenant(proposals_.proposed_state(), dropped->fs, kRecordsPerBatch));
+    RETURN_IF_ERROR(proposals_.Propose(batch, [this](const Status& applied) {
+      purging_tenant_ = false;
+      if (applied.ok()) PurgeDroppedTenants();
+    }));
+    purging_tenant_ = true;
+    return {};
+  }();
+  if (!s.ok())
+    LogWarning("failed to purge a deleted file system", {{"copyset", proposals_.group().id()}, {"error", s}});
 }
 
 void ReplicatedCopyset::FenceEvictedClients() {
@@ -149,8 +183,11 @@ void ReplicatedCopyset::FenceEvictedClients() {
 }
 
 void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions,
-                               uint32_t mode, uint32_t uid, uint32_t gid, std::function<void(Status)> done) {
+                               uint32_t mode, uint32_t uid, uint32_t gid, std::function<void(Status)> done,
+                               const std::optional<meta::Tenant>& tenant) {
   if (!proposals_.leads()) return done(Code::kNotLeader);
+  if (meta::FindTenant(proposals_.proposed_state(), super.fs).value_or(meta::Tenant()).dropped)
+    return done({Code::kNotPermitted, fmt::format("file system {} has been deleted", super.fs)});
   if (!super.fs || super.chunk_size == 0 || super.block_size == 0 || super.uuid.empty() ||
       partitions.empty()) {
     return done({Code::kInvalid,
@@ -161,6 +198,7 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
   const meta::FsContext context = FileSystemTable::MakeContext(super);
   meta::Txn txn(proposals_.proposed_state(), context, clock_.Wall());
   Status s = AddPartitions(txn, super, partitions, mode, uid, gid);
+  if (tenant && !txn.empty()) txn.Set(meta::TenantKey(super.fs), meta::EncodeTenant(*tenant));
   auto reload = [this, done, fs = super.fs, added = !txn.empty()](const Status& result) {
     const Status reloaded = result.ok() ? file_systems_.Reload() : result;
     if (reloaded.ok() && proposals_.leads()) {

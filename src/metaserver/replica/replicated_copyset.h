@@ -27,6 +27,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -37,6 +38,7 @@
 #include "kv/store.h"
 #include "meta/lock_guard.h"
 #include "meta/session.h"
+#include "meta/tenants.h"
 #include "meta/txn.h"
 #include "metaserver/delegation/delegation_manager.h"
 #include "metaserver/engine.h"
@@ -75,8 +77,8 @@ struct ReplicatedOptions {
 class ReplicatedCopyset final : private CopysetStateMachine::Observer {
  public:
   // Opens or creates the replica in `dir`; see CopysetStateMachine::Open. `default_fs` is the file system
-  // that the copyset was created for. `disk`, `default_fs`, `clock` and `background` must outlive the
-  // copyset.
+  // that the copyset was created for, and has id 0 in a shared copyset. `disk`, `default_fs`, `clock` and
+  // `background` must outlive the copyset.
   static Result<std::unique_ptr<ReplicatedCopyset>> Open(Disk& disk, std::string dir,
                                                          const raft::Members& initial_members,
                                                          const meta::FsContext& default_fs,
@@ -138,9 +140,12 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
 
   // Adds the given partitions of file system super.fs to this copyset. Partition 0 comes with the root
   // directory, which gets `mode`, `uid` and `gid`. The call is idempotent. Fails with kExists if the
-  // partitions already exist under another UUID.
+  // partitions already exist under another UUID. A shared copyset needs `tenant`.
   void Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions, uint32_t mode, uint32_t uid,
-              uint32_t gid, std::function<void(Status)> done);
+              uint32_t gid, std::function<void(Status)> done, const std::optional<meta::Tenant>& tenant = {});
+  // Makes a tenant inaccessible. RunMaintenance then deletes its records. Succeeds if there is no such
+  // tenant.
+  void DropTenant(FsId fs, std::function<void(Status)> done);
   // Sets the quota of a directory; see WriteQuota.
   void SetQuota(FsId fs, InodeId dir, const meta::Quota& quota, std::function<void(Status)> done);
 
@@ -180,6 +185,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_machine, const meta::FsContext& default_fs,
                     const Clock& clock, ReplicatedOptions options);
 
+  void PurgeDroppedTenants();
+
   // CopysetStateMachine::Observer:
   void BeforeApply(std::string_view batch) override;
   void LeadershipChanged(bool leads, raft::Term term) override;
@@ -204,6 +211,7 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   RepairLockManager repair_locks_;
   OrphanCollector orphans_;
   Scrubber scrubber_;
+  bool purging_tenant_ = false;  // A batch of PurgeDroppedTenants is in flight.
 };
 
 }  // namespace curvefs::metaserver

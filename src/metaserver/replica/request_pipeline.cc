@@ -18,8 +18,14 @@ RequestPipeline::Evaluation::Evaluation(RequestPipeline& pipeline, FsId fs, Dele
 
 RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation, meta::Txn* txn) {
   const uint64_t session = evaluation.request_.session;
-  if (exchange_.MustWait(evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn))
-    return [this](std::function<void(Status)> then) { exchange_.Wait(std::move(then)); };
+  if (exchange_.MustWait(evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn)) {
+    return [this, wait = RecallWait::Current()](std::function<void(Status)> then) {
+      exchange_.Wait([wait, then = std::move(then)](Status s) {
+        const RecallWait::Scope scope(wait);
+        then(std::move(s));
+      });
+    };
+  }
   // A batch that cannot be built is rejected by Commit.
   const kv::WriteBatch batch = txn != nullptr ? txn->ToBatch().value_or(kv::WriteBatch()) : kv::WriteBatch();
   if (!batch.empty())
@@ -39,7 +45,6 @@ RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation,
 }
 
 RequestPipeline::Recall RequestPipeline::Timed(Recall recall) {
-  if (RecallWait::Current() == nullptr) return recall;
   return [this, recall = std::move(recall), wait = RecallWait::Current()](std::function<void(Status)> then) {
     recall([this, wait, began = clock_.Steady(), then = std::move(then)](Status s) {
       wait->total += clock_.Steady() - began;
@@ -81,14 +86,16 @@ Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, Pro
       if (counted) file_systems_.RestartTracking(fs);
       if (effects->delegations.any) CURVEFS_CHECK(delegations_.Load(proposals_.proposed_state()).ok());
     }
-    if (s.ok()) exchange_.AfterCommit();
+    if (s.ok()) exchange_.AfterCommit(fs);
     done(s);
   }));
   read_leases_.BeginMutation(effects->leases, session);
   effects->delegations = delegations_.OnProposed(batch);
   for (const InodeId orphan : txn.new_orphans()) on_new_orphan_({fs, orphan});
   // The counters follow the proposed state, against which the next mutation is evaluated.
-  if (usage != nullptr) usage->Apply(changes);
+  if (usage == nullptr) return {};
+  exchange_.BeforeApply(fs, changes);
+  usage->Apply(changes);
   return {};
 }
 

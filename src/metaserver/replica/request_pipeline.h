@@ -128,6 +128,8 @@ class RequestPipeline {
 
    private:
     friend class RequestPipeline;
+    const RecallWait::Scope wait_{RecallWait::Current() ? RecallWait::Current()
+                                                        : std::make_shared<RecallWait>()};
     const DelegationGuard::Request request_;
     const kv::View& state_;
     const meta::LockGuard locks_;

@@ -253,8 +253,11 @@ void SessionTable::DecrementOpenCount(OpenFile file) {
   if (--it->second == 0) open_.erase(it);
 }
 
-void SessionTable::CountRequest(uint64_t session) {
-  if (const auto it = sessions_.find(session); it != sessions_.end()) ++it->second.requests;
+void SessionTable::CountRequest(uint64_t session, FsId fs) {
+  const auto it = sessions_.find(session);
+  if (it == sessions_.end()) return;
+  ++it->second.requests;
+  it->second.fs = fs;
 }
 
 std::string SessionTable::OwnerOf(uint64_t session) const {
@@ -274,7 +277,8 @@ std::vector<SessionTable::Info> SessionTable::List(SteadyTime now) const {
                     .open_files = e.open.size(),
                     .idle = now - e.last_contact,
                     .machine = e.machine.value_or(""),
-                    .requests = e.requests});
+                    .requests = e.requests,
+                    .fs = e.fs});
   }
   return list;
 }

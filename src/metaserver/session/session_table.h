@@ -101,7 +101,7 @@ class SessionTable {
   size_t open_files() const { return open_.size(); }
 
   // Counts a request for monitoring. Ignores an unknown session.
-  void CountRequest(uint64_t session);
+  void CountRequest(uint64_t session, FsId fs);
   std::string OwnerOf(uint64_t session) const;  // Empty for an unknown session.
 
   size_t size() const { return sessions_.size(); }
@@ -113,6 +113,7 @@ class SessionTable {
     Duration idle{};
     std::string machine;
     uint64_t requests = 0;
+    FsId fs{};  // Of the last counted request.
   };
   std::vector<Info> List(SteadyTime now) const;
 
@@ -132,6 +133,7 @@ class SessionTable {
     std::map<uint64_t, InFlight> in_flight;
     size_t bytes = 0;  // The total of `cached` and `in_flight`.
     uint64_t requests = 0;
+    FsId fs{};  // Of the last counted request.
     bool ending = false;
     FsId repair_lock;                   // As of Load.
     std::map<OpenFile, uint64_t> open;  // The value is the order of the last open.

@@ -123,11 +123,17 @@ void UsageAuthority::OnQuotaChanged(InodeId id) {
   Settle(id);
 }
 
-bool UsageAuthority::Refresh(InodeId id) {
-  constexpr Duration kMaxAge = std::chrono::milliseconds(20);
-  if (!IsShared(id) || host_.now() - subjects_.at(id).round_ended <= kMaxAge) return true;
-  if (!InRound(id)) OnQuotaChanged(id);
+bool UsageAuthority::Refresh(InodeId id, uint64_t round) {
+  if (!IsShared(id) || subjects_.at(id).finished_round > round) return true;
+  if (subjects_.at(id).round <= round) OnQuotaChanged(id);
   return false;
+}
+
+bool UsageAuthority::PeersMayHaveQuotas() const {
+  const bool waiting = host_.now() - began_ <= kMaxPeerSilence;
+  return peers_checked_at_ == SteadyTime() || std::ranges::any_of(subscribers_, [&](const auto& entry) {
+           return entry.second.has_quotas.value_or(waiting);
+         });
 }
 
 // ---- Dividing a quota
@@ -195,7 +201,6 @@ void UsageAuthority::Settle(InodeId id) {
     // The timeout is longer than it takes to fence a dead holder.
     if ((recalled && released) || host_.now() - subject.round_began > 2 * kMaxPeerSilence) {
       subject.finished_round = subject.round;
-      subject.round_ended = host_.now();
       rounds_.erase(id);
       host_.Wake();
     }
@@ -256,8 +261,9 @@ void UsageAuthority::Pump() {
   for (const InodeId id : std::set(rounds_)) Settle(id);
   const SteadyTime now = host_.now();
   for (auto& [copyset, subscriber] : subscribers_) {
-    if ((!subscriber.heard || !subscriber.updates.empty()) && !subscriber.poking && now >= subscriber.poke_at)
-      Poke(copyset, subscriber);
+    const bool due =
+        !subscriber.heard || !subscriber.updates.empty() || (!subscriber.has_quotas && !counted_);
+    if (due && !subscriber.poking && now >= subscriber.poke_at) Poke(copyset, subscriber);
   }
 }
 
@@ -268,7 +274,11 @@ void UsageAuthority::Poke(uint64_t copyset, Subscriber& subscriber) {
   request.set_poke(true);
   host_.Send(copyset, std::move(request), [this, &subscriber](const auto& reply) {
     subscriber.poking = false;
-    if (reply) return subscriber.unreachable_since.reset();
+    if (reply) {
+      subscriber.has_quotas = reply->has_quotas();
+      if (!counted_) host_.Wake();
+      return subscriber.unreachable_since.reset();
+    }
     subscriber.unreachable_since = subscriber.unreachable_since.value_or(host_.now());
   });
 }

@@ -33,9 +33,12 @@ class UsageAuthority {
   void RequestQuota(InodeId subject, const meta::Allowance& needed);
   // Starts a round, which makes all subscribers enforce the new quota.
   void OnQuotaChanged(InodeId subject);
-  // Returns true if the subject's remote usage has just been reported. Otherwise fetches it; the result is
-  // UsageHost::Wake.
-  bool Refresh(InodeId subject);
+  // Returns true if the subject's remote usage was reported in a round after `round`. Otherwise fetches it;
+  // the result is UsageHost::Wake.
+  bool Refresh(InodeId subject, uint64_t round);
+  uint64_t last_round() const { return last_round_; }
+  // Returns false once every other copyset has reported that it has no quotas, or has been silent too long.
+  bool PeersMayHaveQuotas() const;
   bool InRound(InodeId subject) const { return rounds_.contains(subject); }
   bool has_rounds() const { return !rounds_.empty(); }
   bool recalling() const { return recalling_; }  // See UsageSubscriber::recalling.
@@ -64,12 +67,13 @@ class UsageAuthority {
     // fit.
     meta::Allowance kept;
     uint64_t round = 0, finished_round = 0;
-    SteadyTime round_began{}, round_ended{};
+    SteadyTime round_began{};
   };
   struct Subscriber {
     uint64_t incarnation = 0, sequence = 0;
     uint64_t report = 0;  // Counts the requests with `first`.
     bool complete = false, heard = false, poking = false;
+    std::optional<bool> has_quotas;  // As of the last poke.
     std::set<InodeId> subjects, updates;
     std::optional<SteadyTime> unreachable_since;
     SteadyTime poke_at{};  // The earliest time of the next poke.

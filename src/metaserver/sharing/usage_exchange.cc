@@ -7,6 +7,8 @@
 #include "meta/lock_guard.h"
 #include "meta/owner_subject.h"
 #include "meta/transaction.h"
+#include "metaserver/replica/recall_wait.h"
+#include "metaserver/sharing/quota_holds.h"
 #include "metaserver/sharing/usage_authority.h"
 #include "metaserver/sharing/usage_subscriber.h"
 #include "proto/meta_wire.h"
@@ -16,6 +18,9 @@ namespace {
 
 constexpr Duration kMaxExchangeWait = std::chrono::seconds(1);  // The client then retries.
 constexpr int kIncarnationBitsPerTerm = 24;
+// The time for other copysets to learn that a directory has moved, and to report their usage to its new
+// ancestors.
+constexpr Duration kMoveReportTime = std::chrono::seconds(1);
 
 // A lookup in inode 0 of a partition asks for the outcome of the transaction with that name.
 constexpr InodeId kAbortedOutcome(1), kCommittedOutcome(2);
@@ -24,10 +29,36 @@ Status WaitingForPeerError() {
   return {Code::kUnavailable, "the metaserver is waiting for another copyset; retry"};
 }
 
+bool MayGrow(const meta::UsageChange& change) {
+  const auto& [inode, before, after] = change;
+  return after.primary_parent &&
+         (after.bytes > before.bytes || after.primary_parent != before.primary_parent ||
+          after.user != before.user || after.group != before.group);
+}
+
 }  // namespace
 
 // The exchange for one UsageTree.
 class UsageExchange::Incarnation final : public UsageHost, public std::enable_shared_from_this<Incarnation> {
+  class Ancestry final : public meta::RemoteTree {
+   public:
+    explicit Ancestry(Incarnation& owner) : owner_(owner) {}
+
+    bool IsRemote(InodeId inode) override { return !owner_.tree_.IsLocal(inode); }
+    Result<InodeId> ParentOf(InodeId dir) override { return OrBlock(owner_.tree_.ParentOfProxy(dir)); }
+    Result<InodeId> Lookup(InodeId inode, std::string_view name) override {
+      return OrBlock(owner_.subscriber.Lookup(inode, name));
+    }
+
+   private:
+    Result<InodeId> OrBlock(std::optional<InodeId> found) {
+      if (found) return *found;
+      return Fail(owner_.exchange_.Block());
+    }
+
+    Incarnation& owner_;
+  };
+
  public:
   Incarnation(UsageExchange& exchange, FsId fs, const UsageTracker& tracker)
       : exchange_(exchange),
@@ -37,6 +68,9 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
         number_(++exchange.last_incarnation_) {}
 
   bool IsFor(const UsageTracker& tracker) const { return tracker.generation() == generation_; }
+
+  // Returns false if the changes must wait. If it returns true, they may still exceed a quota.
+  bool Admit(const meta::Txn& txn, std::span<const meta::UsageChange> changes);
 
   UsageTree& tree() override { return tree_; }
   SteadyTime now() const override { return exchange_.clock_.Steady(); }
@@ -59,6 +93,9 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
   }
 
   meta::Allowance Reserved(InodeId subject) override {
+    return ReservedByDelegations(subject) + holds.Held(subject);
+  }
+  meta::Allowance ReservedByDelegations(InodeId subject) const {
     meta::Allowance sum;
     for (const auto& [session, amount] : exchange_.delegations_.ReservationsAgainst({fs_, subject}))
       sum += amount;
@@ -71,11 +108,13 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
     for (const auto& [session, amount] : table.ReservationsAgainst({fs_, subject}))
       conflict.sessions.insert(session);
     if (!conflict.empty()) table.Recall(conflict, 0, nullptr);
-    return conflict.empty();
+    return conflict.empty() && !holds.IsHeld(subject);
   }
 
-  uint64_t CopysetOf(InodeId subject) override { return exchange_.peers_->CopysetOf(PartitionOf(subject)); }
-  std::vector<uint64_t> OtherCopysets() override { return exchange_.peers_->Others(); }
+  uint64_t CopysetOf(InodeId subject) override {
+    return exchange_.peers_->CopysetOf(fs_, PartitionOf(subject));
+  }
+  std::vector<uint64_t> OtherCopysets() override { return exchange_.peers_->Others(fs_); }
   void Send(uint64_t copyset, proto::SyncUsageRequest request, SyncDone done) override {
     request.set_fs_id(fs_.value);
     request.set_from_copyset_id(exchange_.proposals_.group().id().value);
@@ -92,7 +131,7 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
 
   void Wake() override { exchange_.wake_ = true; }
   void Deny(InodeId subject, const meta::Allowance& needed) override {
-    exchange_.denied_[subject] = needed;
+    denied[subject] = needed;
     Wake();
   }
 
@@ -110,6 +149,9 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
   // These use the members above when they are constructed.
   UsageSubscriber subscriber{*this};
   UsageAuthority authority{*this};
+  QuotaHolds holds{tree_};
+  Ancestry ancestry{*this};
+  std::map<InodeId, meta::Allowance> denied;  // Valid until the waiters have been evaluated.
 };
 
 UsageExchange::UsageExchange(std::shared_ptr<PeerCopysets> peers, const ProposalQueue& proposals,
@@ -130,27 +172,41 @@ void UsageExchange::BecomeLeader(raft::Term term) {
 }
 
 void UsageExchange::StepDown() {
-  active_ = false;
-  current_.reset();
-  denied_.clear();
+  active_.clear();
+  awaited_counts_.clear();
   for (const Waiter& waiter : std::exchange(waiters_, {})) waiter.then(Code::kNotLeader);
 }
 
 void UsageExchange::Activate() {
-  const FsId fs = file_systems_.default_fs();
-  if (active_ || peers_ == nullptr || !file_systems_.Contains(fs)) return;
-  const Status has_root = meta::CheckPartitionPresent(proposals_.applied_state(), fs, PartitionId(0));
-  active_ = has_root.code() == Code::kWrongPartition || !peers_->Others().empty();
-  (void)Current(fs);
+  if (peers_ == nullptr) return;
+  std::erase_if(active_, [this](const auto& entry) { return !file_systems_.Contains(entry.first); });
+  for (const FsId fs : file_systems_.List()) {
+    if (active_.contains(fs)) continue;
+    const Status has_root = meta::CheckPartitionPresent(proposals_.applied_state(), fs, PartitionId(0));
+    if (has_root.code() != Code::kWrongPartition && peers_->Others(fs).empty()) continue;
+    active_[fs] = nullptr;
+    (void)Current(fs);
+  }
 }
 
 UsageExchange::Incarnation* UsageExchange::Current(FsId fs) {
-  const UsageTracker* tracker =
-      active_ && fs == file_systems_.default_fs() ? file_systems_.Track(fs) : nullptr;
+  const auto found = active_.find(fs);
+  const UsageTracker* tracker = found != active_.end() ? file_systems_.Track(fs) : nullptr;
   if (tracker == nullptr) return nullptr;
-  if (current_ == nullptr || !current_->IsFor(*tracker))
-    current_ = std::make_shared<Incarnation>(*this, fs, *tracker);
-  return current_.get();
+  std::shared_ptr<Incarnation>& current = found->second;
+  if (current == nullptr || !current->IsFor(*tracker))
+    current = std::make_shared<Incarnation>(*this, fs, *tracker);
+  return current.get();
+}
+
+void UsageExchange::PumpAll() {
+  for (const auto& entry : active_) {
+    Incarnation* current = Current(entry.first);
+    if (current == nullptr) continue;
+    wake_ |= current->holds.Expire(proposals_.proposed_state(), clock_.Steady());
+    current->subscriber.Pump();
+    current->authority.Pump();
+  }
 }
 
 // The waiters run before the next report, so that they can use a grant before a round takes it back.
@@ -159,20 +215,24 @@ void UsageExchange::Advance() {
   do {
     if (std::exchange(wake_, false)) {
       for (const Waiter& waiter : std::exchange(waiters_, {})) waiter.then({});
-      if (!wake_) denied_.clear();
+      for (const auto& [fs, current] : active_) {
+        if (!wake_ && current != nullptr) current->denied.clear();
+      }
     }
-    if (Incarnation* current = Current(file_systems_.default_fs())) {
-      current->subscriber.Pump();
-      current->authority.Pump();
-    }
+    PumpAll();
   } while (wake_);
   advancing_ = false;
 }
 
 void UsageExchange::Tick() {
-  if (!active_) return;
+  if (active_.empty() && waiters_.empty()) return;
   // Usage is needed soon, and one slice takes only a few milliseconds.
-  file_systems_.ContinueCounting(4 * UsageTracker::kCountSlice);
+  file_systems_.ContinueCounting((awaited_counts_.empty() ? 4 : 25) * UsageTracker::kCountSlice);
+  wake_ |= std::exchange(polling_, false);
+  wake_ |= std::erase_if(awaited_counts_, [this](FsId fs) {
+             const UsageTracker* tracker = file_systems_.FindTracker(fs);
+             return tracker == nullptr || tracker->usage() != nullptr;
+           }) > 0;
   const auto waiting =
       std::ranges::find_if(waiters_, [now = clock_.Steady()](const Waiter& w) { return w.deadline > now; });
   const std::vector<Waiter> expired(std::make_move_iterator(waiters_.begin()),
@@ -182,8 +242,23 @@ void UsageExchange::Tick() {
   Advance();
 }
 
-void UsageExchange::AfterCommit() {
-  Incarnation* current = Current(file_systems_.default_fs());
+void UsageExchange::BeforeApply(FsId fs, std::span<const meta::UsageChange> changes) {
+  for (const meta::UsageChange& change : changes) {
+    const auto& [inode, before, after] = change;
+    const bool moves = before.is_dir && after.primary_parent && before.primary_parent != after.primary_parent;
+    Incarnation* current = moves ? Current(fs) : nullptr;
+    if (current == nullptr) continue;
+    const meta::Allowance remote = current->tree().Describe(inode).remote.amount();
+    for (const auto& [quota, growth] : current->tree().Growth({&change, 1})) {
+      current->holds.Add({.subject = quota.dir,
+                          .amount = LimitedPart(MinOf(growth, remote), quota.quota),
+                          .until = clock_.Steady() + kMoveReportTime});
+    }
+  }
+}
+
+void UsageExchange::AfterCommit(FsId fs) {
+  Incarnation* current = Current(fs);
   if (current != nullptr && (current->tree().has_moved_directories() || current->subscriber.recalling() ||
                              current->authority.recalling()))
     Advance();
@@ -194,12 +269,18 @@ void UsageExchange::Serve(const proto::SyncUsageRequest& request, const SyncDone
   if (request.report_size() > kMaxSyncEntries || request.lookup_size() > kMaxSyncEntries)
     return done(Fail(Code::kTooBig, "the usage report has too many entries"));
   const FsId fs(request.fs_id());
-  active_ |= peers_ != nullptr && fs == file_systems_.default_fs() && file_systems_.Contains(fs);
+  if (peers_ != nullptr && file_systems_.Contains(fs)) active_.try_emplace(fs);
   Incarnation* current = Current(fs);
   if (current == nullptr)
     return done(Fail(Code::kUnavailable, "the copyset is not tracking this file system's usage"));
-  if (request.poke()) current->subscriber.OnPoke(request.from_copyset_id(), request.incarnation());
-  done(request.poke() ? proto::SyncUsageResponse() : current->authority.Serve(request));
+  if (request.poke()) {
+    current->subscriber.OnPoke(request.from_copyset_id(), request.incarnation());
+    proto::SyncUsageResponse response;
+    response.set_has_quotas(current->tree().has_quotas());
+    done(std::move(response));
+  } else {
+    done(current->authority.Serve(request));
+  }
   Advance();
 }
 
@@ -211,21 +292,8 @@ Status UsageExchange::Block() {
 }
 
 meta::RemoteTree* UsageExchange::remote_tree(FsId fs) {
-  return Current(fs) != nullptr ? this : nullptr;
-}
-
-bool UsageExchange::IsRemote(InodeId inode) {
-  return !current_->tree().IsLocal(inode);
-}
-
-Result<InodeId> UsageExchange::ParentOf(InodeId dir) {
-  if (const auto parent = current_->tree().ParentOfProxy(dir)) return *parent;
-  return Fail(Block());
-}
-
-Result<InodeId> UsageExchange::Lookup(InodeId inode, std::string_view name) {
-  if (const auto found = current_->subscriber.Lookup(inode, name)) return *found;
-  return Fail(Block());
+  Incarnation* current = Current(fs);
+  return current != nullptr ? &current->ancestry : nullptr;
 }
 
 Status UsageExchange::CheckUsageComplete(FsId fs) {
@@ -234,7 +302,7 @@ Status UsageExchange::CheckUsageComplete(FsId fs) {
 }
 
 Result<std::optional<ObjectId>> UsageExchange::AllocateObjectIds(FsId fs, uint32_t count) {
-  if (!active_ || fs != file_systems_.default_fs()) return std::nullopt;
+  if (!active_.contains(fs)) return std::nullopt;
   Incarnation* current = Current(fs);
   if (current == nullptr) return Fail(Block());
   if (current->tree().IsLocal(kRootInode)) return std::nullopt;
@@ -257,78 +325,108 @@ std::optional<bool> UsageExchange::LocalOutcome(FsId fs, PartitionId coordinator
 Result<std::optional<bool>> UsageExchange::FindOutcome(FsId fs, PartitionId coordinator,
                                                        const meta::TransactionId& id) {
   const InodeId decisions = MakeInodeId(coordinator, 0);
-  if (Current(fs) == nullptr || !IsRemote(decisions)) return LocalOutcome(fs, coordinator, id);
-  ASSIGN_OR_RETURN(const InodeId outcome, Lookup(decisions, ToWire(id)));
+  meta::RemoteTree* remote = remote_tree(fs);
+  if (remote == nullptr || !remote->IsRemote(decisions)) return LocalOutcome(fs, coordinator, id);
+  ASSIGN_OR_RETURN(const InodeId outcome, remote->Lookup(decisions, ToWire(id)));
   return outcome ? std::optional(outcome == kCommittedOutcome) : std::nullopt;
 }
 
-Status UsageExchange::CheckQuotas(meta::Txn& txn) {
-  if (MustWait(&txn)) return Block();
-  const UsageTracker* tracker = file_systems_.FindTracker(txn.fs().fs);
-  if (tracker == nullptr) return {};
-  const auto checked = tracker->Check(txn);
-  return checked ? Status() : checked.error();
+Status UsageExchange::ReserveQuotas(const meta::Txn& finished, std::span<const meta::UsageChange> changes,
+                                    const std::string& intent_key) {
+  const FsId fs = finished.fs().fs;
+  if (!Admit(finished, changes)) return Block();
+  const UsageTracker* tracker = file_systems_.FindTracker(fs);
+  if (tracker == nullptr || tracker->usage() == nullptr) return {};
+  RETURN_IF_ERROR(tracker->usage()->Check(changes));
+  Incarnation* current = Current(fs);
+  if (current == nullptr) return {};
+  const auto growths = current->tree().Growth(changes);
+  for (const auto& [quota, growth] : growths) {
+    if ((quota.Headroom() - current->ReservedByDelegations(quota.dir)).Contains(growth)) continue;
+    (void)current->Recall(quota.dir);
+    polling_ = true;
+    return Block();
+  }
+  for (const auto& [quota, growth] : growths)
+    current->holds.Add({quota.dir, LimitedPart(growth, quota.quota), intent_key});
+  return {};
 }
 
-bool UsageExchange::Admit(Incarnation& current, const meta::Txn& txn) {
-  const std::vector<meta::UsageChange> changes = txn.usage_changes();
+bool UsageExchange::Admit(const meta::Txn& txn, std::span<const meta::UsageChange> changes) {
+  const FsId fs = txn.fs().fs;
+  Incarnation* current = Current(fs);
+  const UsageTracker* tracker = file_systems_.FindTracker(fs);
+  if (tracker == nullptr) return true;
+  if (tracker->usage() != nullptr) return current == nullptr || current->Admit(txn, changes);
+  const bool limited =
+      tracker->tree().has_quotas() || (current != nullptr && current->authority.PeersMayHaveQuotas());
+  if (!limited || txn.bypasses_quotas() || std::ranges::none_of(changes, MayGrow)) return true;
+  awaited_counts_.insert(fs);
+  return false;
+}
+
+bool UsageExchange::Incarnation::Admit(const meta::Txn& txn, std::span<const meta::UsageChange> changes) {
   bool known = true;
   for (const auto& [inode, before, after] : changes) {
     const bool grows = after.bytes > before.bytes;
     if (after.primary_parent && (grows || after.primary_parent != before.primary_parent))
-      known &= current.subscriber.KnowsQuotasAbove(after.primary_parent);
+      known &= subscriber.KnowsQuotasAbove(after.primary_parent);
     if (after.user && (grows || after.user != before.user || after.group != before.group)) {
-      for (const InodeId owner : {after.user, after.group})
-        known &= current.subscriber.KnowsQuotasAbove(owner);
+      for (const InodeId owner : {after.user, after.group}) known &= subscriber.KnowsQuotasAbove(owner);
     }
   }
   if (!known || txn.bypasses_quotas()) return known;
+  // A transaction that this mutation commits is charged directly.
+  if (holds.Expire(txn.view(), now())) Wake();
   std::vector<std::pair<QuotaUsage, meta::Allowance>> missing;
   bool charged = false, exceeded = false;
-  for (const auto& [quota, growth] : current.tree().Growth(changes)) {
+  for (const auto& [quota, growth] : tree_.Growth(changes)) {
     charged |= growth != meta::Allowance();
     if (LimitedPart(growth, quota.quota) == meta::Allowance()) continue;
-    if (!quota.proxy && !current.authority.ready()) return false;
+    if (!quota.proxy && !authority.ready()) return false;
     if (quota.Headroom().Contains(growth)) continue;
+    if (holds.IsHeld(quota.dir)) return false;  // The same usage may be both counted and held for a moment.
     // The check of the quota rejects the mutation.
-    const auto denied = denied_.find(quota.dir);
-    if (denied != denied_.end() && growth.Contains(denied->second)) return true;
-    exceeded |= !quota.proxy && !current.authority.IsShared(quota.dir);
+    const auto denial = denied.find(quota.dir);
+    if (denial != denied.end() && growth.Contains(denial->second)) return true;
+    exceeded |= !quota.proxy && !authority.IsShared(quota.dir);
     missing.emplace_back(quota, LimitedPart(growth, quota.quota));
   }
   // A directory that moves under a quota is charged with what other copysets have below it now.
   for (const auto& [inode, before, after] : changes) {
-    if (charged && before.primary_parent != after.primary_parent && !current.authority.Refresh(inode))
-      return false;
+    if (!charged || before.primary_parent == after.primary_parent || !authority.IsShared(inode)) continue;
+    RecallWait& request = *RecallWait::Current();
+    if (std::exchange(request.usage_incarnation, number_) != number_)
+      request.usage_round = authority.last_round();
+    if (!authority.Refresh(inode, request.usage_round)) return false;
   }
   if (exceeded) return true;
   for (const auto& [quota, needed] : missing) {
-    quota.proxy ? current.subscriber.RequestQuota(quota.dir, needed)
-                : current.authority.RequestQuota(quota.dir, needed);
+    quota.proxy ? subscriber.RequestQuota(quota.dir, needed) : authority.RequestQuota(quota.dir, needed);
   }
   return missing.empty();
 }
 
 bool UsageExchange::MustWait(const meta::Txn* txn) {
   if (std::exchange(blocked_, false)) return true;
-  Incarnation* current = txn != nullptr ? Current(txn->fs().fs) : nullptr;
-  return current != nullptr && current->tree().complete() && !Admit(*current, *txn);
+  if (txn == nullptr) return false;
+  const FsId fs = txn->fs().fs;
+  const UsageTracker* tracker = file_systems_.FindTracker(fs);
+  const bool unrestricted = !active_.contains(fs) && (tracker == nullptr || tracker->usage() != nullptr);
+  return !unrestricted && !Admit(*txn, txn->usage_changes());
 }
 
 // This does not wake any waiter, because the caller is still evaluating a request.
 void UsageExchange::Wait(std::function<void(Status)> then) {
   waiters_.push_back({clock_.Steady() + kMaxExchangeWait, std::move(then)});
-  if (Incarnation* current = Current(file_systems_.default_fs())) {
-    current->subscriber.Pump();
-    current->authority.Pump();
-  }
+  PumpAll();
 }
 
 bool UsageExchange::MayDelegate(FsId fs, const meta::Inode& inode) {
   Incarnation* current = Current(fs);
   if (current == nullptr) return true;
   if (current->subscriber.recalling() || current->authority.recalling()) return false;
-  if (!current->tree().complete()) return true;  // If a quota turns up later, the delegation is recalled.
+  if (!current->tree().complete()) return !current->authority.PeersMayHaveQuotas();
   if (current->tree().has_quotas() && !current->authority.ready()) return false;
   return std::ranges::all_of(std::array{inode.is_dir() ? inode.id : inode.parent,
                                         meta::UserSubject(inode.uid), meta::GroupSubject(inode.gid)},

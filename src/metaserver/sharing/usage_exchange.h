@@ -1,14 +1,17 @@
-// UsageExchange connects a copyset's leader to those of the other copysets of its file system, so that usage,
-// quotas and subtree tokens cover the whole tree. It owns a UsageSubscriber and a UsageAuthority, and holds
-// the requests that wait for them. See ADR 0046.
+// UsageExchange connects a copyset's leader to those of the other copysets of its file systems, so that
+// usage, quotas and subtree tokens cover the whole tree. It owns a UsageSubscriber and a UsageAuthority for
+// each file system that spans several copysets, and holds the requests that wait for them. See ADR 0046.
 //
-// It is inactive, and admits everything, unless the file system spans several copysets. Not thread-safe; it
-// belongs to the event loop of the copyset.
+// For any file system with quotas, it also delays growth until the leader has counted the usage. Not
+// thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
+#include <span>
+#include <string>
 #include <vector>
 
 #include "meta/subtree.h"
@@ -18,32 +21,36 @@
 
 namespace curvefs::metaserver {
 
-class UsageExchange final : private meta::RemoteTree {
+class UsageExchange {
  public:
   // `peers` is null in a cluster without an MDS. The references must outlive this object.
   UsageExchange(std::shared_ptr<PeerCopysets> peers, const ProposalQueue& proposals,
                 FileSystemTable& file_systems, DelegationTable& delegations, const Clock& clock);
-  ~UsageExchange() override;
+  ~UsageExchange();
 
   void BecomeLeader(raft::Term term);
   void StepDown();  // Fails the waiting requests with kNotLeader.
   void Tick();      // Call it every few milliseconds.
-  // Becomes active if the file system has gained a copyset. Call it about once a second.
+  // Starts the exchange for each file system that has gained a copyset. Call it about once a second.
   void Activate();
-  void AfterCommit();
+  // Call it with the changes of a proposed mutation, before the usage counters apply them.
+  void BeforeApply(FsId fs, std::span<const meta::UsageChange> changes);
+  void AfterCommit(FsId fs);
   void Serve(const proto::SyncUsageRequest& request, const SyncDone& done);
 
   // ---- The evaluation of a request. A method that returns kUnavailable makes the request wait.
 
   void BeginEvaluation() { blocked_ = false; }
-  // Returns the tree beyond this copyset, or null if the exchange is inactive.
+  // Returns the tree beyond this copyset, or null if the file system has no other copyset.
   meta::RemoteTree* remote_tree(FsId fs);
   // Returns kUnavailable until the usage that other copysets have below this one's subjects is known.
   Status CheckUsageComplete(FsId fs);
   // Returns nullopt if the caller must allocate the ids from the partition's own counter.
   Result<std::optional<ObjectId>> AllocateObjectIds(FsId fs, uint32_t count);
-  // Checks the quotas for changes that are not the request's own mutation. It does not reserve anything.
-  Status CheckQuotas(meta::Txn& txn);
+  // Checks the quotas for the `changes` of a prepared transaction, and reserves their growth for as long as
+  // the record `intent_key` exists. `finished` is the state after the transaction.
+  Status ReserveQuotas(const meta::Txn& finished, std::span<const meta::UsageChange> changes,
+                       const std::string& intent_key);
   // Returns whether a transaction has committed, or nullopt if its coordinator has no decision.
   Result<std::optional<bool>> FindOutcome(FsId fs, PartitionId coordinator, const meta::TransactionId& id);
   // Returns true if the request must call Wait and start over. `txn` is null unless it is a successful
@@ -64,13 +71,9 @@ class UsageExchange final : private meta::RemoteTree {
     std::function<void(Status)> then;
   };
 
-  // meta::RemoteTree:
-  bool IsRemote(InodeId inode) override;
-  Result<InodeId> ParentOf(InodeId dir) override;
-  Result<InodeId> Lookup(InodeId inode, std::string_view name) override;
-
-  Incarnation* Current(FsId fs);
-  bool Admit(Incarnation& current, const meta::Txn& txn);
+  Incarnation* Current(FsId fs);  // Returns null if the exchange is not active for the file system.
+  void PumpAll();
+  bool Admit(const meta::Txn& txn, std::span<const meta::UsageChange> changes);
   std::optional<bool> LocalOutcome(FsId fs, PartitionId coordinator, const meta::TransactionId& id) const;
   Status Block();
   void Advance();
@@ -83,11 +86,13 @@ class UsageExchange final : private meta::RemoteTree {
   const Clock& clock_;
 
   uint64_t last_incarnation_ = 0;
-  bool active_ = false;
-  std::shared_ptr<Incarnation> current_;  // Callbacks hold weak references.
+  // The file systems that span several copysets. An entry is null until its usage is tracked. Callbacks hold
+  // weak references.
+  std::map<FsId, std::shared_ptr<Incarnation>> active_;
   bool blocked_ = false, wake_ = false, advancing_ = false;
+  bool polling_ = false;  // A waiter depends on something that does not wake it, so the next tick does.
+  std::set<FsId> awaited_counts_;  // Waiters need the usage of these file systems.
   std::vector<Waiter> waiters_;
-  std::map<InodeId, meta::Allowance> denied_;  // Valid until the waiters have been evaluated.
 };
 
 }  // namespace curvefs::metaserver

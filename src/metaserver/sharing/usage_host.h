@@ -31,10 +31,10 @@ class UsageHost {
   virtual InodeId ParentOf(InodeId dir) = 0;
   virtual InodeId Lookup(InodeId inode, std::string_view name) = 0;  // See SyncUsageRequest.Lookup.
 
-  // Returns how much of a subject's quota the holders of delegations have reserved.
+  // Returns how much of a subject's quota delegations and moves in progress have reserved.
   virtual meta::Allowance Reserved(InodeId subject) = 0;
   // Recalls the delegations of the holders that have reserved quota of `subject`, or of all holders if it is
-  // 0. Returns true if there are none. Call it until it does.
+  // 0. Returns true if there are none, and no move has reserved quota of `subject`. Call it until it does.
   virtual bool Recall(InodeId subject) = 0;
 
   virtual uint64_t CopysetOf(InodeId subject) = 0;    // Returns 0 while that is unknown.

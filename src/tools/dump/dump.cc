@@ -252,6 +252,7 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     case KeyKind::kSession:  // These kinds are dumped raw.
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kTenant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
     case KeyKind::kLoan:
@@ -381,6 +382,7 @@ Json KeyToJson(const meta::ParsedKey& key) {
     case KeyKind::kSession:
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kTenant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
     case KeyKind::kLoan:
@@ -455,6 +457,7 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
     case KeyKind::kSession:
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kTenant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
     case KeyKind::kLoan:

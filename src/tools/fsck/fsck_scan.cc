@@ -90,6 +90,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kSession:
     case KeyKind::kReplyCache:
     case KeyKind::kGrant:
+    case KeyKind::kTenant:
     case KeyKind::kDelegation:
     case KeyKind::kAccount:
     case KeyKind::kLock:

@@ -1,0 +1,37 @@
+// The records that list the file systems in a shared copyset, its *tenants*. See ADR 0051.
+//
+// The value of a record is one byte of flags followed by the UUID that the MDS has given the file system.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+#include "base/ids.h"
+#include "base/status.h"
+#include "kv/view.h"
+#include "kv/write_batch.h"
+
+namespace curvefs::meta {
+
+struct Tenant {
+  FsId fs;
+  std::string uuid;
+  bool requires_token = false;  // As of its creation. Access rules can add the requirement later.
+  bool dropped = false;         // It has been deleted, and some of its records remain.
+};
+
+std::string EncodeTenant(const Tenant& tenant);
+
+// These also return dropped tenants. They fail with kCorrupt for a malformed record, and FindTenant fails
+// with kNotFound if there is none.
+Result<Tenant> FindTenant(const kv::View& state, FsId fs);
+Result<std::vector<Tenant>> ListTenants(const kv::View& state);
+
+// Returns the writes that make a tenant inaccessible.
+kv::WriteBatch DropTenant(Tenant tenant);
+// Returns the writes that delete up to `max_records` records of a dropped tenant. The last batch also deletes
+// the tenant record.
+Result<kv::WriteBatch> PurgeTenant(const kv::View& state, FsId fs, size_t max_records);
+
+}  // namespace curvefs::meta

@@ -1,0 +1,124 @@
+"""Small file systems that share a copyset (ADR 0051)."""
+import errno
+import os
+import shutil
+
+import pytest
+
+from harness.cluster import Cluster
+from harness.util import (KIB, OPERATION_FAILED, create_empty_files, directory_usage, partition_of, raises_errno,
+                          wait_until, write_synced)
+
+
+def sharing_cluster(box, *options):
+    cluster = Cluster(box).up_small()
+    cluster.replace_mds("--share-copysets-after", 0, "--heartbeat-interval", "200ms", *options)
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(module_box):
+    return sharing_cluster(module_box)
+
+
+def create_neighbors(cluster, box, *options):
+    first, second = (cluster.create_fs(box, *options) for _ in range(2))
+    assert first.copysets() == second.copysets() and len(first.copysets()) == 1
+    return first, second
+
+
+def records_of(fs):
+    """Returns the number of records in each replica of the file system's first copyset."""
+    copyset = fs.copysets()[0]
+    return [row["pairs"] for address in fs.replica_addresses(copyset)
+            for row in fs.json("copyset", "list", "--server", address) if row["copyset"] == copyset]
+
+
+def test_tenants_have_their_own_files_limits_and_snapshots(box, cluster):
+    first, second = create_neighbors(cluster, box)
+    a, b = first.mount(), second.mount()
+    first.update("--capacity", "1M")
+    for mount, data in (a, b"a"), (b, b"b" * 2048 * KIB):
+        (mount / "dir").mkdir()
+        write_synced(mount / "dir/file", data)
+    with raises_errno(errno.ENOSPC):
+        os.truncate(a / "dir/file", 2048 * KIB)
+    box.curvefs("quota", "set", b / "dir", "--inodes", 1)
+    with raises_errno(errno.EDQUOT):
+        (b / "dir/more").touch()
+    (a / "dir/more").touch()
+    box.curvefs("snapshot", "create", a, "s")
+    shutil.rmtree(a / "dir")
+    assert (a / ".snapshots/s/dir/file").read_bytes() == b"a"
+    assert box.json("snapshot", "list", b) == []
+    assert directory_usage(b.path, "rbytes") == 2048 * KIB
+
+    used = {row["name"]: row["used_bytes"] for row in cluster.status()["file_systems"]}
+    assert used[second.name] == 2048 * KIB and used[first.name] <= 1
+    cluster.wait_for_finding("quotas", object=f"/dir of '{second.name}'")
+    assert {first.name, second.name} <= {client["fs"] for client in cluster.json("client", "list")}
+    box.curvefs("quota", "remove", b / "dir")
+    first.fsck()
+    b.umount()
+    second.fsck("--repair")
+    (a / "after-repair").touch()
+
+
+def test_token_of_one_tenant_does_not_open_another(box, cluster):
+    first, second = create_neighbors(cluster, box, "--require-token")
+    tokens = [fs.create_token(fs.name)[1] for fs in (first, second)]
+    write_synced(second.mount("--token-file", tokens[1]) / "secret", b"secret")
+
+    # A meta:// URL bypasses the MDS, so that only the metaservers check the token.
+    servers = ",".join(second.replica_addresses(second.copysets()[0]))
+    url = [f"meta://{servers}/{second.copysets()[0]}/{second.info()['id']}", "--data", f"dir:{second.store}",
+           "--cluster", cluster.name]
+    second.curvefs("fsck", *url, code=OPERATION_FAILED, says="needs a token")
+    second.curvefs("fsck", *url, "--token-file", tokens[0], code=OPERATION_FAILED, says="not valid for file system")
+    second.curvefs("fsck", *url, "--token-file", tokens[1])
+    assert os.listdir(cluster.create_fs(box).mount()) == []
+
+
+def test_deleting_a_tenant_removes_only_its_records(box, cluster):
+    doomed, neighbor = create_neighbors(cluster, box)
+    with doomed.mount() as mount:
+        create_empty_files(mount.path, 2_000)
+    mount = neighbor.mount()
+    write_synced(mount / "file", b"intact" * 100 * KIB)
+    before = max(records_of(neighbor))
+    doomed.curvefs("fs", "delete", doomed.name, "--yes", "--data")
+    wait_until(lambda: max(records_of(neighbor)) <= before - 4_000, "every replica has purged the records")
+    assert os.listdir(cluster.create_fs(box, name=doomed.name).mount()) == []
+    assert (neighbor.mount() / "file").read_bytes() == b"intact" * 100 * KIB
+    neighbor.fsck()
+
+
+def test_tenants_grow_into_their_own_copysets_and_survive_a_failover(box):
+    cluster = sharing_cluster(box, "--copyset-records", 30_000)  # A tenant may have about 200 files.
+    growing = create_neighbors(cluster, box)
+    small = cluster.create_fs(box)
+    mounts = [fs.mount() for fs in growing]
+    write_synced(small.mount() / "file", b"small")
+    for mount in mounts:
+        (mount / "q").mkdir()
+        box.curvefs("quota", "set", mount / "q", "--inodes", 1_000)
+        create_empty_files(mount / "q", 300)
+
+    def leaves(mount):
+        (mount / "q/new").mkdir()
+        return partition_of(mount / "q/new") != 0 or (mount / "q/new").rmdir()
+
+    for fs, mount in zip(growing, mounts):
+        wait_until(lambda: leaves(mount), "new directories go to the file system's own copysets", interval=0.2)
+    assert set(growing[0].copysets()) & set(growing[1].copysets()) == set(small.copysets())
+    assert cluster.create_fs(box).copysets() != small.copysets()
+
+    cluster.kill(small.leader_process(small.copysets()[0]))
+    for mount in mounts:
+        create_empty_files(mount / "q/new", 699)
+        with raises_errno(errno.EDQUOT):
+            (mount / "q/one-more").touch()
+        wait_until(lambda: directory_usage(mount / "q", "rfiles") == 999, "the usage covers both copysets")
+    assert (small.mount() / "file").read_bytes() == b"small"
+    for fs in *growing, small:
+        fs.fsck()
