@@ -97,6 +97,20 @@ TEST(Records, ChunkCodecMatchesProtobuf) {
   }
 }
 
+// The original design allows 64 bytes per extent (M12).
+TEST(Records, ExtentOfALargeFileIsSmall) {
+  const InodeId file = MakeInodeId(PartitionId(500), 5'000'000);
+  const ChunkRecord extent{.offset = uint64_t{100} << 30,
+                           .len = 4 << 20,
+                           .object_id = ObjectId(10'000'000'000),
+                           .block = 15,
+                           .object_inode = file,
+                           .object_size = 4 << 20,
+                           .digest = UINT32_MAX};
+  EXPECT_EQ(ChunkKey(FsId(1), file, 1'600, 1).size(), 25u);
+  EXPECT_EQ(EncodeChunk(file, extent).size(), 30u);
+}
+
 TEST(Records, OtherCodecsMatchProtobuf) {
   PartitionRecord p{7, 1ull << 40, 3, 0, 9};
   curvefs::PartitionRecord pm;

@@ -183,7 +183,7 @@ class TreeLoad {
   }
 
   const FsContext fs_;
-  const Options options_;
+  Options options_;
   std::mt19937_64 random_;
   // The probable state of the tree, so that most operations succeed.
   std::set<InodeId> directories_{kRootInode}, files_;

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from harness.cluster import Cluster
+from harness.cluster import METASERVERS, Cluster
 from harness.util import (KIB, OPERATION_FAILED, create_empty_files, directory_usage, partition_of, raises_errno,
                           wait_until, write_synced)
 
@@ -93,7 +93,7 @@ def test_deleting_a_tenant_removes_only_its_records(box, cluster):
     neighbor.fsck()
 
 
-def test_tenants_grow_into_their_own_copysets_and_survive_a_failover(box):
+def test_tenants_grow_into_their_own_copysets_and_survive_failures(box):
     cluster = sharing_cluster(box, "--copyset-records", 30_000)  # A tenant may have about 200 files.
     growing = create_neighbors(cluster, box)
     small = cluster.create_fs(box)
@@ -119,6 +119,8 @@ def test_tenants_grow_into_their_own_copysets_and_survive_a_failover(box):
         with raises_errno(errno.EDQUOT):
             (mount / "q/one-more").touch()
         wait_until(lambda: directory_usage(mount / "q", "rfiles") == 999, "the usage covers both copysets")
+    cluster.kill(*METASERVERS)
+    cluster.start(*METASERVERS)
     assert (small.mount() / "file").read_bytes() == b"small"
     for fs in *growing, small:
         fs.fsck()

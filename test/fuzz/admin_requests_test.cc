@@ -42,6 +42,14 @@ class AdminRequests : public ThreeServers {
     format.set_fs_id(1);
     EXPECT_EQ(CodeOf(Call<proto::FormatCopysetResponse>(0, Admin("FormatCopyset"), format)), Code::kOk);
   }
+  // DropFileSystem needs a shared copyset.
+  void CreateSharedCopyset() {
+    proto::CreateCopysetRequest create = SingleReplicaRequest(2);
+    create.clear_fs_id();
+    create.mutable_header()->set_copyset_uuid("shared");
+    EXPECT_EQ(CodeOf(Call<proto::CreateCopysetResponse>(0, Admin("CreateCopyset"), create)), Code::kOk);
+    EXPECT_EQ(Leader(2), 0u);
+  }
   void Send(test::RandomMessages& random) {
     const AdminMethod& method = random.OneOf(AdminMethods());
     const auto request = test::NewMessage(method.name, "Request");
@@ -84,6 +92,10 @@ TEST_F(AdminRequests, GetRepliesAndServerRestartsWithSameReplicas) {
     random.Numbers("store_generation", {0});
     CreateSingleReplicaCopyset();
     if (seed % 2 == 0) Format();
+    if (seed % 3 == 0) {
+      CreateSharedCopyset();
+      random.Texts("copyset_uuid", {"shared"});
+    }
     for (int i = 0; i < kRequestsPerRun; ++i) Send(random);
     ASSERT_TRUE(Eventually([&] { return *open_ == 0; })) << "a request got no reply";
     const auto before = Replicas();

@@ -849,14 +849,26 @@ TEST_F(DelegatedQuotaTest, UnlinkThatMovesAChargeUnderTheQuotaRecallsTheAllowanc
   ExpectRecallOfAll(Send(other, "Unlink", RemovalOf(1, "large")));
 }
 
-TEST_F(DelegatedQuotaTest, MutationRecallsEverythingWhileANewLeaderCountsUsage) {
+TEST_F(DelegatedQuotaTest, GrowthWaitsUntilANewLeaderHasCountedUsage) {
+  ASSERT_EQ(Acquire(holder, 1), Code::kOk);
+  OperationBatch batch;
+  ASSERT_EQ(Apply(holder, AddFiles(&batch, 1, UsageTracker::kCountSlice)), Code::kOk);
+  ASSERT_EQ(Apply(holder, OperationBatch().ReturnAll()), Code::kOk);
+  SetQuota(top, {.inodes = 3});
+  ASSERT_NO_FATAL_FAILURE(Start());
+  ASSERT_EQ(copyset->file_systems().FindTracker(kFs)->usage(), nullptr);
+  EXPECT_EQ(CodeOf(Await(CreateInSibling(0))), Code::kQuotaExceeded);
+}
+
+TEST_F(DelegatedQuotaTest, RemovalRecallsEverythingWhileANewLeaderCountsUsage) {
+  MakeFile(sibling, "doomed");
   ASSERT_EQ(Acquire(holder, 1), Code::kOk);
   OperationBatch batch;
   ASSERT_EQ(Apply(holder, AddFiles(&batch, 1, UsageTracker::kCountSlice)), Code::kOk);
   ASSERT_NO_FATAL_FAILURE(Start());
   ASSERT_EQ(Apply(holder, Creating(dir, "queued").Charge({.inodes = 1})), Code::kOk);
   EXPECT_EQ(Acquire(holder, sibling), Code::kBusy);
-  ExpectRecallOfAll(CreateInSibling(0));
+  ExpectRecallOfAll(Send(other, "Unlink", RemovalOf(sibling, "doomed")));
 }
 
 TEST_F(DelegatedQuotaTest, NewQuotaRecallsEverything) {

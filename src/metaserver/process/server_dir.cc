@@ -59,9 +59,9 @@ Result<toml::table> Parse(std::string_view text, const std::string& path, uint32
 }
 
 // Returns nullopt unless `key` is a positive integer.
-std::optional<uint64_t> Number(const toml::table& table, const char* key) {
+std::optional<uint64_t> Number(const toml::table& table, const char* key, int64_t least = 1) {
   const auto value = table[key].value<int64_t>();
-  return value && *value > 0 ? std::optional(static_cast<uint64_t>(*value)) : std::nullopt;
+  return value && *value >= least ? std::optional(static_cast<uint64_t>(*value)) : std::nullopt;
 }
 
 // A TOML string. `text` has no control characters.
@@ -112,8 +112,8 @@ std::string FormatCopyset(const CopysetDescription& d) {
 
 Result<CopysetDescription> ParseCopyset(std::string_view text, const std::string& path) {
   ASSIGN_OR_RETURN(const toml::table table, Parse(text, path, kCopysetFormat));
-  const auto id = Number(table, "copyset"), self = Number(table, "replica"), fs = Number(table, "fs"),
-             chunk = Number(table, "chunk_size");
+  const auto id = Number(table, "copyset"), self = Number(table, "replica"),
+             fs = Number(table, "fs", /*least=*/0), chunk = Number(table, "chunk_size");
   const auto seed = FromHex(table["hash_seed"].value_or(std::string()));
   const toml::array* voters = table["first_voters"].as_array();
   const Status malformed(
