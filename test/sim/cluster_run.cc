@@ -93,9 +93,7 @@ class ClusterRun {
       InjectFault(world_, random.Below(kFaultKinds), group, machine, other);
       if (control_) control_->InjectFault();
       if (cluster_.grows) {
-        const size_t before = cluster_.routes.size();
         control_->RefreshRoutes();
-        cluster_.counts["partitions added during faults"] += cluster_.routes.size() - before;
         load_.set_partitions(static_cast<uint32_t>(cluster_.routes.size()));
       }
       // A transaction takes dozens of consecutive messages, so few would finish without fault-free periods.

@@ -175,15 +175,24 @@ bool ControlPlane::MakeFs() {
   return true;
 }
 
+// Like a client, it must not see a state that is not durable yet.
 void ControlPlane::RefreshRoutes() {
-  const mds::Mds* mds = Leader();
+  mds::Mds* mds = Leader();
   if (mds == nullptr) return;
-  for (const auto& [key, p] : mds->state().All<proto::Partition>()) {
-    if (!p.formatted()) return;
-    const GroupId group(p.copyset_id());
-    if (cluster_.routes.try_emplace(PartitionId(p.partition_id()), group).first->second != group)
-      world_.Fail(fmt::format("partition {} has moved to another copyset", p.partition_id()));
-  }
+  auto partitions = std::make_shared<std::vector<proto::Partition>>();
+  const auto list = [partitions](const mds::State& state) {
+    for (const auto& [key, p] : state.All<proto::Partition>()) partitions->push_back(p);
+    return Status();
+  };
+  mds->Read(list, [&cluster = cluster_, partitions](const Status& s) {
+    for (const proto::Partition& p : *partitions) {
+      if (!s.ok() || !p.formatted()) return;
+      const auto [route, added] = cluster.routes.try_emplace(PartitionId(p.partition_id()), p.copyset_id());
+      if (added && cluster.faults_enabled) ++cluster.counts["partitions added during faults"];
+      if (route->second != GroupId(p.copyset_id()))
+        cluster.world.Fail(fmt::format("partition {} has moved to another copyset", p.partition_id()));
+    }
+  });
 }
 
 void ControlPlane::CallMetaserver(const std::string& address, std::function<void(Metaserver&, Done)> call,

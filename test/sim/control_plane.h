@@ -23,7 +23,8 @@ class ControlPlane final : private Loop, private Clock, private mds::Metaservers
 
   // Creates the file system and fills Cluster::routes. Call repeatedly until it returns true.
   bool MakeFs();
-  // Adds the formatted partitions to Cluster::routes, in the order of their ids. Does nothing without an MDS.
+  // Soon adds the formatted partitions to Cluster::routes, in the order of their ids. Does nothing without an
+  // MDS.
   void RefreshRoutes();
   // Occasionally kills an MDS, disconnects it from etcd for a while, or expires all etcd leases.
   void InjectFault();
