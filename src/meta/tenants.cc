@@ -57,15 +57,17 @@ kv::WriteBatch DropTenant(Tenant tenant) {
   return batch;
 }
 
+// While a snapshot marker exists, deleting a record saves a version of it, so the markers go first. Deleting
+// versions can still write records, so only an empty scan shows that none is left.
 Result<kv::WriteBatch> PurgeTenant(const kv::View& state, FsId fs, size_t max_records) {
   kv::WriteBatch batch;
-  size_t left = max_records;
-  for (const std::string& prefix : {GrantPrefix(fs), SuperBlockKey(fs).substr(0, sizeof(fs.value))}) {
+  for (const std::string& prefix : {KindPrefix(fs, PartitionId(0), KeyKind::kMarker), GrantPrefix(fs),
+                                    SuperBlockKey(fs).substr(0, sizeof(fs.value))}) {
     RETURN_IF_ERROR(state.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view key, std::string_view) {
       batch.Del(key);
-      return --left > 0;
+      return --max_records > 0;
     }));
-    if (left == 0) return batch;
+    if (!batch.empty()) return batch;
   }
   batch.Del(TenantKey(fs));
   return batch;

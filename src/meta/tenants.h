@@ -30,8 +30,8 @@ Result<std::vector<Tenant>> ListTenants(const kv::View& state);
 
 // Returns the writes that make a tenant inaccessible.
 kv::WriteBatch DropTenant(Tenant tenant);
-// Returns the writes that delete up to `max_records` records of a dropped tenant. The last batch also deletes
-// the tenant record.
+// Returns the writes that delete up to `max_records` records of a dropped tenant. The last batch deletes only
+// the tenant record. `state` must include all earlier batches.
 Result<kv::WriteBatch> PurgeTenant(const kv::View& state, FsId fs, size_t max_records);
 
 }  // namespace curvefs::meta

@@ -79,15 +79,18 @@ def test_token_of_one_tenant_does_not_open_another(box, cluster):
     assert os.listdir(cluster.create_fs(box).mount()) == []
 
 
-def test_deleting_a_tenant_removes_only_its_records(box, cluster):
+@pytest.mark.parametrize("files", [200, 2_000], ids=["one-batch", "several-batches"])
+def test_deleting_a_tenant_removes_only_its_records(box, cluster, files):
     doomed, neighbor = create_neighbors(cluster, box)
-    with doomed.mount() as mount:
-        create_empty_files(mount.path, 2_000)
-    mount = neighbor.mount()
-    write_synced(mount / "file", b"intact" * 100 * KIB)
+    with neighbor.mount() as mount:
+        write_synced(mount / "file", b"intact" * 100 * KIB)
     before = max(records_of(neighbor))
+    with doomed.mount() as mount:
+        create_empty_files(mount.path, files)
+        box.curvefs("snapshot", "create", mount, "s")
     doomed.curvefs("fs", "delete", doomed.name, "--yes", "--data")
-    wait_until(lambda: max(records_of(neighbor)) <= before - 4_000, "every replica has purged the records")
+    margin = 50  # The sessions of the maintenance service come and go.
+    wait_until(lambda: max(records_of(neighbor)) <= before + margin, "every replica has purged the records")
     assert os.listdir(cluster.create_fs(box, name=doomed.name).mount()) == []
     assert (neighbor.mount() / "file").read_bytes() == b"intact" * 100 * KIB
     neighbor.fsck()

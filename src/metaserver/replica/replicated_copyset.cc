@@ -159,7 +159,7 @@ void ReplicatedCopyset::PurgeDroppedTenants() {
     const auto dropped = std::ranges::find_if(tenants, &meta::Tenant::dropped);
     if (dropped == tenants.end()) return {};
     ASSIGN_OR_RETURN(const kv::WriteBatch batch,
-                     meta::PurgeTenant(proposals_.proposed_state(), dropped->fs, kRecordsPerBatch));
+                     meta::PurgeTenant(proposals_.applied_state(), dropped->fs, kRecordsPerBatch));
     RETURN_IF_ERROR(proposals_.Propose(batch, [this](const Status& applied) {
       purging_tenant_ = false;
       if (applied.ok()) PurgeDroppedTenants();
