@@ -5,7 +5,11 @@ target_link_libraries(fsbench PRIVATE Threads::Threads)
 # s3_limit measures the raw throughput of an S3 server, as a baseline for bench/s3.sh.
 add_executable(s3_limit s3_limit.cc)
 target_link_libraries(s3_limit PRIVATE curvefs_object)
-set_target_properties(fsbench s3_limit PROPERTIES EXCLUDE_FROM_ALL TRUE)
+
+# create_files loads the metaservers without FUSE, for bench/scale_up.py.
+add_executable(create_files create_files.cc)
+target_link_libraries(create_files PRIVATE curvefs_client)
+set_target_properties(fsbench s3_limit create_files PROPERTIES EXCLUDE_FROM_ALL TRUE)
 
 # net_bench compares the RPC transport with gRPC. It needs libgrpc++-dev and protobuf-compiler-grpc.
 find_program(CURVEFS_GRPC_PLUGIN grpc_cpp_plugin)

@@ -5,7 +5,7 @@
   file-systems N  creates N file systems
   mounts N        mounts one file system N times, then kills its leader
 
-Needs root, /dev/fuse and etcd.
+Needs root, /dev/fuse and etcd. A mount has about 110 threads, so kernel.pid_max must exceed 110 * N for `mounts`.
 """
 import argparse
 import concurrent.futures
@@ -16,6 +16,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -77,6 +78,14 @@ def commit_in(directory):
 
 
 def create_files(top, count, worker, counts):
+    if options.without_fuse:
+        fs = json.loads(curvefs("fs", "info", "bench", "--mds", mds, "--json"))["id"]
+        command = [programs / "bench/create_files", mds, cluster["name"], fs, top.stat().st_ino,
+                   count // FILES_PER_DIRECTORY, FILES_PER_DIRECTORY]
+        with subprocess.Popen(map(str, command), stdout=subprocess.PIPE) as process:
+            for _ in process.stdout:
+                counts[worker] += FILES_PER_DIRECTORY
+        return
     for job in range(count // FILES_PER_DIRECTORY):
         (top / f"d{job}").mkdir()
         os.chdir(top / f"d{job}")
@@ -88,7 +97,8 @@ def create_files(top, count, worker, counts):
 
 def measure_files():
     create_fs("bench")
-    tops = [mount(i) / f"top{i}" for i in range(2)]
+    mounts = [mount(0), mount(1)]
+    tops = [mounts[i % 2] / f"top{i}" for i in range(options.workers)]
     probe = mount(2) / "probe"
     for path in *tops, probe:
         path.mkdir()
@@ -97,18 +107,23 @@ def measure_files():
                for i, top in enumerate(tops)]
     for worker in workers:
         worker.start()
-    samples, slowest = [], 0
+    samples, commits = [], []
     while all(worker.is_alive() for worker in workers):
         samples.append((time.monotonic(), sum(counts)))
-        slowest = max(slowest, commit_in(probe))
+        commits.append(commit_in(probe))
+        if len(samples) % 500 == 0 or commits[-1] > 1:
+            print(f"{samples[-1][0] - samples[0][0]:.0f} s: {sum(counts):,} files, last commit {commits[-1]:.2f} s",
+                  file=sys.stderr)
         time.sleep(0.05)
     for worker in workers:
         worker.join()
+    assert sum(counts) == options.count, "a worker has failed"
     tenth = len(samples) // 10
     first, last = ((b[1] - a[1]) / (b[0] - a[0]) for a, b in ((samples[0], samples[tenth]), (samples[-tenth], samples[-1])))
     report("Files", f"{sum(counts):,}")
     report("Creations/s in the first and last tenth", f"{first:,.0f} and {last:,.0f} ({last / first:.2f})")
-    report("Slowest commit of a third mount", f"{slowest:.2f} s")
+    report("Slowest commit of a third mount", f"{max(commits):.2f} s; {sum(t > 1 for t in commits)} of {len(commits):,} over 1 s")
+    report("Copysets", len(json.loads(curvefs("copyset", "list", "--mds", mds, "--json"))))
     report("Resident memory per file", f"{(resident_bytes() - empty) / sum(counts):.0f} bytes")
     disk = sum(path.stat().st_size for path in (base / "cluster").rglob("*") if path.is_file())
     report("Disk space per file and replica", f"{disk / 3 / sum(counts):.0f} bytes")
@@ -116,9 +131,10 @@ def measure_files():
     fsck = subprocess.Popen([options.curvefs, "fsck", f"mds://{mds}/bench"], stdout=subprocess.DEVNULL)
     _, status, usage = os.wait4(fsck.pid, 0)
     report("fsck", f"{time.monotonic() - start:.0f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
+    directories = options.count // len(tops) // FILES_PER_DIRECTORY
     victim, start = metaservers()[0], time.monotonic()
     os.kill(victim, signal.SIGKILL)
-    for directory in [probe, *(tops[0] / f"d{i}" for i in range(0, options.count // 2000, options.count // 40000))]:
+    for directory in [probe, *(tops[0] / f"d{i}" for i in range(0, directories, directories // 20))]:
         commit_in(directory)
     report("Failover", f"{time.monotonic() - start:.2f} s")
     while any(subprocess.run([options.curvefs, "ok-to-stop", server, "--mds", mds], capture_output=True).returncode
@@ -157,6 +173,8 @@ parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.R
 parser.add_argument("what", choices=MEASUREMENTS)
 parser.add_argument("count", type=int)
 parser.add_argument("--engine", default="memory", choices=["memory", "rocksdb"])
+parser.add_argument("--workers", type=int, default=8, help="the processes that create files")
+parser.add_argument("--without-fuse", action="store_true", help="create the files with the target create_files")
 parser.add_argument("--curvefs", default=Path(__file__).resolve().parent.parent / "build/release/curvefs")
 parser.add_argument("--work", default=tempfile.gettempdir(), help="the directory for the cluster's files")
 options = parser.parse_args()
@@ -170,8 +188,8 @@ with contextlib.ExitStack() as cleanup:
     for name, extra in ("curvefs-mds", ""), ("curvefs-metaserver", f"--meta-engine {options.engine}"):
         (base / name).write_text(f'#!/bin/sh\nexec "{programs / name}" "$@" {extra}\n')
         (base / name).chmod(0o700)
-    mds = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json",
-                             base / "cluster"))["mds"]
+    cluster = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json", base / "cluster"))
+    mds = cluster["mds"]
     cleanup.callback(curvefs, "cluster", "down", base / "cluster")
     mounted = []
     cleanup.callback(unmount_all)

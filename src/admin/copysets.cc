@@ -159,4 +159,19 @@ Status CopysetAdmin::Destroy(uint64_t copyset, bool force) const {
   return StatusOnly(server.Call<proto::DestroyCopysetResponse>(AdminCall::kDestroy, request));
 }
 
+Status CopysetAdmin::DropFileSystem(uint64_t copyset, uint32_t fs, const std::string& fs_uuid) const {
+  ASSIGN_OR_RETURN(client::AdminClient server, Connect(options_.server));
+  proto::GetCopysetStatusRequest get;
+  *get.mutable_header() = MakeHeader(copyset);
+  get.mutable_header()->set_fs_id(fs);
+  ASSIGN_OR_RETURN(const auto found, server.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
+  if (found.status().fs_id() != fs)
+    return {Code::kNotFound, fmt::format("copyset {} does not hold file system {}", copyset, fs)};
+  proto::DropFileSystemRequest request;
+  *request.mutable_header() = get.header();
+  request.mutable_header()->set_copyset_uuid(found.status().copyset_uuid());
+  request.mutable_header()->set_fs_uuid(fs_uuid);
+  return StatusOnly(server.Call<proto::DropFileSystemResponse>(AdminCall::kDropFileSystem, request));
+}
+
 }  // namespace curvefs::admin

@@ -56,6 +56,9 @@ class CopysetAdmin {
   Status StartSnapshot(uint64_t copyset) const;
   // Deletes the metaserver's replica. Without `force`, fails if the replica is still a member of the copyset.
   Status Destroy(uint64_t copyset, bool force) const;
+  // Permanently deletes a file system from a shared copyset. Needs the leader. Fails with kNotFound if the
+  // copyset does not have it, and with kNotPermitted if it has another UUID.
+  Status DropFileSystem(uint64_t copyset, uint32_t fs, const std::string& fs_uuid) const;
 
  private:
   Result<client::AdminClient> Connect(const std::string& server) const;

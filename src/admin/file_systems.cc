@@ -81,8 +81,8 @@ Status RecordDeletion(Cluster& cluster, const proto::FsInfo& fs, Deletion step) 
   if (deleted || deleted.error().code() == Code::kNotFound) return {};
   if (deleted.error().code() != Code::kBusy) return deleted.error();
   const std::string mounts = fs::DescribeMounts(fs);
-  return {Code::kBusy, fmt::format("{}{}; unmount it there first. {}", deleted.error().message(),
-                                   mounts.empty() ? "" : " (" + mounts + ")", fs::kDeadMountHint)};
+  return {Code::kBusy, fmt::format("{}{}. {}", deleted.error().message(),
+                                   mounts.empty() ? "" : ". It is mounted at " + mounts, fs::kDeadMountHint)};
 }
 
 Result<proto::CreateFsRequest> MakeCreateRequest(const std::string& name, const CreateFsOptions& options) {

@@ -502,6 +502,30 @@ void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
       AddFinding(check, kWarning, fmt::format("file system '{}'", fs.fs_name()),
                  "its creation has not completed", "repeat 'curvefs fs create', or delete it");
   }
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::CopysetStatus* leader = copyset.fs_id() == 0 ? report.FindLeader(copyset) : nullptr;
+    if (leader == nullptr) continue;
+    for (const proto::FsInfo* fs : report.FileSystemsIn(copyset)) {
+      if (fs->state() != proto::FS_INITED || UsageIn(*leader, fs->fs_id()).fs_id() != 0) continue;
+      AddFinding(check, kError, fmt::format("file system '{}'", fs->fs_name()),
+                 fmt::format("copyset {} no longer has its metadata; it may have been deleted after the etcd "
+                             "backup that the MDS runs on",
+                             copyset.copyset_id()),
+                 "delete it with 'curvefs fs delete', without --data if you want to restore a backup of it");
+    }
+  }
+  for (const auto& unknown : report.heartbeats.unknown_fs()) {
+    AddFinding(
+        check, kNotice, fmt::format("file system {} in copyset {}", unknown.fs_id(), unknown.copyset_id()),
+        "the MDS has no record of it; it may have been created after the etcd backup that the MDS runs on",
+        "copy its files out through a running mount, or restore a backup of it; then delete its metadata "
+        "with '{}'",
+        unknown.tenant() ? fmt::format("curvefs copyset drop-fs {} {} --uuid {} --server {}",
+                                       unknown.copyset_id(), unknown.fs_id(), ToPrintable(unknown.fs_uuid()),
+                                       report.AddressOf(unknown.metaserver_id()))
+                         : fmt::format("curvefs copyset destroy {} --force --server EACH_METASERVER",
+                                       unknown.copyset_id()));
+  }
   check->evidence = fmt::format(
       "{} of {} ready", std::ranges::count(report.file_systems.fs(), proto::FS_INITED, &proto::FsInfo::state),
       report.file_systems.fs_size());

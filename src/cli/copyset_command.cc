@@ -11,6 +11,7 @@ namespace curvefs::cli {
 namespace {
 
 struct CopysetArgs {
+  std::string fs_uuid;
   admin::CopysetAdminOptions options;
   admin::CopysetSpec spec;
   uint64_t copyset = 0, replica = 0;
@@ -158,6 +159,12 @@ Status RunCopysetDestroy(const admin::CopysetAdmin& admin, const CopysetArgs& ar
   return PrintDone(args, fmt::format("copyset {} is deleted on {}; 'curvefs copyset restore' can restore the "
                                      "replica for a day",
                                      args.copyset, args.options.server));
+}
+
+Status RunCopysetDropFs(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+  RETURN_IF_ERROR(admin.DropFileSystem(args.copyset, args.spec.fs_id, args.fs_uuid));
+  return PrintDone(args,
+                   fmt::format("deleted file system {} from copyset {}", args.spec.fs_id, args.copyset));
 }
 
 Status RunCopysetDigest(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
@@ -329,6 +336,16 @@ void AddCopysetCommand(Command& parent) {
                          &RunCopysetDestroy, "curvefs copyset destroy 1 --server 10.0.0.3:8200");
   destroy.AddFlag("--force", &args->force, "Delete the replica even if it is still a member.");
   destroy.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
+
+  Command& drop =
+      add("drop-fs", "Permanently delete a file system that the MDS does not know from a shared copyset",
+          &RunCopysetDropFs, "curvefs copyset drop-fs 49 73 --uuid UUID --server 10.0.0.1:8200");
+  drop.SetDescription(
+      std::string("'curvefs status' shows such file systems, which can remain after an etcd restore. Use "
+                  "'curvefs fs delete' for all others. ") +
+      kNeedsLeader);
+  drop.AddPositional("FS_ID", &args->spec.fs_id, "ID of the file system.").Required().InRange(1, UINT32_MAX);
+  drop.AddOption("--uuid", "UUID", &args->fs_uuid, "UUID of the file system, as a confirmation.").Required();
 
   AddOfflineCopysetCommands(group, args);
 }

@@ -1,13 +1,15 @@
 """Small file systems that share a copyset (ADR 0051)."""
 import errno
+import itertools
 import os
 import shutil
+import time
 
 import pytest
 
 from harness.cluster import METASERVERS, Cluster
 from harness.util import (KIB, OPERATION_FAILED, create_empty_files, directory_usage, partition_of, raises_errno,
-                          wait_until, write_synced)
+                          retry, wait_until, write_synced)
 
 
 def sharing_cluster(box, *options):
@@ -60,7 +62,15 @@ def test_tenants_have_their_own_files_limits_and_snapshots(box, cluster):
     box.curvefs("quota", "remove", b / "dir")
     first.fsck()
     b.umount()
-    second.fsck("--repair")
+
+    def look_up():
+        for i in itertools.count():
+            (a / f"missing{i}").exists()
+            time.sleep(0.02)
+
+    reader = box.fork(look_up)
+    second.fsck("--repair")  # The leases of another tenant do not prevent it.
+    reader.kill()
     (a / "after-repair").touch()
 
 
@@ -127,3 +137,44 @@ def test_tenants_grow_into_their_own_copysets_and_survive_failures(box):
     assert (small.mount() / "file").read_bytes() == b"small"
     for fs in *growing, small:
         fs.fsck()
+
+
+def test_status_reports_the_tenants_that_an_etcd_backup_does_not_match(box):
+    cluster = sharing_cluster(box)
+    kept, deleted = create_neighbors(cluster, box)
+    with kept.mount() as mount:
+        write_synced(mount / "file", b"kept")
+    cluster.kill("etcd1")
+    shutil.copytree(cluster.dir / "etcd1", box / "backup")
+    cluster.start("etcd1")
+    retry(lambda: cluster.curvefs("fs", "delete", deleted.name, "--yes"), "the MDS serves requests")
+    young = cluster.create_fs(box).info()
+    url = f"meta://{','.join(kept.replica_addresses(kept.copysets()[0]))}/{kept.copysets()[0]}"
+
+    def is_dropped(fs_id):
+        return "does not hold" in kept.curvefs("fsck", f"{url}/{fs_id}", "--data", f"dir:{box.path}",
+                                               "--cluster", cluster.name, code=None).output
+
+    wait_until(lambda: is_dropped(kept.info()["id"] + 1), "the copyset drops the deleted file system")
+    cluster.custom_mds.kill()
+    cluster.kill("etcd1")
+    shutil.rmtree(cluster.dir / "etcd1")
+    (box / "backup").rename(cluster.dir / "etcd1")
+    cluster.start("etcd1")
+    cluster.start_custom_mds()
+
+    assert cluster.wait_for_finding("file-systems", object=f"'{deleted.name}'")["severity"] == "error"
+    cluster.curvefs("fs", "delete", deleted.name, "--yes")
+
+    def drop_as_advised():
+        action = cluster.wait_for_finding("file-systems", object=f"file system {young['id']} ")["action"]
+        command = action.split("'")[1].split()[1:] + ["--cluster", cluster.name]
+        wrong = [word.replace(young["uuid"], "another") for word in command]
+        cluster.curvefs(*wrong, code=OPERATION_FAILED)
+        cluster.curvefs(*command)
+
+    retry(drop_as_advised, "the unknown file system is dropped")
+    wait_until(lambda: is_dropped(young["id"]), "the copyset no longer has it")
+    assert cluster.create_fs(box).info()["id"] > young["id"]
+    assert (kept.mount() / "file").read_bytes() == b"kept"
+    cluster.wait_until_healthy()

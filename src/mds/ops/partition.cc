@@ -170,7 +170,9 @@ std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<u
   std::map<uint32_t, uint32_t> found;
   if (full.empty()) return found;
   for (const auto& [key, p] : state.All<proto::Partition>()) {
-    if (p.state() == proto::PARTITION_READ_WRITE && full.contains(p.copyset_id()))
+    // A shared copyset fills up only through tenants that have outgrown it. The others may stay.
+    if (p.state() == proto::PARTITION_READ_WRITE && full.contains(p.copyset_id()) &&
+        !IsSharedCopyset(state, p.copyset_id()))
       found.emplace(p.fs_id(), p.copyset_id());
   }
   return found;

@@ -56,6 +56,25 @@ void DropDeletedTenants(const State& state, const proto::CopysetStatus& leader, 
   }
 }
 
+void ListUnknownFileSystems(const State& state, uint32_t metaserver, const proto::CopysetStatus& leader,
+                            proto::ListMetaserversResponse* response) {
+  const auto copyset = static_cast<uint32_t>(leader.copyset_id());
+  const auto check = [&](uint32_t fs, const std::string& uuid, const std::string& tombstone) {
+    if (uuid.empty() || state.Find<proto::FsInfo>(FsKey(fs)) != nullptr ||
+        state.Find<proto::Counter>(CounterKey(tombstone)) != nullptr)
+      return;
+    auto* out = response->add_unknown_fs();
+    out->set_copyset_id(copyset);
+    out->set_fs_id(fs);
+    out->set_fs_uuid(uuid);
+    out->set_metaserver_id(metaserver);
+    out->set_tenant(leader.fs_id() == 0);
+  };
+  check(leader.fs_id(), leader.fs_uuid(), CopysetTombstone(copyset, leader.copyset_uuid()));
+  for (const proto::FsUsage& tenant : leader.file_system())
+    check(tenant.fs_id(), tenant.fs_uuid(), TenantTombstone(copyset, tenant.fs_id(), tenant.fs_uuid()));
+}
+
 }  // namespace
 
 Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::HeartbeatRequest& heartbeat,
@@ -475,6 +494,11 @@ void HeartbeatTracker::List(const State& state, SteadyTime now,
       out->set_disk_bytes(entry->second.report.disk_bytes());
       out->set_disk_free_bytes(entry->second.report.disk_free_bytes());
       out->set_sessions(entry->second.report.sessions());
+      for (const auto& replica : entry->second.report.copyset()) {
+        const auto leader = leaders_.find(static_cast<uint32_t>(replica.copyset_id()));
+        if (leader != leaders_.end() && leader->second.metaserver == id)
+          ListUnknownFileSystems(state, id, replica, response);
+      }
     }
   }
 }

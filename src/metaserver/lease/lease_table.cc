@@ -151,9 +151,12 @@ std::vector<uint64_t> LeaseTable::HoldersOf(const Item& item) const {
   return OtherHolders(0, item, kAttributes);
 }
 
-bool LeaseTable::InUseByOthers(uint64_t session, SteadyTime now) const {
-  return std::ranges::any_of(
-      sessions_, [&](const auto& entry) { return entry.first != session && entry.second.until > now; });
+std::vector<uint64_t> LeaseTable::SessionsWithUnexpiredLeases(SteadyTime now) const {
+  std::vector<uint64_t> found;
+  for (const auto& [session, entry] : sessions_) {
+    if (entry.until > now) found.push_back(session);
+  }
+  return found;
 }
 
 // ---- Recalls of all leases of a session

@@ -103,8 +103,7 @@ class LeaseTable {
     auto it = sessions_.find(session);
     return it == sessions_.end() ? 0 : it->second.epoch;
   }
-  // Returns true if any other session has unexpired leases.
-  bool InUseByOthers(uint64_t session, SteadyTime now) const;
+  std::vector<uint64_t> SessionsWithUnexpiredLeases(SteadyTime now) const;
   size_t size() const { return holders_.size(); }
 
   // Recalls the leases on `changes` from all sessions except `self` (0 for none). Returns 0 if the mutation

@@ -277,7 +277,7 @@ TEST_F(Leases, ReconnectDelaysOnlyMutationsOfLeasedNamesAndOnlyUntilExpiry) {
   GrantUntil(1, Name(7), kN, 100);
   GrantUntil(1, Name(8), kN, 100);
   table_.Touch(1, 2);
-  EXPECT_TRUE(table_.InUseByOthers(2, At(99)));
+  EXPECT_EQ(std::ranges::count(table_.SessionsWithUnexpiredLeases(At(99)), 1u), 1);
   EXPECT_EQ(Mutate(2, Name(9), kN, 10), 0u);
   ASSERT_NE(Mutate(2, Name(7), kN, 10), 0u);
   table_.Touch(1, 3);

@@ -78,8 +78,9 @@ class ReadLeaseManager {
   // See LeaseTable::AcknowledgeRecall.
   void AcknowledgeRecall(uint64_t session, uint64_t number) { table_.AcknowledgeRecall(session, number); }
   void RemoveSession(uint64_t session);
-  // Returns true if any other session has an unexpired lease.
-  bool InUseByOthers(uint64_t session) const { return table_.InUseByOthers(session, clock_.Steady()); }
+  std::vector<uint64_t> SessionsWithUnexpiredLeases() const {
+    return table_.SessionsWithUnexpiredLeases(clock_.Steady());
+  }
 
   // Recalls the leases of other sessions that conflict with `writes`. Returns 0 if the batch may be
   // proposed now. Otherwise returns a recall, which the caller must pass to OnRecallDone.

@@ -26,11 +26,12 @@ void ReadViews::Clear() {
 }
 
 Result<uint64_t> ReadViews::Pause(PinOwner owner, Duration time, SteadyTime now, uint64_t salt) {
-  if (pins_.size() >= kMaxPins)
-    return Fail(Code::kBusy,
-                fmt::format("the copyset already serves {} full scans, such as fsck, gc or dump; retry when "
-                            "one has finished",
-                            kMaxPins));
+  const auto used = std::ranges::count(pins_, owner.fs, [](const auto& pin) { return pin.second.owner.fs; });
+  if (static_cast<size_t>(used) >= kMaxPins)
+    return Fail(Code::kBusy, fmt::format("the copyset already serves {} full scans of this file system, such "
+                                         "as fsck, gc or dump; retry when "
+                                         "one has finished",
+                                         kMaxPins));
   if (!paused_) paused_since_ = now;
   uint64_t id = 0;
   while (id == 0 || pins_.contains(id)) id = salt + next_++;

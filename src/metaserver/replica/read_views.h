@@ -43,7 +43,7 @@ class ReadViews {
   // A pin expires if it is not read for this long.
   static constexpr Duration kIdleTimeout = std::chrono::seconds(60);
   static constexpr size_t kMaxSavedBytes = size_t{256} << 20;
-  static constexpr size_t kMaxPins = 16;
+  static constexpr size_t kMaxPins = 16;  // Per file system.
 
   // The pins share `max_saved_bytes` equally. A pin that exceeds its share loses its view.
   explicit ReadViews(const kv::View& state, size_t max_saved_bytes = kMaxSavedBytes)

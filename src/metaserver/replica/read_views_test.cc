@@ -142,6 +142,8 @@ TEST_F(ReadViewsTest, LimitsPinCountAndTotalPause) {
     pins_.Capture(*pin);
   }
   EXPECT_EQ(pins_.Pause({kFs}, kSecond, kNow).error().code(), Code::kBusy);
+  const PinOwner neighbor{FsId(kFs.value + 1)};
+  pins_.Drop(pins_.Pause(neighbor, kSecond, kNow).value(), neighbor);
   pins_.Tick(kNow + ReadViews::kMaxPause);
   EXPECT_FALSE(pins_.paused()) << "overlapping pauses share one limit";
 }

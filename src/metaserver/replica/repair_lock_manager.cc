@@ -1,5 +1,6 @@
 #include "metaserver/replica/repair_lock_manager.h"
 
+#include <algorithm>
 #include <map>
 #include <string>
 #include <string_view>
@@ -44,8 +45,11 @@ Status RepairLockManager::Acquire(FsId fs, uint64_t session) {
   if (sessions_.in_grace_period())
     return {Code::kBusy,
             "cannot lock the file system: clients are replaying their open files after a failover"};
-  if (!delegations_.RecallAll(fs).ok() || read_leases_.InUseByOthers(session) ||
-      sessions_.locks().HeldByOthers(session, fs))
+  const bool leased = std::ranges::any_of(read_leases_.SessionsWithUnexpiredLeases(), [&](uint64_t other) {
+    const FsId used = session_table_.FsOf(other);
+    return other != session && (!used || used == fs);
+  });
+  if (!delegations_.RecallAll(fs).ok() || leased || sessions_.locks().HeldByOthers(session, fs))
     return {Code::kBusy, "cannot lock the file system: other clients are using it"};
   Result<bool> locked = false;
   RETURN_IF_ERROR(ForEachPartition(proposals_.applied_state(), [&](FsId owner, PartitionId partition) {

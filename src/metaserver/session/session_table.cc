@@ -260,6 +260,11 @@ void SessionTable::CountRequest(uint64_t session, FsId fs) {
   it->second.fs = fs;
 }
 
+FsId SessionTable::FsOf(uint64_t session) const {
+  const auto it = sessions_.find(session);
+  return it != sessions_.end() ? it->second.fs : FsId();
+}
+
 std::string SessionTable::OwnerOf(uint64_t session) const {
   const auto it = sessions_.find(session);
   return it != sessions_.end() ? it->second.owner : "";

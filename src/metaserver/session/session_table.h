@@ -100,8 +100,9 @@ class SessionTable {
   SteadyTime LastContact(uint64_t session) const;  // The zero time point for an unknown session.
   size_t open_files() const { return open_.size(); }
 
-  // Counts a request for monitoring. Ignores an unknown session.
+  // Counts a request, and records its file system. Ignores an unknown session.
   void CountRequest(uint64_t session, FsId fs);
+  FsId FsOf(uint64_t session) const;            // That of its last counted request, or 0.
   std::string OwnerOf(uint64_t session) const;  // Empty for an unknown session.
 
   size_t size() const { return sessions_.size(); }
