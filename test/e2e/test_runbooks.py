@@ -45,6 +45,15 @@ class Site:
         self.fs.fsck()
 
 
+def wait_for_state_copies(fs):
+    """Waits until every metaserver has a copy of the MDS state that is newer than all earlier commands."""
+    marker = b"\xf1\xe2\xd3\xc4\xb5\x26"  # The protobuf varint of the new limit.
+    fs.update("--inodes", sum((byte & 0x7f) << 7 * i for i, byte in enumerate(marker)))
+    copies = [fs.cluster.dir / name / "mds-state" for name in METASERVERS]
+    wait_until(lambda: all(marker in copy.read_bytes() for copy in copies),
+               "the metaservers have the current MDS state", retry_on=OSError)
+
+
 @pytest.fixture
 def site(box, private_cluster, s3):
     return Site(box, private_cluster, s3)
@@ -98,13 +107,13 @@ def test_a_majority(site):
 
 def test_etcd(site):
     (restore,) = site.runbook("etcd")
-    wait_until(lambda: b"home" in (site.env["DIR"] / "mds-state").read_bytes(), "the metaserver has the state",
-               retry_on=OSError)
+    wait_for_state_copies(site.fs)
     site.cluster.kill("mds1")
     site.destroy("etcd1")
     site.cluster.start("etcd1", "mds1")
     write_synced(site.mount / "during", b"x" * (1 << 20))
-    restore()
+    restore(DIR=max((site.cluster.dir / name for name in METASERVERS),
+                    key=lambda directory: (directory / "mds-state").stat().st_mtime_ns))
     site.assert_intact()
     write_synced(site.mount / "after", b"y" * (1 << 20))
     assert site.cluster.create_fs(site.box).info()["id"] > site.fs.info()["id"]
@@ -118,7 +127,7 @@ def test_stale_copy_of_the_mds_state_is_refused(box, private_cluster):
     cluster.replace_mds("--heartbeat-interval", "500ms")
     wait_until(lambda: shutil.copy(current / "mds-state", stale), "there is a copy", retry_on=OSError)
     fs = cluster.create_fs(box, name="latecomer")
-    wait_until(lambda: b"latecomer" in (current / "mds-state").read_bytes(), "the copy has the file system")
+    wait_for_state_copies(fs)
 
     def lose_etcd():
         cluster.custom_mds.kill()
@@ -140,7 +149,7 @@ def test_stale_copy_of_the_mds_state_is_refused(box, private_cluster):
 def test_etcd_is_lost_while_all_servers_are_down(box, site):
     site.mount.umount()
     cluster, directory = site.cluster, site.env["DIR"]
-    wait_until(lambda: b"home" in (directory / "mds-state").read_bytes(), "there is a copy", retry_on=OSError)
+    wait_for_state_copies(site.fs)
     cluster.kill("mds1", *METASERVERS)
     site.destroy("etcd1")
     cluster.start("etcd1", "mds1")

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <thread>
 
 #include "client/mds/mds_fixture_test.h"
 #include "client/mds/mds_routes.h"
@@ -141,13 +142,29 @@ size_t MountsOf(MdsClient& client) {
   return got ? got->fs().mount_num() : 0;
 }
 
+TEST(MdsSessionTest, WaitsForFileSystemThatIsBeingCreated) {
+  InMemoryMds mds(1, 3s);
+  auto fs = MakeFs(*Connect(mds.addresses()), "fs");
+  ASSERT_TRUE(fs) << fs.error().ToString();
+  auto options = At(mds, "one");
+  options.creation_timeout = 60s;
+  const std::jthread provisioner([&, before = mds.CountMutations(0)] {
+    EXPECT_TRUE(Becomes([&] { return mds.CountMutations(0) >= before + 3; })) << "the client retries";
+    mds.MakeReady(*fs);
+  });
+  const auto session = MdsSession::Begin(options);
+  EXPECT_TRUE(session) << session.error().ToString();
+}
+
 TEST(MdsSessionTest, RegistersRenewsAndEndsSession) {
   InMemoryMds mds(1, 3s);
   auto client = Connect(mds.addresses());
   EXPECT_EQ(MdsSession::Begin(At(mds, "one")).error().code(), Code::kNotFound);
   auto fs = MakeFs(*client, "fs");
   ASSERT_TRUE(fs) << fs.error().ToString();
-  EXPECT_EQ(MdsSession::Begin(At(mds, "one")).error().code(), Code::kBusy) << "the file system is not ready";
+  auto impatient = At(mds, "one");
+  impatient.creation_timeout = 200ms;
+  EXPECT_EQ(MdsSession::Begin(impatient).error().code(), Code::kBusy) << "the file system is not ready";
   mds.MakeReady(*fs);
   {
     std::atomic<int> refreshes = 0;

@@ -52,6 +52,12 @@ class InMemoryMds {
   void SetDown(bool down) {
     OnLoop([&] { store_->SetDown(down); });
   }
+  // Returns the number of mutations that the instance `i` has attempted.
+  uint64_t CountMutations(size_t i) {
+    uint64_t count = 0;
+    OnLoop([&] { count = servers_[i].mds->counters().changes; });
+    return count;
+  }
   // Marks the file system as ready, as if its copysets and root had been created.
   void MakeReady(uint32_t fs) {
     std::promise<void> done;

@@ -1,6 +1,7 @@
 #include "client/mds/mds_session.h"
 
 #include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "base/format.h"
@@ -15,6 +16,7 @@ constexpr Duration kUmountTimeout =
     std::chrono::seconds(15);  // The limit if an MDS replies, but none is the leader.
 constexpr Duration kMinSessionTimeout = std::chrono::milliseconds(300);
 
+constexpr Duration kCreationPollInterval = std::chrono::milliseconds(100);
 constexpr Duration kReportInterval = std::chrono::seconds(2);
 
 // A mount with a disk cache always reports, so that its death is noticed soon if it has pending uploads.
@@ -53,13 +55,18 @@ Status ExplainNotFound(MdsClient& mds, const std::string& name, Status status) {
 Result<std::unique_ptr<MdsSession>> MdsSession::Begin(MdsSessionOptions options) {
   ASSIGN_OR_RETURN(auto mds, MdsClient::Create({.servers = options.mds, .tls = options.tls}));
   std::unique_ptr<MdsSession> session(new MdsSession(std::move(options), std::move(mds)));
-  const SteadyTime deadline = Clock::System().Steady() + MdsClientOptions().timeout;
+  const SteadyTime start = Clock::System().Steady();
   Status mounted = session->Mount();
-  // After a cold start, the leading MDS accepts no mounts until the metaservers have reported. The client
-  // pauses between its attempts.
-  while (mounted.code() == Code::kUnavailable && !session->mds_->leader().empty() &&
-         Clock::System().Steady() < deadline)
-    mounted = session->Mount();
+  for (;; mounted = session->Mount()) {
+    const Duration elapsed = Clock::System().Steady() - start;
+    // After a cold start, the leading MDS accepts no mounts until the metaservers have reported. The client
+    // pauses between its attempts.
+    if (mounted.code() == Code::kUnavailable && !session->mds_->leader().empty() &&
+        elapsed < MdsClientOptions().timeout)
+      continue;
+    if (mounted.code() != Code::kBusy || elapsed >= session->options_.creation_timeout) break;
+    std::this_thread::sleep_for(kCreationPollInterval);
+  }
   RETURN_IF_ERROR(mounted);
   session->thread_ = std::thread([p = session.get()] { p->Run(); });
   return session;

@@ -30,6 +30,9 @@ struct MdsSessionOptions {
   std::function<bool(const std::string& client)> is_gone;
   // The caller has verified that `mount_dir` is free in its mount namespace (see MountFsRequest).
   bool mount_point_verified = false;
+  // How long Begin() waits for a file system that is still being created. The MDS also repeats the end of a
+  // creation after its state has been restored from a copy that was made during that creation.
+  Duration creation_timeout = std::chrono::seconds(10);
   // Receives the current file system record after each renewal, on the session's thread. May be null.
   std::function<void(const proto::FsInfo&)> on_refresh;
   // Called every two seconds on the session's thread. The report of an idle mount is sent only with a regular
@@ -42,7 +45,7 @@ class MdsSession {
   // Registers the mount. Errors:
   //   kNotPermitted  The file system needs a token, and `options.token` is not valid.
   //   kNotFound      The file system does not exist, or is being deleted.
-  //   kBusy          The file system is still being created.
+  //   kBusy          The file system is still being created after `options.creation_timeout`.
   //   kExists        It is already mounted at this host and mount point.
   //   kUnavailable   No MDS leader replied.
   static Result<std::unique_ptr<MdsSession>> Begin(MdsSessionOptions options);
