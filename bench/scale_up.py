@@ -127,10 +127,6 @@ def measure_files():
     report("Resident memory per file", f"{(resident_bytes() - empty) / sum(counts):.0f} bytes")
     disk = sum(path.stat().st_size for path in (base / "cluster").rglob("*") if path.is_file())
     report("Disk space per file and replica", f"{disk / 3 / sum(counts):.0f} bytes")
-    start = time.monotonic()
-    fsck = subprocess.Popen([options.curvefs, "fsck", f"mds://{mds}/bench"], stdout=subprocess.DEVNULL)
-    _, status, usage = os.wait4(fsck.pid, 0)
-    report("fsck", f"{time.monotonic() - start:.0f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
     directories = options.count // len(tops) // FILES_PER_DIRECTORY
     victim, start = metaservers()[0], time.monotonic()
     os.kill(victim, signal.SIGKILL)
@@ -141,6 +137,10 @@ def measure_files():
               for server in "123"):
         time.sleep(0.2)
     report("Restart, until the replicas have caught up", f"{time.monotonic() - start:.1f} s")
+    start = time.monotonic()
+    fsck = subprocess.Popen([options.curvefs, "fsck", f"mds://{mds}/bench"], stdout=subprocess.DEVNULL)
+    _, status, usage = os.wait4(fsck.pid, 0)
+    report("fsck", f"{time.monotonic() - start:.0f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
 
 
 def measure_file_systems():

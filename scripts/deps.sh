@@ -7,19 +7,21 @@
 #   demo    to run the demo's cluster
 #   test    to build and run the tests of `make test`
 #   lint    for the format check and the lock analysis
+#   package for `make package` and the tests of its results
 #   full    for the remaining tests of `make test-full`
 set -euo pipefail
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
        libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
-       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js)
+       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js libjemalloc-dev)
 run=(fuse3)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
       util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql
-      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation)
+      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation zsh fish man-db)
 lint=(clang-19 clang-format-19)
+package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
 full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
@@ -29,8 +31,9 @@ for group in "$@"; do
     demo) wanted+=("${demo[@]}") ;;
     test) wanted+=("${test[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
+    package) wanted+=("${package[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint, package or full" >&2; exit 2 ;;
   esac
 done
 

@@ -18,6 +18,11 @@ if(CURVEFS_RAFT)
                   SOURCES curvefs_metaserver_main.cc helper_process.cc metaserver_program.cc recover.cc shutdown_signals.cc
                           state_dump.cc
                   USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
+  # With glibc's malloc, short-lived objects scatter over the holes between the long-lived pages of the memory engine,
+  # and requests get slower as the state grows. A sanitizer brings its own allocator.
+  if(NOT CURVEFS_SANITIZE)
+    target_link_libraries(curvefs-metaserver PRIVATE jemalloc)
+  endif()
 endif()
 
 if(CURVEFS_TESTS AND CURVEFS_RAFT)

@@ -12,7 +12,6 @@
 
 #include "base/daemon.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "base/private_path.h"
 #include "cmd/helper_process.h"
 #include "cmd/recover.h"
@@ -288,7 +287,6 @@ Result<int> RunMetaserver(const config::MetaserverArguments& args, const EngineP
 }  // namespace
 
 int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
-  RetainFreedMemory();
   UsePrivateUmask();
   AllowManyOpenFiles();
   config::MetaserverArguments args;

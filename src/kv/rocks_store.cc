@@ -11,6 +11,7 @@
 #include <rocksdb/utilities/table_properties_collectors.h>
 #include <rocksdb/write_batch.h>
 #include <rocksdb/write_buffer_manager.h>
+#include <sys/resource.h>
 
 #include <algorithm>
 #include <atomic>
@@ -27,8 +28,6 @@
 namespace curvefs::kv {
 namespace {
 
-constexpr int kMaxOpenFiles = 256;
-constexpr int kMaxOpenFilesShared = 32;  // Per store, when stores share a RocksMemory.
 constexpr int kBloomBitsPerKey = 10;
 constexpr uint64_t kMinWriteBuffer = 1 << 20;
 constexpr uint64_t kMaxWriteBufferShared = 16 << 20;
@@ -60,13 +59,23 @@ std::string_view ToView(const rocksdb::Slice& s) {
   return {s.data(), s.size()};
 }
 
+// Returns how many files one store may have open. A store has about one table file per 64 MiB, so only large
+// stores reach the limit. A lookup in a table that is not open has to read its index and filter first.
+int MaxOpenFiles() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return 32;
+  return static_cast<int>(std::clamp<rlim_t>(limit.rlim_cur / 32, 32, 4096));
+}
+
 rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   rocksdb::Options options;
   if (wanted.env != nullptr) options.env = wanted.env;
   options.create_if_missing = true;
   const std::shared_ptr<RocksMemory> memory =
       wanted.memory ? wanted.memory : std::make_shared<RocksMemory>(wanted.memory_bytes, false);
-  options.max_open_files = memory->shared ? kMaxOpenFilesShared : kMaxOpenFiles;
+  options.max_open_files = MaxOpenFiles();
+  // With the default of 64 shards, two busy tables can evict each other from a shard that holds one.
+  options.table_cache_numshardbits = 0;
   options.max_background_jobs = 2;
   options.keep_log_file_num = 2;
   options.max_log_file_size = 4 << 20;
@@ -91,6 +100,11 @@ rocksdb::Options MakeOptions(const RocksOptions& wanted) {
   table.cache_index_and_filter_blocks_with_high_priority = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(kBloomBitsPerKey));
+  // The filter or the index of a whole file has megabytes. Once it no longer fits into its shard of the
+  // cache, each lookup would read it again. Partitions have the size of a data block.
+  table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
+  table.partition_filters = true;
+  table.pin_top_level_index_and_filter = true;
   table.checksum = rocksdb::kXXH3;
   table.format_version = 5;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
