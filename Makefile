@@ -5,6 +5,7 @@
 #   make test       Build and run the tests. The last line is "N passed, N failed".
 #   make test-full  Also run the sanitizers, the fuzzers and the long random and crash tests.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
+#   make package    Build Debian packages, a relocatable tarball and an OCI image in build/package.
 #   make deps       Install the build dependencies. The targets above do this as needed.
 #   make docs       Regenerate the reference pages that are derived from the code.
 #   make format     Format the C++ sources.
@@ -17,7 +18,7 @@ JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
 export JOBS CLIENT_ONLY
 
-.PHONY: all build demo test test-full install uninstall clean deps docs format
+.PHONY: all build demo test test-full install uninstall package clean deps docs format
 
 all: build
 
@@ -39,29 +40,23 @@ test:
 	@scripts/test.sh unit e2e $(EXTRA_TESTS)
 
 test-full:
-	@scripts/deps.sh build test lint full
+	@scripts/deps.sh build test lint package full
 	@scripts/test.sh full
 
 # The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.
 SYSTEMD ?= /lib/systemd/system
 install: build
-	install -D -m 755 $(BUILD)/curvefs $(DESTDIR)$(PREFIX)/bin/curvefs
-	install -d $(DESTDIR)/etc/curvefs $(DESTDIR)/sbin $(DESTDIR)$(SYSTEMD) $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples
-	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs
-	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.fuse.curvefs
-	ln -sfn $(PREFIX)/bin/curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
-	for p in mds metaserver; do \
-	  [ ! -x $(BUILD)/curvefs-$$p ] || install -m 755 $(BUILD)/curvefs-$$p $(DESTDIR)$(PREFIX)/bin/curvefs-$$p; \
-	  sed 's#/usr/local/#$(PREFIX)/#' dist/curvefs-$$p.service > $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; \
-	  install -m 644 dist/$$p.toml $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples/$$p.toml; \
-	done
-	cp -r dist/monitoring $(DESTDIR)$(PREFIX)/share/doc/curvefs/examples
-	cp -r docs/. $(DESTDIR)$(PREFIX)/share/doc/curvefs
+	@scripts/install.sh $(BUILD) "$(DESTDIR)" $(PREFIX) $(SYSTEMD)
 
 uninstall:
-	rm -f $(DESTDIR)$(PREFIX)/bin/curvefs $(DESTDIR)/sbin/mount.curvefs $(DESTDIR)/sbin/mount.fuse.curvefs $(DESTDIR)/sbin/umount.fuse.curvefs
-	for p in mds metaserver; do rm -f $(DESTDIR)$(PREFIX)/bin/curvefs-$$p $(DESTDIR)$(SYSTEMD)/curvefs-$$p.service; done
-	rm -rf $(DESTDIR)$(PREFIX)/share/doc/curvefs
+	cd "$(DESTDIR)/" && rm -f sbin/mount.curvefs sbin/mount.fuse.curvefs sbin/umount.fuse.curvefs .$(SYSTEMD)/curvefs-*.service
+	cd "$(DESTDIR)$(PREFIX)" && rm -rf bin/curvefs bin/curvefs-mds bin/curvefs-metaserver lib/sysusers.d/curvefs.conf \
+	  share/doc/curvefs share/man/man1/curvefs.1 share/man/man1/curvefs-*.1 share/bash-completion/completions/curvefs \
+	  share/zsh/site-functions/_curvefs share/fish/vendor_completions.d/curvefs.fish
+
+package: build
+	@scripts/deps.sh package
+	@scripts/package.sh $(BUILD) build/package
 
 docs: build
 	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md

@@ -12,6 +12,7 @@
 #   asan, tsan all unit tests under a sanitizer, including the mutation tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the long runs of the C++ and end-to-end tests
+#   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
 #   fuzz       each fuzzer for 15 seconds
 #   full       all of the above, which is what `make test-full` runs
 set -uo pipefail
@@ -93,8 +94,12 @@ run_group() {
       build release all && run_ctest release -L full
       run_pytest -m full -n 0
       ;;
+    package)
+      build release curvefs-programs && check "build the packages" scripts/package.sh build/release build/package
+      for step in lintian deb tarball image; do check "package: $step" test/package/run.sh build/package $step; done
+      ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in unit e2e lint nemesis asan tsan debug slow fuzz; do run_group "$group"; done ;;
+    full) for group in unit e2e lint nemesis asan tsan debug slow package fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2

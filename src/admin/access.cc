@@ -65,6 +65,11 @@ Status ConfirmNewToken(Cluster& cluster, const std::string& fs_name) {
 Result<proto::S3Keys> VerifiedLocalKeys(const proto::FsInfo& fs, bool read_only,
                                         const fs::ObjectsOptions& store) {
   ASSIGN_OR_RETURN(const auto credentials, fs::LocalS3Credentials(Disk::Posix()));
+  if (credentials.expires != Timestamp()) {
+    return Fail(Code::kInvalid,
+                "the S3 credentials of this environment are temporary, and the MDS cannot renew them; "
+                "use permanent keys, or give each mount its own role");
+  }
   if (fs.unclaimed() && !read_only) RETURN_IF_ERROR(fs::ClaimDataStore(Disk::Posix(), fs, store));
   RETURN_IF_ERROR(StatusOnly(fs::OpenDataStore(Disk::Posix(), fs, store, read_only)));
   proto::S3Keys keys;

@@ -152,7 +152,9 @@ bool HasSameSettings(const proto::FsInfo& fs, const proto::CreateFsRequest& requ
          fs.volume().volume_name() == request.volume().volume_name() &&
          fs.s3().SerializeAsString() == request.s3().SerializeAsString() &&
          fs.capacity() == request.capacity() && fs.inodes() == request.inodes() &&
-         fs.trash_s() == request.trash_s() && fs.require_token() == request.require_token() &&
+         fs.trash_s() == request.trash_s() &&
+         (fs.require_token() || !request.require_token()) &&  // The MDS may require tokens anyway.
+
          fs.codes().compression() == request.codes().compression() &&
          fs.codes().encrypted_with() == request.codes().encrypted_with();
 }

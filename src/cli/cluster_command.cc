@@ -1,16 +1,18 @@
-// `curvefs cluster`, which runs a development cluster on one machine.
+// `curvefs cluster`, which configures a production cluster or runs a development cluster on one machine.
 #include <unistd.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <memory>
 
+#include "admin/deployment.h"
 #include "base/disk.h"
 #include "base/private_path.h"
 #include "cli/commands.h"
 #include "cli/common_options.h"
 #include "cli/output.h"
 #include "cli/table.h"
+#include "config/values.h"
 #include "devcluster/lifecycle.h"
 #include "devcluster/supervisor.h"
 #include "fs/mount_table.h"
@@ -167,12 +169,62 @@ Result<int> RunClusterStart(const DevClusterArgs& args) {
   return kExitOk;
 }
 
+struct InitArgs {
+  std::string dir, hosts;
+  admin::DeploymentOptions options;
+  bool json = false;
+};
+
+Status RunClusterInit(InitArgs args) {
+  RETURN_IF_ERROR(CheckPrivateDirectory(Disk::Posix(), args.dir, {.depth = 0}));
+  const std::string dir = fs::AbsolutePath(args.dir);
+  args.options.hosts = config::SplitList(args.hosts);
+  ASSIGN_OR_RETURN(const std::string mds, admin::WriteDeployment(dir, args.options));
+  PrintResult(args.json, {{"dir", dir}, {"mds", mds}},
+              fmt::format("Wrote the configuration of {0} hosts to {1}.\n\n"
+                          "Copy {1}/servers/HOST to each host, and run there as root:\n"
+                          "  install -m 640 -g curvefs HOST/* {2}\n"
+                          "  systemctl enable --now curvefs-etcd curvefs-mds curvefs-metaserver\n\n"
+                          "Then check the cluster from this machine:\n"
+                          "  . {1}/admin/env.sh\n"
+                          "  curvefs status\n\n"
+                          "Mounts need the files in {1}/client and a token.\n"
+                          "Do not copy {1}/authority to any server or client.",
+                          args.options.hosts.size(), dir, args.options.config_dir));
+  return {};
+}
+
+void AddInitCommand(Command& parent) {
+  auto args = std::make_shared<InitArgs>();
+  Command& command =
+      parent.AddCommand("init", "Write the configuration and certificates of a cluster on several machines");
+  command.SetDescription(
+      "The cluster uses mutual TLS, only an administrator's certificate can change it, and every mount needs "
+      "a "
+      "token. The command contacts no host.");
+  command.AddPositional("DIR", &args->dir, "Missing or empty directory for the files.").Required();
+  command.AddOption(
+      "--hosts", "HOST,...", &args->hosts,
+      "DNS names or IPv4 addresses of at least three hosts. Each runs a metaserver. The first three "
+      "also run etcd and an MDS. Required.");
+  command.AddOption(
+      "--config-dir", "DIR", &args->options.config_dir,
+      "Directory for these files on the hosts. Default: /etc/curvefs, as in the systemd units.");
+  command.AddOption(
+      "--data-dir", "DIR", &args->options.data_dir,
+      "Directory for the metadata on the hosts. Default: /var/lib/curvefs, as in the systemd units.");
+  AddJsonFlag(command, &args->json);
+  command.AddExample("curvefs cluster init ~/site --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
+  command.SetAction([args] { return RunClusterInit(*args); });
+}
+
 }  // namespace
 
 void AddClusterCommand(Command& parent) {
   auto args = std::make_shared<DevClusterArgs>();
-  Command& group =
-      parent.AddCommand("cluster", "Run a complete cluster on this machine, for trials and tests");
+  Command& group = parent.AddCommand(
+      "cluster", "Configure a new cluster, or run one on this machine for trials and tests");
+  AddInitCommand(group);
   group.AddExample("curvefs cluster up ~/cluster");
   group.AddExample("curvefs cluster kill ~/cluster mds1");
   group.AddExample("curvefs cluster down ~/cluster");
@@ -191,7 +243,7 @@ void AddClusterCommand(Command& parent) {
     return command;
   };
 
-  Command& up = add("up", "Start the cluster and wait until it is ready", &RunClusterUp,
+  Command& up = add("up", "Start a cluster on this machine and wait until it is ready", &RunClusterUp,
                     "curvefs cluster up ~/cluster");
   up.SetDescription(
       "A new cluster is created if DIR is missing or empty. All processes listen on the loopback interface, "

@@ -160,12 +160,17 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
                    fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                   std::getenv(fs::kPassphraseVariable)));
   ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFs(cluster, args.name, options));
+  const std::string token_step =
+      fs.require_token()
+          ? fmt::format("create a token with: curvefs fs token create {0} --out {0}.token\n", fs.fs_name())
+          : "";
   PrintResult(
       args.json, FsToJson(fs),
       fmt::format("file system '{0}' is {1}, with its data in {2}\n"
-                  "mount it with: curvefs mount mds://{3}/{0} MNT",
+                  "{4}mount it with: curvefs mount mds://{3}/{0} MNT{5}",
                   fs.fs_name(), fs.state() == proto::FS_NEW ? "being created" : admin::FsStateName(fs),
-                  fs::DataStoreText(fs), args.cluster.mds));
+                  fs::DataStoreText(fs), args.cluster.mds, token_step,
+                  fs.require_token() ? fmt::format(" --token-file {}.token", fs.fs_name()) : ""));
   return {};
 }
 

@@ -76,7 +76,7 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Monitor a cluster", {AddStatusCommand, AddOkToStopCommand, AddTopCommand, AddClientCommand,
                                     AddEventsCommand, AddConsoleCommand});
   add_section("Run servers", {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand});
-  add_section("Reference", {AddConfigCommand, AddVersionCommand});
+  add_section("Reference", {AddConfigCommand, AddVersionCommand, AddCompletionCommand, AddManualCommand});
   root->SetVersion(CURVEFS_VERSION);
   root->AddExample("curvefs mount --standalone /srv/fs /mnt",
                    "Create a file system in /srv/fs and mount it.");

@@ -1,10 +1,13 @@
-// `curvefs config` and `curvefs version`.
+// `curvefs config`, `curvefs version`, `curvefs completion` and `curvefs manual`.
+#include <cerrno>
+#include <fstream>
 #include <memory>
 
 #include "cli/commands.h"
 #include "cli/common_options.h"
 #include "cli/output.h"
 #include "config/config.h"
+#include "config/shell_completion.h"
 #include "config/text.h"
 #include "fs/fs_dir.h"
 #include "kv/snapshot.h"
@@ -36,7 +39,40 @@ void PrintMountOptions(const ConfigArgs& args) {
   if (args.json) PrintJson(all);
 }
 
+Status WriteManualPages(Command& command, const std::string& directory) {
+  const std::string path = fmt::format("{}/{}.1", directory, command.manual_name());
+  std::ofstream file(path);
+  if (!(file << command.ManualPage(CURVEFS_VERSION) << std::flush)) return FromErrno(errno, "write " + path);
+  for (Command& child : command.commands()) RETURN_IF_ERROR(WriteManualPages(child, directory));
+  return {};
+}
+
 }  // namespace
+
+void AddCompletionCommand(Command& parent) {
+  auto shell = std::make_shared<std::string>();
+  Command& command = parent.AddCommand("completion", "Print a completion script for a shell");
+  command.SetDescription("The packages and 'make install' install these scripts.");
+  command.AddPositional("SHELL", shell.get(), "The shell.").Required().OneOf({"bash", "zsh", "fish"});
+  command.AddExample("curvefs completion fish | source");
+  command.AddExample("source <(curvefs completion bash)");
+  command.SetAction([shell] {
+    const auto generate = *shell == "bash"  ? &config::BashCompletion
+                          : *shell == "zsh" ? &config::ZshCompletion
+                                            : &config::FishCompletion;
+    Print("{}", generate(*MakeRootCommand()));
+    return Status();
+  });
+}
+
+void AddManualCommand(Command& parent) {
+  auto directory = std::make_shared<std::string>();
+  Command& command = parent.AddCommand("manual", "Write a manual page for each command");
+  command.SetDescription("The packages and 'make install' install these pages.");
+  command.AddPositional("DIR", directory.get(), "An existing directory for the pages.").Required();
+  command.AddExample("curvefs manual ~/.local/share/man/man1");
+  command.SetAction([directory] { return WriteManualPages(*MakeRootCommand(), *directory); });
+}
 
 void AddConfigCommand(Command& parent) {
   auto args = std::make_shared<ConfigArgs>();

@@ -43,10 +43,9 @@ Status ImportIntoDirectory(const ImportTarget& target, const proto::FsImage& ima
   return {};
 }
 
-Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const proto::FsImage& image,
-                     const tools::RecordSource& records, const std::string& source,
-                     tools::ClusterAccess* access) {
-  if (image.require_token()) {
+Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const tools::RecordSource& records,
+                     const std::string& source, tools::ClusterAccess* access) {
+  if (fs.require_token()) {
     ASSIGN_OR_RETURN(const admin::CreatedToken token,
                      admin::CreateToken(cluster, fs.fs_name(), {.comment = "created by a restore"}));
     RETURN_IF_ERROR(token.enforced);
@@ -63,7 +62,7 @@ Status ImportIntoNewClusterFs(const ImportTarget& target, const proto::FsImage& 
   tools::ClusterAccess access{
       .tls = target.cluster.tls, .cluster = target.cluster.name, .s3_ca = target.store.s3_ca.value_or("")};
   ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFsForImport(cluster, name, image, target.store));
-  if (const Status s = FillClusterFs(cluster, fs, image, records, source, &access); !s.ok()) {
+  if (const Status s = FillClusterFs(cluster, fs, records, source, &access); !s.ok()) {
     if (!admin::DeleteFs(cluster, fs, {}))
       PrintWarning(fmt::format(
           "'{0}' is incomplete; remove it with 'curvefs fs delete {0} --yes', without --data", name));

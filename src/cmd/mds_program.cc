@@ -77,6 +77,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   heartbeat.offline_after = config.offline_after;
   heartbeat.copyset_records = config.copyset_records;
   options.mds.share_copysets_after = config.share_copysets_after;
+  options.mds.require_tokens = config.require_tokens;
   heartbeat.stable_after = 3 * config.unstable_after;
   if (heartbeat.interval >= heartbeat.unstable_after || heartbeat.unstable_after >= heartbeat.offline_after)
     return Fail(Code::kInvalid,
@@ -94,6 +95,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
                       {"--offline-after", FormatDuration(config.offline_after)},
                       {"--copyset-records", std::to_string(config.copyset_records)},
                       {"--share-copysets-after", std::to_string(config.share_copysets_after)},
+                      {"--require-tokens", config.require_tokens ? "true" : "false"},
                       {"--master-key-file",
                        options.mds.master_key ? "key " + options.mds.master_key->Fingerprint() : "none"}};
   return options;

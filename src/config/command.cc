@@ -1,5 +1,9 @@
 #include "config/command.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_replace.h>
+#include <absl/strings/str_split.h>
+
 #include <algorithm>
 
 #include "base/format.h"
@@ -12,10 +16,6 @@ namespace {
 
 // The description of an option never starts to the right of this column. A longer name gets its own line.
 constexpr size_t kMaxDescriptionColumn = 32;
-
-struct HelpEntry {
-  std::string section, name, text;
-};
 
 template <typename T>
 ValueSink::Function StoreParsed(T* variable, Result<uint64_t> (*parse)(std::string_view)) {
@@ -42,17 +42,34 @@ HelpEntry HelpEntryOf(const Argument& argument) {
   return entry;
 }
 
-// Prints the sections in the order in which they first occur in `entries`.
+// Returns the sections in the order in which they first occur in `entries`.
+std::vector<std::string> SectionsOf(const std::vector<HelpEntry>& entries) {
+  std::vector<std::string> sections;
+  for (const HelpEntry& entry : entries) {
+    if (std::ranges::count(sections, entry.section) == 0) sections.push_back(entry.section);
+  }
+  return sections;
+}
+
+// Escapes text so that roff prints it literally, with ASCII quotes and hyphens that can be pasted into a
+// shell.
+std::string Roff(std::string_view text) {
+  return "\\&" + absl::StrReplaceAll(std::string(text), {{"\\", "\\e"},
+                                                         {"-", "\\-"},
+                                                         {"'", "\\(aq"},
+                                                         {"~", "\\(ti"},
+                                                         {"`", "\\(ga"},
+                                                         {"\n", "\n.br\n\\&"}});
+}
+
 std::string FormatSections(const std::vector<HelpEntry>& entries) {
   size_t column = 0;
-  std::vector<std::string> sections;
   for (const HelpEntry& entry : entries) {
     if (const size_t end = DisplayWidth(entry.name) + 4; end <= kMaxDescriptionColumn)
       column = std::max(column, end);
-    if (std::ranges::count(sections, entry.section) == 0) sections.push_back(entry.section);
   }
   std::string text;
-  for (const std::string& section : sections) {
+  for (const std::string& section : SectionsOf(entries)) {
     text += fmt::format("\n{}:\n", section);
     for (const HelpEntry& entry : entries) {
       if (entry.section != section) continue;
@@ -218,6 +235,8 @@ void Command::AddOptionTable(std::span<const Option> table, bool bare_switches, 
     });
     Argument& argument = AddOption("--" + name, flag ? "" : std::string(option.value_name), append, help);
     argument.section = option.group;
+    if (option.kind == OptionKind::kChoice)
+      argument.suggestions = absl::StrSplit(std::string(option.choices), '|');
     if (flag) argument.kind = Argument::Kind::kFlag;
   }
 }
@@ -250,10 +269,7 @@ std::string Command::Usage() const {
   return has_options ? usage + " [OPTIONS]" : usage;
 }
 
-std::string Command::Help() const {
-  std::string text = WrapText(summary_ + ".") + "\n" + WrapText(Usage(), "Usage: ", 9);
-  if (!description_.empty()) text += "\n" + WrapText(description_);
-
+std::vector<HelpEntry> Command::HelpEntries() const {
   std::vector<HelpEntry> entries;
   for (const Command& command : commands_)
     entries.push_back({command.listed_under_, command.name(), command.summary_});
@@ -265,7 +281,41 @@ std::string Command::Help() const {
   }
   entries.push_back({"Options", "-h, --help", "Print this help."});
   if (!version_.empty()) entries.push_back({"Options", "--version", "Print the version."});
-  text += FormatSections(entries);
+  return entries;
+}
+
+std::string Command::manual_name() const {
+  return absl::StrReplaceAll(full_name(), {{" ", "-"}});
+}
+
+std::string Command::ManualPage(std::string_view version) const {
+  std::string page = fmt::format(".TH {} 1 \"\" \"CurveFS {}\" \"CurveFS Manual\"\n.nh\n.ad l\n",
+                                 absl::AsciiStrToUpper(manual_name()), version);
+  page += fmt::format(".SH NAME\n{} \\- {}\n.SH SYNOPSIS\n{}\n", manual_name(), summary_, Roff(Usage()));
+  if (!description_.empty()) page += fmt::format(".SH DESCRIPTION\n{}\n", Roff(description_));
+  const std::vector<HelpEntry> entries = HelpEntries();
+  for (const std::string& section : SectionsOf(entries)) {
+    page += fmt::format(".SH {}\n", Roff(absl::AsciiStrToUpper(section)));
+    for (const HelpEntry& entry : entries) {
+      if (entry.section == section)
+        page += fmt::format(".TP\n\\fB{}\\fR\n{}\n", Roff(entry.name), Roff(entry.text));
+    }
+  }
+  page += ".SH EXAMPLES\n";
+  for (const Example& example : examples_) {
+    if (!example.comment.empty()) page += fmt::format(".PP\n{}\n", Roff(example.comment));
+    page += fmt::format(".IP \"\" 4\n{}\n", Roff(example.command_line));
+  }
+  page += ".SH SEE ALSO\n";
+  if (!path_.empty()) page += ".BR curvefs (1)\n";
+  for (const Command& command : commands_) page += fmt::format(".BR {} (1)\n", Roff(command.manual_name()));
+  return page;
+}
+
+std::string Command::Help() const {
+  std::string text = WrapText(summary_ + ".") + "\n" + WrapText(Usage(), "Usage: ", 9);
+  if (!description_.empty()) text += "\n" + WrapText(description_);
+  text += FormatSections(HelpEntries());
 
   if (!examples_.empty()) text += "\nExamples:\n";
   for (const Example& example : examples_) {

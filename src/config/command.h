@@ -82,9 +82,16 @@ struct Argument {
   bool required = false, repeated = false;
   size_t min_values = 1, max_values = 1;
   std::vector<std::string> choices;
+  std::vector<std::string>
+      suggestions;  // For shell completion. Unlike `choices`, the parser does not enforce them.
   std::optional<std::pair<uint64_t, uint64_t>> range;
   std::string variable, needs, excludes;
   bool given = false;  // Set by the parser if the argument is on the command line.
+};
+
+// A subcommand or an argument, as the help lists it.
+struct HelpEntry {
+  std::string section, name, text;
 };
 
 // A command either has subcommands or has an action. References to its subcommands and arguments stay valid
@@ -127,6 +134,11 @@ class Command {
   // Returns the help page. No line is wider than kHelpWidth, unless a single word is.
   std::string Help() const;
 
+  // Returns the same content as a manual page in roff format, for section 1.
+  std::string ManualPage(std::string_view version) const;
+  std::string manual_name() const;  // For example, "curvefs-fs-create".
+
+  const std::string& summary() const { return summary_; }
   const std::string& path() const { return path_; }
   std::string name() const { return path_.substr(path_.rfind(' ') + 1); }
   // For example, "curvefs fs create".
@@ -143,6 +155,7 @@ class Command {
   };
 
   std::string Usage() const;
+  std::vector<HelpEntry> HelpEntries() const;
 
   const std::string path_, summary_;
   std::string description_, version_;

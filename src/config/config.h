@@ -25,6 +25,7 @@ namespace curvefs::config {
 
 struct MountConfig {
   bool read_only = false;
+  std::string subdir;
   std::string snapshot;
   std::string meta_engine = "memory";
   uint64_t capacity = 0;
@@ -139,6 +140,7 @@ struct MdsConfig {
   Duration offline_after = std::chrono::minutes(10);
   uint64_t copyset_records = 16'000'000;
   uint64_t share_copysets_after = 16;
+  bool require_tokens = false;
   std::string log_file = "-";
   std::string log_level = "info";
 

@@ -37,6 +37,9 @@ std::vector<Option> MakeMdsTable() {
            Text("etcd-cert", &C::etcd_cert, "FILE",
                 "Client certificate (PEM) to present to etcd. Requires --etcd-ca and --etcd-key."),
            Text("etcd-key", &C::etcd_key, "FILE", "Private key (PEM) for --etcd-cert."),
+           Switch("require-tokens", &C::require_tokens,
+                  "Create every file system as if 'curvefs fs create' had --require-token. Existing file "
+                  "systems do not change. Must be the same on all MDS servers."),
            Text("master-key-file", &C::master_key_file, "FILE",
                 "File with at least 32 random bytes, which encrypt the S3 credentials that 'curvefs fs keys' "
                 "stores in etcd. That command fails without it. Must be the same on all MDS servers."),

@@ -19,6 +19,9 @@ std::vector<Option> MakeMountTable() {
        {
            Switch("read-only", &C::read_only,
                   "Mount read-only. The directory of a standalone file system is not modified either."),
+           Text("subdir", &C::subdir, "PATH",
+                "Mount only this directory of the file system. If the token is for a directory, PATH is "
+                "relative to that one."),
            Text("snapshot", &C::snapshot, "NAME",
                 "Mount this snapshot instead of the live file system. The mount is read-only, and the kernel "
                 "caches everything without a time limit."),
@@ -149,10 +152,12 @@ std::vector<Option> MakeMountTable() {
       {"S3",
        {
            Text("s3-endpoint", &C::s3_endpoint, "URL",
-                "S3 server, as https://HOST or http://HOST:PORT. Defaults to Amazon S3 in --s3-region. A "
+                "S3 server, as https://HOST or http://HOST:PORT. Defaults to AWS_ENDPOINT_URL, or else to "
+                "Amazon S3 in --s3-region. A "
                 "standalone file system remembers the last value given."),
            Text("s3-region", &C::s3_region, "REGION",
-                "Region of the bucket. Defaults to us-east-1. Remembered like --s3-endpoint."),
+                "Region of the bucket. Defaults to AWS_REGION, or else to us-east-1. Remembered like "
+                "--s3-endpoint."),
            Choice("s3-style", &C::s3_style, "path|virtual",
                   "Bucket addressing: https://HOST/BUCKET (path) or https://BUCKET.HOST (virtual). "
                   "Remembered like --s3-endpoint."),

@@ -33,6 +33,8 @@ class Backend {
   // Opens the metadata. `opened` and the objects of `stack` remain valid until CloseMetadata returns.
   virtual Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
                               const DataStack& stack) = 0;
+  // Changes the result of meta().root() to the directory `top`, which is below the current one.
+  virtual void SetRoot(InodeId top) = 0;
   // Sets the vfs and data cache options that depend on the mode. Runs after TuneForS3 and TuneForEncryption.
   virtual Status ConfigureVfs(FileSystemOptions* options) = 0;
   // Starts background work. `vfs` remains valid until DetachVfs returns.

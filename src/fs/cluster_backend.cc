@@ -27,6 +27,7 @@
 #include "fs/mount_source.h"
 #include "fs/mount_table.h"
 #include "fs/volume_space.h"
+#include "fs/walk_tree.h"
 
 namespace curvefs::fs {
 namespace {
@@ -81,7 +82,12 @@ class ClusterBackend final : public Backend {
     snapshots_.emplace(*meta_);
     InodeId top = kRootInode;
     if (session_) {
-      ASSIGN_OR_RETURN(top, ResolveSubdirectory(session_->subdir()));
+      const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());
+      if (!found) {
+        return {found.error().code(),
+                fmt::format("the token is for the directory {}, but {}", session_->subdir(), found.error())};
+      }
+      top = *found;
     }
     meta_->SetRoot(top);
     if (const auto inode = meta_->GetInode(top); !inode) {
@@ -102,6 +108,8 @@ class ClusterBackend final : public Backend {
     }
     return {};
   }
+
+  void SetRoot(InodeId top) override { meta_->SetRoot(top); }
 
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.layout = layout_;
@@ -290,24 +298,6 @@ class ClusterBackend final : public Backend {
                                                       .timeout = kRouteRefreshTimeout,
                                                       .silence = kRouteRefreshTimeout}));
     return {};
-  }
-
-  // Returns the inode of the directory to which the token confines this client.
-  Result<InodeId> ResolveSubdirectory(const std::string& subdir) {
-    InodeId at = kRootInode;
-    for (size_t begin = 1; begin < subdir.size();) {
-      const std::string component = subdir.substr(begin, subdir.find('/', begin) - begin);
-      begin += component.size() + 1;
-      auto inode = meta_->Lookup(at, component);
-      if (inode && !inode->is_dir()) inode = Fail(Code::kNotDirectory);
-      if (!inode) {
-        return Fail(inode.error().code(),
-                    fmt::format("the token is for the directory {}, but the lookup of '{}' failed: {}",
-                                subdir, component, inode.error()));
-      }
-      at = inode->id;
-    }
-    return at;
   }
 
   // Applies the settings that the MDS stores for all mounts of the file system.

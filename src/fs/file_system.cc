@@ -4,12 +4,14 @@
 
 #include <utility>
 
+#include "base/format.h"
 #include "client/snapshot/snapshot_meta.h"
 #include "fs/backend.h"
 #include "fs/control_commands.h"
 #include "fs/mount_source.h"
 #include "fs/snapshot_commands.h"
 #include "fs/snapshot_service.h"
+#include "fs/walk_tree.h"
 #include "vfs/vfs_impl.h"
 
 namespace curvefs::fs {
@@ -56,6 +58,12 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     stack_.objects = std::move(opened_.store);
   }
   RETURN_IF_ERROR(backend_->OpenMetadata(options, opened_, stack_));
+  const auto top = ResolveDirectory(backend_->meta(), backend_->meta().root(), options.subdir);
+  if (!top) {
+    return {top.error().code(), fmt::format("cannot mount the directory {} of {}: {}", options.subdir,
+                                            backend_->name(), top.error())};
+  }
+  backend_->SetRoot(*top);
 
   if (store.in_s3) TuneForS3(options.objects, &options.data);
   if (opened_.volume != nullptr) {

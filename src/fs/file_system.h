@@ -66,6 +66,7 @@ struct FileSystemOptions {
   DataStackOptions stack;  // Compression, encryption and the disk cache. Ignored for a meta:// source.
   data::DataOptions data;
   vfs::VfsOptions vfs;   // Open prepends the settings of the file system to `vfs.config_text`.
+  std::string subdir;    // The path of the top directory. It cannot lead out of the directory of a token.
   std::string snapshot;  // If not empty, this snapshot is opened, read-only, instead of the live file system.
   Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
@@ -116,7 +117,7 @@ class FileSystem {
   const ControlServer& control() const { return control_; }
 
   bool is_cluster() const { return is_cluster_; }
-  // The top directory. A token may confine a cluster client to a subdirectory.
+  // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   // True if the options asked for it, the token allows only reads, or store_writable() is an error.
   bool read_only() const { return read_only_; }

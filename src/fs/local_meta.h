@@ -22,7 +22,8 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
 
   FsId fs() const override { return copyset_.fs().fs; }
   FsId object_fs() const override { return copyset_.super().object_fs(); }
-  InodeId root() const override { return copyset_.super().root; }
+  InodeId root() const override { return root_; }
+  void SetRoot(InodeId root) { root_ = root; }  // Not thread-safe; call it before any operation.
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Result<meta::Inode> CreateOpen(const meta::CreateOp& op) override;
@@ -69,6 +70,7 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
   Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
 
   metaserver::Copyset& copyset_;
+  InodeId root_ = kRootInode;
   const std::function<std::string()> more_stats_;
   const bool durable_;
   const std::function<uint64_t()> lost_;

@@ -37,12 +37,41 @@ constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
 constexpr uint64_t kMaxThreadsPerPool = 128;
 
+// The first call fixes the directory to which the paths in the environment are relative.
+const char* AwsVariable(const char* name) {
+  static const std::filesystem::path directory = [] {
+    std::error_code error;
+    return std::filesystem::current_path(error);
+  }();
+  static const std::string home = [] {
+    const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
+    return user != nullptr ? user->pw_dir : "";
+  }();
+  const std::string_view variable = name;
+  const char* value = std::getenv(name);
+  if (value == nullptr) return variable == "HOME" ? home.c_str() : nullptr;
+  if (!(variable.ends_with("_FILE") || variable == "HOME") || *value == '\0' || *value == '~') return value;
+  thread_local std::string absolute;
+  absolute = (directory / value).string();
+  return absolute.c_str();
+}
+
+// The instance's role comes last, because an EC2 machine often has one that is meant for something else.
 s3::Client::CredentialSource CredentialSourceFor(Disk& disk, const ObjectsOptions& options) {
   return [&disk, fallback_credentials = options.fallback_credentials]() -> Result<s3::Credentials> {
     auto own = LocalS3Credentials(disk);
-    if (own || !fallback_credentials) return own;
-    auto other = fallback_credentials();
-    return other ? other : Fail(own.error().code(), own.error().message() + ". " + other.error().message());
+    if (own) return own;
+    std::string message = own.error().message();
+    if (fallback_credentials) {
+      auto other = fallback_credentials();
+      if (other) return other;
+      message += ". " + other.error().message();
+    }
+    if (own.error().code() == Code::kNotFound) {
+      auto instance = s3::FindInstanceCredentials(AwsVariable);
+      if (instance || instance.error().code() != Code::kNotFound) return instance;
+    }
+    return Fail(own.error().code(), std::move(message));
   };
 }
 
@@ -228,28 +257,16 @@ class DirGeneration final : public MetadataGeneration {
 
 }  // namespace
 
-const std::string& S3CredentialsFile() {
-  static const std::string file = [] {
-    const std::string named = s3::CredentialsFile([](const char* name) -> const char* {
-      const char* value = std::getenv(name);
-      if (value != nullptr || std::string_view(name) != "HOME") return value;
-      const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
-      return user != nullptr ? user->pw_dir : nullptr;
-    });
-    std::error_code error;
-    const std::string absolute = std::filesystem::absolute(named, error).string();
-    return error ? named : absolute;
-  }();
-  return file;
+std::vector<std::string> S3CredentialFiles() {
+  std::vector<std::string> files{s3::CredentialsFile(AwsVariable), s3::ConfigFile(AwsVariable)};
+  for (const char* name : {"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}) {
+    if (const char* file = AwsVariable(name)) files.emplace_back(file);
+  }
+  return files;
 }
 
 Result<s3::Credentials> LocalS3Credentials(Disk& disk) {
-  return s3::FindCredentials(
-      [](const char* name) -> const char* {
-        if (std::string_view(name) == "AWS_SHARED_CREDENTIALS_FILE") return S3CredentialsFile().c_str();
-        return std::getenv(name);
-      },
-      disk);
+  return s3::FindCredentials(AwsVariable, disk);
 }
 
 Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
@@ -286,6 +303,7 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
                     dir));
   }
   if (options.s3_region) url.s3_region = *options.s3_region;
+  if (url.s3_region.empty()) url.s3_region = s3::FindRegion(AwsVariable, Disk::Posix());
   if (url.s3_region.empty()) url.s3_region = kDefaultRegion;
   if (options.s3_style) url.s3_style = *options.s3_style;
   if (url.s3_style.empty()) url.s3_style = "path";
@@ -294,8 +312,10 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
   if (options.s3_storage_class) url.s3_storage_class = *options.s3_storage_class;
   if (auto valid = s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class); !valid)
     return Fail(valid.error());
-  if (options.s3_endpoint) {
-    ASSIGN_OR_RETURN(const s3::Endpoint endpoint, s3::Endpoint::Parse(*options.s3_endpoint));
+  const std::string requested = options.s3_endpoint.value_or(
+      url.s3_endpoint.empty() ? s3::FindS3Endpoint(AwsVariable, Disk::Posix()) : "");
+  if (options.s3_endpoint || !requested.empty()) {
+    ASSIGN_OR_RETURN(const s3::Endpoint endpoint, s3::Endpoint::Parse(requested));
     url.s3_endpoint = endpoint.ToString();
   }
   if (url.s3_endpoint.empty()) url.s3_endpoint = s3::Endpoint::OfAws(url.s3_region).ToString();
@@ -448,10 +468,12 @@ Status TuneForEncryption(data::DataOptions* options) {
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& url,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
-  // Both files are read again while the file system is mounted.
+  // These files are read again while the file system is mounted.
   RETURN_IF_ERROR(CheckOutsideMount("the S3 CA file", url.s3_ca, options.mount_point));
-  if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0')
-    RETURN_IF_ERROR(CheckOutsideMount("the S3 credentials file", S3CredentialsFile(), options.mount_point));
+  if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0') {
+    for (const std::string& file : S3CredentialFiles())
+      RETURN_IF_ERROR(CheckOutsideMount("the S3 credentials file", file, options.mount_point));
+  }
   OpenedObjects opened;
   ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
   ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));

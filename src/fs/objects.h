@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/disk.h"
@@ -42,10 +43,11 @@ struct ObjectsOptions {
   }
 };
 
-// Returns the absolute path of the S3 credentials file, which need not exist; empty if there is no home
-// directory. The first call resolves a relative path, so a daemon calls it before it changes its directory.
-const std::string& S3CredentialsFile();
-// Returns the credentials from the environment or the credentials file; see s3::FindCredentials.
+// Returns the absolute paths of the files that the search for S3 credentials may read. They need not exist,
+// and a path is empty if it needs a home directory and there is none. The first call fixes the directory to
+// which relative paths refer, so a daemon calls it before it changes its directory.
+std::vector<std::string> S3CredentialFiles();
+// Returns the credentials that the environment or the shared files configure; see s3::FindCredentials.
 Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);
 
 // Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so

@@ -30,6 +30,7 @@ class ObjectsTest : public testing::Test {
     ::unsetenv("AWS_SECRET_ACCESS_KEY");
   }
   static void SetKeys(const char* access_key, const char* secret_key) {
+    ::setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
     ::setenv("AWS_ACCESS_KEY_ID", access_key, 1);
     ::setenv("AWS_SECRET_ACCESS_KEY", secret_key, 1);
   }

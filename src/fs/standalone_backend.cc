@@ -84,6 +84,8 @@ class StandaloneBackend final : public Backend {
     return {};
   }
 
+  void SetRoot(InodeId top) override { meta_->SetRoot(top); }
+
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.max_commit_delay = Duration::max();  // gc cannot run while the directory is locked.
     options->data.reservation = space_;

@@ -1,8 +1,11 @@
 #include "fs/walk_tree.h"
 
 #include <cstdint>
+#include <ranges>
 #include <utility>
 #include <vector>
+
+#include "base/format.h"
 
 namespace curvefs::fs {
 namespace {
@@ -10,6 +13,20 @@ namespace {
 constexpr uint32_t kPage = 256;  // Directory entries per request.
 
 }  // namespace
+
+Result<InodeId> ResolveDirectory(client::NamespaceClient& meta, InodeId top, std::string_view path) {
+  for (const auto component : std::views::split(path, '/')) {
+    const std::string name(component.begin(), component.end());
+    if (name.empty() || name == ".") continue;
+    if (name == "..") return Fail(Code::kInvalid, "the path must not contain '..'");
+    auto inode = meta.Lookup(top, name);
+    if (inode && !inode->is_dir()) inode = Fail(Code::kNotDirectory);
+    if (!inode)
+      return Fail(inode.error().code(), fmt::format("the lookup of '{}' failed: {}", name, inode.error()));
+    top = inode->id;
+  }
+  return top;
+}
 
 Status WalkTree(client::NamespaceClient& meta, const meta::Inode& top,
                 const std::function<Status(const std::string&, const meta::Inode&)>& visit) {

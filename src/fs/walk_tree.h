@@ -3,12 +3,17 @@
 
 #include <functional>
 #include <string>
+#include <string_view>
 
 #include "base/status.h"
 #include "client/meta_client.h"
 #include "meta/records.h"
 
 namespace curvefs::fs {
+
+// Returns the directory that `path` names below `top`. Leading and repeated slashes are ignored. Symbolic
+// links are not followed and give kNotDirectory, and the name ".." gives kInvalid.
+Result<InodeId> ResolveDirectory(client::NamespaceClient& meta, InodeId top, std::string_view path);
 
 // Calls `visit` with the relative path and the inode of `top` and of everything below it, in pre-order. Stops
 // at the first error and returns it. Holds one page of entries per directory level in memory.

@@ -68,6 +68,7 @@ void Mds::OnElected() {
   context_ = {};
   context_.random = options_.random;
   context_.share_copysets_after = options_.share_copysets_after;
+  context_.require_tokens = options_.require_tokens;
   context_.master_key = options_.master_key;
   context_.now_s = [this] { return loop_.clock().Wall().sec(); };
   context_.session_time_ms = static_cast<uint32_t>(

@@ -40,6 +40,7 @@ struct MdsOptions {
   HeartbeatOptions heartbeat;
   ScheduleOptions schedule;
   uint64_t share_copysets_after = OpContext().share_copysets_after;
+  bool require_tokens = false;  // See OpContext.
 };
 
 struct MdsCounters {

@@ -599,7 +599,7 @@ Status CheckPathOwners(const MountRequest& r) {
 
 void MakePathsAbsolute(MountRequest* request) {
   config::MountConfig& c = request->config;
-  (void)fs::S3CredentialsFile();  // Resolves a relative path before the working directory changes.
+  (void)fs::S3CredentialFiles();  // Resolves relative paths before the working directory changes.
   for (std::string* file : {&c.encrypt_passphrase_file, &c.encrypt_rsa_key, &c.s3_ca, &c.tls_ca, &c.tls_cert,
                             &c.token_file, &c.tls_key, &c.log_file}) {
     const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
@@ -674,6 +674,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
   o.data.flush_age = c.commit_interval;
   o.slow_operation = c.slow_operation;
   o.vfs.read_only = c.read_only;
+  o.subdir = c.subdir;
   o.snapshot = c.snapshot;
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;

@@ -103,6 +103,7 @@ def build_dir(pytestconfig):
         if name.startswith(("CURVEFS_", "AWS_")):
             del os.environ[name]
     os.environ.update(AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY, LC_ALL="C.UTF-8",
+                      AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull,
                       no_proxy=",".join(filter(None, ["127.0.0.1", os.environ.get("no_proxy")])))
     os.umask(0o022)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up as after Ctrl-C

@@ -306,8 +306,12 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
   if (std::labs(SecondsOf(at) - static_cast<long>(std::time(nullptr))) > kMaxSkewSeconds)
     return Error(403, "RequestTimeTooSkewed",
                  "The difference between the request time and the server's is too large.");
-  if (request.Header("x-amz-security-token") != options_.session_token)
+  const std::string token = request.Header("x-amz-security-token");
+  if (options_.expiring_tokens ? token.empty() : token != options_.session_token)
     return Error(400, "InvalidToken", "The provided token is malformed or otherwise invalid.");
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  if (options_.expiring_tokens && std::chrono::milliseconds(std::atoll(token.c_str())) < now)
+    return Error(400, "ExpiredToken", "The provided token has expired.");
   const std::string hash = request.Header("x-amz-content-sha256");
   std::vector<std::string> query = Split(request.query, '&');
   std::ranges::sort(query);

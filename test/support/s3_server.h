@@ -25,6 +25,8 @@ struct S3ServerOptions {
   std::string session_token;  // If not empty, every request must carry it.
   std::string region = "test-region-1";
   std::vector<std::string> buckets = {"bucket"};
+  // Instead, every request must carry a token that starts with a future time, in milliseconds since 1970.
+  bool expiring_tokens = false;
   size_t page = 1000;  // The maximum number of keys in one page of a listing.
   const Certificate* certificate = nullptr;
   uint64_t seed = 1;  // Seeds the faults whose `share` is below 1.

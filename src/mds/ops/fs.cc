@@ -225,7 +225,7 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   if (request.storage_case() == proto::CreateFsRequest::kDirectory) fs.set_directory(request.directory());
   fs.set_uuid(request.uuid().empty() ? NewUuid(context) : request.uuid());
   fs.set_state(proto::FS_NEW);
-  fs.set_require_token(request.require_token());
+  fs.set_require_token(request.require_token() || context.require_tokens);
   fs.set_trash_s(request.trash_s());
   if (request.has_codes()) *fs.mutable_codes() = request.codes();
   if (request.has_origin()) *fs.mutable_origin() = request.origin();

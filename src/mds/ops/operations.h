@@ -44,6 +44,7 @@ struct OpContext {
   std::function<uint64_t()> random = [] { return uint64_t{0}; };
   uint32_t session_time_ms = 0;
   uint64_t share_copysets_after = 16;  // Copysets per metaserver. See ADR 0051.
+  bool require_tokens = false;         // Every new file system needs a token.
   std::optional<MasterKey> master_key;
   std::function<int64_t()> now_s = [] { return int64_t{0}; };  // Seconds since 1970.
   std::set<uint32_t> unreachable;  // Metaservers that must not receive new replicas.

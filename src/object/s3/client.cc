@@ -95,8 +95,10 @@ Client::Client(ClientOptions options, CredentialSource source, Credentials crede
       clock_(clock),
       transport_(options_.transport),
       target_{options_.endpoint, options_.style, options_.region},
-      credentials_(std::move(credentials)),
-      random_(std::random_device()()) {}
+      random_(std::random_device()()) {
+  const MutexLock lock(mu_);
+  InstallCredentials(std::move(credentials));
+}
 
 Client::~Client() = default;
 
@@ -172,11 +174,7 @@ void Client::Execute(Request* request) {
 
 void Client::Execute(std::span<Request*> requests) {
   for (;;) {
-    Credentials credentials;
-    {
-      MutexLock lock(mu_);
-      credentials = credentials_;
-    }
+    const Credentials credentials = CurrentCredentials();
     std::vector<Exchange*> exchanges;
     const SteadyTime now = Clock::System().Steady();
     for (Request* r : requests) {
@@ -297,12 +295,47 @@ void Client::RecordTimeout(const Request& r) {
   transport_.FailFastUntil(lane, Clock::System().Steady() + std::max(options_.retry_total, kShortestPeriod));
 }
 
-// Returns true if the credentials now differ from `used`.
+// The instance metadata service offers new credentials only five minutes before the old ones expire. If a
+// renewal fails or returns the same ones, the next attempt is after half of the remaining time.
+void Client::InstallCredentials(Credentials credentials) {
+  constexpr Duration kMargin = std::chrono::minutes(4), kShortestPause = std::chrono::milliseconds(500);
+  credentials_ = std::move(credentials);
+  const int64_t now = clock_.Wall().ns, left = credentials_.expires.ns - now;
+  renew_at_ = {now + std::max({left - kMargin.count(), left / 2, kShortestPause.count()})};
+}
+
+// Only one request waits for a renewal, because the others can still use the old credentials.
+Credentials Client::CurrentCredentials() {
+  Credentials current;
+  {
+    const MutexLock lock(mu_);
+    if (credentials_.expires == Timestamp() || reloading_ || clock_.Wall() < renew_at_) return credentials_;
+    current = credentials_;
+  }
+  (void)ReloadCredentials(current);
+  const MutexLock lock(mu_);
+  return credentials_;
+}
+
+// Returns true if the credentials now differ from `used`. Concurrent callers share one call of the source.
 bool Client::ReloadCredentials(const Credentials& used) {
+  {
+    const MutexLock lock(mu_);
+    const bool joins = reloading_;
+    while (reloading_ && WaitUnlessCancelled(reloaded_, mu_)) {
+    }
+    if (joins || credentials_ != used) return credentials_ != used;
+    reloading_ = true;
+  }
   auto fresh = source_();
-  MutexLock lock(mu_);
-  if (fresh) credentials_ = *std::move(fresh);
-  return !(credentials_ == used);
+  if (!fresh && used.expires != Timestamp() && !renewal_failing_.exchange(true))
+    LogWarning("failed to renew the S3 credentials; will retry", {{"error", fresh.error()}});
+  if (fresh && renewal_failing_.exchange(false)) LogInfo("renewed the S3 credentials");
+  const MutexLock lock(mu_);
+  InstallCredentials(fresh.value_or(used));
+  reloading_ = false;
+  reloaded_.NotifyAll();
+  return credentials_ != used;
 }
 
 // Exponential backoff. The result is between 50% and 100% of it, so that clients do not retry in step.
@@ -561,11 +594,7 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
     r.query = {{"delete", ""}};
     r.headers = {{"Content-MD5", Md5Base64(text)}, {"Content-Type", "application/xml"}};
     r.exchange.body = &body;
-    Credentials used;
-    {
-      MutexLock lock(mu_);
-      used = credentials_;
-    }
+    const Credentials used = CurrentCredentials();
     Execute(&r);
     if (!r.status.ok() && (IsRequestRejected(r.failure) || r.status.code() == Code::kNotFound))
       return {Code::kNotSupported, r.status.message()};

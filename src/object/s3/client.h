@@ -76,7 +76,8 @@ class Client {
  public:
   using CredentialSource = std::function<Result<Credentials>()>;
 
-  // Sends no request. `clock` provides the time for signatures and must outlive the client.
+  // Calls `credentials` now, shortly before its result expires, and when the store rejects it.
+  // Sends no request to the store. `clock` provides the time for signatures and must outlive the client.
   static Result<std::unique_ptr<Client>> Make(ClientOptions options, CredentialSource credentials,
                                               const Clock& clock);
   ~Client();
@@ -127,7 +128,9 @@ class Client {
   void Prepare(Request* request, const Credentials& credentials);
   bool HandleAttempt(Request* request,
                      const Credentials& used);  // Returns true if the request must be retried.
+  Credentials CurrentCredentials();             // Renews them first if they are about to expire.
   bool ReloadCredentials(const Credentials& used);
+  void InstallCredentials(Credentials credentials) CURVEFS_REQUIRES(mu_);
   Duration RetryTimeLeft(const Request& request) const;
   void RecordTimeout(const Request& request);
   Duration Backoff(size_t attempts);
@@ -152,6 +155,7 @@ class Client {
   std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
   std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // By Lane.
   std::atomic<bool> conditional_writes_ = true;
+  std::atomic<bool> renewal_failing_ = false;  // That has been logged.
   std::atomic<uint64_t> retries_ = 0, failures_ = 0;
   std::array<std::atomic<uint64_t>, kKindNames.size()> requests_ = {};
   std::array<std::atomic<uint64_t>, kErrorClassNames.size()> errors_ = {};
@@ -161,6 +165,9 @@ class Client {
   bool given_up_ CURVEFS_GUARDED_BY(mu_) = false;
   Target target_ CURVEFS_GUARDED_BY(mu_);  // Overrides these fields of options_.
   Credentials credentials_ CURVEFS_GUARDED_BY(mu_);
+  Timestamp renew_at_ CURVEFS_GUARDED_BY(mu_);      // Unused if the credentials do not expire.
+  bool reloading_ CURVEFS_GUARDED_BY(mu_) = false;  // A thread is calling source_.
+  CondVar reloaded_;
   UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // Those of the last successful upload.
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);
 };

@@ -498,6 +498,37 @@ TEST_F(ClientTest, RotatedCredentialsAreReloaded) {
   EXPECT_TRUE(client->Put("k", One("y")).ok());
 }
 
+TEST_F(ClientTest, CredentialsAreRenewedBeforeTheyExpire) {
+  struct ShiftedClock : Clock {
+    Timestamp Wall() const override { return {System().Wall().ns + shift.count()}; }
+    SteadyTime Steady() const override { return System().Steady(); }
+    Duration shift{};
+  } clock;
+  int calls = 0;
+  bool available = true;
+  const auto source = [&]() -> Result<Credentials> {
+    ++calls;
+    if (!available) return Fail(Code::kUnavailable);
+    Credentials keys = *TestKeys();
+    keys.expires = {clock.Wall().ns + Duration(std::chrono::minutes(12)).count()};
+    return keys;
+  };
+  auto client = MakeClient(QuickOptions(server_), source, clock);
+  const auto calls_after_put_at = [&](int seconds) {
+    clock.shift = std::chrono::seconds(seconds);
+    EXPECT_TRUE(client->Put("k", One("x")).ok());
+    return calls;
+  };
+  EXPECT_EQ(calls_after_put_at(400), 1);
+  available = false;
+  EXPECT_EQ(calls_after_put_at(490), 2);
+  EXPECT_EQ(calls_after_put_at(500), 2);
+  available = true;
+  EXPECT_EQ(calls_after_put_at(650), 3);
+  EXPECT_EQ(calls_after_put_at(800), 3);
+  EXPECT_EQ(client->stats().retries, 0u);
+}
+
 TEST_F(ClientTest, WrongRegionErrorNamesRightRegion) {
   ClientOptions options = QuickOptions(server_);
   options.region = "elsewhere-2";

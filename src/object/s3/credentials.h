@@ -1,10 +1,14 @@
-// Finds S3 credentials in the environment or in an AWS credentials file. Error messages never include them.
+// Finds S3 credentials in the places that the AWS tools use. Error messages never include them.
+//
+// Source: "Standardized credential providers", AWS SDKs and Tools Reference Guide. See ADR 0052.
 #pragma once
 
 #include <functional>
+#include <map>
 #include <string>
 #include <string_view>
 
+#include "base/clock.h"
 #include "base/disk.h"
 #include "base/status.h"
 
@@ -14,23 +18,44 @@ struct Credentials {
   std::string access_key;
   std::string secret_key;
   std::string session_token;  // Empty if there is none.
+  Timestamp expires{};        // 0 if they do not expire, or if the time is unknown.
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
+// Returns kInvalid if a key is missing, or has a character that an HTTP header cannot carry.
+Status CheckCredentials(const Credentials& credentials);
 
-// Returns the value of an environment variable, or null.
+// Returns the value of an environment variable, or null. The value must stay valid until the next call.
 using Environment = std::function<const char*(const char*)>;
 
-// Returns the path of the credentials file: AWS_SHARED_CREDENTIALS_FILE, or ~/.aws/credentials. A leading
-// "~/" stands for HOME. The result may be relative. It is empty if HOME is needed and is not set.
+// Return the paths of the shared files: AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials, and
+// AWS_CONFIG_FILE or
+// ~/.aws/config. A leading "~/" stands for HOME. A result may be relative. It is empty if HOME is needed and
+// is not set.
 std::string CredentialsFile(const Environment& getenv);
+std::string ConfigFile(const Environment& getenv);
 
-// Uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN if they are set, and otherwise the
-// profile AWS_PROFILE (or "default") in CredentialsFile(). Returns kNotFound if there are no credentials, and
-// kInvalid if they are incomplete or malformed.
+// Tries these sources in order: the keys in the environment, a web identity in the environment, the profile
+// AWS_PROFILE (or "default") in the shared files, and the container credentials endpoint. A profile can have
+// keys, a `credential_process`, or a role to assume.
+//
+// It may block for network requests and for the process. Returns kNotFound if no source is configured. If the
+// first configured source fails, returns its error and tries no other.
 Result<Credentials> FindCredentials(const Environment& getenv, Disk& disk);
 
-// Parses one profile of a credentials file. Returns kNotFound if it does not exist, and kInvalid if it lacks
-// a key.
+// Returns the credentials of the EC2 instance's role, through IMDSv2. Returns kNotFound if there is no
+// metadata service, which takes up to a second, if AWS_EC2_METADATA_DISABLED is true, or if the instance has
+// no role.
+Result<Credentials> FindInstanceCredentials(const Environment& getenv);
+
+// Return the default settings from the environment or else from the profile, or an empty string.
+std::string FindRegion(const Environment& getenv, Disk& disk);
+std::string FindS3Endpoint(const Environment& getenv, Disk& disk);
+
+// Returns the settings of one section of a shared file, or kNotFound. Omits nested settings.
+using Profile = std::map<std::string, std::string, std::less<>>;
+Result<Profile> ParseProfile(std::string_view text, std::string_view section);
+// Parses the keys in one profile of a credentials file. Returns kNotFound if it does not exist, and kInvalid
+// if it lacks a key.
 Result<Credentials> ParseCredentials(std::string_view text, std::string_view profile);
 
 }  // namespace curvefs::object::s3

@@ -69,6 +69,51 @@ TEST_F(CredentialsTest, ErrorNamesSearchedLocations) {
   EXPECT_NE(Find().error().message().find("AWS_ACCESS_KEY_ID"), std::string::npos);
 }
 
+TEST_F(CredentialsTest, RunsTheProcessOfAProfile) {
+  environment_ = {{"AWS_CONFIG_FILE", "/config"}, {"AWS_PROFILE", "tool"}};
+  const auto run = [&](const std::string& command) {
+    disk_.SetContent("/config", "[profile tool]\ncredential_process = " + command + "\n");
+    return Find();
+  };
+  EXPECT_EQ(run(R"(echo '{"Version": 1, "AccessKeyId": "A", "SecretAccessKey": "S", "SessionToken": "T",)"
+                R"( "Expiration": "1970-01-01T01:00:10+01:00"}')"),
+            (Credentials{"A", "S", "T", Timestamp::From(10, 0)}));
+  EXPECT_TRUE(run("exit 3").error().message().ends_with("exited with status 3"));
+  EXPECT_EQ(run("yes").error().code(), Code::kUnavailable);
+  for (const std::string output : {R"({"AccessKeyId": 1, "SecretAccessKey": "hidden"})", "hidden",
+                                   R"({"Version": 2, "AccessKeyId": "A", "SecretAccessKey": "hidden"})"}) {
+    const Status error = run("echo '" + output + "'").error();
+    EXPECT_EQ(error.code(), Code::kInvalid);
+    EXPECT_FALSE(error.message().contains("hidden"));
+  }
+}
+
+TEST_F(CredentialsTest, MisconfiguredSourceIsAnErrorInsteadOfAMiss) {
+  disk_.SetContent("/config",
+                   "[profile a]\nrole_arn=x\nsource_profile=b\n[profile b]\nrole_arn=y\nsource_profile=a\n"
+                   "[profile sso]\nsso_session=work\n[profile orphan]\nrole_arn=x\n");
+  const std::vector<std::pair<std::map<std::string, std::string>, std::string>> cases = {
+      {{{"AWS_PROFILE", "a"}}, "cycle"},
+      {{{"AWS_PROFILE", "sso"}}, "export-credentials"},
+      {{{"AWS_PROFILE", "orphan"}}, "source_profile"},
+      {{{"AWS_WEB_IDENTITY_TOKEN_FILE", "/token"}}, "AWS_ROLE_ARN"},
+      {{{"AWS_WEB_IDENTITY_TOKEN_FILE", "/token"}, {"AWS_ROLE_ARN", "x"}}, "/token"},
+      {{{"AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://127.0.0.1.example/keys"}}, "HTTPS"},
+      {{{"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "@host.example/keys"}}, "HTTPS"}};
+  for (const auto& [variables, expected] : cases) {
+    environment_ = variables;
+    environment_["AWS_CONFIG_FILE"] = "/config";
+    const Status error = Find().error();
+    EXPECT_NE(error.code(), Code::kNotFound) << error.message();
+    EXPECT_TRUE(error.message().contains(expected)) << error.message();
+  }
+}
+
+TEST_F(CredentialsTest, ProfileOmitsNestedSettings) {
+  EXPECT_EQ(ParseProfile("[default]\ns3 =\n  region = inner\n  a = b\nregion = outer\n", "default"),
+            (Profile{{"region", "outer"}}));
+}
+
 TEST_F(CredentialsTest, RejectsKeysWithWhitespace) {
   for (const char* secret : {"a b", "a\rb", "a\tb"}) {
     auto keys = ParseCredentials(

@@ -1,0 +1,15 @@
+// Generates shell completion scripts from the declarations of config/command.h.
+#pragma once
+
+#include <string>
+
+#include "config/command.h"
+
+namespace curvefs::config {
+
+// Each script completes the subcommands, options and choices of `root`, and otherwise file names.
+std::string BashCompletion(Command& root);
+std::string ZshCompletion(Command& root);
+std::string FishCompletion(Command& root);
+
+}  // namespace curvefs::config

@@ -1,0 +1,275 @@
+#include "object/s3/credential_providers.h"
+
+#include <absl/time/time.h>
+#include <arpa/inet.h>
+#include <curl/curl.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <pugixml.hpp>
+#include <utility>
+#include <vector>
+
+#include "base/format.h"
+#include "base/printable.h"
+#include "object/s3/encoding.h"
+#include "object/s3/location.h"
+#include "object/s3/signer.h"
+
+namespace curvefs::object::s3 {
+namespace {
+
+constexpr size_t kMaxProviderReply = 1 << 20;
+constexpr Duration kProviderTimeout = std::chrono::seconds(10), kProcessTimeout = std::chrono::seconds(60);
+// Outside EC2, the address of the metadata service usually drops packets.
+constexpr Duration kMetadataServiceTimeout = std::chrono::seconds(1);
+
+using Fields = std::vector<std::pair<std::string, std::string>>;
+
+struct ProviderRequest {
+  std::string method, url;
+  Fields headers{};
+  std::string body{};
+  Duration timeout = kProviderTimeout;
+  bool direct = false;  // Ignore the proxy settings.
+};
+struct ProviderReply {
+  long status = 0;
+  std::string body;
+};
+
+Result<ProviderReply> CallProvider(const ProviderRequest& request) {
+  static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
+  const std::unique_ptr<CURL, decltype(&curl_easy_cleanup)> easy(curl_easy_init(), &curl_easy_cleanup);
+  CURVEFS_CHECK(initialized == CURLE_OK && easy != nullptr);
+  std::unique_ptr<curl_slist, decltype(&curl_slist_free_all)> headers(nullptr, &curl_slist_free_all);
+  for (const auto& [name, value] : request.headers) {
+    if (value.find_first_of("\r\n") != value.npos)
+      return Fail(Code::kInvalid, fmt::format("the value for the header {} has a line break", name));
+    headers.reset(curl_slist_append(headers.release(), (name + ": " + value).c_str()));
+  }
+  ProviderReply reply;
+  const auto append = +[](char* bytes, size_t, size_t n, void* body) -> size_t {
+    return static_cast<std::string*>(body)->append(bytes, n).size() <= kMaxProviderReply ? n : 0;
+  };
+  curl_easy_setopt(easy.get(), CURLOPT_URL, request.url.c_str());
+  curl_easy_setopt(easy.get(), CURLOPT_PROTOCOLS_STR, "http,https");
+  curl_easy_setopt(easy.get(), CURLOPT_CUSTOMREQUEST, request.method.c_str());
+  curl_easy_setopt(easy.get(), CURLOPT_HTTPHEADER, headers.get());
+  curl_easy_setopt(easy.get(), CURLOPT_NOSIGNAL, 1L);
+  curl_easy_setopt(easy.get(), CURLOPT_TIMEOUT_MS,
+                   static_cast<long>(request.timeout / std::chrono::milliseconds(1)));
+  curl_easy_setopt(easy.get(), CURLOPT_WRITEFUNCTION, append);
+  curl_easy_setopt(easy.get(), CURLOPT_WRITEDATA, &reply.body);
+  if (request.method != "GET") curl_easy_setopt(easy.get(), CURLOPT_POSTFIELDS, request.body.c_str());
+  if (request.direct) curl_easy_setopt(easy.get(), CURLOPT_PROXY, "");
+  if (const CURLcode code = curl_easy_perform(easy.get()); code != CURLE_OK)
+    return Fail(Code::kUnavailable,
+                fmt::format("{} {}: {}", request.method, request.url, curl_easy_strerror(code)));
+  curl_easy_getinfo(easy.get(), CURLINFO_RESPONSE_CODE, &reply.status);
+  return reply;
+}
+
+Status ProviderError(const ProviderRequest& request, long status, std::string_view detail = "") {
+  const Code code = status == 404                    ? Code::kNotFound
+                    : status >= 500 || status == 429 ? Code::kUnavailable
+                                                     : Code::kAccessDenied;
+  return {code, fmt::format("{} {}: HTTP status {}{}{}", request.method, request.url, status,
+                            detail.empty() ? "" : ", ", ToPrintable(detail))};
+}
+
+Result<std::string> FetchBody(const ProviderRequest& request) {
+  ASSIGN_OR_RETURN(ProviderReply reply, CallProvider(request));
+  if (reply.status != 200) return Fail(ProviderError(request, reply.status));
+  return std::move(reply.body);
+}
+
+// `expiration` is an RFC 3339 time, or empty.
+Result<Credentials> WithExpiration(Credentials credentials, const std::string& expiration) {
+  RETURN_IF_ERROR(CheckCredentials(credentials));
+  if (expiration.empty()) return credentials;
+  absl::Time time;
+  if (!absl::ParseTime(absl::RFC3339_full, expiration, &time, nullptr))
+    return Fail(Code::kInvalid, "the expiration of the credentials is not an RFC 3339 time");
+  credentials.expires = {std::max<int64_t>(absl::ToUnixNanos(time), 1)};
+  return credentials;
+}
+
+// A process and the two endpoints use the same fields, except for the name of the session token.
+Result<Credentials> ParseJsonCredentials(std::string_view text, const char* token_field) {
+  const auto json = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  if (!json.is_object()) return Fail(Code::kInvalid, "the credentials are not a JSON object");
+  if (json.contains("Version") && json["Version"] != 1)
+    return Fail(Code::kInvalid, "the credentials have a Version other than 1");
+  const auto field = [&](const char* name) {
+    return json.contains(name) && json[name].is_string() ? json[name].get<std::string>() : std::string();
+  };
+  return WithExpiration({field("AccessKeyId"), field("SecretAccessKey"), field(token_field)},
+                        field("Expiration"));
+}
+
+// Returns false if the time runs out or the output is too long.
+bool ReadProcessOutput(int fd, std::string* output) {
+  const SteadyTime deadline = Clock::System().Steady() + kProcessTimeout;
+  while (output->size() <= kMaxProviderReply && Clock::System().Steady() < deadline) {
+    pollfd readable{.fd = fd, .events = POLLIN};
+    if (::poll(&readable, 1, 100) <= 0) continue;
+    char bytes[4096];
+    const ssize_t n = ::read(fd, bytes, sizeof bytes);
+    if (n == 0) return true;
+    if (n > 0) output->append(bytes, static_cast<size_t>(n));
+  }
+  return false;
+}
+
+// The process leads a new process group, and does not inherit the signal settings of a mount's threads.
+Result<pid_t> SpawnShell(const std::string& command, int output) {
+  posix_spawn_file_actions_t actions;
+  posix_spawn_file_actions_init(&actions);
+  posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+  posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+  posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  sigset_t none, all;
+  sigemptyset(&none);
+  sigfillset(&all);
+  posix_spawnattr_setsigmask(&attributes, &none);
+  posix_spawnattr_setsigdefault(&attributes, &all);
+  posix_spawnattr_setflags(&attributes,
+                           POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
+  const char* argv[] = {"sh", "-c", command.c_str(), nullptr};
+  pid_t pid = 0;
+  const int error = ::posix_spawn(&pid, "/bin/sh", &actions, &attributes, const_cast<char**>(argv), environ);
+  posix_spawnattr_destroy(&attributes);
+  posix_spawn_file_actions_destroy(&actions);
+  if (error != 0) return Fail(FromErrno(error, "start /bin/sh"));
+  return pid;
+}
+
+bool MayServeContainerCredentials(const std::string& url) {
+  const std::unique_ptr<CURLU, decltype(&curl_url_cleanup)> parsed(curl_url(), &curl_url_cleanup);
+  char* text = nullptr;
+  if (curl_url_set(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK ||
+      curl_url_get(parsed.get(), CURLUPART_HOST, &text, 0) != CURLUE_OK)
+    return false;
+  const std::string host = text;
+  curl_free(text);
+  in_addr address{};
+  const bool loopback =
+      ::inet_pton(AF_INET, host.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
+  return url.starts_with("https://") || loopback || host == "localhost" || host == "[::1]" ||
+         host == "169.254.170.2" || host == "169.254.170.23" || host == "[fd00:ec2::23]";
+}
+
+// `source` is null for an unsigned request.
+Result<Credentials> CallTokenService(const RoleRequest& role, const std::string& action, Fields form,
+                                     const Credentials* source) {
+  ASSIGN_OR_RETURN(const Endpoint endpoint, Endpoint::Parse(role.endpoint));
+  form.insert(form.end(), {{"Action", action},
+                           {"Version", "2011-06-15"},
+                           {"RoleArn", role.role_arn},
+                           {"RoleSessionName", role.session_name}});
+  if (!role.duration_seconds.empty()) form.emplace_back("DurationSeconds", role.duration_seconds);
+  ProviderRequest request{
+      .method = "POST",
+      .url = endpoint.ToString() + "/",
+      .headers = {{"Host", endpoint.authority}, {"Content-Type", "application/x-www-form-urlencoded"}},
+      .body = CanonicalQuery(form)};
+  if (source != nullptr) {
+    const Timestamp now = Clock::System().Wall();
+    request.headers.emplace_back("x-amz-date", AmzTime(now));
+    if (!source->session_token.empty())
+      request.headers.emplace_back("x-amz-security-token", source->session_token);
+    const SignableRequest signable{
+        "POST", "/", {}, request.headers, Sha256Hex(std::string_view(request.body))};
+    request.headers.emplace_back("Authorization", Authorization(signable, *source, now, role.region, "sts"));
+  }
+  ASSIGN_OR_RETURN(const ProviderReply reply, CallProvider(request));
+  pugi::xml_document document;
+  (void)document.load_buffer(reply.body.data(), reply.body.size());
+  if (reply.status != 200) {
+    const pugi::xml_node error = document.document_element().child("Error");
+    return Fail(ProviderError(
+        request, reply.status,
+        error ? fmt::format("{}: {}", error.child_value("Code"), error.child_value("Message")) : ""));
+  }
+  const pugi::xml_node keys =
+      document.document_element().child((action + "Result").c_str()).child("Credentials");
+  return WithExpiration({keys.child_value("AccessKeyId"), keys.child_value("SecretAccessKey"),
+                         keys.child_value("SessionToken")},
+                        keys.child_value("Expiration"));
+}
+
+}  // namespace
+
+Result<Credentials> RunCredentialProcess(const std::string& command) {
+  int pipe[2];
+  if (::pipe2(pipe, O_CLOEXEC) != 0) return Fail(FromErrno(errno, "create a pipe"));
+  const Result<pid_t> pid = SpawnShell(command, pipe[1]);
+  ::close(pipe[1]);
+  std::string output;
+  const bool finished = pid && ReadProcessOutput(pipe[0], &output);
+  ::close(pipe[0]);
+  if (!pid) return Fail(pid.error());
+  if (!finished) ::kill(-*pid, SIGKILL);
+  int status = 0;
+  while (::waitpid(*pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  if (!finished)
+    return Fail(Code::kUnavailable, "the process took more than a minute, or printed more than 1 MiB");
+  if (WIFSIGNALED(status))
+    return Fail(Code::kUnavailable, fmt::format("signal {} killed the process", WTERMSIG(status)));
+  if (status != 0)
+    return Fail(Code::kAccessDenied, fmt::format("the process exited with status {}", WEXITSTATUS(status)));
+  return ParseJsonCredentials(output, "SessionToken");
+}
+
+Result<Credentials> FetchContainerCredentials(const std::string& url, const std::string& authorization) {
+  if (!MayServeContainerCredentials(url))
+    return Fail(Code::kInvalid,
+                url + " must use HTTPS, or name loopback or the credentials endpoint of ECS or EKS");
+  ProviderRequest request{.method = "GET", .url = url, .direct = !url.starts_with("https://")};
+  if (!authorization.empty()) request.headers.emplace_back("Authorization", authorization);
+  ASSIGN_OR_RETURN(const std::string body, FetchBody(request));
+  return ParseJsonCredentials(body, "Token");
+}
+
+Result<Credentials> FetchInstanceCredentials(const std::string& endpoint) {
+  const std::string base = endpoint.substr(0, endpoint.find_last_not_of('/') + 1) + "/latest/";
+  const auto token = FetchBody({.method = "PUT",
+                                .url = base + "api/token",
+                                .headers = {{"X-aws-ec2-metadata-token-ttl-seconds", "60"}},
+                                .timeout = kMetadataServiceTimeout,
+                                .direct = true});
+  if (!token) return Fail(Code::kNotFound, token.error().message());
+  ProviderRequest request{.method = "GET",
+                          .url = base + "meta-data/iam/security-credentials/",
+                          .headers = {{"X-aws-ec2-metadata-token", *token}},
+                          .direct = true};
+  ASSIGN_OR_RETURN(const std::string roles, FetchBody(request));
+  request.url += UriEncode(roles.substr(0, roles.find_first_of("\r\n")), /*keep_slash=*/false);
+  ASSIGN_OR_RETURN(const std::string body, FetchBody(request));
+  return ParseJsonCredentials(body, "Token");
+}
+
+Result<Credentials> AssumeRole(const RoleRequest& request, const Credentials& source) {
+  Fields form;
+  if (!request.external_id.empty()) form.emplace_back("ExternalId", request.external_id);
+  return CallTokenService(request, "AssumeRole", std::move(form), &source);
+}
+
+Result<Credentials> AssumeRoleWithWebIdentity(const RoleRequest& request, std::string_view token) {
+  return CallTokenService(request, "AssumeRoleWithWebIdentity", {{"WebIdentityToken", std::string(token)}},
+                          nullptr);
+}
+
+}  // namespace curvefs::object::s3

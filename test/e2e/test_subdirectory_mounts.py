@@ -1,0 +1,63 @@
+"""`curvefs mount --subdir`, standalone and in a cluster."""
+import errno
+import os
+
+import pytest
+
+from harness.util import MOUNT_FAILED, raises_errno, write_synced
+
+
+@pytest.fixture(params=["standalone", "cluster"])
+def fs(request, box):
+    if request.param == "standalone":
+        fs = request.getfixturevalue("standalone")
+    else:
+        fs = request.getfixturevalue("cluster").create_fs(box, "--partitions", 3)
+    with fs.mount() as mount:
+        (mount / "users/alice/work").mkdir(parents=True)
+        write_synced(mount / "users/alice/file", b"inside")
+        write_synced(mount / "users/outside", b"outside")
+        (mount / "link").symlink_to("users")
+    return fs
+
+
+def test_mount_shows_only_the_directory(box, fs):
+    with fs.mount("--subdir", "/users//alice/") as mount:
+        assert sorted(os.listdir(mount)) == ["file", "work"]
+        assert (mount / "file").read_bytes() == b"inside"
+        write_synced(mount / "work/new", b"new")
+        box.curvefs("snapshot", "create", mount, "s")
+        (mount / "file").unlink()
+        assert sorted(os.listdir(mount / ".snapshots/s")) == ["file", "work"]
+    with fs.mount("--subdir", "users/alice", "--snapshot", "s") as mount:
+        assert (mount / "file").read_bytes() == b"inside"
+    with fs.mount() as mount:
+        assert (mount / "users/alice/work/new").read_bytes() == b"new"
+    fs.fsck()
+
+
+def test_quota_of_the_directory_applies(box, fs):
+    with fs.mount() as mount:
+        box.curvefs("quota", "set", mount / "users/alice", "--inodes", 2)
+    with fs.mount("--subdir", "/users/alice") as mount:
+        assert os.statvfs(mount).f_files == 2
+        with raises_errno(errno.EDQUOT):
+            (mount / "third").touch()
+
+
+def test_path_must_name_a_directory(fs):
+    for path, message in (("/missing", "lookup of 'missing'"), ("/users/outside", "not a directory"),
+                          ("/link", "not a directory"), ("/users/..", "must not contain")):
+        fs.curvefs("mount", *fs.source, fs.free_mount_point(), "--subdir", path, code=MOUNT_FAILED, says=message)
+    with fs.mount() as mount:
+        assert (mount / "users/outside").read_bytes() == b"outside"
+
+
+def test_path_is_relative_to_the_directory_of_the_token(box, cluster_fs):
+    with cluster_fs.mount() as mount:
+        (mount / "team/project").mkdir(parents=True)
+        write_synced(mount / "team/project/file", b"data")
+    token = ["--token-file", cluster_fs.create_token("team", "--subdir", "/team")[1]]
+    assert os.listdir(cluster_fs.mount(*token, "--subdir", "/project")) == ["file"]
+    cluster_fs.curvefs("mount", cluster_fs.url, cluster_fs.free_mount_point(), *token, "--subdir", "/team",
+                       code=MOUNT_FAILED, says="lookup of 'team'")
