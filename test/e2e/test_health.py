@@ -146,14 +146,17 @@ def test_no_metaservers(box, private_cluster):
     box.curvefs("status", "--mds", address, code=BROKEN, says="no metaserver is registered")
 
 
-def test_different_configuration_and_skewed_clock(private_cluster):
+def test_different_configuration_and_skewed_clock(box, private_cluster):
     require_programs("faketime")
     cluster = private_cluster
     cluster.restart_with("metaserver2", {"--session-timeout": "77s"})
     cluster.wait_for_finding("configuration", object=address_of(cluster, "metaserver2"), cause="session-timeout")
+    # libfaketime and jemalloc deadlock while they initialize each other, so an empty library replaces jemalloc.
+    libraries = box.mkdir("libraries")
+    box.run("cc", "-shared", "-x", "c", "/dev/null", "-o", libraries / "libjemalloc.so.2")
     # Timed waits use the monotonic clock, so only the wall clock is changed.
     cluster.restart_with("metaserver3", {}, wrapper=["faketime", "-m", "--exclude-monotonic", "-f", "+90s"],
-                         env={"FAKETIME_FORCE_MONOTONIC_FIX": 0})
+                         env={"FAKETIME_FORCE_MONOTONIC_FIX": 0, "LD_LIBRARY_PATH": libraries})
     cluster.wait_for_finding("clock-skew", object=address_of(cluster, "metaserver3"), cause="ahead of")
 
 
