@@ -53,7 +53,8 @@ test_deb() {
   inside man -w curvefs-fs-create curvefs-metaserver >/dev/null
   for program in curvefs curvefs-mds curvefs-metaserver; do
     id=$(readelf -n "$root/usr/bin/$program" | awk '/Build ID: [0-9a-f]+$/ { print $3 }')
-    [ "$(readelf -S "$root/usr/bin/$program" | grep -c '\.symtab')" = 0 ]
+    sections=$(readelf -S "$root/usr/bin/$program")
+    [[ $sections != *.symtab* ]]
     for symbols in "$packages"/*-dbgsym_*.deb; do dpkg-deb -c "$symbols"; done | grep "${id:2}.debug" >/dev/null
   done
   inside sh -c 'systemd-analyze verify /lib/systemd/system/curvefs-*.service'
