@@ -55,9 +55,7 @@ Readiness::~Readiness() {
   if (fd_ >= 0) ::close(fd_);
 }
 
-// The report on the pipe is the status code in one byte, followed by the message. kOk means ready.
-bool Readiness::Ready() {
-  if (fd_ < 0) return true;
+void Readiness::ReleaseInheritedDescriptors() {
   int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
   if (null >= 0) {
     ::dup2(null, STDIN_FILENO);
@@ -66,6 +64,18 @@ bool Readiness::Ready() {
     ::close(null);
   }
   for (const int fd : std::exchange(inherited_, {})) ::close(fd);
+}
+
+void Readiness::LeaveToChild() {
+  if (fd_ < 0) return;
+  ReleaseInheritedDescriptors();
+  ::close(std::exchange(fd_, -1));
+}
+
+// The report on the pipe is the status code in one byte, followed by the message. kOk means ready.
+bool Readiness::Ready() {
+  if (fd_ < 0) return true;
+  ReleaseInheritedDescriptors();
   const bool reported = WriteToPipe(fd_, std::string(1, static_cast<char>(Code::kOk)));
   ::close(std::exchange(fd_, -1));
   return reported;

@@ -26,8 +26,12 @@ class Readiness {
   bool Ready();
   // Makes the parent return `status`.
   void Failed(const Status& status);
+  // For a process that has forked: releases the descriptors like Ready, and leaves the report to its child.
+  void LeaveToChild();
 
  private:
+  void ReleaseInheritedDescriptors();
+
   int fd_;
   std::vector<int> inherited_;
 };

@@ -10,6 +10,7 @@
 #include "base/private_path.h"
 #include "cli/commands.h"
 #include "config/command_line.h"
+#include "mount/mount.h"
 #include "mount/remount.h"
 
 namespace curvefs::cli {
@@ -88,6 +89,8 @@ int CurvefsMain(int argc, char** argv) {
   UsePrivateUmask();
   AllowManyOpenFiles();
   ExitWhenThreadsAreExhausted();
+  if (const auto status = mount::ContinueMount())
+    return status->ok() ? int{kExitOk} : config::ReportError("mount", *status, kExitMountFailed);
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);
   if (name == "mount.curvefs" || name == "mount.fuse.curvefs") return MountHelperMain(argc, argv);

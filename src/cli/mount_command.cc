@@ -14,6 +14,7 @@
 #include "mount/mount.h"
 #include "mount/mount_environment.h"
 #include "mount/remount.h"
+#include "mount/upgrade.h"
 
 namespace curvefs::cli {
 namespace {
@@ -21,7 +22,7 @@ namespace {
 struct MountArgs {
   std::vector<std::string> operands;  // [SOURCE] MNT
   std::string standalone, cluster, mount_point;
-  bool foreground = false;
+  bool foreground = false, upgrade = false;
   std::vector<std::string> option_lists;
   config::OptionValues flags;
 };
@@ -62,7 +63,8 @@ void AddMountCommand(Command& parent) {
   Command& command = parent.AddCommand("mount", "Mount a standalone or cluster file system");
   command.SetDescription(
       "The command returns when the mount is ready, and a background process then serves it. That process "
-      "unmounts on SIGTERM or SIGINT, and reopens its log on SIGHUP.\n\n"
+      "unmounts on SIGTERM or SIGINT, and reopens its log on SIGHUP. If it crashes, its supervisor restarts "
+      "it.\n\n"
       "Every option from the section General onward can also be given as -o NAME=VALUE, or in the "
       "environment, such as CURVEFS_CACHE_SIZE for --cache-size.");
   command
@@ -77,6 +79,9 @@ void AddMountCommand(Command& parent) {
                     "Mount the standalone file system in DIR. It is created if DIR is missing or empty.");
   command.AddFlag("-f,--foreground", &args->foreground,
                   "Stay in the foreground until the file system is unmounted.");
+  command.AddFlag("--upgrade", &args->upgrade,
+                  "Replace the process that serves MNT with this program, without unmounting. Open files, "
+                  "mappings and locks stay valid. The options of the mount do not change.");
   command
       .AddOption("-o", "LIST", &args->option_lists,
                  "Mount options as in fstab, such as ro,noatime,commit-interval=200ms.")
@@ -86,12 +91,19 @@ void AddMountCommand(Command& parent) {
   command.AddExample(
       "curvefs mount --standalone /srv/fs /mnt --data s3://bucket/fs --cache-dir /var/cache/curvefs");
   command.AddExample("curvefs mount mds://10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300/home /mnt");
+  command.AddExample("curvefs mount --upgrade /mnt");
   command.AddExample("mount -t curvefs /srv/fs /mnt -o noatime,commit-interval=200ms");
   command.AddExample("/srv/fs  /mnt  curvefs  defaults,nofail  0  0", "In /etc/fstab:");
   command.AddExample("mds://10.0.0.1:8300,10.0.0.2:8300/home  /mnt  curvefs  defaults,nofail,_netdev  0  0");
   command.SetActionWithExitCode([args]() -> Result<int> {
     const bool has_source = args->operands.size() == 2;
     args->mount_point = args->operands.back();
+    if (args->upgrade) {
+      if (has_source || !args->standalone.empty() || args->foreground || !args->flags.empty() ||
+          !args->option_lists.empty())
+        return Fail(Code::kInvalid, "--upgrade takes only the mount point; to change options, mount again");
+      return MountExitCode(mount::Upgrade(args->mount_point));
+    }
     if (has_source) args->cluster = args->operands.front();
     if (has_source != args->standalone.empty() || (has_source && !fs::IsClusterSource(args->cluster)))
       return Fail(Code::kInvalid, "expected either '--standalone DIR MNT' or 'mds://HOST:PORT/NAME MNT'");

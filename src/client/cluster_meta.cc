@@ -35,6 +35,7 @@ ClusterMetaOptions WithLockHandler(ClusterMetaOptions options,
 Result<std::unique_ptr<ClusterMeta>> ClusterMeta::Open(ClusterMetaOptions options) {
   std::unique_ptr<ClusterMeta> meta(new ClusterMeta(std::move(options)));
   if (auto root = meta->router_.SessionFor(PartitionId(0)); !root) return Fail(root.error());
+  meta->router_.ReplacePredecessor();
   return meta;
 }
 

@@ -9,6 +9,7 @@
 #include "base/blocking.h"
 #include "base/cancellation.h"
 #include "base/format.h"
+#include "base/log.h"
 #include "client/request_context.h"
 #include "client/rpc/pause.h"
 
@@ -148,7 +149,7 @@ CopysetSessionPtr PartitionRouter::FindSession(uint64_t copyset) {
   return found == sessions_.end() ? nullptr : found->second;
 }
 
-Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
+Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wait) {
   AboutToBlock();
   CopysetClientOptions options = options_.client;
   DelegationOptions delegations = options_.delegations;
@@ -186,6 +187,7 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
       session->client = *std::move(opened);
       session->meta = std::make_unique<RemoteMeta>(
           *session->client, [this](InodeId inode) { NotifyLostLock(inode); }, delegations);
+      RETURN_IF_ERROR(TakeOverSession(copyset, *session));
       MutexLock lock(mu_);
       if (watcher_.changed) session->client->leases().Watch(watcher_);
       session->meta->delegations().SetDataHandler(data_handler_);
@@ -196,10 +198,52 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset) {
     const bool token_may_be_new = opened.error().code() == Code::kNotPermitted && !options.token.empty() &&
                                   now - created_at_ < options_.token_propagation;
     // The first session fails fast, so that mounting does. Later ones wait for a leader like any other call.
-    const bool wait_for_leader = !first && opened.error().code() == Code::kUnavailable &&
+    const bool wait_for_leader = wait && !first && opened.error().code() == Code::kUnavailable &&
                                  (options.timeout == Duration() || now - begin < options.timeout) &&
                                  !CallerWasKilled();
     if (!token_may_be_new && !wait_for_leader) return Fail(opened.error());
+  }
+}
+
+// Reports the new session and ends the predecessor's, whose delegations would otherwise block this mount and
+// all others until it expires.
+Status PartitionRouter::TakeOverSession(uint64_t copyset, CopysetSession& session) {
+  const Predecessor& predecessor = options_.predecessor;
+  const auto report = [&] {
+    if (options_.client.on_session) options_.client.on_session(copyset, session.client->session());
+  };
+  const auto previous = predecessor.sessions.find(copyset);
+  if (previous == predecessor.sessions.end()) {
+    report();
+    return {};
+  }
+  std::set<PartitionId> partitions;
+  for (const Routes::Partition& p : Partitions()) {
+    if (p.copyset == copyset) partitions.insert(p.id);
+  }
+  const auto is_elsewhere = [&](InodeId inode) { return !partitions.contains(PartitionOf(inode)); };
+  std::vector<InodeId> open = predecessor.open_inodes;
+  std::erase_if(open, is_elsewhere);
+  std::vector<HeldLock> locks = predecessor.locks;
+  std::erase_if(locks, [&](const HeldLock& held) { return is_elsewhere(held.inode); });
+
+  const Duration left = predecessor.kernel_cache_expiry - Clock::System().Steady();
+  if (left > Duration()) PauseFor(left);
+  RETURN_IF_ERROR(session.meta->Inherit(previous->second, open, locks));
+  report();
+  const auto closed = session.client->CallInGivenSession<proto::CloseSessionResponse>(
+      previous->second, proto::MetaCall::kCloseSession, proto::CloseSessionRequest());
+  if (!closed) {
+    LogWarning("failed to end the session of the previous mount process; it will expire",
+               {{"copyset", copyset}, {"session", previous->second}, {"error", closed.error()}});
+  }
+  return {};
+}
+
+void PartitionRouter::ReplacePredecessor() {
+  for (const auto& [copyset, session] : options_.predecessor.sessions) {
+    if (std::ranges::count(Partitions(), copyset, &Routes::Partition::copyset) > 0)
+      (void)OpenSession(copyset, /*wait=*/false);
   }
 }
 

@@ -18,6 +18,7 @@
 #include "client/directory_placer.h"
 #include "client/mds/mds_routes.h"
 #include "client/meta_client.h"
+#include "client/predecessor.h"
 #include "client/rpc/copyset_client.h"
 #include "client/rpc/remote_meta.h"
 
@@ -32,7 +33,7 @@ using CopysetSessionPtr = std::shared_ptr<CopysetSession>;
 
 struct RouterOptions {
   // The template for each copyset's client. The router sets `servers`, `copyset`, `partition` and
-  // `find_servers`.
+  // `find_servers`, and calls `on_session` for the first session with each copyset as well.
   CopysetClientOptions client;
   // Its `memory_bytes` is the limit for all cached metadata and queued operations. The router divides it.
   DelegationOptions delegations{.memory_bytes = 256 << 20};
@@ -43,6 +44,7 @@ struct RouterOptions {
   // A new token reaches the metaservers with their next heartbeat. A rejected token is retried for this long
   // after the router's creation.
   Duration token_propagation{};
+  Predecessor predecessor;  // Each of its sessions is replaced when the router opens one with that copyset.
 };
 
 class PartitionRouter {
@@ -58,6 +60,8 @@ class PartitionRouter {
   std::map<uint64_t, CopysetSessionPtr> OpenSessions();
   // Opens a session with every copyset, and returns the clients of those that are reachable.
   std::vector<std::shared_ptr<CopysetClient>> ConnectAll();
+  // Makes one attempt to replace each session of the predecessor. The rest is replaced on first use.
+  void ReplacePredecessor();
 
   std::vector<Routes::Partition> Partitions();
   // Like Partitions, but asks the MDS first. Fails if it does not reply.
@@ -93,7 +97,8 @@ class PartitionRouter {
  private:
   Result<uint64_t> CopysetOf(PartitionId partition);
   CopysetSessionPtr FindSession(uint64_t copyset);  // Returns null if it is not open.
-  Result<CopysetSessionPtr> OpenSession(uint64_t copyset);
+  Result<CopysetSessionPtr> OpenSession(uint64_t copyset, bool wait = true);
+  Status TakeOverSession(uint64_t copyset, CopysetSession& session);
   void NotifyLostLock(InodeId inode);
 
   const RouterOptions options_;

@@ -56,6 +56,7 @@ class Backend {
   virtual bool confined() const { return false; }
   // The settings that a backup records; see BackupSite::image. Thread-safe.
   virtual proto::FsImage Image() = 0;
+  virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   virtual const FsDir* dir() const { return nullptr; }
   virtual metaserver::Copyset* copyset() { return nullptr; }
 

@@ -76,12 +76,14 @@ class ClusterBackend final : public Backend {
     to.client.timeout = options.cluster.timeout;
     to.delegations = {.enabled = options.cluster.delegations && !read_only_,
                       .memory_bytes = options.cluster.metadata_cache_bytes};
+    to.client.on_session = options.on_session;
+    if (options.restart) to.predecessor = options.restart->predecessor;
     to.routes = std::move(initial_routes_);
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
     snapshots_.emplace(*meta_);
-    InodeId top = kRootInode;
-    if (session_) {
+    InodeId top = options.restart ? options.restart->live_root : kRootInode;
+    if (session_ && !options.restart) {
       const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());
       if (!found) {
         return {found.error().code(),
@@ -156,6 +158,12 @@ class ClusterBackend final : public Backend {
   proto::FsImage Image() override {
     const MutexLock lock(mu_);
     return image_;
+  }
+  std::vector<client::HeldLock> HeldLocks() override {
+    std::vector<client::HeldLock> all;
+    for (const auto& [copyset, session] : meta_->router().OpenSessions())
+      std::ranges::move(session->meta->AllLocks(), std::back_inserter(all));
+    return all;
   }
 
   Status ShutdownMetadata() override {

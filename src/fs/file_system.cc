@@ -58,7 +58,9 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     stack_.objects = std::move(opened_.store);
   }
   RETURN_IF_ERROR(backend_->OpenMetadata(options, opened_, stack_));
-  const auto top = ResolveDirectory(backend_->meta(), backend_->meta().root(), options.subdir);
+  const auto top = options.restart
+                       ? options.restart->live_root
+                       : ResolveDirectory(backend_->meta(), backend_->meta().root(), options.subdir);
   if (!top) {
     return {top.error().code(), fmt::format("cannot mount the directory {} of {}: {}", options.subdir,
                                             backend_->name(), top.error())};
@@ -78,6 +80,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     return (more ? more() : "") + meters_.StatsText();
   };
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
+  meta_->RestoreParts(options.restart.value_or(FileSystemOptions::Restart()).snapshot_parts,
+                      options.on_snapshot_part);
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
   AddControlCommands(control_, *this);
   AddSnapshotCommands(control_, *this);
@@ -168,6 +172,14 @@ client::MetaClient& FileSystem::meta() {
 
 InodeId FileSystem::root() const {
   return meta_->root();
+}
+
+InodeId FileSystem::live_root() const {
+  return backend_->meta().root();
+}
+
+std::vector<client::HeldLock> FileSystem::HeldLocks() {
+  return backend_->HeldLocks();
 }
 
 const FsDir* FileSystem::dir() const {

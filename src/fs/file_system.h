@@ -8,11 +8,14 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/disk.h"
 #include "base/status.h"
 #include "client/meta_client.h"
+#include "client/predecessor.h"
 #include "data/data_cache.h"
 #include "fs/control_server.h"
 #include "fs/data_stack.h"
@@ -62,6 +65,16 @@ struct FileSystemOptions {
     uint64_t metadata_cache_bytes = 256 << 20;  // The limit for cached metadata and queued operations.
   };
 
+  using SnapshotPart = std::pair<SnapshotId, PartitionId>;  // See client::SnapshotMeta::Part.
+
+  // Describes the previous process of a mount that this one continues (ADR 0053).
+  struct Restart {
+    bool crashed = false;  // Acknowledged mutations may have been lost.
+    InodeId live_root;     // Its FileSystem::live_root(). Replaces `subdir`, which may have been renamed.
+    client::Predecessor predecessor;
+    std::vector<SnapshotPart> snapshot_parts;
+  };
+
   ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.
   DataStackOptions stack;  // Compression, encryption and the disk cache. Ignored for a meta:// source.
   data::DataOptions data;
@@ -71,6 +84,10 @@ struct FileSystemOptions {
   Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
+  std::optional<Restart> restart;
+  // These report what a later process needs for `restart`. They may be null, and run on any thread.
+  std::function<void(uint64_t copyset, uint64_t session)> on_session;
+  std::function<void(SnapshotPart)> on_snapshot_part;
   Standalone standalone;
   Cluster cluster;
 };
@@ -119,6 +136,8 @@ class FileSystem {
   bool is_cluster() const { return is_cluster_; }
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
+  InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.
+  std::vector<client::HeldLock> HeldLocks();  // Empty for a standalone file system.
   // True if the options asked for it, the token allows only reads, or store_writable() is an error.
   bool read_only() const { return read_only_; }
   // An error, with the remedy, if another copy of the metadata owned the data store at the time of Open.

@@ -1,9 +1,11 @@
 #include "fs/mount_table.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -57,12 +59,14 @@ bool IsBelow(const std::string& path, const std::string& top) {
 
 // Compares inodes as well as names, because a mount propagates to bind mounts of its parent directory.
 bool PassesThrough(const std::string& path, const std::string& directory) {
-  struct stat target{};
-  const bool exists = ::stat(directory.c_str(), &target) == 0;
+  // A restarted mount process checks its own mount point, so this must not send a FUSE request.
+  struct statx target{};
+  const bool exists = ::statx(AT_FDCWD, directory.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &target) == 0;
+  const dev_t device = makedev(target.stx_dev_major, target.stx_dev_minor);
   bool found = false;
   (void)WalkPath(path, [&](const std::string& entry, const struct stat* st) -> Status {
     found = entry == directory ||
-            (exists && st != nullptr && st->st_dev == target.st_dev && st->st_ino == target.st_ino);
+            (exists && st != nullptr && st->st_dev == device && st->st_ino == target.stx_ino);
     return found ? Code::kInterrupted : Code::kOk;
   });
   return found;

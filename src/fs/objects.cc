@@ -37,23 +37,13 @@ constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
 constexpr uint64_t kMaxThreadsPerPool = 128;
 
-// The first call fixes the directory to which the paths in the environment are relative.
 const char* AwsVariable(const char* name) {
-  static const std::filesystem::path directory = [] {
-    std::error_code error;
-    return std::filesystem::current_path(error);
-  }();
   static const std::string home = [] {
     const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
     return user != nullptr ? user->pw_dir : "";
   }();
-  const std::string_view variable = name;
   const char* value = std::getenv(name);
-  if (value == nullptr) return variable == "HOME" ? home.c_str() : nullptr;
-  if (!(variable.ends_with("_FILE") || variable == "HOME") || *value == '\0' || *value == '~') return value;
-  thread_local std::string absolute;
-  absolute = (directory / value).string();
-  return absolute.c_str();
+  return value == nullptr && std::string_view(name) == "HOME" ? home.c_str() : value;
 }
 
 // The instance's role comes last, because an EC2 machine often has one that is meant for something else.

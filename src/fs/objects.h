@@ -43,9 +43,8 @@ struct ObjectsOptions {
   }
 };
 
-// Returns the absolute paths of the files that the search for S3 credentials may read. They need not exist,
-// and a path is empty if it needs a home directory and there is none. The first call fixes the directory to
-// which relative paths refer, so a daemon calls it before it changes its directory.
+// Returns the paths of the files that the search for S3 credentials may read. They need not exist, and a path
+// is empty if it needs a home directory and there is none.
 std::vector<std::string> S3CredentialFiles();
 // Returns the credentials that the environment or the shared files configure; see s3::FindCredentials.
 Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);

@@ -66,6 +66,7 @@ class StandaloneBackend final : public Backend {
     const uint64_t generation = dir_->description().store_generation;
     RETURN_IF_ERROR(OpenCopyset(options, *stack.objects));
     if (!read_only) RETURN_IF_ERROR(SkipObjectIds(generation, options.stack.writeback));
+    if (!read_only && options.restart && options.restart->crashed) RETURN_IF_ERROR(SkipInodeIds());
     if (opened.volume != nullptr) {
       ASSIGN_OR_RETURN(space_, AttachLocalSpace(*copyset_, opened, read_only));
     }
@@ -214,6 +215,10 @@ class StandaloneBackend final : public Backend {
     copyset.store_reachable = opened_->reached;
     copyset.keep_unknown = [this] { return dir_->IsMarkedCopy(); };
     copyset.late_puts = description.url.in_s3() && dir_->crashed_holder().pid != 0;
+    if (options.restart) {
+      const std::vector<InodeId>& open = options.restart->predecessor.open_inodes;
+      copyset.open_inodes.insert(open.begin(), open.end());
+    }
     ASSIGN_OR_RETURN(copyset_,
                      metaserver::Copyset::Open(disk_, dir_->meta_dir(), objects,
                                                description.ready() ? nullptr : &format, copyset, clock_));
@@ -248,6 +253,15 @@ class StandaloneBackend final : public Backend {
     const auto gap = static_cast<uint32_t>((1 << 20) + SplitMix(&random_) % (1 << 24));
     const auto skipped =
         copyset_->Mutate([gap](meta::Txn& txn) { return txn.AllocateObjectIds(PartitionId(0), gap); });
+    const Status s = skipped ? copyset_->Sync() : skipped.error();
+    return IsOutOfSpace(s.code()) ? Status() : s;
+  }
+
+  // The kernel still knows the inodes whose creation the crash undid, so their ids must not be used again.
+  Status SkipInodeIds() {
+    constexpr uint64_t kMaxLostInodes = 1 << 24;
+    const auto skipped =
+        copyset_->Mutate([](meta::Txn& txn) { return txn.ReserveInodeIds(PartitionId(0), kMaxLostInodes); });
     const Status s = skipped ? copyset_->Sync() : skipped.error();
     return IsOutOfSpace(s.code()) ? Status() : s;
   }

@@ -16,6 +16,12 @@ inline constexpr uint64_t kDirectIoAllowMmap = uint64_t{1} << 36;
 inline constexpr uint32_t kStatx = 52;            // Version 7.39.
 inline constexpr uint32_t kCopyFileRange64 = 53;  // Version 7.45: COPY_FILE_RANGE with a 64-bit result.
 
+// Notifications.
+inline constexpr int32_t kNotifyResend = 7;    // Version 7.40: repeats all requests that have no reply.
+inline constexpr int32_t kNotifyIncEpoch = 8;  // Version 7.44: invalidates all dentries.
+// Set in the id of a request that the kernel repeats.
+inline constexpr uint64_t kUniqueResend = uint64_t{1} << 63;
+
 struct CopyFileRangeOut {
   uint64_t bytes_copied;
 };

@@ -153,8 +153,19 @@ uint64_t DeviceOf(const std::string& mountpoint) {
   return makedev(stx.stx_dev_major, stx.stx_dev_minor);
 }
 
-// Detaches a mount whose process has died. Requests to such a mount fail with ENOTCONN. The probe is statfs,
-// because stat may be served from the kernel's cache.
+// Returns another descriptor for the connection of `original`, or -1.
+int CloneDevice(int original, int flags) {
+  const int fd = ::open(kDevice, O_RDWR | O_CLOEXEC | flags);
+  if (fd < 0) return -1;
+  auto argument = static_cast<uint32_t>(original);
+  if (::ioctl(fd, FUSE_DEV_IOC_CLONE, &argument) == 0) return fd;
+  ::close(fd);
+  return -1;
+}
+
+}  // namespace
+
+// The probe is statfs, because stat may be served from the kernel's cache.
 void RemoveDeadMount(const std::string& mountpoint) {
   struct statfs st;
   if (::statfs(mountpoint.c_str(), &st) == 0 || (errno != ENOTCONN && errno != ECONNABORTED)) return;
@@ -163,8 +174,6 @@ void RemoveDeadMount(const std::string& mountpoint) {
   else
     (void)RunFusermount({"-u", "-z", "--", mountpoint}, -1).ok();
 }
-
-}  // namespace
 
 bool ApplyMountOption(std::string_view option, MountOptions* options) {
   if (option == "default_permissions") return true;
@@ -190,14 +199,25 @@ Result<std::unique_ptr<Channel>> Channel::Mount(const std::string& mountpoint, c
   if (!S_ISDIR(st.st_mode)) return Fail(Code::kNotDirectory, mountpoint + " is not a directory");
   ASSIGN_OR_RETURN(int fd,
                    MayMount() ? MountAsRoot(resolved, st.st_mode, options) : MountAsUser(resolved, options));
-  return std::unique_ptr<Channel>(new Channel(fd, resolved));
+  return Adopt({.main = fd}, resolved, DeviceOf(resolved));
 }
 
-Channel::Channel(int fd, std::string mountpoint)
-    : fd_(fd), mountpoint_(std::move(mountpoint)), device_(mountpoint_.empty() ? 0 : DeviceOf(mountpoint_)) {}
+std::unique_ptr<Channel> Channel::Adopt(Devices devices, std::string mountpoint, uint64_t device) {
+  if (devices.blocking < 0) devices.blocking = CloneDevice(devices.main, 0);
+  if (devices.nonblocking < 0 && devices.blocking >= 0)
+    devices.nonblocking = CloneDevice(devices.main, O_NONBLOCK);
+  return std::unique_ptr<Channel>(new Channel(devices, std::move(mountpoint), device));
+}
+
+Channel::Channel(Devices devices, std::string mountpoint, uint64_t device)
+    : fd_(devices.main),
+      blocking_(devices.blocking),
+      nonblocking_(devices.nonblocking),
+      mountpoint_(std::move(mountpoint)),
+      device_(device) {}
 
 std::unique_ptr<Channel> Channel::Over(int fd) {
-  return std::unique_ptr<Channel>(new Channel(fd, ""));
+  return std::unique_ptr<Channel>(new Channel({.main = fd}, "", 0));
 }
 
 Channel::~Channel() {
@@ -205,17 +225,9 @@ Channel::~Channel() {
 }
 
 void Channel::CloseDevice() {
-  if (const int fd = fd_.exchange(-1); fd >= 0) ::close(fd);
-}
-
-int Channel::Clone() const {
-  if (mountpoint_.empty()) return -1;
-  int fd = ::open(kDevice, O_RDWR | O_CLOEXEC);
-  if (fd < 0) return -1;
-  uint32_t original = static_cast<uint32_t>(fd_.load());
-  if (::ioctl(fd, FUSE_DEV_IOC_CLONE, &original) == 0) return fd;
-  ::close(fd);
-  return -1;
+  for (std::atomic<int>* own : {&nonblocking_, &blocking_, &fd_}) {
+    if (const int fd = own->exchange(-1); fd >= 0) ::close(fd);
+  }
 }
 
 Status Channel::Unmount(bool lazy) {

@@ -24,12 +24,26 @@ struct MountOptions {
 // Returns false for any other option.
 bool ApplyMountOption(std::string_view option, MountOptions* options);
 
+// Detaches the mount at this path if its connection has ended, so that requests fail with ENOTCONN.
+void RemoveDeadMount(const std::string& mountpoint);
+
+// The descriptors of one connection. A request belongs to the descriptor that delivered it, and fails when
+// that one is closed. Workers therefore read from clones (FUSE_DEV_IOC_CLONE), which can be closed without
+// ending the connection.
+struct Devices {
+  int main = -1;
+  int blocking = -1, nonblocking = -1;  // The clones, or -1 if they could not be created.
+};
+
 // Not thread-safe, except Unmount.
 class Channel {
  public:
   // Mounts on a directory, with mount(2) if the process is privileged and with fusermount3 otherwise. First
   // removes a dead mount that a crashed process left there.
   static Result<std::unique_ptr<Channel>> Mount(const std::string& mountpoint, const MountOptions& options);
+  // Takes ownership of the descriptors of an existing mount, and creates missing clones. `device` is the
+  // mount's st_dev.
+  static std::unique_ptr<Channel> Adopt(Devices devices, std::string mountpoint, uint64_t device);
   // For tests: uses the socket `fd` instead of the device, and mounts nothing.
   static std::unique_ptr<Channel> Over(int fd);
   // Closes the device, so that further operations on the mount fail. Does not unmount.
@@ -42,11 +56,11 @@ class Channel {
   // Returns an absolute path, or an empty string if nothing is mounted.
   const std::string& mountpoint() const { return mountpoint_; }
 
-  // Returns a new descriptor for the same connection (FUSE_DEV_IOC_CLONE), or -1. The caller closes it.
-  int Clone() const;
+  Devices devices() const { return {fd_, blocking_, nonblocking_}; }
+  uint64_t device() const { return device_; }
 
-  // Closes the device before destruction. Once the clones are closed too, all pending and future requests
-  // fail.
+  // Closes the descriptors before destruction. Once no other process has them, all pending and future
+  // requests fail.
   void CloseDevice();
 
   // Returns kBusy if the mount is in use. With `lazy`, detaches it now; it ends when its last user closes it.
@@ -56,9 +70,9 @@ class Channel {
   bool RaiseReadAhead(uint32_t kib) const;
 
  private:
-  Channel(int fd, std::string mountpoint);
+  Channel(Devices devices, std::string mountpoint, uint64_t device);
 
-  std::atomic<int> fd_;
+  std::atomic<int> fd_, blocking_, nonblocking_;
   std::string mountpoint_;
   uint64_t device_ = 0;  // The mount's st_dev, or 0 if unknown.
 };

@@ -236,8 +236,10 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
       return Forget{body.Struct<fuse_forget_in>().nlookup};
     case FUSE_BATCH_FORGET:
       return DecodeBatchForget(body);
-    case FUSE_GETATTR:
-      return GetAttr{(body.Struct<fuse_getattr_in>().getattr_flags & FUSE_GETATTR_FH) != 0};
+    case FUSE_GETATTR: {
+      const auto in = body.Struct<fuse_getattr_in>();
+      return (in.getattr_flags & FUSE_GETATTR_FH) != 0 ? GetAttr{true, in.fh} : GetAttr{};
+    }
     case FUSE_SETATTR:
       return DecodeSetAttr(body);
     case FUSE_READLINK:

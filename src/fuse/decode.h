@@ -26,6 +26,7 @@ struct BatchForget {
 };
 struct GetAttr {
   bool by_handle = false;  // The request names an open file, as it does for read(2) and write(2).
+  vfs::HandleId handle = 0;
 };
 struct SetAttributes {
   vfs::SetAttr change;

@@ -30,8 +30,8 @@ class DirectoryAliases {
  public:
   ~DirectoryAliases() { Stop(); }
 
-  // Call before replying on `fd` with an entry for `dir`. Counts one lookup reference, and invalidates the
-  // old dentry if the parent has changed.
+  // Call before replying with an entry for `dir`. Counts one lookup reference, and invalidates the old
+  // dentry through `fd` if the parent has changed.
   void NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name);
   // Records a rename made through this mount, for which the kernel updates its own dentries.
   void NoteRename(InodeId parent, std::string_view name, InodeId new_parent, std::string_view new_name,

@@ -228,6 +228,12 @@ class FakeVfs final : public vfs::Vfs {
   }
 
   // No FUSE request leads to these functions.
+  void SkipHandles(vfs::HandleId) override {}
+  Result<meta::Inode> Reopen(InodeId inode, vfs::HandleId, int) override { return GetAttr(inode); }
+  std::vector<InodeId> FilesWithUnstoredWrites() override { return {}; }
+  uint64_t CachedLength(InodeId) override { return 0; }
+  Status SyncMetadata() override { return {}; }
+  bool HoldsWriteLock(InodeId) override { return false; }
   void SetRemountedReadOnly(bool) override {}
   bool remounted_read_only() const override { return false; }
   void SetTrashRetention(Duration) override {}

@@ -11,6 +11,7 @@
 #include "fuse/kernel_names.h"
 #include "fuse/lock_queue.h"
 #include "fuse/page_dropper.h"
+#include "fuse/recovery.h"
 #include "fuse/reply.h"
 #include "fuse/request_buffer.h"
 #include "fuse/writeback_errors.h"
@@ -34,6 +35,7 @@ struct HandlerOptions {
   CacheTimes times;
   InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
   vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
+  RecoveryOptions recovery;
 };
 
 // Per-worker buffers.
@@ -49,8 +51,10 @@ class Handlers {
   Handlers(vfs::Vfs& vfs, int fd, HandlerOptions options)
       : vfs_(vfs),
         options_(options),
-        pages_(vfs),
-        locks_(vfs, pages_, closing_, unmounted_),
+        fd_(fd),
+        pages_(vfs, fd),
+        recovery_(vfs, pages_, {fd, options.root, options.shared}, options.recovery, unmounted_),
+        locks_(vfs, pages_, closing_, recovery_, unmounted_),
         attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, ToKernelInode(inode)); }),
         names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
           InvalidateName(fd, ToKernelInode(dir), name, expire_only);
@@ -75,11 +79,18 @@ class Handlers {
   void NotifyUnmounted() { unmounted_ = true; }
   // Stops the helper threads. Requests that are queued on them get no reply. Idempotent.
   void Stop() {
+    unmounted_ = true;
+    recovery_.Stop();
     pages_.Stop();
     locks_.Stop();
     aliases_.Stop();
     names_.Stop();
   }
+
+  Recovery& recovery() { return recovery_; }
+  LockQueue& lock_queue() { return locks_; }
+  // Returns whether a helper thread is working on a request. Queued lock requests do not count.
+  bool HasDeferredReplies() { return !pages_.idle(); }
 
  private:
   struct Exchange {
@@ -159,8 +170,10 @@ class Handlers {
 
   vfs::Vfs& vfs_;
   const HandlerOptions options_;
+  const int fd_;
   PageDropper pages_;
   std::atomic<bool> unmounted_{false};
+  Recovery recovery_;
   ClosingHandles closing_;  // Empty unless the file system is shared.
   LockQueue locks_;
   DirectoryAliases aliases_;  // Empty unless the file system is shared.

@@ -40,7 +40,13 @@ void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
     return locks_.WasInterrupted(unique);
   });
   WaitTimes waits;
-  std::visit([&](const auto& op) { On(x, op); }, request.operation);
+  if (const int error = recovery_.Admit(request); error != 0) {
+    x.reply.Error(error);
+  } else {
+    recovery_.NoteChanges(request);
+    std::visit([&](const auto& op) { On(x, op); }, request.operation);
+    recovery_.NoteChanges(request);
+  }
   if (options_.monitor != nullptr)
     ObserveRequest(*options_.monitor, request, Clock::System().Steady() - client::RequestStart(), waits);
 }
@@ -86,7 +92,7 @@ bool Handlers::KernelAttributesAreCurrent(InodeId inode) {
 }
 
 void Handlers::ReplyAttributesAfterWriteback(const Exchange& x) {
-  pages_.Post(x.reply.fd(), x.request.inode, [this, id = x.request.inode, reply = x.reply] {
+  pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply] {
     if (const Result<meta::Inode> inode = vfs_.GetAttr(id)) {
       reply.Structs(EncodeAttrOut(*inode, {.entry = {}, .attr = {}}));
     } else {
@@ -123,7 +129,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // invalidated the last page, it could be read again during the next append and show zeros.
   if (stale && stale->truncated_from == 0 && !stale->only_appended)
     return pages_.DropStalePages(
-        x.reply.fd(), *stale, [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
+        *stale, [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
   const auto mtime = reader && !stale ? vfs_.MtimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
   CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
@@ -133,7 +139,11 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
-  Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
+  const auto set = [&] { return vfs_.SetAttributes(x.request.caller, x.request.inode, op.change); };
+  Result<meta::Inode> inode =
+      (op.change.what & vfs::SetAttr::kSize) == 0
+          ? set()
+          : recovery_.Write(x.request.inode, {.length = op.change.size, .truncates = true}, set);
   if (!inode) return Fail(x, inode.error());
   x.reply.Structs(EncodeAttrOut(*inode, CacheTimesFor(x, *inode)));
 }
@@ -178,7 +188,10 @@ void Handlers::On(Exchange& x, const Open& op) {
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
+  recovery_.NoteOpen(opened->handle, x.request.inode, op.flags);
+  if (x.reply.Structs(EncodeOpen(*opened))) return;
+  vfs_.Release(x.request.inode, opened->handle);
+  recovery_.NoteRelease(opened->handle, x.request.inode);
 }
 
 void Handlers::On(Exchange& x, const Read& op) {
@@ -196,7 +209,9 @@ void Handlers::On(Exchange& x, const Write& op) {
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
   Result<size_t> written =
-      vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
+      recovery_.Write(x.request.inode, {.length = op.offset + size, .syncs = flags.sync}, [&] {
+        return vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
+      });
   if (!written) {
     if (flags.from_page_cache) {
       writeback_errors_.Record(x.request.inode, written.error().code());
@@ -208,13 +223,14 @@ void Handlers::On(Exchange& x, const Write& op) {
   const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
     reply.Structs(fuse_write_out{.size = n});
   };
-  if (bypassed_pages) return pages_.Post(x.reply.fd(), x.request.inode, send_reply);
+  if (bypassed_pages) return pages_.Post(x.request.inode, send_reply);
   send_reply();
 }
 
 void Handlers::On(Exchange& x, const Release& op) {
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kDuringRelease);
   if (vfs_.Release(x.request.inode, op.handle)) InvalidateAttributes(x.reply.fd(), x.request.inode);
+  recovery_.NoteRelease(op.handle, x.request.inode);
   if (options_.shared) {
     locks_.Wake();  // First, so that no waiter still names this handle's owner as its blocker.
     closing_.Remove(x.request.inode, op.handle);
@@ -233,9 +249,12 @@ void Handlers::On(Exchange& x, const Flush& op) {
     return;
   }
   const Status s = vfs_.Flush(x.request.inode, op.handle);
-  if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
+  if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) {
+    recovery_.NoteLocks(x.request.inode);
+    locks_.Wake();
+  }
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
-  ReplyStatus(x, s);
+  ReplyStatus(x, recovery_.IsLost(op.handle) ? Status(Code::kIo, "the handle was lost in a crash") : s);
 }
 
 // Advisory locks. Unless the file system is shared, the kernel manages them.
@@ -282,11 +301,13 @@ void Handlers::On(Exchange& x, const SetLock& op) {
   if (op.lock.type == meta::LockType::kUnlock || (s.ok() && op.lock.type == meta::LockType::kRead))
     locks_.Wake();
   if (s.ok() && op.lock.type != meta::LockType::kUnlock) return locks_.Grant(x.request.inode, x.reply);
+  recovery_.NoteLocks(x.request.inode);
   x.reply.Error(LockErrno(s));
 }
 
 void Handlers::On(Exchange& x, const Fsync& op) {
-  ReplyStatus(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
+  const InodeId inode = x.request.inode;
+  ReplyStatus(x, recovery_.Sync(inode, [&] { return vfs_.Fsync(inode, op.handle, op.data_only); }));
 }
 
 void Handlers::On(Exchange& x, const ControlIoctl& op) {
@@ -319,7 +340,10 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
       x.reply.Error(EOPNOTSUPP);
       return;
   }
-  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
+  const uint64_t length = (mode & vfs::kFallocKeepSize) != 0 ? 0 : op.offset + op.len;
+  const Status s = recovery_.Write(x.request.inode, {.length = length}, [&] {
+    return vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
+  });
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
   ReplyStatus(x, s);
@@ -335,16 +359,18 @@ void Handlers::On(Exchange& x, const Seek& op) {
     }
   };
   // The kernel does not write back dirty pages before LSEEK, so the result would miss them.
-  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.reply.fd(), x.request.inode, send_reply);
+  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.request.inode, send_reply);
   send_reply();
 }
 
 void Handlers::On(Exchange& x, const CopyFileRange& op) {
   // The reply has a 32-bit count. Copy whole pages, so that the caller's next call stays aligned.
   uint64_t len = op.wide ? op.len : std::min<uint64_t>(op.len, 0xfffff000);
-  Result<size_t> copied =
-      vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
+  Result<size_t> copied = recovery_.Write(op.to, {}, [&] {
+    return vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
+  });
   if (!copied) return Fail(x, copied.error());
+  recovery_.NoteLength(op.to, op.to_offset + *copied);
   if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // The set-id bits may be gone.
   if (vfs_.SyncsWrites(op.to_handle)) {  // The kernel handles O_SYNC only for write(2).
     if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return Fail(x, s);

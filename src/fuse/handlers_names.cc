@@ -1,4 +1,6 @@
 // Handlers for namespace operations and directories.
+#include <fcntl.h>
+
 #include <algorithm>
 #include <cerrno>
 
@@ -29,14 +31,15 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
 void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
-  if (!x.reply.Structs(EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name))))
+  if (!x.reply.Structs(
+          EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(entry->inode.id))))
     vfs_.Forget(entry->inode.id, 1);
 }
 
 // Call before replying that `inode` is in the request's directory.
 void Handlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   if (options_.shared && inode.is_dir() && name != "." && name != "..")
-    aliases_.NoteLookup(x.reply.fd(), inode.id, ToKernelInode(x.request.inode), name);
+    aliases_.NoteLookup(fd_, inode.id, ToKernelInode(x.request.inode), name);
 }
 
 void Handlers::On(Exchange& x, const Lookup& op) {
@@ -155,9 +158,11 @@ void Handlers::On(Exchange& x, const Create& op) {
   AddPlaceholderBlock(&created->entry.inode);
   CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
   if (ThrottlesWriters()) times.attr = {};
+  const InodeId inode = created->entry.inode.id;
+  recovery_.NoteOpen(created->opened.handle, inode, op.flags);
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
-  InodeId inode = created->entry.inode.id;
   vfs_.Release(inode, created->opened.handle);
+  recovery_.NoteRelease(created->opened.handle, inode);
   vfs_.Forget(inode, 1);
 }
 
@@ -170,7 +175,10 @@ void Handlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.ReleaseDir(x.request.inode, opened->handle);
+  recovery_.NoteOpen(opened->handle, x.request.inode, O_RDONLY);
+  if (x.reply.Structs(fuse_open_out{.fh = opened->handle})) return;
+  vfs_.ReleaseDir(x.request.inode, opened->handle);
+  recovery_.NoteRelease(opened->handle, x.request.inode);
 }
 
 void Handlers::On(Exchange& x, const ReadDir& op) {
@@ -178,8 +186,10 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {
-        if (!writer.Add(entry, entry.entry == nullptr ? CacheTimes()
-                                                      : CacheTimesFor(x, entry.entry->inode, entry.name)))
+        if (!writer.Add(
+                entry,
+                entry.entry == nullptr ? CacheTimes() : CacheTimesFor(x, entry.entry->inode, entry.name),
+                recovery_.GenerationOf(entry.inode)))
           return false;
         if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;
@@ -193,11 +203,13 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
 
 void Handlers::On(Exchange& x, const ReleaseDir& op) {
   vfs_.ReleaseDir(x.request.inode, op.handle);
+  recovery_.NoteRelease(op.handle, x.request.inode);
   x.reply.Ok();
 }
 
 void Handlers::On(Exchange& x, const FsyncDir& op) {
-  ReplyStatus(x, vfs_.FsyncDir(x.request.inode, op.handle));
+  const InodeId inode = x.request.inode;
+  ReplyStatus(x, recovery_.Sync(inode, [&] { return vfs_.FsyncDir(inode, op.handle); }));
 }
 
 }  // namespace curvefs::fuse

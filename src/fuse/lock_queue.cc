@@ -32,11 +32,11 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
 }
 
 void LockQueue::Grant(InodeId inode, Responder reply) {
+  recovery_.NoteLocks(inode);
   const auto send_reply = [reply] { reply.Ok(); };
   const auto now = vfs_.GetAttr(inode);
-  if (!now) return pages_.Post(reply.fd(), inode, send_reply);  // Assume that the pages are stale.
-  if (const auto stale = vfs_.FindStalePages(*now))
-    return pages_.DropStalePages(reply.fd(), *stale, send_reply);
+  if (!now) return pages_.Post(inode, send_reply);  // Assume that the pages are stale.
+  if (const auto stale = vfs_.FindStalePages(*now)) return pages_.DropStalePages(*stale, send_reply);
   send_reply();
 }
 
@@ -70,6 +70,20 @@ void LockQueue::Wake() {
   wake_.NotifyOne();
 }
 
+bool LockQueue::SetPaused(bool paused) {
+  MutexLock lock(mu_);
+  paused_ = paused;
+  wake_.NotifyOne();
+  return attempting_ == nullptr;
+}
+
+std::vector<LockQueue::Waiter> LockQueue::Waiters() {
+  MutexLock lock(mu_);
+  std::vector<Waiter> waiters;
+  for (const Job& job : jobs_) waiters.push_back({job.unique, job.inode, job.op, job.reply.fd()});
+  return waiters;
+}
+
 void LockQueue::Stop() {
   {
     MutexLock lock(mu_);
@@ -101,7 +115,7 @@ void LockQueue::Main() {
   RelockableMutexLock lock(mu_);
   while (!stop_) {
     auto first = std::ranges::min_element(jobs_, {}, &Job::next);
-    if (first == jobs_.end()) {
+    if (first == jobs_.end() || paused_) {
       wake_.Wait(mu_);
       continue;
     }

@@ -10,12 +10,14 @@
 #include <deque>
 #include <list>
 #include <thread>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/page_dropper.h"
+#include "fuse/recovery.h"
 #include "fuse/reply.h"
 #include "vfs/vfs.h"
 
@@ -23,10 +25,17 @@ namespace curvefs::fuse {
 
 class LockQueue {
  public:
+  struct Waiter {
+    uint64_t unique;
+    InodeId inode;
+    SetLock op;
+    int fd;  // The descriptor that delivered the request.
+  };
+
   // `unmounted` is set when the mount has ended, and stops waits for unreachable servers.
-  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing,
+  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing, Recovery& recovery,
             const std::atomic<bool>& unmounted)
-      : vfs_(vfs), pages_(pages), closing_(closing), unmounted_(unmounted) {}
+      : vfs_(vfs), pages_(pages), closing_(closing), recovery_(recovery), unmounted_(unmounted) {}
   ~LockQueue() { Stop(); }
 
   // Queues request `unique`, and replies when it is granted, fails or is interrupted. The queue is bounded
@@ -41,6 +50,9 @@ class LockQueue {
   bool WasInterrupted(uint64_t unique);
   // Retries all waiters now. Call after locks were released.
   void Wake();
+  // While paused, no attempt begins. Returns false if one is in progress.
+  bool SetPaused(bool paused);
+  std::vector<Waiter> Waiters();
 
   // Stops the thread. Queued requests get no reply. Idempotent.
   void Stop();
@@ -65,6 +77,7 @@ class LockQueue {
   vfs::Vfs& vfs_;
   PageDropper& pages_;
   const ClosingHandles& closing_;
+  Recovery& recovery_;
   const std::atomic<bool>& unmounted_;
   Mutex mu_;
   CondVar wake_;
@@ -72,7 +85,7 @@ class LockQueue {
   // Recent interrupts of requests that were not queued.
   std::deque<uint64_t> recent_interrupts_ CURVEFS_GUARDED_BY(mu_);
   const Job* attempting_ CURVEFS_GUARDED_BY(mu_) = nullptr;  // The job that the thread is attempting.
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false, paused_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;  // Started on first use, under `mu_`.
 };
 

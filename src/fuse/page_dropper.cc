@@ -4,9 +4,9 @@
 
 namespace curvefs::fuse {
 
-void PageDropper::Post(int fd, InodeId inode, std::function<void()> reply) {
-  Run([fd, inode, reply = std::move(reply)] {
-    WriteBackPages(fd, inode);
+void PageDropper::Post(InodeId inode, std::function<void()> reply) {
+  Run([this, inode, reply = std::move(reply)] {
+    WriteBackPages(fd_, inode);
     reply();
   });
 }
@@ -20,15 +20,20 @@ void PageDropper::Run(Job job) {
   wake_.NotifyOne();
 }
 
-void PageDropper::DropStalePages(int fd, const vfs::Vfs::StalePages& stale, std::function<void()> reply) {
-  Run([this, fd, stale, reply = std::move(reply)] {
-    if (stale.ranges.empty()) WriteBackPages(fd, stale.inode);
-    for (const auto& range : stale.ranges) WriteBackPages(fd, stale.inode, range.begin, range.size());
+void PageDropper::DropStalePages(const vfs::Vfs::StalePages& stale, std::function<void()> reply) {
+  Run([this, stale, reply = std::move(reply)] {
+    if (stale.ranges.empty()) WriteBackPages(fd_, stale.inode);
+    for (const auto& range : stale.ranges) WriteBackPages(fd_, stale.inode, range.begin, range.size());
     if (vfs_.TruncatedSince(stale)) return reply();
-    RaiseLength(fd, stale.inode, stale.length);  // After the drop, because the old last page ends in zeros.
+    RaiseLength(fd_, stale.inode, stale.length);  // After the drop, because the old last page ends in zeros.
     vfs_.NotePagesInvalidated(stale);
     reply();
   });
+}
+
+bool PageDropper::idle() {
+  MutexLock lock(mu_);
+  return jobs_.empty() && busy_ == 0;
 }
 
 void PageDropper::Stop() {

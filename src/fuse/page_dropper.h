@@ -18,25 +18,30 @@ namespace curvefs::fuse {
 
 class PageDropper {
  public:
-  explicit PageDropper(vfs::Vfs& vfs) : vfs_(vfs) {}
+  using Job = std::function<void()>;
+
+  // Invalidations are sent to `fd`.
+  PageDropper(vfs::Vfs& vfs, int fd) : vfs_(vfs), fd_(fd) {}
   ~PageDropper() { Stop(); }
 
   // Drops all pages of the file, then calls `reply`. The queue is bounded because each entry has a blocked
   // process.
-  void Post(int fd, InodeId inode, std::function<void()> reply);
+  void Post(InodeId inode, std::function<void()> reply);
   // Like Post(), for a result of Vfs::FindStalePages(). Also raises the kernel's length and notifies the Vfs.
-  void DropStalePages(int fd, const vfs::Vfs::StalePages& stale, std::function<void()> reply);
+  void DropStalePages(const vfs::Vfs::StalePages& stale, std::function<void()> reply);
+  // Runs any other job that may wait for workers.
+  void Run(Job job);
+  bool idle();
 
   // Joins the threads and discards queued jobs. Idempotent.
   void Stop();
 
  private:
-  using Job = std::function<void()>;
   static constexpr size_t kMaxThreads = 64;
-  void Run(Job job);
   void Main();
 
   vfs::Vfs& vfs_;
+  const int fd_;
   Mutex mu_;
   CondVar wake_;
   std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);

@@ -1,6 +1,8 @@
 #include "fuse/reply.h"
 
 #include <limits.h>
+#include <sched.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -27,12 +29,50 @@ bool WriteMessage(int fd, std::span<const iovec> iov) {
   }
 }
 
+// Like WriteMessage, for a notification that waits for kernel locks, and thus for replies to other requests.
+//
+// That wait cannot be interrupted. If the process crashed meanwhile, it could neither reply nor finish
+// exiting, and its successor could not get its file locks. The write therefore runs in a child process that
+// shares the memory, as after vfork(2), and keeps no other descriptor open.
+bool WriteBlockingMessage(int fd, std::span<const iovec> iov) {
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+  return WriteMessage(fd, iov);  // The sanitizers do not support this use of clone(2).
+#else
+  struct Job {
+    int fd;
+    std::span<const iovec> iov;
+    int error = EIO;
+  } job{fd, iov};
+  const auto run = [](void* argument) {
+    Job& own = *static_cast<Job*>(argument);
+    const auto device = static_cast<unsigned>(own.fd);
+    if (::close_range(device + 1, ~0U, CLOSE_RANGE_UNSHARE) == 0 && device > 0)
+      ::close_range(0, device - 1, 0);
+    own.error = WriteMessage(own.fd, own.iov) ? 0 : errno;
+    return 0;
+  };
+  alignas(64) char stack[64 << 10];
+  const pid_t child = ::clone(run, stack + sizeof stack, CLONE_VM | CLONE_VFORK | CLONE_FILES, &job);
+  if (child < 0) return WriteMessage(fd, iov);
+  while (::waitpid(child, nullptr, __WALL) < 0 && errno == EINTR) {
+  }
+  errno = job.error;
+  return job.error == 0;
+#endif
+}
+
 // Returns false if the kernel does not have the inode.
-bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len) {
+bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len, bool blocks = false) {
   fuse_notify_inval_inode_out body{.ino = inode.value, .off = offset, .len = len};
   fuse_out_header header{.len = sizeof header + sizeof body, .error = FUSE_NOTIFY_INVAL_INODE, .unique = 0};
   iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}};
-  return WriteMessage(fd, iov) || errno != ENOENT;
+  return (blocks ? WriteBlockingMessage(fd, iov) : WriteMessage(fd, iov)) || errno != ENOENT;
+}
+
+bool NotifyWithoutBody(int fd, int32_t code) {
+  fuse_out_header header{.len = sizeof header, .error = code, .unique = 0};
+  const iovec iov{&header, sizeof header};
+  return WriteMessage(fd, {&iov, 1});
 }
 
 thread_local SentReply last_reply;
@@ -81,10 +121,10 @@ fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times) {
   return out;
 }
 
-fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times) {
+fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times, uint64_t generation) {
   fuse_entry_out out{};
   out.nodeid = entry.inode.id.value;
-  out.generation = 0;  // Inode ids are never reused.
+  out.generation = generation;
   if (entry.cacheable) {
     SetTime(times.entry, &out.entry_valid, &out.entry_valid_nsec);
     SetTime(times.attr, &out.attr_valid, &out.attr_valid_nsec);
@@ -121,7 +161,7 @@ fuse_statfs_out EncodeStatFs(const vfs::StatFs& stat) {
   return out;
 }
 
-bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times) {
+bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times, uint64_t generation) {
   fuse_direntplus record{};
   record.dirent.ino = entry.inode.value;
   record.dirent.off = entry.cookie;
@@ -133,7 +173,7 @@ bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times) {
   if (size > limit_ - at) return false;
   const char* from = reinterpret_cast<const char*>(&record.dirent);
   if (plus_) {
-    if (entry.entry != nullptr) record.entry_out = EncodeEntry(*entry.entry, times);
+    if (entry.entry != nullptr) record.entry_out = EncodeEntry(*entry.entry, times, generation);
     from = reinterpret_cast<const char*>(&record);
   }
   out_.append(from, fixed);
@@ -205,7 +245,15 @@ void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_o
   iovec iov[] = {{&header, sizeof header},
                  {&body, sizeof body},
                  {const_cast<char*>(terminated.c_str()), terminated.size() + 1}};
-  WriteMessage(fd, iov);
+  WriteBlockingMessage(fd, iov);
+}
+
+bool InvalidateEveryName(int fd) {
+  return NotifyWithoutBody(fd, kNotifyIncEpoch);
+}
+
+bool ResendRequests(int fd) {
+  return NotifyWithoutBody(fd, kNotifyResend);
 }
 
 // FUSE has no message for this. FUSE_NOTIFY_STORE raises the length before it copies the payload
@@ -216,11 +264,11 @@ void RaiseLength(int fd, InodeId inode, uint64_t length) {
   fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};
   fuse_out_header header{.len = sizeof header + sizeof body + 1, .error = FUSE_NOTIFY_STORE, .unique = 0};
   iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}, {nullptr, 1}};
-  WriteMessage(fd, iov);
+  WriteBlockingMessage(fd, iov);
 }
 
 void WriteBackPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {
-  NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes));
+  NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes), /*blocks=*/true);
 }
 
 }  // namespace curvefs::fuse

@@ -28,7 +28,7 @@ struct CacheTimes {
 
 fuse_attr EncodeAttr(const meta::Inode& inode);
 fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times);
-fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times);
+fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times, uint64_t generation = 0);
 // Encodes a cacheable "no such name".
 fuse_entry_out EncodeNegativeEntry(const CacheTimes& times);
 fuse_open_out EncodeOpen(const vfs::Opened& opened);
@@ -43,7 +43,7 @@ class DirectoryWriter {
   }
 
   // Returns false if the entry does not fit. `times` applies only to READDIRPLUS.
-  bool Add(const vfs::DirEntry& entry, const CacheTimes& times = {});
+  bool Add(const vfs::DirEntry& entry, const CacheTimes& times = {}, uint64_t generation = 0);
 
  private:
   std::string& out_;
@@ -108,6 +108,11 @@ void InvalidateDirectory(int fd, InodeId inode);
 // Invalidates a cached dentry. Blocks until the kernel's lock on `parent` is free. With `expire_only`, a
 // kernel since Linux 6.2 keeps the dentry, but looks it up again before its next use.
 void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_only = false);
+
+// Invalidates all dentries without blocking. Returns false before Linux 6.16.
+bool InvalidateEveryName(int fd);
+// Makes the kernel queue all requests again that were read but have no reply. Returns false before Linux 6.9.
+bool ResendRequests(int fd);
 
 // Makes the kernel write back and drop the pages in a range; `bytes` = 0 means to the end of the file. Blocks
 // until that is done, so other threads must be available to serve the WRITEs.

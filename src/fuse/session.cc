@@ -13,12 +13,13 @@
 
 #include "base/blocking.h"
 #include "base/log.h"
+#include "client/request_context.h"
 #include "fuse/reply.h"
 
 namespace curvefs::fuse {
 namespace {
 
-// Interrupts a worker's read(2) during an abort. Its handler does nothing.
+// Interrupts a worker's read(2) during an abort or a pause. Its handler does nothing.
 const int kWakeSignal = SIGRTMIN + 7;
 
 constexpr auto kStallCheckInterval = std::chrono::milliseconds(200);
@@ -52,20 +53,16 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
                  .shared = options_.shared,
                  .times = options_.shared ? options_.shared_times : CacheTimes(),
                  .root = options_.root,
-                 .monitor = options_.monitor}),
+                 .monitor = options_.monitor,
+                 .recovery = options_.recovery}),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                               std::clamp(options_.workers, 1, 256))) {}
 
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
   ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, options.mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
-  vfs.WatchDirectories([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
-    InvalidateDirectory(fd, dir == root ? kRootInode : dir);
-  });
-  vfs.WatchNames(
-      [fd = session->channel_->fd(), root = session->options_.root](InodeId dir, std::string_view name) {
-        InvalidateName(fd, dir == root ? kRootInode : dir, name);
-      });
+  if (RecoveryTable* table = session->options_.recovery.table) table->Clear();
+  session->WatchExternalChanges();
   session->WatchAttributes();
   RETURN_IF_ERROR(session->Handshake());  // On failure, the destructor unmounts.
   uint32_t read_ahead = session->options_.read_ahead_kib;
@@ -78,6 +75,33 @@ Result<std::unique_ptr<Session>> Session::Attach(vfs::Vfs& vfs, int fd, SessionO
   session->WatchAttributes();
   RETURN_IF_ERROR(session->Handshake());
   return session;
+}
+
+std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, const Connection& connection,
+                                         bool crashed, std::span<const LockQueue::Waiter> waiters) {
+  auto channel = Channel::Adopt(connection.devices, options.mountpoint, connection.device);
+  std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
+  session->agreed_.flags = connection.protocol_flags;
+  session->agreed_.dialect.setxattr_ext = (connection.protocol_flags & FUSE_SETXATTR_EXT) != 0;
+  session->WatchExternalChanges();
+  session->WatchAttributes();
+  if (const size_t lost = session->handlers_.recovery().Resume(crashed); lost > 0) {
+    LogWarning("some open files lost unsynced writes or locks, and fail with EIO until they are closed",
+               {{"handles", lost}});
+  }
+  // No request may get a reply before Run(), because the caller can still give up until then.
+  session->handlers_.lock_queue().SetPaused(true);
+  for (const LockQueue::Waiter& w : waiters)
+    session->handlers_.lock_queue().Post(w.unique, w.inode, w.op, Responder(w.fd, w.unique));
+  return session;
+}
+
+void Session::WatchExternalChanges() {
+  const int fd = channel_->fd();
+  vfs_.WatchDirectories([this, fd](InodeId dir) { InvalidateDirectory(fd, handlers_.ToKernelInode(dir)); });
+  vfs_.WatchNames([this, fd](InodeId dir, std::string_view name) {
+    InvalidateName(fd, handlers_.ToKernelInode(dir), name);
+  });
 }
 
 void Session::WatchAttributes() {
@@ -120,41 +144,21 @@ Status Session::Handshake() {
 }
 
 Status Session::Run() {
-  std::vector<int> clones;
-  auto clone = [&] {
-    int fd = channel_->Clone();
-    if (fd >= 0) clones.push_back(fd);
-    return fd;
-  };
-  Lane first_lane;
-  {
-    MutexLock lock(mu_);
-    running_ = std::clamp(options_.workers, 1, 256);
-    std::vector<Lane> lanes(static_cast<size_t>(running_));
-    bool pooled = options_.linger.count() > 0;
-    for (size_t i = 0; i < lanes.size(); ++i) {
-      // The first worker uses the original descriptor, and so do the others if cloning fails.
-      lanes[i].fd = i == 0 ? -1 : clone();
-      if (lanes[i].fd < 0) lanes[i].fd = channel_->fd();
-      if (pooled) lanes[i].nonblocking_fd = clone();
-      pooled = pooled && lanes[i].nonblocking_fd >= 0 &&
-               ::fcntl(lanes[i].nonblocking_fd, F_SETFL, O_NONBLOCK) == 0;
-    }
-    for (Lane lane : lanes) {
-      if (!pooled) lane.nonblocking_fd = -1;
-      workers_.emplace_back([this, lane] { Work(lane); });
-    }
-    first_lane = {.fd = lanes.front().fd, .nonblocking_fd = pooled ? lanes.front().nonblocking_fd : -1};
-  }
+  const Devices devices = channel_->devices();
+  const Lane lane{.fd = devices.blocking >= 0 ? devices.blocking : devices.main,
+                  .nonblocking_fd = options_.linger.count() > 0 ? devices.nonblocking : -1};
+  handlers_.lock_queue().SetPaused(false);
   MutexLock lock(mu_);
+  running_ = std::clamp(options_.workers, 1, 256);
+  for (int i = 0; i < running_; ++i) workers_.emplace_back([this, lane] { Work(lane); });
   while (running_ > 0) {
     if (!ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + kStallCheckInterval))
-      AddWorkersIfStalled(first_lane);
+      AddWorkersIfStalled(lane);
   }
   for (std::thread& worker : workers_) worker.join();
   workers_.clear();
+  if (options_.on_disconnect) options_.on_disconnect();
   handlers_.Stop();
-  for (int fd : clones) ::close(fd);
   vfs_.WatchNames(nullptr);
   vfs_.WatchDirectories(nullptr);
   vfs_.WatchAttributes({});
@@ -163,8 +167,7 @@ Status Session::Run() {
 }
 
 // While every worker waits for the network, no thread would read the requests that need none, such as those
-// for the virtual files or the last ones of a killed process. Added workers share `lane` and stay until the
-// end.
+// for the virtual files or the last ones of a killed process. Added workers stay until the end.
 void Session::AddWorkersIfStalled(const Lane& lane) {
   const int64_t finished = finished_.exchange(0);
   if (abort_ || running_ == 0 || busy_ < running_ || finished >= running_) return;
@@ -212,8 +215,10 @@ ssize_t Session::ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* re
   thread_local int queued_in_a_row = 0;
   for (;;) {
     if (!*reading) {
-      if (!reader_pool_.Enter()) return 0;
-      *reading = true;
+      --engaged_;
+      *reading = reader_pool_.Enter();
+      Engage();
+      if (!*reading) return 0;
     }
     *from = lane.nonblocking_fd;
     ssize_t n = buffer.Receive(lane.nonblocking_fd);
@@ -256,7 +261,7 @@ void Session::Work(Lane lane) {
     if (std::exchange(reading, false)) reader_pool_.Leave();
   };
   BlockingHook hook(stop_reading);
-  while (!abort_.load(std::memory_order_relaxed)) {
+  for (Engage(); !abort_.load(std::memory_order_relaxed); YieldIfPaused()) {
     int fd = lane.fd;
     bool was_queued = false;
     ssize_t n = pooled ? ReceivePooled(workspace.buffer, lane, &reading, &fd, &was_queued)
@@ -289,12 +294,77 @@ void Session::Work(Lane lane) {
     if (reading && MayBlock(request)) stop_reading();
     Serve(request, workspace, fd);
   }
+  --engaged_;
   handlers_.NotifyUnmounted();
   reader_pool_.Stop();  // The connection has ended, so wake the parked workers.
   MutexLock lock(mu_);
   if (failure_.ok()) failure_ = failure;
   --running_;
   ended_.NotifyAll();
+}
+
+void Session::Engage() {
+  for (++engaged_; paused_; ++engaged_) {
+    --engaged_;
+    MutexLock lock(mu_);
+    while (paused_) unpaused_.Wait(mu_);
+  }
+}
+
+// A request can depend on one that has not been read yet, as when dirty pages must be written back before a
+// reply. The caller must then unpause and try again.
+bool Session::TryPause(SteadyTime deadline) {
+  constexpr Duration kMaxDeferredWait = std::chrono::milliseconds(20);
+  paused_ = true;
+  for (SteadyTime now = Clock::System().Steady(); now < deadline; now = Clock::System().Steady()) {
+    const bool locks_idle = handlers_.lock_queue().SetPaused(true);
+    if (engaged_ == 0 && locks_idle) {
+      if (!handlers_.HasDeferredReplies()) return true;
+      deadline = std::min(deadline, now + kMaxDeferredWait);
+    } else if (busy_ == 0) {
+      MutexLock lock(mu_);
+      WakeWorkers();
+    }
+    std::this_thread::sleep_for(std::chrono::microseconds(500));
+  }
+  return false;
+}
+
+void Session::Unpause() {
+  handlers_.lock_queue().SetPaused(false);
+  MutexLock lock(mu_);
+  paused_ = false;
+  unpaused_.NotifyAll();
+}
+
+Status Session::Quiesce(SteadyTime deadline) {
+  constexpr Duration kMaxPauseAttempt = std::chrono::milliseconds(500);
+  constexpr Duration kRetryDelay = std::chrono::milliseconds(50);
+  if (MutexLock lock(mu_); running_ == 0 || unmounter_.joinable())
+    return {Code::kBusy, "the mount is starting or stopping"};
+  const client::RequestContext context(0);
+  const client::MetadataTimeLimit limit(deadline - Clock::System().Steady());
+  // Most data is stored while the mount still runs, so that the pause is short.
+  RETURN_IF_ERROR(vfs_.SyncFs());
+  while (!TryPause(Clock::System().Steady() + kMaxPauseAttempt)) {
+    Unpause();
+    if (Clock::System().Steady() >= deadline)
+      return {Code::kBusy, "requests to the mount are still in progress"};
+    std::this_thread::sleep_for(kRetryDelay);
+  }
+  paused_at_ = Clock::System().Steady();
+  Status synced = vfs_.SyncFs();
+  if (synced.ok()) synced = handlers_.recovery().Checkpoint();
+  if (!synced.ok()) Unpause();
+  return synced;
+}
+
+// Interrupts the workers that are blocked in read(2). A signal that arrives just before the call is lost.
+void Session::WakeWorkers() {
+  struct sigaction action{};
+  action.sa_handler = [](int) {};
+  ::sigaction(kWakeSignal, &action, nullptr);
+  for (std::thread& worker : workers_) ::pthread_kill(worker.native_handle(), kWakeSignal);
 }
 
 Status Session::Stop(StopMode mode) {
@@ -328,13 +398,9 @@ void Session::AbortWorkers() {
   handlers_.Stop();  // First, because its threads may be waiting for the workers.
   abort_ = true;
   reader_pool_.Stop();
-  struct sigaction action{};
-  action.sa_handler = [](int) {};
-  ::sigaction(kWakeSignal, &action, nullptr);
   MutexLock lock(mu_);
-  // Repeat, because a signal that arrives just before read(2) is lost.
   while (running_ > 0) {
-    for (std::thread& worker : workers_) ::pthread_kill(worker.native_handle(), kWakeSignal);
+    WakeWorkers();
     ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + std::chrono::milliseconds(10));
   }
 }

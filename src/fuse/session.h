@@ -8,7 +8,9 @@
 
 #include <atomic>
 #include <chrono>
+#include <functional>
 #include <memory>
+#include <span>
 #include <string>
 #include <thread>
 #include <vector>
@@ -39,6 +41,17 @@ struct SessionOptions {
   uint32_t read_ahead_kib = 4 << 10;  // Zero leaves the kernel's default. Takes effect only for root.
   uint32_t max_write = kMaxTransfer;  // The largest WRITE in bytes.
   vfs::OperationMonitor* monitor = nullptr;  // See HandlerOptions.
+  RecoveryOptions recovery;
+  // Called when the session stops serving, so that the owner of other copies of the descriptors closes them.
+  // May be null.
+  std::function<void()> on_disconnect;
+};
+
+// What another process needs in order to serve a connection.
+struct Connection {
+  Devices devices;
+  uint64_t device = 0;          // The mount's st_dev.
+  uint64_t protocol_flags = 0;  // The negotiated FUSE_* flags.
 };
 
 class Session {
@@ -46,6 +59,10 @@ class Session {
   // Mounts the file system and completes the INIT handshake. The mount is then visible, but operations on it
   // block until Run() is called. `vfs` must outlive the session.
   static Result<std::unique_ptr<Session>> Mount(vfs::Vfs& vfs, SessionOptions options);
+  // Continues a connection that another process has served with the same options and RecoveryTable (ADR
+  // 0053). Takes ownership of the descriptors. `waiters` are the result of LockWaiters() in that process.
+  static std::unique_ptr<Session> Resume(vfs::Vfs& vfs, SessionOptions options, const Connection& connection,
+                                         bool crashed, std::span<const LockQueue::Waiter> waiters);
   // For tests: uses a message-oriented socket instead of /dev/fuse. Takes ownership of `fd`.
   static Result<std::unique_ptr<Session>> Attach(vfs::Vfs& vfs, int fd, SessionOptions options);
   // Unmounts if necessary. Must not be called while Run() is running.
@@ -62,12 +79,32 @@ class Session {
   // the session is destroyed. kWait returns immediately and logs any failure. It may be followed by kAbort.
   Status Stop(StopMode mode);
 
+  // Stops reading requests, and waits until all but the queued lock requests have a reply. Then makes all
+  // acknowledged changes durable. After a success, the process may exit and leave the connection to another
+  // one. After a failure, the session is running again; kBusy means that requests were in progress until
+  // `deadline`. Call it during Run().
+  Status Quiesce(SteadyTime deadline);
+  void Unpause();  // Undoes Quiesce.
+  std::vector<LockQueue::Waiter> LockWaiters() { return handlers_.lock_queue().Waiters(); }
+  SteadyTime paused_at() const { return paused_at_; }  // The time of the last reply before Quiesce returned.
+
+  Connection connection() const { return {channel_->devices(), channel_->device(), agreed_.flags}; }
   // Returns the negotiated FUSE_* flags.
   uint64_t protocol_flags() const { return agreed_.flags; }
 
  private:
   Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel);
   void WatchAttributes();
+  void WatchExternalChanges();
+  bool TryPause(SteadyTime deadline);
+  // Blocks while the session is paused, and then counts the worker in `engaged_`.
+  void Engage();
+  void YieldIfPaused() {
+    if (!paused_) return;
+    --engaged_;
+    Engage();
+  }
+  void WakeWorkers() CURVEFS_REQUIRES(mu_);
   Status Handshake();
   // The descriptors that one worker reads from. A reply goes to the descriptor that delivered the request.
   struct Lane {
@@ -79,7 +116,7 @@ class Session {
   void Serve(const Request& request, Workspace& workspace, int fd);
   // Joins the ReaderPool and reads a request, polling before it blocks. Sets `*from` to the descriptor that
   // delivered it, and `*was_queued` to whether it was already waiting. Returns like RequestBuffer::Receive(),
-  // and 0 if the pool has stopped.
+  // and 0 if the pool has stopped. The worker is engaged on return.
   ssize_t ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* reading, int* from, bool* was_queued);
   void Unmount();
   void AbortWorkers();
@@ -94,9 +131,12 @@ class Session {
   QuickReads quick_reads_;
   std::atomic<int> busy_ = 0;          // Workers that are serving a request.
   std::atomic<int64_t> finished_ = 0;  // Requests finished since the last AddWorkersIfStalled().
+  std::atomic<int> engaged_ = 0;       // Workers that are reading or serving a request.
+  std::atomic<bool> paused_ = false;
+  SteadyTime paused_at_{};
 
   Mutex mu_;
-  CondVar ended_;
+  CondVar ended_, unpaused_;
   std::vector<std::thread> workers_ CURVEFS_GUARDED_BY(mu_);
   int running_ CURVEFS_GUARDED_BY(mu_) = 0;  // Workers that have not exited.
   std::thread unmounter_ CURVEFS_GUARDED_BY(mu_);

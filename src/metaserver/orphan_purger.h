@@ -54,6 +54,7 @@ class OrphanPurger {
 
   OrphanPurger();
   explicit OrphanPurger(Policy policy) : policy_(std::move(policy)) {}
+  void SetPolicy(Policy policy) { policy_ = std::move(policy); }
 
   void Enqueue(InodeRef orphan) { queue_.push_back(orphan); }
   // Enqueues up to `max` orphans of a partition that may be purged now.

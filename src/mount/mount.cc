@@ -1,11 +1,11 @@
 #include "mount/mount.h"
 
 #include <fcntl.h>
-#include <pthread.h>
-#include <signal.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,12 +16,14 @@
 #include <filesystem>
 #include <functional>
 #include <random>
+#include <set>
 #include <thread>
 #include <vector>
 
 #include "base/daemon.h"
 #include "base/format.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "base/printable.h"
 #include "base/private_path.h"
 #include "base/uuid.h"
@@ -36,6 +38,9 @@
 #include "mount/mount_environment.h"
 #include "mount/mount_point.h"
 #include "mount/mount_report.h"
+#include "mount/restart_state.h"
+#include "mount/signals.h"
+#include "mount/supervisor.h"
 #include "net/http/http_service.h"
 #include "proto/client_id.h"
 #include "proto/shared_numbers.h"
@@ -243,77 +248,6 @@ std::string LogTarget(const MountRequest& r) {
   return r.config.read_only || r.dir.empty() ? "syslog" : r.dir + "/curvefs.log";
 }
 
-sigset_t TerminationSignals() {
-  sigset_t set;
-  sigemptyset(&set);
-  for (int s : {SIGINT, SIGTERM}) sigaddset(&set, s);
-  return set;
-}
-
-sigset_t WatchedSignals() {
-  sigset_t set = TerminationSignals();
-  for (int s : {SIGHUP, SIGUSR2}) sigaddset(&set, s);
-  return set;
-}
-
-// 'curvefs umount --no-wait' sends this signal to stop the wait for pending uploads.
-sigset_t NoWaitSignal() {
-  sigset_t set;
-  sigemptyset(&set);
-  sigaddset(&set, SIGUSR1);
-  return set;
-}
-
-// Returns true once SIGUSR1 or a signal in `set` has arrived. All of these signals must be blocked.
-bool ShouldStopWaiting(sigset_t set) {
-  static std::atomic<bool> received{false};
-  sigaddset(&set, SIGUSR1);
-  const timespec now{};
-  if (::sigtimedwait(&set, nullptr, &now) > 0) received = true;
-  return received;
-}
-
-// Handles the signals of a mount process, which are blocked in every other thread. SIGINT and SIGTERM end the
-// session; the second one also calls `give_up`, if it is set. SIGHUP reopens the log. SIGUSR2 calls `reopen`.
-class SignalWatch {
- public:
-  SignalWatch(fuse::Session& session, std::function<void()> give_up, std::function<void()> reopen)
-      : give_up_(std::move(give_up)),
-        reopen_(std::move(reopen)),
-        thread_([this, &session] { Watch(session); }) {}
-  ~SignalWatch() {
-    done_ = true;
-    ::pthread_kill(thread_.native_handle(), SIGTERM);
-    thread_.join();
-  }
-
- private:
-  void Watch(fuse::Session& session) {
-    const sigset_t set = WatchedSignals();
-    for (bool again = false;;) {
-      int signal = 0;
-      if (::sigwait(&set, &signal) != 0) continue;
-      if (done_) return;
-      if (signal == SIGHUP) config::ReopenLog();
-      if (signal == SIGUSR2 && !again) reopen_();
-      if (signal == SIGHUP || signal == SIGUSR2) continue;
-      if (again) {
-        LogInfo("received a second signal; aborting open files", {{"signal", ::strsignal(signal)}});
-        if (give_up_) give_up_();  // Must come first, because Stop waits for the requests in flight.
-      } else {
-        LogInfo("received a signal; unmounting", {{"signal", ::strsignal(signal)}});
-      }
-      Status status = session.Stop(again ? fuse::Session::StopMode::kAbort : fuse::Session::StopMode::kWait);
-      if (!status.ok()) LogError("failed to unmount", {{"error", status}});
-      again = true;
-    }
-  }
-
-  const std::function<void()> give_up_, reopen_;
-  std::atomic<bool> done_{false};
-  std::thread thread_;
-};
-
 fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   fuse::SessionOptions o;
   o.mountpoint = r.mount_point;
@@ -340,34 +274,95 @@ struct Reopening {
   std::optional<Status> result;        // Reported once the file system is mounted again.
 };
 
-// The parties that follow the progress of the mount process.
-struct Listeners {
-  Readiness& starter;
-  MountReport& umount;
-  Reopening& reopening;
+// What a restarted process has received from its supervisor.
+struct Resumption {
+  MountState state;
+  bool crashed = false;
+  Handover handover;  // After a crash, it has only `paused_at`.
 };
 
+// The state of the mount process that lasts across FUSE sessions.
+struct Process {
+  Readiness& starter;
+  MountReport& report;
+  int supervisor = -1;            // The socket, or -1 if the mount runs without a supervisor.
+  SharedState* shared = nullptr;  // Null without a supervisor.
+  std::optional<Credentials>
+      credentials;  // Read once, because ReadToken removes the token from the environment.
+  std::optional<Resumption> resumption;  // Set until a restarted process serves.
+  Reopening reopening;
+};
+
+void NotifySupervisor(const Process& process, const Message& message) {
+  if (process.supervisor < 0) return;
+  if (const Status sent = SendMessage(process.supervisor, message); !sent.ok())
+    LogWarning("failed to notify the supervisor; the mount may not survive a crash", {{"error", sent}});
+}
+
 // Ends a read-only session so that Serve can start a writable one. Fails if the mount is in use.
-void BeginReopening(const MountRequest& r, fuse::Session& session, const Listeners& listeners) {
+void BeginReopening(const MountRequest& r, fuse::Session& session, Process& process) {
   Status status;
   if (r.config.read_only) {
-    listeners.reopening.requested = true;
+    process.reopening.requested = true;
     if (::umount2(r.mount_point.c_str(), UMOUNT_NOFOLLOW) == 0) {
       (void)session.Stop(fuse::Session::StopMode::kAbort);
       return;
     }
     status = errno == EBUSY ? Status(Code::kBusy, "it is in use; close its files and directories first")
                             : FromErrno(errno, "unmount " + r.mount_point);
-    listeners.reopening.requested = false;
+    process.reopening.requested = false;
   }
-  listeners.umount.Reopened(status);
+  process.report.Reopened(status);
 }
 
-Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::FileSystem& file_system) {
-  const MountPointLock lock(r.mount_point);
-  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
+// Makes everything durable and exits, leaving the connection, the sessions and the locks to the next process.
+// That one starts as it would after a crash. Returns only after a failure, and the mount then continues.
+Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& process) {
+  constexpr Duration kTimeout = std::chrono::seconds(30);
+  constexpr uint64_t kMaxReplayedBytes = 4 << 20;
+  if (process.shared == nullptr) return {Code::kNotSupported, "the mount has no supervisor"};
+  metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
+  // A checkpoint saves the next process from replaying the journal while the mount is paused.
+  if (copyset != nullptr && copyset->stats().journal.disk_bytes > kMaxReplayedBytes)
+    (void)copyset->SnapshotNow();
+  RETURN_IF_ERROR(session.Quiesce(Clock::System().Steady() + kTimeout));
+  Handover handover{file_system.HeldLocks(), session.LockWaiters(), session.paused_at()};
+  // Append locks belong to this process, not to an application.
+  std::erase_if(handover.locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
+  Status status = process.shared->SetHandover(handover, session.connection().devices);
+  if (status.ok()) status = SendMessage(process.supervisor, {MessageType::kHandedOver});
+  if (status.ok()) {
+    LogInfo("exiting for an upgrade");
+    std::_Exit(0);
+  }
+  session.Unpause();
+  return status;
+}
+
+// The kernel's flags are the only record of a `remount,ro`.
+bool IsMountedReadOnly(uint64_t device) {
+  const std::string name = fmt::format("{}:{}", major(device), minor(device));
+  return std::ranges::any_of(fs::CurrentMounts(), [&](const fs::MountEntry& mount) {
+    return mount.device == name && mount.options.starts_with("ro,") && mount.options.contains(",ro,");
+  });
+}
+
+Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::FileSystem& file_system,
+                                                    const Process& process) {
   fuse::SessionOptions options = ToSessionOptions(r);
   options.monitor = &file_system.meters().operations;
+  if (process.shared != nullptr)
+    options.recovery = {&process.shared->table(),
+                        std::max<Duration>(3 * r.config.commit_interval, std::chrono::seconds(1))};
+  options.on_disconnect = [&process] { NotifySupervisor(process, {MessageType::kDisconnected}); };
+  if (const auto& resumed = process.resumption) {
+    file_system.vfs().SetRemountedReadOnly(!r.config.read_only &&
+                                           IsMountedReadOnly(resumed->state.connection.device));
+    return fuse::Session::Resume(file_system.vfs(), std::move(options), resumed->state.connection,
+                                 resumed->crashed, resumed->handover.waiters);
+  }
+  const MountPointLock lock(r.mount_point);
+  RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
   return fuse::Session::Mount(file_system.vfs(), std::move(options));
 }
 
@@ -379,51 +374,88 @@ Result<std::unique_ptr<net::HttpService>> ServeMetrics(const MountRequest& r, fs
   return net::HttpService::StartMetrics({*address}, [&file_system] { return file_system.MetricsText(); });
 }
 
-// Returns a callback that publishes the pending uploads, and stops the wait on SIGUSR1 or one of `signals`.
-fs::UploadProgress ReportUploads(MountReport& report, sigset_t signals) {
-  return [&report, signals](uint64_t objects, uint64_t bytes) {
+// Returns a callback that publishes the pending uploads, and stops the wait as ShouldStopWaiting says.
+fs::UploadProgress ReportUploads(MountReport& report, bool or_termination) {
+  return [&report, or_termination](uint64_t objects, uint64_t bytes) {
     report.Waiting(objects, bytes);
-    return !ShouldStopWaiting(signals);
+    return !ShouldStopWaiting(or_termination);
   };
 }
 
+// Tells the log, the supervisor and the waiting commands that the session is about to serve. `given` is the
+// request before it was adjusted to the opened file system.
+void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fuse::Session& session,
+                     Process& process) {
+  const fs::FsDir* dir = file_system.dir();
+  LogInfo(!process.resumption           ? "mounted the file system"
+          : process.resumption->crashed ? "resumed the mount after a crash"
+                                        : "resumed the mount after an upgrade",
+          {{"fs", given.source()},
+           {"mount_point", given.mount_point},
+           {"metadata", dir != nullptr ? std::string(fs::EngineName(dir->description().engine)) : "cluster"},
+           {"version", CURVEFS_VERSION}});
+  process.resumption.reset();
+  const fuse::Connection connection = session.connection();
+  process.report.Mounted(fmt::format("{}:{}", major(connection.device), minor(connection.device)));
+  NotifySupervisor(process,
+                   {MessageType::kServing,
+                    EncodeMountState({given, *process.credentials, file_system.live_root(), connection}),
+                    connection.devices});
+  if (process.reopening.result) process.report.Reopened(*process.reopening.result);
+  process.reopening.result.reset();
+  if (!process.starter.Ready()) {
+    LogWarning("the mount command was killed before it finished; unmounting");
+    (void)session.Stop(fuse::Session::StopMode::kWait);
+  }
+  if (!given.foreground) config::RedirectStderrToLog();
+}
+
+SignalWatch::Handlers SignalHandlers(const MountRequest& r, fs::FileSystem& file_system,
+                                     fuse::Session& session, Process& process) {
+  const auto stop = [&session](fuse::Session::StopMode mode) {
+    if (const Status s = session.Stop(mode); !s.ok()) LogError("failed to unmount", {{"error", s}});
+  };
+  return {.unmount = [stop] { stop(fuse::Session::StopMode::kWait); },
+          .abort =
+              [&, stop] {
+                if (r.is_cluster())
+                  file_system.GiveUp();  // Must come first, because Stop waits for requests.
+                stop(fuse::Session::StopMode::kAbort);
+              },
+          .reopen = [&] { BeginReopening(r, session, process); },
+          .upgrade =
+              [&] {
+                const Status refusal = HandOver(file_system, session, process);
+                LogWarning("refused an upgrade", {{"error", refusal}});
+                NotifySupervisor(process, {MessageType::kRefused, refusal.ToString()});
+              }};
+}
+
 // Serves FUSE requests until the file system is unmounted, and then shuts it down.
-Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Listeners& listeners) {
+Status ServeSession(const MountRequest& given, const MountRequest& r, fs::FileSystem& file_system,
+                    Process& process) {
   auto metrics = ServeMetrics(r, file_system);
-  auto session = metrics ? MountSession(r, file_system) : Fail(metrics.error());
+  if (!metrics && process.resumption) {
+    LogError("failed to serve metrics after a restart", {{"error", metrics.error()}});
+    metrics = nullptr;
+  }
+  auto session = metrics ? MountSession(r, file_system, process) : Fail(metrics.error());
   if (!session) {
     (void)file_system.Shutdown();
     return session.error();
   }
-  const fs::FsDir* dir = file_system.dir();
-  LogInfo("mounted the file system",
-          {{"fs", r.source()},
-           {"mount_point", r.mount_point},
-           {"metadata", dir != nullptr ? std::string(fs::EngineName(dir->description().engine)) : "cluster"},
-           {"version", CURVEFS_VERSION}});
-  if (auto mount = fs::FindMount(r.mount_point)) listeners.umount.Mounted(mount->device);
-  if (listeners.reopening.result) listeners.umount.Reopened(*listeners.reopening.result);
-  listeners.reopening.result.reset();
-  if (!listeners.starter.Ready()) {
-    LogWarning("the mount command was killed before it finished; unmounting");
-    (void)(*session)->Stop(fuse::Session::StopMode::kWait);
-  }
-  if (!r.foreground) config::RedirectStderrToLog();
-
-  // The shutdown of a cluster file system can wait for servers indefinitely, so a second signal must be able
-  // to cancel it. A standalone file system waits only for uploads, and ReportUploads polls the signals.
-  std::function<void()> give_up;
-  if (r.is_cluster()) give_up = [&file_system] { file_system.GiveUp(); };
-  std::optional<SignalWatch> watch(std::in_place, **session, give_up,
-                                   [&] { BeginReopening(r, **session, listeners); });
+  AnnounceSession(given, file_system, **session, process);
+  std::optional<SignalWatch> watch(std::in_place, SignalHandlers(r, file_system, **session, process));
   const Status served = (*session)->Run();
   metrics->reset();  // The next mount may need the port.
-  listeners.umount.Unmounted();
-  if (!give_up) watch.reset();
+  process.report.Unmounted();
+  // The shutdown of a cluster file system can wait for servers indefinitely, so a second signal must be able
+  // to cancel it. A standalone file system waits only for uploads, and ReportUploads polls the signals.
+  if (!r.is_cluster()) watch.reset();
   const Status stored = file_system.Shutdown();
   watch.reset();
   session->reset();
-  listeners.umount.Ended(stored);
+  process.report.Ended(stored);
   if (!served.ok()) LogError("the FUSE session failed", {{"mount_point", r.mount_point}, {"error", served}});
   if (stored.ok()) {
     LogInfo("unmounted cleanly", {{"mount_point", r.mount_point}});
@@ -433,13 +465,22 @@ Status ServeSession(const MountRequest& r, fs::FileSystem& file_system, const Li
   return stored.ok() ? served : stored;
 }
 
-Result<fs::Secret> ReadMountSecret(const config::MountConfig& c) {
+// See proto/client_id.h.
+std::string NewClientId() {
+  std::random_device random;
+  return proto::MakeClientId(uint64_t{random()} << 32 | random());
+}
+
+Result<Credentials> ReadCredentials(const MountRequest& r) {
+  const config::MountConfig& c = r.config;
   ASSIGN_OR_RETURN(fs::Secret secret,
                    fs::ReadSecret(Disk::Posix(), c.encrypt_passphrase_file, c.encrypt_rsa_key,
                                   std::getenv(fs::kPassphraseVariable)));
   secret.from_environment |= c.from_environment.contains("encrypt-passphrase-file") ||
                              c.from_environment.contains("encrypt-rsa-key");
-  return secret;
+  if (!r.is_cluster()) return Credentials{.secret = std::move(secret)};
+  ASSIGN_OR_RETURN(std::string token, fs::ReadToken(c.token_file));
+  return Credentials{std::move(token), std::move(secret), NewClientId()};
 }
 
 // Returns `request` for a mount that turned out to be read-only.
@@ -456,14 +497,18 @@ void WarnNotOwner(const MountRequest& r, const Status& refusal) {
 }
 
 // Starts the log that LogTarget selects, unless that is standard error, and writes the buffered lines to it.
-Status OpenLog(const MountRequest& r, EarlyMessages& early) {
-  if (LogTarget(r) != "-") RETURN_IF_ERROR(config::StartLog(LogTarget(r), r.config.log_level));
+Status OpenLog(const MountRequest& r, const Process& process, EarlyMessages& early) {
+  Status started = LogTarget(r) == "-" ? Status() : config::StartLog(LogTarget(r), r.config.log_level);
+  // A log file that has become unusable must not keep a mount from recovering.
+  if (!started.ok() && process.resumption) started = config::StartLog("syslog", r.config.log_level);
+  RETURN_IF_ERROR(started);
   early.Replay();
   return {};
 }
 
 // The startup steps that need the directory of a standalone file system to be open.
-Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_system, EarlyMessages& early) {
+Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_system, const Process& process,
+                               EarlyMessages& early) {
   const fs::FsDir& dir = *file_system.dir();
   if (r.config.is_given("meta-memory") && dir.description().engine == metaserver::MetaEngine::kMemory) {
     return {Code::kInvalid,
@@ -471,8 +516,8 @@ Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_syste
                         "engine; omit --meta-memory",
                         r.dir)};
   }
-  RETURN_IF_ERROR(OpenLog(r, early));
-  if (dir.crashed_holder().pid != 0) {
+  RETURN_IF_ERROR(OpenLog(r, process, early));
+  if (dir.crashed_holder().pid != 0 && (!process.resumption || process.resumption->crashed)) {
     LogWarning("recovered a file system that was not closed cleanly",
                {{"fs", r.dir},
                 {"pid", dir.crashed_holder().pid},
@@ -481,25 +526,46 @@ Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_syste
   return {};
 }
 
-// Opens the file system, serves one FUSE session and shuts down. `token` caches the token between calls,
-// because ReadToken removes it from the environment.
-Status OpenAndServe(const MountRequest& r, std::string* token, const Listeners& listeners) {
+// Makes the file system record its state for the next process, and take over that of the previous one.
+void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
+  // The kernel caches attributes and names under a lease for at most 350 ms; see fuse/kernel_attributes.h.
+  constexpr Duration kKernelCacheTime = std::chrono::milliseconds(400);
+  SharedState* shared = process.shared;
+  if (shared == nullptr) return;
+  options->on_session = [shared](uint64_t copyset, uint64_t session) {
+    shared->SetSession(copyset, session);
+  };
+  options->on_snapshot_part = [shared](auto part) { shared->AddSnapshotPart(part); };
+  if (!process.resumption) return shared->Clear();
+  const Resumption& resumed = *process.resumption;
+  std::set<InodeId> open;
+  for (const fuse::RecoveryTable::Handle& handle : shared->table().Handles()) open.insert(handle.inode);
+  options->restart = {.crashed = resumed.crashed,
+                      .live_root = resumed.state.live_root,
+                      .predecessor = {.sessions = shared->Sessions(),
+                                      .open_inodes = {open.begin(), open.end()},
+                                      .locks = resumed.handover.locks,
+                                      .kernel_cache_expiry = resumed.handover.paused_at + kKernelCacheTime},
+                      .snapshot_parts = shared->SnapshotParts()};
+}
+
+// Opens the file system, serves one FUSE session and shuts down.
+Status OpenAndServe(const MountRequest& r, Process& process) {
   EarlyMessages early;
   if (LogTarget(r) == "-") RETURN_IF_ERROR(config::StartLog("-", r.config.log_level));
-  fs::FileSystemOptions options = ToFileSystemOptions(r);
-  // In a cluster, SignalWatch handles SIGINT and SIGTERM until the end.
-  options.on_pending_uploads =
-      ReportUploads(listeners.umount, r.is_cluster() ? NoWaitSignal() : TerminationSignals());
-  ASSIGN_OR_RETURN(options.stack.secret, ReadMountSecret(r.config));
-  if (r.is_cluster()) {
-    if (token->empty()) {
-      ASSIGN_OR_RETURN(*token, fs::ReadToken(r.config.token_file));
-    }
-    options.cluster.token = *token;
-    RETURN_IF_ERROR(OpenLog(r, early));
+  if (!process.credentials) {
+    ASSIGN_OR_RETURN(process.credentials, ReadCredentials(r));
   }
+  fs::FileSystemOptions options = ToFileSystemOptions(r, process.credentials->client_id);
+  // In a cluster, SignalWatch handles SIGINT and SIGTERM until the end.
+  options.on_pending_uploads = ReportUploads(process.report, /*or_termination=*/!r.is_cluster());
+  options.stack.secret = process.credentials->secret;
+  options.cluster.token = process.credentials->token;
+  ConfigureRestarts(process, &options);
+  if (r.is_cluster()) RETURN_IF_ERROR(OpenLog(r, process, early));
   ASSIGN_OR_RETURN(const auto file_system, fs::FileSystem::Open(r.source(), std::move(options)));
-  if (Status s = r.is_cluster() ? Status() : FinishStandaloneStartup(r, *file_system, early); !s.ok()) {
+  if (Status s = r.is_cluster() ? Status() : FinishStandaloneStartup(r, *file_system, process, early);
+      !s.ok()) {
     (void)file_system->Shutdown();
     return s;
   }
@@ -511,13 +577,11 @@ Status OpenAndServe(const MountRequest& r, std::string* token, const Listeners& 
   } else if (file_system->read_only() && !r.config.read_only) {
     LogInfo("mounting read-only because the token allows only reads");
   }
-  return ServeSession(effective, *file_system, listeners);
+  return ServeSession(r, effective, *file_system, process);
 }
 
-// See proto/client_id.h.
-void IdentifyClient(const MountRequest& r, fs::FileSystemOptions::Cluster* cluster) {
-  std::random_device random;
-  cluster->client_id = proto::MakeClientId(uint64_t{random()} << 32 | random());
+void IdentifyClient(const MountRequest& r, std::string client_id, fs::FileSystemOptions::Cluster* cluster) {
+  cluster->client_id = client_id.empty() ? NewClientId() : std::move(client_id);
   cluster->session_owner = TruncatePrintable(
       fmt::format("{} {} {} {}", cluster->client_id, fs::HostName(), ::getpid(), ToPrintable(r.mount_point)),
       kMaxSessionOwner);
@@ -537,20 +601,10 @@ Result<MountResources> ResourcesOf(const MountRequest& r) {
   return resources;
 }
 
-Status Serve(const MountRequest& r, Readiness& readiness) {
-  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
-  // Signals are not blocked yet, so they can interrupt this wait.
-  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);
-  const sigset_t set = WatchedSignals();
-  ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
-  const sigset_t no_wait = NoWaitSignal();
-  ::pthread_sigmask(SIG_BLOCK, &no_wait, nullptr);
-  ::signal(SIGPIPE, SIG_IGN);
-  MountReport report(resources);
-  Reopening reopening;
-  const Listeners listeners{readiness, report, reopening};
-  std::string token;
-  const auto serve = [&](const MountRequest& request) { return OpenAndServe(request, &token, listeners); };
+// Serves one session, and another one after each `remount,rw` of a read-only mount.
+Status ServeSessions(const MountRequest& r, Process& process) {
+  Reopening& reopening = process.reopening;
+  const auto serve = [&](const MountRequest& request) { return OpenAndServe(request, process); };
   Status status = serve(r.config.snapshot.empty() ? r : AsReadOnly(r));
   while (reopening.requested.exchange(false)) {
     MountRequest writable = r;
@@ -564,6 +618,51 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
     status = serve(r);
   }
   return status;
+}
+
+// Starts the supervisor, and serves the mount in its child.
+Status Serve(const MountRequest& r, Readiness& readiness) {
+  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
+  // Signals are not blocked yet, so they can interrupt this wait.
+  AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);
+  BlockMountSignals();
+  const int report_fd = MountReport::Create();
+  MountReport report(report_fd, resources);
+  Process process{readiness, report};
+  const auto shared = SharedState::Create();
+  if (shared) {
+    process.shared = shared->get();
+    ASSIGN_OR_RETURN(process.supervisor, ForkMountProcess({r.mount_point, LogTarget(r), r.config.log_level,
+                                                           report_fd, (*shared)->id()},
+                                                          readiness));
+  } else {
+    std::fprintf(stderr, "curvefs mount: warning: the mount will not survive a crash or an upgrade: %s\n",
+                 shared.error().ToString().c_str());
+  }
+  return ServeSessions(r, process);
+}
+
+// Sets `*resumed` once the process has begun to serve.
+Status ServeAfterRestart(const Inheritance& inherited, bool* resumed) {
+  const auto message = ReceiveMessage(inherited.socket, /*wait=*/true);
+  if (!message) return {Code::kIo, "the supervisor of the mount has exited"};
+  Resumption resumption{.crashed = message->type == MessageType::kAfterCrash,
+                        .handover = {.paused_at = Clock::System().Steady()}};
+  ASSIGN_OR_RETURN(resumption.state, DecodeMountState(message->bytes));
+  resumption.state.connection.devices = message->devices;
+  ASSIGN_OR_RETURN(const auto shared, SharedState::Attach(inherited.segment));
+  if (!resumption.crashed) {
+    ASSIGN_OR_RETURN(resumption.handover, shared->GetHandover(message->devices));
+  }
+  const MountRequest r = resumption.state.request;
+  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
+  MountReport report(inherited.report, resources);
+  Readiness no_parent(-1);
+  Process process{no_parent, report, inherited.socket, shared.get(), resumption.state.credentials,
+                  resumption};
+  const Status served = ServeSessions(r, process);
+  *resumed = !process.resumption;
+  return served;
 }
 
 // Verifies, in the parent process, that the new mount serves requests.
@@ -599,7 +698,12 @@ Status CheckPathOwners(const MountRequest& r) {
 
 void MakePathsAbsolute(MountRequest* request) {
   config::MountConfig& c = request->config;
-  (void)fs::S3CredentialFiles();  // Resolves relative paths before the working directory changes.
+  for (const char* name : {"HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE",
+                           "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}) {
+    const char* path = std::getenv(name);
+    if (path != nullptr && *path != '\0' && *path != '~')
+      ::setenv(name, Absolute(path).c_str(), /*replace=*/1);
+  }
   for (std::string* file : {&c.encrypt_passphrase_file, &c.encrypt_rsa_key, &c.s3_ca, &c.tls_ca, &c.tls_cert,
                             &c.token_file, &c.tls_key, &c.log_file}) {
     const bool special = file == &c.log_file && (c.log_file == "-" || c.log_file == "syslog");
@@ -614,13 +718,13 @@ void MakePathsAbsolute(MountRequest* request) {
   if (!request->mount_point.empty()) request->mount_point = fs::AbsolutePath(request->mount_point);
 }
 
-fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
+fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string client_id) {
   const config::MountConfig& c = r.config;
   fs::FileSystemOptions o;
   if (r.is_cluster()) {
     o.cluster.name = c.cluster;
     o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
-    IdentifyClient(r, &o.cluster);
+    IdentifyClient(r, std::move(client_id), &o.cluster);
     o.cluster.timeout = c.timeout;
     o.cluster.delegations = !IsSynchronous(c);
     o.cluster.metadata_cache_bytes = c.metadata_cache_size;
@@ -687,6 +791,22 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
                                   r.mount_point, ::getpid());
   if (r.is_cluster()) o.vfs.config_text += fmt::format("mount.client_id = \"{}\"\n", o.cluster.client_id);
   return o;
+}
+
+std::optional<Status> ContinueMount() {
+  const auto inherited = Inheritance::FromEnvironment();
+  if (!inherited) return std::nullopt;
+  ::prctl(PR_SET_NAME, "curvefs");  // After fexecve(3), the name can be the number of a descriptor.
+  RetainFreedMemory();
+  BlockMountSignals();
+  bool resumed = false;
+  const Status status = ServeAfterRestart(*inherited, &resumed);
+  if (!resumed) {
+    const bool unreachable = status.code() == Code::kUnavailable || status.code() == Code::kTimedOut;
+    (void)SendMessage(inherited->socket,
+                      {unreachable ? MessageType::kUnreachable : MessageType::kFailed, status.ToString()});
+  }
+  return status;
 }
 
 Status Mount(const MountRequest& request) {

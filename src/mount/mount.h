@@ -1,6 +1,7 @@
 // Implements `curvefs mount` and mount.curvefs after their arguments have been parsed.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "base/status.h"
@@ -30,11 +31,17 @@ Status CheckPathOwners(const MountRequest& request);
 // Resolves relative paths against the working directory. Call it once, before Mount.
 void MakePathsAbsolute(MountRequest* request);
 
-// Mounts the file system. In the foreground, returns after it has been unmounted. Otherwise forks a mount
-// process and returns as soon as the mount serves requests. Call it before any thread is started.
+// Mounts the file system. In the foreground, returns after it has been unmounted. The call then
+// returns in a child process, and the calling process is its supervisor. Otherwise forks a supervisor and a
+// mount process, and returns as soon as the mount serves requests. Call it before any thread is started.
 Status Mount(const MountRequest& request);
 
-// Translates the mount options. Does not read the token or the encryption key.
-fs::FileSystemOptions ToFileSystemOptions(const MountRequest& request);
+// Continues a mount in a process that its supervisor has started (ADR 0053), until it is unmounted. Returns
+// nullopt at once in any other process. Call it before any thread is started.
+std::optional<Status> ContinueMount();
+
+// Translates the mount options. Does not read the token or the encryption key. An empty `client_id` selects a
+// new one.
+fs::FileSystemOptions ToFileSystemOptions(const MountRequest& request, std::string client_id = {});
 
 }  // namespace curvefs::mount

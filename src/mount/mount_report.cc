@@ -36,10 +36,32 @@ constexpr size_t kMaxLineBytes = 1000;
 struct Text {
   std::string device, state, resources, reopened;
 };
-Text ReadText(int fd) {
+
+// The report has three pages, with one writer each: the text above, "ID PROGRAM\0" of an upgrade request, and
+// "ID CODE MESSAGE" of its result.
+enum Page : off_t { kStatePage, kRequestPage, kResultPage };
+
+std::istringstream ReadPage(int fd, Page page) {
   std::array<char, kBytes> bytes{};
-  const ssize_t n = ::pread(fd, bytes.data(), bytes.size(), 0);
-  std::istringstream in(std::string(bytes.data(), n > 0 ? static_cast<size_t>(n) : 0));
+  const ssize_t n = ::pread(fd, bytes.data(), bytes.size(), page * off_t{kBytes});
+  return std::istringstream(std::string(bytes.data(), n > 0 ? static_cast<size_t>(n) : 0));
+}
+
+bool WritePage(int fd, Page page, std::string text) {
+  text.resize(kBytes, ' ');
+  return ::pwrite(fd, text.data(), text.size(), page * off_t{kBytes}) > 0;
+}
+
+int64_t ParentOf(int64_t pid) {
+  std::ifstream status("/proc/" + std::to_string(pid) + "/status");
+  for (std::string line; std::getline(status, line);) {
+    if (line.starts_with("PPid:")) return std::stoll(line.substr(5));
+  }
+  return 0;
+}
+
+Text ReadText(int fd) {
+  std::istringstream in = ReadPage(fd, kStatePage);
   Text text;
   std::getline(in, text.device);
   std::getline(in, text.state);
@@ -117,8 +139,27 @@ void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
   }
 }
 
-MountReport::MountReport(const MountResources& resources)
-    : fd_(::memfd_create(kName, MFD_CLOEXEC)), resources_(FormatResources(resources)) {}
+std::optional<UpgradeRequest> ReadUpgradeRequest(int report) {
+  std::istringstream in = ReadPage(report, kRequestPage);
+  UpgradeRequest request;
+  if (!(in >> request.id >> std::ws) || !std::getline(in, request.program, '\0')) return std::nullopt;
+  return request;
+}
+
+void PublishUpgradeResult(int report, uint64_t id, const Status& result) {
+  WritePage(report, kResultPage,
+            std::to_string(id) + " " + FormatStatus(result).substr(0, kMaxLineBytes) + "\n");
+}
+
+int MountReport::Create() {
+  return ::memfd_create(kName, MFD_CLOEXEC);
+}
+
+MountReport::MountReport(int fd, const MountResources& resources)
+    : fd_(fd), resources_(FormatResources(resources)) {
+  // A restarted process continues the count.
+  std::istringstream(ReadText(fd_).reopened) >> reopens_;
+}
 
 MountReport::~MountReport() {
   if (fd_ >= 0) ::close(fd_);
@@ -130,8 +171,7 @@ void MountReport::Write() {
   for (const std::string& line :
        {"device " + device_, state_, resources_, std::to_string(reopens_) + " " + FormatStatus(reopened_)})
     text += line.substr(0, kMaxLineBytes) + "\n";
-  text.resize(kBytes, ' ');
-  (void)!::pwrite(fd_, text.data(), text.size(), 0);
+  WritePage(fd_, kStatePage, std::move(text));
 }
 
 void MountReport::SetState(std::string state) {
@@ -201,7 +241,13 @@ std::vector<MountProcess> MountProcess::List() {
       break;
     }
   }
-  return processes;
+  std::set<int64_t> pids;
+  for (const MountProcess& process : processes) pids.insert(process.pid());
+  std::vector<MountProcess> supervisors;
+  for (MountProcess& process : processes) {
+    if (!pids.contains(ParentOf(process.pid()))) supervisors.push_back(std::move(process));
+  }
+  return supervisors;
 }
 
 MountProcess::MountProcess(MountProcess&& other) noexcept
@@ -232,6 +278,22 @@ bool MountProcess::AwaitExit(Duration timeout) const {
   pollfd exited{handle_, POLLIN, 0};
   return ::poll(&exited, 1, static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) >
          0;
+}
+
+Status MountProcess::RequestUpgrade(const UpgradeRequest& request) const {
+  const int fd = ::open(("/proc/self/fd/" + std::to_string(report_)).c_str(), O_WRONLY | O_CLOEXEC);
+  const bool written =
+      fd >= 0 && WritePage(fd, kRequestPage, std::to_string(request.id) + " " + request.program + '\0');
+  const Status status = written ? Status() : FromErrno(errno, "send the request to the mount's supervisor");
+  if (fd >= 0) ::close(fd);
+  return status;
+}
+
+std::optional<Status> MountProcess::UpgradeResult(uint64_t id) const {
+  std::istringstream in = ReadPage(report_, kResultPage);
+  uint64_t finished = 0;
+  in >> finished;
+  return finished == id ? std::optional(ParseStatus(in)) : std::nullopt;
 }
 
 void MountProcess::Signal(int signal) const {

@@ -4,7 +4,8 @@
 // The report is an in-memory file (memfd_create(2)). A reader finds it among the descriptors in /proc, by the
 // device number of the mount. Reading it needs no request to the mount, whose servers may be unreachable. A
 // killed process leaves nothing behind, and a reader that has opened the report can still read it after the
-// process has exited. A reader needs permission to inspect the process and must be in the same pid namespace.
+// process has exited. The mount process shares the report with its supervisor, and readers deal only with
+// the supervisor. A reader needs permission to inspect the process and must be in the same pid namespace.
 #pragma once
 
 #include <cstdint>
@@ -30,10 +31,22 @@ struct MountResources {
 // shares no lock or is still serving open files; opening the file system then reports any conflict.
 void AwaitPreviousMounts(const MountResources& resources, bool uploads);
 
-// The writing side. Thread-safe. If the memfd cannot be created, the methods have no effect.
+// A request of `curvefs mount --upgrade`, which the command writes into the report.
+struct UpgradeRequest {
+  uint64_t id = 0;      // Random and not zero.
+  std::string program;  // An absolute path.
+};
+// These two are for the supervisor. `report` is the result of MountReport::Create.
+std::optional<UpgradeRequest> ReadUpgradeRequest(int report);
+void PublishUpgradeResult(int report, uint64_t id, const Status& result);
+
+// The writing side. Thread-safe.
 class MountReport {
  public:
-  explicit MountReport(const MountResources& resources);
+  // Returns the descriptor of a new report, or -1.
+  static int Create();
+  // Takes ownership of `fd`. If that is -1, the methods have no effect.
+  MountReport(int fd, const MountResources& resources);
   ~MountReport();
   MountReport(const MountReport&) = delete;
   MountReport& operator=(const MountReport&) = delete;
@@ -76,6 +89,8 @@ class MountProcess {
   State Read() const;
   // Returns true if the process has exited or does so within `timeout`.
   bool AwaitExit(Duration timeout) const;
+  Status RequestUpgrade(const UpgradeRequest& request) const;  // Takes effect with the next UpgradeSignal().
+  std::optional<Status> UpgradeResult(uint64_t id) const;
   void Signal(int signal) const;  // Best effort.
   int64_t pid() const { return pid_; }
   // A pidfd, which becomes readable when the process exits.

@@ -284,6 +284,23 @@ class Vfs {
   // be called while serving a request from the kernel.
   virtual void NoteExternalChange(InodeId /*dir*/, std::string_view /*name*/) {}
 
+  // ---- Restarting the mount process (see ADR 0053)
+
+  // Makes new handles get ids from `next` on. Call it before anything is opened.
+  virtual void SkipHandles(HandleId next) = 0;
+  // Recreates a handle of the previous process, without the side effects of open(2), and returns the file's
+  // attributes. Returns kStale or kNotFound if the inode no longer exists.
+  virtual Result<meta::Inode> Reopen(InodeId inode, HandleId handle, int flags) = 0;
+  // Returns the open files with acknowledged writes that SyncMetadata would not make durable, because they
+  // are still cached or because they were lost and a handle has yet to report it.
+  virtual std::vector<InodeId> FilesWithUnstoredWrites() = 0;
+  // Returns the end of the file's data that is only in the write cache, or 0. Sends no request.
+  virtual uint64_t CachedLength(InodeId inode) = 0;
+  // Makes all acknowledged mutations durable, without flushing file data.
+  virtual Status SyncMetadata() = 0;
+  // Returns whether this mount holds an advisory write lock on the file. Sends no request.
+  virtual bool HoldsWriteLock(InodeId inode) = 0;
+
   // ---- Administration
 
   // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes

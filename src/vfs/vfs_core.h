@@ -157,16 +157,28 @@ struct OpenFile {
 // The table of open handles. Ids are never reused. Thread-safe.
 class OpenFiles {
  public:
-  HandleId Add(InodeId inode, int flags, uint64_t lost) {
+  // Assigns an id unless `id` has one, which must be below the argument of SkipTo.
+  HandleId Add(InodeId inode, int flags, uint64_t lost, HandleId id = 0) {
     auto file = std::make_shared<OpenFile>();
     file->inode = inode;
     file->flags = flags;
     file->losses_reported = lost;
-    HandleId id = next_.fetch_add(1, std::memory_order_relaxed);
+    if (id == 0) id = next_.fetch_add(1, std::memory_order_relaxed);
     Shard& s = shard(id);
     MutexLock lock(s.mu);
     s.files.emplace(id, std::move(file));
     return id;
+  }
+  void SkipTo(HandleId next) { next_ = std::max(next_.load(), next); }
+  std::vector<std::shared_ptr<OpenFile>> Writable() {
+    std::vector<std::shared_ptr<OpenFile>> writable;
+    for (Shard& s : shards_) {
+      MutexLock lock(s.mu);
+      for (const auto& [id, file] : s.files) {
+        if ((file->flags & O_ACCMODE) != O_RDONLY) writable.push_back(file);
+      }
+    }
+    return writable;
   }
   std::shared_ptr<OpenFile> Find(HandleId id) {
     Shard& s = shard(id);

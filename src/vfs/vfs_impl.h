@@ -122,6 +122,12 @@ class VfsImpl final : public Vfs {
   void WatchDirectories(std::function<void(InodeId)> watcher) override;
   void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
   void NoteExternalChange(InodeId dir, std::string_view name) override;
+  void SkipHandles(HandleId next) override;
+  Result<meta::Inode> Reopen(InodeId inode, HandleId handle, int flags) override;
+  std::vector<InodeId> FilesWithUnstoredWrites() override;
+  uint64_t CachedLength(InodeId inode) override;
+  Status SyncMetadata() override;
+  bool HoldsWriteLock(InodeId inode) override;
   void SetRemountedReadOnly(bool read_only) override;
   bool remounted_read_only() const override;
   void SetTrashRetention(Duration retention) override;

@@ -231,7 +231,7 @@ def test_mount_helper_follows_the_conventions_of_mount8(box, populated):
 def test_crash_is_reported_by_umount_and_by_the_next_mount(box, standalone, mount):
     data = os.urandom(40 << 16)
     write_synced(mount / "synced", data)
-    system.kill_and_wait(mount.pid)
+    mount.kill_processes()
     mount.umount(code=OPERATION_FAILED, says="before all data was stored")
     standalone.fsck()
     box.curvefs("mount", *standalone.source, mount)
@@ -243,7 +243,7 @@ def test_crash_is_reported_by_umount_and_by_the_next_mount(box, standalone, moun
 def test_dead_mount_is_replaced_by_the_next_mount(standalone, mount):
     data = os.urandom(40 << 16)
     write_synced(mount / "synced", data)
-    system.kill_and_wait(mount.pid)
+    mount.kill_processes()
     assert has_data(standalone.mount(at=mount.path) / "synced", data)
 
 

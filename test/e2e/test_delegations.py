@@ -190,7 +190,7 @@ def test_killed_holders_leave_a_prefix_of_their_operations(box, fs, scale):
             if observed:
                 assert sequence.observe(survivor / directory.name)
                 sleep_until_crash(0.02, shortest=0)
-            system.kill_and_wait(holder.pid)
+            holder.kill_processes()
             sequence.stop(allow_error=True)
             holder.detach()
             runs.append((sequence, survivor / directory.name))

@@ -188,7 +188,7 @@ def test_doctor_writes_a_bundle_without_secrets(box, cluster, s3):
     assert {"status.json", "mount.log", "mount-config.txt", "events.json"} <= files.keys()
     for secret in (SECRET_KEY, token_file.read_text().strip()):
         assert secret not in "".join(files.values())
-    system.kill_and_wait(mount.pid)
+    mount.kill_processes()
     box.curvefs("doctor", mount, code=4, says="process has died")
     mount.detach()
 

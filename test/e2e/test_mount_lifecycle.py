@@ -118,7 +118,7 @@ def test_refuses_to_stack_on_a_live_mount(box, fs):
     for source in (fs.source, ["--standalone", box / "second"]):
         box.curvefs("mount", *source, mount, code=MOUNT_FAILED, says="is already mounted at")
     assert len(system.mounts_at(mount)) == 1
-    os.kill(mount.pid, signal.SIGKILL)
+    mount.kill_processes()
     fs.mount(at=mount.path)
     assert len(system.mounts_at(mount)) == 1
 
@@ -155,7 +155,7 @@ def test_remounts_read_only_and_back(box, fs, mount_helpers):
     assert "noexec" not in system.mounts_at(mount)[0]
     file.write_text("synced by the remount")
     box.run("/sbin/mount.curvefs", fs.source[-1], mount, "-o", "remount,ro")
-    os.kill(mount.pid, signal.SIGKILL)
+    mount.kill_processes()
     fs.mount(at=mount.path)
     assert file.read_text() == "synced by the remount"
 

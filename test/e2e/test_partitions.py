@@ -128,7 +128,7 @@ def test_renames_between_partitions_survive_a_killed_mount_and_leader(box, priva
     for _ in range(3):
         fs.fsck()
     wait_for_progress()
-    system.kill_and_wait(victim.pid)
+    victim.kill_processes()
     models = [storm.stop(allow_error=True) for storm in doomed]
     victim.detach()
     wait_for_progress()

@@ -82,7 +82,7 @@ def test_postgres_recovers_after_a_crash_of_the_mount(programs, box, standalone,
         wait_until(lambda: "\n" in read_log(output), "the first insert is acknowledged")
         sleep_until_crash(scale(1.5, 3), scale(0.5, 1))
         backends = database.processes()
-        system.kill_and_wait(mount.pid)
+        mount.kill_processes()
         for pid in backends + database.processes():
             system.kill_and_wait(pid)
         database.server.wait()

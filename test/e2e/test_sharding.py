@@ -291,7 +291,7 @@ def test_subtree_token_resolves_the_transaction_of_a_crashed_one(box, cluster):
         return survivor.counter("meta_transactions_settled") > 0
 
     wait_until(is_resolved_while_frozen, "the mount is stopped while it holds the lock")
-    system.kill_and_wait(victim.pid)
+    victim.kill_processes()
     mover.join()
     victim.detach()
     move(survivor, "b")

@@ -156,7 +156,7 @@ def test_frozen_and_killed_mounts_neither_damage_nor_leak_space(box, private_clu
     wait_until(lambda: min(mount.counter("data_flushes") for mount in (frozen, killed)) > 4, "both mounts write")
     data = os.urandom(228 * MIB)
     with system.frozen(frozen.pid):
-        system.kill_and_wait(killed.pid)
+        killed.kill_processes()
         killed.detach()
         private_cluster.kill(fs.leader_process(fs.copysets()[0]))
         retry(lambda: write_synced(survivor / "dir0/victim", data), "their space is reused", RECLAIM_DEADLINE)

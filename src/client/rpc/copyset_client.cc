@@ -371,6 +371,7 @@ Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
     MutexLock lock(mu_);
     lease_ = std::chrono::milliseconds(std::max(opened.lease_ms(), 100U));
   }
+  if (ended != 0 && options_.on_session) options_.on_session(options_.copyset, opened.session_id());
   ObserveSession(opened.session_id(), opened.term(), sent);
   return {};
 }

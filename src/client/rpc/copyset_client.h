@@ -44,6 +44,8 @@ struct CopysetClientOptions {
   // needs. `round` counts the earlier conflicts of the same call. The function waits or resolves the
   // transaction, and returns OK to retry the call. If null, the call fails with kLocked.
   std::function<Status(const meta::LockedBy& by, int round)> when_locked;
+  // Called with the copyset id and the session id when a new session replaces an expired one. May be null.
+  std::function<void(uint64_t, uint64_t)> on_session;
   std::string owner;                                 // Describes the session to operators.
   std::string token;                                 // The access token, if the file system needs one.
   Duration attempt_limit = std::chrono::seconds(2);  // The timeout of one attempt at one server.

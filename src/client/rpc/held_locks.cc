@@ -248,6 +248,7 @@ Status HeldLocks::Replay() {
     MutexLock guard(mu_);
     session = SyncSession();
     request.set_order(++order_);
+    request.set_predecessor_session_id(predecessor_);
     ++replays_;
     for (const auto& [inode, locks] : held_) {
       for (const FileLock& lock : locks.all()) replayed.emplace_back(inode, lock);
@@ -265,7 +266,7 @@ Status HeldLocks::Replay() {
   for (const uint32_t i : response.lost()) {
     if (i >= replayed.size()) continue;
     auto [inode, lock] = replayed[i];
-    LogWarning("file lock was lost because another mount acquired it during a leader change",
+    LogWarning("file lock was lost during a leader change or a restart of the mount process",
                {{"inode", inode}});
     auto it = held_.find(inode);
     if (it == held_.end()) continue;
@@ -273,6 +274,29 @@ Status HeldLocks::Replay() {
     if (it->second.empty()) held_.erase(it);
   }
   return {};
+}
+
+Status HeldLocks::Inherit(uint64_t predecessor, std::span<const HeldLock> locks) {
+  {
+    MutexLock guard(mu_);
+    SyncSession();
+    predecessor_ = predecessor;
+    for (const HeldLock& held : locks) held_[held.inode].Apply(held.lock);
+  }
+  const Status replayed = Replay();
+  MutexLock guard(mu_);
+  predecessor_ = 0;
+  return replayed;
+}
+
+std::vector<HeldLock> HeldLocks::All() {
+  std::vector<HeldLock> all;
+  MutexLock guard(mu_);
+  SyncSession();
+  for (const auto& [inode, locks] : held_) {
+    for (const FileLock& lock : locks.all()) all.push_back({inode, lock});
+  }
+  return all;
 }
 
 size_t HeldLocks::size() {

@@ -15,6 +15,7 @@
 #include "base/mutex.h"
 #include "base/status.h"
 #include "client/meta_client.h"
+#include "client/predecessor.h"
 #include "client/rpc/copyset_client.h"
 #include "meta/file_locks.h"
 
@@ -38,6 +39,9 @@ class HeldLocks {
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // Sends all held locks to a new leader. Locks from an expired session are marked as lost instead.
   Status Replay();
+  // Takes `locks` over from the session `predecessor`, which loses all its locks. Call it before Set.
+  Status Inherit(uint64_t predecessor, std::span<const HeldLock> locks);
+  std::vector<HeldLock> All();
 
   // Returns the session in which a mutation of `files` must be applied, or 0 if no write lock covers them.
   // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.
@@ -59,8 +63,9 @@ class HeldLocks {
   Mutex request_mu_;
   Mutex mu_;
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
-  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // The session that owns `held_`.
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;      // Counts calls to Replay().
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;      // The session that owns `held_`.
+  uint64_t predecessor_ CURVEFS_GUARDED_BY(mu_) = 0;  // Not zero while Inherit is running.
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
   std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
   std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);

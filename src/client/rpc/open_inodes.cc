@@ -246,6 +246,10 @@ Status OpenInodes::Replay() {
     order = ++order_;
     ++replays_;
   }
+  return SendReplay(inodes, order);
+}
+
+Status OpenInodes::SendReplay(std::span<const InodeId> inodes, uint64_t order) {
   Status failure;
   for (size_t at = 0; at < inodes.size(); at += kMaxReportedInodes) {
     proto::OpenInodeRequest request;

@@ -62,6 +62,8 @@ class OpenInodes {
 
   // Sends all open and lingering inodes to a new leader or session.
   Status Replay();
+  // Registers inodes that another session has open, so that they survive its end. Counts no open.
+  Status Inherit(std::span<const InodeId> inodes) { return SendReplay(inodes, /*order=*/0); }
   size_t size();  // Returns the number of open inodes, without the lingering ones.
 
  private:
@@ -70,6 +72,7 @@ class OpenInodes {
     bool reported = false;   // The leader may consider it open.
     bool confirmed = false;  // The leader has confirmed that it is open.
   };
+  Status SendReplay(std::span<const InodeId> inodes, uint64_t order);
   Result<meta::Inode> SendOpen(InodeId inode);
   CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
   void ReportOpened();

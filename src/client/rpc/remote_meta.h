@@ -104,6 +104,12 @@ class RemoteMeta final {
 
   Delegations& delegations() { return delegations_; }
   LeaseCache& leases() { return copyset_.leases(); }
+  std::vector<HeldLock> AllLocks() { return locks_.All(); }
+  // Takes open inodes and locks over from the session `predecessor`; see client/predecessor.h.
+  Status Inherit(uint64_t predecessor, std::span<const InodeId> open, std::span<const HeldLock> locks) {
+    RETURN_IF_ERROR(open_.Inherit(open));
+    return locks_.Inherit(predecessor, locks);
+  }
   size_t open_inodes() { return open_.size(); }
 
   // Commits the queued operations, and sends the buffered access times on a best-effort basis. Call it when

@@ -7,12 +7,18 @@
 
 namespace curvefs::client {
 
+void SnapshotMeta::RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part) {
+  for (const auto& [snapshot, partition] : parts) (void)Present(snapshot, MakeInodeId(partition, 1));
+  on_new_part_ = std::move(on_new_part);
+}
+
 InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
   if (!inode) return inode;
   const MutexLock lock(mu_);
   const PartitionId next(kFirstSnapshotPartition.value + static_cast<uint32_t>(parts_.size()));
   const auto [found, added] = partition_of_.try_emplace({snapshot, PartitionOf(inode)}, next);
   if (added) parts_.push_back(found->first);
+  if (added && on_new_part_) on_new_part_(found->first);
   CURVEFS_CHECK(found->second < kSnapshotsDirectoryPartition);
   return MakeInodeId(found->second, inode.value);
 }

@@ -18,6 +18,12 @@ class SnapshotMeta final : public MetaClient {
   SnapshotMeta(MetaClient& live, SnapshotClient& client)
       : live_(live), client_(client), reader_(client), root_(live.root()) {}
 
+  // The pairs that have a partition id, in the order of their ids.
+  using Part = std::pair<SnapshotId, PartitionId>;
+  // Continues the numbering of an earlier object, so that its inode ids remain valid. `on_new_part` may be
+  // null; otherwise it is called under a mutex before a new id is returned. Call this before anything else.
+  void RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part);
+
   // Makes the snapshot the root. Call it before other threads use this object. Returns kNotFound if the
   // snapshot does not exist or lacks the mounted directory.
   Status MountSnapshot(std::string_view name);
@@ -153,7 +159,7 @@ class SnapshotMeta final : public MetaClient {
   InodeId root_;
   const Timestamp started_ = Clock::System().Wall();
   Mutex mu_;  // No other lock is acquired while this one is held.
-  using Part = std::pair<SnapshotId, PartitionId>;
+  std::function<void(Part)> on_new_part_;
   std::vector<Part> parts_ CURVEFS_GUARDED_BY(mu_);  // Indexed from kFirstSnapshotPartition.
   absl::flat_hash_map<Part, PartitionId> partition_of_ CURVEFS_GUARDED_BY(mu_);
 };

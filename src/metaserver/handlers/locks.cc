@@ -95,18 +95,24 @@ Status ServeReplayLocks(const MetaTarget& target, const meta::Reader&, const pro
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   // Modifying the middle of a locked range splits it, so a session can exceed the limit by two.
   if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2) return TooManyItems("locks", kMaxSessionLocks);
+  const uint64_t predecessor = in.predecessor_session_id();
+  // Other mounts may have held the locks since the predecessor's session expired.
+  const bool expired =
+      predecessor != 0 && (target.copyset->session_table().BelongsToOther(predecessor, target.principal) ||
+                           !target.copyset->sessions().KeepAlive(predecessor, 0));
   std::vector<std::pair<OpenFile, meta::FileLock>> held;
   std::vector<uint32_t> indexes;  // The index in the request of each element of `held`.
   for (uint32_t index = 0; const auto& replayed : in.held()) {
     ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), replayed.lock()));
-    if (replayed.inode_id() == 0 ||
-        !MayAcquire(target, lock)) {  // Inode 0: the file has left the token's subtree.
+    // Inode 0 means that the file has left the token's subtree.
+    if (expired || replayed.inode_id() == 0 || !MayAcquire(target, lock)) {
       out->add_lost(index++);
       continue;
     }
     held.push_back({{target.fs, InodeId(replayed.inode_id())}, lock});
     indexes.push_back(index++);
   }
+  if (predecessor != 0 && !expired) target.copyset->sessions().locks().RemoveSession(predecessor);
   ASSIGN_OR_RETURN(const auto lost,
                    target.copyset->sessions().locks().Replay(in.header().session_id(), in.order(), held));
   for (const size_t i : lost) out->add_lost(indexes[i]);

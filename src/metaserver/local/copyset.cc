@@ -111,7 +111,8 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
 
   // Resume the deletions and purges that the previous mount did not finish.
   std::vector<object::ObjectName> freed;
-  OrphanPurger purger;
+  OrphanPurger purger(
+      {.may_purge = [this](InodeRef orphan) { return !options_.open_inodes.contains(orphan.inode); }});
   for (const PartitionId partition : partitions_) {
     RETURN_IF_ERROR(FindFreed(*store_, fs_.fs, partition, &freed));
     RETURN_IF_ERROR(purger.EnqueueAll(*store_, fs_.fs, partition));
@@ -121,6 +122,7 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
     MutexLock pending(mu_);
     for (const auto& name : freed) freed_.push_back({0, name});
     purger_ = std::move(purger);
+    purger_.SetPolicy({});
   }
   {
     MutexLock search(pack_scan_mu_);

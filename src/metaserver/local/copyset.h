@@ -57,6 +57,8 @@ struct CopysetOptions {
   std::function<bool()> keep_unknown;
   // The previous process was killed, so the data store may still complete its uploads.
   bool late_puts = false;
+  // Recovery does not purge these orphans. The caller has them open, and calls ReleaseOrphan later.
+  std::set<InodeId> open_inodes;
   // If false, no threads are started, and the caller uses Sync, SnapshotNow and DrainDeletions instead.
   bool background = true;
 };

@@ -2,6 +2,7 @@
 import itertools
 import os
 import re
+import signal
 from pathlib import Path
 
 from harness import system
@@ -14,7 +15,8 @@ class Mount:
     def __init__(self, box, path, log_file, process):
         self.box, self.path, self.log_file = box, path, log_file
         self.process = process  # None unless the mount runs in the foreground
-        self.pid = process.pid if process else self.serving_pid()
+        self.pid = self.serving_pid()
+        self.supervisor_pid = system.parent_of(self.pid)
         self.active = True
         box.mounts.append(self)
 
@@ -57,12 +59,28 @@ class Mount:
             assert self.process.wait(DEADLINE) == 0
         return result
 
+    def kill_processes(self):
+        """Kills the mount's process and its supervisor, which leaves a dead mount."""
+        system.kill_and_wait(self.supervisor_pid)
+        assert system.has_exited(self.pid, DEADLINE)
+
+    def crash(self, number=signal.SIGKILL):
+        """Kills only the mount's process, and waits until the supervisor has replaced it."""
+        system.send_signal(self.pid, number)
+        assert system.has_exited(self.pid, DEADLINE)
+        self.pid = wait_until(self.serving_pid, f"{self} serves again", retry_on=OSError)
+
+    def upgrade(self):
+        self.box.curvefs("mount", "--upgrade", self.path)
+        previous, self.pid = self.pid, self.serving_pid()
+        assert self.pid != previous
+
     def kill(self, *workloads):
-        """Simulates a crash of the mount's process and removes the dead mount.
+        """Simulates a crash of the mount's machine and removes the dead mount.
 
         The processes `workloads` must exit first, or they could continue in the directory below the mount.
         """
-        system.kill_and_wait(self.pid)
+        self.kill_processes()
         for workload in workloads:
             workload.wait(DEADLINE)
         self.detach()

@@ -187,7 +187,7 @@ class Client:
         self._writer_process.wait(RECOVERY_DEADLINE)
 
     def kill(self):
-        system.kill_and_wait(self.mount.pid)
+        self.mount.kill_processes()
         self.stop_load()
         self.mount.detach()
 

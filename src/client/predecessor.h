@@ -1,0 +1,29 @@
+// What a client takes over from the previous process of the same mount, after a crash or an upgrade. See
+// ADR 0053.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/ids.h"
+#include "meta/file_locks.h"
+
+namespace curvefs::client {
+
+struct HeldLock {
+  InodeId inode;
+  meta::FileLock lock;
+};
+
+struct Predecessor {
+  std::map<uint64_t, uint64_t> sessions;  // Session ids by copyset id.
+  std::vector<InodeId> open_inodes;       // They must survive the end of those sessions even if unlinked.
+  std::vector<HeldLock> locks;            // The locks to retain. All others are released.
+  // The kernel may use attributes and names that it cached under the leases of those sessions until this
+  // time, so the sessions must not end earlier.
+  SteadyTime kernel_cache_expiry{};
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,209 @@
+#include "fuse/recovery.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <string>
+#include <vector>
+
+#include "client/request_context.h"
+#include "fuse/abi.h"
+#include "fuse/reply.h"
+#include "vfs/virtual_names.h"
+
+namespace curvefs::fuse {
+namespace {
+
+template <typename... Ops>
+bool IsOneOf(const Request& request) {
+  return (std::holds_alternative<Ops>(request.operation) || ...);
+}
+
+bool ChangesEntries(const Request& request) {
+  return IsOneOf<Create, MkNod, MkDir, Symlink, Link, Unlink, RmDir, Rename>(request);
+}
+
+// Returns whether the request has the same effect if it is served a second time.
+bool IsRepeatable(const Request& request) {
+  if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) == 0;
+  return IsOneOf<Lookup, GetAttr, ReadLink, Read, StatFs, Release, Flush, Fsync, GetXattr, ListXattr, OpenDir,
+                 ReadDir, ReleaseDir, FsyncDir, Seek, SyncFs, GetLock, SetLock, Destroy, Refused>(request);
+}
+
+// Returns the handle that the request uses, or 0. Requests that close a handle do not count.
+vfs::HandleId HandleUsedBy(const Request& request) {
+  if (IsOneOf<Release, ReleaseDir, Flush>(request)) return 0;
+  if (const auto* copy = std::get_if<CopyFileRange>(&request.operation)) return copy->to_handle;
+  return std::visit(
+      [](const auto& op) -> vfs::HandleId {
+        if constexpr (requires { op.handle; }) return op.handle;
+        return 0;
+      },
+      request.operation);
+}
+
+}  // namespace
+
+Recovery::Recovery(vfs::Vfs& vfs, PageDropper& pages, Kernel kernel, RecoveryOptions options,
+                   const std::atomic<bool>& unmounted)
+    : vfs_(vfs),
+      pages_(pages),
+      kernel_(kernel),
+      table_(options.table),
+      checkpoint_task_(options.sync_interval, [this, &unmounted] {
+        const client::RequestContext context(0, &unmounted);
+        checkpoint_scheduled_ = false;
+        if (!Checkpoint().ok() || !table_->BeginSyncOfUnsynced().empty()) ScheduleCheckpoint();
+      }) {}
+
+size_t Recovery::Resume(bool crashed) {
+  first_own_handle_ = table_->next_handle();
+  vfs_.SkipHandles(first_own_handle_);
+  // A cluster mount needs no repair, because its kernel caches expire and are revalidated.
+  const bool repair_kernel = crashed && !kernel_.shared;
+  const std::vector<RecoveryTable::Handle> handles = table_->Handles();
+  std::set<InodeId> stale, shorter;
+  std::vector<vfs::HandleId> lost;
+  for (const RecoveryTable::Handle& handle : handles) {
+    const Result<meta::Inode> inode = vfs_.Reopen(handle.inode, handle.id, handle.flags);
+    const bool writable = (handle.flags & O_ACCMODE) != O_RDONLY;
+    if (!inode || (writable && (handle.unsynced || (crashed && handle.locked)))) lost.push_back(handle.id);
+    if (!repair_kernel || vfs::IsVirtualInode(handle.inode)) continue;
+    stale.insert(handle.inode);
+    if (inode && inode->is_file() && inode->length < handle.length) shorter.insert(handle.inode);
+  }
+  // The marks are cleared last, so that another crash at any point loses the same handles.
+  for (const InodeId inode : shorter) ReplaceKernelInode(inode);
+  for (const vfs::HandleId id : lost) table_->RemoveHandle(id);
+  for (const RecoveryTable::Handle& handle : handles) {
+    if (!table_->HasHandle(handle.id)) vfs_.Release(handle.inode, handle.id);
+    table_->EndSync(table_->BeginSync(handle.inode));
+    NoteLocks(handle.inode);
+  }
+  const std::vector<InodeId> changed = table_->UnsyncedChanges();
+  {
+    const MutexLock lock(mu_);
+    maybe_undone_.insert(changed.begin(), changed.end());
+  }
+  stale.insert(changed.begin(), changed.end());
+  if (repair_kernel) InvalidateKernelCaches(stale);
+  return lost.size();
+}
+
+void Recovery::InvalidateKernelCaches(const std::set<InodeId>& inodes) {
+  InvalidateAllNames();
+  for (const InodeId id : inodes) {
+    const InodeId node = id == kernel_.root ? kRootInode : id;
+    if (!InvalidateAttributes(kernel_.fd, node)) continue;
+    pages_.Post(node, [this, id] {
+      // The crash may have undone a truncation.
+      if (const auto inode = vfs_.GetAttr(id); inode && inode->is_file())
+        RaiseLength(kernel_.fd, id, inode->length);
+    });
+  }
+}
+
+// With its writeback cache, the kernel never accepts a smaller length for an inode.
+void Recovery::ReplaceKernelInode(InodeId inode) {
+  const MutexLock lock(mu_);
+  if (replaced_.insert(inode).second) table_->NewGeneration(inode);
+}
+
+void Recovery::InvalidateAllNames() {
+  if (InvalidateEveryName(kernel_.fd)) return;
+  // Before Linux 6.16, invalidating a name also drops the unused dentries below it.
+  pages_.Run([this] {
+    std::vector<std::string> names;
+    const auto collect = [&](const vfs::DirEntry& entry) {
+      if (entry.name != "." && entry.name != "..") names.emplace_back(entry.name);
+      return true;
+    };
+    (void)vfs_.ReadDir(kernel_.root, 0, /*attributes=*/false, collect, /*accessed=*/false);
+    for (const std::string& name : names) InvalidateName(kernel_.fd, kRootInode, name);
+  });
+}
+
+int Recovery::Admit(const Request& request) {
+  if (first_own_handle_ == 0) return 0;
+  if (!IsLost(HandleUsedBy(request))) {
+    // The previous process may have served a resent request, but failed to reply.
+    const bool is_resent = (request.unique & kUniqueResend) != 0;
+    return is_resent && !IsOneOf<Interrupt>(request) && !IsRepeatable(request) ? EIO : 0;
+  }
+  // Rejected writeback leaves the kernel with a length that includes it.
+  if (const auto* write = std::get_if<fuse::Write>(&request.operation); write && !kernel_.shared) {
+    const uint64_t generation = GenerationOf(request.inode);
+    const auto inode = vfs_.GetAttr(request.inode);
+    if (inode && inode->length < write->offset + write->data.size()) ReplaceKernelInode(request.inode);
+    if (GenerationOf(request.inode) != generation) InvalidateAllNames();
+  }
+  return EIO;
+}
+
+void Recovery::NoteOpen(vfs::HandleId handle, InodeId inode, int flags) {
+  if (table_ == nullptr) return;
+  // Only the writeback cache can make the kernel's length outlast a crash.
+  const uint64_t length = kernel_.shared ? 0 : vfs_.CachedLength(inode);
+  table_->AddHandle(handle, inode, flags, length);
+  if ((flags & O_TRUNC) != 0) table_->SetLength(inode, 0, /*exactly=*/true);
+}
+
+void Recovery::NoteRelease(vfs::HandleId handle, InodeId inode) {
+  if (table_ == nullptr) return;
+  table_->RemoveHandle(handle);
+  NoteLocks(inode);
+}
+
+void Recovery::NoteLocks(InodeId inode) {
+  if (table_ == nullptr || !kernel_.shared) return;
+  const MutexLock lock(locks_mu_);
+  table_->SetLocked(inode, vfs_.HoldsWriteLock(inode));
+}
+
+void Recovery::NoteChanges(const Request& request) {
+  if (table_ == nullptr) return;
+  if (ChangesEntries(request)) {
+    table_->NoteChange(request.inode, RecoveryTable::Change::kEntries);
+    if (const auto* rename = std::get_if<Rename>(&request.operation))
+      table_->NoteChange(rename->new_parent, RecoveryTable::Change::kEntries);
+  } else if (IsOneOf<SetAttributes, SetXattr, RemoveXattr>(request)) {
+    table_->NoteChange(request.inode, RecoveryTable::Change::kAttributes);
+  } else {
+    return;
+  }
+  ScheduleCheckpoint();
+}
+
+Status Recovery::Sync(InodeId inode, const std::function<Status()>& run) {
+  if (table_ == nullptr) return run();
+  const uint64_t epoch = table_->BeginMetadataSync();
+  const RecoveryTable::Ticket ticket = table_->BeginSync(inode);
+  RETURN_IF_ERROR(run());
+  if (vfs::IsVirtualInode(inode)) return {};
+  table_->EndSync(ticket);
+  table_->EndMetadataSync(epoch);
+  const MutexLock lock(mu_);
+  if (maybe_undone_.erase(inode) == 0) return {};
+  return {Code::kIo, "the mount process crashed before recent changes to this inode were durable"};
+}
+
+Status Recovery::Checkpoint() {
+  if (table_ == nullptr) return {};
+  const uint64_t epoch = table_->BeginMetadataSync();
+  const std::vector<RecoveryTable::Ticket> tickets = table_->BeginSyncOfUnsynced();
+  std::vector<InodeId> unstored = tickets.empty() ? std::vector<InodeId>() : vfs_.FilesWithUnstoredWrites();
+  std::ranges::sort(unstored);
+  RETURN_IF_ERROR(vfs_.SyncMetadata());
+  for (const RecoveryTable::Ticket& ticket : tickets) {
+    if (!std::ranges::binary_search(unstored, ticket.inode)) table_->EndSync(ticket);
+  }
+  table_->EndMetadataSync(epoch);
+  return {};
+}
+
+void Recovery::ScheduleCheckpoint() {
+  if (!checkpoint_scheduled_ && !checkpoint_scheduled_.exchange(true)) checkpoint_task_.Schedule();
+}
+
+}  // namespace curvefs::fuse

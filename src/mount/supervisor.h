@@ -1,0 +1,26 @@
+// The supervisor of a mount: a small process that keeps the FUSE connection open, and replaces the mount
+// process after a crash or for an upgrade. See ADR 0053.
+//
+// It forwards signals to the mount process and exits with its status. If the supervisor is killed, so is the
+// mount process.
+#pragma once
+
+#include <string>
+
+#include "base/daemon.h"
+#include "base/status.h"
+#include "mount/supervisor_link.h"
+
+namespace curvefs::mount {
+
+struct SupervisorOptions {
+  std::string mount_point;
+  std::string log_target, log_level;  // See config::StartLog.
+  int report = -1, segment = -1;      // See Inheritance.
+};
+
+// Forks. The calling process becomes the supervisor, and never returns. The child returns its end of the
+// socket. Call it before any thread is started, and after BlockMountSignals. Only the child uses `readiness`.
+Result<int> ForkMountProcess(const SupervisorOptions& options, Readiness& readiness);
+
+}  // namespace curvefs::mount

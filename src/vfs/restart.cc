@@ -1,0 +1,63 @@
+// VfsImpl: support for replacing the process of a mount while files are open.
+#include "vfs/vfs_core.h"
+
+namespace curvefs::vfs {
+
+void VfsImpl::SkipHandles(HandleId next) {
+  core_->files.SkipTo(next);
+}
+
+Result<meta::Inode> VfsImpl::Reopen(InodeId id, HandleId handle, int flags) {
+  Core& c = *core_;
+  if (VirtualFiles::IsControl(id)) return Fail(Code::kStale, "the command ended with the previous process");
+  const bool is_virtual = VirtualFiles::IsVirtual(id);
+  ASSIGN_OR_RETURN(meta::Inode inode, is_virtual ? c.virtuals.Get(id) : c.meta.OpenInode(id));
+  c.refs.AddOpen(id, (flags & O_ACCMODE) != O_RDONLY);
+  c.files.Add(id, flags, c.Losses(), handle);
+  if (is_virtual) {
+    const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
+    c.files.Find(handle)->content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text);
+  } else if (inode.is_file() && c.meta.shared()) {
+    // The version of the kernel's pages is unknown.
+    (void)c.pages.Open(inode, handle);
+    c.pages.ConfirmOpen(id, handle);
+    c.pages.Invalidate(id);
+  }
+  if (inode.nlink == 0 && !IsSnapshotInode(id)) CURVEFS_CHECK(!c.refs.MarkOrphan(id));
+  return inode;
+}
+
+std::vector<InodeId> VfsImpl::FilesWithUnstoredWrites() {
+  Core& c = *core_;
+  std::vector<InodeId> found;
+  for (const auto& file : c.files.Writable()) {
+    const InodeId id = file->inode;
+    if (VirtualFiles::IsVirtual(id)) continue;
+    // The errors are checked last, because a failed flush turns cached data into an error.
+    if (!c.appender.Store(id).ok() || c.data.IsDirty(id) || c.data.DirtyEnd(id) > 0 ||
+        file->write_error != Code::kOk || file->losses_reported != c.Losses() || !c.meta.CheckLocks(id).ok())
+      found.push_back(id);
+  }
+  return found;
+}
+
+uint64_t VfsImpl::CachedLength(InodeId inode) {
+  return core_->data.DirtyEnd(inode);
+}
+
+Status VfsImpl::SyncMetadata() {
+  Core& c = *core_;
+  if (c.options.read_only) return {};
+  const uint64_t losses = c.Losses();
+  RETURN_IF_ERROR(c.meta.Sync());
+  if (c.Losses() == losses) return {};
+  return {Code::kIo, "acknowledged writes or metadata changes were lost; see the mount's log"};
+}
+
+bool VfsImpl::HoldsWriteLock(InodeId inode) {
+  return !VirtualFiles::IsVirtual(inode) && core_->meta.HoldsLock(inode, [](const meta::FileLock& held) {
+    return held.type == meta::LockType::kWrite && held.kind != meta::LockKind::kAppend;
+  });
+}
+
+}  // namespace curvefs::vfs

@@ -1,0 +1,362 @@
+"""Mounts that survive a crash or an upgrade of their process (ADR 0053)."""
+import errno
+import fcntl
+import mmap
+import os
+import shutil
+import signal
+import sqlite3
+import threading
+import time
+
+import pytest
+
+from harness import system
+from harness.messages import expect_message
+from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
+                          write_synced)
+
+NO_BACKGROUND_SYNC = ["--commit-interval", "1h"]
+
+
+@pytest.fixture(params=["standalone", "cluster"])
+def fs(request, box):
+    if request.param == "standalone":
+        return request.getfixturevalue("standalone")
+    return request.getfixturevalue("cluster").create_fs(box, "--partitions", 3)
+
+
+@pytest.fixture(params=["crash", "upgrade"])
+def restart(request):
+    """A function that replaces the process of a mount."""
+    return lambda mount: getattr(mount, request.param)()
+
+
+def assert_fails_with_eio(function, *args):
+    with pytest.raises(OSError) as failure:
+        function(*args)
+    assert failure.value.errno == errno.EIO
+
+
+def is_locked(path):
+    with opened(path, os.O_RDWR) as fd:
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
+def test_open_files_mappings_and_working_directories_survive(box, fs, restart):
+    mount = fs.mount()
+    data = os.urandom(3 * MIB)
+    (mount / "a/b").mkdir(parents=True)
+    for name in ("read", "mapped", "unlinked", "written"):
+        write_synced(mount / "a/b" / name, data)
+    shell = box.spawn("sh", "-c", "kill -STOP $$; cmp read mapped && mkdir made && pwd -P", cwd=mount / "a/b")
+    with (opened(mount / "a/b/read", os.O_RDONLY) as reader, opened(mount / "a/b/unlinked", os.O_RDONLY) as unlinked,
+          opened(mount / "a/b/written", os.O_RDWR) as writer, opened(mount / "a/b/mapped", os.O_RDONLY) as mapped,
+          mmap.mmap(mapped, 0, prot=mmap.PROT_READ) as mapping, os.scandir(mount / "a/b") as listing):
+        os.unlink(mount / "a/b/unlinked")
+        os.pwrite(writer, b"before", 0)
+        os.fsync(writer)
+        for _ in range(2):
+            restart(mount)
+        for fd in (reader, unlinked, mapped):
+            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+            assert os.pread(fd, len(data), 0) == data
+        assert mapping[:] == data
+        assert sorted(entry.name for entry in listing) == ["mapped", "read", "written"]
+        os.pwrite(writer, b" after", 6)
+        os.fsync(writer)
+    wait_until(lambda: system.state_of(shell.pid) == "T", "the shell has stopped")
+    shell.send_signal(signal.SIGCONT)
+    assert shell.wait(DEADLINE) == 0
+    mount.umount()
+    with fs.mount() as again:
+        assert (again / "a/b/written").read_bytes() == b"before after" + data[12:]
+        assert (again / "a/b/made").is_dir()
+    fs.fsck()
+
+
+def test_options_and_the_mounted_directory_survive(box, fs, restart):
+    with fs.mount() as whole:
+        (whole / "top").mkdir()
+        write_synced(whole / "top/file", b"data")
+    mount = fs.mount("--subdir", "top", "-o", "commit-interval=250ms,noatime", env={"CURVEFS_THREADS": "7"})
+
+    def settings():
+        return [line for line in (mount / ".curvefs.config").read_text().splitlines() if "mount.pid" not in line]
+
+    before = settings()
+    restart(mount)
+    assert settings() == before
+    assert os.listdir(mount) == ["file"]
+
+
+def test_encrypted_mount_restarts_without_its_passphrase_file(box, standalone, restart):
+    passphrase = box.write("passphrase", "a long enough secret")
+    mount = standalone.mount("--encrypt-passphrase-file", passphrase)
+    write_synced(mount / "file", b"x" * MIB)
+    passphrase.unlink()
+    restart(mount)
+    assert (mount / "file").read_bytes() == b"x" * MIB
+
+
+def test_files_in_snapshots_keep_their_identity(box, fs, restart):
+    mount = fs.mount()
+    for name in ("first", "second"):
+        write_synced(mount / "file", name.encode())
+        box.curvefs("snapshot", "create", mount, name)
+    with opened(mount / ".snapshots/second/file", os.O_RDONLY) as second:
+        restart(mount)
+        assert (mount / ".snapshots/first/file").read_text() == "first"
+        assert os.pread(second, 100, 0) == b"second"
+
+
+def test_upgrade_keeps_unsynced_writes(fs):
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    with opened(mount / "file") as fd:
+        os.write(fd, b"a" * MIB)
+        os.close(os.dup(fd))
+        with mmap.mmap(fd, 0) as mapping:
+            mapping[:1] = b"b"
+            mount.upgrade()
+            mapping[1:2] = b"c"
+        os.write(fd, b"end")
+        os.fsync(fd)
+    fsync(mount)
+    mount.umount()
+    assert "not closed cleanly" not in mount.log()
+    assert (fs.mount() / "file").read_bytes() == b"bc" + b"a" * (MIB - 2) + b"end"
+
+
+def test_upgrade_keeps_locks_and_their_waiters(box, cluster_fs):
+    upgraded, other = cluster_fs.mount(), cluster_fs.mount()
+    with opened(upgraded / "held") as held, opened(other / "awaited") as awaited:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        fcntl.flock(awaited, fcntl.LOCK_EX)
+        waiter = box.spawn("flock", upgraded / "awaited", "true")
+        wait_until(lambda: "waiting" in box.curvefs("locks", other / "awaited").stdout, "the request is queued")
+        contender = box.spawn("flock", other / "held", "true")
+        for _ in range(2):
+            upgraded.upgrade()
+        assert is_locked(other / "held") and waiter.poll() is None and contender.poll() is None
+        os.write(held, b"under the lock")
+        os.fsync(held)
+    assert waiter.wait(DEADLINE) == 0 and contender.wait(DEADLINE) == 0
+
+
+def test_fio_and_sqlite_see_no_error_across_upgrades(box, fs):
+    require_programs("fio")
+    mount = fs.mount()
+    fio = box.spawn("fio", "--name=verify", f"--directory={mount}", "--rw=randwrite", "--bs=16k", "--size=8m",
+                    "--verify=crc32c", "--verify_backlog=64", "--verify_state_save=0", "--direct=1", "--numjobs=2",
+                    "--time_based", "--runtime=5")
+    done = box / "done"
+
+    def insert_rows():
+        database, rows = sqlite3.connect(mount / "db", isolation_level=None), 0
+        database.execute("create table t (n)")
+        while not done.exists():
+            database.execute("insert into t values (?)", (rows,))
+            rows += 1
+        assert database.execute("pragma integrity_check").fetchone() == ("ok",)
+        assert database.execute("select count(*) from t").fetchone() == (rows,)
+
+    inserter = box.fork(insert_rows)
+    wait_until((mount / "db").exists, "the database exists")
+    while fio.poll() is None:
+        mount.upgrade()
+        time.sleep(0.2)  # lets the workloads run between upgrades
+    done.touch()
+    inserter.join()
+    assert fio.returncode == 0
+
+
+def test_upgrade_switches_to_the_program_that_runs_the_command(box, mount):
+    program = shutil.copy(box.program("curvefs"), box / "new-curvefs")
+    box.run(program, "mount", "--upgrade", mount)
+    mount.pid = mount.serving_pid()
+    os.unlink(program)
+    mount.crash()
+    assert os.readlink(f"/proc/{mount.pid}/exe") == f"{program} (deleted)"
+
+
+def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
+    mount, other = cluster_fs.mount(), cluster_fs.mount()
+    program = shutil.copy(box.program("curvefs"), box / "new-curvefs")
+    with opened(mount / "file") as fd:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        os.write(fd, b"unsynced")
+        with system.frozen(mount.supervisor_pid):
+            command = box.spawn(program, "mount", "--upgrade", mount, log="upgrade")
+            wait_until(lambda: os.path.exists(f"/proc/{command.pid}/fd/3"), "the command runs")
+            os.chmod(program, 0o644)
+        assert command.wait(DEADLINE) == MOUNT_FAILED
+        expect_message((box / "upgrade.log").read_text(), "the old program serves the mount again")
+        assert is_locked(other / "file")
+        os.fsync(fd)
+    assert (other / "file").read_text() == "unsynced"
+
+
+def test_upgrade_rejects_other_arguments(box, mount):
+    box.curvefs("mount", "--upgrade", "--threads", 4, mount, code=USAGE_ERROR, says="only the mount point")
+    box.curvefs("mount", "--upgrade", box.path, code=MOUNT_FAILED, says="nothing is mounted")
+
+
+def test_crash_fails_the_descriptors_that_lost_writes(fs):
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    write_synced(mount / "file", b"synced")
+    with opened(mount / "file", os.O_WRONLY) as fd:
+        os.pwrite(fd, b"x" * MIB, 6)
+        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)  # starts the kernel's writeback
+        wait_until(lambda: mount.counter("bytes_written") > MIB, "the mount process has the data")
+        mount.crash()
+        assert_fails_with_eio(os.fsync, fd)
+        assert_fails_with_eio(os.pwrite, fd, b"more", 0)
+        assert_fails_with_eio(os.fsync, fd)
+        os.dup2(0, fd)  # closes the file without reporting the error again
+    assert (mount / "file").stat().st_size == 6
+    with opened(mount / "file", os.O_WRONLY | os.O_APPEND) as fd:
+        os.write(fd, b" again")
+        os.fsync(fd)
+    mount.umount()
+    assert (fs.mount() / "file").read_bytes() == b"synced again"
+
+
+def test_crash_spares_a_descriptor_whose_writes_were_stored_in_the_background(fs):
+    mount = fs.mount("--commit-interval", "50ms")
+
+    def survives():
+        with opened(mount / "log", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_DIRECT) as fd:
+            os.write(fd, mmap.mmap(-1, 4096))
+            time.sleep(1.5)  # the background sync is not observable
+            mount.crash()
+            os.fsync(fd)
+        return True
+
+    wait_until(survives, "an idle descriptor survives", retry_on=OSError)
+    assert (mount / "log").stat().st_size == 4096
+
+
+def test_kernel_forgets_the_names_that_a_crash_undid(standalone):
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+    (mount / "dir").mkdir()
+    write_synced(mount / "dir/old", b"old")
+    with opened(mount / "dir", os.O_RDONLY) as directory:
+        os.rename(mount / "dir/old", mount / "dir/renamed")
+        (mount / "dir/created").write_text("lost")
+        lost_inode = (mount / "dir/created").stat().st_ino
+        assert sorted(os.listdir(directory)) == ["created", "renamed"] and not (mount / "dir/old").exists()
+        mount.crash()
+        wait_until(lambda: os.listdir(directory) == ["old"], "the listing is current")
+        assert (mount / "dir/old").read_text() == "old"
+        assert not (mount / "dir/created").exists() and not (mount / "dir/renamed").exists()
+        assert_fails_with_eio(os.fsync, directory)
+        os.fsync(directory)
+    (mount / "new").write_text("new")
+    assert (mount / "new").stat().st_ino > lost_inode
+
+
+def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cluster):
+    """The sessions of this cluster last longer than the test waits."""
+    box = cluster.box
+    fs = cluster.create_fs(box)
+    with fs.mount() as crashed, fs.mount() as other:
+        with opened(crashed / "file") as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            os.fsync(fd)
+            assert is_locked(other / "file")
+            crashed.crash()
+            assert not is_locked(other / "file")
+            assert_fails_with_eio(os.write, fd, b"without the lock")
+            os.dup2(0, fd)
+        assert len(fs.json("client", "list", fs.name)) == 2
+
+
+def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster):
+    fs = private_cluster.create_fs(box)
+    mount = fs.mount("--sync-metadata")
+    write_synced(mount / "file", b"data")
+    (mount / "dir").mkdir()
+    mount.upgrade()  # empties the caches
+    with opened(mount / "file", os.O_RDONLY) as reader, opened(mount / "dir", os.O_RDONLY) as directory:
+        os.posix_fadvise(reader, 0, 0, os.POSIX_FADV_DONTNEED)
+        with system.frozen(*(pid for name, pid in private_cluster.pids().items() if "metaserver" in name)):
+            children = [box.fork(os.pread, reader, 10, 0), box.fork(assert_fails_with_eio, os.fchmod, directory, 0o700)]
+            wait_until(lambda: mount.counter("op_set_attributes") == 1, "the mutation is in flight")
+            system.kill_and_wait(mount.pid)
+        assert [child.join() for child in children] == [b"data", None]
+
+
+def test_crashes_under_load_lose_no_synced_data(box, fs):
+    mount = fs.mount()
+    stop, synced = threading.Event(), []
+
+    def write_files(worker):
+        for number in range(1 << 30):
+            path, data = mount / f"{worker}-{number}", os.urandom(1 + number * 7919 % 300_000)
+            try:
+                with open(path, "wb") as file:
+                    file.write(data)
+                    file.flush()
+                    os.stat(path)  # makes the mount process wait for the kernel's writeback
+                    os.fsync(file.fileno())
+                synced.append((path.name, data))
+            except OSError as error:
+                assert error.errno in (errno.EIO, errno.ESTALE, errno.ENOENT, errno.ECONNABORTED), error
+            if stop.is_set():
+                return
+
+    workers = [threading.Thread(target=write_files, args=(i,)) for i in range(3)]
+    for worker in workers:
+        worker.start()
+    try:
+        for number in (signal.SIGKILL, signal.SIGSEGV, signal.SIGKILL, signal.SIGABRT):
+            count = len(synced)
+            wait_until(lambda: len(synced) > count + 10, "the workers make progress")
+            mount.crash(number)
+    finally:
+        stop.set()
+        for worker in workers:
+            worker.join()
+    assert all((mount / name).read_bytes() == data for name, data in synced)
+    mount.umount()
+    fs.fsck()
+
+
+def test_mount_waits_for_unreachable_servers_after_a_crash(box, private_cluster):
+    mount = private_cluster.create_fs(box).mount()
+    write_synced(mount / "file", b"data")
+    private_cluster.kill("mds1")
+    system.kill_and_wait(mount.pid)
+    reader = box.fork((mount / "file").read_bytes)
+    wait_until(lambda: "restarting it" in mount.log(), "the supervisor notices the crash")
+    private_cluster.start("mds1")
+    assert reader.join() == b"data"
+
+
+def test_crash_loop_stops_and_is_logged(box, standalone, mount):
+    (standalone.dir / "curvefs.toml").write_text("damaged")
+    system.kill_and_wait(mount.pid)
+    assert system.has_exited(mount.supervisor_pid, DEADLINE)
+    expect_message(mount.log(), r"failed 10 times within a minute and is not restarted again.*curvefs\.toml")
+    with pytest.raises(OSError) as failure:
+        os.statvfs(mount)
+    assert failure.value.errno == errno.ENOTCONN
+    mount.detach()
+
+
+def test_signal_to_both_processes_counts_once(standalone):
+    mount = standalone.mount(foreground=True)
+    mount.crash()
+    with open(mount / "file", "w") as file:
+        for pid in (mount.pid, mount.supervisor_pid):
+            os.kill(pid, signal.SIGTERM)
+            wait_until(lambda: not system.is_mounted(mount), "the mount is detached")
+        file.write("written after the signals")
+    assert mount.process.wait(DEADLINE) == 0
+    assert "second signal" not in mount.log()
+    mount.active = False
+    assert (standalone.mount() / "file").read_text() == "written after the signals"
