@@ -184,7 +184,9 @@ Status CheckOutsideMount(std::string_view what, const std::string& path, const s
 Status CheckDisjointFromMount(std::string_view what, const std::string& directory,
                               const std::string& mount_point) {
   RETURN_IF_ERROR(CheckOutsideMount(what, directory, mount_point));
-  if (directory.empty() || mount_point.empty() || !PassesThrough(mount_point, directory)) return {};
+  // The check above covers the mount point itself, which a restarted mount process must not access.
+  const std::string parent = std::filesystem::path(mount_point).parent_path();
+  if (directory.empty() || parent.empty() || !PassesThrough(parent, directory)) return {};
   return {Code::kInvalid, fmt::format("the mount point {} is inside {} {}; choose a mount point outside it",
                                       mount_point, what, directory)};
 }

@@ -307,7 +307,8 @@ void Handlers::On(Exchange& x, const SetLock& op) {
 
 void Handlers::On(Exchange& x, const Fsync& op) {
   const InodeId inode = x.request.inode;
-  ReplyStatus(x, recovery_.Sync(inode, [&] { return vfs_.Fsync(inode, op.handle, op.data_only); }));
+  ReplyStatus(x,
+              recovery_.Sync(inode, op.handle, [&] { return vfs_.Fsync(inode, op.handle, op.data_only); }));
 }
 
 void Handlers::On(Exchange& x, const ControlIoctl& op) {

@@ -209,7 +209,7 @@ void Handlers::On(Exchange& x, const ReleaseDir& op) {
 
 void Handlers::On(Exchange& x, const FsyncDir& op) {
   const InodeId inode = x.request.inode;
-  ReplyStatus(x, recovery_.Sync(inode, [&] { return vfs_.FsyncDir(inode, op.handle); }));
+  ReplyStatus(x, recovery_.Sync(inode, /*handle=*/0, [&] { return vfs_.FsyncDir(inode, op.handle); }));
 }
 
 }  // namespace curvefs::fuse

@@ -175,7 +175,7 @@ void Recovery::NoteChanges(const Request& request) {
   ScheduleCheckpoint();
 }
 
-Status Recovery::Sync(InodeId inode, const std::function<Status()>& run) {
+Status Recovery::Sync(InodeId inode, vfs::HandleId handle, const std::function<Status()>& run) {
   if (table_ == nullptr) return run();
   const uint64_t epoch = table_->BeginMetadataSync();
   const RecoveryTable::Ticket ticket = table_->BeginSync(inode);
@@ -184,7 +184,7 @@ Status Recovery::Sync(InodeId inode, const std::function<Status()>& run) {
   table_->EndSync(ticket);
   table_->EndMetadataSync(epoch);
   const MutexLock lock(mu_);
-  if (maybe_undone_.erase(inode) == 0) return {};
+  if (handle >= first_own_handle_ || maybe_undone_.erase(inode) == 0) return {};
   return {Code::kIo, "the mount process crashed before recent changes to this inode were durable"};
 }
 

@@ -73,8 +73,9 @@ class Recovery {
     ScheduleCheckpoint();
     return result;
   }
-  // Also returns kIo, once, if a crash may have undone changes to the inode.
-  Status Sync(InodeId inode, const std::function<Status()>& run);
+  // Also returns kIo, once, if a crash may have undone changes to the inode. For a file, only a handle from
+  // before the crash reports that. Pass no handle for a directory, because programs open one just to sync it.
+  Status Sync(InodeId inode, vfs::HandleId handle, const std::function<Status()>& run);
 
   // Syncs the metadata, and marks the files that have no cached writes as synced.
   Status Checkpoint();

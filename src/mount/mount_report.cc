@@ -235,6 +235,10 @@ std::vector<MountProcess> MountProcess::List() {
          fd.increment(denied)) {
       const std::string target = fs::read_symlink(fd->path(), ignored);
       if (!target.starts_with("/memfd:" + std::string(kName))) continue;
+      // The link's mode is that of the descriptor. A reader of the report never has it open in both
+      // directions.
+      struct stat link{};
+      if (::lstat(fd->path().c_str(), &link) != 0 || (link.st_mode & 0600) != 0600) continue;
       found.report_ = ::open(fd->path().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
       if (found.report_ < 0) continue;
       processes.push_back(std::move(found));

@@ -6,8 +6,10 @@ import os
 import shutil
 import signal
 import sqlite3
+import subprocess
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -16,7 +18,7 @@ from harness.messages import expect_message
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
                           write_synced)
 
-NO_BACKGROUND_SYNC = ["--commit-interval", "1h"]
+NO_BACKGROUND_SYNC = ["--commit-interval", "60s"]
 
 
 @pytest.fixture(params=["standalone", "cluster"])
@@ -32,10 +34,24 @@ def restart(request):
     return lambda mount: getattr(mount, request.param)()
 
 
+@pytest.fixture(params=["this-kernel", "linux-6.1"])
+def old_kernel(request, box):
+    """Whether the kernel can neither resend requests nor invalidate all names."""
+    if request.param == "linux-6.1":
+        box.env["LD_PRELOAD"] = box.program("old_kernel.so")
+    return request.param == "linux-6.1" or tuple(map(int, os.uname().release.split(".")[:2])) < (6, 9)
+
+
+def outcome(function, *args):
+    """Returns the function's result, or the name of its errno."""
+    try:
+        return function(*args)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+
+
 def assert_fails_with_eio(function, *args):
-    with pytest.raises(OSError) as failure:
-        function(*args)
-    assert failure.value.errno == errno.EIO
+    assert outcome(function, *args) == "EIO"
 
 
 def is_locked(path):
@@ -200,6 +216,19 @@ def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
     assert (other / "file").read_text() == "unsynced"
 
 
+def test_upgrade_ignores_other_readers_of_the_mount_report(box, standalone):
+    """The reader has a lower pid than the mount, so a search of /proc finds it first."""
+    reader = box.spawn("sh", "-c", 'read -r report; exec 3<"$report"; echo open; exec sleep 600',
+                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    mount = standalone.mount()
+    report = next(fd for fd in Path(f"/proc/{mount.supervisor_pid}/fd").iterdir() if "memfd" in os.readlink(fd))
+    print(report, file=reader.stdin, flush=True)
+    assert reader.stdout.readline() == "open\n"
+    mount.upgrade()
+    mount.umount()
+    assert reader.poll() is None
+
+
 def test_upgrade_rejects_other_arguments(box, mount):
     box.curvefs("mount", "--upgrade", "--threads", 4, mount, code=USAGE_ERROR, says="only the mount point")
     box.curvefs("mount", "--upgrade", box.path, code=MOUNT_FAILED, says="nothing is mounted")
@@ -211,7 +240,7 @@ def test_crash_fails_the_descriptors_that_lost_writes(fs):
     with opened(mount / "file", os.O_WRONLY) as fd:
         os.pwrite(fd, b"x" * MIB, 6)
         os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)  # starts the kernel's writeback
-        wait_until(lambda: mount.counter("bytes_written") > MIB, "the mount process has the data")
+        wait_until(lambda: mount.counter("vfs_bytes_written") > MIB, "the mount process has the data")
         mount.crash()
         assert_fails_with_eio(os.fsync, fd)
         assert_fails_with_eio(os.pwrite, fd, b"more", 0)
@@ -240,7 +269,7 @@ def test_crash_spares_a_descriptor_whose_writes_were_stored_in_the_background(fs
     assert (mount / "log").stat().st_size == 4096
 
 
-def test_kernel_forgets_the_names_that_a_crash_undid(standalone):
+def test_kernel_forgets_the_names_that_a_crash_undid(standalone, old_kernel):
     mount = standalone.mount(*NO_BACKGROUND_SYNC)
     (mount / "dir").mkdir()
     write_synced(mount / "dir/old", b"old")
@@ -251,7 +280,7 @@ def test_kernel_forgets_the_names_that_a_crash_undid(standalone):
         assert sorted(os.listdir(directory)) == ["created", "renamed"] and not (mount / "dir/old").exists()
         mount.crash()
         wait_until(lambda: os.listdir(directory) == ["old"], "the listing is current")
-        assert (mount / "dir/old").read_text() == "old"
+        wait_until(lambda: outcome((mount / "dir/old").read_text) == "old", "the old name is back")
         assert not (mount / "dir/created").exists() and not (mount / "dir/renamed").exists()
         assert_fails_with_eio(os.fsync, directory)
         os.fsync(directory)
@@ -259,10 +288,8 @@ def test_kernel_forgets_the_names_that_a_crash_undid(standalone):
     assert (mount / "new").stat().st_ino > lost_inode
 
 
-def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cluster):
-    """The sessions of this cluster last longer than the test waits."""
-    box = cluster.box
-    fs = cluster.create_fs(box)
+def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cluster_fs):
+    fs = cluster_fs
     with fs.mount() as crashed, fs.mount() as other:
         with opened(crashed / "file") as fd:
             fcntl.flock(fd, fcntl.LOCK_EX)
@@ -275,7 +302,7 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
         assert len(fs.json("client", "list", fs.name)) == 2
 
 
-def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster):
+def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
     fs = private_cluster.create_fs(box)
     mount = fs.mount("--sync-metadata")
     write_synced(mount / "file", b"data")
@@ -284,13 +311,16 @@ def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster
     with opened(mount / "file", os.O_RDONLY) as reader, opened(mount / "dir", os.O_RDONLY) as directory:
         os.posix_fadvise(reader, 0, 0, os.POSIX_FADV_DONTNEED)
         with system.frozen(*(pid for name, pid in private_cluster.pids().items() if "metaserver" in name)):
-            children = [box.fork(os.pread, reader, 10, 0), box.fork(assert_fails_with_eio, os.fchmod, directory, 0o700)]
-            wait_until(lambda: mount.counter("op_set_attributes") == 1, "the mutation is in flight")
+            children = [box.fork(outcome, os.pread, reader, 10, 0), box.fork(outcome, os.fchmod, directory, 0o700)]
+            wait_until(lambda: mount.counter("vfs_calls_set_attributes") == 1, "the mutation is in flight")
             system.kill_and_wait(mount.pid)
-        assert [child.join() for child in children] == [b"data", None]
+        read, changed = (child.join() for child in children)
+        assert changed == ("ECONNABORTED" if old_kernel else "EIO")
+        assert read == b"data" or (old_kernel and read == "ECONNABORTED")
+        assert os.pread(reader, 10, 0) == b"data"
 
 
-def test_crashes_under_load_lose_no_synced_data(box, fs):
+def test_crashes_under_load_lose_no_synced_data(box, fs, old_kernel):
     mount = fs.mount()
     stop, synced = threading.Event(), []
 
