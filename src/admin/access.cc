@@ -9,6 +9,7 @@
 #include "fs/cluster_data.h"
 #include "fs/fs_info.h"
 #include "fs/token_file.h"
+#include "meta/squash.h"
 #include "net/token.h"
 #include "proto/heartbeat.pb.h"
 
@@ -100,6 +101,13 @@ Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
   request.set_comment(options.comment);
   request.set_subdir(options.subdir);
   request.set_trust_client(options.trust_client);
+  if (options.root_squash || options.all_squash) {
+    request.mutable_squash()->set_all(options.all_squash);
+    request.mutable_squash()->set_uid(options.anon_uid.value_or(meta::kAnonymousId));
+    request.mutable_squash()->set_gid(options.anon_gid.value_or(meta::kAnonymousId));
+  } else if (options.anon_uid || options.anon_gid) {
+    return Fail(Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash");
+  }
   if (options.lifetime) {
     if (options.lifetime->count() <= 0) return Fail(Code::kInvalid, "--expires must be at least 1s");
     request.set_expires_s(now + options.lifetime->count());

@@ -1,4 +1,5 @@
 // `curvefs fs token` and `curvefs fs keys`.
+#include <charconv>
 #include <ctime>
 #include <memory>
 
@@ -34,10 +35,24 @@ std::string FormatUtcTime(int64_t seconds) {
   return text;
 }
 
+config::ValueSink IdSink(std::optional<uint32_t>* id) {
+  return config::ValueSink([id](const std::string& text) -> Status {
+    if (text.empty()) return {};
+    const char* const end = text.data() + text.size();
+    const auto [rest, error] = std::from_chars(text.data(), end, id->emplace());
+    if (error == std::errc() && rest == end) return {};
+    return {Code::kInvalid, fmt::format("'{}' is not a numeric id", text)};
+  });
+}
+
 std::string TokenAccessText(const proto::FsToken& token) {
   std::string text = token.read_only() ? "read-only" : "read-write";
   if (!token.subdir().empty())
     text += fmt::format(", {} only{}", token.subdir(), token.confined() ? "" : " (enforced by the client)");
+  if (token.has_squash()) {
+    text += fmt::format(", {} squashed to {}:{}", token.squash().all() ? "all users" : "root",
+                        token.squash().uid(), token.squash().gid());
+  }
   if (token.expires_s() == 0) return text + ", never expires";
   return fmt::format("{}, {} {}", text,
                      token.expires_s() <= Clock::System().Wall().sec() ? "expired" : "expires",
@@ -45,9 +60,16 @@ std::string TokenAccessText(const proto::FsToken& token) {
 }
 
 Json TokenToJson(const proto::FsToken& token) {
-  return {{"id", token.token_id()},       {"read_only", token.read_only()}, {"created", token.created_s()},
-          {"expires", token.expires_s()}, {"subdir", token.subdir()},       {"confined", token.confined()},
-          {"comment", token.comment()}};
+  Json json = {{"id", token.token_id()},       {"read_only", token.read_only()},
+               {"created", token.created_s()}, {"expires", token.expires_s()},
+               {"subdir", token.subdir()},     {"confined", token.confined()},
+               {"comment", token.comment()}};
+  json["squash"] = !token.has_squash() ? "none" : token.squash().all() ? "all" : "root";
+  if (token.has_squash()) {
+    json["anon_uid"] = token.squash().uid();
+    json["anon_gid"] = token.squash().gid();
+  }
+  return json;
 }
 
 Status RunTokenCreate(admin::Cluster& cluster, const TokenArgs& args) {
@@ -145,6 +167,14 @@ void AddTokenCommand(Command& parent) {
                "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
                "client.")
       .Needs("--subdir");
+  create.AddFlag("--root-squash", &options->root_squash,
+                 "Treat root as the anonymous user on every mount that uses the token.");
+  create.AddFlag("--all-squash", &options->all_squash,
+                 "Treat all users as the anonymous user on every mount that uses the token.");
+  create.AddOption("--anon-uid", "UID", IdSink(&options->anon_uid),
+                   "The anonymous user. The default is 65534.");
+  create.AddOption("--anon-gid", "GID", IdSink(&options->anon_gid),
+                   "The anonymous group. The default is 65534.");
   create.AddOption("--comment", "TEXT", &options->comment, "A note that 'curvefs fs token list' shows.");
   create.AddOption("--out", "FILE", &options->output_file,
                    "Write the token to this new file instead of printing it.");

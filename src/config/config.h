@@ -51,6 +51,8 @@ struct MountConfig {
   uint64_t threads = 0;
   bool no_writeback_cache = false;
   bool allow_other = false;
+  bool root_squash = false, all_squash = false;
+  uint64_t anon_uid = 65534, anon_gid = 65534;
   std::string cluster;
   Duration timeout = Duration();
   uint64_t metadata_cache_size = 256 << 20;
@@ -66,7 +68,7 @@ struct MountConfig {
   std::string s3_sse, s3_storage_class;
   std::string s3_payload = "signed";
   uint64_t s3_uploads = 16;
-  uint64_t s3_downloads = 32;
+  uint64_t s3_downloads = 128;
   uint64_t s3_upload_limit = 0;
   uint64_t s3_download_limit = 0;
   Duration s3_timeout = std::chrono::seconds(60);

@@ -28,6 +28,12 @@ std::vector<Option> MakeMountTable() {
            Switch("allow-other", &C::allow_other,
                   "Let other users access the mount. Always on when root mounts. Other users need "
                   "user_allow_other in /etc/fuse.conf to set it."),
+           Switch("root-squash", &C::root_squash,
+                  "Treat root as the anonymous user, as NFS does. A token can require this. The kernel then "
+                  "caches no dentries and forwards each write immediately."),
+           Switch("all-squash", &C::all_squash, "Like --root-squash, but for all users."),
+           Count("anon-uid", &C::anon_uid, 1, UINT32_MAX - 1, "The user that squashed users become."),
+           Count("anon-gid", &C::anon_gid, 1, UINT32_MAX - 1, "The group that squashed groups become."),
            Choice("atime", &C::atime, "relatime|noatime|strict",
                   "When a read updates the access time: only if it is older than the last change or older "
                   "than a day (relatime), never (noatime), or always (strict)."),
@@ -301,6 +307,9 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
     CURVEFS_CHECK(option != nullptr);
     if (Status s = SetMountOption(&config, *option, text); !s.ok()) return Fail(s.code(), "--" + s.message());
   }
+  if ((config.is_given("anon-uid") || config.is_given("anon-gid")) && !config.root_squash &&
+      !config.all_squash)
+    return Fail(Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash");
   if (config.atime == "noatime") config.kernel_flags |= MS_NOATIME;
   if (config.read_only) config.kernel_flags |= MS_RDONLY;
   return config;

@@ -24,7 +24,13 @@ struct DataOptions {
   // If all files together have more staged bytes than this, compaction starts at once. At twice as many,
   // nothing more is staged.
   uint64_t staged_total = 128 << 20;
-  uint64_t readahead_bytes = 16 << 20;           // The read-ahead window of a sequential reader.
+  uint64_t readahead_bytes = 16 << 20;  // The read-ahead window of a sequential reader.
+  // The window grows up to this size with the latency of the store (read_ahead_window.h). The read cache
+  // limits it too.
+  uint64_t max_readahead_bytes = 0;
+  // Returns the time that the store needs to start a reply, or 0 if that is unknown. Null means that the
+  // window does not grow. Must not block.
+  std::function<Duration()> store_latency;
   Duration flush_age = std::chrono::seconds(1);  // Dirty data is flushed in the background at this age.
   Duration idle = std::chrono::seconds(5);       // A chunk is compacted after this time without writes.
   // Whether background compaction also covers data that this cache did not just write: underused packs,

@@ -50,7 +50,9 @@ ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, object::Object
       index_(index),
       objects_(objects),
       counters_(counters),
-      read_cache_(objects, options.read_cache_bytes, options.ahead_threads) {}
+      read_ahead_window_(options.readahead_bytes,
+                         std::min(options.max_readahead_bytes, options.read_cache_bytes / 4 * 3)),
+      read_cache_(objects, options.read_cache_bytes, options.ahead_threads, read_ahead_window_) {}
 
 object::ObjectName ObjectIo::NameOf(const meta::ChunkRecord& r) const {
   return {r.object_id, r.block, r.compaction, index_.fs(), r.object_inode, r.location};

@@ -61,6 +61,7 @@ class ObjectIo {
   // most ten times a second.
   int64_t EstimateFreeBytes();
 
+  const ReadAheadWindow& read_ahead_window() const { return read_ahead_window_; }
   ReadCache& read_cache() { return read_cache_; }
   const CircuitBreaker& breaker() const { return breaker_; }
 
@@ -72,6 +73,7 @@ class ObjectIo {
   object::ObjectStore& objects_;
   DataCounters& counters_;
   Clock& clock_ = Clock::System();
+  ReadAheadWindow read_ahead_window_;
   ReadCache read_cache_;
   CircuitBreaker breaker_;
   std::atomic<int64_t> free_bytes_{INT64_MAX};

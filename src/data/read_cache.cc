@@ -17,8 +17,9 @@ Result<std::shared_ptr<Buffer>> Fetch(object::ObjectStore& objects, const Object
 
 }  // namespace
 
-ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads)
-    : objects_(objects), limit_(limit_bytes) {
+ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
+                     ReadAheadWindow& window)
+    : objects_(objects), limit_(limit_bytes), window_(window) {
   for (uint32_t i = 0; i < threads; ++i) {
     threads_.emplace_back([this] { ReadAheadMain(); });
     threads_.back().SetName(("cfs-ahead-" + std::to_string(i)).c_str());
@@ -200,8 +201,18 @@ void ReadCache::ReadAheadMain() {
     auto entry = std::move(queue_.front());
     queue_.pop_front();
     if (entry->state != State::kQueued) continue;  // A reader has started it already.
+    const uint64_t size = entry->object.size;
+    const uint64_t in_flight_before = prefetching_bytes_ += size;
+    // The buffers of prefetches count toward the limit. Part of the cache is left for finished ones.
+    std::vector<std::shared_ptr<Buffer>> evicted;
+    EvictTo(limit_ - std::min(prefetching_bytes_, limit_ / 4 * 3), &evicted);
+    evicted.clear();
+    const SteadyTime began = Clock::System().Steady();
     // Best effort: a failed read is repeated, and reported, by the reader that needs it.
-    (void)ReadNow(entry);
+    if (ReadNow(entry))
+      window_.RecordPrefetch(std::max(in_flight_before, prefetching_bytes_),
+                             Clock::System().Steady() - began);
+    prefetching_bytes_ -= size;
   }
 }
 

@@ -16,6 +16,7 @@
 
 #include "base/buffer.h"
 #include "base/mutex.h"
+#include "data/read_ahead_window.h"
 #include "object/object_store.h"
 
 namespace curvefs::data {
@@ -31,7 +32,8 @@ struct ObjectRef {
 // Thread-safe.
 class ReadCache {
  public:
-  ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads);
+  // Reports each prefetch to `window`, which must outlive this object.
+  ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window);
   ~ReadCache();
 
   // Returns the object if it is cached, and null otherwise. Never blocks. A `sequential` hit does not refresh
@@ -99,6 +101,7 @@ class ReadCache {
 
   object::ObjectStore& objects_;
   const uint64_t limit_;
+  ReadAheadWindow& window_;
 
   mutable Mutex mu_;  // A leaf in the lock order. Also guards the entries.
   CondVar work_;
@@ -108,8 +111,9 @@ class ReadCache {
   std::list<Key> consumed_ CURVEFS_GUARDED_BY(mu_);  // Ready entries after MarkConsumed, in the same order.
   std::deque<std::pair<object::ObjectName, InodeId>> recent_pack_reads_ CURVEFS_GUARDED_BY(mu_);
   std::deque<std::shared_ptr<Entry>> queue_ CURVEFS_GUARDED_BY(mu_);
-  uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;             // The size of the ready entries.
-  std::deque<ObjectRef> watched_ CURVEFS_GUARDED_BY(mu_);  // Tracked by RecordPartialRead, oldest first.
+  uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;              // The size of the ready entries.
+  uint64_t prefetching_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;  // The size of the prefetches in flight.
+  std::deque<ObjectRef> watched_ CURVEFS_GUARDED_BY(mu_);   // Tracked by RecordPartialRead, oldest first.
   std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
   uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;

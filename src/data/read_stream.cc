@@ -55,8 +55,9 @@ ReadStream::Advice ReadStream::RecordRead(Range read, uint64_t all_bytes, Patter
   const bool eager = run.expected == 0;
   run.whole_objects |= eager || run.requests > kMaxPartialRequests || gone > limits.block_bytes;
   if (!run.whole_objects || beyond == 0) return {run.whole_objects};
-  const uint64_t window = std::min({eager ? 2 * limits.block_bytes + kEagerness * beyond : beyond,
-                                    limits.ahead_bytes, ShareOf(run, all_bytes + read.size(), limits)});
+  const uint64_t window =
+      std::min({eager ? limits.acceleration * (2 * limits.block_bytes + kEagerness * beyond) : beyond,
+                limits.ahead_bytes, ShareOf(run, all_bytes + read.size(), limits)});
   // Fetch whole blocks, each as soon as the window reaches its end.
   Range ahead{std::max(run.read.end, run.fetched_to),
               (run.read.end + window) / limits.block_bytes * limits.block_bytes};

@@ -37,6 +37,7 @@ class ReadStream {
     uint64_t block_bytes = 0;
     uint64_t ahead_bytes = 0;   // The largest read-ahead window of one run.
     uint64_t shared_bytes = 0;  // The read-ahead of all files together, divided among the runs by throughput.
+    uint64_t acceleration = 1;  // Multiplies the window of a run that is expected to read the whole file.
   };
   struct Advice {
     bool whole_objects = false;  // The objects under this read should be fetched completely.

@@ -16,6 +16,8 @@ constexpr uint64_t kNextFileWithin = 4;
 constexpr uint64_t kFilesInOrderFrom = 4;  // The files of one pack that must be read in order.
 constexpr uint64_t kPacksAhead = 4;
 constexpr int kMaxReadAttempts = 5;
+// Read-ahead ramps up faster by the factor by which the latency of the store exceeds this.
+constexpr Duration kNearbyLatency = std::chrono::milliseconds(15);
 // The polling interval for an object that another client has yet to upload doubles between these bounds.
 constexpr Duration kFirstPoll = std::chrono::milliseconds(10);
 constexpr Duration kMaxPoll = std::chrono::milliseconds(500);
@@ -100,14 +102,25 @@ Result<BufferList> Reader::ReadOnce(InodeId inode, Range range, bool sequential)
   return list;
 }
 
+ReadStream::Limits Reader::ReadAheadLimits() const {
+  ReadStream::Limits limits{options_.layout.block_size, options_.readahead_bytes,
+                            options_.read_cache_bytes / 2};
+  const Duration latency = options_.store_latency ? options_.store_latency() : Duration();
+  const uint64_t window = io_.read_ahead_window().BytesFor(latency);
+  if (window <= limits.ahead_bytes) return limits;
+  limits.acceleration = std::max<uint64_t>(1, static_cast<uint64_t>(latency / kNearbyLatency));
+  limits.ahead_bytes = window;
+  limits.shared_bytes = std::max(limits.shared_bytes, window);
+  return limits;
+}
+
 // Updates the access pattern and starts the read-ahead. Returns true if the objects under `range` are worth
 // reading whole.
 bool Reader::Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
   if (stream == nullptr || range.size() == length) return false;
   const auto advice = stream->RecordRead(
       range, streamed_bytes_.fetch_add(range.size()),
-      access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)),
-      {options_.layout.block_size, options_.readahead_bytes, options_.read_cache_bytes / 2});
+      access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)), ReadAheadLimits());
   for (const Range& ahead : advice.fetch) {
     if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
     if (ahead.end > length) stream->RetryPrefetchFrom(length);  // The file may grow.

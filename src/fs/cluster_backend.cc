@@ -148,7 +148,9 @@ class ClusterBackend final : public Backend {
   std::string ConfigText() const override {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
   }
-  bool expires_trash() const override { return session_ && !session_->confined(); }
+  bool expires_trash() const override {
+    return session_ && !session_->confined() && !session_->squash().enabled();
+  }
   bool maintained_by_service() const override { return maintained_by_service_; }
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *snapshots_; }
@@ -253,6 +255,7 @@ class ClusterBackend final : public Backend {
     ASSIGN_OR_RETURN(store.opened, OpenDataStore(disk_, fs, objects, read_only, std::move(generation)));
     store.owner.emplace(description_, name(), [this] { return registry_->Announce(); });
     store.read_only = session_->read_only();
+    store.squash = session_->squash();
     store.in_s3 = fs.has_s3();
     store.encrypted = !description_.wrapped_key.empty();
     config_text_ = fmt::format("fs.data = \"{}\"\n{}", DataStoreText(fs), CodecConfigText(description_));

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "base/format.h"
@@ -15,6 +16,30 @@
 #include "vfs/vfs_impl.h"
 
 namespace curvefs::fs {
+namespace {
+
+// The options of a mount can squash more users than its token does, but never fewer.
+Result<meta::Squash> CombineSquash(const meta::Squash& options, meta::Squash token) {
+  if (!token.enabled()) return options;
+  if ((options.uid != meta::kAnonymousId && options.uid != token.uid) ||
+      (options.gid != meta::kAnonymousId && options.gid != token.gid)) {
+    return Fail(Code::kInvalid,
+                fmt::format("the token squashes users to {}:{}; omit --anon-uid and --anon-gid", token.uid,
+                            token.gid));
+  }
+  token.mode = std::max(token.mode, options.mode);
+  return token;
+}
+
+// These commands bypass the permissions of files, or affect all users.
+void RefuseAdministration(ControlServer& server, const Status& why) {
+  for (const char* command : {"clone", "quota_set", "snapshot_create", "snapshot_delete", "snapshot_diff",
+                              "schedule", "backup_create"})
+    server.Add(command,
+               [why](const ControlFields&, ControlProgress&) -> Result<ControlFields> { return Fail(why); });
+}
+
+}  // namespace
 
 Result<std::unique_ptr<FileSystem>> FileSystem::Open(std::string source, FileSystemOptions options) {
   return Open(Disk::Posix(), Clock::System(), std::move(source), std::move(options));
@@ -40,6 +65,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
 
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
+  ASSIGN_OR_RETURN(squash_, CombineSquash(options.squash, store.squash));
   opened_.store = object::MakeMeteredStore(std::move(opened_.store), meters_.store);
   uncached_store_ = opened_.store.get();
   if (opened_.volume != nullptr && options.stack.writeback) {
@@ -66,6 +92,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   backend_->SetRoot(*top);
 
   if (store.in_s3) TuneForS3(options.objects, &options.data);
+  options.data.store_latency = opened_.latency;
   if (opened_.volume != nullptr) {
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
     TuneForVolume(space.total_bytes, &options.data);
@@ -74,6 +101,11 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   RETURN_IF_ERROR(backend_->ConfigureVfs(&options));
   options.vfs.config_text =
       backend_->ConfigText() + (read_only_ ? "fs.read_only = true\n" : "") + options.vfs.config_text;
+  if (squash_.enabled()) {
+    options.vfs.config_text += fmt::format("fs.squash = \"{}\"\nfs.anon_uid = {}\nfs.anon_gid = {}\n",
+                                           squash_.all() ? "all" : "root", squash_.uid, squash_.gid);
+    options.vfs.kernel_times = false;  // See SessionOptions::squash.
+  }
   options.vfs.stats_text = [this, more = options.vfs.stats_text] {
     return (more ? more() : "") + meters_.StatsText();
   };
@@ -81,6 +113,9 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
   AddControlCommands(control_, *this);
   AddSnapshotCommands(control_, *this);
+  const Status squashed(Code::kAccessDenied,
+                        "this mount squashes root; run the command on a mount without squashing");
+  if (squash_.enabled()) RefuseAdministration(control_, squashed);
   options.vfs.control = [this](const std::string& request, vfs::ControlReply& reply) {
     control_.Serve(request, reply);
   };
@@ -89,7 +124,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   vfs_ = std::make_unique<vfs::VfsImpl>(*meta_, *stack_.objects, options.data, options.vfs, clock);
   backend_->AttachVfs(*vfs_);
   const Status writable =
-      read_only_ ? Status(Code::kReadOnly, "the mount is read-only")
+      read_only_               ? Status(Code::kReadOnly, "the mount is read-only")
+      : store.squash.enabled() ? squashed
       : backend_->confined()
           ? Status(Code::kAccessDenied,
                    "snapshots and backups cover the whole file system, so they need a token for all of it")

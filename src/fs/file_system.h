@@ -20,6 +20,7 @@
 #include "fs/mount_meters.h"
 #include "fs/objects.h"
 #include "fs/trash_loop.h"
+#include "meta/squash.h"
 #include "metaserver/local/copyset.h"
 #include "net/tls.h"
 #include "object/object_store.h"
@@ -68,6 +69,7 @@ struct FileSystemOptions {
   vfs::VfsOptions vfs;   // Open prepends the settings of the file system to `vfs.config_text`.
   std::string subdir;    // The path of the top directory. It cannot lead out of the directory of a token.
   std::string snapshot;  // If not empty, this snapshot is opened, read-only, instead of the live file system.
+  meta::Squash squash;   // A token can add to this; see FileSystem::squash().
   Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
@@ -121,6 +123,8 @@ class FileSystem {
   InodeId root() const;
   // True if the options asked for it, the token allows only reads, or store_writable() is an error.
   bool read_only() const { return read_only_; }
+  // The users that the options or the token squash. The caller of the Vfs must apply this.
+  const meta::Squash& squash() const { return squash_; }
   // An error, with the remedy, if another copy of the metadata owned the data store at the time of Open.
   const Status& store_writable() const { return opened_.writable; }
 
@@ -135,6 +139,7 @@ class FileSystem {
 
   bool is_cluster_ = false;
   bool read_only_ = false;
+  meta::Squash squash_;
   std::atomic<bool> gave_up_{false};
   UploadProgress on_pending_uploads_;
 

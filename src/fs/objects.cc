@@ -36,6 +36,7 @@ constexpr size_t kMaxMarkerBytes = 64 << 10;
 constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
 constexpr uint64_t kMaxThreadsPerPool = 128;
+constexpr uint64_t kRemoteReadAheadBytes = 64 << 20;  // Enough for a store in the same region.
 
 // The first call fixes the directory to which the paths in the environment are relative.
 const char* AwsVariable(const char* name) {
@@ -442,7 +443,9 @@ void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
       static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMaxThreadsPerPool) - 2);
   options->ahead_threads =
       static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMaxThreadsPerPool));
-  options->readahead_bytes = std::max(options->readahead_bytes, options->ahead_threads * kBlockSize);
+  options->max_readahead_bytes = options->ahead_threads * kBlockSize;
+  options->readahead_bytes =
+      std::max(options->readahead_bytes, std::min(options->max_readahead_bytes, kRemoteReadAheadBytes));
   options->high_latency_store = true;
   options->final_flush_timeout = objects.s3_timeout;
 }
@@ -511,6 +514,10 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
     return {};
   };
   opened.stats_text = [client] { return s3::StatsText(client->stats()); };
+  opened.latency = [client, prober] {
+    const Duration latency = client->latency();
+    return latency > Duration() ? latency : prober->latency();
+  };
   opened.unclaim = [client, location, uuid = description.uuid] {
     return s3::Unclaim(*client, location, uuid);
   };

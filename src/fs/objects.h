@@ -25,7 +25,7 @@ struct ObjectsOptions {
   std::optional<std::string> data;  // As in --data.
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   bool s3_sign_payload = true;
-  uint64_t s3_uploads = 16, s3_downloads = 32;          // The maximum number of requests in flight.
+  uint64_t s3_uploads = 16, s3_downloads = 128;         // The maximum number of requests in flight.
   uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
   Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.
   // Provides credentials if this machine has none. Called again when S3 rejects them. May be null.
@@ -72,6 +72,8 @@ struct OpenedObjects {
   std::function<bool()> reached = [] { return true; };
   // Returns lines for .curvefs.stats.
   std::function<std::string()> stats_text = [] { return std::string(); };
+  // See DataOptions::store_latency. Null unless the store is in S3.
+  std::function<Duration()> latency;
   // Removes the marker of the store. Call it after all objects have been deleted.
   std::function<Status()> unclaim = [] { return Status(); };
   // Fails all current and future requests, so that the process can exit.

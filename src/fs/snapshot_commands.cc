@@ -1,5 +1,7 @@
 #include "fs/snapshot_commands.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 
 #include "base/format.h"
@@ -175,9 +177,19 @@ Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& argument
   return ControlFields{{"inodes", inodes}};
 }
 
+// On a mount that squashes root, no sender may see or restore the files of other users.
+std::optional<vfs::ControlUser> TrashUser(const FileSystem& fs, const ControlProgress& progress) {
+  const meta::Squash& squash = fs.squash();
+  if (!squash.enabled()) return progress.user();
+  vfs::ControlUser user = progress.user().value_or(vfs::ControlUser{::geteuid(), {::getegid()}});
+  user.uid = squash.MapUid(user.uid);
+  for (uint32_t& gid : user.groups) gid = squash.MapGid(gid);
+  return user;
+}
+
 Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
-  TrashIndex index(fs.meta(), progress.user());
+  TrashIndex index(fs.meta(), TrashUser(fs, progress));
   RETURN_IF_ERROR(index.Load());
   for (const TrashIndex::Entry* entry : index.Below(path)) {
     const meta::Inode& inode = entry->inode;
@@ -194,7 +206,7 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
                                    ControlProgress& progress) {
   RETURN_IF_ERROR(CheckMountWritable(fs));
   ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
-  TrashIndex index(fs.meta(), progress.user());
+  TrashIndex index(fs.meta(), TrashUser(fs, progress));
   RETURN_IF_ERROR(index.Load());
   ASSIGN_OR_RETURN(
       const TrashIndex::Restored restored,

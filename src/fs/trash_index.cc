@@ -10,6 +10,8 @@
 #include "base/printable.h"
 #include "meta/acl.h"
 #include "meta/ops/trash.h"
+#include "meta/squash.h"
+#include "vfs/permissions.h"
 
 namespace curvefs::fs {
 namespace {
@@ -136,26 +138,15 @@ std::vector<const TrashIndex::Entry*> TrashIndex::Below(std::string_view path) c
   return found;
 }
 
-// This is the access check algorithm of acl(5).
 Result<bool> TrashIndex::MayAccess(const meta::Inode& dir, uint32_t wanted) const {
-  using meta::AclEntry;
-  const auto grants = [&](uint32_t bits) { return (bits & wanted) == wanted; };
-  if (!user_ || dir.uid == user_->uid) return !user_ || grants(dir.mode >> 6);
-  meta::Acl acl{{.tag = AclEntry::kGroupObj, .perm = 7}};
+  if (!user_) return true;
+  meta::Acl acl;
   if ((dir.flags & meta::kHasAccessAcl) != 0) {
     ASSIGN_OR_RETURN(const std::string encoded, meta_.Execute(meta::GetXattrOp{dir.id, meta::kAclAccess}));
     ASSIGN_OR_RETURN(acl, meta::ParseAcl(encoded));
   }
-  const uint32_t mask = dir.mode >> 3;
-  bool in_group = false, granted = false;
-  for (const AclEntry& entry : acl) {
-    if (entry.tag == AclEntry::kUser && entry.id == user_->uid) return grants(entry.perm & mask);
-    if (entry.tag != AclEntry::kGroup && entry.tag != AclEntry::kGroupObj) continue;
-    if (std::ranges::count(user_->groups, entry.tag == AclEntry::kGroup ? entry.id : dir.gid) == 0) continue;
-    in_group = true;
-    granted |= grants(entry.perm & mask);
-  }
-  return in_group ? granted : grants(dir.mode);
+  const uint32_t gid = user_->groups.empty() ? meta::kAnonymousId : user_->groups.front();
+  return vfs::CheckAccess({user_->uid, gid, user_->groups}, dir, acl, wanted).ok();
 }
 
 Result<TrashIndex::Restored> TrashIndex::Restore(

@@ -20,6 +20,34 @@ struct CopyFileRangeOut {
   uint64_t bytes_copied;
 };
 
+// The messages of STATX: fuse_statx_in, fuse_sx_time and fuse_statx_out.
+struct StatxIn {
+  uint32_t getattr_flags, reserved;
+  uint64_t fh;
+  uint32_t sx_flags, sx_mask;
+};
+struct StatxTime {
+  int64_t sec;
+  uint32_t nsec, reserved;
+};
+struct StatxOut {
+  uint64_t attr_valid;
+  uint32_t attr_valid_nsec, flags;
+  uint64_t spare[2];
+  uint32_t mask, blksize;
+  uint64_t attributes;
+  uint32_t nlink, uid, gid;
+  uint16_t mode, spare0;
+  uint64_t ino, size, blocks, attributes_mask;
+  StatxTime atime, btime, ctime, mtime;
+  uint32_t rdev_major, rdev_minor, dev_major, dev_minor;
+  uint64_t spare2[14];
+};
+static_assert(sizeof(StatxIn) == 24 && sizeof(StatxOut) == 288);
+
+// __FMODE_EXEC, which marks the OPEN of execve(2).
+inline constexpr int kOpenForExec = 0x20;
+
 // The size of the INIT request before version 7.36, which has no flags2.
 inline constexpr size_t kInitInV1Size = 16;
 // The size of the SETXATTR request without FUSE_SETXATTR_EXT.

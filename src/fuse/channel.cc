@@ -65,7 +65,8 @@ std::string FusermountOptions(const MountOptions& options) {
     if (c == ',' || c == '\\') fsname += '\\';
     fsname += c;
   }
-  std::string out = "fsname=" + fsname + ",subtype=curvefs,default_permissions";
+  std::string out = "fsname=" + fsname + ",subtype=curvefs";
+  if (options.default_permissions) out += ",default_permissions";
   if (options.allow_other) out += ",allow_other";
   for (const FlagName& flag : kFlagNames)
     if (flag.set != 0 && (options.flags & flag.set)) out += "," + std::string(flag.name);
@@ -135,8 +136,9 @@ Result<int> MountAsRoot(const std::string& mountpoint, uint32_t rootmode, const 
   if (fd < 0)
     return Fail(FromErrno(errno, fmt::format("open {} (is the fuse kernel module loaded?)", kDevice)));
   char data[160];
-  std::snprintf(data, sizeof data, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,allow_other",
-                fd, rootmode & S_IFMT, ::getuid(), ::getgid());
+  std::snprintf(data, sizeof data, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,%sallow_other", fd,
+                rootmode & S_IFMT, ::getuid(), ::getgid(),
+                options.default_permissions ? "default_permissions," : "");
   if (::mount(options.fsname.c_str(), mountpoint.c_str(), "fuse.curvefs", options.flags, data) < 0) {
     Status status = FromErrno(errno, "mount on " + mountpoint);
     ::close(fd);

@@ -16,7 +16,8 @@ struct MountOptions {
   // Lets other users access a mount made by a non-root user, if /etc/fuse.conf permits it. A mount made by
   // root is always accessible to all users.
   bool allow_other = false;
-  unsigned long flags = 0;  // Flags of mount(2), such as MS_RDONLY.
+  unsigned long flags = 0;          // Flags of mount(2), such as MS_RDONLY.
+  bool default_permissions = true;  // The kernel checks permissions.
 };
 
 // Applies one `mount -o` option: ro, rw, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, atime,

@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/format.h"
+#include "fuse/inode_flags.h"
 
 // From <linux/fs.h>, which conflicts with <sys/mount.h>.
 #ifndef RENAME_NOREPLACE
@@ -90,7 +91,7 @@ Operation DecodeSetAttr(Body& body) {
   change.atime = Timestamp::From(static_cast<int64_t>(in.atime), in.atimensec);
   change.mtime = Timestamp::From(static_cast<int64_t>(in.mtime), in.mtimensec);
   change.ctime = Timestamp::From(static_cast<int64_t>(in.ctime), in.ctimensec);
-  return SetAttributes{change};
+  return SetAttributes{change, (in.valid & FATTR_FH) != 0};
 }
 
 Operation DecodeRename(Body& body, uint64_t new_parent, uint32_t flags) {
@@ -133,6 +134,7 @@ Operation DecodeWrite(Body& body) {
   // would reorder them.
   op.flags.append = false;
   op.to_end = !cached && (in.flags & O_APPEND);
+  op.flags.at_end = op.to_end;
   return op;
 }
 
@@ -199,6 +201,36 @@ Operation DecodeLock(Body& body, uint32_t opcode) {
   return SetLock{in.fh, lock, opcode == FUSE_SETLKW};
 }
 
+Operation DecodeSetFlags(uint32_t flags, FlagBits bits) {
+  if ((flags & ~(bits.immutable | bits.append_only)) != 0) return Refused{EOPNOTSUPP};
+  SetFlags op;
+  if (flags & bits.immutable) op.protection |= meta::kImmutable;
+  if (flags & bits.append_only) op.protection |= meta::kAppendOnly;
+  return op;
+}
+
+Operation DecodeIoctl(Body& body) {
+  auto in = body.Struct<fuse_ioctl_in>();
+  switch (in.cmd) {
+    case static_cast<uint32_t>(vfs::kControlIoctl): {
+      const uint32_t bytes = body.Struct<uint32_t>();
+      return ControlIoctl{in.fh, body.Bytes(bytes)};
+    }
+    case kGetFlagsIoctl:
+    case kGetFsXattrIoctl:
+      return GetFlags{in.cmd == kGetFsXattrIoctl, in.out_size};
+    case kSetFlagsIoctl:
+      return DecodeSetFlags(body.Struct<uint32_t>(), kFlagBits);
+    case kSetFsXattrIoctl: {
+      const auto attr = body.Struct<FsXattr>();
+      if (attr.extent_size != 0 || attr.project != 0 || attr.cow_extent_size != 0) return Refused{EOPNOTSUPP};
+      return DecodeSetFlags(attr.xflags, kFsXattrBits);
+    }
+    default:
+      return Refused{ENOTTY};  // Not ENOSYS, which the kernel would pass to the application.
+  }
+}
+
 // Decodes the operations that create an inode, which also carry the caller's umask.
 Operation DecodeCreation(Body& body, uint32_t opcode, vfs::Caller* caller) {
   switch (opcode) {
@@ -236,8 +268,16 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
       return Forget{body.Struct<fuse_forget_in>().nlookup};
     case FUSE_BATCH_FORGET:
       return DecodeBatchForget(body);
-    case FUSE_GETATTR:
-      return GetAttr{(body.Struct<fuse_getattr_in>().getattr_flags & FUSE_GETATTR_FH) != 0};
+    case FUSE_GETATTR: {
+      auto in = body.Struct<fuse_getattr_in>();
+      return GetAttr{(in.getattr_flags & FUSE_GETATTR_FH) != 0, in.fh};
+    }
+    case kStatx: {
+      auto in = body.Struct<StatxIn>();
+      return GetAttr{(in.getattr_flags & FUSE_GETATTR_FH) != 0, in.fh, /*statx=*/true};
+    }
+    case FUSE_ACCESS:
+      return Access{body.Struct<fuse_access_in>().mask & (R_OK | W_OK | X_OK)};
     case FUSE_SETATTR:
       return DecodeSetAttr(body);
     case FUSE_READLINK:
@@ -333,15 +373,10 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
       return Interrupt{body.Struct<fuse_interrupt_in>().unique};
     case FUSE_DESTROY:
       return Destroy{};
-    case FUSE_IOCTL: {
-      auto in = body.Struct<fuse_ioctl_in>();
-      // Not ENOSYS, which the kernel would pass to the application.
-      if (in.cmd != static_cast<uint32_t>(vfs::kControlIoctl)) return Refused{ENOTTY};
-      const uint32_t bytes = body.Struct<uint32_t>();
-      return ControlIoctl{in.fh, body.Bytes(bytes)};
-    }
-    // After ENOSYS, the kernel stops sending the operation and uses its default: it checks access itself,
-    // polls files as always ready, rejects FIBMAP and reports no birth time.
+    case FUSE_IOCTL:
+      return DecodeIoctl(body);
+    // After ENOSYS, the kernel stops sending the operation and uses its default: it polls files as always
+    // ready, and rejects FIBMAP.
     default:
       return Refused{ENOSYS};
   }

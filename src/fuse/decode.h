@@ -26,9 +26,12 @@ struct BatchForget {
 };
 struct GetAttr {
   bool by_handle = false;  // The request names an open file, as it does for read(2) and write(2).
+  vfs::HandleId handle = 0;
+  bool statx = false;  // The reply has the format of STATX, which includes the birth time.
 };
 struct SetAttributes {
   vfs::SetAttr change;
+  bool by_handle = false;  // As for ftruncate(2).
 };
 struct ReadLink {};
 struct Symlink {
@@ -151,6 +154,17 @@ struct ControlIoctl {
   vfs::HandleId handle = 0;
   std::string_view part;
 };
+struct GetFlags {
+  bool fsxattr = false;  // The reply is an FsXattr instead of an int.
+  uint32_t size = 0;     // The space for it in bytes.
+};
+struct SetFlags {
+  uint32_t protection = 0;  // Bits of meta::kProtectionFlags.
+};
+// The kernel sends this only on a mount without default_permissions.
+struct Access {
+  uint32_t mask = 0;  // As in access(2).
+};
 struct SyncFs {};
 struct Interrupt {
   uint64_t unique = 0;
@@ -165,7 +179,8 @@ using Operation =
     std::variant<Refused, Lookup, Forget, BatchForget, GetAttr, SetAttributes, ReadLink, Symlink, MkNod,
                  MkDir, Unlink, RmDir, Rename, Link, Open, Create, Read, Write, StatFs, Release, Flush, Fsync,
                  SetXattr, GetXattr, ListXattr, RemoveXattr, Init, OpenDir, ReadDir, ReleaseDir, FsyncDir,
-                 Fallocate, Seek, CopyFileRange, SyncFs, Interrupt, Destroy, GetLock, SetLock, ControlIoctl>;
+                 Fallocate, Seek, CopyFileRange, SyncFs, Interrupt, Destroy, GetLock, SetLock, ControlIoctl,
+                 GetFlags, SetFlags, Access>;
 
 struct Request {
   uint32_t opcode = 0;

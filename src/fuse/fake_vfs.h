@@ -98,6 +98,11 @@ class FakeVfs final : public vfs::Vfs {
          a.ctime.ns);
     return Outcome(entry.inode);
   }
+  Status SetProtection(InodeId inode, uint32_t flags) override {
+    Note("setprotection", inode, flags);
+    return fail.load();
+  }
+  bool IsWriteOnly(vfs::HandleId) override { return false; }
   Status SetXattr(const vfs::Caller& c, InodeId inode, std::string_view name, std::string_view value,
                   bool create, bool replace, bool kill_sgid) override {
     Note("setxattr", c, inode, name, value, create, replace, kill_sgid);

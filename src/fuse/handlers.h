@@ -13,6 +13,7 @@
 #include "fuse/page_dropper.h"
 #include "fuse/reply.h"
 #include "fuse/request_buffer.h"
+#include "fuse/squasher.h"
 #include "fuse/writeback_errors.h"
 #include "vfs/operation_monitor.h"
 #include "vfs/vfs.h"
@@ -34,6 +35,7 @@ struct HandlerOptions {
   CacheTimes times;
   InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
   vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
+  meta::Squash squash;  // Requires that the kernel caches no dentries, listings or writes.
 };
 
 // Per-worker buffers.
@@ -126,6 +128,9 @@ class Handlers {
   void On(Exchange& x, const CopyFileRange& op);
   void On(Exchange& x, const StatFs& op);
   void On(Exchange& x, const ControlIoctl& op);
+  void On(Exchange& x, const GetFlags& op);
+  void On(Exchange& x, const SetFlags& op);
+  void On(Exchange& x, const Access& op);
   void On(Exchange& x, const SyncFs& op);
   void On(Exchange& x, const Refused& op);
   void On(Exchange& x, const Init& op);
@@ -147,7 +152,7 @@ class Handlers {
   bool KernelAttributesAreCurrent(InodeId inode);
   // Has the kernel write back the file's dirty pages, then replies with the attributes. The kernel passes
   // such a reply to stat(2) but does not apply it to its inode, so KernelAttributesAreCurrent must hold.
-  void ReplyAttributesAfterWriteback(const Exchange& x);
+  void ReplyAttributesAfterWriteback(const Exchange& x, bool statx);
 
   void Fail(const Exchange& x, const Status& status);
   void ReplyStatus(const Exchange& x, const Status& status);

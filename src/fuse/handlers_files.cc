@@ -10,6 +10,7 @@
 #include "client/request_context.h"
 #include "fuse/errno.h"
 #include "fuse/handlers.h"
+#include "fuse/inode_flags.h"
 #include "fuse/observe.h"
 #include "meta/acl.h"
 
@@ -40,7 +41,14 @@ void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
     return locks_.WasInterrupted(unique);
   });
   WaitTimes waits;
-  std::visit([&](const auto& op) { On(x, op); }, request.operation);
+  if (!options_.squash.enabled()) {
+    std::visit([&](const auto& op) { On(x, op); }, request.operation);
+  } else if (const Result<Request> squashed = SquashRequest(vfs_, options_.squash, options_.root, request)) {
+    Exchange mapped{*squashed, workspace, x.reply, x.begun, x.names_begun};
+    std::visit([&](const auto& op) { On(mapped, op); }, squashed->operation);
+  } else {
+    Fail(x, squashed.error());
+  }
   if (options_.monitor != nullptr)
     ObserveRequest(*options_.monitor, request, Clock::System().Steady() - client::RequestStart(), waits);
 }
@@ -85,10 +93,10 @@ bool Handlers::KernelAttributesAreCurrent(InodeId inode) {
   return !acl_changed_.contains(inode);
 }
 
-void Handlers::ReplyAttributesAfterWriteback(const Exchange& x) {
-  pages_.Post(x.reply.fd(), x.request.inode, [this, id = x.request.inode, reply = x.reply] {
+void Handlers::ReplyAttributesAfterWriteback(const Exchange& x, bool statx) {
+  pages_.Post(x.reply.fd(), x.request.inode, [this, id = x.request.inode, reply = x.reply, statx] {
     if (const Result<meta::Inode> inode = vfs_.GetAttr(id)) {
-      reply.Structs(EncodeAttrOut(*inode, {.entry = {}, .attr = {}}));
+      reply.Attributes(*inode, {.entry = {}, .attr = {}}, statx);
     } else {
       reply.Error(ToErrno(inode.error().code()));
     }
@@ -109,11 +117,16 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
+  // The kernel does not know the immutable flag. It would accept a write into its cache, and fail only
+  // close(2).
+  if (op.by_handle && options_.writeback_cache && (inode->flags & meta::kImmutable) != 0 &&
+      vfs_.IsWriteOnly(op.handle))
+    return Fail(x, Code::kNotPermitted);
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
   const bool hides_pages = MayHideDirtyPages(*inode);
   // Writeback into a full write cache can wait for the object store, and stat(2) must not.
   if (hides_pages && !op.by_handle && KernelAttributesAreCurrent(inode->id) && !vfs_.WritersMustWait())
-    return ReplyAttributesAfterWriteback(x);
+    return ReplyAttributesAfterWriteback(x, op.statx);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
   const auto stale = reader ? vfs_.FindStalePages(*inode) : std::nullopt;
@@ -122,14 +135,15 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // a truncated file, let the kernel drop the pages itself. The same goes for this mount's own appends: if we
   // invalidated the last page, it could be read again during the next append and show zeros.
   if (stale && stale->truncated_from == 0 && !stale->only_appended)
-    return pages_.DropStalePages(
-        x.reply.fd(), *stale, [reply = x.reply, out = EncodeAttrOut(*inode, kNever)] { reply.Structs(out); });
+    return pages_.DropStalePages(x.reply.fd(), *stale, [reply = x.reply, now = *inode, times = kNever, op] {
+      reply.Attributes(now, times, op.statx);
+    });
   const auto mtime = reader && !stale ? vfs_.MtimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
   CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
   // Only with the writeback cache does close(2) invalidate a cached placeholder.
   if (hides_pages && !options_.writeback_cache) times = kNever;
-  x.reply.Structs(EncodeAttrOut(*inode, times));
+  x.reply.Attributes(*inode, times, op.statx);
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
@@ -143,8 +157,11 @@ void Handlers::On(Exchange& x, const SetXattr& op) {
     MutexLock lock(acl_changed_mu_);
     acl_changed_.insert(x.request.inode);
   }
-  ReplyStatus(x, vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
-                               op.kill_sgid));
+  const Status s = vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
+                                 op.kill_sgid);
+  // Without FUSE_POSIX_ACL, the kernel does not expect an ACL to change the mode.
+  if (options_.squash.all()) InvalidateAttributes(x.reply.fd(), ToKernelInode(x.request.inode));
+  ReplyStatus(x, s);
 }
 
 // Replies with `value`, or with its length if `size` is 0.
@@ -201,6 +218,8 @@ void Handlers::On(Exchange& x, const Write& op) {
     if (flags.from_page_cache) {
       writeback_errors_.Record(x.request.inode, written.error().code());
       InvalidateAttributes(x.reply.fd(), x.request.inode);
+      // Readers must not see the pages that the flags of the file have refused.
+      if (written.error().code() == Code::kNotPermitted) pages_.Post(x.reply.fd(), x.request.inode, [] {});
     }
     return Fail(x, written.error());
   }
@@ -296,6 +315,47 @@ void Handlers::On(Exchange& x, const ControlIoctl& op) {
     return;
   }
   x.reply.Structs(fuse_ioctl_out{});
+}
+
+void Handlers::On(Exchange& x, const GetFlags& op) {
+  const Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
+  if (!inode) return Fail(x, inode.error());
+  const FlagBits bits = op.fsxattr ? kFsXattrBits : kFlagBits;
+  const uint32_t flags = ((inode->flags & meta::kImmutable) != 0 ? bits.immutable : 0) |
+                         ((inode->flags & meta::kAppendOnly) != 0 ? bits.append_only : 0);
+  if (op.size < (op.fsxattr ? sizeof(FsXattr) : sizeof flags)) return Fail(x, Code::kInvalid);
+  if (op.fsxattr)
+    x.reply.Structs(fuse_ioctl_out{}, FsXattr{.xflags = flags});
+  else
+    x.reply.Structs(fuse_ioctl_out{}, flags);
+}
+
+void Handlers::On(Exchange& x, const SetFlags& op) {
+  const InodeId id = x.request.inode;
+  const Result<meta::Inode> inode = vfs_.GetAttr(id);
+  if (!inode) return Fail(x, inode.error());
+  if ((inode->flags & meta::kProtectionFlags) == op.protection) {
+    x.reply.Structs(fuse_ioctl_out{});
+    return;
+  }
+  // Kernels before 5.13 forward the ioctl without checking CAP_LINUX_IMMUTABLE.
+  if (x.request.caller.uid != 0) return Fail(x, Code::kNotPermitted);
+  const auto set_and_reply = [this, id, op, reply = x.reply] {
+    if (const Status s = vfs_.SetProtection(id, op.protection); !s.ok()) {
+      reply.Error(ToErrno(s.code()));
+      return;
+    }
+    InvalidateAttributes(reply.fd(), ToKernelInode(id));
+    reply.Structs(fuse_ioctl_out{});
+  };
+  // Writes that the kernel has already accepted must arrive first.
+  if (vfs_.HasWriters(id)) return pages_.Post(x.reply.fd(), id, set_and_reply);
+  set_and_reply();
+}
+
+void Handlers::On(Exchange& x, const Access&) {
+  // SquashRequest has made the check. After ENOSYS, the kernel stops sending the request.
+  x.reply.Error(options_.squash.enabled() ? 0 : ENOSYS);
 }
 
 void Handlers::On(Exchange& x, const Fallocate& op) {

@@ -12,9 +12,12 @@ namespace curvefs::fuse {
 CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   CacheTimes times = options_.times;
   const bool hides_pages = MayHideDirtyPages(inode);
-  if (hides_pages) times.attr = {};
+  // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
+  const bool refuses_writes =
+      options_.writeback_cache && (inode.flags & meta::kImmutable) != 0 && vfs_.HasWriters(inode.id);
+  if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
-  if (!name.empty() && name != "." && name != "..") {
+  if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
     const InodeId dir = x.request.inode;
     const Duration hold = vfs_.NameTtl(dir, name, inode.id);
     times.entry = std::max<Duration>(times.entry, names_.GrantTtl(x.names_begun, dir, name, hold));

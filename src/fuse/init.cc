@@ -43,6 +43,7 @@ Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy) {
 
   uint64_t wanted = kWanted;
   if (policy.writeback_cache) wanted |= FUSE_WRITEBACK_CACHE;
+  if (!policy.posix_acl) wanted &= ~uint64_t{FUSE_POSIX_ACL};
   // Let the kernel drop pages when it sees that another mount has changed the mtime or the length.
   if (policy.shared) wanted = (wanted & ~uint64_t{FUSE_EXPLICIT_INVAL_DATA}) | FUSE_AUTO_INVAL_DATA;
   // Locks must be visible to other mounts.

@@ -16,6 +16,7 @@ struct InitPolicy {
   bool cache_directories = true;      // See HandlerOptions.
   bool shared = false;                // See HandlerOptions.
   uint32_t max_write = kMaxTransfer;  // In bytes; at most kMaxTransfer.
+  bool posix_acl = true;              // The kernel enforces ACLs. This implies default_permissions.
 };
 
 struct Negotiated {

@@ -1,6 +1,8 @@
 #include "fuse/reply.h"
 
 #include <limits.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -79,6 +81,34 @@ fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times) {
   SetTime(times.attr, &out.attr_valid, &out.attr_valid_nsec);
   out.attr = EncodeAttr(inode);
   return out;
+}
+
+StatxOut EncodeStatxOut(const meta::Inode& inode, const CacheTimes& times) {
+  const fuse_attr attr = EncodeAttr(inode);
+  const auto encode = [](Timestamp time) {
+    return StatxTime{time.sec(), static_cast<uint32_t>(time.nsec()), 0};
+  };
+  StatxOut out{.mask = STATX_BASIC_STATS | (inode.btime.ns != 0 ? STATX_BTIME : 0),
+               .blksize = attr.blksize,
+               .nlink = attr.nlink,
+               .uid = attr.uid,
+               .gid = attr.gid,
+               .mode = static_cast<uint16_t>(attr.mode),
+               .ino = attr.ino,
+               .size = attr.size,
+               .blocks = attr.blocks,
+               .atime = encode(inode.atime),
+               .btime = encode(inode.btime),
+               .ctime = encode(inode.ctime),
+               .mtime = encode(inode.mtime),
+               .rdev_major = major(attr.rdev),
+               .rdev_minor = minor(attr.rdev)};
+  SetTime(times.attr, &out.attr_valid, &out.attr_valid_nsec);
+  return out;
+}
+
+bool Responder::Attributes(const meta::Inode& inode, const CacheTimes& times, bool statx) const {
+  return statx ? Structs(EncodeStatxOut(inode, times)) : Structs(EncodeAttrOut(inode, times));
 }
 
 fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times) {

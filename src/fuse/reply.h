@@ -28,6 +28,7 @@ struct CacheTimes {
 
 fuse_attr EncodeAttr(const meta::Inode& inode);
 fuse_attr_out EncodeAttrOut(const meta::Inode& inode, const CacheTimes& times);
+StatxOut EncodeStatxOut(const meta::Inode& inode, const CacheTimes& times);
 fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times);
 // Encodes a cacheable "no such name".
 fuse_entry_out EncodeNegativeEntry(const CacheTimes& times);
@@ -75,6 +76,8 @@ class Responder {
   bool Error(int error) const { return Send(error, {}); }
   bool Bytes(std::string_view bytes) const;
   bool Pieces(const BufferList& list) const;
+  // Replies to GETATTR, or with `statx` to STATX.
+  bool Attributes(const meta::Inode& inode, const CacheTimes& times, bool statx) const;
   template <typename... T>
   bool Structs(const T&... parts) const {
     iovec iov[] = {{const_cast<T*>(&parts), sizeof parts}...};

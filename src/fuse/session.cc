@@ -36,7 +36,17 @@ bool IsRetryable(int error) {
 
 SessionOptions Normalize(SessionOptions options) {
   if (options.shared) options.writeback_cache = options.cache_directories = false;
+  if (options.squash.enabled()) options.writeback_cache = options.cache_directories = false;
+  // The kernel would deny users access to the files that they create as the anonymous user.
+  if (options.squash.all()) options.mount.default_permissions = false;
   return options;
+}
+
+CacheTimes CacheTimesOf(const SessionOptions& options) {
+  CacheTimes times = options.shared ? options.shared_times : CacheTimes();
+  // A cached dentry would let a squashed user pass through a directory that another user has searched.
+  if (options.squash.enabled()) times.entry = {};
+  return times;
 }
 
 }  // namespace
@@ -50,14 +60,15 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
                  .flush_on_close = options_.flush_on_close,
                  .writeback_cache = options_.writeback_cache,
                  .shared = options_.shared,
-                 .times = options_.shared ? options_.shared_times : CacheTimes(),
+                 .times = CacheTimesOf(options_),
                  .root = options_.root,
-                 .monitor = options_.monitor}),
+                 .monitor = options_.monitor,
+                 .squash = options_.squash}),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                               std::clamp(options_.workers, 1, 256))) {}
 
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
-  ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, options.mount));
+  ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, Normalize(options).mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
   vfs.WatchDirectories([fd = session->channel_->fd(), root = session->options_.root](InodeId dir) {
     InvalidateDirectory(fd, dir == root ? kRootInode : dir);
@@ -108,7 +119,8 @@ Status Session::Handshake() {
     Result<Negotiated> agreed = Negotiate(*offer, {.writeback_cache = options_.writeback_cache,
                                                    .cache_directories = options_.cache_directories,
                                                    .shared = options_.shared,
-                                                   .max_write = options_.max_write});
+                                                   .max_write = options_.max_write,
+                                                   .posix_acl = options_.mount.default_permissions});
     if (!agreed) {
       reply.Error(EPROTO);
       return agreed.error();

@@ -20,6 +20,7 @@
 #include "fuse/init.h"
 #include "fuse/reader_pool.h"
 #include "fuse/request_buffer.h"
+#include "meta/squash.h"
 #include "vfs/vfs.h"
 
 namespace curvefs::fuse {
@@ -39,6 +40,9 @@ struct SessionOptions {
   uint32_t read_ahead_kib = 4 << 10;  // Zero leaves the kernel's default. Takes effect only for root.
   uint32_t max_write = kMaxTransfer;  // The largest WRITE in bytes.
   vfs::OperationMonitor* monitor = nullptr;  // See HandlerOptions.
+  // If enabled, the kernel caches no dentries, listings or writes, because the mount must see which user
+  // makes each request.
+  meta::Squash squash;
 };
 
 class Session {

@@ -551,7 +551,7 @@ TEST_F(SessionTest, RejectsUnsupportedRequests) {
   Start();
   EXPECT_EQ(Call(FUSE_ACCESS, 1, Bytes(fuse_access_in{})).error, ENOSYS);
   EXPECT_EQ(Call(FUSE_GETLK, 1, Bytes(fuse_lk_in{})).error, ENOSYS);
-  EXPECT_EQ(Call(kStatx, 1, "").error, ENOSYS);
+  EXPECT_EQ(Call(FUSE_BMAP, 1, Bytes(fuse_bmap_in{})).error, ENOSYS);
   EXPECT_EQ(Call(FUSE_IOCTL, 1, Bytes(fuse_ioctl_in{})).error, ENOTTY);
   EXPECT_EQ(Call(FUSE_INTERRUPT, 0, Bytes(fuse_interrupt_in{1})).error, ENOSYS);
   EXPECT_EQ(Call(FUSE_INIT, 0, Bytes(fuse_init_in{})).error, EPROTO);

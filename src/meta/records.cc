@@ -68,6 +68,7 @@ std::string EncodeInode(const Inode& i) {
   w.Varint(13, i.flags);
   w.Varint(15, i.bytes);
   w.Varint(16, i.former_parent.value);
+  w.Fixed64(17, static_cast<uint64_t>(i.btime.ns));
   return out;
 }
 
@@ -121,6 +122,9 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
         break;
       case 16:
         i.former_parent = InodeId(r.number());
+        break;
+      case 17:
+        i.btime.ns = static_cast<int64_t>(r.number());
         break;
       default:
         break;

@@ -25,6 +25,7 @@ struct Inode {
   uint32_t nlink = 0;   // For a directory: 2 plus the number of subdirectories.
   uint64_t length = 0;  // In bytes. For a directory: the number of entries.
   Timestamp atime, mtime, ctime;
+  Timestamp btime;    // When the inode was created. 0 if that is unknown.
   uint32_t rdev = 0;  // For device nodes, as in st_rdev (32-bit kernel encoding).
   // For a directory: its parent. The root is its own parent. For anything else: the primary parent, which is
   // the directory whose usage it counts toward (see Txn::AddDentry). 0 if the inode has no name.
@@ -47,7 +48,11 @@ enum InodeFlag : uint32_t {
   kHasAccessAcl = 4,   // The inode has an access ACL that the mode bits cannot express.
   kHasQuota = 8,       // The directory may have a quota record.
   kHasLinks = 16,      // The file may have link records.
+  kImmutable = 32,     // As after `chattr +i`; see meta/ops/protection.h.
+  kAppendOnly = 64,    // As after `chattr +a`.
 };
+// The flags that chattr(1) sets. The operations maintain all others.
+inline constexpr uint32_t kProtectionFlags = kImmutable | kAppendOnly;
 
 std::string EncodeInode(const Inode& inode);
 Result<Inode> DecodeInode(InodeId id, std::string_view value);

@@ -368,6 +368,7 @@ Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::F
   RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
   fuse::SessionOptions options = ToSessionOptions(r);
   options.monitor = &file_system.meters().operations;
+  options.squash = file_system.squash();
   return fuse::Session::Mount(file_system.vfs(), std::move(options));
 }
 
@@ -676,6 +677,11 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r) {
   o.vfs.read_only = c.read_only;
   o.subdir = c.subdir;
   o.snapshot = c.snapshot;
+  if (c.root_squash || c.all_squash) {
+    o.squash = {.mode = c.all_squash ? meta::Squash::Mode::kAll : meta::Squash::Mode::kRoot,
+                .uid = static_cast<uint32_t>(c.anon_uid),
+                .gid = static_cast<uint32_t>(c.anon_gid)};
+  }
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;
   o.vfs.sync_close = c.sync_close;

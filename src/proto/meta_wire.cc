@@ -104,6 +104,7 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out) {
   out->set_atime_ns(inode.atime.ns);
   out->set_mtime_ns(inode.mtime.ns);
   out->set_ctime_ns(inode.ctime.ns);
+  out->set_btime_ns(inode.btime.ns);
   out->set_rdev(inode.rdev);
   out->set_parent(inode.parent.value);
   out->set_symlink(inode.symlink);
@@ -123,6 +124,7 @@ meta::Inode FromWire(const proto::Inode& in) {
   inode.atime = {in.atime_ns()};
   inode.mtime = {in.mtime_ns()};
   inode.ctime = {in.ctime_ns()};
+  inode.btime = {in.btime_ns()};
   inode.rdev = in.rdev();
   inode.parent = InodeId(in.parent());
   inode.symlink = in.symlink();
@@ -168,6 +170,12 @@ void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* o
   ToWire(record.location.extents, location->mutable_extents());
 }
 
+meta::Squash FromWire(const proto::Squash& in) {
+  return {.mode = in.all() ? meta::Squash::Mode::kAll : meta::Squash::Mode::kRoot,
+          .uid = in.uid(),
+          .gid = in.gid()};
+}
+
 void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out) {
   out->set_inode_id(request.inode.value);
   if (request.mode) out->set_mode(*request.mode);
@@ -180,6 +188,7 @@ void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out) {
   out->set_kill_suid_gid(request.kill_suid_gid);
   out->set_caller_not_in_group(!request.caller_in_group);
   out->set_touch_atime(request.touch_atime);
+  if (request.protection) out->set_protection(*request.protection);
 }
 
 meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in) {
@@ -194,6 +203,7 @@ meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in) {
   if (in.has_atime_ns()) request.atime = Timestamp{in.atime_ns()};
   if (in.has_mtime_ns()) request.mtime = Timestamp{in.mtime_ns()};
   if (in.has_ctime_ns()) request.ctime = Timestamp{in.ctime_ns()};
+  if (in.has_protection()) request.protection = in.protection();
   return request;
 }
 

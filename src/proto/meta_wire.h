@@ -7,6 +7,7 @@
 #include "base/status.h"
 #include "meta/ops/attributes.h"
 #include "meta/records.h"
+#include "meta/squash.h"
 #include "meta/transaction.h"
 #include "proto/metaserver.pb.h"
 
@@ -42,6 +43,9 @@ VolumeExtents FromWire(
 void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* out);
 void ToWire(const meta::SetAttrOp& request, proto::UpdateInodeRequest* out);
 meta::SetAttrOp FromWire(const proto::UpdateInodeRequest& in);
+
+// The message must be present. An absent one means that no user is squashed.
+meta::Squash FromWire(const proto::Squash& in);
 
 // These return kInvalid for a record whose fields contradict each other.
 Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in);

@@ -3,6 +3,7 @@
 
 #include "base/format.h"
 #include "meta/acl.h"
+#include "meta/ops/protection.h"
 #include "vfs/vfs_core.h"
 
 namespace curvefs::vfs {
@@ -109,6 +110,16 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   if (change.what & SetAttr::kCtime) request.ctime = change.ctime;
   request.kill_suid_gid = (change.what & SetAttr::kKillSuidGid) != 0;
   const bool resized = (change.what & SetAttr::kSize) != 0;
+  // The metadata operation checks this too, but it may be deferred, and it cannot recognize the present time.
+  ASSIGN_OR_RETURN(const meta::Inode committed, c.meta.GetInode(id));
+  if (!meta::CheckUnprotected(committed).ok()) {
+    // The kernel sends the times of earlier writes, and would fail close(2) if they were refused.
+    const bool after_writes = change.what == (SetAttr::kMtime | SetAttr::kCtime) &&
+                              change.mtime == change.ctime && c.refs.HasWriters(id);
+    if (after_writes && !meta::CheckNotImmutable(committed).ok()) return c.Attributes(id);
+    if (!request.ctime) request.ctime = now;
+    RETURN_IF_ERROR(meta::CheckProtection(committed, request));
+  }
   auto check_owner = [&]() -> Status {
     if (!request.uid && !request.gid && !c.meta.shared()) return {};
     ASSIGN_OR_RETURN(const meta::Inode current, c.Attributes(id));
@@ -154,6 +165,16 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   }
   if (inode) c.ApplyDirty(&*inode, dirty);
   return inode;
+}
+
+Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
+  Core& c = *core_;
+  c.Count(Call::kSetAttributes);
+  RETURN_IF_ERROR(c.CheckWritable(id));
+  if (flags != 0 && c.trash.Contains(id)) return Code::kNotPermitted;
+  RETURN_IF_ERROR(c.Store(id));
+  const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
+  return set ? Status() : set.error();
 }
 
 Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,

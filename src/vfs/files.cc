@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "base/blocking.h"
+#include "meta/ops/protection.h"
 #include "vfs/vfs_core.h"
 
 namespace curvefs::vfs {
@@ -100,6 +101,9 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   bool changed = false;
   auto prepare = [&]() -> Result<Opened> {
     if (inode.is_dir() && Writes(flags)) return Fail(Code::kIsDirectory);
+    if (Writes(flags))
+      RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
+                                              : meta::CheckUnprotected(inode));
     if ((flags & O_TRUNC) != 0 && inode.is_file()) {
       Timestamp now = c.clock.Wall();
       ASSIGN_OR_RETURN(inode,
@@ -214,8 +218,13 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
   bool privileged = false;
   bool first = flags.from_page_cache && c.data.DirtyEnd(id) == 0;
   // Writeback cannot be interrupted, so it must not wait for a metaserver merely to refine `first`.
-  if (flags.kill_suid_gid || (first && !c.meta.shared()) || !flags.from_page_cache) {
+  // If the file has become immutable, the metaserver refuses the data later.
+  if (flags.kill_suid_gid || !c.meta.shared() || !flags.from_page_cache || (file && file->append_only)) {
     ASSIGN_OR_RETURN(const meta::Inode inode, c.meta.GetInode(id));
+    if (const Status s = c.CheckWriteProtection(inode, file.get(), flags); !s.ok()) {
+      if (flags.from_page_cache) c.files.SetWriteError(id, s.code());
+      return Fail(s);
+    }
     first = first && inode.bytes == 0;
     privileged = flags.kill_suid_gid && (inode.mode & (S_ISUID | S_ISGID)) != 0;
     // Any write removes file capabilities, even one by the superuser, who preserves set-id bits.
@@ -404,6 +413,8 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
   if (to_offset > c.layout.max_file_size() || len > c.layout.max_file_size() - to_offset)
     return Fail(Code::kFileTooBig);
   ASSIGN_OR_RETURN(const meta::Inode seen, c.Attributes(from));
+  ASSIGN_OR_RETURN(const meta::Inode destination, c.meta.GetInode(to));
+  RETURN_IF_ERROR(meta::CheckUnprotected(destination));
   if (from != to && c.CopiesByWriting(seen)) {
     ASSIGN_OR_RETURN(const BufferList read, c.data.Read(from, from_offset, len, seen.length, nullptr));
     const size_t n = TotalSize(read);
@@ -458,6 +469,11 @@ Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
 bool VfsImpl::SyncsWrites(HandleId handle) {
   const auto file = core_->files.Find(handle);
   return file && (file->flags & O_DSYNC) != 0;
+}
+
+bool VfsImpl::IsWriteOnly(HandleId handle) {
+  const auto file = core_->files.Find(handle);
+  return file && (file->flags & O_ACCMODE) == O_WRONLY;
 }
 
 bool VfsImpl::HasWriters(InodeId inode) {

@@ -1,6 +1,7 @@
 // VfsImpl: namespace operations and directories.
 #include <algorithm>
 
+#include "meta/ops/protection.h"
 #include "vfs/vfs_core.h"
 
 namespace curvefs::vfs {
@@ -88,6 +89,10 @@ Result<Entry> VfsImpl::MkDir(const Caller& caller, InodeId parent, std::string_v
   Core& c = *core_;
   c.Count(Call::kMkDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  if (name == kTrashName) {  // meta::Create exempts this name, for the sake of the trash.
+    ASSIGN_OR_RETURN(const meta::Inode dir, c.meta.GetInode(parent));
+    RETURN_IF_ERROR(meta::CheckNotImmutable(dir));
+  }
   ASSIGN_OR_RETURN(meta::Inode inode,
                    c.meta.Execute(NewInode(caller, parent, name, S_IFDIR | (mode & 07777))));
   return c.MakeEntry(std::move(inode), false);

@@ -82,6 +82,16 @@ bool Trash::IsTrashDirectory(InodeId dir) {
   return known_.contains(dir);
 }
 
+bool Trash::Contains(InodeId inode) {
+  if (!enabled()) return false;
+  const auto top = meta_.Lookup(kRootInode, kTrashName);
+  if (!top) return false;
+  // Deleted inodes are two levels below the top.
+  for (int level = 0; level < 2 && inode != top->id; ++level)
+    inode = meta_.GetInode(inode).value_or(meta::Inode()).parent;
+  return inode == top->id;
+}
+
 // Removes the entries below `hour`, depth first. Each removal is a separate mutation, so that other
 // operations can interleave.
 Result<size_t> Trash::EmptyDirectory(InodeId top, const meta::DirEntry& hour, size_t max, const Gone& gone) {
@@ -107,8 +117,16 @@ Result<size_t> Trash::EmptyDirectory(InodeId top, const meta::DirEntry& hour, si
         return removed;
       }
       const bool is_dir = entry.dentry.type == S_IFDIR >> 12;
-      auto inode = is_dir ? meta_.Execute(meta::RemoveDirectoryOp{at, entry.name, InodeId()})
-                          : meta_.Execute(meta::UnlinkOp{at, entry.name, InodeId()});
+      const auto remove = [&] {
+        return is_dir ? meta_.Execute(meta::RemoveDirectoryOp{at, entry.name, InodeId()})
+                      : meta_.Execute(meta::UnlinkOp{at, entry.name, InodeId()});
+      };
+      auto inode = remove();
+      // Root can move a tree with immutable files into the trash. They must not stop the expiry of the
+      // others.
+      if (!inode && inode.error().code() == Code::kNotPermitted &&
+          meta_.Execute(meta::SetAttrOp{.inode = entry.dentry.inode, .protection = 0}))
+        inode = remove();
       if (!inode && is_dir && inode.error().code() == Code::kNotEmpty) {
         path.emplace_back(at, entry.name);
         at = entry.dentry.inode;

@@ -45,6 +45,8 @@ class Trash {
   // Returns whether `dir` is /.trash or one of its hour directories. Their entries change without requests
   // from the kernel, so it must not cache them.
   bool IsTrashDirectory(InodeId dir);
+  // Returns whether the inode is the trash, an hour directory or an entry of one. Reads metadata.
+  bool Contains(InodeId inode);
 
   // Calls `remove(trash_dir)`, which must delete an entry of `from` by moving it to `trash_dir`. Retries once
   // if `trash_dir` no longer exists. `trash_dir` is zero, which makes the deletion permanent, if the trash is

@@ -2,8 +2,8 @@
 // implements it on top of the metadata client and the data cache. src/fuse translates kernel requests into
 // these calls, and tests call them directly.
 //
-// The Vfs does not check file permissions; the kernel does (default_permissions). It does not rely on the
-// kernel's inode locks, so any thread may call any function at any time.
+// The Vfs does not check file permissions; the kernel does, or its caller with permissions.h. It does not
+// rely on the kernel's inode locks, so any thread may call any function at any time.
 //
 // Inode lifetime: each Entry that is returned holds one reference on its inode, which the caller releases
 // with Forget(). An unlinked inode is purged once its last reference and its last handle are gone, or after a
@@ -37,7 +37,11 @@ struct Caller {
   uint32_t gid = 0;
   uint32_t pid = 0;
   uint32_t umask = 0;
+  bool anonymous = false;  // The user is squashed. The groups and capabilities of `pid` do not apply.
 };
+
+// Returns the caller's primary and supplementary groups. Reads them from /proc.
+std::vector<uint32_t> GroupsOf(const Caller& caller);
 
 // The result of a lookup: an inode and one reference on it.
 struct Entry {
@@ -142,6 +146,7 @@ class Vfs {
 
   struct WriteFlags {
     bool append = false;           // Write at the end of the file, and ignore the offset.
+    bool at_end = false;           // The kernel chose the end of the file as the offset, because of O_APPEND.
     bool from_page_cache = false;  // This is kernel writeback, not a write(2) call.
     bool sync = false;             // Make the data durable before returning.
     bool kill_suid_gid = false;    // Clear the set-id bits, because the writer lacks CAP_FSETID.
@@ -191,6 +196,8 @@ class Vfs {
 
   virtual Result<meta::Inode> GetAttr(InodeId inode) = 0;
   virtual Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) = 0;
+  // Sets the bits of meta::kProtectionFlags to `flags`, after storing the file's dirty data.
+  virtual Status SetProtection(InodeId inode, uint32_t flags) = 0;
   virtual Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value,
                           bool create, bool replace, bool kill_sgid) = 0;
   virtual Result<std::string> GetXattr(InodeId inode, std::string_view name) = 0;
@@ -233,6 +240,8 @@ class Vfs {
   virtual bool HasWriters(InodeId inode) = 0;
   // Returns whether the handle was opened with O_SYNC or O_DSYNC.
   virtual bool SyncsWrites(HandleId handle) = 0;
+  // Returns whether the handle was opened with O_WRONLY.
+  virtual bool IsWriteOnly(HandleId handle) = 0;
   // Appends `part` to the request on a handle of .control. Returns kNotSupported for any other file.
   virtual Status Control(InodeId inode, HandleId handle, std::string_view part) = 0;
 

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "client/rpc/pause.h"
 #include "meta/acl.h"
+#include "meta/ops/protection.h"
 
 namespace curvefs::vfs {
 
@@ -32,9 +33,13 @@ Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, ui
 }
 
 // The data can never be committed and would occupy the write cache permanently. Open handles report the loss.
-Status MetaChunkIndex::DiscardOutOfScope(InodeId id) {
-  LogError("discarded dirty data because the file was moved out of the directory that the token grants",
-           {{"inode", id}});
+Status MetaChunkIndex::DiscardRefused(InodeId id, Code refusal) {
+  if (refusal == Code::kNotPermitted) {
+    LogError("discarded dirty data because the file has become immutable", {{"inode", id}});
+  } else {
+    LogError("discarded dirty data because the file was moved out of the directory that the token grants",
+             {{"inode", id}});
+  }
   (void)written_.Forget(id);
   lost_(id);
   return Code::kNotFound;
@@ -71,8 +76,9 @@ Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector
   for (size_t i = 0; i < replies.size(); ++i) {
     const auto& reply = replies[i];
     if (!reply) {
-      const Status why =
-          reply.error().code() == Code::kAccessDenied ? DiscardOutOfScope(requests[i].inode) : reply.error();
+      const Code code = reply.error().code();
+      const bool refused = code == Code::kAccessDenied || code == Code::kNotPermitted;
+      const Status why = refused ? DiscardRefused(requests[i].inode, code) : reply.error();
       sent(i, why.code() == Code::kNotFound);
       appended.push_back(Fail(why));
       continue;
@@ -208,7 +214,9 @@ void VfsImpl::Core::CommitDeferredAttributes(InodeId inode) {
     const auto left = dirty_attrs.GetDeferred(inode);
     if (!left) return {};
     const auto set = meta.Execute(*left);
-    if (!set && set.error().code() != Code::kNotFound) return set.error();  // They stay deferred.
+    // They stay deferred, unless the file is gone or has become immutable or append-only.
+    if (!set && set.error().code() != Code::kNotFound && set.error().code() != Code::kNotPermitted)
+      return set.error();
     if (left->mtime) (void)written.Forget(inode);
     dirty_attrs.MarkCommitted(inode, *left);
     return {};
@@ -259,6 +267,16 @@ Status VfsImpl::Core::CheckWritable(InodeId inode) const {
   if (options.read_only || IsSnapshotInode(inode)) return Code::kReadOnly;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotPermitted;
   return Status();
+}
+
+Status VfsImpl::Core::CheckWriteProtection(const meta::Inode& inode, const OpenFile* file,
+                                           const WriteFlags& flags) {
+  RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
+  // As on local file systems, the append-only flag does not affect handles that were open before it was set.
+  if ((inode.flags & meta::kAppendOnly) == 0 || file == nullptr || !file->append_only || flags.at_end)
+    return {};
+  // The kernel writes pages back through any handle of the file.
+  return flags.from_page_cache && files.HasUnrestrictedWriter(inode.id) ? Code::kOk : Code::kNotPermitted;
 }
 
 std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
@@ -334,6 +352,7 @@ bool VfsImpl::Core::HasCapabilities(const meta::Inode& inode, HandleId handle) {
 
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
   if (caller.uid == 0 || caller.uid == inode.uid) return true;
+  if (caller.anonymous) return false;
   if (caller.pid == 0) return true;  // The caller is in another pid namespace, so rely on the kernel's check.
   const std::string process = "/proc/" + std::to_string(caller.pid);
   uint64_t capabilities = 0;
@@ -350,6 +369,7 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
 
 std::vector<uint32_t> GroupsOf(const Caller& caller) {
   std::vector<uint32_t> groups{caller.gid};
+  if (caller.anonymous) return groups;
   // FUSE does not pass supplementary groups. They are needed rarely enough to read them from /proc.
   std::ifstream status("/proc/" + std::to_string(caller.pid) + "/status");
   for (std::string line; std::getline(status, line);) {
@@ -366,7 +386,8 @@ bool InGroup(const Caller& caller, uint32_t gid) {
 }
 
 Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
-  if (!inode.is_file() || (inode.mode & (S_ISGID | S_IXGRP)) != S_ISGID || InGroup(caller, inode.gid))
+  if (!inode.is_file() || (inode.mode & (S_ISGID | S_IXGRP)) != S_ISGID ||
+      !meta::CheckUnprotected(inode).ok() || InGroup(caller, inode.gid))
     return inode;
   return meta.Execute(meta::SetAttrOp{.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
 }
@@ -390,6 +411,10 @@ Result<Opened> VfsImpl::Core::MakeOpened(InodeId inode, int flags) {
 
 Result<Opened> VfsImpl::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
   ASSIGN_OR_RETURN(Opened opened, MakeOpened(inode.id, flags));
+  if ((inode.flags & meta::kAppendOnly) != 0 && (flags & O_ACCMODE) != O_RDONLY) {
+    files.Find(opened.handle)->append_only = true;
+    opened.direct = true;  // A page does not show whether it was written at the end of the file.
+  }
   if (!meta.shared()) return opened;
   pages.NoteLost(meta.LostWriteCount());
   opened.keep_cache = pages.Open(inode, opened.handle);

@@ -150,6 +150,7 @@ struct OpenFile {
   std::atomic<Code> append_error = Code::kOk;
   std::atomic<SteadyTime> no_capabilities_until{};  // Caches the absence of security.capability.
   std::atomic<bool> truncated = false;              // Opened with O_TRUNC, and not flushed since.
+  std::atomic<bool> append_only = false;            // Opened while the file was append-only.
   std::atomic<uint64_t> appends = 0;
   BufferSlice content;  // The contents of a virtual file. Set before the handle is returned.
 };
@@ -182,6 +183,16 @@ class OpenFiles {
     auto file = std::move(it->second);
     s.files.erase(it);
     return file;
+  }
+  // Returns whether the file has a writable handle without `append_only`.
+  bool HasUnrestrictedWriter(InodeId inode) {
+    for (Shard& s : shards_) {
+      MutexLock lock(s.mu);
+      for (auto& [id, file] : s.files) {
+        if (file->inode == inode && (file->flags & O_ACCMODE) != O_RDONLY && !file->append_only) return true;
+      }
+    }
+    return false;
   }
   // Sets `write_error`, and with `in_append` also `append_error`, on every writable handle of the file.
   void SetWriteError(InodeId inode, Code code, bool in_append = false) {
@@ -258,7 +269,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   static constexpr Duration kRunLifetime = std::chrono::hours(1);
   // Discards the cached ids if `failure` may mean that their grant is gone. The caller's retry gets new ids.
   void DiscardRunIfDenied(const Status& failure);
-  Status DiscardOutOfScope(InodeId id);
+  Status DiscardRefused(InodeId id, Code refusal);
   std::optional<uint64_t> ExpectedLength(InodeId inode);
   client::MetaClient& meta_;
   DirtyMtimes& written_;
@@ -281,8 +292,6 @@ enum class Capability : uint8_t { kChown = 0, kFowner = 3 };
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead);
 // Returns whether the caller is root, or has `gid` as its primary or a supplementary group.
 bool InGroup(const Caller& caller, uint32_t gid);
-// Returns the caller's primary and supplementary groups.
-std::vector<uint32_t> GroupsOf(const Caller& caller);
 
 struct VfsImpl::Core final : Appender::Target {
   static constexpr Duration kGatherWindow = std::chrono::milliseconds(5);
@@ -465,6 +474,8 @@ struct VfsImpl::Core final : Appender::Target {
   // Updates the access time if the options ask for it; returns whether it did.
   bool UpdateAtime(const meta::Inode& inode);
   Status CheckWritable(InodeId inode) const;
+  // Returns kNotPermitted if the flags of `inode` forbid a write through `file`, which may be null.
+  Status CheckWriteProtection(const meta::Inode& inode, const OpenFile* file, const WriteFlags& flags);
   // Returns the virtual file that the name refers to, if any. With `bounded`, it does not wait for
   // unreachable metaservers.
   std::optional<VirtualFile> VirtualFileOf(InodeId parent, std::string_view name, bool bounded);

@@ -78,6 +78,7 @@ class VfsImpl final : public Vfs {
   Result<std::string> ReadLink(InodeId inode) override;
   Result<meta::Inode> GetAttr(InodeId inode) override;
   Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) override;
+  Status SetProtection(InodeId inode, uint32_t flags) override;
   Status SetXattr(const Caller&, InodeId inode, std::string_view name, std::string_view value, bool create,
                   bool replace, bool kill_sgid) override;
   Result<std::string> GetXattr(InodeId inode, std::string_view name) override;
@@ -103,6 +104,7 @@ class VfsImpl final : public Vfs {
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
   bool HasWriters(InodeId inode) override;
   bool SyncsWrites(HandleId handle) override;
+  bool IsWriteOnly(HandleId handle) override;
   Status Control(InodeId inode, HandleId handle, std::string_view part) override;
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;

@@ -6,6 +6,7 @@
 
 #include "base/format.h"
 #include "base/log.h"
+#include "proto/meta_wire.h"
 
 namespace curvefs::client {
 namespace {
@@ -154,6 +155,7 @@ Status MdsSession::Mount() {
     read_only_ = mounted->read_only();
     subdir_ = mounted->subdir();
     confined_ = mounted->confined();
+    if (mounted->has_squash()) squash_ = FromWire(mounted->squash());
   }
   if (mounted->fs().fs_id() != fs_.fs_id()) {
     (void)mds_->Call<proto::UmountFsResponse>("MdsService/UmountFs",

@@ -11,6 +11,7 @@
 #include "base/mutex.h"
 #include "base/status.h"
 #include "client/mds/mds_client.h"
+#include "meta/squash.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::client {
@@ -52,10 +53,11 @@ class MdsSession {
   // Ends the session on a best-effort basis.
   ~MdsSession();
 
-  const proto::FsInfo& fs() const { return fs_; }        // As of Begin().
-  bool read_only() const { return read_only_; }          // The token allows only reading.
-  const std::string& subdir() const { return subdir_; }  // The token's directory. Empty means the root.
-  bool confined() const { return confined_; }            // The metaservers deny access outside of subdir().
+  const proto::FsInfo& fs() const { return fs_; }         // As of Begin().
+  bool read_only() const { return read_only_; }           // The token allows only reading.
+  const std::string& subdir() const { return subdir_; }   // The token's directory. Empty means the root.
+  bool confined() const { return confined_; }             // The metaservers deny access outside of subdir().
+  const meta::Squash& squash() const { return squash_; }  // The users that the token squashes.
   // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
   Result<proto::S3Keys> s3_keys() const;
   uint64_t id() const;
@@ -75,6 +77,7 @@ class MdsSession {
   proto::FsInfo fs_;
   bool read_only_ = false, confined_ = false;
   std::string subdir_;
+  meta::Squash squash_;
   uint64_t keys_version_ = 0;  // The version of `s3_keys_`. Used only by the session's thread.
   mutable Mutex mu_;
   CondVar changed_;

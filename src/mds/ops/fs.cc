@@ -290,6 +290,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   response->set_read_only(token != nullptr && token->read_only());
   if (token != nullptr) response->set_subdir(token->subdir());
   response->set_confined(token != nullptr && token->confined());
+  if (token != nullptr && token->has_squash()) *response->mutable_squash() = token->squash();
   if (fs->has_s3()) FillS3Keys(context, *fs, response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* existing = nullptr;

@@ -51,6 +51,10 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   if (request.comment() == kServiceTokenComment)
     return {Code::kInvalid, "this comment is reserved; choose another"};
   RETURN_IF_ERROR(CheckSubdir(request.subdir()));
+  for (const uint32_t anonymous : {request.squash().uid(), request.squash().gid()}) {
+    if (request.has_squash() && (anonymous == 0 || anonymous == UINT32_MAX))
+      return {Code::kInvalid, "the anonymous uid and gid must be between 1 and 4294967294"};
+  }
   RETURN_IF_ERROR(CheckComplete(*fs));
   const uint32_t id = fs->fs_id();
   if (txn.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
@@ -90,6 +94,7 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   token.set_comment(request.comment());
   token.set_subdir(request.subdir());
   token.set_confined(confined);
+  if (request.has_squash()) *token.mutable_squash() = request.squash();
   txn.Put(token);
   token.clear_hash();
   *response->mutable_token() = std::move(token);
@@ -166,7 +171,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
 }
 
 // A token may act for its own mounts, also after it has expired, so that they can unmount. A valid read-write
-// token for the whole file system may act for any mount, such as one that died at the same mount point.
+// token without restrictions may act for any mount, such as one that died at the same mount point.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& text, int64_t now_s) {
   if (!fs.require_token()) return {};
@@ -174,7 +179,7 @@ Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto:
   const proto::FsToken* token = FindToken(state, fs.fs_id(), [&](const auto& t) { return t.hash() == hash; });
   if (token != nullptr && token->token_id() == mount.token_id()) return {};
   const auto valid = CheckToken(state, fs, text, now_s);
-  if (valid && !(*valid)->read_only() && (*valid)->subdir().empty()) return {};
+  if (valid && !(*valid)->read_only() && (*valid)->subdir().empty() && !(*valid)->has_squash()) return {};
   return {Code::kNotPermitted, "the mount of '" + fs.fs_name() + "' was created with another token"};
 }
 

@@ -2,6 +2,7 @@
 
 #include "meta/acl.h"
 #include "meta/ops/privileges.h"
+#include "meta/ops/protection.h"
 #include "meta/ops/truncate.h"
 
 namespace curvefs::meta {
@@ -71,12 +72,28 @@ void DropPrivileges(Txn& txn, Inode* inode, bool group_member) {
   }
 }
 
+Status CheckProtection(const Inode& inode, const SetAttrOp& request) {
+  if (request.mode || request.uid || request.gid || request.size) return CheckUnprotected(inode);
+  for (const auto& time : {request.atime, request.mtime}) {
+    if (time && time != request.ctime) return CheckUnprotected(inode);
+  }
+  const bool only_flags = request.protection && !request.atime && !request.mtime && !request.kill_suid_gid;
+  return only_flags ? Status() : CheckNotImmutable(inode);
+}
+
 Result<Inode> SetAttributes(Txn& txn, const SetAttrOp& request) {
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
   if (request.touch_atime) {
     if (request.atime) inode.atime = *request.atime;
     txn.PutInode(inode);
     return inode;
+  }
+  RETURN_IF_ERROR(CheckProtection(inode, request));
+  if (request.protection) {
+    if ((*request.protection & ~kProtectionFlags) != 0 || (!inode.is_file() && !inode.is_dir()))
+      return Fail(Code::kInvalid);
+    if (inode.nlink == 0) return Fail(Code::kNotFound);
+    inode.flags = (inode.flags & ~kProtectionFlags) | *request.protection;
   }
   if (request.uid || request.gid) {
     if (request.uid) inode.uid = *request.uid;
@@ -105,6 +122,7 @@ Status RaiseAccessTime(Txn& txn, InodeId id, Timestamp time) {
 Result<Inode> SetXattr(Txn& txn, const SetXattrOp& request) {
   RETURN_IF_ERROR(CheckXattrRequest(request));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(request.inode));
+  RETURN_IF_ERROR(CheckUnprotected(inode));
   bool store = true;
   if (request.name.view() == kAclAccess || request.name.view() == kAclDefault)
     RETURN_IF_ERROR(ApplyAcl(&inode, request, &store));
@@ -132,6 +150,8 @@ Result<Inode> SetXattr(Txn& txn, const SetXattrOp& request) {
 
 Result<Inode> RemoveXattr(Txn& txn, InodeId id, std::string_view name) {
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
+  // Every write removes the capabilities of a file, and so does an append.
+  RETURN_IF_ERROR(name == "security.capability" ? CheckNotImmutable(inode) : CheckUnprotected(inode));
   std::string key = XattrKey(txn.fs().fs, id, name), old;
   Status found = txn.view().Get(key, &old);
   if (found.code() == Code::kNotFound && (name == kAclDefault || name == kAclAccess))

@@ -1,5 +1,6 @@
 // Operations on attributes and extended attributes. POSIX ACLs are stored as the extended attributes that
-// acl(5) names. Every function returns kNotFound if the inode does not exist.
+// acl(5) names. Every function returns kNotFound if the inode does not exist. Mutations return
+// kNotPermitted if the flags of the inode forbid them (protection.h).
 #pragma once
 
 #include <optional>
@@ -32,6 +33,10 @@ struct SetAttrOp;
 // regular file, and with kFileTooBig beyond the maximum file size.
 Result<Inode> SetAttributes(Txn& txn, const SetAttrOp& request);
 
+// Returns kNotPermitted if the flags of `inode` forbid `request`. The times of an append-only inode can only
+// be set to the present, which the request expresses by setting the ctime to the same value.
+Status CheckProtection(const Inode& inode, const SetAttrOp& request);
+
 struct SetAttrOp {
   InodeId inode;
   std::optional<uint32_t> mode;  // Permission bits only.
@@ -44,6 +49,7 @@ struct SetAttrOp {
   bool caller_in_group = true;
   // Records an access: sets only atime and leaves ctime unchanged.
   bool touch_atime = false;
+  std::optional<uint32_t> protection;  // The new value of the bits in kProtectionFlags.
   bool operator==(const SetAttrOp&) const = default;
 
   using Reply = Inode;

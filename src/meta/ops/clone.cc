@@ -2,6 +2,7 @@
 
 #include "meta/ops/create.h"
 #include "meta/ops/file_data.h"
+#include "meta/ops/protection.h"
 
 namespace curvefs::meta {
 namespace {
@@ -49,8 +50,8 @@ Result<InodeId> AddCopy(Txn& txn, Inode* parent, std::string_view name, InodeCon
   if (copy.is_dir()) copy.length = 0;
   copy.parent = InodeId();
   copy.bytes = 0;
-  copy.flags &= ~uint32_t{kHasLinks | kHasQuota};
-  copy.ctime = txn.now();
+  copy.flags &= ~uint32_t{kHasLinks | kHasQuota | kProtectionFlags};
+  copy.ctime = copy.btime = txn.now();
   for (auto& [xattr, value] : contents.xattrs)
     txn.Set(XattrKey(txn.fs().fs, copy.id, xattr), std::move(value));
   for (const ChunkRecord& extent : contents.extents) {
@@ -68,6 +69,7 @@ Result<std::vector<InodeId>> CloneEntries(Txn& txn, const Reader& source, InodeI
                                           std::span<const EntryToClone> entries) {
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
+  RETURN_IF_ERROR(CheckNotImmutable(parent));
   const Timestamp mtime = parent.mtime;
   std::vector<InodeId> copies;
   for (uint64_t bytes = 0; const auto& [name, id] : entries) {

@@ -1,6 +1,8 @@
 #include "meta/ops/create.h"
 
 #include "meta/acl.h"
+#include "meta/ops/protection.h"
+#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {
@@ -36,7 +38,7 @@ Status Inherit(Txn& txn, const Inode& parent, const CreateOp& request, Inode* in
 
 // Sets the attributes that do not depend on the parent.
 void FillNew(const Txn& txn, const CreateOp& request, Inode* inode) {
-  inode->atime = inode->mtime = inode->ctime = txn.now();
+  inode->atime = inode->mtime = inode->ctime = inode->btime = txn.now();
   if (inode->is_symlink()) {
     inode->symlink = request.symlink.view();
     inode->length = request.symlink.size();
@@ -101,6 +103,9 @@ Result<Inode> Create(Txn& txn, const CreateOp& request) {
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);  // Removed, but still open as a working directory.
   RETURN_IF_ERROR(CheckNameUnused(txn, parent.id, request.name));
+  // An immutable root directory must not prevent the deletions elsewhere that need the trash.
+  if (parent.id != kRootInode || request.name.view() != kTrashName || !S_ISDIR(request.mode))
+    RETURN_IF_ERROR(CheckNotImmutable(parent));
   if (S_ISDIR(request.mode) && parent.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   txn.AddDentry(&parent, request.name, &inode);
@@ -114,6 +119,7 @@ Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
   if (!S_ISREG(request.mode)) return Fail(Code::kInvalid);
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
+  RETURN_IF_ERROR(CheckNotImmutable(parent));
   ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   inode.nlink = 0;
   txn.PutInode(inode);
@@ -147,7 +153,7 @@ Inode MakeRoot(Txn& txn, uint32_t mode, uint32_t uid, uint32_t gid) {
   root.gid = gid;
   root.nlink = 2;
   root.parent = kRootInode;
-  root.atime = root.mtime = root.ctime = txn.now();
+  root.atime = root.mtime = root.ctime = root.btime = txn.now();
   txn.PutInode(root);
   return root;
 }

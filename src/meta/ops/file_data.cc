@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "meta/extents.h"
 #include "meta/ops/privileges.h"
+#include "meta/ops/protection.h"
 #include "meta/ops/truncate.h"
 #include "meta/replacement.h"
 #include "meta/well_formed.h"
@@ -156,8 +157,9 @@ class NewObjects {
   std::map<ObjectId, Use> objects_;
 };
 
-// Returns kBusy if one of the request's preconditions does not hold.
+// Returns kBusy if one of the request's preconditions does not hold, and kNotPermitted for an immutable file.
 Status CheckPreconditions(const Txn& txn, const Inode& inode, const AppendRequest& request) {
+  RETURN_IF_ERROR(CheckNotImmutable(inode));
   if (request.length && *request.length != inode.length) return Code::kBusy;
   if (!request.base_fingerprint || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
@@ -198,9 +200,11 @@ Status AppendToFile(Txn& txn, const AppendRequest& request, AppendReply* reply) 
 }
 
 Status ApplyAppendedAttributes(Txn& txn, SetAttrOp set, AppendReply* reply) {
-  if (set.inode != reply->inode.id || set.size)
+  if (set.inode != reply->inode.id || set.size || set.protection)
     return {Code::kInvalid,
-            "the attributes in an append must be for the same file and must not set a length"};
+            "the attributes in an append must be for the same file and must not set a length or flags"};
+  // The file has become append-only since the client accepted the attributes. Its data must still be stored.
+  if (!CheckProtection(reply->inode, set).ok()) return {};
   if (set.ctime) set.ctime = std::max(*set.ctime, reply->inode.ctime);
   ASSIGN_OR_RETURN(reply->inode, SetAttributes(txn, set));
   return {};
@@ -218,7 +222,7 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
     if (inode && requests.size() > 1 && !files.insert(request.inode).second)
       return Fail(Code::kInvalid, "a file appears twice in one append");
     if (const Status s = inode ? CheckPreconditions(txn, *inode, request) : Status();
-        s.code() == Code::kBusy) {
+        s.code() == Code::kBusy || s.code() == Code::kNotPermitted) {
       replies.push_back(Fail(s));
     } else if (!s.ok()) {
       return Fail(s);
@@ -340,6 +344,7 @@ Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
 
 Result<Inode> ZeroRange(Txn& txn, InodeId id, uint64_t offset, uint64_t len, bool kill_suid_gid) {
   ASSIGN_OR_RETURN(Inode inode, GetFile(txn, id));
+  RETURN_IF_ERROR(CheckUnprotected(inode));
   // There are no records past the end of the file.
   if (offset < inode.length)
     RETURN_IF_ERROR(ClearRange(txn, &inode, offset, std::min(len, inode.length - offset)));
@@ -350,6 +355,7 @@ Result<Inode> ZeroRange(Txn& txn, InodeId id, uint64_t offset, uint64_t len, boo
 
 Result<Inode> Allocate(Txn& txn, InodeId id, uint64_t end, bool extend, bool kill_suid_gid) {
   ASSIGN_OR_RETURN(Inode inode, GetFile(txn, id));
+  RETURN_IF_ERROR(CheckNotImmutable(inode));
   if (end > txn.fs().max_file_size()) return Fail(Code::kFileTooBig);
   if (extend && end > inode.length) {
     inode.length = end;
@@ -393,6 +399,7 @@ Result<SharedRange> ReadSharedRange(const Reader& reader, InodeId from, uint64_t
 Result<Inode> WriteSharedRange(Txn& txn, const SharedRange& range, InodeId to, uint64_t offset,
                                bool kill_suid_gid) {
   ASSIGN_OR_RETURN(Inode file, GetFile(txn, to));
+  RETURN_IF_ERROR(CheckUnprotected(file));
   const uint64_t limit = txn.fs().max_file_size(), chunk = txn.fs().chunk_size;
   if (range.len > limit || offset > limit - range.len) return Fail(Code::kFileTooBig);
   std::vector<ChunkRecord> copies;  // Split at the target's chunk boundaries.

@@ -40,9 +40,9 @@ struct AppendReply {
 // and extends the file. Returns kBusy if a precondition fails, kInvalid if a record crosses a chunk boundary,
 // and kFileTooBig if it ends beyond the maximum file size.
 Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request);
-// Appends to several distinct files, whose records may share objects. kNotFound and kBusy are reported per
-// file and leave only that file unchanged. Any other error, or a file that appears twice, fails the whole
-// call.
+// Appends to several distinct files, whose records may share objects. kNotFound, kBusy and kNotPermitted (the
+// file is immutable) are reported per file and leave only that file unchanged. Any other error, or a file
+// that appears twice, fails the whole call.
 Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vector<AppendRequest>& requests);
 
 struct ReplaceRequest {

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "meta/ops/create.h"
+#include "meta/ops/protection.h"
 #include "meta/ops/trash.h"
 
 namespace curvefs::meta {
@@ -85,6 +86,8 @@ Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view nam
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
   if (inode.is_dir()) return Fail(Code::kNotPermitted);
   RETURN_IF_ERROR(CheckNameUnused(txn, parent_id, name));
+  RETURN_IF_ERROR(CheckNotImmutable(parent));
+  RETURN_IF_ERROR(CheckUnprotected(inode));
   if (inode.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   if (inode.nlink == 0) txn.DeleteOrphan(id);
   ++inode.nlink;
@@ -99,6 +102,7 @@ Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
+  RETURN_IF_ERROR(CheckRemovable(parent, inode));
   if (inode.is_dir()) return Fail(Code::kIsDirectory);
   txn.BypassQuotas();
   ASSIGN_OR_RETURN(bool trashed, MoveToTrash(txn, &parent, name, &inode, trash));
@@ -116,6 +120,7 @@ Result<Inode> RemoveDirectory(Txn& txn, InodeId parent_id, std::string_view name
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
+  RETURN_IF_ERROR(CheckRemovable(parent, inode));
   if (!inode.is_dir()) return Fail(Code::kNotDirectory);
   ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(inode.id));
   if (has_entries) return Fail(Code::kNotEmpty);

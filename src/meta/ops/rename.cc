@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "meta/ops/create.h"
+#include "meta/ops/protection.h"
 #include "meta/ops/trash.h"
 
 namespace curvefs::meta {
@@ -69,6 +70,8 @@ Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
     return Fail(Code::kNotFound);
   }
   if (target && target->id == moved.id) return RenameReply{moved, std::nullopt};
+  RETURN_IF_ERROR(CheckRemovable(parents.from(), moved));
+  RETURN_IF_ERROR(target ? CheckRemovable(parents.to(), *target) : CheckNotImmutable(parents.to()));
 
   std::optional<Inode> replaced;  // Set here if the target moves to the trash.
 

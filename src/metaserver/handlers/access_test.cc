@@ -1,5 +1,5 @@
 // Attacks with a valid but limited token, sent through the request handlers: naming foreign objects, using
-// foreign handles and storing plaintext in an encrypted file system.
+// foreign handles, storing plaintext in an encrypted file system and acting as a squashed user.
 #include "meta/keys.h"
 #include "meta/object_grants.h"
 #include "metaserver/handlers/handlers_fixture_test.h"
@@ -15,6 +15,7 @@ struct Client {
   std::string subdir{};  // Empty: the whole file system.
   bool read_only = false;
   uint64_t session = 0, sequence = 0;
+  meta::Squash squash{};
 };
 
 class AccessTest : public HandlersTest {
@@ -37,9 +38,11 @@ class AccessTest : public HandlersTest {
     request.mutable_header()->set_sequence(++client.sequence);
     target.subdir = client.subdir.empty() ? nullptr : std::make_shared<std::string>(client.subdir);
     target.read_only = client.read_only;
+    target.squash = client.squash;
     const auto response = Call<Response>(name, request);
     target.subdir = nullptr;
     target.read_only = false;
+    target.squash = {};
     return response;
   }
   // Any response parses as a message that has only a header.
@@ -353,6 +356,94 @@ TEST_F(EncryptedFsTest, DelegatedAppendRejectsPlaintext) {
   batch.mutable_operation(0)->set_request(append.SerializeAsString());
   EXPECT_EQ(Try(admin, "ApplyOperations", batch), Code::kInvalid);
   EXPECT_EQ(Chunks(file).chunk_size(), 0);
+}
+
+class SquashTest : public AccessTest {
+ protected:
+  void SetUp() override {
+    ASSERT_NO_FATAL_FAILURE(AccessTest::SetUp());
+    OpenSession(root_squashed);
+    OpenSession(all_squashed);
+  }
+  template <typename Op>
+  Code Send(Client& client, const Op& op) {
+    typename proto::OpRpc<Op>::Request request;
+    proto::OpRpc<Op>::EncodeRequest(op, &request);
+    return Try(client, proto::OpRpc<Op>::kName, request);
+  }
+  Code CreateAs(Client& client, uint32_t uid, uint32_t gid, uint32_t mode = S_IFREG | 0644) {
+    return Send(
+        client,
+        meta::CreateOp{
+            .parent = kRootInode, .name = std::to_string(++names), .mode = mode, .uid = uid, .gid = gid});
+  }
+  meta::Inode InodeOf(uint64_t id) { return FromWire(Chunks(id).inode()); }
+
+  Client root_squashed{.token = "root", .squash = {.mode = meta::Squash::Mode::kRoot}};
+  Client all_squashed{.token = "all", .squash = {.mode = meta::Squash::Mode::kAll, .uid = 7, .gid = 8}};
+  int names = 0;
+};
+
+TEST_F(SquashTest, CreatesOnlyForUsersWhoAreNotSquashed) {
+  EXPECT_EQ(CreateAs(root_squashed, 0, 5), Code::kAccessDenied);
+  EXPECT_EQ(CreateAs(root_squashed, 5, 0), Code::kAccessDenied);
+  EXPECT_EQ(CreateAs(root_squashed, 5, 5, S_IFBLK | 0666), Code::kAccessDenied);
+  EXPECT_EQ(CreateAs(root_squashed, 5, 5), Code::kOk);
+  EXPECT_EQ(CreateAs(all_squashed, 5, 8), Code::kAccessDenied);
+  EXPECT_EQ(CreateAs(all_squashed, 7, 8), Code::kOk);
+}
+
+TEST_F(SquashTest, CannotSetPrivilegedAttributes) {
+  const InodeId file(ann_file), of_root(bob_file);
+  ASSERT_EQ(Send(admin, meta::SetAttrOp{.inode = of_root, .uid = 0}), Code::kOk);
+  for (const meta::SetAttrOp& op : {meta::SetAttrOp{.inode = file, .uid = 0},
+                                    {.inode = file, .mode = 02755},
+                                    {.inode = file, .protection = meta::kImmutable},
+                                    {.inode = of_root, .mode = 04755},
+                                    {.inode = of_root, .uid = 5}})
+    EXPECT_EQ(Send(root_squashed, op), Code::kAccessDenied);
+  EXPECT_EQ(Send(all_squashed, meta::SetAttrOp{.inode = file, .mode = 0600}), Code::kAccessDenied);
+  EXPECT_EQ(Send(root_squashed, meta::SetAttrOp{.inode = file, .mode = 0600, .gid = 5}), Code::kOk);
+  EXPECT_EQ(Send(root_squashed, meta::SetAttrOp{.inode = file, .gid = 0}), Code::kAccessDenied);
+  for (const char* name : {"trusted.a", "security.capability"})
+    EXPECT_EQ(Send(root_squashed, meta::SetXattrOp{file, name, "x"}), Code::kAccessDenied);
+  EXPECT_EQ(Send(root_squashed, meta::SetXattrOp{file, "user.a", "x"}), Code::kOk);
+}
+
+TEST_F(SquashTest, CannotChangeOwnerAlongWithData) {
+  proto::AppendChunksRequest request;
+  auto* file = request.add_file();
+  file->set_inode_id(ann_file);
+  *file->add_chunk() = Plaintext();
+  ToWire(meta::SetAttrOp{.inode = InodeId(ann_file), .uid = 0}, file->mutable_attributes());
+  ASSERT_EQ(Try(root_squashed, "AppendChunks", request), Code::kOk);
+  EXPECT_EQ(InodeOf(ann_file).length, kSize);
+  EXPECT_EQ(InodeOf(ann_file).uid, 10u);
+}
+
+TEST_F(SquashTest, CannotForgeInodeInTransaction) {
+  const auto commit = [&](const meta::Inode& inode) {
+    meta::TransactionPart part;
+    part.writes.Set(meta::InodeKey(target.fs, inode.id), meta::EncodeInode(inode));
+    proto::CommitTransactionRequest request;
+    request.set_transaction(ToWire(meta::TransactionId{1, static_cast<uint64_t>(++names)}));
+    ToWire(part, request.mutable_part());
+    return Try(root_squashed, "CommitTransaction", request);
+  };
+  meta::Inode forged = InodeOf(ann_file);
+  forged.uid = 0;
+  EXPECT_EQ(commit(forged), Code::kAccessDenied);
+  forged = InodeOf(ann_file);
+  forged.flags |= meta::kImmutable;
+  EXPECT_EQ(commit(forged), Code::kAccessDenied);
+  EXPECT_EQ(commit(InodeOf(ann_file)), Code::kOk);
+}
+
+TEST_F(SquashTest, CannotAdministerFileSystem) {
+  EXPECT_EQ(Try(root_squashed, "WriteRecords", proto::WriteRecordsRequest()), Code::kAccessDenied);
+  EXPECT_EQ(Try(root_squashed, "SetQuota", proto::SetQuotaRequest()), Code::kAccessDenied);
+  EXPECT_EQ(Try(root_squashed, "CloneEntries", proto::CloneEntriesRequest()), Code::kAccessDenied);
+  EXPECT_EQ(Try(root_squashed, "UpdateSnapshots", proto::UpdateSnapshotsRequest()), Code::kAccessDenied);
 }
 
 }  // namespace

@@ -7,6 +7,7 @@
 #include "meta/owner_subject.h"
 #include "meta/subtree.h"
 #include "meta/transaction.h"
+#include "metaserver/handlers/squashing.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 #include "proto/metaserver.pb.h"
@@ -282,6 +283,7 @@ Status CheckConfinedCall(const Message& request) {
 
 Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         Message* request, std::optional<meta::Subtree>* tree) {
+  if (target.squash.enabled()) RETURN_IF_ERROR(CheckSquashedRequest(target, reader, request));
   if (!target.subdir) return {};
   RETURN_IF_ERROR(CheckConfinedCall(*request));
   const DelegationTable::Unguarded unguarded(target.copyset->delegations().table());

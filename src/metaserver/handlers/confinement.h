@@ -17,7 +17,7 @@ Status CheckConfinedCall(const google::protobuf::Message& request);
 // Checks the inodes that `request` names against the token's subtree in the state `reader`. Returns the root
 // of the subtree, or 0 if the token is not confined. Errors are those of meta::Subtree. If the method reports
 // a status per inode, an inode outside the subtree does not fail the request: its id in `request` is replaced
-// by 0, which is never valid.
+// by 0, which is never valid. Also applies CheckSquashedRequest, because every request passes through here.
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
                         google::protobuf::Message* request);
 

@@ -22,6 +22,7 @@
 #include "metaserver/handlers/confinement.h"
 #include "metaserver/handlers/handlers.h"
 #include "metaserver/handlers/leases.h"
+#include "metaserver/handlers/squashing.h"
 #include "proto/meta_wire.h"
 #include "proto/request_size.h"
 
@@ -53,6 +54,7 @@ std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, cons
   target.principal = PrincipalOf(request->header());
   if (s.ok()) s = CheckSessionOwner(target, request->header());
   if (s.ok() && target.subdir) s = CheckConfinedCall(*request);
+  if (s.ok() && target.squash.enabled()) s = CheckSquashedCall(*request);
   if (!s.ok()) {
     reply(FailureOf(target, s));
     return nullptr;

@@ -17,6 +17,7 @@
 #include <string_view>
 
 #include "base/status.h"
+#include "meta/squash.h"
 #include "metaserver/replica/replicated_copyset.h"
 #include "raft/types.h"
 
@@ -41,6 +42,7 @@ struct MetaTarget {
   // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
   // principal. Set when the request is decoded.
   uint64_t principal = 0;
+  meta::Squash squash;  // The users that the token squashes (see squashing.h).
 };
 
 // Receives the encoded response. Called exactly once, possibly before the handler returns.

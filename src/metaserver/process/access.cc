@@ -4,6 +4,7 @@
 
 #include "base/format.h"
 #include "net/token.h"
+#include "proto/meta_wire.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -60,7 +61,8 @@ void Access::Enforce() {
       rights[hash] = {
           .read_only = token.read_only(),
           .until = token.expires_s(),
-          .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir())};
+          .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir()),
+          .squash = token.has_squash() ? FromWire(token.squash()) : meta::Squash()};
     }
   }
   any_ = !table->empty();

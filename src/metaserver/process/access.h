@@ -15,6 +15,7 @@
 #include "base/disk.h"
 #include "base/mutex.h"
 #include "base/status.h"
+#include "meta/squash.h"
 #include "proto/heartbeat.pb.h"
 
 namespace curvefs::metaserver {
@@ -44,6 +45,7 @@ class Access {
     int64_t until = 0;  // The expiry time in Unix seconds; 0 means never.
     // Confines requests to a directory, such as "/a/b". May be null.
     std::shared_ptr<const std::string> subdir;
+    meta::Squash squash;
   };
   // Returns what the request's token grants, or kNotPermitted if it does not allow the request. Fails with
   // kUnavailable if the request needs rules that have not arrived yet.

@@ -396,6 +396,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   target.authorized_fs = fs;
   target.subdir = std::move(right.subdir);
   target.read_only = right.read_only;
+  target.squash = right.squash;
   target.link = std::move(link);
   hosted->copyset->session_table().CountRequest(session, fs);
   if (hosted->shared() && method.mutates) ++hosted->tenant_mutations[fs];

@@ -119,6 +119,10 @@ ErrorContext Client::Context(std::string_view method, std::string_view key) cons
   return {std::move(what), configured.endpoint.ToString(), options_.bucket, configured.region};
 }
 
+Duration Client::latency() const {
+  return transport_.latency();
+}
+
 ClientStats Client::stats() const {
   ClientStats s{.transport = transport_.stats(), .retries = retries_, .failures = failures_};
   std::ranges::copy(requests_, s.requests.begin());

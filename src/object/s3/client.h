@@ -112,6 +112,7 @@ class Client {
 
   ErrorContext Context(std::string_view method, std::string_view key) const;
   ClientStats stats() const;
+  Duration latency() const;  // See Transport::latency.
 
  private:
   struct Request;

@@ -101,6 +101,7 @@ class Transport::Driver {
   void Run(std::span<Exchange* const> exchanges);
   void GiveUp();
   TransportStats stats() const;
+  Duration latency() const { return latency_; }
   void FailFastUntil(Lane lane, SteadyTime until) { fail_fast_until_[static_cast<size_t>(lane)] = until; }
   bool FailsFast(Lane lane, SteadyTime now) const {
     return now < fail_fast_until_[static_cast<size_t>(lane)].load();
@@ -167,6 +168,7 @@ class Transport::Driver {
 
   std::atomic<uint64_t> exchanges_ = 0, connections_ = 0, sent_ = 0, received_ = 0, in_flight_ = 0;
   std::atomic<bool> given_up_ = false;
+  std::atomic<Duration> latency_{};
   std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // By Lane.
   std::thread thread_;
 };
@@ -550,6 +552,13 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
   if (e->outcome != Exchange::Outcome::kReplied)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
+  if (e->outcome == Exchange::Outcome::kReplied && (e->method == "GET" || e->method == "HEAD")) {
+    curl_off_t sent_us = 0, replied_us = 0;
+    curl_easy_getinfo(r->easy, CURLINFO_PRETRANSFER_TIME_T, &sent_us);
+    curl_easy_getinfo(r->easy, CURLINFO_STARTTRANSFER_TIME_T, &replied_us);
+    const Duration took = std::chrono::microseconds(replied_us - sent_us), least = latency_;
+    if (took > Duration() && (least == Duration() || took < least)) latency_ = took;
+  }
   std::erase(paused_, r);
   curl_multi_remove_handle(multi_, r->easy);
   curl_easy_reset(r->easy);
@@ -580,6 +589,10 @@ bool Transport::FailsFast(Lane lane) const {
 
 void Transport::GiveUp() {
   driver_->GiveUp();
+}
+
+Duration Transport::latency() const {
+  return driver_->latency();
 }
 
 TransportStats Transport::stats() const {

@@ -95,6 +95,8 @@ class Transport {
   // Fails all running and future exchanges with kTimedOut. Used at process exit.
   void GiveUp();
   TransportStats stats() const;
+  // Returns the shortest time so far from a GET or HEAD request to the start of its reply, or 0.
+  Duration latency() const;
 
  private:
   class Driver;

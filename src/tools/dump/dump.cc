@@ -144,6 +144,7 @@ Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   (*j)["atime_ns"] = i.atime.ns;
   (*j)["mtime_ns"] = i.mtime.ns;
   (*j)["ctime_ns"] = i.ctime.ns;
+  if (i.btime.ns != 0) (*j)["btime_ns"] = i.btime.ns;
   Put(j, "rdev", i.rdev);
   Put(j, "parent", i.parent.value);
   Put(j, "former_home", i.former_parent.value);
@@ -165,6 +166,7 @@ std::string InodeFromJson(InodeId id, Fields& f) {
   i.atime = f.Time("atime_ns");
   i.mtime = f.Time("mtime_ns");
   i.ctime = f.Time("ctime_ns");
+  i.btime = f.Time("btime_ns");
   i.rdev = f.Number32("rdev");
   i.parent = InodeId(f.Number("parent"));
   i.former_parent = InodeId(f.Number("former_home"));

@@ -123,7 +123,7 @@ Checker::InodeFacts* Checker::RecreateInode(InodeId id) {
   facts.recreated = true;
   meta::Inode* inode = EditInode(id);
   *inode = {.id = id, .mode = facts.mode, .nlink = 1};
-  inode->atime = inode->mtime = inode->ctime = Clock::System().Wall();
+  inode->atime = inode->mtime = inode->ctime = inode->btime = Clock::System().Wall();
   return &facts;
 }
 

@@ -1,0 +1,193 @@
+#include "metaserver/handlers/squashing.h"
+
+#include "meta/acl.h"
+#include "meta/ops/trash.h"
+#include "meta/squash.h"
+#include "meta/transaction.h"
+#include "metaserver/handlers/confinement.h"
+#include "proto/meta_methods.h"
+#include "proto/meta_wire.h"
+#include "proto/metaserver.pb.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+template <typename... Request>
+bool IsAnyOf(const google::protobuf::Message& request) {
+  return ((request.GetDescriptor() == Request::descriptor()) || ...);
+}
+
+// The rules for the requests that set owners, modes, flags or extended attributes. They return kNotPermitted.
+class SquashRules {
+ public:
+  SquashRules(const meta::Squash& squash, const meta::Reader& reader) : squash_(squash), reader_(reader) {}
+
+  // Applies the rule for the type of `request`, if that is one of `Request`.
+  template <typename... Request>
+  Status CheckAnyOf(google::protobuf::Message& request) const {
+    Status s;
+    (void)((IsAnyOf<Request>(request) && (s = Check(static_cast<Request&>(request)), true)) || ...);
+    return s;
+  }
+
+ private:
+  // If the inode is missing or in another copyset, the operation itself fails in the same way.
+  template <typename Rule>
+  Status CheckInode(uint64_t id, Rule rule) const {
+    const auto inode = reader_.GetInode(InodeId(id));
+    if (inode) return rule(*inode);
+    const Code code = inode.error().code();
+    return code == Code::kNotFound || code == Code::kWrongPartition ? Status() : inode.error();
+  }
+
+  template <typename Request>
+  Status CheckNewInode(const Request& in) const {
+    RETURN_IF_ERROR(meta::CheckSquashedCreate(squash_, in.mode(), in.uid(), in.gid(), in.rdev()));
+    if ((in.mode() & S_ISGID) == 0) return {};
+    return CheckInode(in.parent_inode_id(), [&](const meta::Inode& parent) -> Status {
+      return meta::InheritsSquashedSetgid(squash_, parent, in.mode()) ? Code::kNotPermitted : Code::kOk;
+    });
+  }
+
+  // Any mount creates the directories of the trash, which belong to the owner of the root directory.
+  bool CreatesTrashDirectory(const proto::CreateRequest& in) const {
+    if (in.mode() != (S_IFDIR | 0700) || in.gid() != 0) return false;
+    const auto root = reader_.GetInode(kRootInode);
+    if (!root || root->uid != in.uid()) return false;
+    if (InodeId(in.parent_inode_id()) == kRootInode) return in.name() == meta::kTrashName;
+    const auto trash = reader_.GetDentry(kRootInode, meta::kTrashName);
+    return trash && trash->inode == InodeId(in.parent_inode_id()) && meta::ParseHourName(in.name());
+  }
+
+  Status Check(const proto::CreateRequest& in) const {
+    return CreatesTrashDirectory(in) ? Status() : CheckNewInode(in);
+  }
+  Status Check(const proto::CreateInodeRequest& in) const {
+    return in.reserve() ? Status() : CheckNewInode(in);
+  }
+
+  // A reserved inode belongs to root, so it must not get a name as it is.
+  Status CheckLinkSource(uint64_t id) const {
+    return CheckInode(id, [&](const meta::Inode& inode) -> Status {
+      return inode.nlink > 0 || squash_.AllowsUid(inode.uid) ? Code::kOk : Code::kNotPermitted;
+    });
+  }
+  Status Check(const proto::LinkRequest& in) const { return CheckLinkSource(in.inode_id()); }
+  Status Check(const proto::CreateDentryRequest& in) const { return CheckLinkSource(in.dentry().inode_id()); }
+  Status Check(const proto::UpdateDentryRequest& in) const { return CheckLinkSource(in.dentry().inode_id()); }
+
+  Status Check(const proto::RenameRequest& in) const {
+    const meta::RenameOp op = proto::OpRpc<meta::RenameOp>::DecodeRequest(in);
+    if (op.kind != meta::RenameKind::kWhiteout && op.kind != meta::RenameKind::kWhiteoutNoReplace) return {};
+    return meta::CheckSquashedCreate(squash_, S_IFCHR, op.uid, op.gid, /*rdev=*/0);
+  }
+
+  Status Check(const proto::UpdateInodeRequest& in) const {
+    return CheckInode(in.inode_id(), [&](const meta::Inode& inode) {
+      return meta::CheckSquashedSetAttr(squash_, inode, FromWire(in));
+    });
+  }
+
+  Status Check(proto::AppendChunksRequest& in) const {
+    for (auto& file : *in.mutable_file()) {
+      const Status s = file.has_attributes() ? Check(file.attributes()) : Status();
+      if (s.code() != Code::kNotPermitted) RETURN_IF_ERROR(s);
+      if (!s.ok()) file.clear_attributes();
+    }
+    return {};
+  }
+
+  Status CheckXattr(uint64_t id, std::string_view name, bool remove) const {
+    return CheckInode(
+        id, [&](const meta::Inode& inode) { return meta::CheckSquashedXattr(squash_, inode, name, remove); });
+  }
+  Status Check(const proto::SetXattrRequest& in) const { return CheckXattr(in.inode_id(), in.name(), false); }
+  Status Check(const proto::RemoveXattrRequest& in) const {
+    return CheckXattr(in.inode_id(), in.name(), true);
+  }
+
+  Status Check(const proto::CheckUsageRequest& in) const {
+    return in.repair() ? Code::kNotPermitted : Code::kOk;
+  }
+
+  // The client computes the records that a transaction writes. They may name a reserved inode, and otherwise
+  // only move names.
+  bool MayWrite(std::string_view raw_key, std::string_view value, bool deletes) const {
+    using enum meta::KeyKind;
+    meta::ParsedKey key;
+    if (!meta::ParseKey(raw_key, &key)) return false;
+    if (key.kind == kDentry || key.kind == kLink || key.kind == kOrphan) return true;
+    if (key.kind == kQuota) return deletes;
+    if (deletes || (key.kind != kInode && key.kind != kXattr)) return false;
+    const auto before = reader_.GetInode(key.inode);
+    if (!before) return false;
+    const bool reserved = before->nlink == 0 && before->uid == 0 && (before->mode & 07777) == 0 &&
+                          (before->is_dir() || S_ISCHR(before->mode));
+    if (key.kind == kXattr) {
+      return key.name == meta::kTrashNameXattr ||
+             (reserved && (key.name == meta::kAclAccess || key.name == meta::kAclDefault));
+    }
+    const auto after = meta::DecodeInode(key.inode, value);
+    if (!after || ((before->mode ^ after->mode) & S_IFMT) != 0 || (before->flags & meta::kImmutable) != 0 ||
+        ((before->flags ^ after->flags) & meta::kProtectionFlags) != 0)
+      return false;
+    if (!reserved) {
+      return std::tie(before->mode, before->uid, before->gid, before->rdev) ==
+             std::tie(after->mode, after->uid, after->gid, after->rdev);
+    }
+    // The group may come from a set-group-id parent, which is in another partition.
+    return meta::CheckSquashedCreate(squash_, after->mode, after->uid, squash_.gid, after->rdev).ok();
+  }
+
+  Status Check(const proto::TransactionPart& encoded) const {
+    ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(encoded));
+    bool permitted = true;
+    RETURN_IF_ERROR(kv::WriteBatch::ForEach(
+        part.writes.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
+          permitted = permitted && MayWrite(key, value, type != kv::RecordType::kSet);
+        }));
+    if (permitted) return {};
+    // The writes were judged by the current records, so an outdated transaction must start over instead.
+    for (const meta::Expectation& expected : part.expected) {
+      std::string value;
+      const Status found = reader_.view().Get(expected.key, &value);
+      if (!found.ok() && found.code() != Code::kNotFound) return found;
+      if ((found.ok() ? std::optional(value) : std::nullopt) != expected.value) return Code::kStale;
+    }
+    return Code::kNotPermitted;
+  }
+  Status Check(const proto::PrepareTransactionRequest& in) const { return Check(in.part()); }
+  Status Check(const proto::CommitTransactionRequest& in) const { return Check(in.part()); }
+
+  const meta::Squash& squash_;
+  const meta::Reader& reader_;
+};
+
+}  // namespace
+
+// The methods that a subdirectory token may call are those of ordinary mounts. Any other is refused unless it
+// is listed here, so a new one is safe by default.
+Status CheckSquashedCall(const google::protobuf::Message& request) {
+  using namespace proto;  // NOLINT
+  if (IsAnyOf<ListTransactionsRequest, ListUnderusedPacksRequest, ListFragmentedChunksRequest,
+              CheckUsageRequest>(request) ||
+      (CheckConfinedCall(request).ok() && !IsAnyOf<SetQuotaRequest, CloneEntriesRequest>(request)))
+    return {};
+  return {Code::kAccessDenied, "the token squashes root; this operation needs a token without squashing"};
+}
+
+Status CheckSquashedRequest(const MetaTarget& target, const meta::Reader& reader,
+                            google::protobuf::Message* request) {
+  using namespace proto;  // NOLINT
+  const Status s =
+      SquashRules(target.squash, reader)
+          .CheckAnyOf<CreateRequest, CreateInodeRequest, LinkRequest, CreateDentryRequest,
+                      UpdateDentryRequest, RenameRequest, UpdateInodeRequest, AppendChunksRequest,
+                      SetXattrRequest, RemoveXattrRequest, CheckUsageRequest, PrepareTransactionRequest,
+                      CommitTransactionRequest>(*request);
+  if (s.code() != Code::kNotPermitted) return s;
+  return {Code::kAccessDenied,
+          "the token squashes root, and the request needs the rights of a squashed user"};
+}
+
+}  // namespace curvefs::metaserver
