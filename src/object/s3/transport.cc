@@ -2,6 +2,7 @@
 
 #include <curl/curl.h>
 #include <pthread.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <atomic>
@@ -21,7 +22,8 @@ namespace {
 
 constexpr long kSendBuffer = 512 << 10;
 constexpr long kReceiveBuffer = 256 << 10;
-constexpr long kLimitedBuffer = 16 << 10;  // Smaller transfers make a bandwidth limit smoother.
+constexpr int kInitialReceiveWindow = 4 << 20;  // One object.
+constexpr long kLimitedBuffer = 16 << 10;       // Smaller transfers make a bandwidth limit smoother.
 constexpr Duration kMaxPollTimeout = std::chrono::seconds(1);
 
 struct Batch {  // The exchanges of one call of Run.
@@ -62,6 +64,16 @@ class RateLimit {
   double level_ = 0;
   SteadyTime last_;
 };
+
+// Linux starts a connection with a receive window of 64 KiB and needs many round trips to enlarge it. A
+// sender that uses BBR can mistake that for the bandwidth of the link, and then stays slow for seconds.
+// Raising the low-water mark enlarges the buffer at once. Unlike SO_RCVBUF, it needs no privilege and leaves
+// autotuning on.
+int EnlargeReceiveWindow(void*, curl_socket_t socket, curlsocktype) {
+  for (const int bytes : {kInitialReceiveWindow, 1})
+    (void)::setsockopt(socket, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes);
+  return CURL_SOCKOPT_OK;
+}
 
 Exchange::Outcome OutcomeOf(CURLcode code) {
   switch (code) {
@@ -346,6 +358,8 @@ void Transport::Driver::SetUp(Running* r) {
   set(CURLOPT_HTTP_VERSION,
       long{CURL_HTTP_VERSION_1_1});  // With HTTP/2, all exchanges would share one connection.
   set(CURLOPT_TCP_KEEPALIVE, 1L);
+  // With a bandwidth limit, the window must hold the sender back.
+  if (!down_.limited()) set(CURLOPT_SOCKOPTFUNCTION, &EnlargeReceiveWindow);
   set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(options_.connect_timeout / milliseconds(1)));
   set(CURLOPT_USERAGENT, "curvefs");
   if (!options_.ca_file.empty()) set(CURLOPT_CAINFO, options_.ca_file.c_str());
