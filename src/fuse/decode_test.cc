@@ -68,7 +68,7 @@ TEST(Decode, RejectsOversizedForgetCount) {
 
 TEST(Decode, UnknownOperationsAreRefused) {
   Request request;
-  for (uint32_t opcode : {0u, 34u, 37u, 40u, 52u, 54u, 4096u, ~0u}) {
+  for (uint32_t opcode : {0u, 37u, 40u, 48u, 49u, 54u, 4096u, ~0u}) {
     ASSERT_TRUE(DecodeRequest(Message(opcode, "anything"), {}, &request).ok());
     EXPECT_EQ(std::get<Refused>(request.operation).error, ENOSYS) << opcode;
   }
