@@ -46,6 +46,7 @@ TEST(Records, InodeCodecMatchesProtobuf) {
     i.version = r.Number();
     i.flags = r.Number32();
     i.bytes = r.Number();
+    i.btime.ns = static_cast<int64_t>(r.Number());
     std::string ours = EncodeInode(i);
     InodeRecord message;
     ASSERT_TRUE(message.ParseFromString(ours)) << seed;
@@ -55,6 +56,7 @@ TEST(Records, InodeCodecMatchesProtobuf) {
     EXPECT_EQ(message.parent(), i.parent.value);
     EXPECT_EQ(message.symlink(), i.symlink);
     EXPECT_EQ(message.bytes(), i.bytes);
+    EXPECT_EQ(static_cast<int64_t>(message.btime_ns()), i.btime.ns);
     auto back = DecodeInode(i.id, message.SerializeAsString());
     ASSERT_TRUE(back) << seed;
     EXPECT_EQ(EncodeInode(*back), ours) << seed;

@@ -43,6 +43,7 @@ TEST(MetaWire, InodesAndChunksRoundTrip) {
                     .atime = {-5},
                     .mtime = {6},
                     .ctime = {7},
+                    .btime = {13},
                     .rdev = 8,
                     .parent = InodeId(9),
                     .symlink = "to",
