@@ -28,7 +28,8 @@ bool ChangesEntries(const Request& request) {
 bool IsRepeatable(const Request& request) {
   if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) == 0;
   return IsOneOf<Lookup, GetAttr, ReadLink, Read, StatFs, Release, Flush, Fsync, GetXattr, ListXattr, OpenDir,
-                 ReadDir, ReleaseDir, FsyncDir, Seek, SyncFs, GetLock, SetLock, Destroy, Refused>(request);
+                 ReadDir, ReleaseDir, FsyncDir, Seek, SyncFs, GetLock, SetLock, Access, Destroy, Refused>(
+      request);
 }
 
 // Returns the handle that the request uses, or 0. Requests that close a handle do not count.

@@ -2,6 +2,7 @@
 
 #include <curl/curl.h>
 #include <pthread.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <atomic>
@@ -21,7 +22,8 @@ namespace {
 
 constexpr long kSendBuffer = 512 << 10;
 constexpr long kReceiveBuffer = 256 << 10;
-constexpr long kLimitedBuffer = 16 << 10;  // Smaller transfers make a bandwidth limit smoother.
+constexpr int kInitialReceiveWindow = 4 << 20;  // One object.
+constexpr long kLimitedBuffer = 16 << 10;       // Smaller transfers make a bandwidth limit smoother.
 constexpr Duration kMaxPollTimeout = std::chrono::seconds(1);
 
 struct Batch {  // The exchanges of one call of Run.
@@ -63,6 +65,16 @@ class RateLimit {
   SteadyTime last_;
 };
 
+// Linux starts a connection with a receive window of 64 KiB and needs many round trips to enlarge it. A
+// sender that uses BBR can mistake that for the bandwidth of the link, and then stays slow for seconds.
+// Raising the low-water mark enlarges the buffer at once. Unlike SO_RCVBUF, it needs no privilege and leaves
+// autotuning on.
+int EnlargeReceiveWindow(void*, curl_socket_t socket, curlsocktype) {
+  for (const int bytes : {kInitialReceiveWindow, 1})
+    (void)::setsockopt(socket, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes);
+  return CURL_SOCKOPT_OK;
+}
+
 Exchange::Outcome OutcomeOf(CURLcode code) {
   switch (code) {
     case CURLE_OK:
@@ -101,6 +113,7 @@ class Transport::Driver {
   void Run(std::span<Exchange* const> exchanges);
   void GiveUp();
   TransportStats stats() const;
+  Duration latency() const { return latency_; }
   void FailFastUntil(Lane lane, SteadyTime until) { fail_fast_until_[static_cast<size_t>(lane)] = until; }
   bool FailsFast(Lane lane, SteadyTime now) const {
     return now < fail_fast_until_[static_cast<size_t>(lane)].load();
@@ -167,6 +180,7 @@ class Transport::Driver {
 
   std::atomic<uint64_t> exchanges_ = 0, connections_ = 0, sent_ = 0, received_ = 0, in_flight_ = 0;
   std::atomic<bool> given_up_ = false;
+  std::atomic<Duration> latency_{};
   std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // By Lane.
   std::thread thread_;
 };
@@ -344,6 +358,8 @@ void Transport::Driver::SetUp(Running* r) {
   set(CURLOPT_HTTP_VERSION,
       long{CURL_HTTP_VERSION_1_1});  // With HTTP/2, all exchanges would share one connection.
   set(CURLOPT_TCP_KEEPALIVE, 1L);
+  // With a bandwidth limit, the window must hold the sender back.
+  if (!down_.limited()) set(CURLOPT_SOCKOPTFUNCTION, &EnlargeReceiveWindow);
   set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(options_.connect_timeout / milliseconds(1)));
   set(CURLOPT_USERAGENT, "curvefs");
   if (!options_.ca_file.empty()) set(CURLOPT_CAINFO, options_.ca_file.c_str());
@@ -550,6 +566,13 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
   if (e->outcome != Exchange::Outcome::kReplied)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
+  if (e->outcome == Exchange::Outcome::kReplied && (e->method == "GET" || e->method == "HEAD")) {
+    curl_off_t sent_us = 0, replied_us = 0;
+    curl_easy_getinfo(r->easy, CURLINFO_PRETRANSFER_TIME_T, &sent_us);
+    curl_easy_getinfo(r->easy, CURLINFO_STARTTRANSFER_TIME_T, &replied_us);
+    const Duration took = std::chrono::microseconds(replied_us - sent_us), least = latency_;
+    if (took > Duration() && (least == Duration() || took < least)) latency_ = took;
+  }
   std::erase(paused_, r);
   curl_multi_remove_handle(multi_, r->easy);
   curl_easy_reset(r->easy);
@@ -580,6 +603,10 @@ bool Transport::FailsFast(Lane lane) const {
 
 void Transport::GiveUp() {
   driver_->GiveUp();
+}
+
+Duration Transport::latency() const {
+  return driver_->latency();
 }
 
 TransportStats Transport::stats() const {
