@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Prepares the build of the Raft engine (src/raft/shim), which is written in Go. See ADR 0005.
 #
+#   scripts/setup_go.sh [MODULE]     MODULE is the directory of another Go module to prepare, such as csi.
+#
 # If the Go on PATH is missing or older than go.mod requires, this script installs a pinned Go release in build/go, where
 # CMake finds it. It then downloads the modules that go.mod pins. Both come from the Go module proxy; set GOPROXY to use
 # a mirror. When everything is in place, the script prints nothing and does not use the network.
@@ -14,17 +16,17 @@ declare -A sha256=(
   [amd64]=30c2b1bf7dcc88d3eb0a1364e47ddd9128edb3110a30e8a0ef61cd5856b31de7
   [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
 )
-shim=src/raft/shim
+module=${1:-src/raft/shim}
 destination=$PWD/build/go
-required=$(sed -n 's/^go //p' "$shim/go.mod")
+required=$(sed -n 's/^go //p' "$module/go.mod")
 
 unset GOROOT
 export GOTOOLCHAIN=local GOWORK=off GO111MODULE=on GOFLAGS=-mod=readonly
 
 fail() {
   echo "setup_go.sh: $1." >&2
-  echo "The metaserver needs Go $required or newer. Fix the problem above, or put a suitable Go on PATH, or build" \
-       "without the metaserver: make CLIENT_ONLY=1" >&2
+  echo "$module needs Go $required or newer. Fix the problem above, or put a suitable Go on PATH. The client" \
+       "builds without Go: make CLIENT_ONLY=1" >&2
   exit 1
 }
 
@@ -89,5 +91,5 @@ else
 fi
 
 # Listing the dependencies downloads exactly the modules that the build needs and verifies them against go.sum.
-(cd "$shim" && CGO_ENABLED=1 "$go" list -buildvcs=false -deps . >/dev/null) ||
-  fail "failed to download the Go modules listed in $shim/go.mod"
+(cd "$module" && CGO_ENABLED=1 "$go" list -buildvcs=false -deps . >/dev/null) ||
+  fail "failed to download the Go modules listed in $module/go.mod"

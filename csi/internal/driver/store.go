@@ -1,0 +1,173 @@
+package driver
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"curvefs/csi/internal/curvefs"
+)
+
+const (
+	rootDir      = "/csi"
+	dataName     = "data"
+	recordName   = "record.json"
+	snapshotsDir = ".snapshots"
+	// The prefix of the file system snapshots that exist only during a clone.
+	temporaryPrefix = "csi-clone-"
+)
+
+// record describes a volume or a snapshot.
+type record struct {
+	CapacityBytes int64     `json:"capacity_bytes"`
+	Inodes        int64     `json:"inodes,omitempty"`
+	Source        string    `json:"source,omitempty"` // The ID of the object from which this one was cloned.
+	Created       time.Time `json:"created"`
+	// The newest token that may have reached a node, and its secret, sealed with the controller's key.
+	Token       curvefs.Token `json:"token,omitzero"`
+	SealedToken string        `json:"sealed_token,omitempty"`
+}
+
+// store holds the volumes and snapshots of one file system. Its value is the path of a mount of that file system.
+//
+// Each object has the directory /csi/KIND/NAME with the entries "data" and "record.json". The object exists if and
+// only if its record does: creation writes the record last, and deletion removes it first. The mount has
+// --sync-metadata, so these steps become durable in order. The caller must hold the lock of the object.
+type store string
+
+func (id objectID) dir() string     { return filepath.Join(rootDir, string(id.kind), id.name) }
+func (id objectID) dataDir() string { return filepath.Join(id.dir(), dataName) }
+
+func (s store) path(parts ...string) string { return filepath.Join(string(s), filepath.Join(parts...)) }
+
+// prepare creates the directories of the driver, and deletes the temporary snapshots of an earlier controller.
+func (s store) prepare() error {
+	for _, k := range []kind{volumeKind, snapshotKind} {
+		if err := os.MkdirAll(s.path(rootDir, string(k)), 0o700); err != nil {
+			return err
+		}
+	}
+	snapshots, err := os.ReadDir(s.path(snapshotsDir))
+	for _, snapshot := range snapshots {
+		if strings.HasPrefix(snapshot.Name(), temporaryPrefix) {
+			s.deleteTemporarySnapshot(snapshot.Name())
+		}
+	}
+	return err
+}
+
+func (s store) deleteTemporarySnapshot(name string) {
+	if err := curvefs.DeleteSnapshot(string(s), name); err != nil {
+		slog.Warn("failed to delete a temporary snapshot; the next controller retries", "name", name, "error", err)
+	}
+}
+
+// read returns the code NotFound if the object does not exist.
+func (s store) read(id objectID) (*record, error) {
+	data, err := os.ReadFile(s.path(id.dir(), recordName))
+	if errors.Is(err, fs.ErrNotExist) {
+		// The record is also missing if the file system has been unmounted meanwhile.
+		if _, err = os.Stat(s.path(rootDir)); err == nil {
+			return nil, status.Errorf(codes.NotFound, "%s does not exist", id)
+		}
+	}
+	r := new(record)
+	if err == nil {
+		err = json.Unmarshal(data, r)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("failed to read the record of %s: %w", id, err)
+	}
+	return r, nil
+}
+
+func (s store) write(id objectID, r *record) error {
+	data, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return writeAtomically(s.path(id.dir(), recordName), append(data, '\n'))
+}
+
+// create replaces the remains of an earlier attempt. The object is a clone of source, or empty if source is nil.
+func (s store) create(id objectID, r *record, source *objectID) error {
+	if err := os.RemoveAll(s.path(id.dir())); err != nil {
+		return err
+	}
+	if err := os.Mkdir(s.path(id.dir()), 0o700); err != nil {
+		return err
+	}
+	r.Created = time.Now().UTC()
+	data := s.path(id.dataDir())
+	var err error
+	if source != nil {
+		err = s.clone(*source, data)
+	} else if err = os.Mkdir(data, 0o700); err == nil {
+		err = os.Chmod(data, 0o777) // A pod may run as any user.
+	}
+	if err == nil && id.kind == volumeKind {
+		err = curvefs.SetQuota(data, r.CapacityBytes, r.Inodes)
+	}
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(s.path(id.dir())))
+	}
+	return s.write(id, r)
+}
+
+// clone copies from a snapshot of the file system. The copy is therefore one consistent moment, and the source needs
+// no lock.
+func (s store) clone(source objectID, target string) error {
+	name := temporaryPrefix + rand.Text()
+	// A creation that reports a failure may have taken effect.
+	defer s.deleteTemporarySnapshot(name)
+	if err := curvefs.CreateSnapshot(string(s), name); err != nil {
+		return err
+	}
+	frozen := store(s.path(snapshotsDir, name))
+	if _, err := frozen.read(source); err != nil {
+		return err
+	}
+	return curvefs.Clone(frozen.path(source.dataDir()), target)
+}
+
+// remove succeeds if the object does not exist.
+func (s store) remove(id objectID) error {
+	if err := os.Remove(s.path(id.dir(), recordName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.RemoveAll(s.path(id.dir())); err != nil {
+		return err
+	}
+	_, err := os.Stat(s.path(rootDir)) // RemoveAll also succeeds if the file system has been unmounted.
+	return err
+}
+
+// writeAtomically creates or replaces a private file, and syncs it.
+func writeAtomically(path string, data []byte) error {
+	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(data)
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(file.Name(), path); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
