@@ -1,0 +1,69 @@
+# See docs/kubernetes.md.
+
+image:
+  # The repository to which you have pushed the image of the driver. Required.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+imagePullSecrets: []
+
+# The addresses of the MDS servers, as HOST:PORT,... The default is those of the release "curvefs" of the chart
+# "curvefs" in the same namespace.
+mds: ""
+
+# A Secret with ca.pem, admin.pem, admin.key and token.key. Only the controller receives it.
+adminSecret: curvefs-admin
+# A Secret with ca.pem, mount.pem and mount.key, for the nodes.
+clientSecret: curvefs-client
+
+# Each installation in one Kubernetes cluster needs its own name.
+driverName: csi.curvefs.io
+kubeletDir: /var/lib/kubelet
+
+# The controller manages the file systems of these classes, and no others. Each entry has these keys:
+#   name           The name of the StorageClass.
+#   fileSystem     The name of an existing CurveFS file system.
+#   inodes         The maximum number of files and directories in a volume. The default is no limit.
+#   reclaimPolicy  Delete, which is the default, or Retain.
+#   mountOptions   A list of options from docs/reference/configuration.md, such as "memory-cache-size=128MiB".
+storageClasses: []
+
+snapshots:
+  # It needs the VolumeSnapshot resource definitions and the snapshot controller of Kubernetes.
+  enabled: false
+  className: curvefs
+
+# Access to the data store, for the controller and the mounters.
+dataStore:
+  # Sources of variables such as AWS_ACCESS_KEY_ID and CURVEFS_PASSPHRASE.
+  envFrom: []
+  # A shared directory for a dir: store, or the file for the mount option s3-ca.
+  volumes: []
+  volumeMounts: []
+  # Annotations that assign a cloud role to the service accounts.
+  serviceAccountAnnotations: {}
+
+controller:
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: []
+  resources:
+    requests: {cpu: 50m, memory: 256Mi}
+
+node:
+  # The mounter runs on the same nodes.
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: [{operator: Exists}]
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+
+mounter:
+  # This container runs all mounts of its node. If it exceeds a memory limit, they all fail.
+  resources:
+    requests: {cpu: 100m, memory: 1Gi}
+
+sidecars:
+  provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.3.0
+  attacher: registry.k8s.io/sig-storage/csi-attacher:v4.9.0
+  resizer: registry.k8s.io/sig-storage/csi-resizer:v1.13.2
+  snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.2.0
+  registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.14.0
