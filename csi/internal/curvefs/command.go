@@ -8,7 +8,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -40,6 +42,19 @@ func run(result any, args ...string) error {
 	return nil
 }
 
+// A mount runs at most eight commands at a time. Clones take long, so they may use only half of these slots.
+var (
+	commandSlots = make(chan struct{}, 8)
+	cloneSlots   = make(chan struct{}, 4)
+)
+
+// runInMount runs a command that a mount's process executes.
+func runInMount(args ...string) error {
+	commandSlots <- struct{}{}
+	defer func() { <-commandSlots }()
+	return run(nil, args...)
+}
+
 // CreateToken returns a new token and its secret. If subdir is empty, the token is for the whole file system.
 func (c Cluster) CreateToken(fileSystem, subdir, comment string) (Token, string, error) {
 	var created struct {
@@ -66,25 +81,38 @@ func (c Cluster) FindTokens(fileSystem, comment string) ([]Token, error) {
 	return found, err
 }
 
-// RevokeToken fails if a metaserver does not confirm the revocation. The MDS may have recorded it nevertheless.
-func (c Cluster) RevokeToken(fileSystem string, id uint32) error {
-	return run(nil, "fs", "token", "revoke", fileSystem, fmt.Sprint(id), "--mds", c.MDS, "--timeout", "15s")
+// RevokeToken succeeds once the MDS has recorded the revocation, even if a metaserver has not confirmed it. Otherwise
+// one failed metaserver would stop the controller.
+func (c Cluster) RevokeToken(fileSystem string, token Token) error {
+	err := run(nil, "fs", "token", "revoke", fileSystem, fmt.Sprint(token.ID), "--mds", c.MDS, "--timeout", "5s")
+	if err == nil {
+		return nil
+	}
+	if left, listErr := c.FindTokens(fileSystem, token.Comment); listErr != nil || slices.Contains(left, token) {
+		return err
+	}
+	slog.Warn("a metaserver has not confirmed the revocation of a token", "id", token.ID, "error", err)
+	return nil
 }
 
 // SetQuota sets both limits of a directory. A value of 0 means no limit.
 func SetQuota(path string, bytes, inodes int64) error {
-	return run(nil, "quota", "set", path, "--bytes", strconv.FormatInt(bytes, 10), "--inodes", strconv.FormatInt(inodes, 10))
+	return runInMount("quota", "set", path, "--bytes", strconv.FormatInt(bytes, 10), "--inodes", strconv.FormatInt(inodes, 10))
 }
 
 // Clone copies a tree within one mount, without its quotas.
-func Clone(source, target string) error { return run(nil, "clone", source, target) }
+func Clone(source, target string) error {
+	cloneSlots <- struct{}{}
+	defer func() { <-cloneSlots }()
+	return runInMount("clone", source, target)
+}
 
 // CreateSnapshot takes a snapshot of the whole file system.
 func CreateSnapshot(mountPoint, name string) error {
-	return run(nil, "snapshot", "create", mountPoint, name)
+	return runInMount("snapshot", "create", mountPoint, name)
 }
 
 // DeleteSnapshot deletes a snapshot of the whole file system.
 func DeleteSnapshot(mountPoint, name string) error {
-	return run(nil, "snapshot", "delete", mountPoint, name)
+	return runInMount("snapshot", "delete", mountPoint, name)
 }

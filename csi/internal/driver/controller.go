@@ -125,7 +125,7 @@ func (o *object) token(key seal.Key) (string, error) {
 			}
 		} else if token.ID > o.record.Token.ID {
 			// A controller crashed before it recorded this token. Older tokens remain, because nodes may use them.
-			if err := cluster.RevokeToken(name, token.ID); err != nil {
+			if err := cluster.RevokeToken(name, token); err != nil {
 				return "", err
 			}
 		}
@@ -297,7 +297,7 @@ func (c *Controller) ValidateVolumeCapabilities(ctx context.Context, request *cs
 		Confirmed: &csi.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeCapabilities: request.VolumeCapabilities}}, nil
 }
 
-// ControllerExpandVolume never shrinks a volume. Running mounts follow the new quota by themselves.
+// ControllerExpandVolume never shrinks a volume. Running mounts apply the new quota without a call to the node.
 func (c *Controller) ControllerExpandVolume(ctx context.Context, request *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
 	if request.VolumeId == "" || request.CapacityRange == nil {
 		return nil, invalid("the request needs a volume ID and a capacity range")

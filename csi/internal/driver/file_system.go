@@ -103,7 +103,7 @@ func (f *fileSystem) revokeTokens(comment string, lastID uint32) error {
 	tokens, err := f.cluster.FindTokens(f.name, comment)
 	for _, token := range tokens {
 		if token.ID <= lastID {
-			err = errors.Join(err, f.cluster.RevokeToken(f.name, token.ID))
+			err = errors.Join(err, f.cluster.RevokeToken(f.name, token))
 		}
 	}
 	return err
