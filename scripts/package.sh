@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Packages the programs of a build directory. `make package` runs it.
 #
-#   scripts/package.sh BUILD OUTPUT [deb|tarball|image]...
+#   scripts/package.sh BUILD OUTPUT [deb|tarball|image|csi]...
 #
-# The default is all three. The image contains the Debian packages, and needs root and a Debian mirror. Set
-# DEBFULLNAME and DEBEMAIL to name the maintainer of the packages, and REVISION for a Debian revision other than 1.
+# The default is all four. The image contains the Debian packages, and needs root and a Debian mirror. "csi" adds
+# the Kubernetes driver to that image, which must exist in OUTPUT.
+# Set DEBFULLNAME and DEBEMAIL to name the maintainer of the packages, and REVISION for a Debian revision other than 1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -12,7 +13,7 @@ umask 022
 mkdir -p "$2"
 build=$(realpath "$1") output=$(realpath "$2")
 shift 2
-[ $# -gt 0 ] || set -- deb tarball image
+[ $# -gt 0 ] || set -- deb tarball image csi
 for server in mds metaserver; do
   [ -x "$build/curvefs-$server" ] || { echo "package.sh: $build/curvefs-$server has not been built" >&2; exit 1; }
 done
@@ -78,10 +79,24 @@ make_image() {
   tar -C "$work/image" --owner 0 --group 0 -cf "$output/curvefs-$version-$architecture.oci.tar" .
 }
 
+make_csi() {
+  local image=$work/csi:$version
+  scripts/build_csi.sh "$work/csi-build" driver
+  mkdir "$work/csi"
+  tar -C "$work/csi" -xf "$output/curvefs-$version-$architecture.oci.tar"
+  install -D "$work/csi-build/curvefs-csi" "$work/csi-root/usr/bin/curvefs-csi"
+  tar -C "$work/csi-root" --owner 0 --group 0 -cf "$work/csi-layer.tar" usr
+  umoci raw add-layer --image "$image" "$work/csi-layer.tar"
+  umoci config --image "$image" --config.entrypoint /usr/bin/curvefs-csi \
+    --config.label "org.opencontainers.image.title=CurveFS CSI driver"
+  umoci gc --layout "$work/csi"
+  tar -C "$work/csi" --owner 0 --group 0 -cf "$output/curvefs-csi-$version-$architecture.oci.tar" .
+}
+
 for kind in "$@"; do
   case $kind in
-    deb | tarball | image) echo "building: $kind" && "make_$kind" ;;
-    *) echo "package.sh: unknown kind '$kind'; use deb, tarball or image" >&2; exit 2 ;;
+    deb | tarball | image | csi) echo "building: $kind" && "make_$kind" ;;
+    *) echo "package.sh: unknown kind '$kind'; use deb, tarball, image or csi" >&2; exit 2 ;;
   esac
 done
 ls -sh1 "$output"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the results of scripts/package.sh. Needs root, /dev/fuse and a Debian mirror.
 #
-#   test/package/run.sh DIRECTORY lintian|deb|tarball|image
+#   test/package/run.sh DIRECTORY lintian|deb|tarball|image|csi
 set -euo pipefail
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --mount --pid --fork --kill-child --mount-proc "$0" "$@"
 
@@ -94,14 +94,25 @@ test_tarball() {
   for server in mds metaserver; do inside "/opt/any where/bin/curvefs" $server --version; done
 }
 
-test_image() {
+unpack_image() {
   mkdir "$work/image"
-  tar -C "$work/image" -xf "$packages"/curvefs-*.oci.tar
+  tar -C "$work/image" -xf "$1"
   umoci unpack --image "$work/image:$(umoci list --layout "$work/image")" "$work/bundle"
   root=$work/bundle/rootfs
   mount_system_directories
-  check_mount "$(/usr/bin/python3 -c 'import json, sys; print(json.load(sys.stdin)["process"]["args"][0])' <"$work/bundle/config.json")"
+  entry_point=$(/usr/bin/python3 -c 'import json, sys; print(json.load(sys.stdin)["process"]["args"][0])' <"$work/bundle/config.json")
+}
+
+test_image() {
+  unpack_image "$packages"/curvefs-[0-9]*.oci.tar
+  check_mount "$entry_point"
   for server in mds metaserver; do inside curvefs $server --version; done
+}
+
+test_csi() {
+  unpack_image "$packages"/curvefs-csi-*.oci.tar
+  [ "$(inside "$entry_point" version)" = "curvefs-csi $(inside curvefs --version | cut -d ' ' -f 2)" ]
+  check_mount curvefs
 }
 
 "test_$2"
