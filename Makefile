@@ -5,7 +5,7 @@
 #   make test       Build and run the tests. The last line is "N passed, N failed".
 #   make test-full  Also run the sanitizers, the fuzzers and the long random and crash tests.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
-#   make package    Build Debian packages, a relocatable tarball and an OCI image in build/package.
+#   make package    Build Debian packages, a relocatable tarball and the OCI images in build/package.
 #   make deps       Install the build dependencies. The targets above do this as needed.
 #   make docs       Regenerate the reference pages that are derived from the code.
 #   make format     Format the C++ sources.
@@ -40,7 +40,7 @@ test:
 	@scripts/test.sh unit e2e $(EXTRA_TESTS)
 
 test-full:
-	@scripts/deps.sh build test lint package full
+	@scripts/deps.sh build test lint package kubernetes full
 	@scripts/test.sh full
 
 # The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.

@@ -8,6 +8,7 @@
 #   test    to build and run the tests of `make test`
 #   lint    for the format check and the lock analysis
 #   package for `make package` and the tests of its results
+#   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   full    for the remaining tests of `make test-full`
 set -euo pipefail
 
@@ -22,6 +23,7 @@ test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout pyth
       nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation zsh fish man-db)
 lint=(clang-19 clang-format-19)
 package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
+kubernetes=(python3-grpcio python3-protobuf python3-yaml python3-venv)
 full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
@@ -32,8 +34,9 @@ for group in "$@"; do
     test) wanted+=("${test[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
     package) wanted+=("${package[@]}") ;;
+    kubernetes) wanted+=("${kubernetes[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint, package or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint, package, kubernetes or full" >&2; exit 2 ;;
   esac
 done
 
@@ -48,14 +51,17 @@ for package in "${wanted[@]}"; do
   grep -qxF "$package" <<<"$installed" || missing+=("$package")
 done
 
-# The metaserver needs a recent Go, which not every Debian release has.
-setup_go() {
+# Installs what Debian does not have: a recent Go, and the tools that check the Helm charts.
+setup_other_tools() {
   case " $* " in
     *" build "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
   esac
+  case " $* " in
+    *" kubernetes "*) "$(dirname "$0")/setup_helm.sh" ;;
+  esac
 }
 if [ ${#missing[@]} -eq 0 ]; then
-  setup_go "$@"
+  setup_other_tools "$@"
   exit 0
 fi
 
@@ -85,4 +91,4 @@ if ! install; then
     exit 1
   }
 fi
-setup_go "$@"
+setup_other_tools "$@"

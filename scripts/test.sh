@@ -13,6 +13,7 @@
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the long runs of the C++ and end-to-end tests
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
+#   kubernetes the CSI driver and the Helm charts
 #   fuzz       each fuzzer for 15 seconds
 #   full       all of the above, which is what `make test-full` runs
 set -uo pipefail
@@ -96,10 +97,15 @@ run_group() {
       ;;
     package)
       build release curvefs-programs && check "build the packages" scripts/package.sh build/release build/package
-      for step in lintian deb tarball image; do check "package: $step" test/package/run.sh build/package $step; done
+      for step in lintian deb tarball image csi; do check "package: $step" test/package/run.sh build/package $step; done
+      ;;
+    kubernetes)
+      check "build the CSI driver and its test tools" scripts/build_csi.sh build/kubernetes driver test-tools
+      check "format, vet and unit tests of the CSI driver" scripts/build_csi.sh build/kubernetes check
+      run_pytest -m kubernetes -n 0
       ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in unit e2e lint nemesis asan tsan debug slow package fuzz; do run_group "$group"; done ;;
+    full) for group in unit e2e lint nemesis asan tsan debug slow package kubernetes fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2

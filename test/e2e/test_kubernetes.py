@@ -1,0 +1,371 @@
+"""The CSI driver on a cluster with three partitions and S3. Both run from the rendered charts (harness/kubernetes.py)."""
+import concurrent.futures
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import re
+import signal
+import xml.etree.ElementTree as xml
+
+import pytest
+
+from harness import system
+from harness.kubernetes import TOOLS, Attachment, Controller, CsiError, Kubernetes, Node, Pod, capability, render
+from harness.s3 import start_test_server
+from harness.util import (GUEST, MIB, OPERATION_FAILED, create_empty_files, describe_tree, fill_tree, has_data, opened,
+                          raises_errno, require_fuse, require_programs, retry, total_space, wait_until, write_synced)
+
+pytestmark = pytest.mark.kubernetes
+
+FS = "k8s"
+CSI_VALUES = {"storageClasses": [{"name": "curvefs", "fileSystem": FS}]}
+
+
+class Site:
+    """Follows the installation steps of docs/kubernetes.md, with two nodes."""
+
+    def __init__(self, box):
+        self.box, self.kubernetes = box, Kubernetes(box)
+        s3 = start_test_server(box)
+        self.kubernetes.make_secrets()
+        self.kubernetes.secrets["s3"] = {name: value.encode() for name, value in s3.env.items()}
+        manifests = render(box, "curvefs", {"dataStore": {"envFrom": [{"secretRef": {"name": "s3"}}]}})
+        self.servers = {pod.name: pod for (kind, _), item in manifests.items() if kind == "StatefulSet"
+                        for pod in self.kubernetes.pods(item)}
+        for pod in self.servers.values():
+            pod.start()
+        for pod in self.servers.values():
+            pod.wait_until_ready()
+        self.admin = Pod(self.kubernetes, manifests["Deployment", "curvefs-admin"], "admin")
+        self.wait_until_healthy()
+        self.curvefs("fs", "create", FS, "--data", f"s3://bucket/{FS}", *s3.options, "--partitions", 3)
+        self.curvefs("fs", "keys", "set", FS)
+        self.curvefs("fs", "keys", "set", FS, "--read-only")
+        self.controller = Controller(self.kubernetes, render(box, "curvefs-csi", CSI_VALUES))
+        self.nodes = [Node(self.kubernetes, self.controller, name, CSI_VALUES) for name in ("a", "b")]
+
+    def curvefs(self, *args):
+        return json.loads(self.admin.run("curvefs", *args, "--json").stdout)
+
+    def wait_until_healthy(self):
+        retry(lambda: self.admin.run("curvefs", "status", says=r"metaservers +3 of 3 up"), "the cluster is healthy")
+
+    def tokens(self, volume):
+        """Returns the IDs of a volume's tokens."""
+        return [row["id"] for row in self.curvefs("fs", "token", "list", FS) if row["subdir"] == data_dir(volume)]
+
+    def restart_controller(self, signal_number=signal.SIGKILL):
+        code = self.controller.pod.stop(signal_number)
+        self.controller.pod.start()
+        return code
+
+
+def data_dir(volume):
+    return f"/csi{volume.removeprefix(FS)}/data"
+
+
+@pytest.fixture(scope="module")
+def site(module_box):
+    require_fuse()
+    require_programs("etcd", "ip", "openssl", "setpriv")
+    system.require_private_mounts()
+    with system.new_network():
+        yield Site(module_box)
+
+
+@pytest.fixture
+def controller(site):
+    return site.controller
+
+
+@pytest.fixture
+def attach(site):
+    """Attaches a volume to a node until the test ends."""
+    with contextlib.ExitStack() as stack:
+        yield lambda volume, node=0, **options: stack.enter_context(
+            contextlib.closing(Attachment(site.nodes[node], volume, **options)))
+
+
+@pytest.fixture
+def use(attach):
+    """Returns the path at which a new pod sees a volume."""
+    return lambda *args, **options: attach(*args, **options).stage().publish()
+
+
+@pytest.fixture
+def static(site):
+    """Creates a token, and returns the fields that the kubelet sends for a static volume with it."""
+    def make_fields(*token_options, **attributes):
+        token = site.curvefs("fs", "token", "create", FS, *token_options)["token"]
+        return {"volume_context": {"fileSystem": FS, **attributes}, "secrets": {"token": token}}
+    return make_fields
+
+
+@pytest.fixture
+def root(use, static):
+    """A mount of the whole file system."""
+    return use("root", **static())
+
+
+def token_of(attachment):
+    """Reads the token from the mount's processes, as root on the node can."""
+    environments = (system.read_proc(pid, "environ") for pid in system.all_pids()
+                    if {"mount", str(attachment.staging)} <= set(system.command_line_of(pid)))
+    return re.search(rb"CURVEFS_TOKEN=(cfs_\w+)", b"".join(environments))[1].decode()
+
+
+def test_csi_sanity(site, controller):
+    node, report = site.nodes[0], site.box / "sanity.xml"
+    site.box.run(TOOLS / "csi-sanity", "--csi.endpoint", f"unix://{node.socket}", "--csi.controllerendpoint",
+                 f"unix://{controller.socket}", "--csi.mountdir", node.dir / "target", "--csi.stagingdir",
+                 node.dir / "staging", "--csi.testvolumeparameters",
+                 site.box.write("parameters.yaml", json.dumps(controller.parameters)), "--ginkgo.junit-report", report,
+                 "--ginkgo.no-color", timeout=280)
+    # csi-sanity skips the cases of the capabilities that a driver does not announce.
+    passed = [case.get("name") for case in xml.parse(report).iter("testcase") if case.get("status") == "passed"]
+    assert sum(name.startswith("[It]") for name in passed) == 60
+
+
+def test_pods_of_any_user_share_a_volume_across_nodes(box, controller, use):
+    volume = controller.create()
+    here, there = use(volume), use(volume, node=1)
+    assert os.listdir(here) == []
+    data = os.urandom(3 * MIB)
+    box.call_as_user(GUEST, write_synced, here / "file", data)
+    assert has_data(there / "file", data)
+    with opened(here / "file") as holder, opened(there / "file") as waiter:
+        fcntl.lockf(holder, fcntl.LOCK_EX)
+        with raises_errno(errno.EAGAIN):
+            fcntl.lockf(waiter, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    # The kubelet does this for a pod with an fsGroup.
+    os.chown(there, -1, 2000)
+    os.chmod(there, 0o2770)
+    assert (os.stat(here).st_gid, os.stat(here).st_mode & 0o7777) == (2000, 0o2770)
+
+
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGTERM], ids=["crash", "upgrade"])
+def test_open_file_survives_a_restart_of_the_driver(site, controller, attach, use, signal_number):
+    node, volume = site.nodes[0], controller.create()
+    attachment = attach(volume).stage()
+    path = attachment.publish()
+    with opened(path / "file") as fd:
+        os.write(fd, b"before ")
+        codes = [node.plugin.stop(signal_number), site.restart_controller(signal_number)]
+        assert signal_number == signal.SIGKILL or codes == [0, 0]
+        os.write(fd, b"during ")
+        node.plugin.start()
+        assert node.call("NodeGetInfo")["node_id"] == node.id
+        assert attachment.stage().publish() == path and len(system.mounts_at(path)) == 1
+        os.write(fd, b"after")
+        os.fsync(fd)
+    assert (use(volume, node=1) / "file").read_bytes() == b"before during after"
+    assert len(site.tokens(volume)) == 1
+
+
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGTERM], ids=["crash", "shutdown"])
+def test_new_pods_work_after_a_restart_of_the_mounter(site, controller, attach, signal_number):
+    node, attachment = site.nodes[1], attach(controller.create(), node=1).stage()
+    old = attachment.publish("old")
+    write_synced(old / "file", b"data")
+    code = node.mounter.stop(signal_number)
+    assert signal_number == signal.SIGKILL or code == 0
+    with raises_errno(errno.ENOTCONN):
+        os.statvfs(old)
+    with pytest.raises(CsiError, match="UNAVAILABLE"):
+        attachment.publish("new")
+    node.start_mounter()
+    assert (attachment.publish("new") / "file").read_bytes() == b"data"
+    assert (attachment.publish("old") / "file").read_bytes() == b"data"
+
+
+def test_quota_is_enforced_and_expansion_lifts_it(controller, attach):
+    volume = controller.create(8 * MIB, inodes="100")
+    attachment = attach(volume).stage()
+    path = attachment.publish()
+    write_synced(path / "first", bytes(6 * MIB))
+    expected = {"BYTES": {"total": 8 * MIB, "used": 6 * MIB, "available": 2 * MIB},
+                "INODES": {"total": 100, "used": 1, "available": 99}}
+    wait_until(lambda: attachment.usage(path) == expected, lambda: f"the usage is exact: {attachment.usage(path)}")
+    failure = None
+    # The kernel reports a second error at close.
+    with contextlib.suppress(OSError), opened(path / "second") as fd:
+        try:
+            os.write(fd, bytes(12 * MIB))
+            os.fsync(fd)
+        except OSError as error:
+            failure = error.errno
+    assert failure == errno.EDQUOT
+    (path / "second").unlink()
+
+    for size in 32 * MIB, 16 * MIB:  # A volume never shrinks.
+        reply = controller.call("ControllerExpandVolume", volume_id=volume, capacity_range={"required_bytes": size})
+        assert reply == {"capacity_bytes": str(32 * MIB)}
+    wait_until(lambda: total_space(path) == 32 * MIB, "the mount shows the new size")
+    write_synced(path / "third", bytes(12 * MIB))
+    with raises_errno(errno.EDQUOT):
+        create_empty_files(path, 200)
+
+
+def test_read_only_is_read_only(controller, attach):
+    volume = controller.create()
+    writer = attach(volume, volume_capability=capability(flags=["noexec"])).stage()
+    write_synced(writer.publish("writer") / "file", b"data")
+    reader = attach(volume, node=1, volume_capability=capability("MULTI_NODE_READER_ONLY")).stage()
+    for path in writer.publish("reader", readonly=True), reader.publish(), reader.staging:
+        assert (path / "file").read_bytes() == b"data"
+        with raises_errno(errno.EROFS):
+            (path / "new").touch()
+    assert {"ro", "noexec", "nosuid", "nodev"} <= system.mounts_at(writer.dir / "reader")[0]
+    with pytest.raises(CsiError, match="ALREADY_EXISTS"):
+        writer.publish("reader", readonly=False)
+    write_synced(writer.dir / "writer/new", b"data")
+
+
+def test_token_reaches_only_its_volume(site, controller, attach, use):
+    mine, other = controller.create(), controller.create()
+    write_synced(use(other) / "secret", b"secret")
+    attachment = attach(mine).stage()
+    token = token_of(attachment)
+    row = next(row for row in site.curvefs("fs", "token", "list", FS) if row["subdir"] == data_dir(mine))
+    assert row["confined"]
+    for subdir, message in (data_dir(other), "lookup of 'csi'"), ("../..", "must not contain"):
+        with pytest.raises(CsiError, match=message):
+            use("stolen", volume_context={"fileSystem": FS, "subdir": subdir}, secrets={"token": token})
+    assert os.listdir(use("stolen", volume_context={"fileSystem": FS}, secrets={"token": token})) == []
+
+    # The sealed token is useless for another volume and on another node.
+    for thief in attach(other), attach(mine, node=1):
+        thief.fields["publish_context"] = attachment.fields["publish_context"]
+        with pytest.raises(CsiError, match="FAILED_PRECONDITION"):
+            thief.stage()
+    site.nodes[0].mounter.run("curvefs", "fs", "token", "create", FS, site.nodes[0].mounter.container["args"][1],
+                              code=OPERATION_FAILED, says="certificate")
+
+
+def test_tokens_are_not_disclosed(site, controller, attach, root):
+    attachment = attach(controller.create()).stage()
+    texts = [json.dumps(attachment.fields), *(path.read_text() for path in site.box.path.glob("*.log")),
+             *(path.read_text() for path in root.glob("csi/volumes/*/record.json")),
+             *(" ".join(system.command_line_of(pid)) for pid in site.box.running_pids())]
+    pattern = re.compile("cfs_[0-9a-f]{64}")
+    assert pattern.fullmatch(token_of(attachment)) and not any(map(pattern.search, texts))
+
+
+def test_revoked_token_is_replaced_at_the_next_attachment(site, controller, attach, use):
+    volume = controller.create()
+    stale = attach(volume)
+    site.curvefs("fs", "token", "revoke", FS, *site.tokens(volume))
+    with pytest.raises(CsiError, match="token"):
+        stale.stage()
+    # A controller that crashed after creating a token leaves one like this.
+    orphan = site.curvefs("fs", "token", "create", FS, "--subdir", data_dir(volume), "--comment",
+                          f"CSI volume {volume.split('/')[-1]}")["id"]
+    write_synced(use(volume) / "file", b"data")
+    (current,) = site.tokens(volume)
+    assert current != orphan
+
+
+def test_clones_and_snapshots_have_the_content_of_their_moment(site, controller, use, root):
+    volume = controller.create(40 * MIB)
+    with contextlib.closing(Attachment(site.nodes[0], volume)) as source:
+        path = source.stage().publish()
+        fill_tree(path)
+        first = describe_tree(path)
+        snapshot = controller.call("CreateSnapshot", name="monday", source_volume_id=volume)["snapshot"]
+        assert snapshot["ready_to_use"] and int(snapshot["size_bytes"]) == 40 * MIB
+        (path / "d0/large").unlink()
+        write_synced(path / "d1/small", b"changed")
+        second = describe_tree(path)
+        clone = use(controller.create(50 * MIB, source=volume), node=1)
+        write_synced(path / "d1/large", b"later")
+    controller.call("DeleteVolume", volume_id=volume)
+    restored = use(controller.create(40 * MIB, source=snapshot["snapshot_id"]))
+    controller.call("DeleteSnapshot", snapshot_id=snapshot["snapshot_id"])
+    assert describe_tree(restored) == first and describe_tree(clone) == second
+    assert (total_space(restored), total_space(clone)) == (40 * MIB, 50 * MIB)
+    write_synced(restored / "d2/new", b"new")
+    assert os.listdir(root / "csi/snapshots") == []
+    assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
+
+
+def test_concurrent_clones_succeed_without_retries(controller, use, root):
+    volume = controller.create()
+    write_synced(use(volume) / "file", b"data")
+    with concurrent.futures.ThreadPoolExecutor(24) as pool:
+        clones = set(pool.map(lambda i: controller.create(source=volume, name=f"parallel-{i // 2}"), range(24)))
+    assert [(root / data_dir(clone)[1:] / "file").read_bytes() for clone in clones] == [b"data"] * 12
+    assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
+
+
+def test_static_volume(use, static, root):
+    (root / "datasets/images").mkdir(parents=True)
+    write_synced(root / "datasets/images/file", b"data")
+    path = use("images", node=1, **static("--subdir", "/datasets", "--read-only", subdir="/images"))
+    assert (path / "file").read_bytes() == b"data"
+    with raises_errno(errno.EROFS):
+        (path / "new").touch()
+    with pytest.raises(CsiError, match="FAILED_PRECONDITION.*nodeStageSecretRef"):
+        use("images", volume_context={"fileSystem": FS})
+    with pytest.raises(CsiError, match="bogus"):
+        use("images", volume_capability=capability(flags=["bogus"]), **static())
+
+
+def test_deletion_removes_the_files_and_the_token(site, controller, root):
+    volume = controller.create()
+    with contextlib.closing(Attachment(site.nodes[0], volume)) as attachment:
+        fill_tree(attachment.stage().publish())
+    directory = (root / data_dir(volume)[1:]).parent
+    assert site.tokens(volume) and directory.exists()
+    for _ in range(2):
+        controller.call("DeleteVolume", volume_id=volume)
+    assert not site.tokens(volume) and not directory.exists()
+    with pytest.raises(CsiError, match="FAILED_PRECONDITION"):
+        controller.call("DeleteVolume", volume_id="unmanaged/volumes/pvc-1")
+
+
+def test_controller_recovers_from_a_crash_during_a_clone(site, controller, use, root):
+    volume = controller.create()
+    path = use(volume)
+    fill_tree(path)
+    # These are the remains of an interrupted deletion and of an interrupted clone, whose requests are not repeated.
+    (root / "csi/volumes/abandoned/data").mkdir(parents=True)
+    site.box.curvefs("snapshot", "create", root, "csi-clone-abandoned")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        attempt = pool.submit(controller.create, source=volume, name="copy")
+        wait_until(lambda: attempt.done() or (root / "csi/volumes/copy").exists(), "the clone starts", interval=0.001)
+        site.restart_controller()
+    assert describe_tree(use(controller.create(source=volume, name="copy"))) == describe_tree(path)
+    assert sorted(os.listdir(root / "csi/volumes/copy")) == ["data", "record.json"]
+    wait_until(lambda: not (root / "csi/volumes/abandoned").exists(), "the incomplete directory is removed")
+    assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
+
+
+def test_controller_replaces_its_revoked_token(site, controller):
+    def controller_tokens():
+        return [row["id"] for row in site.curvefs("fs", "token", "list", FS) if row["comment"] == "CSI controller"]
+
+    controller.create()
+    (old,) = controller_tokens()
+    site.curvefs("fs", "token", "revoke", FS, old)
+    wait_until(lambda: controller.create(name="later"), "the controller has mounted again", retry_on=CsiError)
+    (new,) = controller_tokens()
+    assert new != old
+
+
+def test_servers_restart_with_new_addresses_and_certificates(site, controller, use):
+    volume = controller.create()
+    path = use(volume)
+    site.kubernetes.make_secrets()
+    for name in "curvefs-etcd-0", "curvefs-mds-0", "curvefs-metaserver-0":
+        pod = site.servers[name]
+        pod.stop(signal.SIGTERM)
+        write_synced(path / name, b"data")
+        if "metaserver" in name:  # The controller may have run on the same node.
+            site.restart_controller()
+            assert (use(volume, node=1) / name).read_bytes() == b"data" and len(site.tokens(volume)) == 1
+        pod.change_address()
+        pod.start().wait_until_ready()
+    retry(lambda: site.curvefs("ok-to-stop", "curvefs-metaserver-1"), "the restarted metaserver has caught up")
+    assert os.listdir(use(controller.create())) == []
