@@ -21,8 +21,6 @@ using Use = net::Authority::Use;
 constexpr size_t kCoordinatorHosts = 3;  // The hosts that run etcd and an MDS.
 constexpr auto kCertificateValidity = std::chrono::hours(24 * 3650);
 constexpr int kMetaserverPort = 8200, kMdsPort = 8300, kEtcdClientPort = 2379, kEtcdPeerPort = 2380;
-// Requests per second of one mount on one metaserver. It stops a runaway client, but not a busy one.
-constexpr int kClientRate = 50'000;
 
 // Such text needs no quoting in TOML or in a shell.
 bool IsAlphanumericOr(std::string_view text, std::string_view others) {
@@ -134,13 +132,12 @@ tls-key = "{4}/server.key"
            fmt::format(R"(
 dir = "{0}/metaserver"
 mds = "{1}"
-client-rate = {2}
 
-host-name = "{3}"
+host-name = "{2}"
 # Before the first start, give hosts that can fail together the same zone. A cluster needs three zones.
-zone = "{3}"
+zone = "{2}"
 )",
-                       options_.data_dir, CoordinatorAddresses(kMdsPort), kClientRate, host);
+                       options_.data_dir, CoordinatorAddresses(kMdsPort), host);
   }
 
   std::string MdsConfig(const std::string& host) const {

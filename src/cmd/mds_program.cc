@@ -49,6 +49,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   options.etcd.tls = {config.etcd_ca, config.etcd_cert, config.etcd_key};
   options.tls = {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
   ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(config.listen));
+  RETURN_IF_ERROR(config::CheckListenerIsSecure("--listen", listen.host, options.tls, config.insecure));
   options.listen = listen.ToString();
   if (!config.advertise.empty()) {
     ASSIGN_OR_RETURN(const net::Address advertise, net::ParseAddress(config.advertise));

@@ -64,6 +64,14 @@ net::TlsFiles TlsOf(const config::MetaserverConfig& config) {
   return {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
 }
 
+// The HTTP port is exempt, because it serves only metrics and health.
+Status CheckListenersAreSecure(const config::MetaserverConfig& config, const net::Address& listen) {
+  RETURN_IF_ERROR(config::CheckListenerIsSecure("--listen", listen.host, TlsOf(config), config.insecure));
+  ASSIGN_OR_RETURN(const auto grpc, ServiceAddress(config.grpc_listen, listen, 1));
+  if (!grpc) return {};
+  return config::CheckListenerIsSecure("--grpc-listen", grpc->host, TlsOf(config), config.insecure);
+}
+
 Result<net::Address> AdvertisedAddress(const config::MetaserverConfig& config, const net::Address& listen) {
   net::Address address;
   if (!config.advertise.empty()) {
@@ -103,6 +111,7 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   options.dir = config.dir;
   options.id = config.id;
   ASSIGN_OR_RETURN(options.listen, net::ParseAddress(config.listen));
+  RETURN_IF_ERROR(CheckListenersAreSecure(config, options.listen));
   ASSIGN_OR_RETURN(options.advertise, AdvertisedAddress(config, options.listen));
   options.report = MakeServerReport(config);
   options.copyset.scrub_interval = config.scrub_interval;

@@ -238,6 +238,7 @@ void Command::AddOptionTable(std::span<const Option> table, bool bare_switches, 
     if (option.kind == OptionKind::kChoice)
       argument.suggestions = absl::StrSplit(std::string(option.choices), '|');
     if (flag) argument.kind = Argument::Kind::kFlag;
+    if (!flag && option.kind == OptionKind::kSwitch) argument.min_values = 0;
   }
 }
 

@@ -114,7 +114,7 @@ class Command {
   Argument& AddOption(std::string names, std::string value_name, ValueSink sink, std::string help);
   Argument& AddPositional(std::string name, ValueSink sink, std::string help);
   // Adds a section for each group of `table`. The unparsed values are appended to `values`. A switch is a
-  // flag without a value if `bare_switches` is set, and otherwise takes true or false.
+  // flag without a value if `bare_switches` is set, and otherwise takes true, the default, or false.
   void AddOptionTable(std::span<const Option> table, bool bare_switches, OptionValues* values);
 
   // Sets the paragraphs that follow the summary in the help.

@@ -31,6 +31,8 @@ void RegisterArgument(CLI::App& app, RawArgument* raw) {
     raw->option = app.add_flag(argument.names, raw->flag);
   } else if (argument.max_values == 1) {
     raw->option = app.add_option(argument.names, raw->value);
+    // Only a switch can omit its value.
+    if (argument.min_values == 0) raw->option->expected(0, 1)->default_str("true");
   } else {
     raw->option = app.add_option(argument.names, raw->values);
     if (argument.kind == Argument::Kind::kPositional) return;

@@ -96,6 +96,7 @@ struct MetaserverConfig {
   std::string cluster;
   std::string mds, pool = "default", zone = "default", host_name;
   std::string tls_ca, tls_cert, tls_key;
+  bool insecure = false;
   uint64_t loops = 1;
   std::string meta_engine = "memory";
   uint64_t meta_memory = 256 << 20;
@@ -108,7 +109,7 @@ struct MetaserverConfig {
   uint64_t log_segment = 64 << 20;
   uint64_t log_cache = 64 << 20;
   uint64_t snapshot_rate = 64 << 20;
-  uint64_t client_rate = 0;
+  uint64_t client_rate = 100'000;
   Duration scrub_interval = std::chrono::hours(6);
   bool maintenance = true;
   uint64_t maintenance_workers = 2;
@@ -128,6 +129,7 @@ struct MdsConfig {
   std::string metrics_scheme = "http";
   std::string cluster = "curvefs";
   std::string tls_ca, tls_cert, tls_key;
+  bool insecure = false;
   std::string etcd_ca, etcd_cert, etcd_key;
   std::string master_key_file;
   Duration election_timeout = std::chrono::seconds(3);
@@ -205,6 +207,12 @@ Result<MdsConfig> MakeMdsConfig(const GetEnv& getenv, const OptionValues& flags)
 // Returns the TLS files with which to serve /metrics: none if `scheme` is "http", and otherwise `tls`.
 // Returns kInvalid if the scheme is "https" and `tls` is empty.
 Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls);
+
+// Returns kInvalid if a server without TLS would accept connections from other machines at `host`, which is
+// the host of its option `option`, unless `insecure` is set. A host name other than "localhost" counts as
+// reachable from other machines.
+Status CheckListenerIsSecure(std::string_view option, std::string_view host, const net::TlsFiles& tls,
+                             bool insecure);
 
 // Returns one line "mount.NAME = VALUE" per option, for the virtual file .curvefs.config.
 std::string ConfigText(const MountConfig& config);

@@ -29,6 +29,7 @@ std::vector<Option> MakeMdsTable() {
                 "metaservers. Requires --tls-cert and --tls-key."),
            Text("tls-cert", &C::tls_cert, "FILE", "Certificate (PEM) of this MDS."),
            Text("tls-key", &C::tls_key, "FILE", "Private key (PEM) for --tls-cert."),
+           Insecure(&C::insecure),
            Choice("metrics-scheme", &C::metrics_scheme, "http|https",
                   "With https, /metrics and /health are served with --tls-cert, and clients must present a "
                   "certificate issued by --tls-ca."),

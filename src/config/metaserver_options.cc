@@ -57,6 +57,7 @@ std::vector<Option> MakeMetaserverTable() {
                 "on connections to other metaservers and the MDS. Requires --tls-cert and --tls-key."),
            Text("tls-cert", &C::tls_cert, "FILE", "Certificate (PEM) of this metaserver."),
            Text("tls-key", &C::tls_key, "FILE", "Private key (PEM) for --tls-cert."),
+           Insecure(&C::insecure),
            Choice("metrics-scheme", &C::metrics_scheme, "http|https",
                   "With https, /metrics and /health are served with --tls-cert, and clients must present a "
                   "certificate issued by --tls-ca."),
@@ -76,9 +77,9 @@ std::vector<Option> MakeMetaserverTable() {
            Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
                 "Time between scrubs, which verify that the replicas of a copyset have the same state."),
            Count("client-rate", &C::client_rate, 0, 1'000'000'000,
-                 "Maximum requests per second from one mount; 0 means no limit. Further requests are "
-                 "delayed, so that one mount cannot starve the others. A mount never has more than 1,024 "
-                 "requests in flight."),
+                 "Maximum requests per second from one mount to each event loop; 0 means no limit. Further "
+                 "requests are delayed, not rejected, so that one mount cannot starve the others. A mount "
+                 "never has more than 1,024 requests in flight."),
        }},
       {"Maintenance",
        {

@@ -9,6 +9,7 @@
 #include "config/config_file.h"
 #include "config/text.h"
 #include "config/values.h"
+#include "net/hello.h"
 
 namespace curvefs::config {
 namespace {
@@ -102,6 +103,12 @@ Option Choice(std::string_view name, Option::Member member, std::string_view cho
 Option Text(std::string_view name, Option::Member member, std::string_view value_name,
             std::string_view help) {
   return {name, OptionKind::kText, member, 0, 0, "", value_name, help};
+}
+
+Option Insecure(Option::Member member) {
+  return Switch("insecure", member,
+                "Allow listening without TLS on an address other than loopback. Every host that can reach "
+                "the server can then administer the cluster, and read, change or delete all metadata.");
 }
 
 std::vector<Option> Table(std::initializer_list<Group> groups) {
@@ -245,6 +252,16 @@ Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& t
   if (!tls.given())
     return Fail(Code::kInvalid, "--metrics-scheme https needs --tls-ca, --tls-cert and --tls-key");
   return tls;
+}
+
+Status CheckListenerIsSecure(std::string_view option, std::string_view host, const net::TlsFiles& tls,
+                             bool insecure) {
+  if (tls.given() || insecure || net::IsLoopbackHost(host)) return {};
+  return {Code::kInvalid,
+          fmt::format("refusing to listen on '{}' ({}) without authentication, because every host that can "
+                      "reach it would control the cluster; set --tls-ca, --tls-cert and --tls-key ('curvefs "
+                      "cluster init' creates them), or pass --insecure on a trusted network",
+                      host, option)};
 }
 
 }  // namespace curvefs::config

@@ -23,8 +23,10 @@ void DeclareMdsCommand(Command& command, OptionValues* flags) {
       "log.\n\n"
       "Options can also be set in the environment, such as CURVEFS_ETCD for --etcd.");
   AddServerOptions(command, MdsOptionTable(), flags);
-  command.AddExample("curvefs mds --etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --listen 10.0.0.1:8300");
   command.AddExample("curvefs mds --config /etc/curvefs/mds.toml");
+  command.AddExample(
+      "curvefs mds --etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --listen 10.0.0.1:8300 --insecure",
+      "Without TLS, on a trusted network.");
 }
 
 void DeclareMetaserverCommand(Command& command, MetaserverArguments* arguments) {
@@ -51,12 +53,13 @@ void DeclareMetaserverCommand(Command& command, MetaserverArguments* arguments) 
       .Needs("--recover-copyset");
   command.AddFlag("--json", &arguments->json, "Print the result of --recover-copyset as JSON.")
       .Needs("--recover-copyset");
-  command.AddExample(
-      "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 --zone rack1 "
-      "--mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300");
   command.AddExample("curvefs metaserver --config /etc/curvefs/metaserver.toml");
   command.AddExample(
-      "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 "
+      "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 --insecure --zone rack1 "
+      "--mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300",
+      "Without TLS, on a trusted network.");
+  command.AddExample(
+      "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 --insecure "
       "--join 1=10.0.0.1:8200,2=10.0.0.2:8200,3=10.0.0.3:8200",
       "Without an MDS; create copysets with 'curvefs copyset create'.");
 }

@@ -237,7 +237,7 @@ def extra_metaserver(box, cluster, *options):
 
 def test_advertised_address(box, private_cluster):
     cluster, port = private_cluster, system.free_ports(1)[0]
-    wildcard = ["--listen", f"0.0.0.0:{port}"]
+    wildcard = ["--listen", f"0.0.0.0:{port}", "--insecure"]
     for options, message in ((wildcard, "--advertise"),
                              ([*wildcard, "--advertise", "127.0.0.1:1"], "cannot use the address")):
         with extra_metaserver(box, cluster, *options) as process:

@@ -88,6 +88,8 @@ int Main(int argc, char** argv) {
     return 2;
   }
   const Duration duration = std::chrono::seconds(argc > 3 ? std::atoi(argv[3]) : 4);
+  // One connection stands in for many mounts, so the limit for each client would hide the servers' capacity.
+  ::setenv("CURVEFS_CLIENT_RATE", "0", /*overwrite=*/0);
   Cluster cluster(argv[1], argv[2], {argv + std::min(argc, 4), argv + argc});
   MeasureDisk(argv[2]);
   for (size_t i = 0; i < 3; ++i) {

@@ -42,7 +42,6 @@ spec:
             - --tls-key=/run/curvefs/secrets/server.key
             - --dir=/var/lib/curvefs/metaserver
             - --mds={{ include "curvefs.mdsAddresses" . }}
-            - --client-rate=50000
             - --host-name=$(POD_NAME)
             - --zone=$(POD_NAME)
             {{- range .Values.metaserver.extraArgs }}
