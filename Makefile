@@ -36,7 +36,7 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(if $(filter lint,$(EXTRA_TESTS)),lint)
+	@scripts/deps.sh build test $(filter lint package kubernetes,$(EXTRA_TESTS))
 	@scripts/test.sh unit e2e $(EXTRA_TESTS)
 
 test-full:
