@@ -20,10 +20,10 @@ run=(fuse3)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
       util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql
-      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation zsh fish man-db)
+      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation zsh fish man-db python3-protobuf xz-utils)
 lint=(clang-19 clang-format-19)
 package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
-kubernetes=(python3-grpcio python3-protobuf python3-yaml python3-venv)
+kubernetes=(python3-grpcio python3-yaml python3-venv)
 full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")

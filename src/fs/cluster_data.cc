@@ -50,6 +50,9 @@ Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo
   auto text = disk.ReadWholeFile(directory + kMarker, kMaxMarker);
   if (!text) return text.error();
   const Json j = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  if (j.is_object() && j.contains("curvefs") && j["curvefs"] > 1)
+    return {Code::kUnsupportedVersion,
+            fmt::format("{}{} was written by a newer version of CurveFS; upgrade", directory, kMarker)};
   if (!j.is_object() || !j.contains("uuid") || !j["uuid"].is_string())
     return {Code::kCorrupt,
             fmt::format("the marker {0}{1} is damaged; restore it from a backup, or delete it if "

@@ -173,6 +173,8 @@ Result<Json> ReadMarkerFile(Disk& disk, const std::string& directory, const std:
   if (!text && text.error().code() != Code::kNotFound) text = disk.ReadWholeFile(path, kMaxMarkerBytes);
   if (!text) return Fail(text.error());
   Json marker = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  if (marker.is_object() && marker.contains("curvefs") && marker["curvefs"] > 1)
+    return Fail(Code::kUnsupportedVersion, path + " was written by a newer version of CurveFS; upgrade");
   if (marker.is_object() && marker.contains("uuid") && marker["uuid"] == uuid) return marker;
   return Fail(
       Code::kExists,

@@ -5,6 +5,9 @@
 namespace curvefs::mds {
 namespace {
 
+// The version of the state. A state without the key "format" has version 1.
+constexpr std::string_view kStateFormat = "1";
+
 std::string Hex(uint32_t id) {
   return fmt::format("{:08x}", id);
 }
@@ -86,6 +89,13 @@ Status State::LoadRow(const std::string& key, const std::string& value) {
 }
 
 Status State::Load(const std::string& key, const std::string& value) {
+  if (key == "format") {
+    if (value == kStateFormat) return {};
+    return {Code::kUnsupportedVersion,
+            fmt::format("the cluster state has format {}, but this program supports only format {}; upgrade "
+                        "this MDS",
+                        value, kStateFormat)};
+  }
   const std::string table = key.substr(0, key.find('/'));
   if (table == "fs") return LoadRow<proto::FsInfo>(key, value);
   if (table == "mount") return LoadRow<proto::Mountpoint>(key, value);

@@ -73,6 +73,19 @@ Result<ObjectName> NameAt(const std::string& fan_out, const std::string& file) {
   return name;
 }
 
+// A cache directory without the file `format` has version 1. The check must precede the scan, which deletes
+// the files that it does not recognize.
+Status CheckCacheFormat(Disk& disk, const std::string& dir) {
+  constexpr size_t kMaxFormatBytes = 64;
+  const auto text = disk.ReadWholeFile(dir + "/format", kMaxFormatBytes);
+  if (!text) return text.error().code() == Code::kNotFound ? Status() : text.error();
+  const std::string version = text->substr(0, text->find('\n'));
+  if (version == "1") return {};
+  return {Code::kUnsupportedVersion,
+          fmt::format("{} has format {}, but this program supports only format 1; upgrade CurveFS", dir,
+                      version)};
+}
+
 // A simulated disk has no symbolic links.
 Result<std::string> Resolve(Disk& disk, const std::string& path) {
   if (&disk != &Disk::Posix()) return path;
@@ -101,6 +114,7 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
   // Checksums do not authenticate an object, so no other user may ever have been able to write here.
   RETURN_IF_ERROR(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
   ASSIGN_OR_RETURN(d->resolved_path_, Resolve(disk, d->path_));
+  RETURN_IF_ERROR(CheckCacheFormat(disk, d->path_));
   if (read_only) {
     ASSIGN_OR_RETURN(const bool there, disk.Exists(d->path_ + "/write"));
     if (!there) return d;

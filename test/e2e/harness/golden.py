@@ -1,0 +1,238 @@
+"""Golden files of releases: samples of everything that a release stores, and a listing of its wire protocol.
+
+scripts/make_golden.sh writes the samples of the current version, and test_compatibility.py reads those of all versions.
+Each sample is an archive of a sandbox's directories. Its file `expected.json` describes the directory `tree` of the
+file system.
+"""
+import base64
+import contextlib
+import json
+import os
+import re
+import socket
+import sys
+import urllib.request
+from pathlib import Path
+
+from harness import disks, system
+from harness.cluster import METASERVERS, Cluster
+from harness.filesystem import Standalone
+from harness.sandbox import Sandbox
+from harness.util import DEADLINE, KIB, MIB, describe_tree, fsync, opened, retry, write_synced
+from harness.volumes import image_file
+
+ROOT = Path(__file__).resolve().parents[3]
+RELEASES = ROOT / "test/support/golden/releases"
+PASSPHRASE = {"CURVEFS_PASSPHRASE": "golden"}
+QUOTA_INODES = 500
+
+
+def describe(tree):
+    """Returns describe_tree() in the form that JSON can hold."""
+    return json.loads(json.dumps(describe_tree(tree), default=bytes.hex))
+
+
+def _pattern(seed, size):
+    """Returns data that compresses well, so that the archives stay small. Its period is a prime number."""
+    return (bytes((seed + 7 * i) % 256 for i in range(251)) * (size // 251 + 1))[:size]
+
+
+def _add_files(directory, seed):
+    """Creates every kind of file and attribute."""
+    (directory / "empty").mkdir(0o750, parents=True)
+    for name, size in ("inline", 100), ("packed", 40 * KIB), ("large", MIB + 1):
+        write_synced(directory / name, _pattern(seed, size))
+    with opened(directory / "large") as fd:
+        os.pwrite(fd, b"overwritten", 5000)
+        os.pwrite(fd, b"after a hole", 2 * MIB)
+        os.fsync(fd)
+    os.symlink("large", directory / "symlink")
+    os.mkfifo(directory / "fifo")
+    os.link(directory / "packed", directory.parent / f"hard link {seed}")
+    os.setxattr(directory / "inline", "user.color", b"blue")
+    os.chown(directory / "inline", 1000 + seed, 100)
+    os.utime(directory / "large", ns=(1, 1_234_567_890_123_456_789))
+    fsync(directory)
+
+
+def _fill(box, mount):
+    """Creates the tree, with a quota, and the snapshot `first`, which retains a deleted file."""
+    _add_files(mount / "tree/a", 1)
+    box.curvefs("quota", "set", mount / "tree", "--inodes", QUOTA_INODES)
+    write_synced(mount / "deleted", _pattern(9, 200 * KIB))
+    box.curvefs("snapshot", "create", mount, "first")
+    (mount / "deleted").unlink()
+
+
+def _finish(box, mount):
+    """Adds files, which only the log holds if the state was saved before, and records what the tests must find."""
+    _add_files(mount / "tree/b", 2)
+    fsync(mount / "tree")
+    box.write("expected.json", json.dumps(describe(mount / "tree"), indent=0, sort_keys=True))
+
+
+def check(box, mount):
+    """Checks a mount of a sample."""
+    assert describe(mount / "tree") == json.loads((box / "expected.json").read_text())
+    assert str(QUOTA_INODES) in box.curvefs("quota", "get", mount / "tree").stdout
+    assert (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
+
+
+def _crashed_standalone(box, *options, env=None):
+    fs = Standalone(box)
+    fs.env = env or {}
+    with fs.mount(*options) as mount:
+        _fill(box, mount)
+    mount = fs.mount()
+    _finish(box, mount)
+    return mount
+
+
+def _make_memory(box):
+    """A snapshot file, a journal that needs a replay, plain objects and a backup."""
+    mount = _crashed_standalone(box)
+    box.curvefs("backup", "create", mount)
+    mount.kill()
+    return ["fs"]
+
+
+def _make_rocksdb(box):
+    """A RocksDB database, a wrapped key, and compressed and encrypted objects."""
+    _crashed_standalone(box, "--meta-engine", "rocksdb", "--compress", "zstd", env=PASSPHRASE).kill()
+    return ["fs"]
+
+
+def _make_volume(box):
+    _crashed_standalone(box, "--data", f"volume:{image_file(box, 256 * MIB)}").umount()
+    return ["fs", "volume.img"]
+
+
+def _make_cache(box):
+    """A cache directory that holds the only copy of some objects."""
+    fs = Standalone(box)
+    fs.mount_options = ["--cache-dir", box.mkdir("cache"), "--writeback"]
+    with fs.mount() as mount:
+        _fill(box, mount)
+    mount = fs.mount()
+    with disks.read_only(box, fs.store):
+        _finish(box, mount)
+        assert mount.counter("cache_waiting_objects") > 0
+        mount.kill()
+    return ["fs", "cache"]
+
+
+def _make_dump(box):
+    _crashed_standalone(box).umount()
+    box.curvefs("dump", box / "fs", box / "dump.jsonl")
+    return ["dump.jsonl", "fs/objects"]
+
+
+def etcd_call(address, method, **fields):
+    """Calls the JSON gateway of etcd, in which keys and values are in base64."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{address}/v3/kv/{method}", json.dumps(fields).encode(), DEADLINE) as reply:
+        return json.load(reply)
+
+
+def to_base64(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def _make_cluster(box):
+    """Three metaserver directories with Raft snapshots and logs, and the MDS state with a token.
+
+    The state is stored as keys and values, so that the sample does not depend on the version of etcd.
+    """
+    cluster = Cluster(box).up_small()
+    fs = cluster.create_fs(box, "--partitions", 2, "--require-token", name="golden")
+    with fs.mount("--token-file", fs.create_token("golden")[1]) as mount:
+        _fill(box, mount)
+        for copyset in fs.copysets():
+            for address in fs.replica_addresses(copyset):
+                fs.curvefs("copyset", "snapshot", copyset, "--server", address)
+        _finish(box, mount)
+    etcd = cluster.processes()["etcd1"]["address"]
+    cluster.kill(*METASERVERS, "mds1")
+    rows = etcd_call(etcd, "range", key=to_base64(f"{cluster.name}/state/"), range_end=to_base64(f"{cluster.name}/state0"))
+    box.write("etcd.json", json.dumps({row["key"]: row.get("value", "") for row in rows["kvs"]}, indent=0))
+    cluster.down("--force")
+    return ["etcd.json", "golden.token", *(f"cluster/{name}" for name in ("cluster.json", "master.key", "objects", *METASERVERS))]
+
+
+def restore_etcd(box, rows):
+    """Creates the etcd directory of the cluster sample. `rows` has the keys and values in base64."""
+    plan = json.loads((box / "cluster/cluster.json").read_text())
+    address, peer = f"127.0.0.1:{plan['base_port']}", f"http://127.0.0.1:{plan['base_port'] + 1}"
+    etcd = box.spawn("etcd", "--name", "etcd1", "--data-dir", box / "cluster/etcd1", "--initial-cluster", f"etcd1={peer}",
+                     "--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}",
+                     "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, log="restore-etcd")
+    for key, value in rows.items():
+        retry(lambda: etcd_call(address, "put", key=key, value=value), "etcd stores a key")
+    etcd.terminate()
+    etcd.wait(DEADLINE)
+
+
+SAMPLES = {"memory": _make_memory, "rocksdb": _make_rocksdb, "volume": _make_volume, "cache": _make_cache,
+           "dump": _make_dump, "cluster": _make_cluster}
+
+
+def _cxx_enum(path, name):
+    body = re.search(rf"enum class {name} : \w+ {{(.*?)}};", re.sub(r"//.*", "", (ROOT / path).read_text()), re.S)[1]
+    number = -1
+    for item in filter(None, map(str.strip, body.split(","))):
+        constant, _, value = map(str.strip, item.partition("="))
+        number = int(value) if value else number + 1
+        yield f"constant {name}::{constant} = {number}"
+
+
+def protocol_lines(box):
+    """Returns one line for each field, enum value, gRPC method, frame type and status code of the current sources."""
+    from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field, FileDescriptorSet
+
+    def members(scope, messages, enums):
+        for enum in enums:
+            yield from (f"value {scope}.{enum.name}.{value.name} = {value.number}" for value in enum.value)
+        for message in messages:
+            name = f"{scope}.{message.name}"
+            for field in message.field:
+                kind = field.type_name.lstrip(".") or Field.Type.Name(field.type).removeprefix("TYPE_").lower()
+                label = ("repeated " if field.label == Field.LABEL_REPEATED else "optional " if field.proto3_optional
+                         else "oneof " if field.HasField("oneof_index") else "")
+                yield f"field {name}.{field.name} = {field.number} {label}{kind}"
+            yield from members(name, message.nested_type, message.enum_type)
+
+    box.run("protoc", "-I", ROOT / "src", "--descriptor_set_out", box / "descriptors", *(ROOT / "src/proto").glob("*.proto"))
+    lines = [*_cxx_enum("src/proto/meta_methods.h", "MetaCall"), *_cxx_enum("src/client/rpc/admin_client.h", "AdminCall"),
+             *_cxx_enum("src/base/status.h", "Code")]
+    for file in FileDescriptorSet.FromString((box / "descriptors").read_bytes()).file:
+        lines += members(file.package, file.message_type, file.enum_type)
+        lines += [f"rpc {file.package}.{service.name}.{method.name} {method.input_type[1:]} {method.output_type[1:]}"
+                  for service in file.service for method in service.method]
+    return sorted(line.replace("curvefs.proto.", "") if not line.startswith("rpc ") else line for line in lines)
+
+
+def unpack(box, release, sample):
+    box.run("tar", "-xf", RELEASES / release / f"{sample}.tar.xz", "--no-same-owner", "-C", box.path)
+
+
+def main(build_dir):
+    """Writes the golden files of the version in `build_dir`. It must run in its own UTS namespace."""
+    socket.sethostname("golden")  # The samples contain the host name.
+    os.umask(0o022)
+    system.isolate_process()
+    with contextlib.closing(Sandbox(build_dir)) as box:
+        output = RELEASES / box.json("version")["version"]
+        output.mkdir(parents=True, exist_ok=True)
+        (output / "protocol.txt").write_text("".join(line + "\n" for line in protocol_lines(box)))
+    for sample, make in SAMPLES.items():
+        with contextlib.closing(Sandbox(build_dir)) as box:
+            paths = ["expected.json", *make(box)]
+            # Logs and volumes consist mostly of zeros.
+            box.run("find", *paths, "-type", "f", "-size", "+1M", "-exec", "fallocate", "--dig-holes", "{}", ";", cwd=box.path)
+            box.run("tar", "-cJf", output / f"{sample}.tar.xz", "--sparse", "--sort=name", "--numeric-owner",
+                    "--exclude=curvefs.log", *paths, cwd=box.path)
+    print(f"wrote {output.relative_to(ROOT)}")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
