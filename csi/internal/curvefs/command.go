@@ -1,0 +1,118 @@
+// Package curvefs runs the curvefs command, which must be on PATH and inherits this process's environment.
+//
+// Commands do not take a context. A caller's deadline must not cancel a long clone, because every retry would start it
+// again.
+package curvefs
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Cluster names a CurveFS cluster.
+type Cluster struct {
+	MDS string // HOST:PORT,...
+}
+
+// Token describes an access token.
+type Token struct {
+	ID      uint32 `json:"id"`
+	Created int64  `json:"created"` // Seconds since the epoch.
+	Comment string `json:"comment"`
+}
+
+// run decodes the output into result, unless that is nil. An error never includes the standard output, which may
+// contain a token.
+func run(result any, args ...string) error {
+	var stdout, stderr bytes.Buffer
+	command := exec.Command("curvefs", append(args, "--json")...)
+	command.Stdout, command.Stderr = &stdout, &stderr
+	if err := command.Run(); err != nil {
+		return fmt.Errorf("'curvefs %s' failed (%v): %s", strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	if result != nil && json.Unmarshal(stdout.Bytes(), result) != nil {
+		return fmt.Errorf("'curvefs %s' printed unexpected output", strings.Join(args, " "))
+	}
+	return nil
+}
+
+// A mount runs at most eight commands at a time. Clones take long, so they may use only half of these slots.
+var (
+	commandSlots = make(chan struct{}, 8)
+	cloneSlots   = make(chan struct{}, 4)
+)
+
+// runInMount runs a command that a mount's process executes.
+func runInMount(args ...string) error {
+	commandSlots <- struct{}{}
+	defer func() { <-commandSlots }()
+	return run(nil, args...)
+}
+
+// CreateToken returns a new token and its secret. If subdir is empty, the token is for the whole file system.
+func (c Cluster) CreateToken(fileSystem, subdir, comment string) (Token, string, error) {
+	var created struct {
+		Token
+		Secret string `json:"token"`
+	}
+	args := []string{"fs", "token", "create", fileSystem, "--mds", c.MDS, "--comment", comment}
+	if subdir != "" {
+		args = append(args, "--subdir", subdir)
+	}
+	err := run(&created, args...)
+	return created.Token, created.Secret, err
+}
+
+// FindTokens returns the tokens that have the comment.
+func (c Cluster) FindTokens(fileSystem, comment string) ([]Token, error) {
+	var all, found []Token
+	err := run(&all, "fs", "token", "list", fileSystem, "--mds", c.MDS)
+	for _, token := range all {
+		if token.Comment == comment {
+			found = append(found, token)
+		}
+	}
+	return found, err
+}
+
+// RevokeToken succeeds once the MDS has recorded the revocation, even if a metaserver has not confirmed it. Otherwise
+// one failed metaserver would stop the controller.
+func (c Cluster) RevokeToken(fileSystem string, token Token) error {
+	err := run(nil, "fs", "token", "revoke", fileSystem, fmt.Sprint(token.ID), "--mds", c.MDS, "--timeout", "5s")
+	if err == nil {
+		return nil
+	}
+	if left, listErr := c.FindTokens(fileSystem, token.Comment); listErr != nil || slices.Contains(left, token) {
+		return err
+	}
+	slog.Warn("a metaserver has not confirmed the revocation of a token", "id", token.ID, "error", err)
+	return nil
+}
+
+// SetQuota sets both limits of a directory. A value of 0 means no limit.
+func SetQuota(path string, bytes, inodes int64) error {
+	return runInMount("quota", "set", path, "--bytes", strconv.FormatInt(bytes, 10), "--inodes", strconv.FormatInt(inodes, 10))
+}
+
+// Clone copies a tree within one mount, without its quotas.
+func Clone(source, target string) error {
+	cloneSlots <- struct{}{}
+	defer func() { <-cloneSlots }()
+	return runInMount("clone", source, target)
+}
+
+// CreateSnapshot takes a snapshot of the whole file system.
+func CreateSnapshot(mountPoint, name string) error {
+	return runInMount("snapshot", "create", mountPoint, name)
+}
+
+// DeleteSnapshot deletes a snapshot of the whole file system.
+func DeleteSnapshot(mountPoint, name string) error {
+	return runInMount("snapshot", "delete", mountPoint, name)
+}
