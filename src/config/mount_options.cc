@@ -307,9 +307,6 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
     CURVEFS_CHECK(option != nullptr);
     if (Status s = SetMountOption(&config, *option, text); !s.ok()) return Fail(s.code(), "--" + s.message());
   }
-  if ((config.is_given("anon-uid") || config.is_given("anon-gid")) && !config.root_squash &&
-      !config.all_squash)
-    return Fail(Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash");
   if (config.atime == "noatime") config.kernel_flags |= MS_NOATIME;
   if (config.read_only) config.kernel_flags |= MS_RDONLY;
   return config;

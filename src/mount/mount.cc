@@ -202,6 +202,9 @@ Status CheckFilesOutsideMount(const MountRequest& r) {
 
 // Runs the checks that are possible before the file system is opened.
 Status CheckRequest(const MountRequest& r) {
+  if ((r.config.is_given("anon-uid") || r.config.is_given("anon-gid")) && !r.config.root_squash &&
+      !r.config.all_squash)
+    return {Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash"};
   RETURN_IF_ERROR(CheckMountPoint(r));
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
   if (r.is_cluster()) {

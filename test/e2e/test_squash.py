@@ -10,7 +10,7 @@ from harness import system
 from harness.sandbox import ANY_FAILURE
 from harness.util import mode_of, opened, partition_of, raises_errno, require_programs, write_synced
 
-ALICE, NOBODY = 1000, 65534
+ALICE, ANONYMOUS = 1000, 65534
 
 
 def owner_of(path):
@@ -28,7 +28,7 @@ def populate(box, root):
         os.chown(root / name, ALICE, ALICE)
         (root / name).chmod(mode)
     os.chown(root / "private", ALICE, ALICE)
-    box.run("setfacl", "-m", f"u:{NOBODY}:r", root / "tmp/acl")
+    box.run("setfacl", "-m", f"u:{ANONYMOUS}:r", root / "tmp/acl")
     os.setxattr(root / "tmp/acl", "trusted.a", b"1")
     shutil.copy("/bin/true", root / "tmp/program")
     (root / "tmp/program").chmod(0o711)
@@ -50,11 +50,11 @@ def mount_with(request, box):
 
 
 @pytest.mark.parametrize("option", ["--root-squash", "--all-squash"])
-def test_root_has_only_the_rights_of_nobody(box, mount_with, option):
+def test_root_has_only_the_rights_of_the_anonymous_user(box, mount_with, option):
     mount = mount_with(option)
     secret, own = mount / "tmp/secret", mount / "tmp/own"
     write_synced(own, b"own")
-    assert owner_of(own) == (NOBODY, NOBODY)
+    assert owner_of(own) == (ANONYMOUS, ANONYMOUS)
     denied = [secret.read_bytes, lambda: os.truncate(secret, 0), lambda: os.utime(secret),
               lambda: os.setxattr(secret, "user.a", b"1"), lambda: os.getxattr(secret, "user.a"),
               lambda: os.listdir(mount / "private"), (mount / "private/file").stat, (mount / "private/new").touch,
@@ -93,7 +93,7 @@ def test_squashed_root_works_across_partitions(box, mount_with):
     for directory in directories:
         directory.mkdir()
         box.run("cp", "-a", "--no-preserve=ownership", os.path.dirname(__file__) + "/harness", directory)
-        assert owner_of(directory) == (NOBODY, NOBODY)
+        assert owner_of(directory) == (ANONYMOUS, ANONYMOUS)
     assert "mount.client_id" not in (mount / ".curvefs.config").read_text() or len(set(map(partition_of, directories))) > 1
     os.link(mount / "a/harness/util.py", mount / "b/link")
     (mount / "b/harness").rename(mount / "c/moved")
@@ -113,7 +113,7 @@ def test_dentries_of_other_users_do_not_help_root(box, mount_with):
     box.run(*system.as_user(ALICE), "touch", mount / "tmp/new")
     assert owner_of(mount / "tmp/new") == (ALICE, ALICE)
     box.run("setpriv", f"--reuid={ALICE}", "--regid=0", "--clear-groups", "touch", mount / "tmp/group")
-    assert owner_of(mount / "tmp/group") == (ALICE, NOBODY)
+    assert owner_of(mount / "tmp/group") == (ALICE, ANONYMOUS)
 
 
 def test_all_users_become_the_anonymous_user(box, mount_with):
@@ -143,8 +143,9 @@ def test_options_cannot_weaken_a_token(box, cluster_fs):
     token = ["--token-file", cluster_fs.create_token("t", "--root-squash", "--anon-uid", 7)[1]]
     assert "root squashed to 7:65534" in cluster_fs.curvefs("fs", "token", "list", cluster_fs.name).stdout
     cluster_fs.assert_mount_fails(*token, "--root-squash", "--anon-uid", 9, says="omit --anon-uid")
+    cluster_fs.assert_mount_fails(*token, "--anon-uid", 7, code=ANY_FAILURE, says="need --root-squash")
     mount = cluster_fs.mount(*token, "-o", "root-squash=false,all-squash")
     box.run(*system.as_user(ALICE), "touch", mount / "file")
-    assert owner_of(mount / "file") == (7, NOBODY)
+    assert owner_of(mount / "file") == (7, ANONYMOUS)
     cluster_fs.curvefs("fs", "token", "create", cluster_fs.name, "--root-squash", "--anon-uid", 0, code=ANY_FAILURE,
                        says="between 1 and")
