@@ -14,6 +14,8 @@ Result<meta::Inode> VfsImpl::Reopen(InodeId id, HandleId handle, int flags) {
   ASSIGN_OR_RETURN(meta::Inode inode, is_virtual ? c.virtuals.Get(id) : c.meta.OpenInode(id));
   c.refs.AddOpen(id, (flags & O_ACCMODE) != O_RDONLY);
   c.files.Add(id, flags, c.Losses(), handle);
+  // An append-only file can be opened for writing only with O_APPEND, so other handles predate the flag.
+  c.files.Find(handle)->append_only = (inode.flags & meta::kAppendOnly) != 0 && (flags & O_APPEND) != 0;
   if (is_virtual) {
     const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
     c.files.Find(handle)->content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text);

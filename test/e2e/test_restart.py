@@ -130,6 +130,19 @@ def test_files_in_snapshots_keep_their_identity(box, fs, restart):
         assert os.pread(second, 100, 0) == b"second"
 
 
+def test_append_only_handle_stays_restricted(box, mount):
+    require_programs("chattr")
+    write_synced(mount / "log", b"first")
+    box.run("chattr", "+a", mount / "log")
+    with opened(mount / "log", os.O_WRONLY | os.O_APPEND) as fd:
+        mount.upgrade()
+        os.write(fd, b" second")
+        outcome(fcntl.fcntl, fd, fcntl.F_SETFL, 0)
+        outcome(os.pwrite, fd, b"X", 0)
+    assert (mount / "log").read_bytes().startswith(b"first second")
+    box.run("chattr", "-a", mount / "log")
+
+
 def test_upgrade_keeps_unsynced_writes(fs):
     mount = fs.mount(*NO_BACKGROUND_SYNC)
     with opened(mount / "file") as fd:
