@@ -235,7 +235,7 @@ void Handlers::On(Exchange& x, const Write& op) {
       writeback_errors_.Record(x.request.inode, written.error().code());
       InvalidateAttributes(x.reply.fd(), x.request.inode);
       // Readers must not see the pages that the flags of the file have refused.
-      if (written.error().code() == Code::kNotPermitted) pages_.Post(x.reply.fd(), x.request.inode, [] {});
+      if (written.error().code() == Code::kNotPermitted) pages_.Post(x.request.inode, [] {});
     }
     return Fail(x, written.error());
   }
@@ -372,7 +372,7 @@ void Handlers::On(Exchange& x, const SetFlags& op) {
     reply.Structs(fuse_ioctl_out{});
   };
   // Writes that the kernel has already accepted must arrive first.
-  if (vfs_.HasWriters(id)) return pages_.Post(x.reply.fd(), id, set_and_reply);
+  if (vfs_.HasWriters(id)) return pages_.Post(id, set_and_reply);
   set_and_reply();
 }
 
