@@ -164,6 +164,20 @@ def test_open_file_survives_a_restart_of_the_driver(site, controller, attach, us
     assert len(site.tokens(volume)) == 1
 
 
+def test_pod_retains_its_mount_after_a_crash_of_the_client(controller, attach):
+    attachment = attach(controller.create()).stage()
+    path = attachment.publish()
+    write_synced(path / "file", b"data")
+    processes = [pid for pid in system.all_pids() if {"mount", str(attachment.staging)} <= set(system.command_line_of(pid))]
+    [supervisor] = [pid for pid in processes if system.parent_of(pid) not in processes]
+    [client] = [pid for pid in processes if system.parent_of(pid) == supervisor]
+    with opened(path / "file", os.O_RDONLY) as fd:
+        system.kill_and_wait(client)
+        retry(lambda: write_synced(path / "new", b"more"), "the mount accepts writes again")
+        assert os.read(fd, 10) == b"data"
+    assert (attachment.publish("second") / "new").read_bytes() == b"more"
+
+
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGTERM], ids=["crash", "shutdown"])
 def test_new_pods_work_after_a_restart_of_the_mounter(site, controller, attach, signal_number):
     node, attachment = site.nodes[1], attach(controller.create(), node=1).stage()
