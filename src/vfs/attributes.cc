@@ -313,7 +313,7 @@ Status VfsImpl::SyncFs() {
   Status flushed = c.FlushAll();
   for (const InodeId inode : c.dirty_attrs.ListDeferred())
     c.CommitDeferredAttributes(inode);  // These have no file data left to accompany.
-  Status synced = c.meta.Sync();
+  Status synced = c.SyncAndReportLoss();
   return flushed.ok() ? synced : flushed;
 }
 

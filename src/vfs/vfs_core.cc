@@ -392,8 +392,15 @@ Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta:
   return meta.Execute(meta::SetAttrOp{.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
 }
 
-Status VfsImpl::Core::SyncMeta(HandleId handle) {
+Status VfsImpl::Core::SyncAndReportLoss() {
   Status s = meta.Sync();
+  const uint64_t lost = meta.shared() ? meta.LostWriteCount() : 0;
+  if (lost_writes_reported.exchange(lost) >= lost || !s.ok()) return s;
+  return {Code::kIo, "acknowledged operations were lost with their delegation; see the mount's log"};
+}
+
+Status VfsImpl::Core::SyncMeta(HandleId handle) {
+  Status s = SyncAndReportLoss();
   const uint64_t lost = Losses();
   const auto file = lost == 0 ? nullptr : files.Find(handle);
   if (!file || file->losses_reported.exchange(lost) == lost || !s.ok()) return s;

@@ -504,6 +504,9 @@ struct VfsImpl::Core final : Appender::Target {
   // Waits until all mutations so far are durable. After a loss, returns kIo once for each handle that was
   // open.
   Status SyncMeta(HandleId handle);
+  // Like MetaClient::Sync, for an application. It reports a loss once even if a background sync saw it first.
+  Status SyncAndReportLoss();
+  std::atomic<uint64_t> lost_writes_reported{0};
   // Returns the recursive usage of a directory. The first call starts usage tracking.
   Result<client::DirUsage> UsageOf(InodeId dir);
   Result<std::string> UsageText(InodeId dir, std::string_view what);

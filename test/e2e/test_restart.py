@@ -312,7 +312,8 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
             assert not is_locked(other / "file")
             assert_fails_with_eio(os.write, fd, b"without the lock")
             os.dup2(0, fd)
-        assert len(fs.json("client", "list", fs.name)) == 2
+        mounts = [client for client in fs.json("client", "list", fs.name) if client["host"]]  # no maintenance service
+        assert sorted(client["pid"] for client in mounts) == sorted([crashed.pid, other.pid])
 
 
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):

@@ -85,13 +85,17 @@ def test_workloads_see_no_error_while_every_server_restarts(old_box, box):
         servers.restart(name, programs)
         for workload in *storms, synced, sequence:
             workload.wait_for_progress()
+    for mount in a, b:
+        assert mount.counter("delegation_lost_operations") == 0
+        mount.upgrade()
+        for workload in *storms, synced, sequence:
+            workload.wait_for_progress()
 
     models = [storm.stop() for storm in storms]
     synced.stop()
     sequence.stop()
-    for mount in a, b:
-        assert mount.counter("delegation_lost_operations") == 0
-        mount.umount()
+    a.umount()
+    b.umount()
     with new_fs.mount(*token) as mount:
         assert RenameStorm.find_problems(mount / "storm", models) == []
         assert len({partition_of(path) for path in mount.path.glob("**/")}) > 1
