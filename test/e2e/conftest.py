@@ -106,7 +106,9 @@ def build_dir(pytestconfig):
                       AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull,
                       no_proxy=",".join(filter(None, ["127.0.0.1", os.environ.get("no_proxy")])))
     os.umask(0o022)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up as after Ctrl-C
+    # On a busy machine, pytest-xdist occasionally runs a worker's tests on another thread, which cannot set handlers.
+    if threading.current_thread() is threading.main_thread():
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up as after Ctrl-C
     system.isolate_process()
     return path
 
