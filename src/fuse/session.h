@@ -110,7 +110,7 @@ class Session {
   }
   void WakeWorkers() CURVEFS_REQUIRES(mu_);
   Status Handshake();
-  // The descriptors that one worker reads from. A reply goes to the descriptor that delivered the request.
+  // The descriptors that all workers read from. A reply goes to the descriptor that delivered the request.
   struct Lane {
     int fd = -1;
     int nonblocking_fd = -1;  // A non-blocking clone. If it is -1, the ReaderPool is not used.

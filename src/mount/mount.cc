@@ -386,7 +386,7 @@ fs::UploadProgress ReportUploads(MountReport& report, bool or_termination) {
   };
 }
 
-// Tells the log, the supervisor and the waiting commands that the session is about to serve. `given` is the
+// Logs that the session is about to serve, and notifies the supervisor and waiting commands. `given` is the
 // request before it was adjusted to the opened file system.
 void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fuse::Session& session,
                      Process& process) {
