@@ -220,7 +220,7 @@ def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
         os.write(fd, b"unsynced")
         with system.frozen(mount.supervisor_pid):
             command = box.spawn(program, "mount", "--upgrade", mount, log="upgrade")
-            wait_until(lambda: os.path.exists(f"/proc/{command.pid}/fd/3"), "the command runs")
+            wait_until(lambda: os.path.samefile(f"/proc/{command.pid}/exe", program), "the command runs")
             os.chmod(program, 0o644)
         assert command.wait(DEADLINE) == MOUNT_FAILED
         expect_message((box / "upgrade.log").read_text(), "the old program serves the mount again")
