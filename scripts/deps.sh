@@ -15,7 +15,7 @@ set -euo pipefail
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
        libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
-       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js libjemalloc-dev)
+       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
 run=(fuse3)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git

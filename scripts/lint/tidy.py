@@ -55,6 +55,7 @@ EXEMPT = {
     "test/integration/wire/idle_main.cc": "sleep",  # Measures for a fixed time.
     # These convert the errors of system calls and libnbd to Status.
     "src/kv/scratch_memory.cc": "errno",
+    "src/net/grpc/unary_client.cc": "errno",
     "src/object/s3/credential_providers.cc": "errno",
     "src/object/volume/block_device.cc": "errno",
     "src/object/volume/nbd_device.cc": "errno",

@@ -10,6 +10,7 @@
 #include "mds/etcd/etcd_channels.h"
 #include "mds/metaservers.h"
 #include "net/grpc/credentials.h"
+#include "net/grpc/unary_client.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::mds {
@@ -79,8 +80,8 @@ class GrpcMetaservers final : public Metaservers {
                      calls->Post([call, address, tls, status = std::move(status)] {
                        auto callback = std::exchange(call->done, {});
                        if (status.ok()) return callback(StatusOf(call->response.header()), call->response);
-                       callback({Code::kTimedOut,
-                                 "metaserver " + address + ": " + net::DescribeGrpcFailure(status, tls)},
+                       callback({Code::kTimedOut, "metaserver " + address + ": " +
+                                                      net::DescribeGrpcFailure(status.error_message(), tls)},
                                 call->response);
                      });
                      calls->Leave(std::move(call->context));

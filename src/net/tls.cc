@@ -120,6 +120,12 @@ TlsStream::~TlsStream() {
   SSL_free(AsSsl(ssl_));
 }
 
+void TlsStream::OfferProtocol(std::string_view name) {
+  const std::string list = static_cast<char>(name.size()) + std::string(name);
+  CURVEFS_CHECK(SSL_set_alpn_protos(AsSsl(ssl_), reinterpret_cast<const unsigned char*>(list.data()),
+                                    static_cast<unsigned>(list.size())) == 0);
+}
+
 void TlsStream::Feed(std::string_view bytes) {
   const int n = BIO_write(SSL_get_rbio(AsSsl(ssl_)), bytes.data(), static_cast<int>(bytes.size()));
   CURVEFS_CHECK(n == static_cast<int>(bytes.size()));  // A write to a memory BIO is never short.

@@ -56,6 +56,8 @@ class TlsStream {
   TlsStream(const TlsContext& context, bool dials, const std::string& name);
   ~TlsStream();
 
+  // On the dialing side, before the handshake: offers an application protocol (ALPN, RFC 7301).
+  void OfferProtocol(std::string_view name);
   void Feed(std::string_view bytes);
   // Advances the handshake and returns true once it is complete, after which Read and Write may be called. On
   // failure, returns kAccessDenied, and DrainOutput yields an alert for the peer.

@@ -1,19 +1,16 @@
 #include "client/mds/mds_client.h"
 
-#include <grpcpp/generic/generic_stub.h>
-#include <grpcpp/grpcpp.h>
 #include <pwd.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <future>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "base/format.h"
 #include "base/log.h"
-#include "net/grpc/credentials.h"
+#include "net/grpc/unary_client.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::client {
@@ -21,31 +18,7 @@ namespace {
 
 constexpr Duration kShortPause = std::chrono::milliseconds(50);
 constexpr Duration kLongPause = std::chrono::seconds(1);
-constexpr size_t kMaxServers = 32;         // Configured and hinted servers together.
-constexpr int kMaxReplyBytes = 256 << 20;  // The listings of a large cluster are big.
-constexpr auto kNoSuchService = static_cast<grpc::StatusCode>(12);
-constexpr int kReconnectMs[] = {100, 1'000};  // The initial and the maximum backoff.
-
-std::shared_ptr<grpc::Channel> ChannelTo(const std::string& address,
-                                         const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
-  grpc::ChannelArguments arguments;
-  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kReconnectMs[0]);
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kReconnectMs[1]);
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMs[1]);
-  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  arguments.SetMaxReceiveMessageSize(kMaxReplyBytes);
-  return grpc::CreateCustomChannel(address, credentials, arguments);
-}
-
-std::string BytesOf(const grpc::ByteBuffer& buffer) {
-  std::vector<grpc::Slice> slices;
-  std::string bytes;
-  if (!buffer.Dump(&slices).ok()) return bytes;
-  for (const grpc::Slice& slice : slices)
-    bytes.append(reinterpret_cast<const char*>(slice.begin()), slice.size());
-  return bytes;
-}
+constexpr size_t kMaxServers = 32;  // Configured and hinted servers together.
 
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
   proto::UmountFsResponse any;  // Every response has its header in the same field; parsing skips the rest.
@@ -69,69 +42,34 @@ std::string UserAndHost() {
 
 struct MdsClient::Impl {
   struct Server {
-    std::string address;
-    std::shared_ptr<grpc::Channel> channel;
+    net::Address address;
     std::string last_error;  // The last error from this server.
   };
-  Impl(std::shared_ptr<grpc::ChannelCredentials> c, bool with_tls)
-      : credentials(std::move(c)), tls(with_tls) {}
-  const std::shared_ptr<grpc::ChannelCredentials> credentials;
-  const bool tls;
-  const std::string user = UserAndHost();
+  explicit Impl(std::shared_ptr<net::TlsContext> tls) : transport(std::move(tls), UserAndHost()) {}
+  net::UnaryClient transport;
   Mutex mu;  // No other mutex is acquired while this one is held.
   CondVar changed;
   bool stopped CURVEFS_GUARDED_BY(mu) = false;
   std::vector<Server> servers CURVEFS_GUARDED_BY(mu);  // Only grows, so indexes are stable.
   size_t guess CURVEFS_GUARDED_BY(mu) = 0;             // The index of the presumed leader.
   bool known CURVEFS_GUARDED_BY(mu) = false;           // `guess` has replied as the leader.
-  std::set<grpc::ClientContext*> open CURVEFS_GUARDED_BY(mu);
 
   // Returns the server's index, adding it if necessary, or servers.size() if that is not possible.
   size_t FindOrAddServer(const std::string& text) {
     const auto address = net::ParseAddress(text);
     const MutexLock lock(mu);
     if (!address) return servers.size();
-    const std::string name = address->ToString();
-    const auto at = static_cast<size_t>(std::ranges::find(servers, name, &Server::address) - servers.begin());
-    if (at == servers.size() && at < kMaxServers) servers.push_back({name, ChannelTo(name, credentials), ""});
+    const auto at =
+        static_cast<size_t>(std::ranges::find(servers, *address, &Server::address) - servers.begin());
+    if (at == servers.size() && at < kMaxServers) servers.push_back({*address, ""});
     return at;
   }
 
-  Result<std::string> CallServer(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
+  Result<std::string> CallServer(const net::Address& address, const std::string& method,
                                  const std::string& bytes, Duration limit) {
-    grpc::ClientContext context;
-    context.AddMetadata(net::kUserMetadataKey, user);
-    // Use the monotonic clock, so that a wall clock step does not affect the deadline.
-    context.set_deadline(
-        gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC), gpr_time_from_nanos(limit.count(), GPR_TIMESPAN)));
-    {
-      const MutexLock lock(mu);
-      if (stopped) return Fail(Code::kInterrupted, "the MDS client is shutting down");
-      open.insert(&context);
-    }
-    const grpc::Slice slice(bytes);
-    const grpc::ByteBuffer request(&slice, 1);
-    grpc::ByteBuffer response;
-    std::promise<grpc::Status> done;
-    grpc::GenericStub stub(channel);
-    stub.UnaryCall(&context, method, {}, &request, &response,
-                   [&done](grpc::Status s) { done.set_value(std::move(s)); });
-    const grpc::Status status = done.get_future().get();
-    {
-      const MutexLock lock(mu);
-      open.erase(&context);
-    }
-    if (status.ok()) return BytesOf(response);
-    switch (status.error_code()) {
-      case grpc::StatusCode::DEADLINE_EXCEEDED:
-        return Fail(Code::kTimedOut, "request timed out");
-      case kNoSuchService:
-        return Fail(Code::kInvalid, "the server at this address is not an MDS");
-      case grpc::StatusCode::CANCELLED:
-        return Fail(Code::kInterrupted, "the call was cancelled");
-      default:
-        return Fail(Code::kUnavailable, net::DescribeGrpcFailure(status, tls));
-    }
+    auto reply = transport.Call(address, method, bytes, limit);
+    if (reply || reply.error().code() != Code::kNotSupported) return reply;
+    return Fail(Code::kInvalid, "the server at this address is not an MDS");
   }
 
   bool Pause(Duration time) {  // Returns false if the client was stopped.
@@ -146,7 +84,7 @@ struct MdsClient::Impl {
     std::string text;
     for (const Server& server : servers) {
       if (server.last_error.empty()) continue;
-      text += (text.empty() ? "" : "; ") + server.address + ": " + server.last_error;
+      text += (text.empty() ? "" : "; ") + server.address.ToString() + ": " + server.last_error;
     }
     return text;
   }
@@ -176,22 +114,21 @@ MdsClient::~MdsClient() {
 
 Result<std::unique_ptr<MdsClient>> MdsClient::Create(MdsClientOptions options) {
   if (options.servers.empty()) return Fail(Code::kInvalid, "no MDS address was given");
-  net::SilenceGrpc();
-  ASSIGN_OR_RETURN(auto credentials, net::MakeChannelCredentials(options.tls));
-  auto impl = std::make_unique<Impl>(std::move(credentials), options.tls.given());
+  ASSIGN_OR_RETURN(auto tls, net::LoadTls(options.tls));
+  auto impl = std::make_unique<Impl>(std::move(tls));
   return std::unique_ptr<MdsClient>(new MdsClient(std::move(options), std::move(impl)));
 }
 
 void MdsClient::Stop() {
   const MutexLock lock(impl_->mu);
   impl_->stopped = true;
-  for (grpc::ClientContext* context : impl_->open) context->TryCancel();
+  impl_->transport.Stop();
   impl_->changed.NotifyAll();
 }
 
 std::string MdsClient::leader() {
   const MutexLock lock(impl_->mu);
-  return impl_->known ? impl_->servers[impl_->guess].address : "";
+  return impl_->known ? impl_->servers[impl_->guess].address.ToString() : "";
 }
 
 Result<std::string> MdsClient::CallLeader(std::string_view method, const std::string& bytes) {
@@ -204,16 +141,16 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
   size_t tried = 0, hints = 0;  // Since the last pause.
   for (;;) {
     size_t at, count;
-    std::shared_ptr<grpc::Channel> channel;
+    net::Address address;
     {
       const MutexLock lock(in.mu);
       at = in.guess;
       count = in.servers.size();
-      channel = in.servers[at].channel;
+      address = in.servers[at].address;
     }
     const Duration left = options_.timeout - (Clock::System().Steady() - begin);
     auto answer =
-        in.CallServer(channel, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortPause)));
+        in.CallServer(address, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortPause)));
     size_t next = (at + 1) % count;
     Status last_error;
     if (!answer) {
@@ -276,24 +213,20 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
 }
 
 std::vector<MdsProbe> MdsClient::Probe() {
-  struct Target {
-    std::string address;
-    std::shared_ptr<grpc::Channel> channel;
-  };
-  std::vector<Target> targets;
+  std::vector<net::Address> targets;
   {
     const MutexLock lock(impl_->mu);
-    for (const auto& server : impl_->servers) targets.push_back({server.address, server.channel});
+    for (const auto& server : impl_->servers) targets.push_back(server.address);
   }
   // The leader answers an empty request with kNotFound. The others reply with the leader's address.
   proto::GetFsInfoRequest nothing;
   const std::string bytes = nothing.SerializeAsString();
   std::vector<std::future<MdsProbe>> looks;
-  for (const Target& target : targets) {
+  for (const net::Address& target : targets) {
     looks.push_back(std::async(std::launch::async, [this, target, &bytes] {
-      MdsProbe seen{.address = target.address};
-      auto answer = impl_->CallServer(target.channel, "/curvefs.proto.MdsService/GetFsInfo", bytes,
-                                      options_.attempt_limit);
+      MdsProbe seen{.address = target.ToString()};
+      auto answer =
+          impl_->CallServer(target, "/curvefs.proto.MdsService/GetFsInfo", bytes, options_.attempt_limit);
       if (!answer) {
         seen.answers = answer.error();
         return seen;
@@ -301,7 +234,7 @@ std::vector<MdsProbe> MdsClient::Probe() {
       const proto::ResponseHeader header = HeaderOf(*answer);
       const Code code = StatusOf(header).code();
       seen.leads = code == Code::kNotFound || code == Code::kOk;
-      seen.leader = seen.leads ? target.address : header.leader().address();
+      seen.leader = seen.leads ? target.ToString() : header.leader().address();
       return seen;
     }));
   }

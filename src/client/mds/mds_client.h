@@ -4,7 +4,7 @@
 // A request may be executed twice, so the MDS services are idempotent (mds.proto, topology.proto). A repeated
 // deletion can return kNotFound, which a caller that knows the object existed should treat as success.
 //
-// Thread-safe. This header does not include gRPC's.
+// Thread-safe.
 #pragma once
 
 #include <atomic>

@@ -12,6 +12,7 @@
 #include "base/format.h"
 #include "base/mutex.h"
 #include "net/grpc/credentials.h"
+#include "net/grpc/unary_client.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::metaserver {
@@ -113,7 +114,8 @@ class Link final : public MdsLink {
     context_ = nullptr;
     if (cancelled_) return {Code::kInterrupted};
     if (!status.ok())
-      return {Code::kUnavailable, "MDS " + address + ": " + net::DescribeGrpcFailure(status, tls_)};
+      return {Code::kUnavailable,
+              "MDS " + address + ": " + net::DescribeGrpcFailure(status.error_message(), tls_)};
     return StatusOf(response->header());
   }
 

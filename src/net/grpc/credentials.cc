@@ -1,18 +1,15 @@
 #include "net/grpc/credentials.h"
 
 #include <absl/strings/str_replace.h>
-#include <grpc/support/log.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/security/server_credentials.h>
 
-#include <algorithm>
-#include <cctype>
-#include <cstdlib>
 #include <fstream>
 #include <iterator>
 
 #include "base/format.h"
 #include "base/printable.h"
+#include "net/grpc/unary_client.h"
 #include "net/host_limit.h"
 
 namespace curvefs::net {
@@ -82,45 +79,6 @@ Caller CallerOf(const grpc::ServerContextBase& context) {
       caller.description += " with certificate " + printable(name);
   }
   return caller;
-}
-
-void SilenceGrpc() {
-  if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_verbosity(static_cast<gpr_log_severity>(3));
-}
-
-std::string DescribeGrpcFailure(const grpc::Status& status, bool tls) {
-  std::string text = status.error_message(), low = text;
-  std::ranges::transform(low, low.begin(),
-                         [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-  for (char& c : low)
-    if (c == '_') c = ' ';
-  auto mentions = [&](const char* what) { return low.find(what) != low.npos; };
-  if (mentions("connection refused") || mentions("no route") || mentions("timeout") || mentions("deadline"))
-    return text;
-  if (tls) {
-    if (mentions("certificate verify failed")) {
-      text +=
-          " (the server's certificate has expired or was not issued by the CA in --tls-ca; pass the "
-          "cluster's CA, or issue the server a new certificate)";
-    } else if (mentions("wrong version number") || mentions("wrong ssl version")) {
-      text +=
-          " (the server does not use TLS; omit --tls-ca, --tls-cert and --tls-key, or enable TLS on the "
-          "server)";
-    } else if (mentions("peer name") || mentions("hostname verification")) {
-      text +=
-          " (the server's certificate does not cover the name or address used to reach it; issue the "
-          "server a certificate that includes it)";
-    } else if (mentions("socket closed") || mentions("connection reset") || mentions("broken pipe") ||
-               mentions("alert")) {
-      text +=
-          " (the server closed the connection and may have rejected this process's certificate; check that "
-          "--tls-cert was issued by the cluster's CA and has not expired)";
-    }
-  } else if (mentions("socket closed") || mentions("connection reset") || mentions("broken pipe") ||
-             mentions("server preface")) {
-    text += " (the server may require TLS; if so, pass --tls-ca, --tls-cert and --tls-key)";
-  }
-  return text;
 }
 
 }  // namespace curvefs::net

@@ -25,20 +25,10 @@ Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const Tls
 // Returns true if the caller's certificate may be used by a server (see net::MayServe), or if TLS is off.
 bool PeerMayServe(const grpc::ServerContextBase& context);
 
-// The request metadata in which a client names its user, as USER@HOST. Servers cannot verify it.
-inline constexpr char kUserMetadataKey[] = "curvefs-user";
 struct Caller {
   std::string address;      // The IP address.
   std::string description;  // For example, "alice@host1 from 10.0.0.7 with certificate admin".
 };
 Caller CallerOf(const grpc::ServerContextBase& context);
-
-// Turns off gRPC's logging to standard error unless GRPC_VERBOSITY is set. For programs that report errors
-// themselves.
-void SilenceGrpc();
-
-// Returns the message of a call that got no reply, with a hint appended if it suggests a TLS
-// misconfiguration. `tls` is whether this process uses TLS.
-std::string DescribeGrpcFailure(const grpc::Status& status, bool tls);
 
 }  // namespace curvefs::net
