@@ -11,6 +11,7 @@
 #include <new>
 #include <vector>
 
+#include "base/fork_guard.h"
 #include "base/mutex.h"
 
 namespace curvefs {
@@ -33,7 +34,7 @@ class MediumPool {
 
   // `size` must be a result of Round. Returns null if no such buffer is free.
   char* Acquire(size_t size) {
-    MutexLock lock(mu_);
+    const ForkSafeLock lock(mu_);
     auto& stack = free_[size / kMediumUnit];
     if (stack.empty()) return nullptr;
     char* data = stack.back();
@@ -43,7 +44,7 @@ class MediumPool {
   }
   void Release(char* data, size_t size) {
     {
-      MutexLock lock(mu_);
+      const ForkSafeLock lock(mu_);
       if (bytes_ + size <= kMediumMaxBytes) {
         free_[size / kMediumUnit].push_back(data);
         bytes_ += size;
@@ -65,7 +66,7 @@ class LargePool {
  public:
   // Sets *size to the capacity of the returned buffer. Returns null if no suitable buffer is free.
   char* Acquire(size_t* size) {
-    MutexLock lock(mu_);
+    const ForkSafeLock lock(mu_);
     auto newest = std::find_if(free_.rbegin(), free_.rend(), [&](const Entry& e) {
       return e.size >= *size && e.size - *size <= kMaxWaste;
     });
@@ -81,7 +82,7 @@ class LargePool {
   void Release(char* data, size_t size) {
     std::vector<Entry> dropped;
     {
-      MutexLock lock(mu_);
+      const ForkSafeLock lock(mu_);
       free_.push_back({data, size});
       bytes_ += size;
       for (; bytes_ > kLargeMaxBytes; free_.pop_front()) {

@@ -55,7 +55,7 @@ Timestamp Timestamp::From(int64_t sec, int64_t nsec) {
 }
 
 Clock& Clock::System() {
-  static SystemClock clock;
+  static SystemClock& clock = *new SystemClock;  // Never destroyed, because threads use it during exit.
   return clock;
 }
 

@@ -7,16 +7,19 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
 #include <fstream>
+#include <optional>
 #include <sstream>
 #include <string_view>
 #include <thread>
 
+#include "base/fork_guard.h"
 #include "base/format.h"
 
 namespace curvefs {
@@ -41,6 +44,12 @@ std::string ParentOf(const std::string& path) {
   size_t slash = path.rfind('/');
   if (slash == std::string::npos) return ".";
   return slash == 0 ? "/" : path.substr(0, slash);
+}
+
+// Returns `mode` as a umask of 077 would restrict it, because a library cannot set the umask of its process.
+// A default ACL overrides the umask; a shared data directory relies on that (ADR 0035).
+mode_t PrivateMode(const std::string& path, mode_t mode) {
+  return ::getxattr(ParentOf(path).c_str(), "system.posix_acl_default", nullptr, 0) > 0 ? mode : mode & 0700;
 }
 
 // A descriptor that is closed at the end of the scope.
@@ -110,7 +119,11 @@ bool IsAligned(uint64_t offset, const void* memory, size_t n) {
 class PosixFile final : public File {
  public:
   PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
-  ~PosixFile() override { ::close(fd_); }
+  ~PosixFile() override {
+    const ForkGuard guard;
+    close_on_fork_.reset();
+    ::close(fd_);
+  }
 
   // Opens a second descriptor, because other threads may be reading through fd_ into unaligned memory.
   Result<size_t> ReadDirect(uint64_t offset, char* out, size_t n) override {
@@ -191,10 +204,10 @@ class PosixFile final : public File {
       return Error(fmt::format("reserve {} bytes for", size), path_);
     }
     static constexpr size_t kZeros = 64 << 10;  // Larger writes use huge pages and slow down later commits.
-    static const std::vector<char> zeros(kZeros);
+    static char zeros[kZeros];                  // Never written.
     for (uint64_t at = old_size; at < size;) {
       size_t n = static_cast<size_t>(std::min<uint64_t>(kZeros, size - at));
-      RETURN_IF_ERROR(File::Write(at, std::string_view(zeros.data(), n)));
+      RETURN_IF_ERROR(File::Write(at, std::string_view(zeros, n)));
       at += n;
     }
     return {};
@@ -217,10 +230,12 @@ class PosixFile final : public File {
   }
 
   int fd() const { return fd_; }
+  void SetCloseOnFork() { close_on_fork_.emplace(fd_); }
 
  private:
   const int fd_;
   const std::string path_;
+  std::optional<CloseOnFork> close_on_fork_;
 };
 
 class PosixDisk final : public Disk {
@@ -232,7 +247,7 @@ class PosixDisk final : public Disk {
   }
 
   Status MakeDir(const std::string& path) override {
-    if (::mkdir(path.c_str(), 0777) == 0) return {};
+    if (::mkdir(path.c_str(), PrivateMode(path, 0777)) == 0) return {};
     int error = errno;
     struct stat st;
     if (error == EEXIST && ::stat(path.c_str(), &st) == 0 && S_ISDIR(st.st_mode)) return {};
@@ -315,6 +330,7 @@ class PosixDisk final : public Disk {
  private:
   static Result<std::unique_ptr<File>> OpenLocked(const std::string& path, Mode mode, int how) {
     ASSIGN_OR_RETURN(auto file, OpenPosix(path, mode, O_NOFOLLOW));
+    file->SetCloseOnFork();
     if (!LockAfterKilledHolderExits(file->fd(), how)) {
       if (errno == EWOULDBLOCK) return Fail(Code::kBusy, path + " is locked because it is in use");
       return std::unexpected(Error("lock", path));
@@ -326,7 +342,8 @@ class PosixDisk final : public Disk {
     flags |= O_CLOEXEC | (mode == Mode::kRead ? O_RDONLY : O_RDWR);
     if (mode == Mode::kCreate) flags |= O_CREAT;
     if (mode == Mode::kCreateNew) flags |= O_CREAT | O_EXCL;
-    int fd = Retry([&] { return ::open(path.c_str(), flags, 0666); });
+    const mode_t permissions = (flags & O_CREAT) != 0 ? PrivateMode(path, 0666) : 0;
+    int fd = Retry([&] { return ::open(path.c_str(), flags, permissions); });
     if (fd < 0) return std::unexpected(Error("open", path));
     return std::make_unique<PosixFile>(fd, path);
   }
@@ -335,7 +352,7 @@ class PosixDisk final : public Disk {
 }  // namespace
 
 Disk& Disk::Posix() {
-  static PosixDisk disk;
+  static PosixDisk& disk = *new PosixDisk;  // Never destroyed, because threads use it during exit.
   return disk;
 }
 

@@ -7,6 +7,8 @@
 #include <cstring>
 #include <memory>
 
+#include "base/fork_guard.h"
+
 namespace curvefs {
 namespace {
 
@@ -28,6 +30,12 @@ void MakeNonce(uint64_t counter, unsigned char* nonce) {
   std::memcpy(nonce + kNonceBytes - sizeof counter, &counter, sizeof counter);
 }
 
+// Looking up the cipher takes process-wide locks of OpenSSL.
+bool BeginMessage(EVP_CIPHER_CTX* context, const DataKey& key, const unsigned char* nonce, bool encrypt) {
+  const ForkGuard guard;
+  return EVP_CipherInit_ex(context, EVP_aes_256_gcm(), nullptr, key.data(), nonce, encrypt) == 1;
+}
+
 const unsigned char* In(std::string_view s) {
   return reinterpret_cast<const unsigned char*>(s.data());
 }
@@ -39,6 +47,7 @@ DataKey::~DataKey() {
 }
 
 Result<DataKey> DataKey::Random() {
+  const ForkGuard guard;
   std::array<unsigned char, kBytes> bytes;
   if (RAND_priv_bytes(bytes.data(), kBytes) != 1)
     return Fail(Code::kIo, "failed to generate a key: the system's random number generator is unavailable");
@@ -52,7 +61,7 @@ void Gcm::Seal(uint64_t counter, std::string_view associated_data, std::string_v
   auto* to = reinterpret_cast<unsigned char*>(out);
   int n = 0, last = 0;
   // These calls fail only for invalid arguments.
-  CURVEFS_CHECK(EVP_EncryptInit_ex(c, EVP_aes_256_gcm(), nullptr, key_.data(), nonce) == 1);
+  CURVEFS_CHECK(BeginMessage(c, key_, nonce, /*encrypt=*/true));
   CURVEFS_CHECK(
       EVP_EncryptUpdate(c, nullptr, &n, In(associated_data), static_cast<int>(associated_data.size())) == 1);
   n = 0;
@@ -73,7 +82,7 @@ bool Gcm::Open(uint64_t counter, std::string_view associated_data, std::string_v
   auto* to = reinterpret_cast<unsigned char*>(out);
   int n = 0, last = 0;
   const bool good =
-      EVP_DecryptInit_ex(c, EVP_aes_256_gcm(), nullptr, key_.data(), nonce) == 1 &&
+      BeginMessage(c, key_, nonce, /*encrypt=*/false) &&
       EVP_DecryptUpdate(c, nullptr, &n, In(associated_data), static_cast<int>(associated_data.size())) == 1 &&
       (n = 0, text.empty() || EVP_DecryptUpdate(c, to, &n, In(text), static_cast<int>(text.size())) == 1) &&
       EVP_CIPHER_CTX_ctrl(c, EVP_CTRL_GCM_SET_TAG, kTagBytes, tag) == 1 &&

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/fork_guard.h"
 #include "base/mutex.h"
 
 namespace curvefs {
@@ -71,6 +72,7 @@ std::string FormatLogLine(std::string_view text, LogFields fields) {
 }
 
 void Log(LogLevel level, std::string_view text, LogFields fields) {
+  const ForkGuard guard;
   std::string line = FormatLogLine(text, fields);
   Logger& logger = GlobalLogger();
   const MutexLock lock(logger.mu);
@@ -87,6 +89,7 @@ void Log(LogLevel level, std::string_view text, LogFields fields) {
 }
 
 void SetLogSink(LogSink sink) {
+  const ForkGuard guard;
   Logger& logger = GlobalLogger();
   const MutexLock lock(logger.mu);
   logger.sink = std::move(sink);

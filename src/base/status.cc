@@ -168,7 +168,7 @@ Status FromErrno(int error, std::string_view what) {
 
 void CheckFailed(const char* file, int line, const char* condition, std::string_view detail) {
   std::fprintf(stderr, "%s:%d: check failed: %s %.*s\n", file, line, condition,
-               static_cast<int>(detail.size()), detail.data());
+               static_cast<int>(detail.size()), detail.empty() ? "" : detail.data());
   std::abort();
 }
 

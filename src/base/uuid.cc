@@ -4,12 +4,14 @@
 #include <absl/strings/escaping.h>
 #include <openssl/rand.h>
 
+#include "base/fork_guard.h"
 #include "base/format.h"
 
 namespace curvefs {
 
 std::string NewUuid() {
   uint64_t bits[2];
+  const ForkGuard guard;
   CURVEFS_CHECK(RAND_bytes(reinterpret_cast<unsigned char*>(bits), sizeof(bits)) == 1);
   return UuidFromBits(bits[0], bits[1]);
 }

@@ -1,12 +1,11 @@
-// Maps status codes to the error numbers that applications see.
+// Classifies the errors of FUSE requests.
 #pragma once
 
+#include "base/error_numbers.h"
 #include "base/status.h"
 
 namespace curvefs::fuse {
 
-// Returns the positive errno for `code`, or 0 for kOk.
-int ToErrno(Code code);
 // Like ToErrno(), for fcntl(2) and flock(2), which report an exhausted lock table as ENOLCK.
 int LockErrno(const Status& status);
 

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "base/fork_guard.h"
 #include "base/format.h"
 
 namespace curvefs::net {
@@ -54,6 +55,7 @@ bool AllowsServerAuth(X509* certificate) {
 }  // namespace
 
 Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
+  const ForkGuard guard;
   std::shared_ptr<TlsContext> tls(new TlsContext);
   SSL_CTX* context = SSL_CTX_new(TLS_method());
   CURVEFS_CHECK(context != nullptr);
@@ -95,11 +97,13 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files) {
 }
 
 TlsContext::~TlsContext() {
+  const ForkGuard guard;
   SSL_CTX_free(static_cast<SSL_CTX*>(context_));
 }
 
-TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& name)
-    : ssl_(SSL_new(static_cast<SSL_CTX*>(context.context_))) {
+TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& name) {
+  const ForkGuard guard;
+  ssl_ = SSL_new(static_cast<SSL_CTX*>(context.context_));
   SSL* ssl = AsSsl(ssl_);
   CURVEFS_CHECK(ssl != nullptr);
   SSL_set_bio(ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
@@ -117,6 +121,7 @@ TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& n
 }
 
 TlsStream::~TlsStream() {
+  const ForkGuard guard;
   SSL_free(AsSsl(ssl_));
 }
 
@@ -132,6 +137,7 @@ void TlsStream::Feed(std::string_view bytes) {
 }
 
 Result<bool> TlsStream::Handshake() {
+  const ForkGuard guard;
   const int r = SSL_do_handshake(AsSsl(ssl_));
   if (r == 1) return true;
   if (SSL_get_error(AsSsl(ssl_), r) == SSL_ERROR_WANT_READ) return false;
@@ -157,6 +163,7 @@ bool TlsStream::PeerMatchesHost(const std::string& host) const {
 }
 
 int64_t CertificateExpiry(const TlsFiles& files) {
+  const ForkGuard guard;
   int64_t first = 0;
   for (const std::string* path : {&files.cert, &files.ca}) {
     BIO* file = path->empty() ? nullptr : BIO_new_file(path->c_str(), "r");
@@ -182,6 +189,7 @@ bool MayServe(const std::string& pem) {
 }
 
 Result<size_t> TlsStream::Read(char* out, size_t n) {
+  const ForkGuard guard;
   const int r = SSL_read(AsSsl(ssl_), out, static_cast<int>(std::min<size_t>(n, 1 << 30)));
   if (r > 0) return static_cast<size_t>(r);
   switch (SSL_get_error(AsSsl(ssl_), r)) {
@@ -196,6 +204,7 @@ Result<size_t> TlsStream::Read(char* out, size_t n) {
 }
 
 Status TlsStream::Write(std::string_view bytes) {
+  const ForkGuard guard;
   while (!bytes.empty()) {
     const int r =
         SSL_write(AsSsl(ssl_), bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), 1 << 20)));

@@ -11,6 +11,7 @@
 #include <cstring>
 
 #include "base/bytes.h"
+#include "base/fork_guard.h"
 #include "base/format.h"
 
 namespace curvefs::object {
@@ -26,6 +27,7 @@ uint32_t FramesOf(uint64_t length) {
 }
 
 DataKey KeyOfObject(const DataKey& key, std::string_view salt, std::string_view name) {
+  const ForkGuard guard;
   std::string message = "curvefs object key 1:";
   message += salt;
   message += name;
@@ -210,6 +212,7 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
   const std::string text = name.ToString();
   if (salt.empty()) salt.assign(kCodedSaltBytes, '\0');
   if (key != nullptr && salt == std::string(kCodedSaltBytes, '\0')) {
+    const ForkGuard guard;
     CURVEFS_CHECK(RAND_bytes(reinterpret_cast<unsigned char*>(salt.data()), kCodedSaltBytes) == 1);
   }
   const std::string header = MakeHeader(compression, key != nullptr, length, salt);

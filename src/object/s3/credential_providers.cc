@@ -18,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/fork_guard.h"
 #include "base/format.h"
 #include "base/printable.h"
 #include "object/s3/encoding.h"
@@ -47,6 +48,7 @@ struct ProviderReply {
 };
 
 Result<ProviderReply> CallProvider(const ProviderRequest& request) {
+  const ForkGuard guard;
   static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
   const std::unique_ptr<CURL, decltype(&curl_easy_cleanup)> easy(curl_easy_init(), &curl_easy_cleanup);
   CURVEFS_CHECK(initialized == CURLE_OK && easy != nullptr);

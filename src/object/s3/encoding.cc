@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/fork_guard.h"
 #include "base/format.h"
 #include "base/status.h"
 
@@ -35,6 +36,7 @@ int HexDigit(char c) {
 class Digest {
  public:
   explicit Digest(const EVP_MD* kind) : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
+    const ForkGuard guard;
     CURVEFS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_.get(), kind, nullptr) == 1);
   }
   void Update(const char* data, size_t n) { CURVEFS_CHECK(EVP_DigestUpdate(context_.get(), data, n) == 1); }
@@ -126,6 +128,7 @@ std::string Md5Base64(const BufferList& bytes) {
 }
 
 std::string HmacSha256(std::string_view key, std::string_view text) {
+  const ForkGuard guard;
   std::string out(EVP_MAX_MD_SIZE, '\0');
   unsigned int n = 0;
   CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),

@@ -13,6 +13,7 @@
 
 #include "base/blocking.h"
 #include "base/cancellation.h"
+#include "base/fork_guard.h"
 #include "base/mutex.h"
 #include "base/status.h"
 #include "object/s3/http.h"
@@ -189,6 +190,7 @@ Transport::Driver::Driver(TransportOptions options)
     : options_(std::move(options)),
       up_(options_.upload_bytes_per_second),
       down_(options_.download_bytes_per_second) {
+  const ForkGuard guard;
   static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
   CURVEFS_CHECK(initialized == CURLE_OK);
   multi_ = curl_multi_init();
@@ -211,6 +213,7 @@ Transport::Driver::~Driver() {
   curl_multi_wakeup(multi_);
   thread_.join();
   CURVEFS_CHECK(running_.empty());
+  const ForkGuard guard;
   for (CURL* easy : idle_) curl_easy_cleanup(easy);
   curl_multi_cleanup(multi_);
 }
@@ -273,13 +276,16 @@ void Transport::Driver::Main() {
     now_ = Now();
     if (up_.limited()) up_.Refill(now_);
     if (down_.limited()) down_.Refill(now_);
-    StartWaiting();
-    ResumePaused();
-    int still = 0;
-    curl_multi_perform(multi_, &still);
-    CollectDone();
-    now_ = Now();
-    AbortExpired();
+    {
+      const ForkGuard guard;
+      StartWaiting();
+      ResumePaused();
+      int still = 0;
+      curl_multi_perform(multi_, &still);
+      CollectDone();
+      now_ = Now();
+      AbortExpired();
+    }
     {
       MutexLock lock(mu_);
       if (stop_ && running_.empty()) return;
