@@ -12,9 +12,9 @@
 #include "fs/mount_source.h"
 #include "mount/helper_options.h"
 #include "mount/mount.h"
-#include "mount/mount_environment.h"
 #include "mount/remount.h"
 #include "mount/upgrade.h"
+#include "setup/mount_environment.h"
 
 namespace curvefs::cli {
 namespace {
@@ -37,7 +37,7 @@ int RunMount(const MountArgs& args, int usage_exit_code) {
     for (const auto& [name, value] : args.flags) lists.push_back(name + "=" + value);
     return MountExitCode(mount::Remount(args.mount_point, lists));
   }
-  auto config = mount::ResolveMountConfig(
+  auto config = setup::ResolveMountConfig(
       Disk::Posix(), args.standalone, [](const char* name) { return std::getenv(name); }, args.option_lists,
       args.flags);
   if (!config) return config::ReportError("mount", config.error(), usage_exit_code);
@@ -50,8 +50,9 @@ int RunMount(const MountArgs& args, int usage_exit_code) {
       .config = *std::move(config),
       .foreground = args.foreground,
   };
-  if (const Status s = mount::CheckPathOwners(request); !s.ok()) return MountExitCode(s);
-  mount::MakePathsAbsolute(&request);
+  if (const Status s = setup::CheckPathOwners(request); !s.ok()) return MountExitCode(s);
+  setup::MakeEnvironmentPathsAbsolute();
+  setup::MakePathsAbsolute(&request);
   RetainFreedMemory();
   return MountExitCode(mount::Mount(request));
 }

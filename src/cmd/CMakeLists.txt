@@ -10,6 +10,7 @@ function(curvefs_program name)
   add_dependencies(curvefs-programs ${name})
 endfunction()
 
+add_dependencies(curvefs-programs libcurvefs)
 curvefs_program(curvefs SOURCES curvefs_main.cc USES curvefs_cli)
 curvefs_program(curvefs-mds SOURCES curvefs_mds_main.cc mds_program.cc shutdown_signals.cc
                 USES curvefs_config curvefs_mds_process)

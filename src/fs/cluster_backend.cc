@@ -224,19 +224,18 @@ class ClusterBackend final : public Backend {
       ApplySettings(fs);
       SwitchEndpoint(fs, overrides);
     };
-    ASSIGN_OR_RETURN(session_,
-                     client::MdsSession::Begin({.mds = source_.servers,
-                                                .tls = cluster.tls,
-                                                .fs = source_.fs,
-                                                .token = cluster.token,
-                                                .host = HostName(),
-                                                .mount_dir = ToPrintable(options.objects.mount_point),
-                                                .client = MountIdentity(),
-                                                .client_id = cluster.client_id,
-                                                .is_gone = IsDeadMount,
-                                                .mount_point_verified = true,
-                                                .on_refresh = std::move(on_refresh),
-                                                .make_report = MakeReporter(options)}));
+    ASSIGN_OR_RETURN(session_, client::MdsSession::Begin({.mds = source_.servers,
+                                                          .tls = cluster.tls,
+                                                          .fs = source_.fs,
+                                                          .token = cluster.token,
+                                                          .host = HostName(),
+                                                          .mount_dir = cluster.location,
+                                                          .client = MountIdentity(),
+                                                          .client_id = cluster.client_id,
+                                                          .is_gone = IsDeadMount,
+                                                          .mount_point_verified = true,
+                                                          .on_refresh = std::move(on_refresh),
+                                                          .make_report = MakeReporter(options)}));
     const proto::FsInfo& fs = session_->fs();
     fs_ = FsId(fs.fs_id());
     const bool read_only = options.vfs.read_only || session_->read_only();

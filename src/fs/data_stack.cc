@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/fork_guard.h"
 #include "base/format.h"
 #include "base/log.h"
+#include "object/cache/borrowed_cache.h"
 #include "object/codec/data_key.h"
 
 namespace curvefs::fs {
@@ -122,6 +124,7 @@ Result<Secret> ReadSecret(Disk& disk, const std::string& passphrase_file, const 
 }
 
 Status InitCodecs(const DataStackOptions& options, FsDescription* fresh, std::optional<DataKey>* key) {
+  const ForkGuard guard;
   fresh->compress = options.compress.value_or(object::Compression::kNone);
   if (!options.secret.given()) return {};
   ASSIGN_OR_RETURN(*key, DataKey::Random());
@@ -134,6 +137,7 @@ Status InitCodecs(const DataStackOptions& options, FsDescription* fresh, std::op
 }
 
 Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secret& secret, bool needed) {
+  const ForkGuard guard;
   const FsDescription& d = owner.fs;
   if (d.wrapped_key.empty()) {
     if (!secret.given()) return std::nullopt;
@@ -210,11 +214,20 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
       cache.before_writeback = [&disk, dir = owner.dir, dirs] {
         return ExtendWritebackMark(disk, *dir, dirs);
       };
-    ASSIGN_OR_RETURN(auto opened,
-                     object::DiskCacheStore::Open(disk, std::move(stack.objects), std::move(cache)));
-    stack.cache = opened.get();
-    stack.objects = std::move(opened);
-    const object::DiskCacheStats stats = stack.cache->stats();
+    auto opened = object::DiskCacheStore::Open(disk, std::move(stack.objects), std::move(cache));
+    if (opened) {
+      stack.cache = opened->get();
+      stack.objects = *std::move(opened);
+    } else if (opened.error().code() == Code::kBusy && options.borrow_busy_cache) {
+      Log(options.writeback ? LogLevel::kWarning : LogLevel::kInfo,
+          "another client owns the disk cache; this one only reads from it, and writes directly to the store",
+          {{"cache_dir", JoinDirs(dirs)}});
+      ASSIGN_OR_RETURN(stack.objects, object::BorrowDiskCache(disk, std::move(stack.objects), dirs, d.uuid));
+    } else {
+      return Fail(opened.error());
+    }
+    const object::DiskCacheStats stats =
+        stack.cache != nullptr ? stack.cache->stats() : object::DiskCacheStats();
     if (stats.waiting_objects > 0 && mounts) {
       LogInfo("found pending uploads in the write-back cache",
               {{"fs", owner.name}, {"objects", stats.waiting_objects}, {"bytes", stats.waiting_bytes}});

@@ -42,6 +42,8 @@ struct DataStackOptions {
   double free_space_ratio = 0.1;  // The fraction of each cache disk that stays free.
   bool writeback = false;         // Writes go to the cache disk and are uploaded in the background.
   uint32_t upload_threads = 8;
+  // If another process owns the cache, only read from it instead of failing. DataStack::cache is then null.
+  bool borrow_busy_cache = false;
   // The compression of a new file system. If set, it must match that of an existing one.
   std::optional<object::Compression> compress;
   Secret secret;

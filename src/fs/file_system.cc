@@ -80,6 +80,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     const StackUse use = read_only_ ? StackUse::kMountReadOnly : StackUse::kMount;
     ASSIGN_OR_RETURN(stack_, MakeDataStack(disk, *store.owner, std::move(opened_.store), options.stack, use,
                                            store.new_key));
+    if (stack_.cache == nullptr) options.stack.cache_dirs.clear();  // A borrowed cache is not this client's.
   } else {
     stack_.objects = std::move(opened_.store);
   }
@@ -112,8 +113,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     return (more ? more() : "") + meters_.StatsText();
   };
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
-  meta_->RestoreParts(options.restart.value_or(FileSystemOptions::Restart()).snapshot_parts,
-                      options.on_snapshot_part);
+  meta_->RestoreParts(options.snapshot_parts, options.on_snapshot_part);
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
   AddControlCommands(control_, *this);
   AddSnapshotCommands(control_, *this);

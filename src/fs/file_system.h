@@ -58,6 +58,7 @@ struct FileSystemOptions {
     net::TlsFiles tls;          // Either all three files or none.
     std::string token;          // The access token, if the file system requires one.
     std::string session_owner;  // A description of this client, shown to operators.
+    std::string location;       // The mount point, or the program that uses the library. Printable.
     std::string client_id;      // The first word of `session_owner`, or empty. See proto/client_id.h.
     std::string version;        // The program version, for operators.
     Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
@@ -73,7 +74,6 @@ struct FileSystemOptions {
     bool crashed = false;  // Acknowledged mutations may have been lost.
     InodeId live_root;     // Its FileSystem::live_root(). Replaces `subdir`, which may have been renamed.
     client::Predecessor predecessor;
-    std::vector<SnapshotPart> snapshot_parts;
   };
 
   ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.
@@ -87,7 +87,9 @@ struct FileSystemOptions {
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
   std::optional<Restart> restart;
-  // These report what a later process needs for `restart`. They may be null, and run on any thread.
+  std::vector<SnapshotPart> snapshot_parts;  // Those of an earlier process whose inode ids must stay valid.
+  // These report what a later process needs for the two fields above. They may be null, and run on any
+  // thread.
   std::function<void(uint64_t copyset, uint64_t session)> on_session;
   std::function<void(SnapshotPart)> on_snapshot_part;
   Standalone standalone;

@@ -216,7 +216,8 @@ Result<std::unique_ptr<FsDir>> FsDir::Open(Disk& disk, std::string path, Create 
 Status FsDir::AcquireLock(const DirLockHolder& user, bool read_only) {
   read_only_ = read_only;
   const std::string path = dir_ + std::string(kLockFile);
-  auto lock = disk_.Lock(path);
+  const bool shares = read_only && user.shares_reading && disk_.Exists(path).value_or(false);
+  auto lock = shares ? Fail(Code::kReadOnly) : disk_.Lock(path);
   if (!lock) {
     Code code = lock.error().code();
     if (read_only &&
@@ -229,6 +230,11 @@ Status FsDir::AcquireLock(const DirLockHolder& user, bool read_only) {
     }
     if (code != Code::kBusy) return lock.error();
     auto holder = ReadLockHolder(disk_, dir_);
+    if (holder && holder->command == "library") {
+      return {Code::kBusy,
+              fmt::format("{} is in use by {}; disconnect that client first, or open all clients read-only",
+                          dir_, DescribeLockHolder(*holder))};
+    }
     return {Code::kBusy, fmt::format("{} is in use by {}; unmount it first with 'curvefs umount MNT'", dir_,
                                      DescribeLockHolder(holder ? *holder : DirLockHolder{}))};
   }

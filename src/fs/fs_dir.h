@@ -62,7 +62,8 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
 struct DirLockHolder {
   int64_t pid = 0;  // 0 if unknown.
   std::string command;
-  std::string mount_point;  // Empty if the process is not a mount.
+  std::string mount_point;      // Empty if the process is not a mount.
+  bool shares_reading = false;  // If it opens the directory read-only, others of its kind may do so too.
 };
 
 // An open, locked directory. Not thread-safe.

@@ -13,11 +13,11 @@
 
 namespace curvefs::fs {
 
-Result<std::string> ReadToken(const std::string& file) {
+Result<std::string> ReadToken(const std::string& file, TokenVariable handling) {
   constexpr size_t kMaxFile = 4096;
   const char* variable = std::getenv("CURVEFS_TOKEN");
   std::string text = variable == nullptr ? "" : variable;
-  ::unsetenv("CURVEFS_TOKEN");
+  if (handling == TokenVariable::kRemove) ::unsetenv("CURVEFS_TOKEN");
   if (file.empty() && text.empty()) return std::string();
   if (!file.empty()) {
     auto read = Disk::Posix().ReadWholeFile(file, kMaxFile);

@@ -7,10 +7,13 @@
 
 namespace curvefs::fs {
 
+// Removing CURVEFS_TOKEN from the environment keeps child processes from inheriting it, but is not
+// thread-safe.
+enum class TokenVariable { kRemove, kRetain };
+
 // Reads the token from `file` or, if that is empty, from CURVEFS_TOKEN. Returns an empty string if neither is
-// given, and kInvalid if the file is missing or the token is malformed. Removes the variable from the
-// environment so that child processes do not inherit it; this is not thread-safe.
-Result<std::string> ReadToken(const std::string& file);
+// given, and kInvalid if the file is missing or the token is malformed.
+Result<std::string> ReadToken(const std::string& file, TokenVariable handling = TokenVariable::kRemove);
 
 // Creates `path` with mode 0600, writes `secret` as one line and syncs it. Returns kExists if the file
 // exists.

@@ -84,7 +84,9 @@ class WarmupPool {
       --cached_objects_;
       cached_bytes_ -= bytes;
       if (failed_++ == 0)
-        failure_ = "an object was evicted again, so the cache may be too small; see --cache-size";
+        failure_ = Status(Code::kNoSpace,
+                          "an object was evicted again, so the cache may be too small; see --cache-size")
+                       .ToString();
     }
   }
   ControlFields Totals() {

@@ -15,7 +15,7 @@
 
 namespace curvefs::fuse {
 
-class FakeVfs final : public vfs::Vfs {
+class FakeVfs : public vfs::Vfs {
  public:
   std::atomic<Code> fail = Code::kOk;  // Unless it is kOk, every call that can fail returns it.
   vfs::Entry entry;

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 
-#include "meta/ops/attributes.h"
 #include "meta/ops/protection.h"
 #include "vfs/permissions.h"
 #include "vfs/virtual_names.h"
@@ -22,11 +21,7 @@ struct InodeAndAcl {
 Result<InodeAndAcl> ReadInodeAndAcl(vfs::Vfs& vfs, InodeId id) {
   InodeAndAcl out;
   ASSIGN_OR_RETURN(out.inode, vfs.GetAttr(id));
-  if ((out.inode.flags & meta::kHasAccessAcl) == 0) return out;
-  const auto value = vfs.GetXattr(id, meta::kAclAccess);
-  if (!value && value.error().code() == Code::kNoAttribute) return out;
-  if (!value) return Fail(value.error());
-  ASSIGN_OR_RETURN(out.acl, meta::ParseAcl(*value));
+  ASSIGN_OR_RETURN(out.acl, vfs::ReadAccessAcl(vfs, out.inode));
   return out;
 }
 
@@ -151,12 +146,8 @@ class MountRules {
     return inode.nlink > 0 || squash_.AllowsUid(inode.uid) ? Code::kOk : Code::kNotFound;
   }
   Status operator()(SetAttributes& op) const {
-    meta::SetAttrOp change;
-    if (op.change.what & vfs::SetAttr::kMode) change.mode = op.change.mode;
-    if (op.change.what & vfs::SetAttr::kUid) change.uid = op.change.uid;
-    if (op.change.what & vfs::SetAttr::kGid) change.gid = op.change.gid;
     ASSIGN_OR_RETURN(const meta::Inode inode, vfs_.GetAttr(inode_));
-    return meta::CheckSquashedSetAttr(squash_, inode, change);
+    return vfs::CheckSquashedSetAttr(squash_, inode, op.change);
   }
   Status operator()(SetXattr& op) const { return CheckXattr(op.name, /*remove=*/false); }
   Status operator()(RemoveXattr& op) const { return CheckXattr(op.name, /*remove=*/true); }
@@ -195,7 +186,7 @@ Result<Request> SquashRequest(vfs::Vfs& vfs, const meta::Squash& squash, InodeId
   if (IsForVirtualFile(request, root)) return request;
   vfs::Caller& caller = request.caller;
   const bool squashed = squash.all() || caller.uid == 0 || caller.gid == 0;
-  caller.anonymous = squash.all() || caller.uid == 0;
+  if (squash.all() || caller.uid == 0) caller.groups.emplace();
   caller.uid = squash.MapUid(caller.uid);
   caller.gid = squash.MapGid(caller.gid);
   if (squashed) {

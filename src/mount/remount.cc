@@ -70,7 +70,7 @@ Result<config::MountConfig> RequestedConfig(uint64_t flags, const std::vector<st
         RETURN_IF_ERROR(config::ApplyMountOptions(&request.config, option));
     }
   }
-  MakePathsAbsolute(&request);
+  setup::MakePathsAbsolute(&request);
   return request.config;
 }
 

@@ -21,13 +21,6 @@ namespace curvefs::mount {
 // continue a mount with another version. Raise it for any change that an older process would misread.
 inline constexpr uint32_t kRestartFormat = 1;
 
-// What a mount reads from its environment once, and then keeps across restarts.
-struct Credentials {
-  std::string token;
-  fs::Secret secret;
-  std::string client_id;  // See proto/client_id.h. Empty for a standalone file system.
-};
-
 // The part that is constant for one FUSE connection.
 struct MountState {
   MountRequest request;

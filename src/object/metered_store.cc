@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/format.h"
+#include "object/forwarding_store.h"
 
 namespace curvefs::object {
 namespace {
@@ -10,10 +11,10 @@ namespace {
 constexpr Duration kStoreErrorLifetime = std::chrono::minutes(5);
 constexpr Duration kStoreStallTime = std::chrono::seconds(10);
 
-class MeteredStore final : public ObjectStore {
+class MeteredStore final : public ForwardingStore {
  public:
   MeteredStore(std::unique_ptr<ObjectStore> inner, StoreMeter& meter)
-      : inner_(std::move(inner)), meter_(meter) {}
+      : ForwardingStore(std::move(inner)), meter_(meter) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
     const SteadyTime began = meter_.Begin();
@@ -46,26 +47,7 @@ class MeteredStore final : public ObjectStore {
     return s;
   }
 
-  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
-  Status Sync(std::span<const ObjectName> names) override { return inner_->Sync(names); }
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
-    inner_->Prefetch(name, offset, n);
-  }
-  Result<ObjectStat> Stat(const ObjectName& name) override { return inner_->Stat(name); }
-  Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(name); }
-  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return inner_->List(from, visit, foreign);
-  }
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override {
-    return inner_->ListDetails(from, visit, foreign);
-  }
-  Result<DiskSpace> Space() override { return inner_->Space(); }
-
  private:
-  const std::unique_ptr<ObjectStore> inner_;
   StoreMeter& meter_;
 };
 

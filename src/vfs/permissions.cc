@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "meta/squash.h"
+#include "meta/ops/attributes.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -38,6 +38,14 @@ bool Grants(const Identity& user, const meta::Inode& inode, const meta::Acl& acl
 
 bool Identity::IsMemberOf(uint32_t group) const {
   return group == gid || std::ranges::find(groups, group) != groups.end();
+}
+
+Result<meta::Acl> ReadAccessAcl(Vfs& vfs, const meta::Inode& inode) {
+  if ((inode.flags & meta::kHasAccessAcl) == 0) return meta::Acl();
+  const auto value = vfs.GetXattr(inode.id, meta::kAclAccess);
+  if (value) return meta::ParseAcl(*value);
+  if (value.error().code() == Code::kNoAttribute) return meta::Acl();
+  return Fail(value.error());
 }
 
 Status CheckAccess(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, uint32_t wanted) {
@@ -89,6 +97,15 @@ Result<SetAttr> CheckSetAttr(const Identity& user, const meta::Inode& inode, con
     if (!writer) return Fail(Code::kAccessDenied);
   }
   return change;
+}
+
+Status CheckSquashedSetAttr(const meta::Squash& squash, const meta::Inode& inode, const SetAttr& change) {
+  if (!squash.enabled()) return {};
+  meta::SetAttrOp request;
+  if (change.what & SetAttr::kMode) request.mode = change.mode;
+  if (change.what & SetAttr::kUid) request.uid = change.uid;
+  if (change.what & SetAttr::kGid) request.gid = change.gid;
+  return meta::CheckSquashedSetAttr(squash, inode, request);
 }
 
 Status CheckXattrAccess(const Identity& user, const meta::Inode& inode, const meta::Acl& acl,

@@ -2,8 +2,9 @@
 // of chmod(2), chown(2), utimensat(2) and xattr(7).
 //
 // The kernel does this for an ordinary mount. These functions serve callers that the kernel does not check,
-// such as squashed users. They are pure: the caller supplies the inode and its access ACL, which is empty if
-// the inode has none. The immutable and append-only flags are checked by the metadata operations.
+// which are squashed users and the library. The checks are pure: the caller supplies the inode and its access
+// ACL, which is empty if the inode has none. The immutable and append-only flags are checked by the metadata
+// operations.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +14,7 @@
 #include "base/status.h"
 #include "meta/acl.h"
 #include "meta/records.h"
+#include "meta/squash.h"
 #include "vfs/vfs.h"
 
 namespace curvefs::vfs {
@@ -30,6 +32,9 @@ struct Identity {
 
 // The values of R_OK, W_OK and X_OK. For a directory, kMayExecute is the permission to search it.
 enum Permission : uint32_t { kMayExecute = 1, kMayWrite = 2, kMayRead = 4 };
+
+// Fetches the access ACL of an inode, which is empty if it has none.
+Result<meta::Acl> ReadAccessAcl(Vfs& vfs, const meta::Inode& inode);
 
 // Returns kAccessDenied unless `user` has all of `wanted`, a mask of Permission.
 Status CheckAccess(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, uint32_t wanted);
@@ -49,6 +54,9 @@ Status CheckHardLink(const Identity& user, const meta::Inode& inode, const meta:
 // writing.
 Result<SetAttr> CheckSetAttr(const Identity& user, const meta::Inode& inode, const meta::Acl& acl,
                              SetAttr change, bool by_handle);
+
+// Applies meta::CheckSquashedSetAttr to `change`.
+Status CheckSquashedSetAttr(const meta::Squash& squash, const meta::Inode& inode, const SetAttr& change);
 
 // Checks access to an extended attribute. `wanted` is kMayRead, or kMayWrite to set or remove it. Returns
 // kNotPermitted, kAccessDenied, or kNoAttribute for an attribute that is hidden from `user`.

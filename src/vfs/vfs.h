@@ -14,6 +14,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -37,10 +38,11 @@ struct Caller {
   uint32_t gid = 0;
   uint32_t pid = 0;
   uint32_t umask = 0;
-  bool anonymous = false;  // The user is squashed. The groups and capabilities of `pid` do not apply.
+  // If set, these are the supplementary groups, and the groups and capabilities of `pid` do not apply.
+  std::optional<std::span<const uint32_t>> groups;
 };
 
-// Returns the caller's primary and supplementary groups. Reads them from /proc.
+// Returns the caller's primary and supplementary groups. May read them from /proc.
 std::vector<uint32_t> GroupsOf(const Caller& caller);
 
 // The result of a lookup: an inode and one reference on it.

@@ -352,7 +352,7 @@ bool VfsImpl::Core::HasCapabilities(const meta::Inode& inode, HandleId handle) {
 
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
   if (caller.uid == 0 || caller.uid == inode.uid) return true;
-  if (caller.anonymous) return false;
+  if (caller.groups) return false;
   if (caller.pid == 0) return true;  // The caller is in another pid namespace, so rely on the kernel's check.
   const std::string process = "/proc/" + std::to_string(caller.pid);
   uint64_t capabilities = 0;
@@ -369,7 +369,10 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
 
 std::vector<uint32_t> GroupsOf(const Caller& caller) {
   std::vector<uint32_t> groups{caller.gid};
-  if (caller.anonymous) return groups;
+  if (caller.groups) {
+    groups.insert(groups.end(), caller.groups->begin(), caller.groups->end());
+    return groups;
+  }
   // FUSE does not pass supplementary groups. They are needed rarely enough to read them from /proc.
   std::ifstream status("/proc/" + std::to_string(caller.pid) + "/status");
   for (std::string line; std::getline(status, line);) {

@@ -2,7 +2,7 @@
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cc)
 add_executable(model_test ${sources})
 target_include_directories(model_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(model_test PRIVATE curvefs_tools curvefs_test_support GTest::gtest_main)
+target_link_libraries(model_test PRIVATE curvefs_library curvefs_tools curvefs_test_support GTest::gtest_main)
 add_test(NAME model COMMAND model_test)
 set_tests_properties(model PROPERTIES TIMEOUT 900)
 # The same with the RocksDB engine. The packaged library is not instrumented, so ThreadSanitizer would report false races.

@@ -6,6 +6,7 @@
 //   CURVEFS_MODEL_OPS=3000        The number of operations per seed.
 //   CURVEFS_MODEL_CRASHES=1       Inject crashes when running a single seed.
 //   CURVEFS_MODEL_VOLUME=1        Store the data on a block volume.
+//   CURVEFS_MODEL_LIBRARY=1       Run the operations through the C API of libcurvefs.
 //   CURVEFS_MODEL_ENGINE=rocksdb  The metadata engine. This also applies to the fixed seeds.
 #include <gtest/gtest.h>
 
@@ -31,12 +32,13 @@ RunSetup SetupFor(uint64_t seed, bool crashes) {
   return {.seed = seed,
           .crashes = crashes,
           .engine = rocks ? metaserver::MetaEngine::kRocksdb : metaserver::MetaEngine::kMemory,
-          .volume = Number("CURVEFS_MODEL_VOLUME", 0) != 0};
+          .volume = Number("CURVEFS_MODEL_VOLUME", 0) != 0,
+          .library = Number("CURVEFS_MODEL_LIBRARY", 0) != 0};
 }
 
 std::string Print(const RunSetup& setup, const std::vector<Op>& program, const Outcome& outcome) {
   std::string s = "seed " + std::to_string(setup.seed) + (setup.crashes ? " with crashes" : "") +
-                  (setup.volume ? " on a volume" : "") +
+                  (setup.volume ? " on a volume" : "") + (setup.library ? " through the library" : "") +
                   (setup.engine == metaserver::MetaEngine::kRocksdb ? ", rocksdb, " : ", ") +
                   std::to_string(program.size()) + " operations:\n";
   constexpr size_t kMaxShown = 60;  // A timing-dependent failure may not shrink well.
@@ -69,6 +71,14 @@ TEST(Model, AgreesAfterCrashesOnVolume) {
   for (uint64_t seed = 201; seed <= 206 && !HasFailure(); seed++) {
     RunSetup setup = SetupFor(seed, true);
     setup.volume = true;
+    RunSeed(setup, kOps);
+  }
+}
+
+TEST(Model, LibraryAgreesWithAndWithoutCrashes) {
+  for (uint64_t seed = 301; seed <= 308 && !HasFailure(); seed++) {
+    RunSetup setup = SetupFor(seed, /*crashes=*/seed % 2 == 0);
+    setup.library = true;
     RunSeed(setup, kOps);
   }
 }

@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "test/model/compare.h"
+#include "test/model/library_vfs.h"
 
 namespace curvefs::test {
 
@@ -15,7 +16,7 @@ Runner::Runner(const RunSetup& setup)
   model_.SetBug(setup.bug);
   fault_ = Open();
   if (!fault_.empty()) return;
-  auto root = fs_->vfs().GetAttr(kRootInode);
+  auto root = Subject().GetAttr(kRootInode);
   // The file system chooses the owner and mode of its root.
   if (root)
     (void)model_.SetAttributes(kModelRoot, {.mode = root->mode & 07777, .uid = root->uid, .gid = root->gid});
@@ -25,6 +26,7 @@ Runner::Runner(const RunSetup& setup)
 Runner::~Runner() {
   if (fs_ == nullptr) return;
   CloseAll();
+  library_.reset();
   (void)fs_->Shutdown();
 }
 
@@ -53,10 +55,14 @@ std::string Runner::Open() {
   auto fs = fs::FileSystem::Open(disk_, clock_, "/fs", options);
   if (!fs) return "cannot open the file system: " + fs.error().ToString();
   fs_ = std::move(*fs);
+  if (setup_.library) library_ = std::make_unique<LibraryVfs>(*fs_);
   return {};
 }
 
-std::string Runner::Step(const Op& op) {
+std::string Runner::Step(Op op) {
+  // A client of the library has one identity, and mkdir(2) ignores the set-id bits.
+  if (setup_.library && op.kind != Kind::kSetAttr) op.uid = op.gid = 0;
+  if (setup_.library && op.kind == Kind::kMkDir) op.mode &= 01777;
   if (!fault_.empty()) return fault_;
   clock_.Step(1'000'000 + static_cast<int64_t>(op.seed % 1000));
   model_.SetTime(clock_.Wall());
@@ -101,13 +107,13 @@ std::string Runner::Apply(const Op& op) {
     case Kind::kReadDir:
       return Listing(op);
     case Kind::kSyncFs: {
-      const Status s = fs_->vfs().SyncFs();
+      const Status s = Subject().SyncFs();
       touched_.clear();
       Synced();
       return CompareStatus({}, s);
     }
     case Kind::kFsyncDir: {
-      const Status s = fs_->vfs().FsyncDir(kRootInode, 0);
+      const Status s = Subject().FsyncDir(kRootInode, 0);
       Synced();
       return CompareStatus({}, s);
     }
@@ -136,7 +142,7 @@ Runner::ResolvedPath Runner::Find(const std::string& path) {
     const std::string name = path.substr(at, slash - at);
     if (!S_ISDIR(model_.Find(place.dir)->mode)) break;  // The kernel looks up names only in directories.
     auto want = model_.Lookup(place.dir, name);
-    auto got = fs_->vfs().Lookup({}, place.dir_id, name);
+    auto got = Subject().Lookup({}, place.dir_id, name);
     if (got) Drop(got->inode.id);
     if (StatusOf(want).code() != StatusOf(got).code()) {
       fault_ = Differ("lookup of " + path, CodeText(StatusOf(want)), CodeText(StatusOf(got)));
@@ -167,7 +173,7 @@ std::string Runner::Get(const std::string& path, Ino* ino, InodeId* id, Status* 
   if (path.empty()) {
     *ino = kModelRoot;
     *id = kRootInode;
-    auto root = fs_->vfs().Lookup({}, kRootInode, ".");  // Takes a reference, as for any other path.
+    auto root = Subject().Lookup({}, kRootInode, ".");  // Takes a reference, as for any other path.
     *status = StatusOf(root);
     return root ? "" : "the root cannot be looked up";
   }
@@ -176,7 +182,7 @@ std::string Runner::Get(const std::string& path, Ino* ino, InodeId* id, Status* 
   if (!fault_.empty()) return fault_;
   if (!place.status.ok()) return {};
   auto want = model_.Lookup(place.dir, place.name);
-  auto got = fs_->vfs().Lookup({}, place.dir_id, place.name);
+  auto got = Subject().Lookup({}, place.dir_id, place.name);
   *status = StatusOf(want);
   if (std::string wrong = CompareStatus(StatusOf(want), StatusOf(got)); !wrong.empty()) {
     if (got) Drop(got->inode.id);
@@ -203,7 +209,7 @@ std::string Runner::CompareAt(const std::string& path) {
     const std::string wrong = Get(part, &ino, &id, &status);
     if (!wrong.empty()) return "afterwards, " + (part.empty() ? "the root" : part) + ": " + wrong;
     if (ino != 0) {
-      auto attributes = fs_->vfs().GetAttr(id);
+      auto attributes = Subject().GetAttr(id);
       Drop(id);
       if (!attributes) return "getattr of " + part + " fails: " + attributes.error().ToString();
       if (std::string w = Compare(ino, *attributes); !w.empty())
@@ -218,7 +224,7 @@ std::string Runner::CompareAt(const std::string& path) {
 std::string Runner::CompareSlots() {
   for (uint32_t i = 0; i < kSlots; i++) {
     if (slots_[i].handle == 0) continue;
-    auto got = fs_->vfs().GetAttr(slots_[i].id);
+    auto got = Subject().GetAttr(slots_[i].id);
     if (!got) return "getattr of slot " + std::to_string(i) + " fails: " + got.error().ToString();
     if (std::string wrong = Compare(slots_[i].ino, *got); !wrong.empty()) {
       return "afterwards, slot " + std::to_string(i) + ": " + wrong;
@@ -229,16 +235,16 @@ std::string Runner::CompareSlots() {
 
 void Runner::Close(Slot* slot) {
   if (slot->handle == 0) return;
-  fs_->vfs().Release(slot->id, slot->handle);
-  fs_->vfs().Forget(slot->id, 1);
+  Subject().Release(slot->id, slot->handle);
+  Subject().Forget(slot->id, 1);
   model_.Close(slot->ino);
   *slot = {};
 }
 
 void Runner::CloseDir(DirSlot* slot) {
   if (slot->handle == 0) return;
-  fs_->vfs().ReleaseDir(slot->id, slot->handle);
-  fs_->vfs().Forget(slot->id, 1);
+  Subject().ReleaseDir(slot->id, slot->handle);
+  Subject().Forget(slot->id, 1);
   model_.Close(slot->ino);
   *slot = {};
 }
@@ -250,6 +256,7 @@ void Runner::CloseAll() {
 
 std::string Runner::Remount() {
   CloseAll();
+  library_.reset();
   const Status s = fs_->Shutdown();
   fs_.reset();
   if (!s.ok()) return "shutdown fails: " + s.ToString();

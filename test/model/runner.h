@@ -29,7 +29,8 @@ struct RunSetup {
   bool crashes = false;
   metaserver::MetaEngine engine = metaserver::MetaEngine::kMemory;
   ModelBug bug = ModelBug::kNone;
-  bool volume = false;  // The data is on a block volume instead of in a directory.
+  bool volume = false;   // The data is on a block volume instead of in a directory.
+  bool library = false;  // The operations go through the C API of libcurvefs.
 };
 
 // Advances only when Step is called.
@@ -49,7 +50,7 @@ class Runner {
   ~Runner();
 
   // Applies one operation and compares the outcome.
-  std::string Step(const Op& op);
+  std::string Step(Op op);
   // Compares the whole tree and every byte.
   std::string CheckAll();
 
@@ -83,6 +84,8 @@ class Runner {
     bool shortened = false;
   };
 
+  // The interface under test. The checks of the whole tree always use the Vfs, to avoid side effects.
+  vfs::Vfs& Subject() { return library_ != nullptr ? *library_ : fs_->vfs(); }
   std::string Open();
   std::string Apply(const Op& op);
   std::string Names(const Op& op);
@@ -100,7 +103,7 @@ class Runner {
   ResolvedPath Find(const std::string& path);
   // Looks up a path. The caller must release the reference with Drop.
   std::string Get(const std::string& path, Ino* ino, InodeId* id, Status* status);
-  void Drop(InodeId id) { fs_->vfs().Forget(id, 1); }
+  void Drop(InodeId id) { Subject().Forget(id, 1); }
   std::string Compare(Ino ino, const meta::Inode& got);
   std::string CompareAt(const std::string& path);
   std::string CompareSlots();
@@ -125,6 +128,7 @@ class Runner {
   std::unique_ptr<rocksdb::Env> rocks_env_;
   StepClock clock_;
   std::unique_ptr<fs::FileSystem> fs_;
+  std::unique_ptr<vfs::Vfs> library_;  // Null unless RunSetup::library is set.
   PosixModel model_;
   std::vector<PosixModel> history_;  // With crashes, the states since the last sync. The first is durable.
   std::map<Ino, Touched> touched_;

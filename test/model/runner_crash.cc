@@ -37,6 +37,7 @@ std::string Runner::CheckTouched(Ino ino, const Real& real, PosixModel* model) {
 std::string Runner::Crash(uint64_t seed) {
   for (Slot& slot : slots_) slot = {};
   for (DirSlot& slot : dirs_) slot = {};
+  library_.reset();
   fs_.reset();
   disk_.Crash(seed);
   fault_ = Open();

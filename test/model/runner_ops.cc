@@ -24,7 +24,7 @@ bool Writes(int flags) {
 }  // namespace
 
 std::string Runner::Names(const Op& op) {
-  vfs::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = Subject();
   const vfs::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
   Ino ino;
   InodeId id;
@@ -133,7 +133,7 @@ std::string Runner::Attributes(const Op& op) {
   }
   const Status expected = model_.SetAttributes(ino, want);
   auto got =
-      fs_->vfs().SetAttributes({.uid = op.kind == Kind::kTruncate ? op.uid : 0, .gid = op.gid}, id, real);
+      Subject().SetAttributes({.uid = op.kind == Kind::kTruncate ? op.uid : 0, .gid = op.gid}, id, real);
   std::string wrong = CompareStatus(expected, StatusOf(got));
   if (wrong.empty() && got) wrong = Compare(ino, *got);
   Drop(id);
@@ -145,7 +145,7 @@ std::string Runner::Xattrs(const Op& op) {
   InodeId id;
   Status status;
   if (std::string wrong = Get(op.a, &ino, &id, &status); !wrong.empty() || ino == 0) return wrong;
-  vfs::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = Subject();
   std::string wrong;
   if (op.kind == Kind::kSetXattr) {
     const std::string value = Fill(op.seed, op.n);
@@ -174,7 +174,7 @@ std::string Runner::Xattrs(const Op& op) {
 }
 
 std::string Runner::OpenClose(const Op& op) {
-  vfs::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = Subject();
   Slot& slot = slots_[op.slot];
   const vfs::Caller caller{.uid = op.uid, .gid = op.gid, .umask = 022};
   if (op.kind == Kind::kClose) {
@@ -248,7 +248,7 @@ void Runner::Touch(Ino ino, uint64_t at, uint64_t n, bool shortened) {
 }
 
 std::string Runner::ReadWrite(const Op& op, Slot& slot) {
-  vfs::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = Subject();
   if (op.kind == Kind::kFsync) {
     const Status s =
         setup_.bug == ModelBug::kForgottenSync ? Status() : vfs.Fsync(slot.id, 0, op.seed % 2 == 0);
@@ -311,14 +311,14 @@ std::string Runner::Fallocate(const Op& op, Slot& slot) {
     want = model_.Allocate(slot.ino, op.at + op.n, keep, KillBy(op));
   }
   return CompareStatus(want,
-                       fs_->vfs().Fallocate({.uid = op.uid, .gid = op.gid}, slot.id, op.mode, op.at, op.n));
+                       Subject().Fallocate({.uid = op.uid, .gid = op.gid}, slot.id, op.mode, op.at, op.n));
 }
 
 std::string Runner::Copy(const Op& op, Slot& from, Slot& to) {
   if (!Reads(from.flags) || !Writes(to.flags)) return {};
   Touch(to.ino, op.at2, op.n);
   auto want = model_.Copy(from.ino, op.at, to.ino, op.at2, op.n, KillBy(op));
-  auto got = fs_->vfs().CopyFileRange({.uid = op.uid, .gid = op.gid}, from.id, op.at, to.id, op.at2, op.n);
+  auto got = Subject().CopyFileRange({.uid = op.uid, .gid = op.gid}, from.id, op.at, to.id, op.at2, op.n);
   if (std::string wrong = CompareStatus(StatusOf(want), StatusOf(got)); !wrong.empty()) return wrong;
   if (want && *want != *got)
     return std::to_string(*got) + " bytes copied, " + std::to_string(*want) + " expected";
@@ -328,7 +328,7 @@ std::string Runner::Copy(const Op& op, Slot& from, Slot& to) {
 // Results may be coarse, but a reported hole must not contain data.
 std::string Runner::Seek(const Op& op, Slot& slot) {
   const Content& content = model_.Find(slot.ino)->content;
-  auto got = fs_->vfs().Seek(slot.id, op.at, op.mode == 1);
+  auto got = Subject().Seek(slot.id, op.at, op.mode == 1);
   if (op.at >= content.length()) return CompareStatus(Code::kNoSuchExtent, StatusOf(got));
   // Data and holes consist of whole pages.
   const auto page_of = [](uint64_t at) { return at - at % Content::kPage; };
@@ -349,7 +349,7 @@ std::string Runner::Seek(const Op& op, Slot& slot) {
 }
 
 std::string Runner::Listing(const Op& op) {
-  vfs::Vfs& vfs = fs_->vfs();
+  vfs::Vfs& vfs = Subject();
   DirSlot& slot = dirs_[op.slot];
   if (op.kind == Kind::kOpenDir) {
     CloseDir(&slot);

@@ -29,7 +29,7 @@ size_t DiskCacheStore::NameHash::operator()(const ObjectName& n) const noexcept 
   return static_cast<size_t>(h ^ h >> 29);
 }
 
-Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::unique_ptr<ObjectStore> inner,
+Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::unique_ptr<ObjectStore>&& inner,
                                                              DiskCacheOptions options) {
   CURVEFS_CHECK(!options.dirs.empty());
   std::unique_ptr<DiskCacheStore> store(new DiskCacheStore(std::move(inner), std::move(options)));
@@ -38,6 +38,7 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
     CacheDisk::ScanResult found;
     auto opened = CacheDisk::Open(disk, dir, store->options_.uuid, store->options_.read_only, &found);
     if (!opened) {
+      inner = std::move(store->inner_);
       if (opened.error().code() == Code::kNotPermitted) return Fail(opened.error());
       return Fail(opened.error().code(),
                   fmt::format("the cache directory {} cannot be used: {}; fix the problem, or remove the "

@@ -75,8 +75,8 @@ struct DiskCacheStats {
 class DiskCacheStore final : public ObjectStore {
  public:
   // `disk` must outlive the store. Fails if a cache directory cannot be used; kBusy means that another
-  // process has locked it.
-  static Result<std::unique_ptr<DiskCacheStore>> Open(Disk& disk, std::unique_ptr<ObjectStore> inner,
+  // process has locked it. After a failure, the caller still owns `inner`.
+  static Result<std::unique_ptr<DiskCacheStore>> Open(Disk& disk, std::unique_ptr<ObjectStore>&& inner,
                                                       DiskCacheOptions options);
   // Waits for the background work in progress. Pending uploads stay on the disks.
   ~DiskCacheStore() override;
@@ -236,7 +236,7 @@ class DiskCacheStore final : public ObjectStore {
   // Checks that the object's file exists. If not, forgets a clean object and restores a pending one.
   Presence Verify(const ObjectName& name);
 
-  const std::unique_ptr<ObjectStore> inner_;
+  std::unique_ptr<ObjectStore> inner_;
   const DiskCacheOptions options_;
   std::vector<CacheShard> shards_;
   Mutex mark_mu_;  // Held during before_writeback and EndWriteback. Acquired before mu_.

@@ -1,10 +1,10 @@
-#include "mount/mount.h"
+#include "setup/mount_request.h"
 
 #include <gtest/gtest.h>
 
 #include <filesystem>
 
-namespace curvefs::mount {
+namespace curvefs::setup {
 namespace {
 
 TEST(Mount, ResolvesRelativePathsAgainstWorkingDirectory) {
@@ -47,4 +47,4 @@ TEST(Mount, LeavesValuesThatAreNotPathsUnchanged) {
 }
 
 }  // namespace
-}  // namespace curvefs::mount
+}  // namespace curvefs::setup

@@ -1,4 +1,4 @@
-#include "mount/mount_environment.h"
+#include "setup/mount_environment.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include "fs/fs_dir.h"
 #include "test/support/sim_disk.h"
 
-namespace curvefs::mount {
+namespace curvefs::setup {
 namespace {
 
 using Names = std::set<std::string>;
@@ -65,4 +65,4 @@ TEST_F(MountEnvironment, KeyOnCommandLineReplacesKeyInEnvironment) {
 }
 
 }  // namespace
-}  // namespace curvefs::mount
+}  // namespace curvefs::setup

@@ -1,4 +1,4 @@
-#include "mount/mount_environment.h"
+#include "setup/mount_environment.h"
 
 #include <optional>
 #include <set>
@@ -6,7 +6,7 @@
 
 #include "fs/fs_dir.h"
 
-namespace curvefs::mount {
+namespace curvefs::setup {
 namespace {
 
 constexpr size_t kMaxDescriptionBytes = 1 << 20;
@@ -15,7 +15,8 @@ constexpr auto kCreationOptions =
     std::to_array<std::string_view>({"meta-engine", "capacity", "inodes", "compress", "data"});
 constexpr auto kKeyOptions = std::to_array<std::string_view>({"encrypt-passphrase-file", "encrypt-rsa-key"});
 
-// Returns nullopt unless `dir` holds a complete file system. Opening it reports any error later.
+}  // namespace
+
 std::optional<fs::FsDescription> ReadDescription(Disk& disk, const std::string& dir) {
   const std::string path = dir + "/curvefs.toml";
   const auto text = disk.ReadWholeFile(path, kMaxDescriptionBytes);
@@ -23,8 +24,6 @@ std::optional<fs::FsDescription> ReadDescription(Disk& disk, const std::string& 
   const auto description = fs::ParseDescription(*text, path);
   return description && description->ready() ? std::optional(*description) : std::nullopt;
 }
-
-}  // namespace
 
 Result<config::MountConfig> ResolveMountConfig(
     Disk& disk, const std::string& dir, const std::function<const char*(const char*)>& getenv,
@@ -73,4 +72,4 @@ Result<config::MountConfig> ResolveMountConfig(
   return make_config();
 }
 
-}  // namespace curvefs::mount
+}  // namespace curvefs::setup

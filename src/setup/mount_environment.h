@@ -7,6 +7,7 @@
 
 #include <array>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -15,8 +16,9 @@
 #include "base/disk.h"
 #include "base/status.h"
 #include "config/config.h"
+#include "fs/fs_dir.h"
 
-namespace curvefs::mount {
+namespace curvefs::setup {
 
 // Options that only a cluster mount accepts.
 inline constexpr auto kClusterOnlyOptions = std::to_array<std::string_view>(
@@ -29,6 +31,9 @@ inline constexpr auto kLocalMetadataOptions =
 inline constexpr auto kMdsManagedOptions =
     std::to_array<std::string_view>({"capacity", "inodes", "trash", "s3-sse", "s3-storage-class"});
 
+// Returns nullopt unless `dir` holds a complete file system. Opening it reports any error later.
+std::optional<fs::FsDescription> ReadDescription(Disk& disk, const std::string& dir);
+
 // Like MakeMountConfig, but ignores the variables that do not apply. `dir` is the directory of a standalone
 // file system, which need not exist yet, or empty for a cluster file system. Reads DIR/curvefs.toml.
 Result<config::MountConfig> ResolveMountConfig(Disk& disk, const std::string& dir,
@@ -36,4 +41,4 @@ Result<config::MountConfig> ResolveMountConfig(Disk& disk, const std::string& di
                                                const std::vector<std::string>& option_lists,
                                                const std::vector<std::pair<std::string, std::string>>& flags);
 
-}  // namespace curvefs::mount
+}  // namespace curvefs::setup

@@ -1,0 +1,71 @@
+#include "library/session.h"
+
+#include <unistd.h>
+
+#include "base/fork_guard.h"
+#include "base/log.h"
+#include "setup/mount_environment.h"
+
+namespace curvefs::library {
+namespace {
+
+// RocksDB has thread pools for the whole process. A child inherits their state but not their threads.
+Status ClaimRocksDb(const setup::MountRequest& request) {
+  static std::atomic<pid_t> user{0};
+  const auto existing = setup::ReadDescription(Disk::Posix(), request.dir);
+  if ((existing ? fs::EngineName(existing->engine) : request.config.meta_engine) != "rocksdb") return {};
+  if (pid_t first = 0; user.compare_exchange_strong(first, ::getpid()) || first == ::getpid()) return {};
+  return {Code::kNotSupported,
+          "the rocksdb engine cannot be used after fork if the parent has used it; start the process with "
+          "exec (in Python, with the start method 'spawn')"};
+}
+
+// Stops the wait for pending uploads when none has finished for `limit`. They then stay in the disk cache.
+fs::UploadProgress WaitWhileUploadsProgress(Duration limit) {
+  return [limit, last_bytes = uint64_t{0}, since = SteadyTime()](uint64_t, uint64_t bytes) mutable {
+    const SteadyTime now = Clock::System().Steady();
+    if (std::exchange(last_bytes, bytes) != bytes) since = now;
+    return now - since < limit;
+  };
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, Session* parent) {
+  const setup::MountRequest& request = settings.request;
+  if (!request.is_cluster()) RETURN_IF_ERROR(ClaimRocksDb(request));
+  std::unique_ptr<Session> session(new Session);
+  fs::FileSystemOptions options = setup::ToFileSystemOptions(request);
+  options.stack.secret = settings.credentials.secret;
+  options.stack.borrow_busy_cache = true;
+  options.cluster.token = settings.credentials.token;
+  options.standalone.holder = {.pid = ::getpid(), .command = "library", .shares_reading = true};
+  // Context::FinishMutation syncs instead. This option would also sync the timestamps of each read and write.
+  options.standalone.sync_metadata = false;
+  options.on_pending_uploads = WaitWhileUploadsProgress(request.config.s3_timeout);
+  if (parent != nullptr) options.snapshot_parts = session->snapshot_parts_ = parent->snapshot_parts_;
+  options.on_snapshot_part = [parts = &session->snapshot_parts_](fs::FileSystemOptions::SnapshotPart part) {
+    const ForkGuard guard;
+    parts->push_back(part);
+  };
+  ASSIGN_OR_RETURN(session->file_system_, fs::FileSystem::Open(request.source(), std::move(options)));
+  if (const Status& writable = session->file_system_->store_writable(); !writable.ok())
+    LogWarning("opened the file system read-only", {{"reason", writable.message()}});
+  session->context_.emplace(*session->file_system_, settings.context);
+  if (parent != nullptr) session->descriptors_.InheritFrom(parent->descriptors_, session->context());
+  return session;
+}
+
+std::unique_ptr<Session> Session::Wrap(fs::FileSystem& file_system, const ContextOptions& options) {
+  std::unique_ptr<Session> session(new Session);
+  session->context_.emplace(file_system, options);
+  return session;
+}
+
+Status Session::Close() {
+  const Status closed = descriptors_.CloseAll();
+  const Status stopped = file_system_ != nullptr ? file_system_->Shutdown() : Status();
+  return closed.ok() ? stopped : closed;
+}
+
+}  // namespace curvefs::library
