@@ -27,6 +27,10 @@ if [ -z "$root" ] && command -v systemd-sysusers >/dev/null; then
   systemd-sysusers "$prefix/lib/sysusers.d/curvefs.conf"
 fi
 
+DESTDIR=$root cmake --install "$build" --component library --prefix "$prefix" >/dev/null
+[ -n "$root" ] || ldconfig
+install -D -m 644 -t "$doc/examples/library" examples/*
+
 pages=$(mktemp -d)
 trap 'rm -rf "$pages"' EXIT
 "$build/curvefs" manual "$pages"

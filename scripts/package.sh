@@ -57,8 +57,8 @@ make_tarball() {
     [ ! -e "/usr/share/doc/$package/copyright" ] ||
       install -D -m 644 "/usr/share/doc/$package/copyright" "$top/share/doc/curvefs/licenses/$package"
   done
-  strip "$top"/bin/*
-  patchelf --set-rpath '$ORIGIN/../lib' "$top"/bin/*
+  strip "$top"/bin/* "$top/lib/libcurvefs.so.0"
+  patchelf --set-rpath '$ORIGIN/../lib' "$top"/bin/* "$top/lib/libcurvefs.so.0"
   tar -C "$work/$name" --owner 0 --group 0 --transform "s#^usr#$name#" -czf "$output/$name.tar.gz" usr
 }
 

@@ -39,6 +39,13 @@ check_mount() {
   inside "$1" umount /mnt
 }
 
+# check_library PREFIX: the installed example compiles, and runs inside the root.
+check_library() {
+  cc "$root$1/share/doc/curvefs/examples/library/hello.c" -o "$root/hello" -idirafter "$root$1/include" \
+    "$root$1/lib/libcurvefs.so" "-Wl,-rpath,$1/lib"
+  [[ $(inside /hello /srv/fs) == "hello, world"* ]]
+}
+
 test_lintian() {
   lintian --allow-root --fail-on error "$packages"/*.deb
 }
@@ -47,9 +54,10 @@ test_deb() {
   new_root
   mount_system_directories
   mkdir "$root/old"
-  cp "$packages"/curvefs{,-server}_*.deb "$root/old"
+  cp "$packages"/{curvefs,curvefs-server,libcurvefs0,libcurvefs-dev}_*.deb "$root/old"
   quietly inside sh -c 'apt-get install -y --no-install-recommends /old/*.deb etcd-server systemd man-db'
   check_mount curvefs
+  check_library /usr
   inside man -w curvefs-fs-create curvefs-metaserver >/dev/null
   for program in curvefs curvefs-mds curvefs-metaserver; do
     id=$(readelf -n "$root/usr/bin/$program" | awk '/Build ID: [0-9a-f]+$/ { print $3 }')
@@ -80,7 +88,7 @@ test_deb() {
   inside umount /mnt
   quietly inside "${as_server[@]}" curvefs cluster down /var/lib/curvefs/cluster
 
-  quietly inside apt-get purge -y curvefs curvefs-server
+  quietly inside apt-get purge -y curvefs curvefs-server libcurvefs0 libcurvefs-dev
   [ -z "$(find "$root/usr" "$root/etc" -name '*curvefs*')" ]
   [ -d "$root/var/lib/curvefs/cluster" ]
 }
@@ -91,6 +99,7 @@ test_tarball() {
   mkdir "$root/opt/any where"
   tar -C "$root/opt/any where" --strip-components 1 -xf "$packages"/curvefs-*.tar.gz
   check_mount "/opt/any where/bin/curvefs"
+  check_library "/opt/any where"
   for server in mds metaserver; do inside "/opt/any where/bin/curvefs" $server --version; done
 }
 
