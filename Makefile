@@ -1,12 +1,13 @@
 # Entry points for building and testing. All output goes to build/.
 #
-#   make            Build the programs: build/release/curvefs, curvefs-mds and curvefs-metaserver.
+#   make            Build curvefs, curvefs-mds, curvefs-metaserver and libcurvefs.so in build/release.
 #   make demo       Build, then demonstrate a standalone file system and a cluster.
 #   make test       Build and run the tests. The last line is "N passed, N failed".
 #   make test-full  Also run the sanitizers, the fuzzers and the long random and crash tests.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
 #   make package    Build Debian packages, a relocatable tarball and the OCI images in build/package.
 #   make deps       Install the build dependencies. The targets above do this as needed.
+#   make python-deps  Install what `pip install .` needs to build the Python package.
 #   make docs       Regenerate the reference pages that are derived from the code.
 #   make format     Format the C++ sources.
 #
@@ -18,12 +19,15 @@ JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
 export JOBS CLIENT_ONLY
 
-.PHONY: all build demo test test-full install uninstall package clean deps docs format
+.PHONY: all build demo test test-full install uninstall package clean deps python-deps docs format
 
 all: build
 
 deps:
 	@scripts/deps.sh build
+
+python-deps:
+	@CLIENT_ONLY=1 scripts/deps.sh build python
 
 build: deps
 	@scripts/build.sh $(PRESET) curvefs-programs
@@ -37,7 +41,7 @@ demo:
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
 	@scripts/deps.sh build test $(filter lint package kubernetes,$(EXTRA_TESTS))
-	@scripts/test.sh unit e2e $(EXTRA_TESTS)
+	@scripts/test.sh unit e2e python $(EXTRA_TESTS)
 
 test-full:
 	@scripts/deps.sh build test lint package kubernetes full
@@ -51,6 +55,7 @@ install: build
 uninstall:
 	cd "$(DESTDIR)/" && rm -f sbin/mount.curvefs sbin/mount.fuse.curvefs sbin/umount.fuse.curvefs .$(SYSTEMD)/curvefs-*.service
 	cd "$(DESTDIR)$(PREFIX)" && rm -rf bin/curvefs bin/curvefs-mds bin/curvefs-metaserver lib/sysusers.d/curvefs.conf \
+	  include/curvefs lib/libcurvefs.so* lib/cmake/curvefs lib/pkgconfig/curvefs.pc \
 	  share/doc/curvefs share/man/man1/curvefs.1 share/man/man1/curvefs-*.1 share/bash-completion/completions/curvefs \
 	  share/zsh/site-functions/_curvefs share/fish/vendor_completions.d/curvefs.fish
 
@@ -62,7 +67,7 @@ docs: build
 	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md
 
 format:
-	find src test bench -name '*.h' -o -name '*.cc' | xargs clang-format-19 -i
+	find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs clang-format-19 -i
 
 clean:
 	rm -rf build

@@ -5,6 +5,7 @@
 #
 #   build   to build the programs
 #   demo    to run the demo's cluster
+#   python  to build the Python package, in addition to build
 #   test    to build and run the tests of `make test`
 #   lint    for the format check and the lock analysis
 #   package for `make package` and the tests of its results
@@ -17,6 +18,7 @@ build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxh
        libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
        libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
 run=(fuse3)
+python=(python3-dev python3-pip python3-venv)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
       util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql
@@ -31,12 +33,13 @@ for group in "$@"; do
   case $group in
     build) wanted+=("${build[@]}") ;;
     demo) wanted+=("${demo[@]}") ;;
-    test) wanted+=("${test[@]}") ;;
+    python) wanted+=("${python[@]}") ;;
+    test) wanted+=("${test[@]}" "${python[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, test, lint, package, kubernetes or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, lint, package, kubernetes or full" >&2; exit 2 ;;
   esac
 done
 

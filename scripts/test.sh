@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Builds and runs groups of tests, and ends with the line "N passed, N failed".
 #
-#   scripts/test.sh [GROUP...]     The default is "unit e2e", which is what `make test` runs.
+#   scripts/test.sh [GROUP...]     The default is "unit e2e python", which is what `make test` runs.
 #
 #   unit       C++ unit and integration tests, in the release build
 #   e2e        end-to-end tests on real mounts (pytest)
+#   python     builds the Python package, and tests it on real clusters
 #   lint       formatting, source rules, documentation links and clang's lock analysis
 #   nemesis    one minute of random faults in a cluster
 #   libraries  unit tests of the libraries that parse untrusted input, under AddressSanitizer
@@ -54,18 +55,18 @@ run_ctest() {
     --output-junit "$out/ctest.xml" "$@"
 }
 
-# run_pytest PYTEST-ARGUMENT...
+# [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
   local out
   build release curvefs-programs e2e-tools || return
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
-  "$python" -m pytest test/e2e --build-dir build/release --junitxml "$out/pytest.xml" "$@"
+  "$python" -m pytest "${tests:-test/e2e}" --build-dir build/release --junitxml "$out/pytest.xml" "$@"
   echo $? >"$out/exit_code"
 }
 
 check_format() {
-  find src test bench -name '*.h' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
+  find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
 }
 
 run_group() {
@@ -77,6 +78,11 @@ run_group() {
       run_ctest release -L real -LE full -j 3
       ;;
     e2e) run_pytest ;;
+    python)
+      check "install the Python package" scripts/setup_python.sh
+      check "type hints of the Python package" build/venv/bin/mypy python/curvefs
+      python=build/venv/bin/python tests=test/e2e/python run_pytest
+      ;;
     nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
     lint)
       check "format" check_format
@@ -94,6 +100,8 @@ run_group() {
     slow)
       build release all && run_ctest release -L full
       run_pytest -m full -n 0
+      check "install the Python package" scripts/setup_python.sh
+      python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
       ;;
     package)
       build release curvefs-programs && check "build the packages" scripts/package.sh build/release build/package
@@ -105,7 +113,7 @@ run_group() {
       run_pytest -m kubernetes -n 0
       ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in unit e2e lint nemesis asan tsan debug slow package kubernetes fuzz; do run_group "$group"; done ;;
+    full) for group in unit e2e python lint nemesis asan tsan debug slow package kubernetes fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2
@@ -113,7 +121,7 @@ run_group() {
   esac
 }
 
-[ $# -gt 0 ] || set -- unit e2e
+[ $# -gt 0 ] || set -- unit e2e python
 for group in "$@"; do
   start=$SECONDS
   run_group "$group"

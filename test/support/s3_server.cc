@@ -11,6 +11,7 @@
 #include <pugixml.hpp>
 #include <sstream>
 
+#include "base/scheduler.h"
 #include "base/status.h"
 
 namespace curvefs::test {
@@ -124,7 +125,11 @@ HttpReply Error(int status, const std::string& code, const std::string& message,
 S3Server::S3Server(S3ServerOptions options) : options_(std::move(options)), random_(options_.seed) {
   for (const auto& name : options_.buckets) buckets_[name];
   http_ = std::make_unique<HttpServer>(
-      options_.port, [this](const HttpRequest& r) { return Handle(r); },
+      options_.port,
+      [this](const HttpRequest& r) {
+        SleepFor(std::chrono::milliseconds(options_.delay_ms));
+        return Handle(r);
+      },
       [this](HttpRequest& r) { return Choose(r); }, options_.certificate);
 }
 S3Server::~S3Server() = default;

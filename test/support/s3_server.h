@@ -30,6 +30,7 @@ struct S3ServerOptions {
   size_t page = 1000;  // The maximum number of keys in one page of a listing.
   const Certificate* certificate = nullptr;
   uint64_t seed = 1;  // Seeds the faults whose `share` is below 1.
+  int delay_ms = 0;   // Added to every request, to imitate a remote store in benchmarks.
 };
 
 // A rule that injects a fault into matching requests. For the kinds without a comment, see WireFault.

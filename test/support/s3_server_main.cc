@@ -1,7 +1,7 @@
 // Runs the S3 test server as a process. Prints its endpoint, then serves until SIGTERM or SIGINT.
 //
 //   s3_test_server [--port N] [--access-key K] [--secret-key K] [--region R] [--bucket B]
-//                  [--slow-down SHARE] [--reset SHARE] [--session-tokens expiring]
+//                  [--slow-down SHARE] [--reset SHARE] [--session-tokens expiring] [--delay-ms N]
 //
 // SHARE is the fraction of requests that get a 503 SlowDown reply or a connection reset.
 #include <signal.h>
@@ -33,6 +33,8 @@ int main(int argc, char** argv) {
       slow_down = std::strtod(value.c_str(), nullptr);
     } else if (flag == "--session-tokens" && value == "expiring") {
       options.expiring_tokens = true;
+    } else if (flag == "--delay-ms") {
+      options.delay_ms = std::atoi(value.c_str());
     } else if (flag == "--reset") {
       reset = std::strtod(value.c_str(), nullptr);
     } else {

@@ -1,0 +1,257 @@
+"""curvefs.Client, and through it libcurvefs, next to mounts of a cluster file system with several partitions."""
+import errno
+import fcntl
+import gc
+import inspect
+import os
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+
+import curvefs
+import numpy
+import pytest
+
+from harness import system
+from harness.util import DEADLINE, opened, partition_of, raises_errno, wait_until
+
+UNSYNCED = {"sync_close": False, "sync_metadata": False}
+
+
+@pytest.fixture
+def fs(cluster, box):
+    return cluster.create_fs(box, "--partitions", 3)
+
+
+@pytest.fixture
+def client(request, fs):
+    with curvefs.Client(fs.url, **getattr(request, "param", {})) as client:
+        yield client
+
+
+with_both_durabilities = pytest.mark.parametrize("client", [{}, UNSYNCED], ids=["default", "unsynced"], indirect=True)
+
+
+@with_both_durabilities
+def test_client_and_mount_see_each_others_changes_at_once(fs, client):
+    mount = fs.mount()
+    for number in range(6):
+        client.mkdir(f"d{number}")
+    assert len({partition_of(path) for path in mount.path.iterdir()}) > 1
+    for step in range(36):
+        old, new = f"d{step % 6}/file", f"d{(step + 1) % 6}/file"
+        first, second = (os.urandom([10, 50_000, 1_200_000][step % 3]) for _ in range(2))
+        client.write_file(old, first)
+        assert (mount / old).read_bytes() == client.read_file(old) == first
+        with client.open_raw(old) as file:
+            (mount / old).write_bytes(second)
+            assert file.read() == second
+        os.chmod(mount / old, 0o600 + step)
+        assert client.stat(old).st_mode & 0o777 == 0o600 + step
+        assert not client.exists(new)
+        os.rename(mount / old, mount / new) if step % 2 else client.rename(old, new)
+        assert not client.exists(old) and not (mount / old).exists()
+        assert client.listdir(os.path.dirname(new)) == ["file"]
+    client.close()
+    mount.umount()
+    fs.assert_clean_after_gc()
+
+
+def test_remote_changes_to_an_ancestor_take_effect_at_once(box, fs):
+    mount = fs.mount()
+    (mount / "a/b").mkdir(parents=True)
+    (mount / "a/b/file").write_text("x")
+    with curvefs.Client(fs.url, identity=curvefs.Identity(1000, 1000, [2000])) as client:
+        for change, error in [("chmod 700 a", errno.EACCES), ("setfacl -m g:2000:x a", None),
+                              ("setfacl -m u:1000:- a", errno.EACCES), ("setfacl -b a; chmod 755 a", None),
+                              ("mv a/b c", errno.ENOENT), ("ln -s ../c a/b", None), ("chmod 700 .", errno.EACCES),
+                              ("chmod 755 .; rm a/b; mv c a/b", None)] * 3:
+            box.shell(change, cwd=mount)
+            for _ in range(3):
+                assert getattr(client.read_files(["a/b/file"], return_errors=True)[0], "errno", None) == error, change
+
+
+def test_open_file_survives_remote_unlink(fs, client):
+    mount, data = fs.mount(), os.urandom(3 << 20)
+    (mount / "file").write_bytes(data)
+    with client.open_raw("file") as file:
+        (mount / "file").unlink()
+        assert (file.stat().st_nlink, file.read()) == (0, data)
+
+
+@with_both_durabilities
+def test_appends_and_locks_are_shared_with_mounts(fs, client):
+    mount = fs.mount()
+    client.write_file("counter", b"0")
+
+    def work(name):
+        local = name.startswith(b"m")
+        with (open(mount / "log", "ab", 0) if local else client.open_raw("log", "a")) as log, \
+                (open(mount / "counter", "r+b", 0) if local else client.open_raw("counter", "r+")) as counter:
+            lock = (lambda operation: fcntl.flock(counter, operation)) if local else counter.flock
+            for _ in range(30):
+                log.write(name + b"\n")
+                lock(fcntl.LOCK_EX)
+                counter.seek(0)
+                value = int(counter.read())
+                counter.seek(0)
+                counter.write(b"%d" % (value + 1))
+                lock(fcntl.LOCK_UN)
+
+    names = [b"library1", b"library2", b"mount"]
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(work, names))
+    assert client.read_file("counter") == b"90"
+    assert sorted(client.read_file("log").split()) == sorted(names * 30)
+    with opened(mount / "log") as fd, client.open_raw("log", "r+") as file:
+        fcntl.lockf(fd, fcntl.LOCK_EX, 10, 10)
+        file.lockf(fcntl.LOCK_EX | fcntl.LOCK_NB, 10, 0)
+        with pytest.raises(BlockingIOError):
+            file.lockf(fcntl.LOCK_SH | fcntl.LOCK_NB, 1, 19)
+
+
+def test_attributes_agree_with_a_mount(fs, client):
+    mount, name = fs.mount(), os.fsdecode(b"dir/not-utf-8-\xff")
+    client.makedirs("dir/sub")
+    client.write_file(name, b"data")
+    client.link(name, "hard")
+    client.symlink(name, "soft")
+    client.chown("soft", 5, -1)
+    client.truncate("hard", 100_000)
+    client.utime(name, ns=(1, -2_000_000_003))
+    client.setxattr("soft", "user.key", b"value")
+    assert os.getxattr(mount / name, "user.key") == client.getxattr("hard", "user.key") == b"value"
+    assert client.listxattr(name) == ["user.key"]
+    client.removexattr(name, "user.key")
+    assert (client.stat("soft").st_uid, client.stat(name).st_mtime_ns) == (5, -2_000_000_003)
+    assert client.readlink("soft") == name
+    fields = [field for field in dir(curvefs.StatResult) if field.startswith("st_") and field[3:6] not in ("dev", "ati")]
+    for entry in pickle.loads(pickle.dumps([*client.scandir("."), *client.scandir("dir")])):
+        expected = os.lstat(mount / entry.path)
+        assert [getattr(entry.stat, field) for field in fields] == [getattr(expected, field) for field in fields]
+    assert client.statvfs().f_blocks == os.statvfs(mount).f_blocks
+    client.symlink("/", "dir/sub/up")
+    client.rmtree("dir")
+    assert sorted(os.listdir(mount)) == ["hard", "soft"]
+
+
+def test_failures_raise_the_matching_os_error(cluster, client):
+    client.write_file("file", b"x")
+    client.symlink("loop", "loop")
+    for call, path, code in [(client.stat, "missing", errno.ENOENT), (client.mkdir, "file", errno.EEXIST),
+                             (client.listdir, "file", errno.ENOTDIR), (client.open, "/", errno.EISDIR),
+                             (client.read_file, "/", errno.EISDIR), (client.open, "loop", errno.ELOOP)]:
+        expected = OSError(code, os.strerror(code), path)
+        with pytest.raises(type(expected)) as raised:
+            call(path)
+        assert str(raised.value) == str(expected)
+    with pytest.raises(FileExistsError, match="'file' -> 'loop'"):
+        client.rename("file", "loop", replace=False)
+    with raises_errno(errno.EINVAL):
+        client.copy_file("file", "./file")
+    with pytest.raises(ValueError):
+        client.unlink("file\0suffix")
+    with pytest.raises(TypeError):
+        client.write_file("file", "not bytes")
+    assert client.read_file("file") == b"x"
+    with pytest.raises(FileNotFoundError, match="does not exist"):
+        curvefs.Client(f"mds://{cluster.mds}/missing")
+    client.close()
+    with raises_errno(errno.ENOTCONN):
+        client.stat("/")
+
+
+def test_full_file_system_fails_the_write(box):
+    with curvefs.Client(box / "fs", capacity="2MiB") as client, raises_errno(errno.ENOSPC):
+        client.write_file("file", bytes(5 << 20))
+
+
+def test_file_objects_behave_like_local_ones(box):
+    def exercise(open_file):
+        with open_file("x", encoding="utf-8") as file:
+            file.write("ä\nb\n")
+        with open_file("ab") as file:
+            yield file.tell(), file.write(b"c\n"), file.mode
+        with open_file("r+b") as file:
+            yield file.readline(), file.write(b"B"), file.truncate(6), file.seek(-1, os.SEEK_END), file.read()
+        with open_file("r", encoding="utf-8") as file:
+            yield list(file), file.mode, file.writable()
+
+    with curvefs.Client(box / "fs") as client:
+        assert (list(exercise(lambda *args, **options: client.open("file", *args, **options)))
+                == list(exercise((box / "local").open)))
+
+
+@pytest.mark.parametrize("ending", ["close", "drop"])
+def test_buffered_data_is_stored_when_the_client_ends(box, ending):
+    client = curvefs.Client(box / "fs")
+    client.file = client.open("file", "wb")
+    client.file.write(b"buffered")
+    if ending == "close":
+        client.close()
+    del client
+    gc.collect()
+    with curvefs.Client(box / "fs") as client:
+        assert client.read_file("file") == b"buffered"
+
+
+def test_reads_fill_arrays_in_place(fs, client):
+    rows = numpy.random.default_rng(1).random((200, 2_000))
+    paths = [f"{number}" for number in range(len(rows))]
+    with curvefs.Client(fs.url, **UNSYNCED) as writer:
+        for path, row in zip(paths, rows):
+            writer.write_file(path, row)
+    batch = numpy.zeros_like(rows)
+    assert client.read_files_into(paths, batch) == [16_000] * len(rows)
+    assert (batch == rows).all()
+    assert client.read_files(paths) == [row.tobytes() for row in rows]
+    with client.open_raw("7") as file:
+        assert file.preadinto(batch[0, :10], 80) == 80 and (batch[0, :10] == rows[7, 10:20]).all()
+        with pytest.raises(BufferError):
+            file.readinto(b"immutable")
+    with pytest.raises(FileNotFoundError, match="missing"):
+        client.read_files(["0", "missing"])
+
+
+def test_blocked_read_releases_the_gil(box, cluster, s3):
+    fs, data = cluster.create_fs(box, *s3.options, data="s3://bucket/gil"), os.urandom(1 << 20)
+    with curvefs.Client(fs.url) as client:
+        client.write_file("file", data)
+    with curvefs.Client(fs.url) as client, ThreadPoolExecutor(1) as pool:
+        with system.frozen(s3.pid):
+            read = pool.submit(client.read_file, "file")
+            with pytest.raises(TimeoutError):
+                read.result(timeout=0.5)
+            assert client.stat("file").st_size == len(data) and not read.done()
+        assert read.result(DEADLINE) == data
+
+
+def test_token_confines_and_squashes_the_client(fs, client):
+    client.mkdir("home")
+    client.chmod("home", 0o777)
+    client.write_file("secret", b"x")
+    client.close()
+    _, token = fs.create_token("home", "--subdir", "/home", "--root-squash")
+    with curvefs.Client(fs.url, token_file=token) as confined:
+        confined.write_file("../file", b"x")
+        assert confined.listdir("/..") == ["file"] and confined.stat("file").st_uid == 65534
+        with pytest.raises(PermissionError):
+            confined.chmod("/", 0o700)
+
+
+def test_client_survives_failover_and_reports_an_outage(box, private_cluster):
+    fs = private_cluster.create_fs(box)
+    with curvefs.Client(fs.url) as client, client.open_raw("file", "w") as file:
+        file.write(b"before ")
+        private_cluster.kill(fs.leader_process(fs.copysets()[0]))
+        file.write(b"after")
+    with curvefs.Client(fs.url, timeout="3s", read_only=True) as client:
+        assert client.read_file("file") == b"before after"
+        private_cluster.kill(fs.leader_process(fs.copysets()[0]))
+        with raises_errno(errno.EIO, errno.ETIMEDOUT):
+            wait_until(lambda: not client.exists("file"), "the lease expires")
+
+
+def test_public_interface_has_docstrings():
+    for kind in (getattr(curvefs, name) for name in curvefs.__all__):
+        methods = [value for name, value in vars(kind).items() if inspect.isfunction(value) and name[0] != "_"]
+        assert [item for item in (kind, *methods) if not item.__doc__] == []
