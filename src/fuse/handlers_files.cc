@@ -202,7 +202,9 @@ void Handlers::On(Exchange& x, const RemoveXattr& op) {
 // Open files.
 
 void Handlers::On(Exchange& x, const Open& op) {
-  Result<vfs::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
+  const auto open = [&] { return vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid); };
+  Result<vfs::Opened> opened =
+      (op.flags & O_TRUNC) == 0 ? open() : recovery_.Write(x.request.inode, {.truncates = true}, open);
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);

@@ -34,6 +34,7 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
 void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
+  recovery_.NoteLookup(entry->inode.id);
   if (!x.reply.Structs(
           EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(entry->inode.id))))
     vfs_.Forget(entry->inode.id, 1);

@@ -74,18 +74,35 @@ size_t Recovery::Resume(bool crashed) {
     stale.insert(handle.inode);
     if (inode && inode->is_file() && inode->length < handle.length) shorter.insert(handle.inode);
   }
+  // Closed files count too, because a program may open a file again in order to sync it or to append.
+  const std::vector<RecoveryTable::Ticket> unsynced = table_->BeginSyncOfUnsynced();
+  for (const RecoveryTable::Ticket& file : unsynced) {
+    if (vfs::IsVirtualInode(file.inode)) continue;
+    if (repair_kernel) {
+      const Result<meta::Inode> inode = vfs_.GetAttr(file.inode);
+      if (!inode && inode.error().code() == Code::kNotFound) continue;
+      stale.insert(file.inode);
+      if (inode && inode->length < table_->LengthOf(file.inode)) shorter.insert(file.inode);
+    }
+    table_->MarkLoss(file.inode);
+  }
   // The marks are cleared last, so that another crash at any point loses the same handles.
-  for (const InodeId inode : shorter) ReplaceKernelInode(inode);
+  for (const InodeId inode : shorter) {
+    ReplaceKernelInode(inode);
+    table_->SetLength(inode, 0, /*exactly=*/true);
+  }
   for (const vfs::HandleId id : lost) table_->RemoveHandle(id);
   for (const RecoveryTable::Handle& handle : handles) {
     if (!table_->HasHandle(handle.id)) vfs_.Release(handle.inode, handle.id);
-    table_->EndSync(table_->BeginSync(handle.inode));
     NoteLocks(handle.inode);
   }
+  for (const RecoveryTable::Ticket& file : unsynced) table_->EndSync(file);
   const std::vector<InodeId> changed = table_->UnsyncedChanges();
   {
     const MutexLock lock(mu_);
     maybe_undone_.insert(changed.begin(), changed.end());
+    // An fsync of the top directory syncs the whole mount.
+    if (crashed && !(changed.empty() && unsynced.empty())) maybe_undone_.insert(kernel_.root);
   }
   stale.insert(changed.begin(), changed.end());
   if (repair_kernel) InvalidateKernelCaches(stale);
@@ -108,7 +125,9 @@ void Recovery::InvalidateKernelCaches(const std::set<InodeId>& inodes) {
 // With its writeback cache, the kernel never accepts a smaller length for an inode.
 void Recovery::ReplaceKernelInode(InodeId inode) {
   const MutexLock lock(mu_);
-  if (replaced_.insert(inode).second) table_->NewGeneration(inode);
+  if (!replaced_.insert(inode).second) return;
+  table_->NewGeneration(inode);
+  awaiting_lookup_.insert(inode);
 }
 
 void Recovery::InvalidateAllNames() {
@@ -127,6 +146,11 @@ void Recovery::InvalidateAllNames() {
 
 int Recovery::Admit(const Request& request) {
   if (first_own_handle_ == 0) return 0;
+  if (IsOneOf<Open>(request) && GenerationOf(request.inode) != 0) {
+    // The kernel resolved the path before the restart. ESTALE makes it look the path up again.
+    const MutexLock lock(mu_);
+    if (awaiting_lookup_.contains(request.inode)) return ESTALE;
+  }
   if (!IsLost(HandleUsedBy(request))) {
     // The previous process may have served a resent request, but failed to reply.
     const bool is_resent = (request.unique & kUniqueResend) != 0;
@@ -142,12 +166,17 @@ int Recovery::Admit(const Request& request) {
   return EIO;
 }
 
+void Recovery::NoteLookup(InodeId inode) {
+  if (GenerationOf(inode) == 0) return;
+  const MutexLock lock(mu_);
+  awaiting_lookup_.erase(inode);
+}
+
 void Recovery::NoteOpen(vfs::HandleId handle, InodeId inode, int flags) {
   if (table_ == nullptr) return;
   // Only the writeback cache can make the kernel's length outlast a crash.
   const uint64_t length = kernel_.shared ? 0 : vfs_.CachedLength(inode);
   table_->AddHandle(handle, inode, flags, length);
-  if ((flags & O_TRUNC) != 0) table_->SetLength(inode, 0, /*exactly=*/true);
 }
 
 void Recovery::NoteRelease(vfs::HandleId handle, InodeId inode) {
@@ -184,8 +213,10 @@ Status Recovery::Sync(InodeId inode, vfs::HandleId handle, const std::function<S
   if (vfs::IsVirtualInode(inode)) return {};
   table_->EndSync(ticket);
   table_->EndMetadataSync(epoch);
+  const bool lost_writes = table_->TakeLoss(inode);
   const MutexLock lock(mu_);
-  if (handle >= first_own_handle_ || maybe_undone_.erase(inode) == 0) return {};
+  const bool undone = handle < first_own_handle_ && maybe_undone_.erase(inode) > 0;
+  if (!lost_writes && !undone) return {};
   return {Code::kIo, "the mount process crashed before recent changes to this inode were durable"};
 }
 
@@ -194,6 +225,9 @@ Status Recovery::Checkpoint() {
   const uint64_t epoch = table_->BeginMetadataSync();
   const std::vector<RecoveryTable::Ticket> tickets = table_->BeginSyncOfUnsynced();
   std::vector<InodeId> unstored = tickets.empty() ? std::vector<InodeId>() : vfs_.FilesWithUnstoredWrites();
+  for (const RecoveryTable::Ticket& ticket : tickets) {
+    if (vfs_.CachedLength(ticket.inode) > 0) unstored.push_back(ticket.inode);  // Covers the closed files.
+  }
   std::ranges::sort(unstored);
   RETURN_IF_ERROR(vfs_.SyncMetadata());
   for (const RecoveryTable::Ticket& ticket : tickets) {

@@ -46,6 +46,7 @@ class Recovery {
   uint64_t GenerationOf(InodeId inode) const { return table_ != nullptr ? table_->GenerationOf(inode) : 0; }
 
   // Call these before the reply.
+  void NoteLookup(InodeId inode);
   void NoteOpen(vfs::HandleId handle, InodeId inode, int flags);
   void NoteRelease(vfs::HandleId handle, InodeId inode);
   void NoteLocks(InodeId inode);  // The file's advisory locks may have changed.
@@ -69,12 +70,14 @@ class Recovery {
     auto result = run();
     table_->EndWrite(inode);
     if (Succeeded(result)) table_->SetLength(inode, effect.length, effect.truncates);
+    if (effect.truncates && effect.length == 0 && Succeeded(result)) table_->TakeLoss(inode);
     if (effect.syncs && Succeeded(result)) table_->EndSync(ticket);
     ScheduleCheckpoint();
     return result;
   }
-  // Also returns kIo, once, if a crash may have undone changes to the inode. For a file, only a handle from
-  // before the crash reports that. Pass no handle for a directory, because programs open one just to sync it.
+  // Also returns kIo, once, if a crash may have undone changes to the inode. Every handle reports lost
+  // writes, but only one from before the crash reports lost attributes. Pass no handle for a directory,
+  // because programs open one just to sync it.
   Status Sync(InodeId inode, vfs::HandleId handle, const std::function<Status()>& run);
 
   // Syncs the metadata, and marks the files that have no cached writes as synced.
@@ -102,6 +105,7 @@ class Recovery {
   Mutex mu_;
   std::set<InodeId> maybe_undone_ CURVEFS_GUARDED_BY(mu_);  // The next fsync of each reports the crash.
   std::set<InodeId> replaced_ CURVEFS_GUARDED_BY(mu_);      // This process has given them a new generation.
+  std::set<InodeId> awaiting_lookup_ CURVEFS_GUARDED_BY(mu_);  // The kernel has their old generation.
   DeferredTask checkpoint_task_;
 };
 

@@ -33,7 +33,7 @@ std::optional<uint32_t> TakeSlot(std::vector<uint32_t>* free, Word* used) {
   return slot;
 }
 
-constexpr uint64_t kUnsynced = 1, kLocked = 2;
+constexpr uint64_t kUnsynced = 1, kLocked = 2, kLoss = 4;
 
 }  // namespace
 
@@ -80,6 +80,8 @@ void RecoveryTable::Load() {
     const InodeId inode(shared_.files[slot].inode.get());
     if (const auto it = handles_of.find(inode); it != handles_of.end()) {
       files_[inode] = {.slot = slot, .handles = it->second, .version = ++version_};
+    } else if (inode.value != 0 && (shared_.files[slot].state.get() & (kUnsynced | kLoss)) != 0) {
+      files_[inode] = {.slot = slot, .version = ++version_};
     } else {
       shared_.files[slot].inode.set(0);
       free_files_.push_back(slot);
@@ -89,10 +91,31 @@ void RecoveryTable::Load() {
     ++generations_[InodeId(shared_.generations[i].get())];
 }
 
+RecoveryTable::File* RecoveryTable::FindOrAddFile(InodeId inode) {
+  if (const auto it = files_.find(inode); it != files_.end()) return &it->second;
+  const auto slot = TakeSlot(&free_files_, &shared_.files_used);
+  if (!slot) return nullptr;
+  shared_.files[*slot].state.set(0);
+  shared_.files[*slot].length.set(0);
+  shared_.files[*slot].inode.set(inode.value);
+  return &(files_[inode] = {.slot = *slot, .version = ++version_});
+}
+
+void RecoveryTable::RemoveFileIfUnused(InodeId inode) {
+  const File file = files_.at(inode);
+  if (file.handles > 0 || file.writes > 0) return;
+  const bool marked = (shared_.files[file.slot].state.get() & (kUnsynced | kLoss)) != 0;
+  if (marked && files_.size() <= kSlots / 2) return;  // The other half is reserved for open files.
+  shared_.files[file.slot].inode.set(0);
+  free_files_.push_back(file.slot);
+  files_.erase(inode);
+}
+
 void RecoveryTable::Clear() {
   EndMetadataSync(BeginMetadataSync());
   const MutexLock lock(mu_);
   for (const auto& [id, slot] : handle_slots_) shared_.handles[slot].id.set(0);
+  for (const auto& [inode, file] : files_) shared_.files[file.slot].state.set(0);
   shared_.generations_used.set(0);
   shared_.next_handle.set(0);
   Load();
@@ -125,14 +148,10 @@ void RecoveryTable::AddHandle(uint64_t id, InodeId inode, int flags, uint64_t le
   if (handle_slots_.contains(id)) return;
   const auto slot = TakeSlot(&free_handles_, &shared_.handles_used);
   if (!slot) return;
-  File& file = files_[inode];
-  if (file.handles++ == 0) {
-    file.slot = *TakeSlot(&free_files_, &shared_.files_used);  // There are no more files than handles.
-    file.version = ++version_;
-    shared_.files[file.slot].state.set(0);
-    shared_.files[file.slot].length.set(length);
-    shared_.files[file.slot].inode.set(inode.value);
-  }
+  File* file = FindOrAddFile(inode);
+  if (file == nullptr) return free_handles_.push_back(*slot);
+  Word& known = shared_.files[file->slot].length;
+  if (file->handles++ == 0) known.set(std::max(known.get(), length));
   shared_.handles[*slot].inode.set(inode.value);
   shared_.handles[*slot].flags.set(static_cast<uint32_t>(flags));
   shared_.handles[*slot].id.set(id);
@@ -147,10 +166,8 @@ void RecoveryTable::RemoveHandle(uint64_t id) {
   free_handles_.push_back(found.mapped());
   const auto file = files_.find(InodeId(shared_.handles[found.mapped()].inode.get()));
   CURVEFS_CHECK(file != files_.end());
-  if (--file->second.handles > 0) return;
-  shared_.files[file->second.slot].inode.set(0);
-  free_files_.push_back(file->second.slot);
-  files_.erase(file);
+  --file->second.handles;
+  RemoveFileIfUnused(file->first);
 }
 
 bool RecoveryTable::HasHandle(uint64_t id) const {
@@ -160,19 +177,19 @@ bool RecoveryTable::HasHandle(uint64_t id) const {
 
 RecoveryTable::Ticket RecoveryTable::BeginWrite(InodeId inode) {
   const MutexLock lock(mu_);
-  const auto it = files_.find(inode);
-  if (it == files_.end()) return {};
-  File& file = it->second;
-  auto& slot = shared_.files[file.slot];
+  File* file = FindOrAddFile(inode);
+  if (file == nullptr) return {};
+  auto& slot = shared_.files[file->slot];
   slot.state.set(slot.state.get() | kUnsynced);
-  file.version = ++version_;
-  return {inode, file.writes++ == 0 ? file.version : 0};
+  file->version = ++version_;
+  return {inode, file->writes++ == 0 ? file->version : 0};
 }
 
 void RecoveryTable::EndWrite(InodeId inode) {
   const MutexLock lock(mu_);
-  // The file may have been closed and opened again since the reply.
-  if (const auto it = files_.find(inode); it != files_.end() && it->second.writes > 0) --it->second.writes;
+  const auto it = files_.find(inode);
+  if (it == files_.end() || it->second.writes == 0) return;  // The table was full at BeginWrite.
+  if (--it->second.writes == 0 && it->second.handles == 0) RemoveFileIfUnused(inode);
 }
 
 RecoveryTable::Ticket RecoveryTable::BeginSync(InodeId inode) const {
@@ -197,6 +214,7 @@ void RecoveryTable::EndSync(const Ticket& ticket) {
   if (it == files_.end() || it->second.version != ticket.version) return;
   Word& state = shared_.files[it->second.slot].state;
   state.set(state.get() & ~kUnsynced);
+  RemoveFileIfUnused(ticket.inode);
 }
 
 void RecoveryTable::SetLength(InodeId inode, uint64_t length, bool exactly) {
@@ -213,6 +231,31 @@ void RecoveryTable::SetLocked(InodeId inode, bool locked) {
   if (it == files_.end()) return;
   Word& state = shared_.files[it->second.slot].state;
   state.set((state.get() & ~kLocked) | (locked ? kLocked : 0));
+}
+
+uint64_t RecoveryTable::LengthOf(InodeId inode) const {
+  const MutexLock lock(mu_);
+  const auto it = files_.find(inode);
+  return it == files_.end() ? 0 : shared_.files[it->second.slot].length.get();
+}
+
+void RecoveryTable::MarkLoss(InodeId inode) {
+  const MutexLock lock(mu_);
+  const auto it = files_.find(inode);
+  if (it == files_.end()) return;
+  Word& state = shared_.files[it->second.slot].state;
+  state.set(state.get() | kLoss);
+}
+
+bool RecoveryTable::TakeLoss(InodeId inode) {
+  const MutexLock lock(mu_);
+  const auto it = files_.find(inode);
+  if (it == files_.end()) return false;
+  Word& state = shared_.files[it->second.slot].state;
+  if ((state.get() & kLoss) == 0) return false;
+  state.set(state.get() & ~kLoss);
+  RemoveFileIfUnused(inode);
+  return true;
 }
 
 void RecoveryTable::NoteChange(InodeId inode, Change kind) {

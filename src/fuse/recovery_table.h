@@ -43,7 +43,8 @@ class RecoveryTable {
   void RemoveHandle(uint64_t id);
   bool HasHandle(uint64_t id) const;
 
-  // ---- Open files. These functions ignore a file without handles.
+  // ---- Files. The table has those that are open, and about half a million closed ones that are unsynced or
+  // have an unreported loss. Except for BeginWrite, these functions ignore all other files.
 
   // Identifies the writes that a sync covers: all those that had ended when it was issued.
   struct Ticket {
@@ -59,6 +60,10 @@ class RecoveryTable {
   void EndSync(const Ticket& ticket);
   void SetLength(InodeId inode, uint64_t length, bool exactly);  // Without `exactly`, it only grows.
   void SetLocked(InodeId inode, bool locked);
+  uint64_t LengthOf(InodeId inode) const;  // See Handle::length.
+  // Records that the file may have lost writes. TakeLoss clears the record, and returns whether it was set.
+  void MarkLoss(InodeId inode);
+  bool TakeLoss(InodeId inode);
 
   // ---- Metadata changes. A change can displace an earlier one; there is space for 16,384 of each kind.
 
@@ -83,6 +88,8 @@ class RecoveryTable {
     uint64_t version = 0;              // Changes when a write begins.
   };
   void Load() CURVEFS_REQUIRES(mu_);
+  File* FindOrAddFile(InodeId inode) CURVEFS_REQUIRES(mu_);  // Returns null if the table is full.
+  void RemoveFileIfUnused(InodeId inode) CURVEFS_REQUIRES(mu_);
 
   Layout& shared_;
   mutable Mutex mu_;  // No other mutex is acquired while this one is held.

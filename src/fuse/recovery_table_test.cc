@@ -55,6 +55,26 @@ TEST_F(RecoveryTableTest, SyncCoversOnlyWritesThatEndedBeforeIt) {
   EXPECT_FALSE(Recovered().unsynced);
 }
 
+TEST_F(RecoveryTableTest, ClosedFileStaysUntilItIsSyncedAndItsLossIsReported) {
+  table_.AddHandle(1, kFile, O_RDWR, 10);
+  table_.BeginWrite(kFile);
+  table_.EndWrite(kFile);
+  table_.RemoveHandle(1);
+
+  RecoveryTable second(memory_.get());
+  const auto unsynced = second.BeginSyncOfUnsynced();
+  ASSERT_EQ(unsynced.size(), 1u);
+  second.MarkLoss(kFile);
+  second.EndSync(unsynced[0]);
+
+  RecoveryTable third(memory_.get());
+  EXPECT_TRUE(third.BeginSyncOfUnsynced().empty());
+  EXPECT_EQ(third.LengthOf(kFile), 10u);
+  EXPECT_TRUE(third.TakeLoss(kFile));
+  EXPECT_FALSE(third.TakeLoss(kFile));
+  EXPECT_EQ(third.LengthOf(kFile), 0u);
+}
+
 TEST_F(RecoveryTableTest, ChangeDuringMetadataSyncStaysUnsynced) {
   table_.NoteChange(InodeId(2), RecoveryTable::Change::kEntries);
   const uint64_t epoch = table_.BeginMetadataSync();

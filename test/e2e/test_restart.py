@@ -260,11 +260,58 @@ def test_crash_fails_the_descriptors_that_lost_writes(fs):
         assert_fails_with_eio(os.fsync, fd)
         os.dup2(0, fd)  # closes the file without reporting the error again
     assert (mount / "file").stat().st_size == 6
+    assert_fails_with_eio(fsync, mount / "file")
     with opened(mount / "file", os.O_WRONLY | os.O_APPEND) as fd:
         os.write(fd, b" again")
         os.fsync(fd)
     mount.umount()
     assert (fs.mount() / "file").read_bytes() == b"synced again"
+
+
+def test_fsync_through_a_new_descriptor_reports_lost_writes(fs):
+    """PostgreSQL's checkpointer opens and syncs the files that other processes have written."""
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    for name in ("overwritten", "replaced", "untouched"):
+        write_synced(mount / name, b"a" * MIB)
+    for name in ("overwritten", "replaced"):
+        with opened(mount / name) as fd:
+            os.write(fd, b"b" * MIB)
+    mount.crash()
+    assert_fails_with_eio(fsync, mount)
+    mount.upgrade()
+    assert_fails_with_eio(fsync, mount / "overwritten")
+    fsync(mount / "overwritten")
+    fsync(mount / "untouched")
+    write_synced(mount / "replaced", b"new")
+
+
+def test_append_leaves_no_zeros_in_place_of_the_lost_end_of_a_closed_file(box, standalone):
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+
+    def append(data):
+        with opened(mount / "log", os.O_WRONLY | os.O_APPEND) as fd:
+            os.write(fd, data)
+
+    write_synced(mount / "log", b"synced")
+    append(b"x" * MIB)
+    os.stat(mount / "log")  # lets the next open(2) resolve the path without a request
+    with system.frozen(mount.supervisor_pid):
+        system.kill_and_wait(mount.pid)
+        appender = box.fork(append, b" again")
+        wait_until(lambda: system.state_of(appender.pid) in "SD", "the appender waits for the mount")
+    appender.join()
+    mount.umount()
+    assert (standalone.mount() / "log").read_bytes()[:100] == b"synced again"
+
+
+def test_crash_fails_a_descriptor_whose_truncation_may_be_undone(fs):
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    write_synced(mount / "file", b"the old contents")
+    with opened(mount / "file", os.O_WRONLY | os.O_TRUNC) as fd:
+        mount.crash()
+        outcome(os.write, fd, b"new")
+        assert_fails_with_eio(os.fsync, fd)
+        os.dup2(0, fd)
 
 
 def test_crash_spares_a_descriptor_whose_writes_were_stored_in_the_background(fs):
