@@ -188,7 +188,7 @@ void Recovery::NoteRelease(vfs::HandleId handle, InodeId inode) {
 void Recovery::NoteLocks(InodeId inode) {
   if (table_ == nullptr || !kernel_.shared) return;
   const MutexLock lock(locks_mu_);
-  table_->SetLocked(inode, vfs_.HoldsWriteLock(inode));
+  table_->SetLocked(inode, vfs_.HoldsAdvisoryLock(inode));
 }
 
 void Recovery::NoteChanges(const Request& request) {

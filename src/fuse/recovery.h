@@ -1,7 +1,7 @@
 // Recovery lets one process continue the FUSE connection of another, after an upgrade or a crash (ADR 0053).
 //
 // While the mount runs, it updates the RecoveryTable. In the next process it reopens the handles, and decides
-// which of them are lost: those that had unsynced writes or a write lock. A lost handle fails with EIO until
+// which of them are lost: those that had unsynced writes or a lock. A lost handle fails with EIO until
 // it is closed. Thread-safe.
 #pragma once
 

@@ -34,7 +34,7 @@ class RecoveryTable {
     int flags = 0;  // As in open(2).
     // The rest describes the file, and is the same for all its handles.
     bool unsynced = false;  // It has writes that may not be durable.
-    bool locked = false;    // The mount holds an advisory write lock on it.
+    bool locked = false;    // The mount holds an advisory lock on it.
     uint64_t length = 0;    // The kernel's length is at least this.
   };
   std::vector<Handle> Handles() const;

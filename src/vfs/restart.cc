@@ -56,9 +56,9 @@ Status VfsImpl::SyncMetadata() {
   return {Code::kIo, "acknowledged writes or metadata changes were lost; see the mount's log"};
 }
 
-bool VfsImpl::HoldsWriteLock(InodeId inode) {
+bool VfsImpl::HoldsAdvisoryLock(InodeId inode) {
   return !VirtualFiles::IsVirtual(inode) && core_->meta.HoldsLock(inode, [](const meta::FileLock& held) {
-    return held.type == meta::LockType::kWrite && held.kind != meta::LockKind::kAppend;
+    return held.kind != meta::LockKind::kAppend;
   });
 }
 

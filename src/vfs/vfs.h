@@ -307,8 +307,8 @@ class Vfs {
   virtual uint64_t CachedLength(InodeId inode) = 0;
   // Makes all acknowledged mutations durable, without flushing file data.
   virtual Status SyncMetadata() = 0;
-  // Returns whether this mount holds an advisory write lock on the file. Sends no request.
-  virtual bool HoldsWriteLock(InodeId inode) = 0;
+  // Returns whether this mount holds a read or write lock on the file. Sends no request.
+  virtual bool HoldsAdvisoryLock(InodeId inode) = 0;
 
   // ---- Administration
 

@@ -129,7 +129,7 @@ class VfsImpl final : public Vfs {
   std::vector<InodeId> FilesWithUnstoredWrites() override;
   uint64_t CachedLength(InodeId inode) override;
   Status SyncMetadata() override;
-  bool HoldsWriteLock(InodeId inode) override;
+  bool HoldsAdvisoryLock(InodeId inode) override;
   void SetRemountedReadOnly(bool read_only) override;
   bool remounted_read_only() const override;
   void SetTrashRetention(Duration retention) override;

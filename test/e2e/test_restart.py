@@ -1,4 +1,5 @@
 """Mounts that survive a crash or an upgrade of their process (ADR 0053)."""
+import contextlib
 import errno
 import fcntl
 import mmap
@@ -361,6 +362,21 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
             os.dup2(0, fd)
         mounts = [client for client in fs.json("client", "list", fs.name) if client["host"]]  # no maintenance service
         assert sorted(client["pid"] for client in mounts) == sorted([crashed.pid, other.pid])
+
+
+def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, cluster_fs):
+    require_programs("sqlite3")
+    crashed, other = cluster_fs.mount(), cluster_fs.mount()
+    box.run("sqlite3", other / "db", "create table t (n); insert into t values (1)")
+    with contextlib.closing(sqlite3.connect(crashed / "db", isolation_level=None)) as database:
+        database.execute("begin")
+        database.execute("select * from t").fetchall()
+        crashed.crash()
+        box.run("sqlite3", other / "db", "insert into t values (2)")
+        with contextlib.suppress(sqlite3.OperationalError):
+            database.execute("insert into t values (3)")
+            database.execute("commit")
+    assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
 
 
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
