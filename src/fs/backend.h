@@ -31,6 +31,8 @@ class Backend {
 
   // Locates the file system and opens its data store.
   virtual Result<Store> OpenStore(const FileSystemOptions& options) = 0;
+  // See FileSystem::uuid. Valid after OpenStore.
+  virtual std::string uuid() const = 0;
   // Opens the metadata. `opened` and the objects of `stack` remain valid until CloseMetadata returns.
   virtual Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
                               const DataStack& stack) = 0;

@@ -146,6 +146,7 @@ class ClusterBackend final : public Backend {
                                                           std::move(rounds), maintained_by_service_);
   }
 
+  std::string uuid() const override { return description_.uuid; }
   std::string name() const override { return source_.ToString(); }
   std::string ConfigText() const override {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);

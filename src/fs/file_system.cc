@@ -65,6 +65,12 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
 
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
+  // The kernel's inode ids would refer to unrelated files.
+  if (options.restart && !options.restart->uuid.empty() && options.restart->uuid != uuid()) {
+    return {Code::kStale,
+            fmt::format("{} is no longer the file system that was mounted; unmount and mount again",
+                        backend_->name())};
+  }
   ASSIGN_OR_RETURN(squash_, CombineSquash(options.squash, store.squash));
   opened_.store = object::MakeMeteredStore(std::move(opened_.store), meters_.store);
   uncached_store_ = opened_.store.get();
@@ -208,6 +214,10 @@ client::MetaClient& FileSystem::meta() {
 
 InodeId FileSystem::root() const {
   return meta_->root();
+}
+
+std::string FileSystem::uuid() const {
+  return backend_->uuid();
 }
 
 InodeId FileSystem::live_root() const {

@@ -72,6 +72,7 @@ struct FileSystemOptions {
   struct Restart {
     bool crashed = false;  // Acknowledged mutations may have been lost.
     InodeId live_root;     // Its FileSystem::live_root(). Replaces `subdir`, which may have been renamed.
+    std::string uuid;      // Its FileSystem::uuid(). Open fails with kStale if it finds another one.
     client::Predecessor predecessor;
     std::vector<SnapshotPart> snapshot_parts;
   };
@@ -136,6 +137,7 @@ class FileSystem {
   const ControlServer& control() const { return control_; }
 
   bool is_cluster() const { return is_cluster_; }
+  std::string uuid() const;  // Empty for a meta:// source.
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.

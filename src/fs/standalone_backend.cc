@@ -97,6 +97,7 @@ class StandaloneBackend final : public Backend {
     return {};
   }
 
+  std::string uuid() const override { return dir_->description().uuid; }
   std::string name() const override { return dir_->path(); }
 
   std::string ConfigText() const override {
@@ -161,8 +162,8 @@ class StandaloneBackend final : public Backend {
     ASSIGN_OR_RETURN(const bool exists, disk_.Exists(path_ + "/curvefs.toml"));
     if (!exists) RETURN_IF_ERROR(InitCodecs(options.stack, &fresh, new_key));
 
-    ASSIGN_OR_RETURN(
-        dir_, FsDir::Open(disk_, path_, FsDir::Create::kIfEmpty, fresh, local.holder, options.vfs.read_only));
+    const FsDir::Create create = options.restart ? FsDir::Create::kNo : FsDir::Create::kIfEmpty;
+    ASSIGN_OR_RETURN(dir_, FsDir::Open(disk_, path_, create, fresh, local.holder, options.vfs.read_only));
     const metaserver::MetaEngine engine = dir_->description().engine;
     if (!local.engine || *local.engine == engine) return {};
     return {Code::kInvalid,

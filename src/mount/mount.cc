@@ -401,10 +401,10 @@ void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fus
   process.resumption.reset();
   const fuse::Connection connection = session.connection();
   process.report.Mounted(fmt::format("{}:{}", major(connection.device), minor(connection.device)));
-  NotifySupervisor(process,
-                   {MessageType::kServing,
-                    EncodeMountState({given, *process.credentials, file_system.live_root(), connection}),
-                    connection.devices});
+  NotifySupervisor(process, {MessageType::kServing,
+                             EncodeMountState({given, *process.credentials, file_system.live_root(),
+                                               connection, file_system.uuid()}),
+                             connection.devices});
   if (process.reopening.result) process.report.Reopened(*process.reopening.result);
   process.reopening.result.reset();
   if (!process.starter.Ready()) {
@@ -546,6 +546,7 @@ void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
   for (const fuse::RecoveryTable::Handle& handle : shared->table().Handles()) open.insert(handle.inode);
   options->restart = {.crashed = resumed.crashed,
                       .live_root = resumed.state.live_root,
+                      .uuid = resumed.state.fs_uuid,
                       .predecessor = {.sessions = shared->Sessions(),
                                       .open_inodes = {open.begin(), open.end()},
                                       .locks = resumed.handover.locks,

@@ -118,6 +118,7 @@ std::string EncodeMountState(const MountState& state) {
   out.set_secret_from_environment(state.credentials.secret.from_environment);
   out.set_client_id(state.credentials.client_id);
   out.set_live_root(state.live_root.value);
+  out.set_fs_uuid(state.fs_uuid);
   out.set_device(state.connection.device);
   out.set_fuse_flags(state.connection.protocol_flags);
   return out.SerializeAsString();
@@ -153,6 +154,7 @@ Result<MountState> DecodeMountState(const std::string& bytes) {
   state.credentials = {
       in.token(), {in.passphrase(), in.rsa_pem(), in.secret_from_environment()}, in.client_id()};
   state.live_root = InodeId(in.live_root());
+  state.fs_uuid = in.fs_uuid();
   state.connection = {.device = in.device(), .protocol_flags = in.fuse_flags()};
   return state;
 }

@@ -34,6 +34,7 @@ struct MountState {
   Credentials credentials;
   InodeId live_root;
   fuse::Connection connection;  // The encoding omits the descriptors.
+  std::string fs_uuid;
 };
 std::string EncodeMountState(const MountState& state);
 // Returns kUnsupportedVersion for another format or for an option that this version does not know.

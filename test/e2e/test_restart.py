@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import system
+from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
                           write_synced)
@@ -452,6 +453,20 @@ def test_crash_loop_stops_and_is_logged(box, standalone, mount):
     with pytest.raises(OSError) as failure:
         os.statvfs(mount)
     assert failure.value.errno == errno.ENOTCONN
+    mount.detach()
+
+
+@pytest.mark.parametrize("replaced", [False, True])
+def test_restart_never_continues_on_another_file_system(box, standalone, mount, replaced):
+    standalone.dir.rename(box / "moved")
+    if replaced:
+        other = Standalone(box, "other")
+        other.mount().umount()
+        other.dir.rename(standalone.dir)
+    system.kill_and_wait(mount.pid)
+    assert outcome(os.statvfs, mount) in ("ECONNABORTED", "ENOTCONN")
+    assert standalone.dir.exists() == replaced
+    assert system.has_exited(mount.supervisor_pid, DEADLINE)
     mount.detach()
 
 
