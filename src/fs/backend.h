@@ -60,6 +60,8 @@ class Backend {
   // The settings that a backup records; see BackupSite::image. Thread-safe.
   virtual proto::FsImage Image() = 0;
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
+  // See FileSystem::CheckRestartable.
+  virtual Status CheckRestartable() = 0;
   virtual const FsDir* dir() const { return nullptr; }
   virtual metaserver::Copyset* copyset() { return nullptr; }
 

@@ -51,6 +51,7 @@ class ClusterBackend final : public Backend {
       : disk_(disk), source_(std::move(source)), meters_(meters) {}
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
+    tls_ = options.cluster.tls;
     return source_.by_name() ? OpenStoreByName(options) : OpenStoreByCopyset(options);
   }
 
@@ -169,6 +170,18 @@ class ClusterBackend final : public Backend {
     return all;
   }
 
+  Status CheckRestartable() override {
+    if (const auto tls = net::LoadTls(tls_); !tls) return tls.error();
+    if (!session_) return {};
+    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = source_.servers, .tls = tls_}));
+    proto::GetFsInfoRequest request;
+    request.set_fs_id(fs_.value);
+    ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
+    if (info.fs().has_volume()) return {};  // A device may not allow a second user.
+    const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
+    return store ? Status() : store.error();
+  }
+
   Status ShutdownMetadata() override {
     Status finished = meta_->Finish();
     CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
@@ -246,6 +259,7 @@ class ClusterBackend final : public Backend {
     objects.fallback_credentials = [session = std::weak_ptr(session_)] {
       return CredentialsFromMds(session.lock().get());
     };
+    objects_options_ = objects;
     if (fs.unclaimed() && !read_only) {
       RETURN_IF_ERROR(ClaimDataStore(disk_, fs, objects));
       proto::UpdateFsInfoRequest request;
@@ -351,6 +365,8 @@ class ClusterBackend final : public Backend {
   Disk& disk_;
   const MountSource source_;
   MountMeters& meters_;
+  net::TlsFiles tls_;
+  ObjectsOptions objects_options_;
   FsId fs_;
   FsDescription description_;
   client::Routes initial_routes_;

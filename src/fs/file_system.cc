@@ -216,6 +216,10 @@ InodeId FileSystem::root() const {
   return meta_->root();
 }
 
+Status FileSystem::CheckRestartable() {
+  return backend_->CheckRestartable();
+}
+
 std::string FileSystem::uuid() const {
   return backend_->uuid();
 }

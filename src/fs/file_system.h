@@ -122,6 +122,9 @@ class FileSystem {
   // Fails all current and future requests to the cluster, and makes Shutdown leave pending uploads to the
   // next mount.
   void GiveUp();
+  // Checks that another process could open this file system now. Unlike a running client, it needs the MDS,
+  // the data store, and the files with certificates and credentials. Blocks for a few requests. Thread-safe.
+  Status CheckRestartable();
 
   vfs::Vfs& vfs() { return *vfs_; }
   client::MetaClient& meta();

@@ -44,6 +44,7 @@ class StandaloneBackend final : public Backend {
       : disk_(disk), clock_(clock), path_(std::move(path)), test_store_(std::move(store)) {}
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
+    objects_options_ = options.objects;
     Store store;
     RETURN_IF_ERROR(OpenDirectory(options, &store.new_key));
     if (test_store_) {
@@ -123,6 +124,20 @@ class StandaloneBackend final : public Backend {
   proto::FsImage Image() override { return image_; }
   const FsDir* dir() const override { return dir_.get(); }
   metaserver::Copyset* copyset() override { return copyset_.get(); }
+
+  Status CheckRestartable() override {
+    constexpr size_t kMaxBytes = 1 << 20;
+    const std::string file = path_ + "/curvefs.toml";
+    ASSIGN_OR_RETURN(const std::string text, disk_.ReadWholeFile(file, kMaxBytes));
+    ASSIGN_OR_RETURN(const FsDescription found, ParseDescription(text, file));
+    if (found.uuid != uuid())
+      return {Code::kStale, fmt::format("{} now contains another file system", path_)};
+    if (!found.url.in_s3()) return {};
+    ASSIGN_OR_RETURN(const StoreUrl url,
+                     ResolveStoreUrl(found.url, /*fresh=*/false, objects_options_, path_));
+    const auto store = OpenS3Objects(disk_, found, url, objects_options_, ObjectsUse::kRead);
+    return store ? Status() : store.error();
+  }
 
   // Preserves the metadata of the files that were flushed.
   void OnFlushFailed() override { (void)copyset_->Sync(); }
@@ -270,6 +285,7 @@ class StandaloneBackend final : public Backend {
   Disk& disk_;
   const Clock& clock_;
   const std::string path_;
+  ObjectsOptions objects_options_;
   std::unique_ptr<object::ObjectStore> test_store_;
   uint64_t random_ = 0;  // The state of SplitMix.
   bool expires_trash_ = false;

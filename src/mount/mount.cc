@@ -324,6 +324,8 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   constexpr Duration kTimeout = std::chrono::seconds(30);
   constexpr uint64_t kMaxReplayedBytes = 4 << 20;
   if (process.shared == nullptr) return {Code::kNotSupported, "the mount has no supervisor"};
+  if (const Status s = file_system.CheckRestartable(); !s.ok())
+    return {s.code(), "a new process could not start now: " + s.message()};
   metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
   // A checkpoint saves the next process from replaying the journal while the mount is paused.
   if (copyset != nullptr && copyset->stats().journal.disk_bytes > kMaxReplayedBytes)

@@ -17,6 +17,7 @@ import pytest
 from harness import system
 from harness.filesystem import Standalone
 from harness.messages import expect_message
+from harness.s3 import WITHOUT_KEYS
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
                           write_synced)
 
@@ -229,6 +230,30 @@ def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
         assert is_locked(other / "file")
         os.fsync(fd)
     assert (other / "file").read_text() == "unsynced"
+
+
+def assert_upgrade_is_refused(box, mount):
+    box.curvefs("mount", "--upgrade", mount, code=MOUNT_FAILED, says="could not start now")
+    assert mount.serving_pid() == mount.pid
+    write_synced(mount / "file", b"data")
+
+
+def test_upgrade_is_refused_while_the_mds_is_down(box, private_cluster):
+    mount = private_cluster.create_fs(box).mount()
+    private_cluster.kill("mds1")
+    assert_upgrade_is_refused(box, mount)
+    private_cluster.start("mds1")
+
+
+def test_upgrade_is_refused_without_the_credentials_or_the_directory(box, standalone, s3):
+    keys = box.write("keys", f"[default]\naws_access_key_id={s3.access_key}\naws_secret_access_key={s3.secret_key}\n")
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options,
+                             env={**WITHOUT_KEYS, "AWS_SHARED_CREDENTIALS_FILE": keys})
+    for path in (keys, standalone.dir):
+        path.rename(box / "moved")
+        assert_upgrade_is_refused(box, mount)
+        (box / "moved").rename(path)
+    mount.upgrade()
 
 
 def test_upgrade_ignores_other_readers_of_the_mount_report(box, standalone):
