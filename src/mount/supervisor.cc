@@ -1,5 +1,7 @@
 #include "mount/supervisor.h"
 
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -11,6 +13,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <deque>
 #include <fstream>
@@ -22,6 +25,7 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "config/log.h"
+#include "fs/mount_table.h"
 #include "fuse/reply.h"
 #include "mount/mount_report.h"
 #include "mount/signals.h"
@@ -70,6 +74,19 @@ pid_t ForkWithSocket(int* socket) {
   if (child < 0) Close(socket);
   errno = error;
   return child;
+}
+
+// A restarted process would wait for itself if it searched the mount for a library or a credential_process.
+void RemoveMountFromSearchPaths(const std::string& mount_point) {
+  for (const char* variable : {"LD_LIBRARY_PATH", "PATH"}) {
+    const char* value = std::getenv(variable);
+    if (value == nullptr) continue;
+    std::vector<std::string> dirs = absl::StrSplit(value, ':');
+    std::erase_if(dirs, [&](const std::string& dir) {
+      return !fs::CheckOutsideMount(variable, dir, mount_point).ok();
+    });
+    ::setenv(variable, absl::StrJoin(dirs, ":").c_str(), /*replace=*/1);
+  }
 }
 
 class Supervisor {
@@ -297,6 +314,7 @@ class Supervisor {
 }  // namespace
 
 Result<int> ForkMountProcess(const SupervisorOptions& options, Readiness& readiness) {
+  RemoveMountFromSearchPaths(options.mount_point);
   ::signal(SIGCHLD, SIG_DFL);
   sigset_t child_exit;
   ::sigemptyset(&child_exit);

@@ -122,6 +122,10 @@ def test_encrypted_mount_restarts_without_its_passphrase_file(box, standalone, r
     assert (mount / "file").read_bytes() == b"x" * MIB
 
 
+def test_restart_does_not_search_the_mount_for_libraries(box, standalone, restart):
+    restart(standalone.mount(at=box.mkdir("apps"), env={"LD_LIBRARY_PATH": box / "apps/lib"}))
+
+
 def test_files_in_snapshots_keep_their_identity(box, fs, restart):
     mount = fs.mount()
     for name in ("first", "second"):
