@@ -208,7 +208,7 @@ void Handlers::On(Exchange& x, const Open& op) {
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteOpen(opened->handle, x.request.inode, op.flags);
+  recovery_.NoteOpen(*opened, x.request.inode, op.flags);
   if (x.reply.Structs(EncodeOpen(*opened))) return;
   vfs_.Release(x.request.inode, opened->handle);
   recovery_.NoteRelease(opened->handle, x.request.inode);

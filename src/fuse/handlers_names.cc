@@ -163,7 +163,7 @@ void Handlers::On(Exchange& x, const Create& op) {
   CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
   if (ThrottlesWriters()) times.attr = {};
   const InodeId inode = created->entry.inode.id;
-  recovery_.NoteOpen(created->opened.handle, inode, op.flags);
+  recovery_.NoteOpen(created->opened, inode, op.flags);
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   vfs_.Release(inode, created->opened.handle);
   recovery_.NoteRelease(created->opened.handle, inode);
@@ -179,7 +179,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteOpen(opened->handle, x.request.inode, O_RDONLY);
+  recovery_.NoteOpen(*opened, x.request.inode, O_RDONLY);
   if (x.reply.Structs(fuse_open_out{.fh = opened->handle})) return;
   vfs_.ReleaseDir(x.request.inode, opened->handle);
   recovery_.NoteRelease(opened->handle, x.request.inode);

@@ -172,11 +172,13 @@ void Recovery::NoteLookup(InodeId inode) {
   awaiting_lookup_.erase(inode);
 }
 
-void Recovery::NoteOpen(vfs::HandleId handle, InodeId inode, int flags) {
+void Recovery::NoteOpen(const vfs::Opened& opened, InodeId inode, int flags) {
   if (table_ == nullptr) return;
   // Only the writeback cache can make the kernel's length outlast a crash.
   const uint64_t length = kernel_.shared ? 0 : vfs_.CachedLength(inode);
-  table_->AddHandle(handle, inode, flags, length);
+  // Appends through the page cache arrive as ordinary writes. With O_APPEND, the next process would refuse
+  // them if the file has become append-only in the meantime.
+  table_->AddHandle(opened.handle, inode, opened.direct ? flags : flags & ~O_APPEND, length);
 }
 
 void Recovery::NoteRelease(vfs::HandleId handle, InodeId inode) {

@@ -47,7 +47,7 @@ class Recovery {
 
   // Call these before the reply.
   void NoteLookup(InodeId inode);
-  void NoteOpen(vfs::HandleId handle, InodeId inode, int flags);
+  void NoteOpen(const vfs::Opened& opened, InodeId inode, int flags);
   void NoteRelease(vfs::HandleId handle, InodeId inode);
   void NoteLocks(InodeId inode);  // The file's advisory locks may have changed.
   // Records the metadata that the request modifies. Call it before and after serving any request.

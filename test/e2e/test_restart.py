@@ -150,6 +150,18 @@ def test_append_only_handle_stays_restricted(box, mount):
     box.run("chattr", "-a", mount / "log")
 
 
+def test_appender_that_predates_the_append_only_flag_keeps_working(box, fs):
+    require_programs("chattr")
+    mount = fs.mount()
+    with opened(mount / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND) as fd:
+        os.write(fd, b"first")
+        box.run("chattr", "+a", mount / "log")
+        mount.upgrade()
+        os.write(fd, b" second")
+        os.fsync(fd)
+    assert (mount / "log").read_bytes() == b"first second"
+
+
 def test_upgrade_keeps_unsynced_writes(fs):
     mount = fs.mount(*NO_BACKGROUND_SYNC)
     with opened(mount / "file") as fd:
