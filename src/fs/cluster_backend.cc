@@ -51,6 +51,7 @@ class ClusterBackend final : public Backend {
       : disk_(disk), source_(std::move(source)), meters_(meters) {}
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
+    tls_ = options.cluster.tls;
     return source_.by_name() ? OpenStoreByName(options) : OpenStoreByCopyset(options);
   }
 
@@ -146,6 +147,7 @@ class ClusterBackend final : public Backend {
                                                           std::move(rounds), maintained_by_service_);
   }
 
+  std::string uuid() const override { return description_.uuid; }
   std::string name() const override { return source_.ToString(); }
   std::string ConfigText() const override {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
@@ -166,6 +168,18 @@ class ClusterBackend final : public Backend {
     for (const auto& [copyset, session] : meta_->router().OpenSessions())
       std::ranges::move(session->meta->AllLocks(), std::back_inserter(all));
     return all;
+  }
+
+  Status CheckRestartable() override {
+    if (const auto tls = net::LoadTls(tls_); !tls) return tls.error();
+    if (!session_) return {};
+    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = source_.servers, .tls = tls_}));
+    proto::GetFsInfoRequest request;
+    request.set_fs_id(fs_.value);
+    ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
+    if (info.fs().has_volume()) return {};  // A device may not allow a second user.
+    const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
+    return store ? Status() : store.error();
   }
 
   Status ShutdownMetadata() override {
@@ -244,6 +258,7 @@ class ClusterBackend final : public Backend {
     objects.fallback_credentials = [session = std::weak_ptr(session_)] {
       return CredentialsFromMds(session.lock().get());
     };
+    objects_options_ = objects;
     if (fs.unclaimed() && !read_only) {
       RETURN_IF_ERROR(ClaimDataStore(disk_, fs, objects));
       proto::UpdateFsInfoRequest request;
@@ -349,6 +364,8 @@ class ClusterBackend final : public Backend {
   Disk& disk_;
   const MountSource source_;
   MountMeters& meters_;
+  net::TlsFiles tls_;
+  ObjectsOptions objects_options_;
   FsId fs_;
   FsDescription description_;
   client::Routes initial_routes_;

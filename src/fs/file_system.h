@@ -73,6 +73,7 @@ struct FileSystemOptions {
   struct Restart {
     bool crashed = false;  // Acknowledged mutations may have been lost.
     InodeId live_root;     // Its FileSystem::live_root(). Replaces `subdir`, which may have been renamed.
+    std::string uuid;      // Its FileSystem::uuid(). Open fails with kStale if it finds another one.
     client::Predecessor predecessor;
   };
 
@@ -123,6 +124,9 @@ class FileSystem {
   // Fails all current and future requests to the cluster, and makes Shutdown leave pending uploads to the
   // next mount.
   void GiveUp();
+  // Checks that another process could open this file system now. Unlike a running client, it needs the MDS,
+  // the data store, and the files with certificates and credentials. Blocks for a few requests. Thread-safe.
+  Status CheckRestartable();
 
   vfs::Vfs& vfs() { return *vfs_; }
   client::MetaClient& meta();
@@ -138,6 +142,7 @@ class FileSystem {
   const ControlServer& control() const { return control_; }
 
   bool is_cluster() const { return is_cluster_; }
+  std::string uuid() const;  // Empty for a meta:// source.
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.

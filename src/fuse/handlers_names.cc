@@ -34,6 +34,7 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
 void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
+  recovery_.NoteLookup(entry->inode.id);
   if (!x.reply.Structs(
           EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(entry->inode.id))))
     vfs_.Forget(entry->inode.id, 1);
@@ -162,7 +163,7 @@ void Handlers::On(Exchange& x, const Create& op) {
   CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
   if (ThrottlesWriters()) times.attr = {};
   const InodeId inode = created->entry.inode.id;
-  recovery_.NoteOpen(created->opened.handle, inode, op.flags);
+  recovery_.NoteOpen(created->opened, inode, op.flags);
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   vfs_.Release(inode, created->opened.handle);
   recovery_.NoteRelease(created->opened.handle, inode);
@@ -178,7 +179,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteOpen(opened->handle, x.request.inode, O_RDONLY);
+  recovery_.NoteOpen(*opened, x.request.inode, O_RDONLY);
   if (x.reply.Structs(fuse_open_out{.fh = opened->handle})) return;
   vfs_.ReleaseDir(x.request.inode, opened->handle);
   recovery_.NoteRelease(opened->handle, x.request.inode);

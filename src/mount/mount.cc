@@ -168,6 +168,8 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   constexpr Duration kTimeout = std::chrono::seconds(30);
   constexpr uint64_t kMaxReplayedBytes = 4 << 20;
   if (process.shared == nullptr) return {Code::kNotSupported, "the mount has no supervisor"};
+  if (const Status s = file_system.CheckRestartable(); !s.ok())
+    return {s.code(), "a new process could not start now: " + s.message()};
   metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
   // A checkpoint saves the next process from replaying the journal while the mount is paused.
   if (copyset != nullptr && copyset->stats().journal.disk_bytes > kMaxReplayedBytes)
@@ -245,10 +247,10 @@ void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fus
   process.resumption.reset();
   const fuse::Connection connection = session.connection();
   process.report.Mounted(fmt::format("{}:{}", major(connection.device), minor(connection.device)));
-  NotifySupervisor(process,
-                   {MessageType::kServing,
-                    EncodeMountState({given, *process.credentials, file_system.live_root(), connection}),
-                    connection.devices});
+  NotifySupervisor(process, {MessageType::kServing,
+                             EncodeMountState({given, *process.credentials, file_system.live_root(),
+                                               connection, file_system.uuid()}),
+                             connection.devices});
   if (process.reopening.result) process.report.Reopened(*process.reopening.result);
   process.reopening.result.reset();
   if (!process.starter.Ready()) {
@@ -372,6 +374,7 @@ void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
   for (const fuse::RecoveryTable::Handle& handle : shared->table().Handles()) open.insert(handle.inode);
   options->restart = {.crashed = resumed.crashed,
                       .live_root = resumed.state.live_root,
+                      .uuid = resumed.state.fs_uuid,
                       .predecessor = {.sessions = shared->Sessions(),
                                       .open_inodes = {open.begin(), open.end()},
                                       .locks = resumed.handover.locks,

@@ -1,4 +1,5 @@
 """Mounts that survive a crash or an upgrade of their process (ADR 0053)."""
+import contextlib
 import errno
 import fcntl
 import mmap
@@ -14,7 +15,9 @@ from pathlib import Path
 import pytest
 
 from harness import system
+from harness.filesystem import Standalone
 from harness.messages import expect_message
+from harness.s3 import WITHOUT_KEYS
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
                           write_synced)
 
@@ -119,6 +122,10 @@ def test_encrypted_mount_restarts_without_its_passphrase_file(box, standalone, r
     assert (mount / "file").read_bytes() == b"x" * MIB
 
 
+def test_restart_does_not_search_the_mount_for_libraries(box, standalone, restart):
+    restart(standalone.mount(at=box.mkdir("apps"), env={"LD_LIBRARY_PATH": box / "apps/lib"}))
+
+
 def test_files_in_snapshots_keep_their_identity(box, fs, restart):
     mount = fs.mount()
     for name in ("first", "second"):
@@ -141,6 +148,18 @@ def test_append_only_handle_stays_restricted(box, mount):
         outcome(os.pwrite, fd, b"X", 0)
     assert (mount / "log").read_bytes().startswith(b"first second")
     box.run("chattr", "-a", mount / "log")
+
+
+def test_appender_that_predates_the_append_only_flag_keeps_working(box, fs):
+    require_programs("chattr")
+    mount = fs.mount()
+    with opened(mount / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND) as fd:
+        os.write(fd, b"first")
+        box.run("chattr", "+a", mount / "log")
+        mount.upgrade()
+        os.write(fd, b" second")
+        os.fsync(fd)
+    assert (mount / "log").read_bytes() == b"first second"
 
 
 def test_upgrade_keeps_unsynced_writes(fs):
@@ -229,6 +248,30 @@ def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
     assert (other / "file").read_text() == "unsynced"
 
 
+def assert_upgrade_is_refused(box, mount):
+    box.curvefs("mount", "--upgrade", mount, code=MOUNT_FAILED, says="could not start now")
+    assert mount.serving_pid() == mount.pid
+    write_synced(mount / "file", b"data")
+
+
+def test_upgrade_is_refused_while_the_mds_is_down(box, private_cluster):
+    mount = private_cluster.create_fs(box).mount()
+    private_cluster.kill("mds1")
+    assert_upgrade_is_refused(box, mount)
+    private_cluster.start("mds1")
+
+
+def test_upgrade_is_refused_without_the_credentials_or_the_directory(box, standalone, s3):
+    keys = box.write("keys", f"[default]\naws_access_key_id={s3.access_key}\naws_secret_access_key={s3.secret_key}\n")
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options,
+                             env={**WITHOUT_KEYS, "AWS_SHARED_CREDENTIALS_FILE": keys})
+    for path in (keys, standalone.dir):
+        path.rename(box / "moved")
+        assert_upgrade_is_refused(box, mount)
+        (box / "moved").rename(path)
+    mount.upgrade()
+
+
 def test_upgrade_ignores_other_readers_of_the_mount_report(box, standalone):
     """The reader has a lower pid than the mount, so a search of /proc finds it first."""
     reader = box.spawn("sh", "-c", 'read -r report; exec 3<"$report"; echo open; exec sleep 600',
@@ -260,11 +303,58 @@ def test_crash_fails_the_descriptors_that_lost_writes(fs):
         assert_fails_with_eio(os.fsync, fd)
         os.dup2(0, fd)  # closes the file without reporting the error again
     assert (mount / "file").stat().st_size == 6
+    assert_fails_with_eio(fsync, mount / "file")
     with opened(mount / "file", os.O_WRONLY | os.O_APPEND) as fd:
         os.write(fd, b" again")
         os.fsync(fd)
     mount.umount()
     assert (fs.mount() / "file").read_bytes() == b"synced again"
+
+
+def test_fsync_through_a_new_descriptor_reports_lost_writes(fs):
+    """PostgreSQL's checkpointer opens and syncs the files that other processes have written."""
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    for name in ("overwritten", "replaced", "untouched"):
+        write_synced(mount / name, b"a" * MIB)
+    for name in ("overwritten", "replaced"):
+        with opened(mount / name) as fd:
+            os.write(fd, b"b" * MIB)
+    mount.crash()
+    assert_fails_with_eio(fsync, mount)
+    mount.upgrade()
+    assert_fails_with_eio(fsync, mount / "overwritten")
+    fsync(mount / "overwritten")
+    fsync(mount / "untouched")
+    write_synced(mount / "replaced", b"new")
+
+
+def test_append_leaves_no_zeros_in_place_of_the_lost_end_of_a_closed_file(box, standalone):
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+
+    def append(data):
+        with opened(mount / "log", os.O_WRONLY | os.O_APPEND) as fd:
+            os.write(fd, data)
+
+    write_synced(mount / "log", b"synced")
+    append(b"x" * MIB)
+    os.stat(mount / "log")  # lets the next open(2) resolve the path without a request
+    with system.frozen(mount.supervisor_pid):
+        system.kill_and_wait(mount.pid)
+        appender = box.fork(append, b" again")
+        wait_until(lambda: system.state_of(appender.pid) in "SD", "the appender waits for the mount")
+    appender.join()
+    mount.umount()
+    assert (standalone.mount() / "log").read_bytes()[:100] == b"synced again"
+
+
+def test_crash_fails_a_descriptor_whose_truncation_may_be_undone(fs):
+    mount = fs.mount(*NO_BACKGROUND_SYNC)
+    write_synced(mount / "file", b"the old contents")
+    with opened(mount / "file", os.O_WRONLY | os.O_TRUNC) as fd:
+        mount.crash()
+        outcome(os.write, fd, b"new")
+        assert_fails_with_eio(os.fsync, fd)
+        os.dup2(0, fd)
 
 
 def test_crash_spares_a_descriptor_whose_writes_were_stored_in_the_background(fs):
@@ -314,6 +404,21 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
             os.dup2(0, fd)
         mounts = [client for client in fs.json("client", "list", fs.name) if client["host"]]  # no maintenance service
         assert sorted(client["pid"] for client in mounts) == sorted([crashed.pid, other.pid])
+
+
+def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, cluster_fs):
+    require_programs("sqlite3")
+    crashed, other = cluster_fs.mount(), cluster_fs.mount()
+    box.run("sqlite3", other / "db", "create table t (n); insert into t values (1)")
+    with contextlib.closing(sqlite3.connect(crashed / "db", isolation_level=None)) as database:
+        database.execute("begin")
+        database.execute("select * from t").fetchall()
+        crashed.crash()
+        box.run("sqlite3", other / "db", "insert into t values (2)")
+        with contextlib.suppress(sqlite3.OperationalError):
+            database.execute("insert into t values (3)")
+            database.execute("commit")
+    assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
 
 
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
@@ -389,6 +494,20 @@ def test_crash_loop_stops_and_is_logged(box, standalone, mount):
     with pytest.raises(OSError) as failure:
         os.statvfs(mount)
     assert failure.value.errno == errno.ENOTCONN
+    mount.detach()
+
+
+@pytest.mark.parametrize("replaced", [False, True])
+def test_restart_never_continues_on_another_file_system(box, standalone, mount, replaced):
+    standalone.dir.rename(box / "moved")
+    if replaced:
+        other = Standalone(box, "other")
+        other.mount().umount()
+        other.dir.rename(standalone.dir)
+    system.kill_and_wait(mount.pid)
+    assert outcome(os.statvfs, mount) in ("ECONNABORTED", "ENOTCONN")
+    assert standalone.dir.exists() == replaced
+    assert system.has_exited(mount.supervisor_pid, DEADLINE)
     mount.detach()
 
 
