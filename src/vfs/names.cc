@@ -114,6 +114,14 @@ Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::s
   c.Count(Call::kLink);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  // Programs publish a complete O_TMPFILE file by linking it, and can close it only afterward. Commit the
+  // data first, so that other mounts never find the name without it.
+  if (c.meta.shared() && c.refs.IsOrphan(inode)) {
+    const uint64_t lost = c.meta.LostWriteCount();
+    RETURN_IF_ERROR(c.FlushFirst(inode));
+    if (c.meta.LostWriteCount() != lost)
+      return Fail(Code::kIo, "the file's data may have been lost; see the mount's log");
+  }
   const bool dirty = c.AnyDirty();
   ASSIGN_OR_RETURN(meta::Inode linked, c.meta.Execute(meta::LinkOp{inode, parent, name}));
   if (linked.nlink == 1) {

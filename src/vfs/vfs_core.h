@@ -65,6 +65,12 @@ class InodeRefs {
     MutexLock lock(s.mu);
     if (auto it = s.refs.find(inode); it != s.refs.end()) it->second.orphan = false;
   }
+  bool IsOrphan(InodeId inode) {
+    Shard& s = shard(inode);
+    MutexLock lock(s.mu);
+    auto it = s.refs.find(inode);
+    return it != s.refs.end() && it->second.orphan;
+  }
   bool HasWriters(InodeId inode) {
     Shard& s = shard(inode);
     MutexLock lock(s.mu);

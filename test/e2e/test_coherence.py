@@ -331,3 +331,13 @@ def test_holder_of_a_delegation_sees_a_moved_directory(views):
     (views[0] / "a/b").mkdir()
     (views[1] / "a/b").rename(views[1] / "b")
     assert_missing(views[0] / "a/b")
+
+
+def test_unnamed_file_is_complete_when_it_is_linked(views):
+    """S3 gateways publish an object in this way, and close the file afterward."""
+    data = os.urandom(100_000)
+    with opened(views[0], os.O_RDONLY) as directory, opened(views[0], os.O_RDWR | os.O_TMPFILE) as fd:
+        os.posix_fallocate(fd, 0, len(data))
+        os.write(fd, data)
+        os.link(f"/proc/self/fd/{fd}", "object", dst_dir_fd=directory)
+        assert has_data(views[1] / "object", data)
