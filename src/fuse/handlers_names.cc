@@ -34,10 +34,13 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
 void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
-  recovery_.NoteLookup(entry->inode.id);
-  if (!x.reply.Structs(
-          EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(entry->inode.id))))
-    vfs_.Forget(entry->inode.id, 1);
+  const InodeId inode = entry->inode.id;
+  recovery_.NoteLookup(inode);
+  fuse_entry_out out =
+      EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(inode));
+  // To resolve the NFS file handle of a directory, the kernel looks up ".." until it finds a node it knows.
+  if (name == "..") out.nodeid = ToKernelInode(inode).value;
+  if (!x.reply.Structs(out)) vfs_.Forget(inode, 1);
 }
 
 // Call before replying that `inode` is in the request's directory.
@@ -53,6 +56,13 @@ void Handlers::On(Exchange& x, const Lookup& op) {
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
     const bool cacheable = !vfs_.MayAppearExternally(x.request.inode, op.name);
     x.reply.Structs(EncodeNegativeEntry(cacheable ? options_.times : CacheTimes{.entry = {}, .attr = {}}));
+    return;
+  }
+  // A file handle from outside the mounted directory leads to the root of the file system. The kernel would
+  // mistake that for its own node 1, and apply the wrong permissions to the mounted directory.
+  if (entry && entry->inode.id == kRootInode && options_.root != kRootInode) {
+    vfs_.Forget(kRootInode, 1);
+    x.reply.Error(ESTALE);
     return;
   }
   if (entry) NoteDirectoryDentry(x, entry->inode, op.name);
