@@ -40,11 +40,11 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter lint package kubernetes,$(EXTRA_TESTS))
+	@scripts/deps.sh build test $(filter lint package kubernetes gateways,$(EXTRA_TESTS))
 	@scripts/test.sh unit e2e python $(EXTRA_TESTS)
 
 test-full:
-	@scripts/deps.sh build test lint package kubernetes full
+	@scripts/deps.sh build test lint package kubernetes gateways full
 	@scripts/test.sh full
 
 # The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.

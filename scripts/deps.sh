@@ -10,6 +10,7 @@
 #   lint    for the format check and the lock analysis
 #   package for `make package` and the tests of its results
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
+#   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
 #   full    for the remaining tests of `make test-full`
 set -euo pipefail
 
@@ -26,6 +27,7 @@ test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout pyth
 lint=(clang-19 clang-format-19)
 package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
 kubernetes=(python3-grpcio python3-yaml python3-venv)
+gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
 full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
@@ -38,8 +40,9 @@ for group in "$@"; do
     lint) wanted+=("${lint[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
+    gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, lint, package, kubernetes or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, lint, package, kubernetes, gateways or full" >&2; exit 2 ;;
   esac
 done
 
@@ -54,13 +57,16 @@ for package in "${wanted[@]}"; do
   grep -qxF "$package" <<<"$installed" || missing+=("$package")
 done
 
-# Installs what Debian does not have: a recent Go, and the tools that check the Helm charts.
+# Installs what Debian does not have: a recent Go, the tools that check the Helm charts, and versitygw.
 setup_other_tools() {
   case " $* " in
     *" build "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
   esac
   case " $* " in
     *" kubernetes "*) "$(dirname "$0")/setup_helm.sh" ;;
+  esac
+  case " $* " in
+    *" gateways "*) "$(dirname "$0")/setup_versitygw.sh" ;;
   esac
 }
 if [ ${#missing[@]} -eq 0 ]; then

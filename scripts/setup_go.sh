@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
 # Prepares the build of the Raft engine (src/raft/shim), which is written in Go. See ADR 0005.
 #
-#   scripts/setup_go.sh [MODULE]     MODULE is the directory of another Go module to prepare, such as csi.
+#   scripts/setup_go.sh [MODULE [PACKAGES]]
+#
+# MODULE is the directory of another Go module to prepare, such as csi. PACKAGES is the pattern of the packages that
+# will be built; the default is the module's top directory.
 #
 # If the Go on PATH is missing or older than go.mod requires, this script installs a pinned Go release in build/go, where
 # CMake finds it. It then downloads the modules that go.mod pins. Both come from the Go module proxy; set GOPROXY to use
@@ -91,5 +94,5 @@ else
 fi
 
 # Listing the dependencies downloads exactly the modules that the build needs and verifies them against go.sum.
-(cd "$module" && CGO_ENABLED=1 "$go" list -buildvcs=false -deps . >/dev/null) ||
+(cd "$module" && CGO_ENABLED=1 "$go" list -buildvcs=false -deps "${2:-.}" >/dev/null) ||
   fail "failed to download the Go modules listed in $module/go.mod"

@@ -15,6 +15,7 @@
 #   slow       the long runs of the C++ and end-to-end tests
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
 #   kubernetes the CSI driver and the Helm charts
+#   gateways   the recipes for S3, NFS and SMB servers on a mount
 #   fuzz       each fuzzer for 15 seconds
 #   full       all of the above, which is what `make test-full` runs
 set -uo pipefail
@@ -112,8 +113,9 @@ run_group() {
       check "format, vet and unit tests of the CSI driver" scripts/build_csi.sh build/kubernetes check
       run_pytest -m kubernetes -n 0
       ;;
+    gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in unit e2e python lint nemesis asan tsan debug slow package kubernetes fuzz; do run_group "$group"; done ;;
+    full) for group in unit e2e python lint nemesis asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2
