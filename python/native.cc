@@ -14,6 +14,7 @@
 #include <cerrno>
 #include <cstring>
 #include <deque>
+#include <memory>
 #include <string>
 #include <utility>
 
@@ -73,9 +74,10 @@ ssize_t WithoutGil(const auto& call) {
 nb::object MakeError(ssize_t result, std::string_view message, const Path& path) {
   const nb::handle type(PyExc_OSError);
   if (path == nullptr) return type(-result, Decode(message));
-  // An OSError shows its file name itself.
-  const std::string prefix = std::string(" ") + static_cast<const char*>(path) + ": ";
-  if (const size_t at = message.find(prefix); at != message.npos) message.remove_prefix(at + prefix.size());
+  // An OSError shows its file name itself, so only the reason of "OPERATION TARGET: REASON" is needed.
+  size_t at = message.find(std::string(" ") + static_cast<const char*>(path) + ": ");
+  at = message.find(": ", at == message.npos ? 0 : at + std::strlen(path));
+  if (at != message.npos) message.remove_prefix(at + 2);
   return type(-result, Decode(message), path.object());
 }
 

@@ -41,17 +41,17 @@ class Comparison {
   Comparison(uint64_t seed, std::vector<curvefs_t*> clients) : random_(seed), clients_(std::move(clients)) {}
 
   void Run(int steps, std::map<ssize_t, int>* counts) {
+    std::string tree;
     for (int step = 0; step < steps; ++step) {
       const std::string path = RandomPath(), other = RandomPath();
-      const std::string before = DescribeTree(/*library=*/false, "");
       const size_t user = Below(3) == 0 ? 0 : Below(std::size(kUsers));
       BecomeUser(user);
       const Outcomes result = RandomCall(path.c_str(), other.c_str());
       BecomeUser(0);
-      SCOPED_TRACE(
-          fmt::format("step {}: user {}: {} {} {}\n{}", step, user, result.call, path, other, before));
+      SCOPED_TRACE(fmt::format("step {}: user {}: {} {} {}\n{}", step, user, result.call, path, other, tree));
       ASSERT_EQ(result.library, result.kernel);
-      ASSERT_EQ(DescribeTree(/*library=*/true, ""), DescribeTree(/*library=*/false, ""));
+      tree = DescribeTree(/*library=*/false, "");
+      ASSERT_EQ(DescribeTree(/*library=*/true, ""), tree);
       ++(*counts)[std::min<ssize_t>(result.kernel, 0)];
     }
   }
@@ -114,10 +114,21 @@ class Comparison {
     return result;
   }
 
+  Outcomes Rename(const char* path, const char* other) {
+    const unsigned flags = OneOf({0, 0, RENAME_NOREPLACE, RENAME_EXCHANGE});
+    Outcomes result{fmt::format("rename flags={}", flags),
+                    OrErrno(::renameat2(AT_FDCWD, path, AT_FDCWD, other, flags)),
+                    curvefs_rename(client_, path, other, flags)};
+    // Versions of Linux differ in whether they report a misplaced slash or an ancestor first.
+    const bool slash = std::string_view(path).ends_with('/') || std::string_view(other).ends_with('/');
+    if (slash && result.library == -ENOTDIR && (result.kernel == -EINVAL || result.kernel == -ENOTEMPTY))
+      result.kernel = -ENOTDIR;
+    return result;
+  }
+
   Outcomes RandomCall(const char* path, const char* other) {
     const mode_t mode = Below(010000) | Below(01000);
-    const uint32_t uid = Below(5) - 1, gid = Below(5) - 1, number = Below(8),
-                   rename_flags = OneOf({0, 0, 1, 2});
+    const uint32_t uid = Below(5) - 1, gid = Below(5) - 1, number = Below(8);
     const char* xattr = OneOf({"user.x", "user.x", "trusted.x", "security.x"});
     const char* acl_name = OneOf({meta::kAclAccess, meta::kAclAccess, meta::kAclDefault}).data();
     const std::string acl = RandomAcl();
@@ -148,11 +159,7 @@ class Comparison {
           return Outcomes{"utimens", OrErrno(::utimensat(AT_FDCWD, path, times, 0)),
                           curvefs_utimens(client_, path, times)};
         },
-        [&] {
-          return Outcomes{fmt::format("rename flags={}", rename_flags),
-                          OrErrno(::renameat2(AT_FDCWD, path, AT_FDCWD, other, rename_flags)),
-                          curvefs_rename(client_, path, other, rename_flags)};
-        }};
+        [&] { return Rename(path, other); }};
     return calls[Below(std::size(calls))]();
   }
 

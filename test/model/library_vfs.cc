@@ -107,6 +107,8 @@ Result<Entry> LibraryVfs::Symlink(const Caller&, InodeId parent, std::string_vie
 }
 
 Result<Entry> LibraryVfs::Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) {
+  // The model refuses to link a directory before it examines the new name, and Linux does so afterwards.
+  if (direct_.GetAttr(inode)->is_dir()) return direct_.Link({}, inode, parent, name);
   const std::string path = PathOf(parent, name);
   const int fd = DescriptorOf(inode);
   return EntryAfter(
@@ -128,7 +130,9 @@ Status LibraryVfs::Rename(const Caller&, InodeId parent, std::string_view name, 
                                  CURVEFS_RENAME_WHITEOUT};
   const int result = curvefs_rename(client_, PathOf(parent, name).c_str(),
                                     PathOf(new_parent, new_name).c_str(), kFlags[static_cast<int>(mode)]);
-  return result == -EINVAL ? Code::kLoop : Check(result);
+  // If a file is renamed to one of its ancestors, both errors apply. Linux and the model choose differently.
+  if (result == -ENOTEMPTY && !Lookup({}, parent, name)->inode.is_dir()) return Code::kIsDirectory;
+  return Check(result);
 }
 
 Result<std::string> LibraryVfs::ReadLink(InodeId inode) {

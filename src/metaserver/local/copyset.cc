@@ -63,11 +63,11 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
     const size_t slash = dir_.rfind('/');
     RETURN_IF_ERROR(disk_.SyncDir(slash == 0 ? "/" : slash == dir_.npos ? "." : dir_.substr(0, slash)));
   }
-  auto lock = disk_.Lock(dir_ + "/LOCK");
+  auto lock = options_.read_only ? disk_.LockShared(dir_ + "/LOCK") : disk_.Lock(dir_ + "/LOCK");
   if (lock) {
     lock_ = *std::move(lock);
   } else if (!options_.read_only || lock.error().code() == Code::kBusy) {
-    return lock.error();  // A read-only disk cannot be locked, but it has no writer either.
+    return lock.error();  // A copy that lacks the file has no writer, so it can be read without a lock.
   }
   kv::RocksOptions rocks = options_.rocks;
   rocks.read_only = options_.read_only;
