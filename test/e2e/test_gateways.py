@@ -201,7 +201,7 @@ class TestS3:
                 data = os.urandom(size)
                 client.put_object(Bucket=name, Key=key, Body=data)
             if gateway.default_options:
-                fsync(gateway.mount)  # Only the recommended options make an upload durable by themselves.
+                fsync(gateway.mount)  # With the default options, an upload is not durable yet.
             gateway.mount.crash()
             assert has_data(here / key, data) and client.get_object(Bucket=name, Key=key)["Body"].read() == data
 
