@@ -39,7 +39,10 @@ void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::stri
   fuse_entry_out out =
       EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(inode));
   // To resolve the NFS file handle of a directory, the kernel looks up ".." until it finds a node it knows.
-  if (name == "..") out.nodeid = ToKernelInode(inode).value;
+  if (name == ".." && inode == options_.root) {
+    out.nodeid = kRootInode.value;
+    out.generation = 0;
+  }
   if (!x.reply.Structs(out)) vfs_.Forget(inode, 1);
 }
 

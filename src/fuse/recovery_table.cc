@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <random>
 
 #include "base/status.h"
 
@@ -52,6 +53,7 @@ struct RecoveryTable::Layout {
   struct {
     Word inode, state, length;
   } files[kSlots];
+  Word snapshot_generation;  // It is random for each connection.
 };
 
 RecoveryTable::RecoveryTable(void* memory) : shared_(*static_cast<Layout*>(memory)) {
@@ -117,6 +119,7 @@ void RecoveryTable::Clear() {
   for (const auto& [id, slot] : handle_slots_) shared_.handles[slot].id.set(0);
   for (const auto& [inode, file] : files_) shared_.files[file.slot].state.set(0);
   shared_.generations_used.set(0);
+  shared_.snapshot_generation.set(std::random_device()());
   shared_.next_handle.set(0);
   Load();
 }
@@ -291,6 +294,9 @@ std::vector<InodeId> RecoveryTable::UnsyncedChanges() const {
 }
 
 uint64_t RecoveryTable::GenerationOf(InodeId inode) const {
+  // Each mount numbers the inodes of snapshots differently. An NFS file handle includes the generation, so a
+  // handle from an earlier mount becomes stale instead of naming another file.
+  if (IsSnapshotInode(inode)) return shared_.snapshot_generation.get();
   if (shared_.generations_used.get() == 0) return 0;
   const MutexLock lock(mu_);
   const auto it = generations_.find(inode);

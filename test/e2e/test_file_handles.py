@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from harness.util import GUEST, opened, raises_errno
+from harness.util import GUEST, opened, raises_errno, write_synced
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _AT_FDCWD, _MAX_HANDLE_BYTES = -100, 128
@@ -83,14 +83,22 @@ def test_token_for_a_subdirectory_confines_handles(cluster_fs):
         pass
 
 
-def test_handle_of_a_snapshot_directory(box, fs):
+def test_handle_in_a_snapshot_lasts_only_as_long_as_the_mount(box, fs):
+    """Each mount numbers the inodes of snapshots in the order of their use."""
     with fs.mount() as mount:
-        (mount / "a/b").mkdir(parents=True)
-        box.curvefs("snapshot", "create", mount, "monday")
-    with fs.mount("--snapshot", "monday") as mount:
-        handle = handle_of(mount / "a/b")
-    with fs.mount("--snapshot", "monday") as mount, opened_by_handle(mount, handle) as fd:
-        assert path_of(fd) == str(mount / "a/b")
+        for name in "monday", "tuesday":
+            write_synced(mount / "file", name.encode())
+            box.curvefs("snapshot", "create", mount, name)
+    with fs.mount() as mount:
+        handle = handle_of(mount / ".snapshots/monday/file")
+        mount.crash()
+        assert (mount / ".snapshots/monday/file").read_text() == "monday"
+        with opened_by_handle(mount, handle) as fd:
+            assert os.read(fd, 10) == b"monday"
+    with fs.mount() as mount:
+        assert (mount / ".snapshots/tuesday/file").read_text() == "tuesday"
+        with raises_errno(errno.ESTALE), opened_by_handle(mount, handle):
+            pass
 
 
 def test_handle_follows_a_directory_that_another_mount_moves(box, cluster):
