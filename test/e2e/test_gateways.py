@@ -196,13 +196,14 @@ class TestS3:
                 upload.result()
 
     def test_acknowledged_upload_survives_a_crash_of_the_mount(self, gateway, client, name, here):
-        for key, size in ("p0/a", 100), ("p1/b", MIB):
-            for _ in range(3):  # The later uploads replace the object with a rename.
-                data = os.urandom(size)
+        for _ in range(3):  # The later uploads replace the objects with a rename.
+            objects = {"p0/large": os.urandom(MIB), "p1/small": os.urandom(100)}
+            for key, data in objects.items():
                 client.put_object(Bucket=name, Key=key, Body=data)
-            if gateway.default_options:
-                fsync(gateway.mount)  # With the default options, an upload is not durable yet.
-            gateway.mount.crash()
+        if gateway.default_options:
+            fsync(gateway.mount)  # With the default options, an upload is not durable yet.
+        gateway.mount.crash()
+        for key, data in objects.items():
             assert has_data(here / key, data) and client.get_object(Bucket=name, Key=key)["Body"].read() == data
 
     def test_etag_describes_only_the_upload(self, client, name, here):
