@@ -36,6 +36,7 @@ Context::Context(fs::FileSystem& opened, const ContextOptions& options)
       caller{.uid = user.uid, .gid = user.gid, .umask = options.umask, .groups = user.groups},
       protections(options.protections),
       locks(vfs, opened.is_cluster()),
+      directories(opened.meta()),
       sync_metadata_(options.sync_metadata) {}
 
 Result<meta::Acl> Context::AclOf(const meta::Inode& inode) {
@@ -57,6 +58,7 @@ Status Context::CheckWritable(InodeId inode) const {
 }
 
 Status Context::FinishMutation(Status result) {
+  DirectoryCache::Invalidate();
   return result.ok() && sync_metadata_ ? vfs.SyncMetadata() : result;
 }
 

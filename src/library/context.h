@@ -9,6 +9,7 @@
 
 #include "base/mutex.h"
 #include "fs/file_system.h"
+#include "library/directory_cache.h"
 #include "library/file_locker.h"
 #include "vfs/permissions.h"
 
@@ -44,7 +45,8 @@ class Context {
   Status CheckAccess(const meta::Inode& inode, uint32_t wanted);
   // Returns kReadOnly if the client is read-only, or if the inode is in a snapshot.
   Status CheckWritable(InodeId inode) const;
-  // Completes a namespace or attribute operation that had this result, by syncing it if the options say so.
+  // Completes a namespace or attribute operation that had this result. Invalidates `directories`, and syncs
+  // the operation if the options say so.
   Status FinishMutation(Status result);
   template <typename T>
   Status FinishMutation(const Result<T>& result) {
@@ -60,6 +62,7 @@ class Context {
   const vfs::Caller caller;
   const Protections protections;
   FileLocker locks;
+  DirectoryCache directories;
 
  private:
   const bool sync_metadata_;

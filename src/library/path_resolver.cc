@@ -3,6 +3,7 @@
 #include <limits.h>
 
 #include <algorithm>
+#include <utility>
 
 namespace curvefs::library {
 namespace {
@@ -11,7 +12,7 @@ constexpr int kMaxSymlinksPerPath = 40;  // As in Linux.
 
 Result<meta::Inode> LookupChild(Context& context, const meta::Inode& dir, std::string_view name, bool last) {
   client::MetaClient& meta = context.file_system.meta();
-  if (name == "." || (name == ".." && dir.id == meta.root())) return dir;
+  if (name == "." || (name == ".." && dir.id == meta.root())) return meta.GetInode(dir.id);
   if (name == "..") return meta.GetInode(dir.parent);
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
   // The Vfs adds the virtual files and the effect of dirty data. Neither matters in the middle of a path.
@@ -33,7 +34,18 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
   if (path.empty()) return Fail(Code::kNotFound);
   if (path.size() >= PATH_MAX) return Fail(Code::kNameTooLong);
   client::MetaClient& meta = context.file_system.meta();
-  ASSIGN_OR_RETURN(meta::Inode dir, meta.GetInode(meta.root()));
+  const std::string_view parent = path.substr(0, path.find_last_of('/', path.find_last_not_of('/')) + 1);
+  meta::Inode dir;
+  bool searchable = false;                   // The permission to search `dir` has been checked.
+  std::optional<DirectoryCache::Walk> walk;  // Set while the walk to `parent` can be cached.
+  if (auto cached = context.directories.Find(parent); cached && parent.size() < path.size()) {
+    dir = *std::move(cached);
+    searchable = true;
+    path.remove_prefix(parent.size());
+  } else {
+    walk.emplace();
+    ASSIGN_OR_RETURN(dir, meta.GetInode(meta.root()));
+  }
   std::string expanded;  // Holds the rest of the path after a symbolic link.
   for (int links = 0;;) {
     path.remove_prefix(std::min(path.find_first_not_of('/'), path.size()));
@@ -43,7 +55,9 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
     const bool last = path.find_first_not_of('/') == path.npos, slash = !path.empty();
 
     if (!dir.is_dir()) return Fail(Code::kNotDirectory);
-    RETURN_IF_ERROR(context.CheckAccess(dir, vfs::kMayExecute));
+    if (!std::exchange(searchable, false)) RETURN_IF_ERROR(context.CheckAccess(dir, vfs::kMayExecute));
+    if (walk) context.directories.NoteSearch(&*walk, dir);
+    if (walk && last) context.directories.Insert(*walk, parent, dir);
     Result<meta::Inode> child = LookupChild(context, dir, name, last);
     if (!child) {
       if (!last || child.error().code() != Code::kNotFound) return Fail(std::move(child).error());
@@ -53,6 +67,7 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
     if (child->is_symlink() && follows) {
       if (++links > kMaxSymlinksPerPath) return Fail(Code::kLoop);
       if (last && IsProtectedSymlink(context, dir, *child)) return Fail(Code::kAccessDenied);
+      walk.reset();
       expanded = child->symlink + std::string(path);
       path = expanded;
       if (path.starts_with('/')) {
@@ -61,6 +76,7 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
     } else if (last) {
       return Location{std::move(dir), std::string(name), *std::move(child), slash};
     } else {
+      if (walk) context.directories.NoteLookup(&*walk, dir.id, name, child->id);
       dir = *std::move(child);
     }
   }
