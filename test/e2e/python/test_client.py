@@ -12,6 +12,7 @@ import numpy
 import pytest
 
 from harness import system
+from harness.cluster import METASERVERS
 from harness.util import DEADLINE, opened, partition_of, raises_errno, wait_until
 
 UNSYNCED = {"sync_close": False, "sync_metadata": False}
@@ -242,11 +243,12 @@ def test_client_survives_failover_and_reports_an_outage(box, private_cluster):
     fs = private_cluster.create_fs(box)
     with curvefs.Client(fs.url) as client, client.open_raw("file", "w") as file:
         file.write(b"before ")
-        private_cluster.kill(fs.leader_process(fs.copysets()[0]))
+        leader = fs.leader_process(fs.copysets()[0])
+        private_cluster.kill(leader)
         file.write(b"after")
     with curvefs.Client(fs.url, timeout="3s", read_only=True) as client:
         assert client.read_file("file") == b"before after"
-        private_cluster.kill(fs.leader_process(fs.copysets()[0]))
+        private_cluster.kill(*set(METASERVERS) - {leader})
         with raises_errno(errno.EIO, errno.ETIMEDOUT):
             wait_until(lambda: not client.exists("file"), "the lease expires")
 
