@@ -162,6 +162,17 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, Process& proc
   process.report.Reopened(status);
 }
 
+// Makes the next process fail the writable handles of the files that have lost a lock or a delegation. Call
+// it after collecting the held locks, so that a lock that is lost in between is not missed.
+void MarkFencedFiles(client::MetaClient& meta, fuse::RecoveryTable& table) {
+  for (const fuse::RecoveryTable::Handle& handle : table.Handles()) {
+    if ((handle.flags & O_ACCMODE) == O_RDONLY || vfs::IsVirtualInode(handle.inode)) continue;
+    if (meta.CheckLocks(handle.inode).code() != Code::kFenced) continue;
+    table.BeginWrite(handle.inode);
+    table.EndWrite(handle.inode);
+  }
+}
+
 // Makes everything durable and exits, leaving the connection, the sessions and the locks to the next process.
 // That one starts as it would after a crash. Returns only after a failure, and the mount then continues.
 Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& process) {
@@ -178,6 +189,7 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   Handover handover{file_system.HeldLocks(), session.LockWaiters(), session.paused_at()};
   // Append locks belong to this process, not to an application.
   std::erase_if(handover.locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
+  MarkFencedFiles(file_system.meta(), process.shared->table());
   Status status = process.shared->SetHandover(handover, session.connection().devices);
   if (status.ok()) status = SendMessage(process.supervisor, {MessageType::kHandedOver});
   if (status.ok()) {

@@ -57,9 +57,9 @@ Status VfsImpl::SyncMetadata() {
 }
 
 bool VfsImpl::HoldsAdvisoryLock(InodeId inode) {
-  return !VirtualFiles::IsVirtual(inode) && core_->meta.HoldsLock(inode, [](const meta::FileLock& held) {
-    return held.kind != meta::LockKind::kAppend;
-  });
+  if (VirtualFiles::IsVirtual(inode)) return false;
+  const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };
+  return core_->meta.HoldsLock(inode, is_advisory) || core_->meta.CheckLocks(inode).code() == Code::kFenced;
 }
 
 }  // namespace curvefs::vfs

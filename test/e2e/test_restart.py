@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import system
+from harness.cluster import MetaserverGroup
 from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS
@@ -419,6 +420,23 @@ def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, c
             database.execute("insert into t values (3)")
             database.execute("commit")
     assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
+
+
+def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
+    fs = MetaserverGroup(box, session_timeout="3s").fs(box)
+    expired = fs.mount()
+    # Started first, because a child that inherits the descriptor cannot close it while the mount is frozen.
+    contender = box.spawn("sh", "-c", 'read -r _; flock "$0" true', fs.mount() / "file", stdin=subprocess.PIPE)
+    with opened(expired / "file") as fd:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        os.fsync(fd)
+        with system.frozen(expired.pid):
+            contender.communicate("\n", DEADLINE)
+        wait_until(lambda: not is_locked(expired / "file"), "the mount has a new session", retry_on=OSError)
+        outcome(fsync, expired)  # reports a delegation that ended with the session
+        restart(expired)
+        assert_fails_with_eio(os.write, fd, b"without the lock")
+        os.dup2(0, fd)
 
 
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
