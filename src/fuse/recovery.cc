@@ -86,6 +86,11 @@ size_t Recovery::Resume(bool crashed) {
     }
     table_->MarkLoss(file.inode);
   }
+  // These reports are in the table, because another restart may precede the fsync.
+  for (const InodeId dir : table_->UnsyncedChanges(RecoveryTable::Change::kEntries)) table_->MarkLoss(dir);
+  const std::vector<InodeId> changed = table_->UnsyncedChanges();
+  // An fsync of the top directory syncs the whole mount.
+  if (crashed && !(changed.empty() && unsynced.empty())) table_->MarkLoss(kernel_.root);
   // The marks are cleared last, so that another crash at any point loses the same handles.
   for (const InodeId inode : shorter) {
     ReplaceKernelInode(inode);
@@ -97,12 +102,9 @@ size_t Recovery::Resume(bool crashed) {
     NoteLocks(handle.inode);
   }
   for (const RecoveryTable::Ticket& file : unsynced) table_->EndSync(file);
-  const std::vector<InodeId> changed = table_->UnsyncedChanges();
   {
     const MutexLock lock(mu_);
     maybe_undone_.insert(changed.begin(), changed.end());
-    // An fsync of the top directory syncs the whole mount.
-    if (crashed && !(changed.empty() && unsynced.empty())) maybe_undone_.insert(kernel_.root);
   }
   stale.insert(changed.begin(), changed.end());
   if (repair_kernel) InvalidateKernelCaches(stale);

@@ -241,9 +241,9 @@ uint64_t RecoveryTable::LengthOf(InodeId inode) const {
 
 void RecoveryTable::MarkLoss(InodeId inode) {
   const MutexLock lock(mu_);
-  const auto it = files_.find(inode);
-  if (it == files_.end()) return;
-  Word& state = shared_.files[it->second.slot].state;
+  const File* file = FindOrAddFile(inode);
+  if (file == nullptr) return;
+  Word& state = shared_.files[file->slot].state;
   state.set(state.get() | kLoss);
 }
 
@@ -278,11 +278,12 @@ void RecoveryTable::EndMetadataSync(uint64_t epoch) {
   shared_.synced_epoch.set(std::max(shared_.synced_epoch.get(), epoch));
 }
 
-std::vector<InodeId> RecoveryTable::UnsyncedChanges() const {
+std::vector<InodeId> RecoveryTable::UnsyncedChanges(std::optional<Change> only) const {
   std::vector<InodeId> inodes;
   const uint64_t synced_epoch = shared_.synced_epoch.get();
-  for (const auto& kind : shared_.changes) {
-    for (const auto& change : kind) {
+  for (const Change kind : {Change::kEntries, Change::kAttributes}) {
+    if (only && kind != *only) continue;
+    for (const auto& change : shared_.changes[static_cast<int>(kind)]) {
       if (change.inode.get() != 0 && change.epoch.get() >= synced_epoch)
         inodes.emplace_back(change.inode.get());
     }

@@ -9,6 +9,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -44,7 +45,7 @@ class RecoveryTable {
   bool HasHandle(uint64_t id) const;
 
   // ---- Files. The table has those that are open, and about half a million closed ones that are unsynced or
-  // have an unreported loss. Except for BeginWrite, these functions ignore all other files.
+  // have an unreported loss. Except for BeginWrite and MarkLoss, these functions ignore all other files.
 
   // Identifies the writes that a sync covers: all those that had ended when it was issued.
   struct Ticket {
@@ -61,7 +62,8 @@ class RecoveryTable {
   void SetLength(InodeId inode, uint64_t length, bool exactly);  // Without `exactly`, it only grows.
   void SetLocked(InodeId inode, bool locked);
   uint64_t LengthOf(InodeId inode) const;  // See Handle::length.
-  // Records that the file may have lost writes. TakeLoss clears the record, and returns whether it was set.
+  // Records that a file may have lost writes, or a directory changes to its entries. TakeLoss clears the
+  // record, and returns whether it was set.
   void MarkLoss(InodeId inode);
   bool TakeLoss(InodeId inode);
 
@@ -72,7 +74,7 @@ class RecoveryTable {
   // Call these around a sync of all metadata, the second only after a success.
   uint64_t BeginMetadataSync();
   void EndMetadataSync(uint64_t epoch);
-  std::vector<InodeId> UnsyncedChanges() const;
+  std::vector<InodeId> UnsyncedChanges(std::optional<Change> only = std::nullopt) const;
 
   // ---- Generations. The kernel discards an inode when a lookup returns another generation.
 

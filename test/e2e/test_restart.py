@@ -329,6 +329,19 @@ def test_fsync_through_a_new_descriptor_reports_lost_writes(fs):
     write_synced(mount / "replaced", b"new")
 
 
+def test_undone_rename_is_still_reported_after_another_restart(standalone, restart):
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+    (mount / "dir").mkdir()
+    write_synced(mount / "dir/old", b"data")
+    os.rename(mount / "dir/old", mount / "dir/new")
+    mount.crash()
+    write_synced(mount / "unrelated", b"data")
+    restart(mount)
+    for directory in (mount / "dir", mount):
+        assert_fails_with_eio(fsync, directory)
+        fsync(directory)
+
+
 def test_append_leaves_no_zeros_in_place_of_the_lost_end_of_a_closed_file(box, standalone):
     mount = standalone.mount(*NO_BACKGROUND_SYNC)
 
