@@ -238,6 +238,7 @@ class FakeVfs : public vfs::Vfs {
   std::vector<InodeId> FilesWithUnstoredWrites() override { return {}; }
   uint64_t CachedLength(InodeId) override { return 0; }
   Status SyncMetadata() override { return {}; }
+  Status CheckLossesReported() override { return {}; }
   bool HoldsAdvisoryLock(InodeId) override { return false; }
   void SetRemountedReadOnly(bool) override {}
   bool remounted_read_only() const override { return false; }

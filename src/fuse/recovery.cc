@@ -234,6 +234,7 @@ Status Recovery::Checkpoint() {
   }
   std::ranges::sort(unstored);
   RETURN_IF_ERROR(vfs_.SyncMetadata());
+  RETURN_IF_ERROR(vfs_.CheckLossesReported());  // After a crash, only the marks could report them.
   for (const RecoveryTable::Ticket& ticket : tickets) {
     if (!std::ranges::binary_search(unstored, ticket.inode)) table_->EndSync(ticket);
   }

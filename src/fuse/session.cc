@@ -356,6 +356,7 @@ Status Session::Quiesce(SteadyTime deadline) {
     return {Code::kBusy, "the mount is starting or stopping"};
   const client::RequestContext context(0);
   const client::MetadataTimeLimit limit(deadline - Clock::System().Steady());
+  RETURN_IF_ERROR(vfs_.CheckLossesReported());  // SyncFs would consume an error meant for an application.
   // Most data is stored while the mount still runs, so that the pause is short.
   RETURN_IF_ERROR(vfs_.SyncFs());
   while (!TryPause(Clock::System().Steady() + kMaxPauseAttempt)) {

@@ -56,6 +56,14 @@ Status VfsImpl::SyncMetadata() {
   return {Code::kIo, "acknowledged writes or metadata changes were lost; see the mount's log"};
 }
 
+Status VfsImpl::CheckLossesReported() {
+  Core& c = *core_;
+  if (!c.meta.shared() || c.lost_writes_reported >= c.meta.LostWriteCount()) return {};
+  return {Code::kIo,
+          "acknowledged operations were lost, and no fsync has reported it yet; see the mount's log, then "
+          "run 'sync' on the mount point to clear the error"};
+}
+
 bool VfsImpl::HoldsAdvisoryLock(InodeId inode) {
   if (VirtualFiles::IsVirtual(inode)) return false;
   const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };

@@ -333,6 +333,8 @@ class Vfs {
   virtual std::string StatsText() = 0;
   // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
   virtual Status Shutdown() = 0;
+  // Returns kIo if the next fsync will report a lost delegation. It neither clears the error nor blocks.
+  virtual Status CheckLossesReported() = 0;
 };
 
 }  // namespace curvefs::vfs

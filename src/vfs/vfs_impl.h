@@ -139,6 +139,7 @@ class VfsImpl final : public Vfs {
   Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) override;
   std::string StatsText() override;
   Status Shutdown() override;
+  Status CheckLossesReported() override;
 
  private:
   struct Core;

@@ -17,7 +17,7 @@ from harness.crash_writer import sleep_until_crash
 from harness.filesystem import acquire_delegation, wait_until_cheap
 from harness.messages import expect_message, mentions
 from harness.sandbox import join_all
-from harness.util import (KIB, MIB, create_empty_files, directory_usage, fsync, full, has_data, mode_of,
+from harness.util import (KIB, MIB, MOUNT_FAILED, create_empty_files, directory_usage, fsync, full, has_data, mode_of,
                           opened, raises_errno, wait_until)
 from harness.workloads import Sequence
 
@@ -297,6 +297,24 @@ def test_fenced_holder_does_not_serve_its_lost_data(box, cluster, fs):
     assert has_data(directory / "synced", b"synced!")
     with raises_errno(errno.EIO):
         fsync(holder)
+
+
+@pytest.mark.parametrize("restart", ["crash", "upgrade"])
+def test_restart_does_not_hide_what_a_fenced_holder_lost(box, cluster, cluster_fs, restart):
+    holder, other = cluster_fs.mount("--commit-interval", "300ms"), cluster_fs.mount()
+    with contextlib.ExitStack() as stack:
+        with uncommitted_files(box, cluster, holder, 5, append_to_synced=b" and lost") as directory:
+            stack.enter_context(system.frozen(holder.pid))
+        os.listdir(other / directory.name)
+    wait_until(lambda: holder.counter("delegation_lost_operations") > 0, "the holder notices the loss")
+    if restart == "crash":
+        time.sleep(3)  # the background sync is not observable
+        holder.crash()
+    else:
+        box.curvefs("mount", "--upgrade", holder, code=MOUNT_FAILED, says="were lost")
+    with raises_errno(errno.EIO):
+        fsync(holder)
+    holder.upgrade()
 
 
 def test_frozen_idle_mount_need_not_be_fenced(fs):
