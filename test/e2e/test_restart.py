@@ -2,6 +2,7 @@
 import contextlib
 import errno
 import fcntl
+import json
 import mmap
 import os
 import shutil
@@ -515,6 +516,18 @@ def test_mount_waits_for_unreachable_servers_after_a_crash(box, private_cluster)
     wait_until(lambda: "restarting it" in mount.log(), "the supervisor notices the crash")
     private_cluster.start("mds1")
     assert reader.join() == b"data"
+
+
+def test_mount_waits_for_a_failing_credential_process_after_a_crash(box, standalone, s3):
+    keys = box.write("keys", json.dumps({"Version": 1, "AccessKeyId": s3.access_key, "SecretAccessKey": s3.secret_key}))
+    config = box.write("config", f"[default]\ncredential_process = cat '{keys}'\n")
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options, env={**WITHOUT_KEYS, "AWS_CONFIG_FILE": config})
+    write_synced(mount / "file", b"data")
+    keys.rename(box / "moved")
+    system.kill_and_wait(mount.pid)
+    assert not system.has_exited(mount.supervisor_pid, 5)  # ten counted failures would take about 2 s
+    (box / "moved").rename(keys)
+    assert (mount / "file").read_bytes() == b"data"
 
 
 def test_crash_loop_stops_and_is_logged(box, standalone, mount):

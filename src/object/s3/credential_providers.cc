@@ -230,8 +230,9 @@ Result<Credentials> RunCredentialProcess(const std::string& command) {
     return Fail(Code::kUnavailable, "the process took more than a minute, or printed more than 1 MiB");
   if (WIFSIGNALED(status))
     return Fail(Code::kUnavailable, fmt::format("signal {} killed the process", WTERMSIG(status)));
+  // The status does not tell a refusal from an outage of the program's server, so a retry may succeed.
   if (status != 0)
-    return Fail(Code::kAccessDenied, fmt::format("the process exited with status {}", WEXITSTATUS(status)));
+    return Fail(Code::kUnavailable, fmt::format("the process exited with status {}", WEXITSTATUS(status)));
   return ParseJsonCredentials(output, "SessionToken");
 }
 
