@@ -1,4 +1,5 @@
 """Advisory locks, appends and databases on a file system that several mounts use at the same time."""
+import contextlib
 import errno
 import fcntl
 import math
@@ -14,9 +15,11 @@ import time
 
 import pytest
 
+from harness import system
+from harness.cluster import MetaserverGroup
 from harness.filesystem import counter_at
 from harness.sandbox import join_all
-from harness.util import DEADLINE, full, opened, wait_until
+from harness.util import DEADLINE, full, opened, require_programs, wait_until
 
 LOCK_FUNCTIONS = {"flock": fcntl.flock, "lockf": fcntl.lockf}
 
@@ -354,3 +357,23 @@ def test_sqlite_with_a_writer_on_each_mount(box, views, scale):
         assert query(view, "select writer, count(*), max(i) from t group by writer") == [
             (writer, rows, rows - 1) for writer in range(len(distinct))]
         assert query(view, "pragma integrity_check") == [("ok",)]
+
+
+def test_transaction_whose_read_lock_expired_cannot_overwrite_a_later_one(box):
+    require_programs("sqlite3")
+    fs = MetaserverGroup(box, session_timeout="3s").fs(box)
+    expired, other = fs.mount(), fs.mount()
+    box.run("sqlite3", other / "db", "create table t (n); insert into t values (1)")
+    # Started first, because a child that inherits the descriptor cannot close it while the mount is frozen.
+    writer = box.spawn("sqlite3", "-cmd", f".timeout {DEADLINE * 1000}", other / "db", stdin=subprocess.PIPE)
+    with contextlib.closing(sqlite3.connect(expired / "db", isolation_level=None)) as database:
+        database.execute("begin")
+        database.execute("select * from t").fetchall()
+        with system.frozen(expired.pid):
+            writer.communicate("insert into t values (2);", DEADLINE)
+        with pytest.raises(sqlite3.OperationalError):
+            database.execute("insert into t values (3)")
+            database.execute("commit")
+        database.rollback()
+        database.execute("insert into t values (4)")
+    assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2", "4"]

@@ -38,6 +38,20 @@ bool GuardsData(const FileLock& lock) {
   return lock.type == meta::LockType::kWrite && lock.kind != meta::LockKind::kAppend;
 }
 
+// Returns whether `wanted` would turn one of `locks` from a read lock into a write lock.
+bool ConvertsReadLock(const meta::FileLocks& locks, const FileLock& wanted) {
+  return wanted.type == meta::LockType::kWrite && std::ranges::any_of(locks.all(), [&](const FileLock& lock) {
+           return lock.type == meta::LockType::kRead && lock.kind == wanted.kind &&
+                  lock.owner == wanted.owner && lock.Overlaps(wanted);
+         });
+}
+
+std::vector<FileLock> WriteLocksOf(const meta::FileLocks& locks) {
+  std::vector<FileLock> found = locks.all();
+  std::erase_if(found, [](const FileLock& lock) { return !GuardsData(lock); });
+  return found;
+}
+
 }  // namespace
 
 HeldLocks::HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop)
@@ -56,20 +70,20 @@ void HeldLocks::Drop() {
 }
 
 void HeldLocks::MarkLost(InodeId inode, const FileLock& lock) {
-  if (!GuardsData(lock)) return;
-  lost_[inode].Apply(lock);
-  if (dropping_.insert(inode).second) drop_task_.FlushNow();
+  // A lost read lock matters only to an atomic conversion, which flock(2) does not have.
+  if (GuardsData(lock) || lock.kind == meta::LockKind::kRange) lost_[inode].Apply(lock);
+  if (GuardsData(lock) && dropping_.insert(inode).second) drop_task_.FlushNow();
 }
 
-// Forgets the lost locks of this owner in this range. Returns whether there were any.
+// Forgets the lost locks of this owner in this range. Returns whether any was a write lock.
 bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
   MutexLock guard(mu_);
   const auto it = lost_.find(inode);
   if (it == lost_.end()) return false;
-  const std::vector<FileLock> before = it->second.all();
+  const std::vector<FileLock> before = WriteLocksOf(it->second);
   lock.type = meta::LockType::kUnlock;
   it->second.Apply(lock);
-  const bool any = it->second.all() != before;
+  const bool any = WriteLocksOf(it->second) != before;
   if (it->second.empty()) lost_.erase(it);
   return any;
 }
@@ -80,7 +94,9 @@ Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
   SyncSession();
   bool guarded = false;
   for (const InodeId inode : files) {
-    if (lost_.contains(inode) || dropping_.contains(inode))
+    const auto lost = lost_.find(inode);
+    if ((lost != lost_.end() && std::ranges::any_of(lost->second.all(), GuardsData)) ||
+        dropping_.contains(inode))
       return Fail(Code::kFenced,
                   "the file lock was lost when the metaserver session expired; acquire the lock again");
     const auto it = held_.find(inode);
@@ -98,6 +114,11 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
   {
     MutexLock guard(mu_);
     session = SyncSession();
+    // The owner would write on the basis of what it read before other mounts could change the file.
+    if (const auto lost = lost_.find(inode); lost != lost_.end() && ConvertsReadLock(lost->second, lock)) {
+      *again = false;
+      return {Code::kIo, "the read lock was lost when the metaserver session expired; release it first"};
+    }
     // The new holder must not read dirty data that is about to be discarded.
     while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
     request.set_order(++order_);

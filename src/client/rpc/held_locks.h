@@ -29,7 +29,8 @@ class HeldLocks {
   HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
 
   // Acquires or releases a lock without waiting for other holders. Returns kWouldBlock on a conflict,
-  // kNoMemory if there are too many locks, and kIo for the release of a lock that had been lost.
+  // kNoMemory if there are too many locks, and kIo for the release of a write lock that had been lost, or
+  // for the conversion of a lost byte-range read lock into a write lock.
   Status Set(InodeId inode, const meta::FileLock& lock);
   // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
