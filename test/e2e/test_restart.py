@@ -2,6 +2,7 @@
 import contextlib
 import errno
 import fcntl
+import json
 import mmap
 import os
 import shutil
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness import system
+from harness.cluster import MetaserverGroup
 from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS
@@ -328,6 +330,19 @@ def test_fsync_through_a_new_descriptor_reports_lost_writes(fs):
     write_synced(mount / "replaced", b"new")
 
 
+def test_undone_rename_is_still_reported_after_another_restart(standalone, restart):
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+    (mount / "dir").mkdir()
+    write_synced(mount / "dir/old", b"data")
+    os.rename(mount / "dir/old", mount / "dir/new")
+    mount.crash()
+    write_synced(mount / "unrelated", b"data")
+    restart(mount)
+    for directory in (mount / "dir", mount):
+        assert_fails_with_eio(fsync, directory)
+        fsync(directory)
+
+
 def test_append_leaves_no_zeros_in_place_of_the_lost_end_of_a_closed_file(box, standalone):
     mount = standalone.mount(*NO_BACKGROUND_SYNC)
 
@@ -421,6 +436,23 @@ def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, c
     assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
 
 
+def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
+    fs = MetaserverGroup(box, session_timeout="3s").fs(box)
+    expired = fs.mount()
+    # Started first, because a child that inherits the descriptor cannot close it while the mount is frozen.
+    contender = box.spawn("sh", "-c", 'read -r _; flock "$0" true', fs.mount() / "file", stdin=subprocess.PIPE)
+    with opened(expired / "file") as fd:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        os.fsync(fd)
+        with system.frozen(expired.pid):
+            contender.communicate("\n", DEADLINE)
+        wait_until(lambda: not is_locked(expired / "file"), "the mount has a new session", retry_on=OSError)
+        outcome(fsync, expired)  # reports a delegation that ended with the session
+        restart(expired)
+        assert_fails_with_eio(os.write, fd, b"without the lock")
+        os.dup2(0, fd)
+
+
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
     fs = private_cluster.create_fs(box)
     mount = fs.mount("--sync-metadata")
@@ -484,6 +516,18 @@ def test_mount_waits_for_unreachable_servers_after_a_crash(box, private_cluster)
     wait_until(lambda: "restarting it" in mount.log(), "the supervisor notices the crash")
     private_cluster.start("mds1")
     assert reader.join() == b"data"
+
+
+def test_mount_waits_for_a_failing_credential_process_after_a_crash(box, standalone, s3):
+    keys = box.write("keys", json.dumps({"Version": 1, "AccessKeyId": s3.access_key, "SecretAccessKey": s3.secret_key}))
+    config = box.write("config", f"[default]\ncredential_process = cat '{keys}'\n")
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options, env={**WITHOUT_KEYS, "AWS_CONFIG_FILE": config})
+    write_synced(mount / "file", b"data")
+    keys.rename(box / "moved")
+    system.kill_and_wait(mount.pid)
+    assert not system.has_exited(mount.supervisor_pid, 5)  # ten counted failures would take about 2 s
+    (box / "moved").rename(keys)
+    assert (mount / "file").read_bytes() == b"data"
 
 
 def test_crash_loop_stops_and_is_logged(box, standalone, mount):
