@@ -365,6 +365,10 @@ bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::
   auto session = router_.SessionFor(inode);
   return session && (*session)->meta->HoldsLock(inode, which);
 }
+bool ClusterMeta::HasLostLock(InodeId inode) {
+  auto session = router_.SessionFor(inode);
+  return session && (*session)->meta->HasLostLock(inode);
+}
 Status ClusterMeta::CheckLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
   const auto fence = session->meta->SessionFor(inode);

@@ -95,6 +95,7 @@ class ClusterMeta final : public MetaClient {
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   Result<std::vector<ListedLock>> ListLocks(InodeId inode) override;
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
+  bool HasLostLock(InodeId inode) override;
   Status CheckLocks(InodeId inode) override;
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}

@@ -113,6 +113,9 @@ class LockClient {
   virtual Result<std::vector<ListedLock>> ListLocks(InodeId) { return Fail(Code::kNotSupported); }
   // Returns whether this mount holds a lock on the file that matches the predicate.
   virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
+  // Returns whether this mount has lost a lock on the file, which its owner still relies on. Sends no
+  // request.
+  virtual bool HasLostLock(InodeId) { return false; }
   // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
   virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
   // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released

@@ -167,7 +167,7 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, Process& proc
 void MarkFencedFiles(client::MetaClient& meta, fuse::RecoveryTable& table) {
   for (const fuse::RecoveryTable::Handle& handle : table.Handles()) {
     if ((handle.flags & O_ACCMODE) == O_RDONLY || vfs::IsVirtualInode(handle.inode)) continue;
-    if (meta.CheckLocks(handle.inode).code() != Code::kFenced) continue;
+    if (meta.CheckLocks(handle.inode).code() != Code::kFenced && !meta.HasLostLock(handle.inode)) continue;
     table.BeginWrite(handle.inode);
     table.EndWrite(handle.inode);
   }

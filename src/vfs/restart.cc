@@ -67,7 +67,8 @@ Status VfsImpl::CheckLossesReported() {
 bool VfsImpl::HoldsAdvisoryLock(InodeId inode) {
   if (VirtualFiles::IsVirtual(inode)) return false;
   const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };
-  return core_->meta.HoldsLock(inode, is_advisory) || core_->meta.CheckLocks(inode).code() == Code::kFenced;
+  return core_->meta.HoldsLock(inode, is_advisory) || core_->meta.HasLostLock(inode) ||
+         core_->meta.CheckLocks(inode).code() == Code::kFenced;
 }
 
 }  // namespace curvefs::vfs

@@ -309,7 +309,8 @@ class Vfs {
   virtual uint64_t CachedLength(InodeId inode) = 0;
   // Makes all acknowledged mutations durable, without flushing file data.
   virtual Status SyncMetadata() = 0;
-  // Returns whether this mount holds a lock on the file, or is fenced from writing it. Sends no request.
+  // Returns whether this mount holds or has lost a lock on the file, or is fenced from writing it. Sends no
+  // request.
   virtual bool HoldsAdvisoryLock(InodeId inode) = 0;
 
   // ---- Administration

@@ -9,6 +9,7 @@ import shutil
 import signal
 import sqlite3
 import subprocess
+import sys
 import threading
 import time
 from pathlib import Path
@@ -434,6 +435,24 @@ def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, c
             database.execute("insert into t values (3)")
             database.execute("commit")
     assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
+
+
+def test_read_lock_that_expired_earlier_still_cannot_be_converted(box, restart):
+    fs = MetaserverGroup(box, session_timeout="3s").fs(box)
+    expired = fs.mount()
+    script = "import fcntl, sys; input(); fcntl.lockf(open(sys.argv[1], 'w'), fcntl.LOCK_EX)"
+    contender = box.spawn(sys.executable, "-c", script, fs.mount() / "file", stdin=subprocess.PIPE)
+    with opened(expired / "file") as fd, opened(expired / "file", os.O_RDONLY) as other:
+        fcntl.lockf(fd, fcntl.LOCK_SH)
+        os.fsync(fd)
+        with system.frozen(expired.pid):
+            contender.communicate("\n", DEADLINE)
+        for operation in (fcntl.LOCK_SH, fcntl.LOCK_UN):
+            wait_until(lambda: outcome(fcntl.flock, other, operation) is None, "the mount has a new session")
+        outcome(fsync, expired)  # reports a delegation that ended with the session
+        restart(expired)
+        assert_fails_with_eio(fcntl.lockf, fd, fcntl.LOCK_EX)
+        os.dup2(0, fd)
 
 
 def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):

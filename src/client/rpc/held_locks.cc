@@ -212,6 +212,11 @@ bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>&
   return it != held_.end() && std::ranges::any_of(it->second.all(), which);
 }
 
+bool HeldLocks::HasLost(InodeId inode) {
+  MutexLock guard(mu_);
+  return lost_.contains(inode);
+}
+
 std::vector<FileLock> HeldLocks::HeldOrLost(InodeId inode) {
   std::vector<FileLock> all;
   MutexLock guard(mu_);

@@ -36,6 +36,7 @@ class HeldLocks {
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
   Result<std::vector<ListedLock>> List(InodeId inode);  // See LockClient::ListLocks.
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
+  bool HasLost(InodeId inode);  // See LockClient::HasLostLock.
   // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // Sends all held locks to a new leader. Locks from an expired session are marked as lost instead.

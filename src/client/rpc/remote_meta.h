@@ -84,6 +84,7 @@ class RemoteMeta final {
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
     return locks_.Holds(inode, which);
   }
+  bool HasLostLock(InodeId inode) { return locks_.HasLost(inode); }
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
     return locks_.Release(inode, which);
   }

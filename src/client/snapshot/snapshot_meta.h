@@ -86,6 +86,7 @@ class SnapshotMeta final : public MetaClient {
   bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
     return !IsSnapshotInode(inode) && live_.HoldsLock(inode, which);
   }
+  bool HasLostLock(InodeId inode) override { return !IsSnapshotInode(inode) && live_.HasLostLock(inode); }
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
     return !IsSnapshotInode(inode) && live_.ReleaseLocks(inode, which);
   }
