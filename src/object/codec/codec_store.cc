@@ -8,6 +8,7 @@
 
 #include "base/format.h"
 #include "base/mutex.h"
+#include "object/forwarding_store.h"
 
 namespace curvefs::object {
 namespace {
@@ -17,32 +18,23 @@ constexpr size_t kMaxLayouts = 4096;  // The size of the layout cache. An entry 
 // request, instead of the header, the index and the frames in three.
 constexpr size_t kWholeFrom = 64 << 10;
 
-class CodecStore final : public ObjectStore {
+class CodecStore final : public ForwardingStore {
  public:
   CodecStore(std::unique_ptr<ObjectStore> inner, CodecOptions options)
-      : inner_(std::move(inner)), options_(std::move(options)) {}
+      : ForwardingStore(std::move(inner)), options_(std::move(options)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
-  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
-  Status Sync(std::span<const ObjectName> names) override { return inner_->Sync(names); }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
   void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override;
   Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
-  Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(name); }
-  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return inner_->List(from, visit, foreign);
-  }
   Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override {
     return inner_->ListDetails(
         from, [&](const ObjectDetails& o) { return visit({.name = o.name, .written = o.written}); }, foreign);
   }
-  Result<DiskSpace> Space() override { return inner_->Space(); }
 
  private:
   using Layout = std::shared_ptr<const CodedLayout>;
@@ -70,7 +62,6 @@ class CodecStore final : public ObjectStore {
   Status DecodeRange(const ObjectName& name, const CodedLayout& layout, std::string_view bytes, uint64_t base,
                      uint64_t offset, char* out, size_t n) const;
 
-  const std::unique_ptr<ObjectStore> inner_;
   const CodecOptions options_;
   Mutex mu_;                                           // A leaf in the lock order.
   std::list<CacheEntry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
