@@ -331,6 +331,9 @@ def test_deletion_removes_the_files_and_the_token(site, controller, root):
     with contextlib.closing(Attachment(site.nodes[0], volume)) as attachment:
         fill_tree(attachment.stage().publish())
     directory = (root / data_dir(volume)[1:]).parent
+    (directory / "data/protected").mkdir()
+    (directory / "data/protected/file").touch()
+    site.box.shell("chattr +i protected/file && chattr +a protected", cwd=directory / "data")
     assert site.tokens(volume) and directory.exists()
     for _ in range(2):
         controller.call("DeleteVolume", volume_id=volume)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -101,7 +102,7 @@ func (s store) write(id objectID, r *record) error {
 
 // create replaces the remains of an earlier attempt. The object is a clone of source, or empty if source is nil.
 func (s store) create(id objectID, r *record, source *objectID) error {
-	if err := os.RemoveAll(s.path(id.dir())); err != nil {
+	if err := removeTree(s.path(id.dir())); err != nil {
 		return err
 	}
 	if err := os.Mkdir(s.path(id.dir()), 0o700); err != nil {
@@ -119,7 +120,7 @@ func (s store) create(id objectID, r *record, source *objectID) error {
 		err = curvefs.SetQuota(data, r.CapacityBytes, r.Inodes)
 	}
 	if err != nil {
-		return errors.Join(err, os.RemoveAll(s.path(id.dir())))
+		return errors.Join(err, removeTree(s.path(id.dir())))
 	}
 	return s.write(id, r)
 }
@@ -145,11 +146,38 @@ func (s store) remove(id objectID) error {
 	if err := os.Remove(s.path(id.dir(), recordName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := os.RemoveAll(s.path(id.dir())); err != nil {
+	if err := removeTree(s.path(id.dir())); err != nil {
 		return err
 	}
-	_, err := os.Stat(s.path(rootDir)) // RemoveAll also succeeds if the file system has been unmounted.
+	_, err := os.Stat(s.path(rootDir)) // removeTree also succeeds if the file system has been unmounted.
 	return err
+}
+
+// removeTree is like os.RemoveAll, but also removes immutable and append-only files, which a privileged pod can create.
+func removeTree(path string) error {
+	if err := os.RemoveAll(path); !errors.Is(err, unix.EPERM) {
+		return err
+	}
+	root, err := os.OpenRoot(path) // A symbolic link must not lead the walk out of the tree.
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	err = fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !(entry.IsDir() || entry.Type().IsRegular()) {
+			return err
+		}
+		file, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		return unix.IoctlSetPointerInt(int(file.Fd()), unix.FS_IOC_SETFLAGS, 0)
+	})
+	if err != nil {
+		return fmt.Errorf("failed to clear the inode flags below %s: %w", path, err)
+	}
+	return os.RemoveAll(path)
 }
 
 // writeAtomically creates or replaces a private file, and syncs it.
