@@ -1,5 +1,6 @@
 #include "library/session.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "base/fork_guard.h"
@@ -8,6 +9,16 @@
 
 namespace curvefs::library {
 namespace {
+
+// If the program has closed a standard stream, a journal, a volume or a socket could get its number, and a
+// log line would then overwrite data. The placeholders fail reads and writes, as closed descriptors do.
+void ReserveStandardDescriptors() {
+  for (int fd; (fd = ::open("/", O_PATH | O_CLOEXEC)) >= 0;) {
+    if (fd <= STDERR_FILENO) continue;
+    ::close(fd);
+    return;
+  }
+}
 
 // RocksDB has thread pools for the whole process. A child inherits their state but not their threads.
 Status ClaimRocksDb(const setup::MountRequest& request) {
@@ -32,6 +43,7 @@ fs::UploadProgress WaitWhileUploadsProgress(Duration limit) {
 }  // namespace
 
 Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, Session* parent) {
+  ReserveStandardDescriptors();
   const setup::MountRequest& request = settings.request;
   if (!request.is_cluster()) RETURN_IF_ERROR(ClaimRocksDb(request));
   std::unique_ptr<Session> session(new Session);

@@ -5,6 +5,7 @@ import gc
 import inspect
 import os
 import pickle
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import curvefs
@@ -251,6 +252,22 @@ def test_client_survives_failover_and_reports_an_outage(box, private_cluster):
         private_cluster.kill(*set(METASERVERS) - {leader})
         with raises_errno(errno.EIO, errno.ETIMEDOUT):
             wait_until(lambda: not client.exists("file"), "the lease expires")
+
+
+def test_output_to_closed_standard_streams_does_not_damage_the_file_system(box):
+    script = """if True:
+        import contextlib, curvefs, os, sys
+        os.closerange(0, 3)
+        client = curvefs.Client(sys.argv[1])
+        client.write_file("file", b"data")
+        for fd in range(3):
+            with contextlib.suppress(OSError):
+                os.write(fd, b"warning\\n" * 512)
+        os._exit(0)
+    """
+    box.run(sys.executable, "-c", script, box / "fs")
+    with curvefs.Client(box / "fs") as client:
+        assert client.read_file("file") == b"data"
 
 
 def test_public_interface_has_docstrings():
