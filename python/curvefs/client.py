@@ -129,7 +129,8 @@ class Client:
 
     def read_file(self, path: StrOrBytesPath) -> bytes:
         """Returns the contents of a file."""
-        return self._connection.read_file(path)
+        # The first call trusts the length in the attributes, which is 0 for the virtual file with the counters.
+        return self._connection.read_file(path) or self.read_files([path])[0]
 
     @overload
     def read_files(self, paths: Iterable[StrOrBytesPath], *, ranges: Iterable[tuple[int, int]] | None = None,

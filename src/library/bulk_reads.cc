@@ -14,13 +14,24 @@ namespace {
 
 constexpr size_t kMaxReadThreads = 32;
 
+// The attributes of the virtual file with the counters report a length of 0, so only reading finds its end.
+Result<uint64_t> MeasureLength(OpenFile& file) {
+  ASSIGN_OR_RETURN(const meta::Inode inode, file.GetAttributes());
+  if (inode.length > 0) return inode.length;
+  char block[4096];
+  for (uint64_t length = 0;; length += sizeof block) {
+    ASSIGN_OR_RETURN(const size_t done, file.ReadAt(static_cast<int64_t>(length), block));
+    if (done < sizeof block) return length + done;
+  }
+}
+
 Result<size_t> ReadFile(Context& context, curvefs_read_request& request) try {
   ASSIGN_OR_RETURN(const auto file, OpenFile::Open(context, request.path, O_RDONLY, 0));
   if (request.buffer != nullptr)
     return file->ReadAt(request.offset, {static_cast<char*>(request.buffer), request.size});
-  ASSIGN_OR_RETURN(const meta::Inode inode, file->GetAttributes());
-  const uint64_t skipped = std::min(inode.length, static_cast<uint64_t>(request.offset));
-  const size_t size = std::min(request.size, inode.length - skipped);
+  ASSIGN_OR_RETURN(const uint64_t length, MeasureLength(*file));
+  const uint64_t skipped = std::min(length, static_cast<uint64_t>(request.offset));
+  const size_t size = std::min(request.size, length - skipped);
   std::unique_ptr<char, decltype(&std::free)> buffer(static_cast<char*>(std::malloc(size + 1)), &std::free);
   if (buffer == nullptr) return Fail(Code::kNoMemory);
   ASSIGN_OR_RETURN(const size_t done, file->ReadAt(request.offset, {buffer.get(), size}));

@@ -270,6 +270,11 @@ def test_output_to_closed_standard_streams_does_not_damage_the_file_system(box):
         assert client.read_file("file") == b"data"
 
 
+def test_counters_can_be_read_as_a_whole_file(client):
+    for data in (client.read_file(".curvefs.stats"), *client.read_files([".curvefs.stats"])):
+        assert b"store_get_bytes" in data
+
+
 def test_public_interface_has_docstrings():
     for kind in (getattr(curvefs, name) for name in curvefs.__all__):
         methods = [value for name, value in vars(kind).items() if inspect.isfunction(value) and name[0] != "_"]
