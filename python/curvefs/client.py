@@ -120,8 +120,12 @@ class Client:
             file = io.TextIOWrapper(file, encoding, errors, newline, line_buffering=buffering == 1)
             file.mode = mode
         if raw.writable():
-            self._writers[file] = os.getpid()
+            self._register_writer(file)
         return file  # type: ignore[no-any-return]
+
+    def _register_writer(self, file: IO[Any]) -> None:
+        """Makes `close` close a buffered file, before all files that were registered earlier."""
+        self._writers[file] = os.getpid()
 
     def open_raw(self, path: StrOrBytesPath, mode: str = "r", *, permissions: int = 0o666) -> File:
         """Opens a file for unbuffered binary I/O. The result also has `pread`, `fsync` and locks."""

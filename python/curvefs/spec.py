@@ -13,6 +13,7 @@ import sys
 import threading
 import uuid
 import weakref
+from collections.abc import Sequence
 from typing import Any
 
 from fsspec import AbstractFileSystem
@@ -48,6 +49,7 @@ class _FileMixin:
     fs: CurveFileSystem
     path: str
     exclusive: bool
+    wrappers: Sequence[weakref.ref[Any]]  # The layers for compression and text, from the inside out.
 
     @property
     def size(self) -> int:
@@ -57,6 +59,9 @@ class _FileMixin:
 
     def commit(self) -> None:
         """Ends a transaction by giving the temporary file its final name."""
+        for reference in reversed(self.wrappers):
+            if (wrapper := reference()) is not None:
+                wrapper.close()
         self.close()  # type: ignore[attr-defined]
         self.fs.client.rename(self.raw.name, self.path, replace=not self.exclusive)
 
@@ -287,6 +292,17 @@ class CurveFileSystem(AbstractFileSystem):
 
     # File data
 
+    def open(self, path: str, mode: str = "rb", *args: Any, **kwargs: Any) -> Any:
+        """Like the base class. Closing the client or committing a transaction stores what the file has buffered."""
+        # The base class calls this method again for the binary file below a text file.
+        wrappers = kwargs.setdefault("_wrappers", [])
+        file = super().open(path, mode, *args, **kwargs)
+        if ("r" not in mode or "+" in mode) and not isinstance(file, _FileMixin):
+            with contextlib.suppress(TypeError):  # Some third-party compressors do not support weak references.
+                wrappers.append(weakref.ref(file))
+                self.client._register_writer(file)
+        return file
+
     def _open(self, path: str, mode: str = "rb", block_size: int | None = None, autocommit: bool = True,
               **kwargs: Any) -> Any:
         name = path = self._path(path) if "r" in mode else self._path_for_writing(path)
@@ -298,6 +314,9 @@ class CurveFileSystem(AbstractFileSystem):
         size = block_size if isinstance(block_size, int) and block_size > 0 else BUFFER_SIZE
         file = buffered(self.client.open_raw(name, mode), size)
         file.fs, file.path, file.exclusive = self, path, "x" in mode
+        file.wrappers = kwargs.get("_wrappers", ())
+        if file.writable():
+            self.client._register_writer(file)
         return file
 
     def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **kwargs: Any) -> None:

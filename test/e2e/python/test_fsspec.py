@@ -24,8 +24,8 @@ def cluster(module_box):
 @pytest.fixture(scope="module")
 def shared(partitioned_fs):
     fs, _ = fsspec.url_to_fs(partitioned_fs.url.replace("mds://", "curvefs://"))
-    with fs.client:
-        yield fs
+    yield fs
+    fs.client.close()
 
 
 class Fixtures(abstract.AbstractFixtures):
@@ -90,6 +90,16 @@ class TestOperations(Fixtures):
             fs.pipe(f"{fs_path}/file", b"discarded")
             raise KeyError
         assert fs.cat(fs_path, recursive=True) == {f"{fs_path}/file": b"committed"}
+
+    @pytest.mark.parametrize("compression", [None, "gzip"])
+    @pytest.mark.parametrize("mode, data", [("wb", b"data"), ("w", "data")])
+    @pytest.mark.parametrize("scope", ["client", "transaction"])
+    def test_files_that_are_left_open_keep_their_data(self, fs, fs_path, scope, mode, data, compression):
+        with getattr(fs, scope):
+            file = fs.open(f"{fs_path}/file", mode, compression=compression)
+            file.write(data)
+        with fs.open(f"{fs_path}/file", compression=compression) as stored:
+            assert stored.read() == b"data"
 
     def test_large_file_is_copied_between_partitions(self, fs, fs_path):
         data = os.urandom(5 << 20)
