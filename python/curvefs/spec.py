@@ -305,18 +305,31 @@ class CurveFileSystem(AbstractFileSystem):
 
     def _open(self, path: str, mode: str = "rb", block_size: int | None = None, autocommit: bool = True,
               **kwargs: Any) -> Any:
-        name = path = self._path(path) if "r" in mode else self._path_for_writing(path)
+        path = self._path(path) if "r" in mode else self._path_for_writing(path)
         if not autocommit and mode != "rb":
             if "r" in mode or "a" in mode:
                 raise ValueError("a transaction can only create or replace whole files")
-            name = posixpath.join(posixpath.dirname(path), f".{uuid.uuid4().hex}.tmp")
+            raw = self._open_replacement(path, mode)
+        else:
+            raw = self.client.open_raw(path, mode)
         buffered = _Updater if "+" in mode else _Reader if "r" in mode else _Writer
         size = block_size if isinstance(block_size, int) and block_size > 0 else BUFFER_SIZE
-        file = buffered(self.client.open_raw(name, mode), size)
+        file = buffered(raw, size)
         file.fs, file.path, file.exclusive = self, path, "x" in mode
         file.wrappers = kwargs.get("_wrappers", ())
         if file.writable():
             self.client._register_writer(file)
+        return file
+
+    def _open_replacement(self, path: str, mode: str) -> File:
+        """Creates the temporary file of a transaction, with the permission bits of the file that it will replace."""
+        name = posixpath.join(posixpath.dirname(path), f".{uuid.uuid4().hex}.tmp")
+        try:
+            permissions = self.client.stat(path).st_mode & 0o777
+        except FileNotFoundError:
+            return self.client.open_raw(name, mode)
+        file = self.client.open_raw(name, mode, permissions=permissions)
+        self.client.chmod(name, permissions)  # The umask may have removed some.
         return file
 
     def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **kwargs: Any) -> None:

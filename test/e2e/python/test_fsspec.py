@@ -101,6 +101,14 @@ class TestOperations(Fixtures):
         with fs.open(f"{fs_path}/file", compression=compression) as stored:
             assert stored.read() == b"data"
 
+    @pytest.mark.parametrize("mode", [0o600, 0o775])
+    def test_transaction_keeps_the_mode_of_a_replaced_file(self, fs, fs_path, mode):
+        fs.touch(f"{fs_path}/file")
+        fs.chmod(f"{fs_path}/file", mode)
+        with fs.transaction:
+            fs.pipe(f"{fs_path}/file", b"secret")
+        assert fs.info(f"{fs_path}/file")["mode"] & 0o777 == mode
+
     def test_large_file_is_copied_between_partitions(self, fs, fs_path):
         data = os.urandom(5 << 20)
         fs.pipe(f"{fs_path}/file", data)
