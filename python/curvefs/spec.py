@@ -249,7 +249,13 @@ class CurveFileSystem(AbstractFileSystem):
 
     def _is_pattern(self, path: str) -> bool:
         """A name that exists is taken literally, even if it has characters such as "[" or "*"."""
-        return glob.has_magic(path) and not self.exists(path)
+        if not glob.has_magic(path):
+            return False
+        try:
+            self.client.lstat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return True
+        return False
 
     def rm(self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None) -> None:
         """Removes paths or the matches of patterns. A symbolic link is removed, not followed."""
@@ -364,7 +370,13 @@ class CurveFileSystem(AbstractFileSystem):
         """Returns the contents of a file. For a list or a pattern, reads concurrently and returns a dict by path."""
         if kwargs:
             return super().cat(path, recursive, on_error, **kwargs)
-        paths = self.expand_path(path, recursive=recursive)
+        matches: set[str] = set()
+        for item in self._path(path if isinstance(path, list) else [path]):
+            for match in self.glob(item) if self._is_pattern(item) else [item]:
+                matches.update(self.find(match, withdirs=True) if recursive else [match])
+        if not matches:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+        paths = sorted(matches)
         if not isinstance(path, list) and paths == [self._path(path)]:
             return self.cat_file(path)
         if recursive:

@@ -75,6 +75,15 @@ class TestOperations(Fixtures):
         fs.rm([f"{fs_path}/link", f"{fs_path}/[k]eep"], recursive=True)
         assert fs.find(fs_path) == [f"{fs_path}/keep/file"]
 
+    def test_existing_name_is_not_a_pattern(self, fs, fs_path):
+        path, link, other = (f"{fs_path}/{name}" for name in ("a[1]", "[a]1", "a1"))
+        fs.pipe({path: b"right", other: b"other"})
+        assert fs.cat(path) == b"right"
+        assert fs.cat([path]) == {path: b"right"}
+        fs.client.symlink("missing", link)
+        fs.rm(link)
+        assert fs.find(fs_path) == [other, path]
+
     def test_mv_renames(self, fs, fs_path):
         fs.pipe(f"{fs_path}/a/file", b"x")
         inode = fs.info(f"{fs_path}/a/file")["ino"]
