@@ -120,8 +120,12 @@ class Client:
             file = io.TextIOWrapper(file, encoding, errors, newline, line_buffering=buffering == 1)
             file.mode = mode
         if raw.writable():
-            self._writers[file] = os.getpid()
+            self._register_writer(file)
         return file  # type: ignore[no-any-return]
+
+    def _register_writer(self, file: IO[Any]) -> None:
+        """Makes `close` close a buffered file, before all files that were registered earlier."""
+        self._writers[file] = os.getpid()
 
     def open_raw(self, path: StrOrBytesPath, mode: str = "r", *, permissions: int = 0o666) -> File:
         """Opens a file for unbuffered binary I/O. The result also has `pread`, `fsync` and locks."""
@@ -129,7 +133,8 @@ class Client:
 
     def read_file(self, path: StrOrBytesPath) -> bytes:
         """Returns the contents of a file."""
-        return self._connection.read_file(path)
+        # The first call trusts the length in the attributes, which is 0 for the virtual file with the counters.
+        return self._connection.read_file(path) or self.read_files([path])[0]
 
     @overload
     def read_files(self, paths: Iterable[StrOrBytesPath], *, ranges: Iterable[tuple[int, int]] | None = None,

@@ -13,6 +13,7 @@ import sys
 import threading
 import uuid
 import weakref
+from collections.abc import Sequence
 from typing import Any
 
 from fsspec import AbstractFileSystem
@@ -48,6 +49,7 @@ class _FileMixin:
     fs: CurveFileSystem
     path: str
     exclusive: bool
+    wrappers: Sequence[weakref.ref[Any]]  # The layers for compression and text, from the inside out.
 
     @property
     def size(self) -> int:
@@ -57,6 +59,9 @@ class _FileMixin:
 
     def commit(self) -> None:
         """Ends a transaction by giving the temporary file its final name."""
+        for reference in reversed(self.wrappers):
+            if (wrapper := reference()) is not None:
+                wrapper.close()
         self.close()  # type: ignore[attr-defined]
         self.fs.client.rename(self.raw.name, self.path, replace=not self.exclusive)
 
@@ -244,7 +249,13 @@ class CurveFileSystem(AbstractFileSystem):
 
     def _is_pattern(self, path: str) -> bool:
         """A name that exists is taken literally, even if it has characters such as "[" or "*"."""
-        return glob.has_magic(path) and not self.exists(path)
+        if not glob.has_magic(path):
+            return False
+        try:
+            self.client.lstat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return True
+        return False
 
     def rm(self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None) -> None:
         """Removes paths or the matches of patterns. A symbolic link is removed, not followed."""
@@ -287,17 +298,44 @@ class CurveFileSystem(AbstractFileSystem):
 
     # File data
 
+    def open(self, path: str, mode: str = "rb", *args: Any, **kwargs: Any) -> Any:
+        """Like the base class. Closing the client or committing a transaction stores what the file has buffered."""
+        # The base class calls this method again for the binary file below a text file.
+        wrappers = kwargs.setdefault("_wrappers", [])
+        file = super().open(path, mode, *args, **kwargs)
+        if ("r" not in mode or "+" in mode) and not isinstance(file, _FileMixin):
+            with contextlib.suppress(TypeError):  # Some third-party compressors do not support weak references.
+                wrappers.append(weakref.ref(file))
+                self.client._register_writer(file)
+        return file
+
     def _open(self, path: str, mode: str = "rb", block_size: int | None = None, autocommit: bool = True,
               **kwargs: Any) -> Any:
-        name = path = self._path(path) if "r" in mode else self._path_for_writing(path)
+        path = self._path(path) if "r" in mode else self._path_for_writing(path)
         if not autocommit and mode != "rb":
             if "r" in mode or "a" in mode:
                 raise ValueError("a transaction can only create or replace whole files")
-            name = posixpath.join(posixpath.dirname(path), f".{uuid.uuid4().hex}.tmp")
+            raw = self._open_replacement(path, mode)
+        else:
+            raw = self.client.open_raw(path, mode)
         buffered = _Updater if "+" in mode else _Reader if "r" in mode else _Writer
         size = block_size if isinstance(block_size, int) and block_size > 0 else BUFFER_SIZE
-        file = buffered(self.client.open_raw(name, mode), size)
+        file = buffered(raw, size)
         file.fs, file.path, file.exclusive = self, path, "x" in mode
+        file.wrappers = kwargs.get("_wrappers", ())
+        if file.writable():
+            self.client._register_writer(file)
+        return file
+
+    def _open_replacement(self, path: str, mode: str) -> File:
+        """Creates the temporary file of a transaction, with the permission bits of the file that it will replace."""
+        name = posixpath.join(posixpath.dirname(path), f".{uuid.uuid4().hex}.tmp")
+        try:
+            permissions = self.client.stat(path).st_mode & 0o777
+        except FileNotFoundError:
+            return self.client.open_raw(name, mode)
+        file = self.client.open_raw(name, mode, permissions=permissions)
+        self.client.chmod(name, permissions)  # The umask may have removed some.
         return file
 
     def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **kwargs: Any) -> None:
@@ -332,7 +370,13 @@ class CurveFileSystem(AbstractFileSystem):
         """Returns the contents of a file. For a list or a pattern, reads concurrently and returns a dict by path."""
         if kwargs:
             return super().cat(path, recursive, on_error, **kwargs)
-        paths = self.expand_path(path, recursive=recursive)
+        matches: set[str] = set()
+        for item in self._path(path if isinstance(path, list) else [path]):
+            for match in self.glob(item) if self._is_pattern(item) else [item]:
+                matches.update(self.find(match, withdirs=True) if recursive else [match])
+        if not matches:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+        paths = sorted(matches)
         if not isinstance(path, list) and paths == [self._path(path)]:
             return self.cat_file(path)
         if recursive:

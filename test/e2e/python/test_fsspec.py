@@ -24,8 +24,8 @@ def cluster(module_box):
 @pytest.fixture(scope="module")
 def shared(partitioned_fs):
     fs, _ = fsspec.url_to_fs(partitioned_fs.url.replace("mds://", "curvefs://"))
-    with fs.client:
-        yield fs
+    yield fs
+    fs.client.close()
 
 
 class Fixtures(abstract.AbstractFixtures):
@@ -75,6 +75,15 @@ class TestOperations(Fixtures):
         fs.rm([f"{fs_path}/link", f"{fs_path}/[k]eep"], recursive=True)
         assert fs.find(fs_path) == [f"{fs_path}/keep/file"]
 
+    def test_existing_name_is_not_a_pattern(self, fs, fs_path):
+        path, link, other = (f"{fs_path}/{name}" for name in ("a[1]", "[a]1", "a1"))
+        fs.pipe({path: b"right", other: b"other"})
+        assert fs.cat(path) == b"right"
+        assert fs.cat([path]) == {path: b"right"}
+        fs.client.symlink("missing", link)
+        fs.rm(link)
+        assert fs.find(fs_path) == [other, path]
+
     def test_mv_renames(self, fs, fs_path):
         fs.pipe(f"{fs_path}/a/file", b"x")
         inode = fs.info(f"{fs_path}/a/file")["ino"]
@@ -90,6 +99,24 @@ class TestOperations(Fixtures):
             fs.pipe(f"{fs_path}/file", b"discarded")
             raise KeyError
         assert fs.cat(fs_path, recursive=True) == {f"{fs_path}/file": b"committed"}
+
+    @pytest.mark.parametrize("compression", [None, "gzip"])
+    @pytest.mark.parametrize("mode, data", [("wb", b"data"), ("w", "data")])
+    @pytest.mark.parametrize("scope", ["client", "transaction"])
+    def test_files_that_are_left_open_keep_their_data(self, fs, fs_path, scope, mode, data, compression):
+        with getattr(fs, scope):
+            file = fs.open(f"{fs_path}/file", mode, compression=compression)
+            file.write(data)
+        with fs.open(f"{fs_path}/file", compression=compression) as stored:
+            assert stored.read() == b"data"
+
+    @pytest.mark.parametrize("mode", [0o600, 0o775])
+    def test_transaction_keeps_the_mode_of_a_replaced_file(self, fs, fs_path, mode):
+        fs.touch(f"{fs_path}/file")
+        fs.chmod(f"{fs_path}/file", mode)
+        with fs.transaction:
+            fs.pipe(f"{fs_path}/file", b"secret")
+        assert fs.info(f"{fs_path}/file")["mode"] & 0o777 == mode
 
     def test_large_file_is_copied_between_partitions(self, fs, fs_path):
         data = os.urandom(5 << 20)
