@@ -132,4 +132,12 @@ Status RunInBackground(const std::function<int(Readiness&)>& child) {
   return {static_cast<Code>(report[0]), report.substr(1)};
 }
 
+void ReserveStandardDescriptors() {
+  for (int fd; (fd = ::open("/", O_PATH | O_CLOEXEC)) >= 0;) {
+    if (fd <= STDERR_FILENO) continue;
+    ::close(fd);
+    return;
+  }
+}
+
 }  // namespace curvefs

@@ -44,4 +44,8 @@ void AllowManyOpenFiles();
 // is started.
 Status RunInBackground(const std::function<int(Readiness&)>& child);
 
+// Occupies those of the descriptors 0 to 2 that are closed. Otherwise a journal, a volume or a socket could
+// get such a number, and a log line would overwrite data. The placeholders fail reads and writes.
+void ReserveStandardDescriptors();
+
 }  // namespace curvefs

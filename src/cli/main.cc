@@ -86,6 +86,7 @@ std::unique_ptr<Command> MakeRootCommand() {
 }
 
 int CurvefsMain(int argc, char** argv) {
+  ReserveStandardDescriptors();
   UsePrivateUmask();
   AllowManyOpenFiles();
   ExitWhenThreadsAreExhausted();

@@ -151,6 +151,7 @@ Result<int> ServeMds(const config::OptionValues& flags) {
 }  // namespace
 
 int MdsMain(int argc, char** argv) {
+  ReserveStandardDescriptors();
   UsePrivateUmask();
   AllowManyOpenFiles();
   config::OptionValues flags;

@@ -296,6 +296,7 @@ Result<int> RunMetaserver(const config::MetaserverArguments& args, const EngineP
 }  // namespace
 
 int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
+  ReserveStandardDescriptors();
   UsePrivateUmask();
   AllowManyOpenFiles();
   config::MetaserverArguments args;

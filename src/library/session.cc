@@ -1,24 +1,14 @@
 #include "library/session.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
+#include "base/daemon.h"
 #include "base/fork_guard.h"
 #include "base/log.h"
 #include "setup/mount_environment.h"
 
 namespace curvefs::library {
 namespace {
-
-// If the program has closed a standard stream, a journal, a volume or a socket could get its number, and a
-// log line would then overwrite data. The placeholders fail reads and writes, as closed descriptors do.
-void ReserveStandardDescriptors() {
-  for (int fd; (fd = ::open("/", O_PATH | O_CLOEXEC)) >= 0;) {
-    if (fd <= STDERR_FILENO) continue;
-    ::close(fd);
-    return;
-  }
-}
 
 // RocksDB has thread pools for the whole process. A child inherits their state but not their threads.
 Status ClaimRocksDb(const setup::MountRequest& request) {

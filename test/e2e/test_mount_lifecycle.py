@@ -260,3 +260,8 @@ def test_mount_reports_that_it_cannot_start_threads(box, standalone):
     """A thread's stack has the size of the stack limit, so none fits into the address space."""
     box.run("prlimit", f"--stack={1 << 36}", f"--as={1 << 35}", box.program("curvefs"), "mount", "--foreground",
             "--standalone", box / "fs", box.mkdir("mnt"), code=OPERATION_FAILED, says="failed to start a thread")
+
+
+def test_closed_standard_descriptors_are_not_reused_for_files(standalone):
+    mount = standalone.mount(foreground=True, wrapper=["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"])
+    assert [os.readlink(f"/proc/{mount.pid}/fd/{fd}") for fd in range(3)] == ["/"] * 3
