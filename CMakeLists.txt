@@ -20,6 +20,8 @@ endif()
 
 add_compile_definitions(CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
+# Makes __FILE__ relative, so that ccache can share objects between clones.
+add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 # The programs and libcurvefs link the same static libraries. libcurvefs exports none of their symbols, so the compiler
 # may inline as it does in a program.
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
