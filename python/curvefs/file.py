@@ -27,6 +27,7 @@ class File(io.RawIOBase):
     """
 
     _fd = -1
+    _incomplete = False  # A write has failed.
 
     def __init__(self, connection: Connection, path: StrOrBytesPath, mode: str, permissions: int) -> None:
         kind = mode.replace("+", "", 1).replace("b", "", 1)
@@ -60,6 +61,7 @@ class File(io.RawIOBase):
                 self._connection.close(fd)
         except OSError as error:
             if error.errno != errno.ENOTCONN:  # Client.close has closed the file, and has reported any failure.
+                self._incomplete = True
                 error.filename = self.name
                 raise
 
@@ -114,10 +116,14 @@ class File(io.RawIOBase):
 
     def _write_all(self, data: ReadableBuffer, offset: int | None) -> int:
         with memoryview(data) as view:
-            done = self._connection.write(self._descriptor(), view, offset)
-            while done < view.nbytes:
-                rest = view.cast("B")[done:]
-                done += self._connection.write(self._descriptor(), rest, None if offset is None else offset + done)
+            try:
+                done = self._connection.write(self._descriptor(), view, offset)
+                while done < view.nbytes:
+                    rest = view.cast("B")[done:]
+                    done += self._connection.write(self._descriptor(), rest, None if offset is None else offset + done)
+            except OSError:
+                self._incomplete = True
+                raise
         return done
 
     def truncate(self, size: int | None = None, /) -> int:

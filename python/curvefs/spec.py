@@ -63,12 +63,16 @@ class _FileMixin:
             if (wrapper := reference()) is not None:
                 wrapper.close()
         self.close()  # type: ignore[attr-defined]
+        if self.raw._incomplete:
+            self.discard()
+            raise OSError(errno.EIO, "the file was not committed, because an earlier write to it failed", self.path)
         self.fs.client.rename(self.raw.name, self.path, replace=not self.exclusive)
 
     def discard(self) -> None:
         """Ends a transaction by removing the temporary file."""
         if self.raw.name != self.path:
-            self.fs.client.unlink(self.raw.name)
+            with contextlib.suppress(FileNotFoundError):
+                self.fs.client.unlink(self.raw.name)
 
 
 class _Reader(_FileMixin, io.BufferedReader):
@@ -262,10 +266,12 @@ class CurveFileSystem(AbstractFileSystem):
         matches: set[str] = set()
         for item in self._path(path if isinstance(path, list) else [path]):
             matches.update(self.expand_path(item, maxdepth=maxdepth) if self._is_pattern(item) else [item])
+        if "/" in matches:  # That would also empty the trash.
+            raise OSError(errno.EBUSY, "the top directory cannot be removed; name its entries instead", "/")
         for match in list(matches) if recursive else []:
             if stat.S_ISDIR(self.client.lstat(match).st_mode):
                 matches.update(self.find(match, maxdepth=maxdepth, withdirs=True))
-        for match in sorted(matches - {"/"}, reverse=True):
+        for match in sorted(matches, reverse=True):
             self.rm_file(match)
 
     def mv(self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:

@@ -159,3 +159,17 @@ def test_standalone_file_system_is_named_by_an_option(box):
         file.write("text")
     with fsspec.filesystem("curvefs", source=box / "fs").client as client:
         assert client.read_file("dir/file") == b"text"
+
+
+def test_transaction_does_not_commit_a_file_whose_write_failed(box):
+    fs = fsspec.filesystem("curvefs", source=box / "fs", capacity="2MiB")
+    with fs.client:
+        fs.pipe("/file", b"old")
+        with pytest.raises(OSError, match="not committed"), fs.transaction, pytest.raises(OSError):
+            fs.pipe("/file", bytes(5 << 20))
+        assert fs.cat("/", recursive=True) == {"/file": b"old"}
+
+
+def test_rm_refuses_the_top_directory(shared):
+    with pytest.raises(OSError, match="top directory"):
+        shared.rm("/", recursive=True)
