@@ -13,6 +13,8 @@
 #include <cstdio>
 #include <filesystem>
 #include <memory>
+#include <optional>
+#include <utility>
 
 #include "base/log.h"
 #include "base/mutex.h"
@@ -49,11 +51,21 @@ Result<int> OpenLogFile(const std::string& path) {
   return Fail(status);
 }
 
+using LogFileId = std::optional<std::pair<dev_t, ino_t>>;
+
+LogFileId IdentifyLogFile(int fd) {
+  struct stat st{};
+  if (::fstat(fd, &st) != 0) return std::nullopt;
+  return std::pair(st.st_dev, st.st_ino);
+}
+
 // spdlog's file sinks follow symbolic links and cannot be reopened.
 class FileSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
-  FileSink(std::string path, int fd) : path_(std::move(path)), fd_(fd) {}
-  ~FileSink() override { ::close(fd_); }
+  FileSink(std::string path, int fd) : path_(std::move(path)), fd_(fd), file_id_(IdentifyLogFile(fd)) {}
+  ~FileSink() override {
+    if (OwnsDescriptor()) ::close(fd_);
+  }
 
   Status Reopen() {
     const MutexLock lock(mu_);
@@ -67,8 +79,15 @@ class FileSink final : public spdlog::sinks::base_sink<spdlog::details::null_mut
   }
 
  private:
+  // A program that uses the library may close all descriptors after fork, and then reuse their numbers.
+  bool OwnsDescriptor() const CURVEFS_REQUIRES(mu_) { return IdentifyLogFile(fd_) == file_id_; }
+
   void sink_it_(const spdlog::details::log_msg& message) override {
     const MutexLock lock(mu_);
+    if (!OwnsDescriptor()) {
+      fd_ = -1;
+      if (IsDescriptorPath(path_) || !ReopenLocked().ok()) return;
+    }
     spdlog::memory_buf_t line;
     formatter_->format(message, line);
     struct stat st{};
@@ -90,7 +109,9 @@ class FileSink final : public spdlog::sinks::base_sink<spdlog::details::null_mut
   Status ReopenLocked() CURVEFS_REQUIRES(mu_) {
     if (IsDescriptorPath(path_)) return {};
     ASSIGN_OR_RETURN(const int fd, OpenLogFile(path_));
-    ::close(std::exchange(fd_, fd));
+    if (fd_ >= 0) ::close(fd_);
+    fd_ = fd;
+    file_id_ = IdentifyLogFile(fd);
     if (owns_stderr_) ::dup2(fd_, STDERR_FILENO);
     return {};
   }
@@ -98,6 +119,7 @@ class FileSink final : public spdlog::sinks::base_sink<spdlog::details::null_mut
   const std::string path_;
   Mutex mu_;  // Held during file I/O.
   int fd_ CURVEFS_GUARDED_BY(mu_);
+  LogFileId file_id_ CURVEFS_GUARDED_BY(mu_);
   bool owns_stderr_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 

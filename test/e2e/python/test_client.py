@@ -270,6 +270,22 @@ def test_output_to_closed_standard_streams_does_not_damage_the_file_system(box):
         assert client.read_file("file") == b"data"
 
 
+def test_log_stays_out_of_the_files_of_a_child_that_closed_all_descriptors(box, fs):
+    script = """if True:
+        import curvefs, os, sys
+        client = curvefs.Client(sys.argv[1], cache_dir="cache", log_file="client.log", log_level="info")
+        if os.fork() != 0:
+            sys.exit(os.wait()[1] != 0)
+        os.closerange(3, 100)
+        for _ in range(3, 100):
+            os.open("own", os.O_WRONLY | os.O_CREAT)
+        client.listdir()  # Logs that the parent owns the cache.
+    """
+    box.run(sys.executable, "-c", script, fs.url, cwd=box.path)
+    assert (box / "own").read_text() == ""
+    assert "owns the disk cache" in (box / "client.log").read_text()
+
+
 def test_counters_can_be_read_as_a_whole_file(client):
     for data in (client.read_file(".curvefs.stats"), *client.read_files([".curvefs.stats"])):
         assert b"store_get_bytes" in data
