@@ -1,6 +1,10 @@
 #include "library/session.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
+
+#include <atomic>
 
 #include "base/daemon.h"
 #include "base/fork_guard.h"
@@ -11,11 +15,24 @@ namespace curvefs::library {
 namespace {
 
 // RocksDB has thread pools for the whole process. A child inherits their state but not their threads.
-Status ClaimRocksDb(const setup::MountRequest& request) {
-  static std::atomic<pid_t> user{0};
+std::atomic<pid_t> rocksdb_user{0};
+
+bool UsesRocksDb(const setup::MountRequest& request) {
+  if (request.is_cluster()) return false;
   const auto existing = setup::ReadDescription(Disk::Posix(), request.dir);
-  if ((existing ? fs::EngineName(existing->engine) : request.config.meta_engine) != "rocksdb") return {};
-  if (pid_t first = 0; user.compare_exchange_strong(first, ::getpid()) || first == ::getpid()) return {};
+  return (existing ? fs::EngineName(existing->engine) : request.config.meta_engine) == "rocksdb";
+}
+
+// An exit handler. In a child, the static destructors of RocksDB would wait forever for the parent's threads.
+void SkipRocksDbDestructorsInChild(int exit_status, void*) {
+  if (rocksdb_user == ::getpid()) return;
+  ::fflush(nullptr);
+  ::_exit(exit_status);
+}
+
+Status ClaimRocksDb() {
+  pid_t first = 0;
+  if (rocksdb_user.compare_exchange_strong(first, ::getpid()) || first == ::getpid()) return {};
   return {Code::kNotSupported,
           "the rocksdb engine cannot be used after fork if the parent has used it; start the process with "
           "exec (in Python, with the start method 'spawn')"};
@@ -35,7 +52,8 @@ fs::UploadProgress WaitWhileUploadsProgress(Duration limit) {
 Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, Session* parent) {
   ReserveStandardDescriptors();
   const setup::MountRequest& request = settings.request;
-  if (!request.is_cluster()) RETURN_IF_ERROR(ClaimRocksDb(request));
+  const bool uses_rocksdb = UsesRocksDb(request);
+  if (uses_rocksdb) RETURN_IF_ERROR(ClaimRocksDb());
   std::unique_ptr<Session> session(new Session);
   fs::FileSystemOptions options = setup::ToFileSystemOptions(request);
   options.stack.secret = settings.credentials.secret;
@@ -50,7 +68,10 @@ Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, S
     const ForkGuard guard;
     parts->push_back(part);
   };
-  ASSIGN_OR_RETURN(session->file_system_, fs::FileSystem::Open(request.source(), std::move(options)));
+  auto opened = fs::FileSystem::Open(request.source(), std::move(options));
+  // Exit handlers run in reverse order, and RocksDB registers its destructors when it opens a database.
+  if (uses_rocksdb) ::on_exit(&SkipRocksDbDestructorsInChild, nullptr);
+  ASSIGN_OR_RETURN(session->file_system_, std::move(opened));
   if (const Status& writable = session->file_system_->store_writable(); !writable.ok())
     LogWarning("opened the file system read-only", {{"reason", writable.message()}});
   session->context_.emplace(*session->file_system_, settings.context);

@@ -286,6 +286,19 @@ def test_log_stays_out_of_the_files_of_a_child_that_closed_all_descriptors(box, 
     assert "owns the disk cache" in (box / "client.log").read_text()
 
 
+def test_child_can_exit_after_its_parent_has_used_rocksdb(box):
+    script = """if True:
+        import curvefs, os, signal, sys
+        client = curvefs.Client(sys.argv[1], meta_engine="rocksdb")
+        client.write_file("file", b"data")
+        if os.fork() == 0:
+            signal.alarm(20)
+            sys.exit(7)
+        print(os.waitstatus_to_exitcode(os.wait()[1]))
+    """
+    assert box.run(sys.executable, "-c", script, box / "fs").stdout == "7\n"
+
+
 def test_counters_can_be_read_as_a_whole_file(client):
     for data in (client.read_file(".curvefs.stats"), *client.read_files([".curvefs.stats"])):
         assert b"store_get_bytes" in data
