@@ -119,7 +119,8 @@ class Scenario : public testing::Test {
           std::string("--metrics"), Network::Address(kMembers + i) + ":8301", std::string("--cluster"),
           std::string("test"), std::string("--election-timeout"), Text(times_.election),
           std::string("--lease-time"), Text(times_.lease), std::string("--periodic-get-time"),
-          Text(times_.periodic_get), std::string("--get-timeout"), Text(times_.get), std::string("--insecure")})
+          Text(times_.periodic_get), std::string("--get-timeout"), Text(times_.get),
+          std::string("--insecure")})
       args.push_back(arg);
     const auto line = processes_->Start(kMembers + i, args);
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
