@@ -222,12 +222,15 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
   }
   const net::Address& listen = s.server->address();
   std::string addresses = "listen " + listen.ToString() + "\n";
-  ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, listen, 1));
+  // If the kernel has picked the port, the next two may be in use, so it must pick those as well.
+  ASSIGN_OR_RETURN(const net::Address configured, net::ParseAddress(config.listen));
+  const net::Address base{listen.host, configured.port};
+  ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, base, 1));
   if (grpc) {
     ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), TlsOf(config)));
     addresses += "grpc " + net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString() + "\n";
   }
-  ASSIGN_OR_RETURN(auto http, ServiceAddress(config.http_listen, listen, 2));
+  ASSIGN_OR_RETURN(auto http, ServiceAddress(config.http_listen, base, 2));
   if (http) {
     const auto metrics = [server = s.server.get(), helper = s.maintenance.get()] {
       return server->MetricsText() + (helper != nullptr ? helper->metrics() : std::string());
