@@ -64,6 +64,17 @@ def assert_replicas_converge(fs):
     wait_until(are_equal, lambda: f"the replicas have equal digests: {digests}", retry_on=AssertionError)
 
 
+def check_unless_uploading(fs):
+    """Runs fsck, and returns False if it refuses to start because of pending uploads."""
+    try:
+        fs.fsck()
+    except AssertionError as error:
+        if "run fsck after the uploads have finished" not in str(error):
+            raise
+        return False
+    return True
+
+
 def verify(nemesis):
     clients, fs = nemesis.clients, nemesis.fs
     writers = {name: writer for client in clients for name, writer in client.writers.items()}
@@ -82,7 +93,7 @@ def verify(nemesis):
     for snapshot in (clients[0].path / ".snapshots").glob("*"):
         old_tree = list_tree(snapshot)
         assert find_tree_problems(old_tree, old_tree) == [], snapshot
-    fs.fsck()
+    wait_until(lambda: check_unless_uploading(fs), "the write-back cache has reported that it is empty")
     assert_replicas_converge(fs)
 
     # The checks themselves must detect damage.
