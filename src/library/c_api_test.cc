@@ -157,6 +157,11 @@ TEST_F(LibraryTest, AppliesIdentityAndSquashing) {
   EXPECT_EQ(curvefs_mknod(fs_, "device", S_IFCHR, makedev(1, 3)), -EPERM);
 }
 
+TEST_F(LibraryTest, CreateDoesNotFollowLinkBeforeSlash) {
+  ASSERT_EQ(curvefs_symlink(fs_, "link/", "link"), 0);
+  EXPECT_EQ(Open("link"), -EISDIR);
+}
+
 TEST_F(LibraryTest, PathsCannotLeaveSubdirectory) {
   ASSERT_EQ(curvefs_mkdir(fs_, "sub", 0755), 0);
   Put("file", "outside");

@@ -111,9 +111,9 @@ Result<FilePtr> OpenFile::Open(Context& context, std::string_view path, int flag
   if ((flags & ~kKnownFlags) != 0 || (flags & O_ACCMODE) == O_ACCMODE ||
       (create && (flags & O_DIRECTORY) != 0) || (IsTmpFile(flags) && (flags & O_ACCMODE) == O_RDONLY))
     return Fail(Code::kInvalid, "the combination of open flags is invalid or unsupported");
-  const Follow follow = IsExclusive(flags) || (create && path.ends_with('/')) ? Follow::kNever
-                        : (flags & O_NOFOLLOW) != 0                           ? Follow::kBeforeSlash
-                                                                              : Follow::kAlways;
+  const bool no_follow = (flags & O_NOFOLLOW) != 0 || IsExclusive(flags);
+  const Follow follow = create ? (no_follow ? Follow::kNever : Follow::kWithoutSlash)
+                               : (no_follow ? Follow::kBeforeSlash : Follow::kAlways);
   if (IsTmpFile(flags)) {
     ASSIGN_OR_RETURN(const meta::Inode dir, Resolve(context, path, follow));
     return dir.is_dir() ? CreateFile(context, dir, {}, flags, mode) : Fail(Code::kNotDirectory);

@@ -63,7 +63,8 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
       if (!last || child.error().code() != Code::kNotFound) return Fail(std::move(child).error());
       return Location{std::move(dir), std::string(name), std::nullopt, slash};
     }
-    const bool follows = !last || follow == Follow::kAlways || (follow == Follow::kBeforeSlash && slash);
+    const bool follows = !last || follow == Follow::kAlways ||
+                         follow == (slash ? Follow::kBeforeSlash : Follow::kWithoutSlash);
     if (child->is_symlink() && follows) {
       if (++links > kMaxSymlinksPerPath) return Fail(Code::kLoop);
       if (last && IsProtectedSymlink(context, dir, *child)) return Fail(Code::kAccessDenied);

@@ -13,8 +13,9 @@ namespace curvefs::library {
 // Whether to follow a symbolic link at the end of a path.
 enum class Follow {
   kAlways,
-  kBeforeSlash,  // Only if the path ends with a slash, as lstat(2) does.
-  kNever,        // As unlink(2) and mkdir(2) do.
+  kBeforeSlash,   // Only if the path ends with a slash, as lstat(2) does.
+  kWithoutSlash,  // Only if it does not, as open(2) with O_CREAT does.
+  kNever,         // As unlink(2) and mkdir(2) do.
 };
 
 // The last component of a path.
