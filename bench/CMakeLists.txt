@@ -13,11 +13,7 @@ set_target_properties(fsbench s3_limit create_files PROPERTIES EXCLUDE_FROM_ALL 
 
 # net_bench compares the RPC transport with gRPC. It needs libgrpc++-dev and protobuf-compiler-grpc.
 find_program(CURVEFS_GRPC_PLUGIN grpc_cpp_plugin)
-find_package(PkgConfig)
-if(PKG_CONFIG_FOUND)
-  pkg_check_modules(GRPCPP QUIET IMPORTED_TARGET grpc++ protobuf)
-endif()
-if(CURVEFS_GRPC_PLUGIN AND GRPCPP_FOUND)
+if(CURVEFS_GRPC_PLUGIN)
   set(echo ${CMAKE_CURRENT_BINARY_DIR}/generated/bench/echo)
   add_custom_command(
     OUTPUT ${echo}.pb.cc ${echo}.pb.h ${echo}.grpc.pb.cc ${echo}.grpc.pb.h
@@ -29,6 +25,6 @@ if(CURVEFS_GRPC_PLUGIN AND GRPCPP_FOUND)
     VERBATIM)
   add_executable(net_bench net_bench.cc ${echo}.pb.cc ${echo}.grpc.pb.cc)
   target_include_directories(net_bench PRIVATE ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/generated)
-  target_link_libraries(net_bench PRIVATE curvefs_net curvefs_test_support PkgConfig::GRPCPP)
+  target_link_libraries(net_bench PRIVATE curvefs_net curvefs_test_support CurveFS::grpc protobuf::libprotobuf)
   set_target_properties(net_bench PROPERTIES EXCLUDE_FROM_ALL TRUE)
 endif()

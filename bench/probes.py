@@ -4,7 +4,7 @@ MIB = 1 << 20
 
 
 def counters(mount):
-    with open(mount + "/.stats") as stats:
+    with open(mount + "/.curvefs.stats") as stats:
         return {name: int(value) for name, value in map(str.split, stats)}
 
 

@@ -75,7 +75,7 @@ measure() { # measure NAME GROUPS DIVISOR
 median() { sort -g | awk '{v[NR] = $1} END {printf "%.0f", (v[int((NR + 1) / 2)] + v[int(NR / 2) + 1]) / 2}'; }
 value() { jq -r --arg row "$2" '.[$row].value' "$base/$1".*.json | median; }
 errors() { cat "$base"/*.json | jq -s '[.[][] | .errors] | add'; }
-counter() { awk -v k="$1" '$1 == k {print $2}' "$mnt/.stats"; }
+counter() { awk -v k="$1" '$1 == k {print $2}' "$mnt/.curvefs.stats"; }
 note_peak() { awk '/VmHWM/ {printf "%d\n", $2 / 1024}' "/proc/$pid/status" >>"$base/peak.$1"; }
 peak() { sort -n "$base/peak.$1" | tail -n 1; }
 ratio() { awk -v a="$1" -v b="$2" 'BEGIN {printf "%.2f", a / b}'; }

@@ -76,11 +76,11 @@ int curvefs_connect(const char* source, const char* const* options, const struct
                     curvefs_t** client);
 
 // Waits for the calls of other threads, closes all descriptors, makes all changes durable, and releases the
-// client. Returns 0. The client is released after a failure too, and data may then have been lost. exit(3)
-// disconnects all remaining clients.
+// client. Returns 0, or fails with EIO after a loss that no call has reported. The client is released after a
+// failure too. exit(3) disconnects all remaining clients.
 int curvefs_disconnect(curvefs_t* client);
 
-// Makes all changes of this client durable.
+// Makes all changes of this client durable. Fails once with EIO after any of them has been lost.
 int curvefs_syncfs(curvefs_t* client);
 // Reports capacity and usage, bounded by the quotas that apply to `path`.
 int curvefs_statvfs(curvefs_t* client, const char* path, struct statvfs* out);

@@ -103,6 +103,7 @@ struct MountFacts {
   std::string config, stats;
   int error = 0;  // The errno of reading them.
   Result<fs::ControlFields> probe = Fail(Code::kTimedOut);
+  Result<HealthCheck> losses = Fail(Code::kTimedOut);
 };
 
 // Returns nullopt if the mount does not reply.
@@ -113,6 +114,7 @@ std::optional<MountFacts> QueryMount(const std::string& mount_point) {
     if (facts.config.empty()) facts.error = errno != 0 ? errno : EIO;
     facts.stats = ReadText(fmt::format("{}/{}", mount_point, vfs::kStatsName));
     facts.probe = fs::ControlClient(mount_point).Call({"probe", {}});
+    facts.losses = CheckLostChanges(mount_point);
     return facts;
   });
   auto facts = query.get_future();
@@ -190,7 +192,6 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
                     ConfigValue(facts->config, "mount.tls-key")};
   std::map<std::string, uint64_t> stats = fs::ParseStats(facts->stats);
   const std::pair<const char*, const char*> alarms[] = {
-      {"delegation_lost_operations", "unsynced changes were lost with a session"},
       {"cache_lost_objects", "objects were lost before their upload"},
       {"cache_disks_out", "cache disks have failed"},
       {"journal_failures", "writes to the metadata journal have failed"}};
@@ -200,10 +201,13 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
                                 fmt::format("{} ({} is {})", meaning, counter, stats[counter]),
                                 "read the mount's log"});
   }
-  if (facts->probe) return ExamineProbe(*facts->probe, diagnosis);
-  mount.findings.push_back({Severity::kUnknown, path,
-                            "its servers cannot be probed: " + facts->probe.error().message(),
-                            "run this command as root"});
+  if (!facts->probe) {
+    return mount.findings.push_back({Severity::kUnknown, path,
+                                     "its servers cannot be probed: " + facts->probe.error().message(),
+                                     "run this command as root"});
+  }
+  if (facts->losses) diagnosis->checks.push_back(*facts->losses);
+  ExamineProbe(*facts->probe, diagnosis);
 }
 
 void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
@@ -276,6 +280,23 @@ void RedactAfter(std::string* text, std::string_view marker, std::string_view en
 }
 
 }  // namespace
+
+Result<HealthCheck> CheckLostChanges(const std::string& mount_point) {
+  HealthCheck check{"lost-changes"};
+  const auto add = [&](const fs::ControlFields& lost) {
+    const bool reported = fs::FieldOr<bool>(lost, "reported", false);
+    check.findings.push_back(
+        {reported ? Severity::kNotice : Severity::kWarning, fs::FieldOr<std::string>(lost, "path", ""),
+         fmt::format("it lost unsynced changes because {}", fs::FieldOr<std::string>(lost, "cause", "")),
+         reported
+             ? "write it again, or delete it"
+             : fmt::format("write it again, or delete it; 'sync {}' acknowledges all losses", mount_point)});
+  };
+  if (const auto done = fs::ControlClient(mount_point).Call({"losses", {}}, add); !done)
+    return Fail(done.error());
+  check.evidence = fmt::format("{} paths have lost changes", check.findings.size());
+  return check;
+}
 
 Result<Diagnosis> Diagnose(const std::string& mount_point, ClusterOptions cluster) {
   Diagnosis diagnosis;

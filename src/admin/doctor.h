@@ -19,6 +19,10 @@ struct Diagnosis {
 // if `mount_point` is not a CurveFS mount.
 Result<Diagnosis> Diagnose(const std::string& mount_point, ClusterOptions cluster);
 
+// Returns the check "lost-changes" for one mount, with a finding for each path that has lost unsynced
+// changes. Fails like fs::ControlClient::Call.
+Result<HealthCheck> CheckLostChanges(const std::string& mount_point);
+
 // Replaces tokens, private keys, passwords in URLs, and the secrets in this process's environment.
 std::string RedactSecrets(std::string text);
 // Writes the redacted files to a new gzip-compressed tar archive that only its owner can read.

@@ -397,6 +397,23 @@ void CheckStores(const ClusterReport& report, HealthCheck* check) {
   check->evidence = fmt::format("{} mounts report", reporting);
 }
 
+void CheckLosses(const ClusterReport& report, HealthCheck* check) {
+  uint64_t total = 0;
+  ForEachMountReport(report, [&](const proto::FsInfo&, const proto::Mountpoint& mount, const auto& entry) {
+    const proto::MountReport& lost = entry.report();
+    total += lost.lost_paths();
+    if (lost.lost_paths() == 0) return;
+    const bool complete = lost.lost_paths() <= static_cast<uint64_t>(lost.lost_path_size());
+    AddFinding(check, lost.unreported_loss() ? kWarning : kNotice, MountName(mount),
+               fmt::format("it has lost unsynced changes to {}{}",
+                           ToPrintable(fmt::to_string(fmt::join(lost.lost_path(), ", "))),
+                           complete ? "" : fmt::format(" and others, {} in all", lost.lost_paths())),
+               "run 'curvefs status {}' on that machine, and write those files again",
+               ToPrintable(mount.mount_dir()));
+  });
+  check->evidence = fmt::format("{} paths have lost changes", total);
+}
+
 void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   uint64_t pending_bytes = 0;
   std::set<std::tuple<uint32_t, std::string, std::string>>
@@ -550,7 +567,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   Health health;
   for (const char* name : {"mds", "etcd", "metaservers", "quorum", "replica-lag", "replica-digests",
                            "disk-space", "configuration", "clock-skew", "certificates", "store-errors",
-                           "pending-uploads", "quotas", "backups", "file-systems"})
+                           "lost-changes", "pending-uploads", "quotas", "backups", "file-systems"})
     health.checks.push_back({.name = name});
   const auto check = [&](std::string_view name) {
     return &*std::ranges::find(health.checks, name, &HealthCheck::name);
@@ -566,6 +583,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
     CheckClocks(report, check("clock-skew"));
     CheckCertificates(report, check("certificates"));
     CheckStores(report, check("store-errors"));
+    CheckLosses(report, check("lost-changes"));
     CheckUploads(report, check("pending-uploads"));
     CheckQuotas(report, name_directory, check("quotas"));
     CheckBackups(report, check("backups"));

@@ -72,4 +72,11 @@ static_assert(kMaxValue * 4 < kMaxBatchBytes);
 static_assert(kMaxReply + 4096 < kMaxValue);
 static_assert(kMaxUnacknowledgedRequests < kMaxBatchRecords);
 
+// ---- Quotas
+
+// The headroom of a file to which no byte limit applies.
+inline constexpr int64_t kUnlimitedHeadroom = INT64_MAX;
+// How many bytes of acknowledged writes may exceed a quota, so that they need not be discarded.
+inline constexpr uint64_t kMaxQuotaExcess = 64 << 20;
+
 }  // namespace curvefs

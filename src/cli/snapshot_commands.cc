@@ -14,6 +14,7 @@
 #include "cli/table.h"
 #include "config/values.h"
 #include "fs/control_client.h"
+#include "fs/mount_table.h"
 
 namespace curvefs::cli {
 namespace {
@@ -21,7 +22,7 @@ namespace {
 struct SnapshotArgs {
   std::string path, name, other;
   std::optional<uint64_t> hourly, daily, weekly, backups, id;
-  std::optional<std::string> every;
+  std::optional<std::string> every, since;
   bool all = false, json = false;
 };
 
@@ -200,13 +201,16 @@ Status RunClone(const SnapshotArgs& args) {
       CallMount(fs::ControlClient(source.mount_point),
                 {"clone", {{"source", source.inode}, {"parent", parent.inode}, {"name", name}}}, "cloning"));
   const std::filesystem::path temporary = target.parent_path() / name;
+  std::error_code ignored;
   if (::renameat2(AT_FDCWD, temporary.c_str(), AT_FDCWD, target.c_str(), RENAME_NOREPLACE) != 0) {
     const Status failure = FromErrno(errno, "create " + args.other);
-    std::error_code ignored;
     std::filesystem::remove_all(temporary, ignored);
     return failure;
   }
-  const int fd = ::open(target.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  // An fsync of the parent would receive the errors that are meant for other programs.
+  const std::filesystem::file_status status = std::filesystem::symlink_status(target, ignored);
+  const bool syncable = is_regular_file(status) || is_directory(status);
+  const int fd = ::open((syncable ? target : target.parent_path()).c_str(), O_RDONLY | O_CLOEXEC);
   const Status synced = fd >= 0 && ::fsync(fd) == 0 ? Status() : FromErrno(errno, "sync " + args.other);
   if (fd >= 0) ::close(fd);
   RETURN_IF_ERROR(synced);
@@ -215,31 +219,36 @@ Status RunClone(const SnapshotArgs& args) {
   return {};
 }
 
-// Sends a trash command for a path that need not exist. Sets `mount_point`.
-Result<fs::ControlFields> CallTrash(const SnapshotArgs& args, const std::string& command,
-                                    std::string* mount_point, std::vector<fs::ControlFields>* rows) {
+// Sends a trash command for a path that need not exist. The paths in `rows` are those that the caller sees.
+Result<fs::ControlFields> CallTrash(const SnapshotArgs& args, fs::ControlRequest request,
+                                    std::vector<fs::ControlFields>* rows = nullptr) {
   std::error_code error;
-  const std::filesystem::path path =
-      std::filesystem::weakly_canonical(std::filesystem::absolute(args.path), error);
+  std::filesystem::path path = std::filesystem::absolute(args.path, error);
+  if (!error) path = std::filesystem::weakly_canonical(path, error);
   if (error) return Fail(FromErrno(error.value(), args.path));
   std::filesystem::path existing = path;
   while (!std::filesystem::exists(existing, error) && existing.has_relative_path())
     existing = existing.parent_path();
   ASSIGN_OR_RETURN(const fs::ControlClient found, fs::ControlClient::For(existing));
-  *mount_point = found.mount_point();
-  std::string inside = path.string().substr(std::min(path.string().size(), mount_point->size()));
-  if (inside.ends_with('/')) inside.pop_back();
-  return CallMount(fs::ControlClient(*mount_point, /*any_user=*/true),
-                   {command, {{"path", Base64Encode(inside)}, {"all", args.all}}}, "reading the trash", rows);
+  // The path may lead through a bind mount of a subdirectory.
+  while (!fs::FindMount(existing) && existing.has_relative_path()) existing = existing.parent_path();
+  ASSIGN_OR_RETURN(const fs::MountEntry via, fs::FindMount(existing));
+  const std::string outside = via.mount_point == "/" ? "" : via.mount_point,
+                    inside = via.root == "/" ? "" : via.root;
+  request.arguments["path"] = Base64Encode(inside + path.string().substr(outside.size()));
+  auto result = CallMount(fs::ControlClient(found.mount_point(), /*any_user=*/true), request,
+                          "reading the trash", rows);
+  for (auto& row : rows != nullptr ? std::span(*rows) : std::span<fs::ControlFields>())
+    row["path"] =
+        Base64Encode(Base64Decode(TextIn(row, "path")).value_or("").replace(0, inside.size(), outside));
+  return result;
 }
 
 Status RunTrashList(const SnapshotArgs& args) {
-  std::string mount_point;
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(args, "trash_list", &mount_point, &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(args, {"trash_list"}, &rows)));
   Table table({{"DELETED"}, {"UID", Table::kRight}, {"SIZE", Table::kRight}, {"PATH"}});
-  for (auto& row : rows) {
-    row["path"] = Base64Encode(mount_point + Base64Decode(TextIn(row, "path")).value_or("?"));
+  for (const auto& row : rows) {
     const bool is_dir = fs::FieldOr<bool>(row, "directory", false);
     table.AddRow(TimeIn(row, "deleted_ns"), NumberIn(row, "uid"), is_dir ? "-" : SizeIn(row, "bytes"),
                  PathIn(row) + (is_dir ? "/" : ""));
@@ -249,16 +258,46 @@ Status RunTrashList(const SnapshotArgs& args) {
   return {};
 }
 
+Status RunTrashEmpty(const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(const auto result, CallTrash(args, {"trash_empty"}));
+  PrintResult(
+      args.json, FieldsToJson(result),
+      fmt::format("removed {} from the trash\n", CountOf(NumberIn(result, "removed"), "entry", "entries")));
+  return {};
+}
+
+// Parses a local time as `trash list` prints it, or an age.
+Result<Timestamp> ParsePastTime(const std::string& text) {
+  if (const auto age = config::ParseDuration(text))
+    return Timestamp{Clock::System().Wall().ns - age->count()};
+  for (const char* format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {
+    tm parts{.tm_isdst = -1};
+    const char* end = ::strptime(text.c_str(), format, &parts);
+    if (end != nullptr && *end == '\0') return Timestamp::From(::mktime(&parts), 0);
+  }
+  return Fail(
+      Code::kInvalid,
+      fmt::format("--since: '{}' is neither an age such as 10m nor a time such as '2026-01-31 17:05:00'",
+                  ToPrintable(text)));
+}
+
 Status RunTrashRestore(const SnapshotArgs& args) {
-  std::string mount_point;
-  ASSIGN_OR_RETURN(const auto result, CallTrash(args, "trash_restore", &mount_point, nullptr));
+  if (args.all && args.since) return {Code::kInvalid, "give either --all or --since"};
+  fs::ControlRequest request{"trash_restore"};
+  if (args.all || args.since) {
+    ASSIGN_OR_RETURN(const Timestamp since, args.all ? Timestamp() : ParsePastTime(*args.since));
+    request.arguments["since_ns"] = static_cast<uint64_t>(std::max<int64_t>(since.ns, 0));
+  }
+  ASSIGN_OR_RETURN(const auto result, CallTrash(args, std::move(request)));
   const auto entries = [&](const char* name) { return CountOf(NumberIn(result, name), "entry", "entries"); };
-  PrintResult(args.json, FieldsToJson(result),
-              fmt::format("restored {}{}\n", entries("restored"),
-                          NumberIn(result, "older") == 0
-                              ? ""
-                              : fmt::format("; {} deleted earlier stayed in the trash (see --all)",
-                                            entries("older"))));
+  std::string text = "restored " + entries("restored");
+  if (NumberIn(result, "older") > 0)
+    text += fmt::format("; {} deleted earlier stayed in the trash (see --all)", entries("older"));
+  if (NumberIn(result, "nearby") > 0) {
+    text += fmt::format("\nif several processes removed the tree, add --since '{}' to restore up to {} more",
+                        TimeIn(result, "nearby_since_ns"), NumberIn(result, "nearby"));
+  }
+  PrintResult(args.json, FieldsToJson(result), text + "\n");
   if (NumberIn(result, "denied") > 0)
     return {
         Code::kAccessDenied,
@@ -359,7 +398,7 @@ void AddCloneCommand(Command& parent) {
 
 void AddTrashCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
-  Command& group = parent.AddCommand("trash", "List and restore deleted files");
+  Command& group = parent.AddCommand("trash", "List, restore or purge deleted files");
   group.SetDescription(
       "Users see the entries that they own, and those that were deleted from their directories.");
   group.AddExample("curvefs trash restore /mnt/project");
@@ -370,9 +409,12 @@ void AddTrashCommand(Command& parent) {
       AddPathCommand(group, args, "restore", "Restore the last deletion at or below a path", &RunTrashRestore,
                      "curvefs trash restore /mnt/project", "PATH", path_help);
   restore.SetDescription(
-      "A deletion, such as one rm -rf, is a series of entries with no pause of a minute. Existing files are "
-      "never replaced.");
-  restore.AddFlag("--all", &args->all, "Also restore what was deleted earlier.");
+      "A deletion is what one process, such as rm -rf, has removed. Existing files are never replaced.");
+  restore.AddOption("--since", "TIME", &args->since,
+                    "Restore all deletions since a local time, or of an age such as 10m.");
+  restore.AddFlag("--all", &args->all, "Restore all deletions.");
+  AddPathCommand(group, args, "empty", "Permanently remove what was deleted at or below a path",
+                 &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH", path_help);
 }
 
 }  // namespace curvefs::cli

@@ -11,11 +11,13 @@
 #include "cli/table.h"
 #include "config/values.h"
 #include "fs/cluster_data.h"
+#include "fs/control_client.h"
 
 namespace curvefs::cli {
 namespace {
 
 struct StatusArgs : MdsArgs {
+  std::string mount_point;
   bool operators = false, scrub = false;
 };
 
@@ -28,8 +30,7 @@ struct DoctorArgs : MdsArgs {
 };
 
 // Prints one line per check, and then the findings, most severe first.
-void PrintChecks(const std::vector<admin::HealthCheck>& checks) {
-  constexpr size_t kMaxFindingsPerCheck = 10;
+void PrintChecks(const std::vector<admin::HealthCheck>& checks, size_t max_findings = 10) {
   Table table(std::vector<Table::Column>(3), 2);
   for (const admin::HealthCheck& check : checks)
     table.AddRow(admin::SeverityName(check.severity()), check.name,
@@ -38,13 +39,13 @@ void PrintChecks(const std::vector<admin::HealthCheck>& checks) {
   std::vector<admin::HealthCheck> sorted = checks;
   std::ranges::stable_sort(sorted, std::greater(), &admin::HealthCheck::severity);
   for (const admin::HealthCheck& check : sorted) {
-    for (size_t i = 0; i < std::min(check.findings.size(), kMaxFindingsPerCheck); ++i) {
+    for (size_t i = 0; i < std::min(check.findings.size(), max_findings); ++i) {
       const admin::Finding& f = check.findings[i];
       Print("\n{} ({}): {}\n  cause: {}\n  next:  {}\n", admin::SeverityName(f.severity), check.name,
             f.object, f.cause, f.action);
     }
-    if (check.findings.size() > kMaxFindingsPerCheck)
-      Print("\n{} more of {}; --json lists all\n", check.findings.size() - kMaxFindingsPerCheck, check.name);
+    if (check.findings.size() > max_findings)
+      Print("\n{} more of {}; --json lists all\n", check.findings.size() - max_findings, check.name);
   }
 }
 
@@ -81,7 +82,18 @@ void PrintOperators(const proto::GetOperatorsResponse& r) {
   events.Print();
 }
 
+Result<int> RunMountStatus(const StatusArgs& args) {
+  if (args.operators || args.scrub)
+    return Fail(Code::kInvalid, "--operators and --scrub apply to a cluster; omit MNT");
+  ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(args.mount_point));
+  ASSIGN_OR_RETURN(const admin::HealthCheck check, admin::CheckLostChanges(mount.mount_point()));
+  args.json ? PrintJson({{"checks", admin::ChecksToJson({check})}})
+            : PrintChecks({check}, /*max_findings=*/SIZE_MAX);
+  return check.severity() > admin::Severity::kNotice ? kExitDegraded : kExitOk;
+}
+
 Result<int> RunStatus(const StatusArgs& args) {
+  if (!args.mount_point.empty()) return RunMountStatus(args);
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
   if (args.operators) {
     ASSIGN_OR_RETURN(const auto operators, admin::ListOperators(cluster));
@@ -142,12 +154,15 @@ Result<int> RunDoctor(const DoctorArgs& args) {
 
 void AddStatusCommand(Command& parent) {
   auto args = std::make_shared<StatusArgs>();
-  Command& command = parent.AddCommand("status", "Check the health of a cluster");
+  Command& command =
+      parent.AddCommand("status", "Check the health of a cluster, or list what a mount has lost");
   command.SetDescription(
-      "Runs named checks, and shows the cause and the next step for each problem.\n\n"
+      "Runs named checks, and shows the cause and the next step for each problem. With MNT, lists the "
+      "files and directories of that mount that have lost unsynced changes.\n\n"
       "Exit codes: 0 healthy; 1 degraded (the cluster works, but needs attention); 4 broken (requests fail, "
       "or replicas "
       "differ); 8 no MDS is reachable; 16 usage error.");
+  command.AddPositional("MNT", &args->mount_point, "A mount point.");
   command.AddFlag("--scrub", &args->scrub,
                   "Compare the replicas of all copysets now, and wait for that until --timeout.");
   command

@@ -69,13 +69,14 @@ Status ClusterMeta::Sync() {
   for (const auto& [id, session] : sessions) session->meta->delegations().StartFlush();
   Status first;
   for (const auto& [id, session] : sessions) {
-    if (Status s = session->meta->delegations().Sync(); first.ok()) first = std::move(s);
+    if (Status s = session->meta->delegations().Sync(/*urgent=*/true); first.ok()) first = std::move(s);
   }
   return first;
 }
 
-uint64_t ClusterMeta::LostWriteCount() {
-  return router_.LostOperations();
+Status ClusterMeta::SyncPartition(PartitionId partition, bool urgent) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+  return session->meta->delegations().Sync(urgent);
 }
 
 Result<MetaUsage> ClusterMeta::UsageOf(PartitionId partition) {
@@ -145,19 +146,30 @@ Result<typename Op::Reply> ClusterMeta::Route(const Op& op) {
   return transactions_.Run(PartitionOf(op.routing_inode()), op);
 }
 
-template <typename Op>
-Result<typename Op::Reply> ClusterMeta::Run(const Op& op) {
-  if constexpr (requires { op.trash; }) {
-    Op resolved = op;
-    ASSIGN_OR_RETURN(resolved.trash, TrashFor(op.routing_inode(), op.trash));
-    return Route(resolved);
-  } else {
-    return Route(op);
-  }
+Result<meta::AnyReply> ClusterMeta::ExecuteAny(const meta::AnyOp& any) {
+  return std::visit(
+      [this]<typename Op>(const Op& op) -> Result<meta::AnyReply> {
+        auto reply = Run(op);
+        if constexpr (std::is_same_v<Op, meta::UnlinkOp>) {
+          if (reply) ReportIfOpen(*reply);
+        } else if constexpr (std::is_same_v<Op, meta::RenameOp>) {
+          if (reply && reply->replaced) ReportIfOpen(*reply->replaced);
+        }
+        return reply;
+      },
+      any);
 }
 
-Result<meta::AnyReply> ClusterMeta::ExecuteAny(const meta::AnyOp& any) {
-  return std::visit([this](const auto& op) -> Result<meta::AnyReply> { return Run(op); }, any);
+void ClusterMeta::ReportIfOpen(const meta::Inode& deleted) {
+  if (deleted.nlink > 0 || !deleted.is_file()) return;
+  if (const auto session = router_.SessionFor(deleted.id)) (*session)->meta->ReportOpenOrphan(deleted.id);
+}
+
+std::vector<PartitionId> ClusterMeta::KnownPartitions(bool refresh) {
+  if (refresh) (void)router_.RefreshRoutes();
+  std::vector<PartitionId> ids;
+  for (const Routes::Partition& partition : router_.Partitions()) ids.push_back(partition.id);
+  return ids;
 }
 
 Result<meta::Inode> ClusterMeta::Run(const meta::LookupOp& op) {
@@ -273,15 +285,9 @@ Result<meta::Inode> ClusterMeta::Run(const meta::LinkOp& op) {
   return transactions_.Run(PartitionOf(op.inode), op);
 }
 
-Result<InodeId> ClusterMeta::TrashFor(InodeId dir, InodeId trash) {
-  if (!trash || router_.partition_count() < 2) return trash;
-  return trash_.Resolve(dir, trash);
-}
-
 Result<meta::RenameReply> ClusterMeta::Run(const meta::RenameOp& request) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
   meta::RenameOp op = request;
-  ASSIGN_OR_RETURN(op.trash, TrashFor(request.new_parent, request.trash));
   ASSIGN_OR_RETURN(const CopysetSessionPtr target_session, router_.SessionFor(request.new_parent));
   if (target_session == session) {
     auto moved = session->meta->Execute(op);
@@ -372,7 +378,7 @@ bool ClusterMeta::HasLostLock(InodeId inode) {
 Status ClusterMeta::CheckLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
   const auto fence = session->meta->SessionFor(inode);
-  return fence ? session->meta->delegations().CheckIntact(inode) : fence.error();
+  return fence ? Status() : fence.error();
 }
 bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto session = router_.SessionFor(inode);
@@ -458,11 +464,21 @@ Result<DirUsage> ClusterMeta::UsageBelow(InodeId dir) {
   return usage.below;
 }
 
+Result<int64_t> ClusterMeta::HeadroomBytes(InodeId file) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(file));
+  return session->meta->HeadroomBytes(file);
+}
+
+bool ClusterMeta::HasQuotas(InodeId inode) {
+  const auto session = router_.SessionFor(inode);
+  return session && (*session)->meta->has_quotas();
+}
+
 // The ancestors' flags show whether any quota applies, and the ancestors are usually in the lease cache.
 Result<std::vector<Limit>> ClusterMeta::QuotasAbove(InodeId inode) {
   std::vector<Limit> quotas;
   InodeId at = inode;
-  for (int i = 0; at && i < kMaxAncestorWalk; ++i) {
+  for (int i = 0; at && i < meta::kMaxAncestorWalk; ++i) {
     const auto found = at == kRootInode ? meta::Inode() : GetInode(at);
     if (!found) return Fail(found.error());
     // The reply lists all quotas of that copyset, and a subtree token may not ask about an ancestor.

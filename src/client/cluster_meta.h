@@ -20,7 +20,6 @@
 #include "client/meta_client.h"
 #include "client/partition_router.h"
 #include "client/transaction_client.h"
-#include "client/trash_resolver.h"
 
 namespace curvefs::client {
 
@@ -61,6 +60,7 @@ class ClusterMeta final : public MetaClient {
   FsId fs() const override { return context_.fs; }
   FsId object_fs() const override { return original_fs_ ? original_fs_ : fs(); }  // Valid after FetchLayout.
   InodeId root() const override { return root_; }
+  std::vector<PartitionId> KnownPartitions(bool refresh) override;
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& request) override;
@@ -90,7 +90,7 @@ class ClusterMeta final : public MetaClient {
     router_.HandleDeferredData(std::move(handler));
   }
   void WatchAttributes(AttributeWatcher watcher) override { router_.WatchAttributes(std::move(watcher)); }
-  void WatchLocks(std::function<void(InodeId)> lost) override { router_.WatchLocks(std::move(lost)); }
+  void WatchLosses(LossWatcher watcher) override { router_.WatchLosses(std::move(watcher)); }
   Status SetLock(InodeId inode, const meta::FileLock& lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   Result<std::vector<ListedLock>> ListLocks(InodeId inode) override;
@@ -100,7 +100,7 @@ class ClusterMeta final : public MetaClient {
   bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}
   Status Sync() override;
-  uint64_t LostWriteCount() override;
+  Status SyncPartition(PartitionId partition, bool urgent) override;
   Result<MetaUsage> Usage() override;
 
   // The copysets track the usage of committed data only, so lengths are not announced.
@@ -108,6 +108,8 @@ class ClusterMeta final : public MetaClient {
   bool tracks_usage() const override { return false; }
   Result<DirUsage> UsageBelow(InodeId dir) override;
   Status AnnounceLength(InodeId, uint64_t, bool) override { return {}; }
+  Result<int64_t> HeadroomBytes(InodeId file) override;
+  bool HasQuotas(InodeId inode) override;
   std::vector<Limit> LimitsAbove(InodeId inode) override;
   // Returns kNotPermitted for the mounted directory, and kNotSupported for the root, whose limits the MDS
   // stores.
@@ -126,14 +128,16 @@ class ClusterMeta final : public MetaClient {
   Result<typename Op::Reply> Route(const Op& op);
   // Executes one operation. Only operations that need more than Route have an overload.
   template <typename Op>
-  Result<typename Op::Reply> Run(const Op& op);
+  Result<typename Op::Reply> Run(const Op& op) {
+    return Route(op);
+  }
   Result<meta::Inode> Run(const meta::LookupOp& op);
   Result<std::vector<meta::DirEntry>> Run(const meta::ReadDirOp& op);
   Result<meta::Inode> Run(const meta::CreateOp& op);
   Result<meta::Inode> Run(const meta::LinkOp& op);
   Result<meta::RenameReply> Run(const meta::RenameOp& op);
   Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
-  Result<InodeId> TrashFor(InodeId dir, InodeId trash);
+  void ReportIfOpen(const meta::Inode& deleted);
   // Creates an inode in a partition other than its parent's.
   Result<meta::Inode> CreateRemote(const meta::CreateOp& request, PartitionId partition);
   // Fetches the attributes of the entries whose inodes are in other copysets or delegated.
@@ -152,7 +156,6 @@ class ClusterMeta final : public MetaClient {
   PartitionRouter router_;
   TransactionClient transactions_{router_, context_};
   std::atomic<uint64_t> limit_bytes_{0}, limit_inodes_{0};
-  TrashResolver trash_{*this};
   struct KnownUsage {
     MetaUsage usage;
     bool outdated = false;  // The last request failed.

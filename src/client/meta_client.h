@@ -34,6 +34,8 @@ class NamespaceClient {
   virtual FsId object_fs() const { return fs(); }
   // The directory that is mounted.
   virtual InodeId root() const = 0;
+  // Returns the partitions that the mount knows. With `refresh`, it first tries to learn about new ones.
+  virtual std::vector<PartitionId> KnownPartitions(bool refresh) = 0;
 
   // Executes one operation, for example Execute(meta::UnlinkOp{parent, name}).
   template <meta::Operation Op>
@@ -119,13 +121,8 @@ class LockClient {
   // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
   virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
   // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released
-  // nor reacquired it, or if it has lost data of the file with a delegation and the file is still open. The
-  // file's data must not be modified in that state. Sends no request.
+  // nor reacquired it. The file's data must not be modified in that state. Sends no request.
   virtual Status CheckLocks(InodeId) { return {}; }
-  // Sets a callback that runs on a client thread when a write lock is lost because the session expired. It
-  // must discard the data that was written under the lock and is not yet stored. No data of the file is
-  // committed until it returns. Passing null removes the callback and waits for a running call.
-  virtual void WatchLocks(std::function<void(InodeId)>) {}
 };
 
 // The usage of a whole file system.
@@ -161,9 +158,15 @@ class QuotaClient {
   // Whether writers must call AnnounceLength. Cheap.
   virtual bool tracks_usage() const = 0;
   virtual Result<DirUsage> UsageBelow(InodeId dir) = 0;
-  // Charges buffered data that will make the file `end` bytes long. With `exactly`, also lowers an earlier
-  // announcement to `end`. Returns kNoSpace or kQuotaExceeded, and charges nothing, if a limit is exceeded.
+  // Charges buffered data that will make the file `end` bytes long. Returns kNoSpace or kQuotaExceeded, and
+  // charges nothing, if a limit is exceeded. With `exactly`, sets the announcement to `end` without a check.
+  // A file without a name is charged from this call until ReleaseOrphan.
   virtual Status AnnounceLength(InodeId file, uint64_t end, bool exactly) = 0;
+  // Estimates how many bytes the file may grow by. The result is negative if a limit is exceeded, and
+  // kUnlimitedHeadroom if none applies. Sends a request only if the file system has quotas.
+  virtual Result<int64_t> HeadroomBytes(InodeId file) = 0;
+  // Returns whether the inode's copyset has reported any quota that is checked only when data is committed.
+  virtual bool HasQuotas(InodeId) { return false; }
   // Returns the quotas that apply to an inode, innermost first.
   virtual std::vector<Limit> LimitsAbove(InodeId inode) = 0;
   // Durably sets the quota of a directory, a user or a group, or removes it if it is zero. On the root, where
@@ -195,15 +198,23 @@ struct AttributeWatcher {
   std::function<bool(const NameRecall&, std::function<void()> done)> names_recalled;
 };
 
-// Callbacks for the dirty data of files whose commit is deferred (CoherenceClient::DeferData). They run on a
-// thread of the client, and may block and call the client.
-struct DeferredDataHandler {
-  // Commits the current dirty data of the files, and returns those for which that failed. `urgent` means that
-  // a caller or another mount is waiting.
-  std::function<std::vector<InodeId>(std::span<const InodeId> files, bool urgent)> store;
-  // Discards the dirty data of a file, because earlier writes to it were lost with their delegation.
-  std::function<void(InodeId)> discard;
+// Commits the current dirty data of files whose commit is deferred (CoherenceClient::DeferData), and returns
+// those for which that failed. `urgent` means that a caller or another mount is waiting. It runs on a thread
+// of the client, and may block and call the client.
+using DeferredDataHandler = std::function<std::vector<InodeId>(std::span<const InodeId> files, bool urgent)>;
+
+// What one inode has lost because a session with a metaserver ended.
+struct SessionLoss {
+  InodeId inode;
+  bool data = false;        // Acknowledged writes or truncations were not committed.
+  bool creation = false;    // The inode does not exist.
+  bool metadata = false;    // Changes to its attributes, names or entries were not committed.
+  bool write_lock = false;  // A write lock has expired, so its dirty data must not be committed.
+  bool deleted = false;     // This mount had removed its last name.
 };
+// Is called before any mutation or sync can observe the loss. It runs under locks of the client, so it must
+// neither block nor call the client.
+using LossWatcher = std::function<void(const SessionLoss&)>;
 
 // Reports how long cached metadata stays valid while other mounts modify the file system.
 class CoherenceClient {
@@ -238,11 +249,15 @@ class MetaClient : public NamespaceClient,
                    public QuotaClient,
                    public CoherenceClient {
  public:
-  // Makes all acknowledged mutations durable, together with the objects that they refer to.
+  // Waits until all acknowledged mutations are durable, together with the objects that they refer to, or have
+  // been reported to the LossWatcher.
   virtual Status Sync() = 0;
-  // Counts acknowledged writes that were lost later, for example because the cluster fenced this mount.
-  virtual uint64_t LostWriteCount() { return 0; }
-  // Returns counters for the .stats file, one "name value" pair per line.
+  // Like Sync, but does not wait for the copysets of other partitions. Unless it is `urgent`, it waits for
+  // the regular batches and packs instead of cutting them short.
+  virtual Status SyncPartition(PartitionId, bool /*urgent*/) { return Sync(); }
+  // Sets the watcher. Passing null removes it and waits for a running call.
+  virtual void WatchLosses(LossWatcher) {}
+  // Returns counters for the statistics file, one "name value" pair per line.
   virtual std::string StatsText() = 0;
 };
 

@@ -43,13 +43,6 @@ Status PartitionRouter::FlushDelegated() {
   return {};
 }
 
-uint64_t PartitionRouter::LostOperations() {
-  uint64_t lost = 0;
-  MutexLock lock(mu_);
-  for (const auto& [id, session] : sessions_) lost += session->meta->delegations().lost_operations();
-  return lost;
-}
-
 void PartitionRouter::Close() {
   std::map<uint64_t, CopysetSessionPtr> sessions;
   {
@@ -185,8 +178,11 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
     if (opened) {
       auto session = std::make_shared<CopysetSession>();
       session->client = *std::move(opened);
-      session->meta = std::make_unique<RemoteMeta>(
-          *session->client, [this](InodeId inode) { NotifyLostLock(inode); }, delegations);
+      const auto on_loss = [this](const SessionLoss& loss) {
+        MutexLock lock(loss_mu_);
+        if (loss_watcher_) loss_watcher_(loss);
+      };
+      session->meta = std::make_unique<RemoteMeta>(*session->client, on_loss, delegations);
       RETURN_IF_ERROR(TakeOverSession(copyset, *session));
       MutexLock lock(mu_);
       if (watcher_.changed) session->client->leases().Watch(watcher_);
@@ -278,14 +274,9 @@ void PartitionRouter::HandleDeferredData(DeferredDataHandler handler) {
   for (auto& [id, session] : OpenSessions()) session->meta->delegations().SetDataHandler(handler);
 }
 
-void PartitionRouter::WatchLocks(std::function<void(InodeId)> lost) {
-  MutexLock lock(lost_lock_mu_);
-  on_lost_lock_ = std::move(lost);
-}
-
-void PartitionRouter::NotifyLostLock(InodeId inode) {
-  MutexLock lock(lost_lock_mu_);
-  if (on_lost_lock_) on_lost_lock_(inode);
+void PartitionRouter::WatchLosses(LossWatcher watcher) {
+  MutexLock lock(loss_mu_);
+  loss_watcher_ = std::move(watcher);
 }
 
 }  // namespace curvefs::client

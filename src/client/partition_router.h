@@ -80,12 +80,10 @@ class PartitionRouter {
   // These register the callbacks of MetaClient with all current and future sessions.
   void WatchAttributes(AttributeWatcher watcher);
   void HandleDeferredData(DeferredDataHandler handler);
-  void WatchLocks(std::function<void(InodeId)> lost);
+  void WatchLosses(LossWatcher watcher);
 
   // Waits until the delegated operations of all sessions are committed; see Delegations::Flush.
   Status FlushDelegated();
-  // Returns the number of delegated operations that all sessions have lost.
-  uint64_t LostOperations();
 
   // Fails the calls that are waiting, limits later calls to one attempt, and opens no more sessions.
   void Stop();
@@ -99,15 +97,14 @@ class PartitionRouter {
   CopysetSessionPtr FindSession(uint64_t copyset);  // Returns null if it is not open.
   Result<CopysetSessionPtr> OpenSession(uint64_t copyset, bool wait = true);
   Status TakeOverSession(uint64_t copyset, CopysetSession& session);
-  void NotifyLostLock(InodeId inode);
 
   const RouterOptions options_;
   const SteadyTime created_at_ = Clock::System().Steady();
   std::atomic<bool> stopped_{false};
   std::atomic<uint64_t> placements_{0};
 
-  Mutex lost_lock_mu_;  // Held while `on_lost_lock_` runs.
-  std::function<void(InodeId)> on_lost_lock_ CURVEFS_GUARDED_BY(lost_lock_mu_);
+  Mutex loss_mu_;  // Held while `loss_watcher_` runs.
+  LossWatcher loss_watcher_ CURVEFS_GUARDED_BY(loss_mu_);
 
   Mutex refresh_mu_;  // Held during a call to the MDS. Acquired before `mu_`.
   // Sharded by copyset. Held during one attempt to open a session. Acquired before `mu_`.

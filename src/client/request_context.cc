@@ -160,4 +160,21 @@ bool MetadataTimeLimit::Expired() {
   return metadata_deadline && Now() >= *metadata_deadline;
 }
 
+namespace {
+thread_local const MutationPrecondition* current_precondition = nullptr;
+}  // namespace
+
+MutationPrecondition::MutationPrecondition(std::function<bool()> holds) : holds_(std::move(holds)) {
+  CURVEFS_CHECK(std::exchange(current_precondition, this) == nullptr);
+}
+
+MutationPrecondition::~MutationPrecondition() {
+  current_precondition = nullptr;
+}
+
+Status MutationPrecondition::Check() {
+  if (current_precondition == nullptr || current_precondition->holds_()) return {};
+  return {Code::kFenced, "earlier operations were lost with their session; see the mount's log"};
+}
+
 }  // namespace curvefs::client

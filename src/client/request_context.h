@@ -12,6 +12,7 @@
 
 #include "base/cancellation.h"
 #include "base/clock.h"
+#include "base/status.h"
 
 namespace curvefs::client {
 
@@ -65,6 +66,25 @@ class MetadataTimeLimit {
   // The time that the calling thread has left, which is not positive after expiry; nullopt without a limit.
   static std::optional<Duration> Remaining();
   static bool Expired();
+};
+
+// Makes the calling thread's mutations conditional while the object lives. A mutation can wait, and earlier
+// operations that it builds on can be lost meanwhile. The client therefore evaluates the condition at the
+// last moment, when it has reported every such loss, and fails the mutation with kFenced if it is false.
+// Objects do not nest.
+class MutationPrecondition {
+ public:
+  // `holds` runs under locks of the client, so it must neither block nor call the client.
+  explicit MutationPrecondition(std::function<bool()> holds);
+  ~MutationPrecondition();
+  MutationPrecondition(const MutationPrecondition&) = delete;
+  MutationPrecondition& operator=(const MutationPrecondition&) = delete;
+
+  // Succeeds if the calling thread has no precondition, or if it holds.
+  static Status Check();
+
+ private:
+  const std::function<bool()> holds_;
 };
 
 }  // namespace curvefs::client

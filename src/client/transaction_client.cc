@@ -50,6 +50,7 @@ Status TransactionClient::RunTransaction(PartitionId coordinator, meta::Guesses 
                                          const std::function<Status(meta::Txn&)>& evaluate) {
   transactions_.fetch_add(1, std::memory_order_relaxed);
   RETURN_IF_ERROR(router_.FlushDelegated());  // The transaction reads the records from the leaders.
+  RETURN_IF_ERROR(MutationPrecondition::Check());
   const LeaseCachePause pause(router_);
   return meta::RunTransaction(
       calls_, context_, coordinator,

@@ -110,7 +110,7 @@ std::vector<Option> MakeMountTable() {
                  "Limit on the number of inodes in a new file system; 0 means no limit. Change it later "
                  "with 'curvefs quota'."),
            Time("trash", &C::trash, 0, kMaxTrashSeconds * 1000,
-                "How long deleted files stay in /.trash, in one directory per hour, before they are purged. "
+                "How long deleted files stay in the trash before they are purged. "
                 "0s disables the trash."),
        }},
       {"Cluster file systems",

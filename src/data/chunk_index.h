@@ -1,5 +1,5 @@
-// ChunkIndex is the data layer's view of the metadata. The vfs implements it on top of its metadata client,
-// and tests use a fake.
+// ChunkIndex is the data layer's view of the metadata. client::MetaChunkIndex implements it, and tests use a
+// fake.
 //
 // A file is divided into chunks of a fixed size. Each chunk has a list of records, and each record maps a
 // byte range to a part of an object, to inline data or to zeros. Where records overlap, the one with the
@@ -10,11 +10,12 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
+#include <functional>
 #include <vector>
 
 #include "base/ids.h"
 #include "base/status.h"
+#include "meta/ops/file_data.h"
 #include "meta/records.h"
 
 namespace curvefs::data {
@@ -36,20 +37,22 @@ class ChunkIndex {
   // Returns kNotFound if the inode has been deleted.
   virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
 
-  struct FileRecords {
-    InodeId inode;
-    std::vector<meta::ChunkRecord> records;
-    std::optional<uint64_t> base_fingerprint;  // A precondition; see meta::AppendRequest.
+  // The state of a file after an append.
+  struct Committed {
+    std::vector<ChunkLoad> loads;
+    uint64_t version = 0, length = 0;  // As in meta::Inode.
   };
-  using Appended = Result<std::vector<ChunkLoad>>;
+  using Appended = Result<Committed>;
   // Adds records to several distinct files. The records become the newest of their chunks, in the given
   // order; their `sequence` is ignored. Older records that they cover completely are removed. Each file's
   // length is raised to at least the end of its last record. The files may share new objects.
   //
-  // The result has one entry per file. An entry is kNotFound if the inode has been deleted, so that its data
-  // may be dropped, and kBusy if the file no longer meets the precondition. An error of the whole call means
-  // that nothing changed, unless MayHaveHappened() is true for it.
-  virtual Result<std::vector<Appended>> Append(std::vector<FileRecords> files) = 0;
+  // The result has one entry per file, with the errors of meta::AppendChunks, or kAccessDenied if the file
+  // has left the directory of the token. An error of the whole call means that nothing changed, unless
+  // MayHaveHappened() is true for it. The call fails with kFenced if `wanted` returns false before the
+  // mutation is ordered. That function must not block.
+  virtual Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest> files,
+                                               const std::function<bool()>& wanted) = 0;
   // Returns whether the commit of the file's dirty data is deferred under a delegation. Such a file never
   // shares a pack with one that is not: their common commit would have to wait until the delegation is
   // returned, which in turn waits for the data. Called under the file's flush lock.

@@ -54,12 +54,16 @@ DataCache::~DataCache() {
   parts_->compactor.RequestStop();  // It must not start new work while the flush threads are being joined.
 }
 
-Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data) {
-  return parts_->write_back.Write(inode, offset, std::move(data), /*may_overdraw=*/false);
+Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& options) {
+  return parts_->write_back.Write(inode, offset, std::move(data), options);
 }
 
-Status DataCache::WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data) {
-  return parts_->write_back.Write(inode, offset, std::move(data), /*may_overdraw=*/true);
+FilePtr DataCache::Pin(InodeId inode) {
+  return parts_->files.FindOrCreate(inode);
+}
+
+void DataCache::Unpin(FilePtr file) {
+  parts_->files.Release(std::move(file));
 }
 
 bool DataCache::LacksReservedSpace() const {
@@ -81,15 +85,8 @@ Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uin
 }
 
 uint64_t DataCache::DirtyEnd(InodeId inode) const {
-  return parts_->write_back.DirtyEnd(inode);
-}
-
-uint64_t DataCache::DirtyBytes(InodeId inode) const {
-  return parts_->write_back.DirtyBytes(inode);
-}
-
-bool DataCache::IsDirty(InodeId inode) const {
-  return DirtyEnd(inode) > 0;
+  const FilePtr file = parts_->files.Find(inode);
+  return file ? file->GetUncommitted().end : 0;
 }
 
 Status DataCache::Flush(InodeId inode, bool durable_soon) {
@@ -166,6 +163,7 @@ DataStats DataCache::stats() const {
   s.objects_put = counters.objects_put;
   s.inline_records = counters.inline_records;
   s.compactions = counters.compactions;
+  s.refusals = counters.refusals;
   s.waits = counters.waits;
   return s;
 }

@@ -12,7 +12,7 @@
 // The work is done by WriteBack, Reader and Compactor, which share a FileTable and an ObjectIo.
 //
 // Thread-safe. A file can have any number of concurrent readers and writers; operations on the same bytes
-// take effect in the order in which they get the file's lock. file_table.h gives the lock order.
+// take effect in the order in which they get the file's lock. dirty_file.h gives the lock order.
 #pragma once
 
 #include <cstdint>
@@ -28,6 +28,7 @@
 #include "data/chunk_index.h"
 #include "data/compaction_plan.h"
 #include "data/data_options.h"
+#include "data/dirty_file.h"
 #include "data/read_stream.h"
 #include "object/object_store.h"
 
@@ -38,7 +39,8 @@ struct DataStats {
   uint64_t dirty_bytes = 0, flushing_bytes = 0, read_cache_bytes = 0;
   uint64_t read_bytes = 0, read_hits = 0, read_misses = 0, written_bytes = 0;
   uint64_t flushes = 0, flush_failures = 0, objects_put = 0, inline_records = 0, compactions = 0;
-  uint64_t waits = 0;  // How often a writer waited for memory.
+  uint64_t refusals = 0;  // Flushes whose data was discarded; see DirtyFile::refusal.
+  uint64_t waits = 0;     // How often a writer waited for memory.
 };
 
 class DataCache {
@@ -51,11 +53,10 @@ class DataCache {
   // Writes `data`, which must not be empty, at `offset`. A large buffer is shared instead of copied, so the
   // caller must not modify it afterwards. Blocks while the write cache is full. Returns kNoSpace if the store
   // is nearly full, and the flush error if the cache is full and cannot be flushed.
-  Status Write(InodeId inode, uint64_t offset, BufferSlice data);
-  // Like Write, for data that the kernel has already accepted from an application. The kernel cannot
-  // interrupt its writeback and drops the pages if it fails. Therefore this call waits for memory for about a
-  // second only, and then exceeds the limit of the write cache by up to `overdraft_bytes`.
-  Status WriteFromPageCache(InodeId inode, uint64_t offset, BufferSlice data);
+  Status Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& options = {});
+  // Returns the file's write buffer, which stays the same object until Unpin or Forget. Never blocks.
+  FilePtr Pin(InodeId inode);
+  void Unpin(FilePtr file);
   // Returns true while the write cache exceeds its limit. Never blocks.
   bool IsOverdrawn() const;
   // Waits until the write cache is within its limit. Fails like Write.
@@ -65,15 +66,14 @@ class DataCache {
   // `stream` tracks the access pattern for read-ahead and may be null.
   Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
 
-  // Returns the end of the last byte that is dirty or being flushed, or 0 if there is none. A file's length
-  // is the larger of this value, which must be read first, and the committed length.
+  // Returns Uncommitted::end. A file's length is the larger of this value, which must be read first, and the
+  // committed length.
   uint64_t DirtyEnd(InodeId inode) const;
-  // Returns the number of bytes that are dirty or being flushed. Bytes that are both count twice.
-  uint64_t DirtyBytes(InodeId inode) const;
-  bool IsDirty(InodeId inode) const;
+  bool IsDirty(InodeId inode) const { return DirtyEnd(inode) > 0; }
 
   // Stores the file's current dirty data and commits its records. `durable_soon` means that the caller will
-  // sync the metadata next, so small amounts of data are staged. Succeeds if the inode has been deleted.
+  // sync the metadata next, so small amounts of data are staged. Succeeds if the data is refused; see
+  // DirtyFile::refusal.
   Status Flush(InodeId inode, bool durable_soon);
   // Returns true if a `durable_soon` flush of `bytes` would be staged now, and so would not need the object
   // store.

@@ -93,6 +93,39 @@ TEST_F(DataCacheTest, WrittenDataIsReadableBeforeAndAfterFlush) {
   EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
 }
 
+TEST_F(DataCacheTest, DiscardWithdrawsAFlushInProgress) {
+  Start();
+  FilePtr file = cache_->Pin(kFile);
+  objects_.HoldPuts(true);
+  ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok());
+  std::thread flush([&] { (void)cache_->Flush(kFile, false); });
+  objects_.AwaitBlockedPuts(1);
+  file->Discard();
+  EXPECT_EQ(Length(), 0u);
+  EXPECT_EQ(cache_->Write(kFile, 9, BufferSlice::CopyOf("late"), {.discards = 0}).code(), Code::kIo);
+  ASSERT_TRUE(cache_->Write(kFile, 0, BufferSlice::CopyOf("new"), {.discards = 1}).ok());
+  objects_.HoldPuts(false);
+  flush.join();
+  ASSERT_TRUE(cache_->Flush(kFile, false).ok());
+  EXPECT_EQ(Read(0, kBlockSize), "new");
+  cache_->Unpin(std::move(file));
+}
+
+TEST_F(DataCacheTest, FailedWritesAreRefusedOnceAnotherClientHasWritten) {
+  Start();
+  FilePtr file = cache_->Pin(kFile);
+  ASSERT_TRUE(cache_->Write(kFile, 0, BufferSlice::CopyOf("old"), {.version = 5}).ok());
+  file->CheckUnchanged(6);
+  EXPECT_EQ(Length(), 3u) << "writes that have not failed are concurrent with the other client's";
+  file->RequireUnchanged();
+  file->CheckUnchanged(5);
+  EXPECT_EQ(file->refusal(), Code::kOk);
+  file->CheckUnchanged(6);
+  EXPECT_EQ(file->refusal(), Code::kStale);
+  EXPECT_EQ(Length(), 0u);
+  cache_->Unpin(std::move(file));
+}
+
 TEST_F(DataCacheTest, SmallFilesAreInline) {
   Start();
   ASSERT_TRUE(Write(0, "hello").ok());
@@ -868,7 +901,7 @@ class StalledStoreTest : public DataCacheTest {
   void TearDown() override { objects_.HoldPuts(false); }
 
   Status WriteBack(uint64_t mib) {
-    return cache_->WriteFromPageCache(kFile, mib * kMiB, BufferSlice::CopyOf(block_));
+    return cache_->Write(kFile, mib * kMiB, BufferSlice::CopyOf(block_), {.from_page_cache = true});
   }
   void ExpectStored(uint64_t mib) {
     objects_.HoldPuts(false);

@@ -8,7 +8,7 @@ namespace curvefs::data {
 
 struct DataCounters {
   std::atomic<uint64_t> flushing_bytes{0}, read_bytes{0}, read_hits{0}, read_misses{0}, written_bytes{0},
-      flushes{0}, flush_failures{0}, objects_put{0}, inline_records{0}, compactions{0}, waits{0};
+      flushes{0}, flush_failures{0}, objects_put{0}, inline_records{0}, compactions{0}, waits{0}, refusals{0};
   std::atomic<uint64_t> syncs{0};  // Flushes for fsync. The compactor slows down while this increases.
 };
 

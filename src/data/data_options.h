@@ -17,7 +17,7 @@ struct DataOptions {
   Layout layout;                           // The block and chunk sizes of the file system.
   uint64_t write_cache_bytes = 256 << 20;  // The memory limit for data that is dirty or being flushed.
   uint64_t read_cache_bytes = 256 << 20;
-  uint64_t overdraft_bytes = 128 << 20;     // How far WriteFromPageCache may exceed write_cache_bytes.
+  uint64_t overdraft_bytes = 128 << 20;     // How far writeback from the kernel may exceed write_cache_bytes.
   Duration final_flush_timeout{0};          // How long FlushForShutdown retries while the store fails.
   uint64_t inline_max = kDefaultInlineMax;  // Files up to this many bytes are inline. 0 disables that.
   uint64_t staged_max = kStagedInlineMax;   // A durable flush of up to this many bytes is staged.

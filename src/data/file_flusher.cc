@@ -107,8 +107,10 @@ Status FileFlusher::EndFlush(const FilePtr& file, Status s) {
   const bool cancelled = !s.ok() && !IsOutOfSpace(s.code()) && IsCancelled();  // A flush thread will retry.
   MutexLock lock(file->mu);
   counters_.flushing_bytes -= file->flushing.bytes();  // Zero if the flush succeeded.
-  if (s.code() == Code::kNotFound || file->forgotten) {
-    file->flushing.Clear();  // The inode has been deleted.
+  if (s.code() == Code::kNotFound && !file->forgotten) file->Refuse(Code::kNotFound);
+  if (file->withdrawn.exchange(false) || file->forgotten) {
+    file->flushing.Clear();
+    file->failures = 0;
     return {};
   }
   const bool conflict = s.code() == Code::kBusy;  // Another client changed the file. This is not a failure.
@@ -294,36 +296,36 @@ Status FileFlusher::CommitRecords(DirtyFile& file, std::vector<meta::ChunkRecord
 std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
   std::vector<Status> statuses(stored.size(), Status(Code::kNotFound));
   std::vector<std::vector<meta::ChunkRecord>> objects_put(stored.size());
-  std::vector<ChunkIndex::FileRecords> files;
-  std::vector<size_t> positions;  // The index in `stored` of each entry of `files`.
+  std::vector<meta::AppendRequest> files, sent;  // `sent` has no records.
+  std::vector<size_t> positions;                 // The index in `stored` of each entry of `files`.
   uint64_t inline_records = 0;
   for (size_t i = 0; i < stored.size(); ++i) {
     auto& records = stored[i].records;
     std::ranges::copy_if(records, std::back_inserter(objects_put[i]), &meta::ChunkRecord::in_object);
-    DirtyFile& file = *stored[i].file;
-    {
-      MutexLock lock(file.mu);
-      if (file.forgotten) continue;
-    }
+    meta::AppendRequest request{.inode = stored[i].file->inode,
+                                .base_fingerprint = stored[i].base_fingerprint};
+    if (!stored[i].file->BeginCommit(&request)) continue;
+    sent.push_back(request);
     inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
     // The end of the last record determines the file's length.
     std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
-    files.push_back({file.inode, std::move(records), stored[i].base_fingerprint});
+    request.records = std::move(records);
+    files.push_back(std::move(request));
     positions.push_back(i);
   }
+  const auto wanted = [&] {
+    return std::ranges::none_of(positions, [&](size_t i) { return stored[i].file->withdrawn.load(); });
+  };
   Status failure;
   if (!files.empty()) {
-    auto appended = index_.Append(std::move(files));
+    const auto appended = index_.Append(std::move(files), wanted);
     if (!appended) failure = appended.error();
+    // The other files of a pack are not at fault, so they are retried at once.
+    if (failure.code() == Code::kFenced && !wanted()) failure = Code::kBusy;
     for (size_t k = 0; k < positions.size(); ++k) {
-      if (!appended) {
-        statuses[positions[k]] = failure;
-      } else if (!(*appended)[k]) {
-        statuses[positions[k]] = (*appended)[k].error();
-      } else {
-        statuses[positions[k]] = {};
-        ReleaseCommitted(stored[positions[k]], *(*appended)[k]);
-      }
+      const PendingCommit& commit = stored[positions[k]];
+      commit.file->EndCommit(sent[k], appended && (*appended)[k] ? &*(*appended)[k] : nullptr);
+      statuses[positions[k]] = appended ? FinishCommit(commit, (*appended)[k]) : failure;
     }
     if (failure.ok()) counters_.inline_records.fetch_add(inline_records, std::memory_order_relaxed);
   }
@@ -342,16 +344,26 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
   return statuses;
 }
 
-// Frees the memory of the data whose records have been committed.
-void FileFlusher::ReleaseCommitted(const PendingCommit& stored, const std::vector<ChunkLoad>& loads) {
+// Frees the memory of the data whose records have been committed. Data that can never be committed would
+// occupy the write cache permanently, so it is discarded, and the flush ends as for a deleted file.
+Status FileFlusher::FinishCommit(const PendingCommit& stored, const ChunkIndex::Appended& appended) {
   DirtyFile& file = *stored.file;
   {
     MutexLock lock(file.mu);
+    if (!appended) {
+      const Code code = appended.error().code();
+      if (code != Code::kAccessDenied && code != Code::kNotPermitted && code != Code::kStale)
+        return appended.error();
+      ++counters_.refusals;
+      file.Refuse(code);
+      return Code::kNotFound;
+    }
     const uint64_t before = file.flushing.bytes();
     for (const Range& range : stored.done) file.flushing.Remove(range.begin, range.end, nullptr);
     counters_.flushing_bytes -= before - file.flushing.bytes();
   }
-  compactor_.OnRecordsAppended(file.inode, loads);
+  compactor_.OnRecordsAppended(file.inode, appended->loads);
+  return {};
 }
 
 }  // namespace curvefs::data

@@ -28,7 +28,7 @@ struct PendingCommit {
   DirtyFile* file = nullptr;
   std::vector<meta::ChunkRecord> records;
   std::vector<Range> done;                   // The ranges of `flushing` that the records cover.
-  std::optional<uint64_t> base_fingerprint;  // The precondition of the commit; see ChunkIndex::FileRecords.
+  std::optional<uint64_t> base_fingerprint;  // The precondition of the commit; see meta::AppendRequest.
 };
 
 // Returns a record that makes `range` read as zeros.
@@ -54,8 +54,8 @@ class FileFlusher {
   // Commits the records of several files in one mutation, and returns a status for each. The caller holds the
   // flush_mu of every file. Deletes the new objects that are certainly unreferenced afterwards.
   std::vector<Status> Commit(std::vector<PendingCommit> stored);
-  // Ends a flush whose result was `s`, and schedules a retry if it failed. Returns `s`, or ok if the file has
-  // been deleted.
+  // Ends a flush whose result was `s`, and schedules a retry if it failed. Returns `s`, or ok if the data has
+  // been discarded.
   Status EndFlush(const FilePtr& file, Status s) CURVEFS_REQUIRES(file->flush_mu);
 
  private:
@@ -66,7 +66,7 @@ class FileFlusher {
       CURVEFS_REQUIRES(file.flush_mu);
   Status CommitRecords(DirtyFile& file, std::vector<meta::ChunkRecord> records, std::vector<Range> done)
       CURVEFS_REQUIRES(file.flush_mu);
-  void ReleaseCommitted(const PendingCommit& stored, const std::vector<ChunkLoad>& loads);
+  Status FinishCommit(const PendingCommit& stored, const ChunkIndex::Appended& appended);
 
   const DataOptions& options_;
   ChunkIndex& index_;

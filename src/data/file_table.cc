@@ -19,9 +19,10 @@ FilePtr FileTable::FindOrCreate(InodeId inode) {
   return file;
 }
 
-void FileTable::Release(FilePtr file) {
-  Shard& shard = ShardOf(file->inode);
+void FileTable::Release(FilePtr released) {
+  Shard& shard = ShardOf(released->inode);
   MutexLock lock(shard.mu);
+  const FilePtr file = std::move(released);  // Dropped under the lock, so that the last user sees its count.
   // The two references are the caller's and the map's. A new one requires the shard's lock.
   if (file.use_count() > 2) return;
   {

@@ -63,7 +63,7 @@ std::vector<Segment> Reader::CollectDirty(InodeId inode, Range range) const {
   if (file == nullptr) return {};
   MutexLock lock(file->mu);
   auto segments = file->dirty.Collect(range.begin, range.end);
-  AddUnder(file->flushing, range, &segments);
+  if (!file->withdrawn) AddUnder(file->flushing, range, &segments);
   AddUnder(file->discarding, range, &segments);
   return segments;
 }

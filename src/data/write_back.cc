@@ -61,36 +61,38 @@ Status WriteBack::CheckSpace(uint64_t more) {
                       std::max<int64_t>(free, 0), needed)};
 }
 
-Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw) {
+Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write) {
   if (data.size == 0) return {Code::kInvalid, fmt::format("cannot write zero bytes to inode {}", inode)};
   if (offset > options_.layout.max_file_size() || data.size > options_.layout.max_file_size() - offset)
     return Code::kFileTooBig;
   const uint64_t stored_bytes = data.is_zero() ? 0 : data.size;
   // The kernel's writeback must not wait for a metaserver, because a lease recall may be waiting for it.
-  if (!options_.reservation || (may_overdraw && options_.reservation->is_remote())) {
+  if (!options_.reservation || (write.from_page_cache && options_.reservation->is_remote())) {
     RETURN_IF_ERROR(CheckSpace(stored_bytes));
-    return WritePieces(inode, offset, data, may_overdraw);
+    return WritePieces(inode, offset, data, write);
   }
   RETURN_IF_ERROR(options_.reservation->Reserve(PartitionOf(inode), stored_bytes));
-  Status s = WritePieces(inode, offset, data, may_overdraw);
+  Status s = WritePieces(inode, offset, data, write);
   options_.reservation->EndReserve(stored_bytes);
   return s;
 }
 
-Status WriteBack::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw) {
+Status WriteBack::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data,
+                              const WriteOptions& write) {
   if (data.is_zero() || data.buffer->size() <= kMaxSharedBuffer) {
-    RETURN_IF_ERROR(WritePiece(inode, offset, data, may_overdraw));
+    RETURN_IF_ERROR(WritePiece(inode, offset, data, write));
   } else {
     for (size_t at = 0; at < data.size; at += kWritePiece) {
       BufferSlice piece = data.Sub(at, std::min(kWritePiece, data.size - at));
-      RETURN_IF_ERROR(WritePiece(inode, offset + at, piece, may_overdraw));
+      RETURN_IF_ERROR(WritePiece(inode, offset + at, piece, write));
     }
   }
   counters_.written_bytes.fetch_add(data.size, std::memory_order_relaxed);
   return {};
 }
 
-Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw) {
+Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data,
+                             const WriteOptions& write) {
   const FilePtr file = files_.FindOrCreate(inode);
   // After a quota error, reject writes at once. After kNoSpace, accept them while memory lasts, because space
   // may be freed in time.
@@ -100,19 +102,20 @@ Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& 
                                      "some space or raise the quota",
                                      inode)};
   const uint64_t end = offset + data.size;
-  bool overdraw = may_overdraw && budget_.overdrawn();
+  bool overdraw = write.from_page_cache && budget_.overdrawn();
   std::optional<SteadyTime> overdraw_at;
   while (true) {
     uint64_t cost;
     {
       MutexLock lock(file->mu);
       if (file->forgotten) return {};  // The file was deleted while this thread waited.
+      if (write.discards.value_or(file->discards) != file->discards)
+        return {Code::kIo, "earlier writes to the file were lost; see the mount's log"};
       cost = file->dirty.Cost(offset, data);
       if (budget_.TryAcquire(cost, overdraw)) {
         const SteadyTime now = clock_.Steady();
         if (file->dirty.empty()) file->oldest = now;
-        file->dirty.Insert(offset, data);
-        file->dirty_bytes = file->dirty.bytes();
+        file->Insert(offset, data, write);
         queue_.Schedule(file, now + options_.flush_age);
         const uint64_t block = offset / options_.layout.block_size * options_.layout.block_size;
         if (end >= block + options_.layout.block_size &&
@@ -122,7 +125,7 @@ Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& 
         return {};
       }
     }
-    if (may_overdraw && !overdraw) {
+    if (write.from_page_cache && !overdraw) {
       if (!overdraw_at) overdraw_at = clock_.Steady() + kWaitBeforeOverdraft;
       overdraw = !WaitForMemory(cost, /*overdraw=*/false, *overdraw_at).ok();
     } else {
@@ -137,20 +140,6 @@ Status WriteBack::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
   budget_.BeginWait();
   queue_.WakeAll();
   return budget_.Wait(n, overdraw, until);
-}
-
-uint64_t WriteBack::DirtyBytes(InodeId inode) const {
-  const FilePtr file = files_.Find(inode);
-  if (file == nullptr) return 0;
-  MutexLock lock(file->mu);
-  return file->dirty.bytes() + file->flushing.bytes();
-}
-
-uint64_t WriteBack::DirtyEnd(InodeId inode) const {
-  const FilePtr file = files_.Find(inode);
-  if (file == nullptr) return 0;
-  MutexLock lock(file->mu);
-  return std::max(file->dirty.end(), file->flushing.end());
 }
 
 Status WriteBack::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
@@ -249,9 +238,10 @@ std::vector<InodeId> WriteBack::FlushFiles(std::span<const InodeId> inodes, bool
   std::vector<FilePtr> files;
   uint64_t total_bytes = 0;
   for (const InodeId inode : inodes) {
-    const uint64_t bytes = DirtyBytes(inode);
+    FilePtr file = files_.Find(inode);
+    const uint64_t bytes = file ? file->GetUncommitted().bytes : 0;
     total_bytes += bytes;
-    if (FilePtr file = bytes > 0 ? files_.Find(inode) : nullptr) files.push_back(std::move(file));
+    if (bytes > 0) files.push_back(std::move(file));
   }
 
   std::vector<FilePtr> left = files;
@@ -272,7 +262,7 @@ std::vector<InodeId> WriteBack::FlushFiles(std::span<const InodeId> inodes, bool
   deadline = clock_.Steady() + kStagingPatience;
   std::vector<InodeId> unstored;
   for (const FilePtr& file : left) {
-    if (compactor_.MayStage(DirtyBytes(file->inode)) &&
+    if (compactor_.MayStage(file->GetUncommitted().bytes) &&
         flusher_.FlushFile(file, FlushMode::kDurableSoon).ok())
       continue;
     ScheduleNow(file);

@@ -31,12 +31,9 @@ class WriteBack {
   // Waits for the background flushes in progress, but starts no others.
   ~WriteBack();
 
-  // `may_overdraw` selects the behavior of DataCache::WriteFromPageCache.
-  Status Write(InodeId inode, uint64_t offset, BufferSlice data, bool may_overdraw);
+  Status Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write);
   // Wakes the flush threads and waits until `n` more bytes fit. Fails like Budget::Wait.
   Status WaitForMemory(uint64_t n, bool overdraw = false, SteadyTime until = SteadyTime::max());
-  uint64_t DirtyEnd(InodeId inode) const;
-  uint64_t DirtyBytes(InodeId inode) const;
   Status MutateRange(InodeId inode, uint64_t offset, uint64_t len, const std::function<Status()>& commit);
   void Forget(InodeId inode);
 
@@ -48,8 +45,8 @@ class WriteBack {
 
  private:
   Status CheckSpace(uint64_t more);
-  Status WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
-  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, bool may_overdraw);
+  Status WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, const WriteOptions& write);
+  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, const WriteOptions& write);
   void ScheduleNow(const FilePtr& file);
   void FlushInBackground(const FilePtr& file, FlushMode mode);
   void FlushGroup(const std::vector<FilePtr>& group);

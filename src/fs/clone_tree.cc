@@ -8,7 +8,6 @@
 #include "base/log.h"
 #include "base/printable.h"
 #include "meta/acl.h"
-#include "meta/ops/trash.h"
 
 namespace curvefs::fs {
 namespace {
@@ -79,9 +78,7 @@ class TreeCloner {
       const bool last = page.size() < kClonePageEntries;
       if (!last) cookie = page.back().cookie;
       // The copy may be inside its source.
-      std::erase_if(page, [&](const meta::DirEntry& e) {
-        return e.dentry.inode == top_ || (origin.inode == kRootInode && e.name == meta::kTrashName);
-      });
+      std::erase_if(page, [&](const meta::DirEntry& e) { return e.dentry.inode == top_; });
       for (std::span<const meta::DirEntry> left(page); !left.empty();) {
         ASSIGN_OR_RETURN(const size_t copied, CopyPage(left, origin.snapshot, dir.copy, &times_changed));
         left = left.subspan(copied);
@@ -244,12 +241,13 @@ Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& c
   if (source == kSnapshotsDirectory)
     return Fail(Code::kInvalid, "give one snapshot, not the directory of all");
   RETURN_IF_ERROR(vfs.SyncFs());
+  const uint64_t losses = vfs.CountLosses();
   TreeCloner cloner(meta, client, progress);
   const Result<uint64_t> inodes = cloner.Run(source, parent, name);
   if (const Status s = inodes || !cloner.top() ? Status() : RemoveCopy(meta, parent, name); !s.ok())
     LogWarning("failed to remove an incomplete clone", {{"name", name}, {"error", s}});
   vfs.NoteExternalChange(parent, name);
-  if (inodes) RETURN_IF_ERROR(meta.Sync());
+  if (inodes) RETURN_IF_ERROR(vfs.SyncMetadata(losses));
   return inodes;
 }
 

@@ -117,14 +117,12 @@ class ClusterBackend final : public Backend {
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.layout = layout_;
     options->data.reservation = space_;
-    // Compaction would move data that other clients read from the store into this machine's write-back cache.
-    options->data.compact_existing_data = !read_only_ && !options->stack.writeback;
+    options->data.compact_existing_data = !read_only_;
     if (registry_) options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
     options->vfs.gather_appends = options->cluster.delegations;
     options->vfs.stats_text = [this] {
       return opened_->stats_text() + (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
     };
-    if (cache_ != nullptr) options->vfs.lost_objects = [cache = cache_] { return cache->lost(); };
     options->vfs.store_close = true;  // Close-to-open consistency.
     return {};
   }
@@ -177,6 +175,7 @@ class ClusterBackend final : public Backend {
     proto::GetFsInfoRequest request;
     request.set_fs_id(fs_.value);
     ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
+    RETURN_IF_ERROR(session_->CheckAdmission());
     if (info.fs().has_volume()) return {};  // A device may not allow a second user.
     const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
     return store ? Status() : store.error();
@@ -298,6 +297,7 @@ class ClusterBackend final : public Backend {
       proto::MountReport report = reporter->NextReport();
       const MutexLock lock(mu_);
       if (attached_ && cache_ != nullptr) report.set_pending_upload_bytes(cache_->stats().waiting_bytes);
+      if (attached_) AddLosses(vfs_->ListLosses(/*find_paths=*/false), &report);
       return report;
     };
   }

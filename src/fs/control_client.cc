@@ -91,6 +91,7 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
   while (true) {
     ssize_t n = ::read(file.get(), buffer.data(), buffer.size());
     if (n < 0 && errno == EINTR) continue;
+    if (n < 0 && errno == EIO) break;  // The handle belongs to an earlier process.
     if (n < 0) return Fail(FromErrno(errno, "reading from " + name));
     if (n == 0) break;
     text.append(buffer, 0, static_cast<size_t>(n));
@@ -103,7 +104,7 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
     }
   }
   return Fail(Code::kInterrupted,
-              fmt::format("the mount at {} stopped before the command finished", mount_point_));
+              fmt::format("the mount at {} stopped or restarted before the command finished", mount_point_));
 }
 
 }  // namespace curvefs::fs

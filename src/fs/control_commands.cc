@@ -8,6 +8,7 @@
 
 #include "base/cancellation.h"
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "client/request_context.h"
 #include "fs/file_system.h"
 #include "fs/trace.h"
@@ -23,7 +24,7 @@ namespace {
 // "total_bytes".
 Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const ControlFields& arguments,
                               ControlProgress& progress) {
-  const InodeId top(FieldOr<uint64_t>(arguments, "inode", 0));
+  const InodeId top = InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), meta.root());
   if (!top) return Fail(Code::kInvalid, "the command 'compact' needs the argument 'inode'");
   ASSIGN_OR_RETURN(curvefs::meta::Inode inode, meta.GetInode(top));
   uint64_t files = 0, changed = 0, failed = 0;
@@ -142,7 +143,8 @@ Result<InodeId> QuotaSubject(const MountView& fs, const ControlFields& arguments
     if (arguments.contains(name))
       return subject(static_cast<uint32_t>(FieldOr<uint64_t>(arguments, name, 0)));
   }
-  ASSIGN_OR_RETURN(meta::Inode dir, fs.meta.GetInode(InodeId(FieldOr<uint64_t>(arguments, "inode", 0))));
+  ASSIGN_OR_RETURN(meta::Inode dir,
+                   fs.meta.GetInode(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.meta.root())));
   if (!dir.is_dir()) return Fail(Code::kNotDirectory, "only directories have quotas");
   return dir.id;
 }
@@ -247,7 +249,8 @@ Result<ControlFields> NoteRemount(vfs::Vfs& vfs, const ControlFields& arguments)
 Result<ControlFields> ReportLocks(client::MetaClient& meta, const ControlFields& arguments,
                                   ControlProgress& progress) {
   const client::MetadataTimeLimit limit(std::chrono::seconds(10));
-  ASSIGN_OR_RETURN(const auto locks, meta.ListLocks(InodeId(FieldOr<uint64_t>(arguments, "inode", 0))));
+  ASSIGN_OR_RETURN(const auto locks,
+                   meta.ListLocks(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), meta.root())));
   for (const auto& [lock, client, waited] : locks) {
     const char* kind = lock.kind == meta::LockKind::kRange   ? "fcntl"
                        : lock.kind == meta::LockKind::kWhole ? "flock"
@@ -311,6 +314,13 @@ void AddControlCommands(ControlServer& server, FileSystem& fs) {
   });
   server.Add("locks",
              [&fs](const ControlFields& a, ControlProgress& p) { return ReportLocks(fs.meta(), a, p); });
+  server.Add("losses", [&fs](const ControlFields&, ControlProgress& progress) -> Result<ControlFields> {
+    for (const auto& [path, cause, reported] : fs.vfs().ListLosses(/*find_paths=*/true)) {
+      if (!progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}))
+        return Fail(Code::kInterrupted);
+    }
+    return ControlFields();
+  });
   server.Add("probe", [&fs](const ControlFields&, ControlProgress&) { return ProbeServers(fs); });
 }
 

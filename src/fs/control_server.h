@@ -59,6 +59,7 @@ class ControlProgress {
   bool Report(const ControlFields& fields);
   bool cancelled() const { return reply_.cancelled(); }
   std::optional<vfs::ControlUser> user() const { return reply_.user(); }
+  void AllowInterruption() { reply_.AllowInterruption(); }
 
  private:
   vfs::ControlReply& reply_;

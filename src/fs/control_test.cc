@@ -60,7 +60,7 @@ class ControlTest : public testing::Test {
   vfs::Vfs& vfs() { return fs_->vfs(); }
 
   Result<vfs::HandleId> OpenControl(const vfs::Caller& caller = kRoot, int flags = O_RDWR) {
-    ASSIGN_OR_RETURN(auto entry, vfs().Lookup(caller, kRootInode, ".control"));
+    ASSIGN_OR_RETURN(auto entry, vfs().Lookup(caller, kRootInode, ".curvefs.control"));
     EXPECT_FALSE(entry.cacheable);
     EXPECT_EQ(entry.inode.mode, S_IFREG | 0600u);
     inode_ = entry.inode.id;
@@ -116,8 +116,9 @@ TEST_F(ControlTest, OnlyOwnerAndRootMayOpenControlFile) {
   EXPECT_EQ(OpenControl({.uid = 12345}).error().code(), Code::kAccessDenied);
   EXPECT_TRUE(OpenControl(kRoot, O_RDONLY)) << "a read-only mount receives the request by ioctl";
   EXPECT_EQ(OpenControl(kRoot, O_WRONLY).error().code(), Code::kInvalid);
-  EXPECT_EQ(vfs().Create(kRoot, kRootInode, ".control", 0644, O_RDWR).error().code(), Code::kNotPermitted);
-  EXPECT_EQ(vfs().Unlink(kRoot, kRootInode, ".control").code(), Code::kNotPermitted);
+  EXPECT_EQ(vfs().Create(kRoot, kRootInode, ".curvefs.control", 0644, O_RDWR).error().code(),
+            Code::kNotPermitted);
+  EXPECT_EQ(vfs().Unlink(kRoot, kRootInode, ".curvefs.control").code(), Code::kNotPermitted);
 }
 
 TEST_F(ControlTest, LimitsOpenHandlesAndRequestSize) {

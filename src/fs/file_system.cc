@@ -12,6 +12,8 @@
 #include "fs/mount_source.h"
 #include "fs/snapshot_commands.h"
 #include "fs/snapshot_service.h"
+#include "fs/trash_commands.h"
+#include "fs/trash_expiry.h"
 #include "fs/walk_tree.h"
 #include "vfs/vfs_impl.h"
 
@@ -123,6 +125,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
   AddControlCommands(control_, *this);
   AddSnapshotCommands(control_, *this);
+  AddTrashCommands(control_, *this);
   const Status squashed(Code::kAccessDenied,
                         "this mount squashes root; run the command on a mount without squashing");
   if (squash_.enabled()) RefuseAdministration(control_, squashed);
@@ -130,6 +133,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     control_.Serve(request, reply);
   };
   options.vfs.control_uid = ::geteuid();
+  if (stack_.cache != nullptr) options.vfs.lost_objects = [cache = stack_.cache] { return cache->lost(); };
 
   vfs_ = std::make_unique<vfs::VfsImpl>(*meta_, *stack_.objects, options.data, options.vfs, clock);
   backend_->AttachVfs(*vfs_);
@@ -146,7 +150,10 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
                                [this] { return backend_->Image(); }});
   if (options.standalone.copyset.background) snapshots_->Start();
   if (!read_only_ && backend_->expires_trash())
-    trash_ = std::make_unique<TrashLoop>(*vfs_, [this] { return backend_->maintained_by_service(); });
+    trash_ = std::make_unique<TrashLoop>(*meta_, clock, [this] {
+      return backend_->maintained_by_service() || vfs_->remounted_read_only() ? Duration()
+                                                                              : vfs_->trash_retention();
+    });
   return {};
 }
 
@@ -160,6 +167,11 @@ FileSystem::~FileSystem() {
   if (snapshots_) snapshots_->Stop();
   vfs_.reset();
   backend_->CloseMetadata();
+}
+
+Status FileSystem::CheckWritable() const {
+  return read_only_ || vfs_->remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
+                                                   : Status();
 }
 
 Status FileSystem::Shutdown() {
@@ -178,7 +190,8 @@ Status FileSystem::Shutdown() {
   if (opened_.ownership) opened_.ownership->Finish();
   opened_.give_up();  // Any remaining request, such as a prefetch, is no longer needed.
   RETURN_IF_ERROR(backend_->MarkClean());
-  return CheckNoUploadsLost(stack_.cache);
+  RETURN_IF_ERROR(CheckNoUploadsLost(stack_.cache));
+  return vfs_->CheckLossesReported();
 }
 
 Status FileSystem::FinishUploads() {

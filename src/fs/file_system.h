@@ -22,7 +22,6 @@
 #include "fs/fs_dir.h"
 #include "fs/mount_meters.h"
 #include "fs/objects.h"
-#include "fs/trash_loop.h"
 #include "meta/squash.h"
 #include "metaserver/local/copyset.h"
 #include "net/tls.h"
@@ -35,6 +34,7 @@ class SnapshotMeta;
 
 namespace curvefs::fs {
 
+class TrashLoop;
 class Backend;
 class SnapshotService;
 
@@ -149,6 +149,7 @@ class FileSystem {
   std::vector<client::HeldLock> HeldLocks();  // Empty for a standalone file system.
   // True if the options asked for it, the token allows only reads, or store_writable() is an error.
   bool read_only() const { return read_only_; }
+  Status CheckWritable() const;  // Returns kReadOnly also after a read-only remount.
   // The users that the options or the token squash. The caller of the Vfs must apply this.
   const meta::Squash& squash() const { return squash_; }
   // An error, with the remedy, if another copy of the metadata owned the data store at the time of Open.

@@ -222,7 +222,7 @@ TEST(FileSystem, ConfigFileShowsSettings) {
   auto fs = OpenFs(disk, options);
   ASSERT_TRUE(fs);
   const std::string text = [&] {
-    auto entry = (*fs)->vfs().Lookup(kRoot, kRootInode, ".config");
+    auto entry = (*fs)->vfs().Lookup(kRoot, kRootInode, ".curvefs.config");
     EXPECT_TRUE(entry);
     auto opened = (*fs)->vfs().Open(kRoot, entry->inode.id, O_RDONLY);
     EXPECT_TRUE(opened);
@@ -238,29 +238,15 @@ TEST(FileSystem, ConfigFileShowsSettings) {
   EXPECT_TRUE((*fs)->Shutdown().ok());
 }
 
-TEST(FileSystem, RootOwnedByUserAllowsRealDotConfig) {
+TEST(FileSystem, ReservesOnlyPrefixedNamesForVirtualFiles) {
   SimDisk disk;
   auto fs = OpenFs(disk);
   ASSERT_TRUE(fs);
   vfs::Vfs& vfs = (*fs)->vfs();
-  const auto is_virtual = [&vfs](const char* name) {
-    auto entry = vfs.Lookup(kRoot, kRootInode, name);
-    if (entry) vfs.Forget(entry->inode.id, 1);
-    return entry.has_value();
-  };
-  EXPECT_EQ(vfs.MkDir(kRoot, kRootInode, ".config", 0755).error().code(), Code::kNotPermitted);
-  ASSERT_TRUE(vfs.SetAttributes(kRoot, kRootInode, {.what = vfs::SetAttr::kUid, .uid = 1000}));
-  for (const char* name : {".stats", ".config"}) EXPECT_FALSE(is_virtual(name)) << name;
-  for (const char* name : {".curvefs.stats", ".curvefs.config"}) EXPECT_TRUE(is_virtual(name)) << name;
-  EXPECT_EQ(vfs.MkDir(kRoot, kRootInode, ".curvefs.config", 0755).error().code(), Code::kNotPermitted);
-  ASSERT_TRUE(vfs.MkDir(kRoot, kRootInode, ".config", 0755));
-  // The directory stays visible and removable after the owner of the root changes again.
-  ASSERT_TRUE(vfs.SetAttributes(kRoot, kRootInode, {.what = vfs::SetAttr::kUid, .uid = 0}));
-  auto entry = vfs.Lookup(kRoot, kRootInode, ".config");
-  ASSERT_TRUE(entry);
-  EXPECT_TRUE(entry->inode.is_dir());
-  EXPECT_TRUE(vfs.RmDir(kRoot, kRootInode, ".config").ok());
-  EXPECT_TRUE(is_virtual(".config"));
+  for (const std::string name : {".stats", ".config", ".control"}) {
+    EXPECT_TRUE(vfs.MkDir(kRoot, kRootInode, name, 0755)) << name;
+    EXPECT_EQ(vfs.MkDir(kRoot, kRootInode, ".curvefs" + name, 0755).error().code(), Code::kNotPermitted);
+  }
   EXPECT_TRUE((*fs)->Shutdown().ok());
 }
 

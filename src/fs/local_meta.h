@@ -14,11 +14,10 @@ namespace curvefs::fs {
 class LocalMeta final : public client::MetaClient, public client::SnapshotClient {
  public:
   // `copyset` must outlive this object. `more_stats` returns additional lines for StatsText. If `durable` is
-  // set, namespace and attribute mutations are synced before they return. `lost` returns the number of stored
-  // objects that were lost.
+  // set, namespace and attribute mutations are synced before they return.
   explicit LocalMeta(metaserver::Copyset& copyset, std::function<std::string()> more_stats = nullptr,
-                     bool durable = false, std::function<uint64_t()> lost = nullptr)
-      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable), lost_(std::move(lost)) {}
+                     bool durable = false)
+      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable) {}
 
   FsId fs() const override { return copyset_.fs().fs; }
   FsId object_fs() const override { return copyset_.super().object_fs(); }
@@ -36,9 +35,9 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
   Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override;
 
+  std::vector<PartitionId> KnownPartitions(bool) override { return copyset_.partitions(); }
   void ReleaseOrphan(InodeId inode) override { copyset_.ReleaseOrphan(inode); }
   Status Sync() override;
-  uint64_t LostWriteCount() override { return lost_ ? lost_() : 0; }
   Result<client::MetaUsage> Usage() override;
   Status TrackUsage() override { return copyset_.TrackUsage(); }
   bool tracks_usage() const override { return copyset_.tracks_usage(); }
@@ -46,6 +45,7 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
   Status AnnounceLength(InodeId file, uint64_t end, bool exactly) override {
     return copyset_.AnnounceLength(file, end, exactly);
   }
+  Result<int64_t> HeadroomBytes(InodeId file) override { return copyset_.HeadroomBytes(file); }
   std::vector<client::Limit> LimitsAbove(InodeId inode) override;
   Status SetQuota(InodeId dir, const meta::Quota& quota) override;
   Result<std::vector<client::Limit>> ListQuotas() override;
@@ -73,7 +73,6 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
   InodeId root_ = kRootInode;
   const std::function<std::string()> more_stats_;
   const bool durable_;
-  const std::function<uint64_t()> lost_;
 };
 
 }  // namespace curvefs::fs

@@ -43,6 +43,7 @@ constexpr ExportedStat kExportedStats[] = {
     {"delegation_operations", "delegated_operations_total", "Mutations that ran locally under a delegation."},
     {"delegation_queued_operations", "queued_operations", "Delegated mutations that are not committed yet."},
     {"delegation_lost_operations", "lost_operations_total", "Delegated mutations that were lost."},
+    {"vfs_lost_paths", "lost_paths", "Files and directories that have lost unsynced changes."},
     {"process_cpu_microseconds", "cpu_seconds_total", "CPU time of the mount process.", 1e-6},
     {"process_memory_bytes", "memory_bytes", "Resident memory of the mount process."},
 };
@@ -118,6 +119,14 @@ std::string MountMeters::MetricsText(std::string_view stats) const {
     page.Sample({}, static_cast<double>(values[stat]) * scale);
   }
   return page.text();
+}
+
+void AddLosses(const std::vector<vfs::LostPath>& losses, proto::MountReport* report) {
+  constexpr size_t kMaxPaths = 20, kMaxPathBytes = 256;
+  report->set_lost_paths(losses.size());
+  report->set_unreported_loss(!losses.empty() && !losses.front().reported);
+  for (size_t i = 0; i < std::min(losses.size(), kMaxPaths); ++i)
+    report->add_lost_path(TruncatePrintable(losses[i].path, kMaxPathBytes));
 }
 
 proto::MountReport MountReporter::NextReport() {

@@ -8,6 +8,7 @@
 #include "object/metered_store.h"
 #include "proto/monitor.pb.h"
 #include "vfs/operation_monitor.h"
+#include "vfs/vfs.h"
 
 namespace curvefs::fs {
 
@@ -39,5 +40,8 @@ class MountReporter {
 
 // Parses the content of .curvefs.stats.
 std::map<std::string, uint64_t> ParseStats(std::string_view stats);
+
+// Sets the fields of `report` that describe `losses`, a result of Vfs::ListLosses.
+void AddLosses(const std::vector<vfs::LostPath>& losses, proto::MountReport* report);
 
 }  // namespace curvefs::fs

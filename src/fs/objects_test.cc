@@ -303,7 +303,7 @@ TEST_F(ObjectsTest, DumpRecordsStore) {
 TEST_F(ObjectsTest, FsyncFailsDuringOutageAndLosesNothing) {
   auto fs = Open([&] {
     auto options = InS3();
-    options.s3_timeout = std::chrono::milliseconds(50);
+    options.s3_timeout = std::chrono::seconds(1);  // Long enough for an upload on a busy machine.
     return options;
   }());
   ASSERT_TRUE(fs) << fs.error().ToString();
@@ -327,6 +327,7 @@ TEST_F(ObjectsTest, FsyncFailsDuringOutageAndLosesNothing) {
 class StoreOutageTest : public ObjectsTest {
  protected:
   void SetUnreachable(bool unreachable) {
+    s3_timeout_ = unreachable ? kOutageTimeout : kNormalTimeout;
     server_.ClearFaults();
     if (unreachable) server_.Inject({.kind = test::S3Fault::Kind::kReset, .count = ~uint64_t{0}});
   }
@@ -371,7 +372,10 @@ class StoreOutageTest : public ObjectsTest {
                ? "none"
                : text.substr(at + name.size() + 2, text.find('\n', at + 1) - at - name.size() - 2);
   }
-  Duration s3_timeout_ = std::chrono::milliseconds(50);  // Short, so that outages fail quickly.
+  // A mount during an outage must give up quickly. Any other must not time out on a slow machine.
+  static constexpr Duration kOutageTimeout = std::chrono::milliseconds(50);
+  static constexpr Duration kNormalTimeout = std::chrono::seconds(30);
+  Duration s3_timeout_ = kNormalTimeout;
   bool wait_ = true;
   std::unique_ptr<FileSystem> fs_;
 };
@@ -487,7 +491,6 @@ TEST_F(StoreOutageTest, FsckAndGcUseListingInsteadOfPerObjectRequests) {
 }
 
 TEST_F(StoreOutageTest, StatsCountStoreRequests) {
-  s3_timeout_ = std::chrono::seconds(30);  // A timeout on a slow machine would add a retry to the counters.
   Open();
   const uint64_t puts = std::stoull(Stat("s3_requests_put"));
   server_.Inject({.kind = test::S3Fault::Kind::kSlowDown, .method = "PUT", .count = 2});

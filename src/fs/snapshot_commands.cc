@@ -5,10 +5,10 @@
 #include <algorithm>
 
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "fs/clone_tree.h"
 #include "fs/file_system.h"
 #include "fs/snapshot_service.h"
-#include "fs/trash_index.h"
 
 namespace curvefs::fs {
 namespace {
@@ -161,64 +161,15 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
   return ControlFields();
 }
 
-Status CheckMountWritable(FileSystem& fs) {
-  return fs.read_only() || fs.vfs().remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
-                                                          : Status();
-}
-
 Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
-  RETURN_IF_ERROR(CheckMountWritable(fs));
+  RETURN_IF_ERROR(fs.CheckWritable());
   ASSIGN_OR_RETURN(const uint64_t inodes,
                    CloneTree(fs.snapshot_meta(), fs.snapshots().client(), fs.vfs(),
-                             InodeId(FieldOr<uint64_t>(arguments, "source", 0)),
-                             InodeId(FieldOr<uint64_t>(arguments, "parent", 0)),
+                             InodeIdOf(FieldOr<uint64_t>(arguments, "source", 0), fs.root()),
+                             InodeIdOf(FieldOr<uint64_t>(arguments, "parent", 0), fs.root()),
                              FieldOr<std::string>(arguments, "name", ""), CountReporter(progress)));
   return ControlFields{{"inodes", inodes}};
-}
-
-// On a mount that squashes root, no sender may see or restore the files of other users.
-std::optional<vfs::ControlUser> TrashUser(const FileSystem& fs, const ControlProgress& progress) {
-  const meta::Squash& squash = fs.squash();
-  if (!squash.enabled()) return progress.user();
-  vfs::ControlUser user = progress.user().value_or(vfs::ControlUser{::geteuid(), {::getegid()}});
-  user.uid = squash.MapUid(user.uid);
-  for (uint32_t& gid : user.groups) gid = squash.MapGid(gid);
-  return user;
-}
-
-Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
-  ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
-  TrashIndex index(fs.meta(), TrashUser(fs, progress));
-  RETURN_IF_ERROR(index.Load());
-  for (const TrashIndex::Entry* entry : index.Below(path)) {
-    const meta::Inode& inode = entry->inode;
-    RETURN_IF_ERROR(ReportOrStop(progress, {{"path", Base64Encode(entry->path)},
-                                            {"directory", inode.is_dir()},
-                                            {"uid", uint64_t{inode.uid}},
-                                            {"bytes", inode.is_dir() ? 0 : inode.length},
-                                            {"deleted_ns", static_cast<uint64_t>(inode.ctime.ns)}}));
-  }
-  return ControlFields();
-}
-
-Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& arguments,
-                                   ControlProgress& progress) {
-  RETURN_IF_ERROR(CheckMountWritable(fs));
-  ASSIGN_OR_RETURN(const std::string path, PathArgument(arguments, "path"));
-  TrashIndex index(fs.meta(), TrashUser(fs, progress));
-  RETURN_IF_ERROR(index.Load());
-  ASSIGN_OR_RETURN(
-      const TrashIndex::Restored restored,
-      index.Restore(path, FieldOr<bool>(arguments, "all", false), [&](InodeId dir, std::string_view name) {
-        fs.vfs().NoteExternalChange(dir, name);
-        return progress.cancelled() ? Status(Code::kInterrupted) : Status();
-      }));
-  RETURN_IF_ERROR(fs.meta().Sync());
-  return ControlFields{{"restored", restored.entries},
-                       {"older", restored.older},
-                       {"conflicts", restored.conflicts},
-                       {"denied", restored.denied}};
 }
 
 }  // namespace
@@ -233,8 +184,6 @@ void AddSnapshotCommands(ControlServer& server, FileSystem& fs) {
   server.Add("backup_create", on_fs(&BackupCreate));
   server.Add("backup_list", on_fs(&BackupList));
   server.Add("clone", on_fs(&CloneCommand));
-  server.AddForAllUsers("trash_list", on_fs(&TrashList));
-  server.AddForAllUsers("trash_restore", on_fs(&TrashRestore));
 }
 
 }  // namespace curvefs::fs

@@ -1,4 +1,4 @@
-// The control commands for snapshots, backups, clones and the trash.
+// The control commands for snapshots, backups and clones.
 #pragma once
 
 #include "fs/control_server.h"

@@ -81,8 +81,7 @@ class StandaloneBackend final : public Backend {
         [cache = stack.cache, store_stats = opened.stats_text] {
           return store_stats() + (cache != nullptr ? CacheStatsText(cache->stats()) : std::string());
         },
-        options.standalone.sync_metadata,
-        [cache = stack.cache] { return cache != nullptr ? cache->lost() : 0; });
+        options.standalone.sync_metadata);
     return {};
   }
 

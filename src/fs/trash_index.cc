@@ -3,13 +3,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
+#include <ranges>
 #include <set>
 
 #include "base/format.h"
 #include "base/printable.h"
+#include "client/trash_cursor.h"
 #include "meta/acl.h"
-#include "meta/ops/trash.h"
 #include "meta/squash.h"
 #include "vfs/permissions.h"
 
@@ -18,24 +18,8 @@ namespace {
 
 constexpr Duration kMaxDeletionPause = std::chrono::minutes(1);
 
-Status ForEachDirEntry(client::MetaClient& meta, InodeId dir, bool with_inodes,
-                       const std::function<Status(meta::DirEntry&)>& visit) {
-  constexpr uint32_t kPageEntries = 1'000;
-  for (uint64_t cookie = 0;;) {
-    ASSIGN_OR_RETURN(auto page, meta.List(dir, cookie, kPageEntries, with_inodes));
-    if (page.empty()) return {};
-    cookie = page.back().cookie;
-    for (meta::DirEntry& entry : page) RETURN_IF_ERROR(visit(entry));
-  }
-}
-
-// Returns nullopt unless meta::TrashName has made the entry's name.
-std::optional<TrashIndex::Entry> ParseTrashEntry(meta::DirEntry& entry) {
-  InodeId parent;
-  std::from_chars(entry.name.data(), entry.name.data() + entry.name.size(), parent.value);
-  const std::string prefix = meta::TrashName(parent, entry.dentry.inode, "");
-  if (!entry.name.starts_with(prefix) || entry.name == prefix) return std::nullopt;
-  return TrashIndex::Entry{std::move(entry.inode), parent, entry.name.substr(prefix.size()), entry.name};
+bool IsLongPause(const meta::TrashEntry& earlier, Timestamp later) {
+  return Duration(later.ns - earlier.id().time.ns) > kMaxDeletionPause;
 }
 
 // Returns true for a file that gives privileges to those who use it. An extended attribute may be a
@@ -60,49 +44,55 @@ bool MayReplace(const meta::Inode& deleted, const meta::Inode& existing) {
 
 }  // namespace
 
-Status TrashIndex::Load() {
-  if (meta_.root() != kRootInode)
-    return {Code::kNotSupported, "the trash is only available on a mount of the whole file system"};
-  const auto trash = meta_.Lookup(kRootInode, meta::kTrashName);
-  if (!trash) return trash.error().code() == Code::kNotFound ? Status() : trash.error();
-  // The owner of the trash can forge entries.
-  ASSIGN_OR_RETURN(const meta::Inode root, meta_.GetInode(kRootInode));
-  if (trash->uid != 0 && trash->uid != root.uid && trash->uid != ::geteuid())
-    return {Code::kNotPermitted, fmt::format("/{} belongs to user {}, so its entries cannot be trusted",
-                                             meta::kTrashName, trash->uid)};
-  RETURN_IF_ERROR(ForEachDirEntry(meta_, trash->id, /*with_inodes=*/false, [&](meta::DirEntry& hour) {
-    if (!meta::ParseHourName(hour.name)) return Status();
-    return ForEachDirEntry(meta_, hour.dentry.inode, /*with_inodes=*/true, [&](meta::DirEntry& listed) {
-      if (auto entry = ParseTrashEntry(listed)) {
-        if (entry->trash_name.size() == kMaxName) {
-          const auto name = meta_.Execute(meta::GetXattrOp{entry->inode.id, meta::kTrashNameXattr});
-          if (name) entry->name = *name;
-        }
-        entry->inode.parent = hour.dentry.inode;
-        entries_[listed.dentry.inode] = *std::move(entry);
-      }
-      return Status();
-    });
+Status TrashIndex::Load(const std::function<bool()>& cancelled) {
+  if (IsSnapshotInode(meta_.root())) return {Code::kNotSupported, "a mount of a snapshot has no trash"};
+  const auto scan = [&](bool current, const auto& visit) -> Status {
+    for (client::TrashCursor cursor(meta_, {.current = current}); !cancelled();) {
+      ASSIGN_OR_RETURN(auto entry, cursor.Next());
+      if (!entry) return {};
+      RETURN_IF_ERROR(visit(Entry{*std::move(entry)}));
+    }
+    return Code::kInterrupted;
+  };
+  RETURN_IF_ERROR(scan(/*current=*/true, [&](const Entry& entry) {
+    if (entry.inode.is_dir()) deleted_directories_[entry.inode.id] = entry;
+    return Status();
   }));
-  for (auto& [id, entry] : entries_) {
-    ASSIGN_OR_RETURN(const Directory* dir, FindDirectory(entry.parent, 0));
-    if (dir != nullptr) entry.path = dir->path + "/" + entry.name;
-    const bool visible = dir != nullptr && dir->searchable &&
-                         (!user_ || entry.inode.uid == user_->uid ||
-                          (dir->inode.uid == user_->uid && !MayGrantPrivileges(entry.inode)));
-    if (!visible) hidden_.insert(id);
-  }
-  for (const InodeId id : hidden_) entries_.erase(id);
+  return scan(/*current=*/false, [&](Entry entry) -> Status {
+    RETURN_IF_ERROR(Locate(&entry));
+    if (entry.inode.is_dir()) deleted_directories_[entry.inode.id] = entry;
+    if (entry.visible) {
+      if (entry.path == path_ || entry.path.starts_with(path_ + "/")) entries_.push_back(std::move(entry));
+    } else if (!user_ && path_.empty() && meta_.root() == kRootInode) {
+      pathless_.push_back(entry.id());
+    } else {
+      for (InodeId at = entry.tombstone.parent;
+           deleted_directories_.contains(at) && needed_.insert(at).second;)
+        at = deleted_directories_[at].tombstone.parent;
+    }
+    return {};
+  });
+}
+
+Status TrashIndex::Locate(Entry* entry) {
+  ASSIGN_OR_RETURN(const Directory* dir, FindDirectory(entry->tombstone.parent, 0));
+  if (dir == nullptr || !entry->inode.id) return {};
+  entry->path = dir->path + "/" + entry->tombstone.name;
+  entry->visible = dir->searchable && (!user_ || entry->inode.uid == user_->uid ||
+                                       (dir->inode.uid == user_->uid && !MayGrantPrivileges(entry->inode)));
   return {};
 }
 
 Result<std::string> TrashIndex::NameOfLiveDirectory(const meta::Inode& dir) {
+  constexpr uint32_t kPageEntries = 1'000;
   const auto [names, added] = subdirectory_names_.try_emplace(dir.parent);
-  if (added) {
-    RETURN_IF_ERROR(ForEachDirEntry(meta_, dir.parent, /*with_inodes=*/false, [&](meta::DirEntry& entry) {
+  for (uint64_t cookie = 0; added;) {
+    ASSIGN_OR_RETURN(auto page, meta_.List(dir.parent, cookie, kPageEntries, /*with_inodes=*/false));
+    if (page.empty()) break;
+    cookie = page.back().cookie;
+    for (meta::DirEntry& entry : page) {
       if (entry.dentry.type == S_IFDIR >> 12) names->second[entry.dentry.inode] = std::move(entry.name);
-      return Status();
-    }));
+    }
   }
   return names->second[dir.id];
 }
@@ -112,30 +102,18 @@ Result<const TrashIndex::Directory*> TrashIndex::FindDirectory(InodeId id, int d
   const auto [known, added] = directories_.try_emplace(id);
   std::optional<Directory>& result = known->second;
   if (!added || depth > kMaxDepth) return result ? &*result : nullptr;
-  const auto deleted = entries_.find(id);
-  const Result<meta::Inode> inode = deleted != entries_.end() ? deleted->second.inode : meta_.GetInode(id);
+  const Entry* deleted = deleted_directories_.contains(id) ? &deleted_directories_[id] : nullptr;
+  const Result<meta::Inode> inode = deleted != nullptr ? deleted->inode : meta_.GetInode(id);
   if (!inode && inode.error().code() != Code::kNotFound) return Fail(inode.error());
-  if (!inode || inode->nlink == 0) return nullptr;
+  if (!inode || (inode->nlink == 0 && deleted == nullptr)) return nullptr;
   ASSIGN_OR_RETURN(const bool searchable, MayAccess(*inode, X_OK));
-  if (id == kRootInode) return &result.emplace(*inode, "", searchable);
-  ASSIGN_OR_RETURN(
-      const Directory* parent,
-      FindDirectory(deleted != entries_.end() ? deleted->second.parent : inode->parent, depth + 1));
+  if (id == meta_.root()) return &result.emplace(*inode, "", searchable);
+  ASSIGN_OR_RETURN(const Directory* parent,
+                   FindDirectory(deleted != nullptr ? deleted->tombstone.parent : inode->parent, depth + 1));
   if (parent == nullptr) return nullptr;
   ASSIGN_OR_RETURN(const std::string name,
-                   deleted != entries_.end() ? deleted->second.name : NameOfLiveDirectory(*inode));
+                   deleted != nullptr ? deleted->tombstone.name : NameOfLiveDirectory(*inode));
   return &result.emplace(*inode, parent->path + "/" + name, parent->searchable && searchable);
-}
-
-std::vector<const TrashIndex::Entry*> TrashIndex::Below(std::string_view path) const {
-  if (path == "/") path = "";
-  std::vector<const Entry*> found;
-  for (const auto& [id, entry] : entries_) {
-    if (entry.path.starts_with(path) && (entry.path.size() == path.size() || entry.path[path.size()] == '/'))
-      found.push_back(&entry);
-  }
-  std::ranges::sort(found, {}, [](const Entry* e) { return std::tie(e->path, e->inode.ctime); });
-  return found;
 }
 
 Result<bool> TrashIndex::MayAccess(const meta::Inode& dir, uint32_t wanted) const {
@@ -149,70 +127,128 @@ Result<bool> TrashIndex::MayAccess(const meta::Inode& dir, uint32_t wanted) cons
   return vfs::CheckAccess({user_->uid, gid, user_->groups}, dir, acl, wanted).ok();
 }
 
-Result<TrashIndex::Restored> TrashIndex::Restore(
-    std::string_view path, bool all, const std::function<Status(InodeId, std::string_view)>& changed) {
-  std::vector<const Entry*> chosen = Below(path);
-  if (chosen.empty())
-    return Fail(Code::kNotFound,
-                fmt::format("the trash has nothing from {} that you may restore", ToPrintable(path)));
-  Restored restored;
-  std::ranges::sort(chosen, std::greater(), [](const Entry* e) { return e->inode.ctime; });
-  const auto last = std::ranges::adjacent_find(chosen, [&](const Entry* later, const Entry* earlier) {
-    return !all && Duration(later->inode.ctime.ns - earlier->inode.ctime.ns) > kMaxDeletionPause;
-  });
-  if (last != chosen.end()) {
-    restored.older = static_cast<uint64_t>(chosen.end() - last - 1);
-    chosen.erase(last + 1, chosen.end());
+std::vector<meta::TombstoneId> TrashIndex::Droppable() const {
+  std::vector<meta::TombstoneId> ids = pathless_;
+  for (const Entry& entry : entries_) {
+    if (!needed_.contains(entry.inode.id)) ids.push_back(entry.id());
   }
-  std::set<InodeId> waiting;  // The directories that are still in the trash.
-  for (const Entry* entry : chosen) waiting.insert(entry->inode.id);
+  return ids;
+}
+
+// Goes back in time, so that a directory comes before its former entries.
+std::vector<const TrashIndex::Entry*> TrashIndex::LastRemoval() const {
+  // The clocks of mounts differ, but a directory was certainly removed after its entries.
+  const Entry* last = &entries_.back();
+  for (auto dir = deleted_directories_.find(last->tombstone.parent);
+       dir != deleted_directories_.end() && dir->second.visible && dir->second.path.size() >= path_.size();
+       dir = deleted_directories_.find(last->tombstone.parent))
+    last = &dir->second;
+
+  std::vector<const Entry*> chosen;
+  std::set<std::string_view> paths;
+  std::set<InodeId> skipped;
+  bool recursive = false;
+  for (const Entry& entry : std::views::reverse(entries_)) {
+    const meta::Deletion& deletion = entry.tombstone.deletion;
+    if (deletion.process != last->tombstone.deletion.process) continue;
+    if (!chosen.empty() && IsLongPause(entry, chosen.back()->id().time)) break;
+    // An operand of the removal need not have been listed, but an entry of a directory that it removed has.
+    const bool earlier =
+        recursive && deletion.unlisted && deleted_directories_.contains(entry.tombstone.parent);
+    if (earlier || skipped.contains(entry.tombstone.parent) || !paths.insert(entry.path).second) {
+      skipped.insert(entry.inode.id);
+      continue;
+    }
+    recursive |= !deletion.unlisted && entry.path != path_;
+    chosen.push_back(&entry);
+  }
+  return chosen;
+}
+
+Result<TrashIndex::Restored> TrashIndex::Restore(std::optional<Timestamp> since, const Changed& changed) {
+  std::vector<const Entry*> chosen;
+  if (!since && !entries_.empty()) chosen = LastRemoval();
+  for (const Entry& entry : entries_) {
+    if (since && entry.id().time >= *since) chosen.push_back(&entry);
+  }
+  if (chosen.empty()) {
+    return Fail(Code::kNotFound, fmt::format("the trash has nothing from {} that you may restore",
+                                             path_.empty() ? "/" : ToPrintable(path_)));
+  }
+  std::set<meta::TombstoneId> ids;
+  for (const Entry* entry : chosen) ids.insert(entry->id());
   for (size_t i = 0; i < chosen.size(); ++i) {
-    const auto parent = entries_.find(chosen[i]->parent);
-    if (parent != entries_.end() && waiting.insert(parent->first).second) chosen.push_back(&parent->second);
+    const auto parent = deleted_directories_.find(chosen[i]->tombstone.parent);
+    if (parent != deleted_directories_.end() && ids.insert(parent->second.id()).second)
+      chosen.push_back(&parent->second);
   }
+  Restored restored{.nearby_since = entries_.back().id().time};
+  for (const Entry& entry : std::views::reverse(entries_)) {
+    restored.older += !ids.contains(entry.id());
+    if (IsLongPause(entry, restored.nearby_since)) continue;
+    restored.nearby += !ids.contains(entry.id());
+    restored.nearby_since = entry.id().time;
+  }
+  RETURN_IF_ERROR(Undelete(std::move(chosen), changed, &restored));
+  return restored;
+}
+
+Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& changed, Restored* restored) {
   // Parents come first, and the newest of several entries with one path wins.
   std::ranges::sort(chosen, {},
-                    [](const Entry* e) { return std::pair(std::string_view(e->path), -e->inode.ctime.ns); });
-  std::map<InodeId, InodeId> replacements;  // For a deleted directory, the one that now has its name.
+                    [](const Entry* e) { return std::pair(std::string_view(e->path), -e->id().time.ns); });
+  std::map<InodeId, InodeId> successors;          // For a deleted directory, the one that has its name now.
+  std::map<InodeId, uint64_t*> failures;          // For one without a successor, the counter of the reason.
+  std::map<InodeId, const Entry*> first_deleted;  // For each restored directory, among its restored entries.
   std::string_view last_restored;
   for (const Entry* entry : chosen) {
-    const InodeId parent = replacements.contains(entry->parent) ? replacements[entry->parent] : entry->parent;
-    if (waiting.contains(parent)) {
-      ++restored.conflicts;
+    const meta::Tombstone& tombstone = entry->tombstone;
+    const auto fail = [&](uint64_t* reason) { ++*(failures[tombstone.inode] = reason); };
+    if (failures.contains(tombstone.parent)) {
+      fail(failures[tombstone.parent]);
       continue;
     }
+    const InodeId parent =
+        successors.contains(tombstone.parent) ? successors[tombstone.parent] : tombstone.parent;
     ASSIGN_OR_RETURN(const meta::Inode dir, meta_.GetInode(parent));
     ASSIGN_OR_RETURN(const bool writable, MayAccess(dir, W_OK | X_OK));
-    if (!writable || hidden_.contains(parent)) {
-      ++restored.denied;
-      continue;
-    }
-    const auto moved = meta_.Execute(meta::RenameOp{.parent = entry->inode.parent,
-                                                    .name = entry->trash_name,
-                                                    .new_parent = parent,
-                                                    .new_name = entry->name,
-                                                    .kind = meta::RenameKind::kNoReplace});
-    if (!moved && moved.error().code() == Code::kExists) {
-      const auto existing = meta_.Lookup(parent, entry->name);
+    const Result<meta::Inode> inode =
+        writable && entry->visible ? meta_.Execute(meta::UndeleteOp{entry->id(), parent, tombstone.name})
+                                   : Fail(Code::kNotPermitted);
+    if (const Code code = inode ? Code::kOk : inode.error().code();
+        code == Code::kExists || code == Code::kNotPermitted) {
+      const auto existing = meta_.Lookup(parent, tombstone.name);
       if (existing && MayReplace(entry->inode, *existing)) {
-        replacements[entry->inode.id] = existing->id;
+        successors[tombstone.inode] = existing->id;
       } else {
-        ++(entry->path == last_restored ? restored.older : restored.conflicts);
+        fail(code != Code::kExists          ? &restored->denied
+             : entry->path == last_restored ? &restored->older
+                                            : &restored->conflicts);
       }
       continue;
     }
-    if (!moved)
-      return Fail(moved.error().code(),
-                  fmt::format("cannot restore {}: {}", ToPrintable(entry->path), moved.error()));
-    waiting.erase(entry->inode.id);
-    ++restored.entries;
+    if (!inode)
+      return {inode.error().code(),
+              fmt::format("cannot restore {}: {}", ToPrintable(entry->path), inode.error())};
+    ++restored->entries;
     last_restored = entry->path;
-    if (entry->trash_name.size() == kMaxName)  // A leftover attribute is harmless.
-      (void)meta_.Execute(meta::RemoveXattrOp{entry->inode.id, meta::kTrashNameXattr});
-    RETURN_IF_ERROR(changed(entry->inode.parent, entry->trash_name));
-    RETURN_IF_ERROR(changed(parent, entry->name));
+    if (inode->is_dir()) first_deleted[inode->id] = entry;
+    if (const auto first = first_deleted.find(tombstone.parent);
+        first != first_deleted.end() && entry->id() < first->second->id())
+      first->second = entry;
+    RETURN_IF_ERROR(changed(parent, tombstone.name));
+    RETURN_IF_ERROR(changed(inode->id, ""));
   }
-  return restored;
+  for (const auto& [dir, first] : first_deleted) {
+    // The directory may have been over its quota, so that comes last.
+    if (const meta::Quota& quota = deleted_directories_[dir].tombstone.quota; quota.any())
+      RETURN_IF_ERROR(meta_.SetQuota(dir, quota));
+    if (first->inode.id == dir) continue;
+    // A token that squashes users may not set the times of every directory.
+    (void)meta_.Execute(meta::SetAttrOp{.inode = dir, .mtime = first->tombstone.parent_mtime});
+    RETURN_IF_ERROR(changed(dir, ""));
+  }
+  return {};
 }
 
 }  // namespace curvefs::fs

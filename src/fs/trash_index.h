@@ -1,7 +1,7 @@
-// TrashIndex reconstructs the original paths of the entries in the trash, and moves entries back.
+// TrashIndex has the entries of the trash that were at or below one path, and restores or drops them.
 //
 // The trash is flat: each entry has the id of its former parent, which may be in the trash itself. The index
-// holds all entries in memory. Not thread-safe.
+// reads the whole trash twice, and holds its entries and all deleted directories in memory. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -18,34 +18,37 @@ namespace curvefs::fs {
 
 class TrashIndex {
  public:
-  struct Entry {
-    meta::Inode inode;  // Its ctime is the time of the deletion.
-    InodeId parent;     // These two are its original place.
-    std::string name;
-    std::string trash_name;
-    std::string path;  // From the root of the mount, such as "/a/b".
+  struct Entry : meta::TrashEntry {
+    std::string path;      // From the root of the mount, such as "/a/b".
+    bool visible = false;  // The user may list, restore and drop it.
   };
   struct Restored {
     uint64_t entries = 0;
-    uint64_t older = 0;      // Not restored, because they were deleted at another time or replaced.
+    uint64_t older = 0;      // Not restored, because they belong to other deletions.
     uint64_t conflicts = 0;  // Not restored, because the name is in use.
     uint64_t denied = 0;     // Not restored, because the user may not write to the directory.
+    // The other deletions that came directly before, with no long pause, and the time of the first one.
+    uint64_t nearby = 0;
+    Timestamp nearby_since;
   };
+  // Is called for each modified directory entry, and with an empty name for each modified inode.
+  using Changed = std::function<Status(InodeId, std::string_view name)>;
 
-  // With `user`, the index has only the entries that the user could reach, and that the user owns or whose
-  // former parent the user owns.
-  // `meta` must outlive the index.
-  TrashIndex(client::MetaClient& meta, std::optional<vfs::ControlUser> user) : meta_(meta), user_(user) {}
-  Status Load();
+  // `path` starts at the root of the mount, which is "". With `user`, the index has only the entries that the
+  // user could reach, and that the user owns or whose former parent the user owns. `meta` must outlive the
+  // index.
+  TrashIndex(client::MetaClient& meta, std::optional<vfs::ControlUser> user, std::string path)
+      : meta_(meta), user_(std::move(user)), path_(std::move(path)) {}
+  // Call it first. Returns kInterrupted once `cancelled` returns true.
+  Status Load(const std::function<bool()>& cancelled);
 
-  // Returns the entries that were at or below `path`, ordered by path.
-  std::vector<const Entry*> Below(std::string_view path) const;
+  const std::vector<Entry>& entries() const { return entries_; }  // The oldest first.
 
-  // Restores the most recent deletion at or below `path`, and any deleted ancestors. A deletion is a series
-  // of entries with no pause of a minute. With `all`, it restores earlier deletions too. Calls `changed` for
-  // each entry. Returns kNotFound if the trash has nothing from there.
-  Result<Restored> Restore(std::string_view path, bool all,
-                           const std::function<Status(InodeId dir, std::string_view name)>& changed);
+  // Restores the most recent removal (ADR 0060), or everything that was deleted at or after `since`, and any
+  // deleted ancestors. Returns kNotFound if there is no such entry.
+  Result<Restored> Restore(std::optional<Timestamp> since, const Changed& changed);
+  // Returns the entries that the user may delete permanently, the oldest first.
+  std::vector<meta::TombstoneId> Droppable() const;
 
  private:
   struct Directory {
@@ -53,16 +56,22 @@ class TrashIndex {
     std::string path;
     bool searchable = true;  // The user may search it and all its ancestors.
   };
+  Status Locate(Entry* entry);
   // Returns null if the directory is gone or outside the mount.
   Result<const Directory*> FindDirectory(InodeId id, int depth);
   Result<std::string> NameOfLiveDirectory(const meta::Inode& dir);
   // `wanted` is a mask of W_OK and X_OK.
   Result<bool> MayAccess(const meta::Inode& dir, uint32_t wanted) const;
+  std::vector<const Entry*> LastRemoval() const;
+  Status Undelete(std::vector<const Entry*> chosen, const Changed& changed, Restored* restored);
 
   client::MetaClient& meta_;
   const std::optional<vfs::ControlUser> user_;
-  std::map<InodeId, Entry> entries_;
-  std::set<InodeId> hidden_;  // In the trash, but not in `entries_`.
+  const std::string path_;
+  std::vector<Entry> entries_;
+  std::vector<meta::TombstoneId> pathless_;  // A former ancestor is gone. Only for root, at the root.
+  std::map<InodeId, Entry> deleted_directories_;
+  std::set<InodeId> needed_;  // The deleted ancestors of entries that are not visible.
   std::map<InodeId, std::optional<Directory>> directories_;
   std::map<InodeId, std::map<InodeId, std::string>> subdirectory_names_;  // By parent.
 };

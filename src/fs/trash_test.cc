@@ -1,6 +1,4 @@
 // Tests of the trash: deleting into it, restoring from it, and expiry.
-#include "vfs/trash.h"
-
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
@@ -9,6 +7,9 @@
 
 #include "fs/file_system.h"
 #include "fs/support_test.h"
+#include "fs/trash_expiry.h"
+#include "fs/trash_index.h"
+#include "meta/owner_subject.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {
@@ -38,12 +39,12 @@ class TrashTest : public testing::Test {
     auto fs = FileSystem::Open(disk_, clock_, "/fs", options);
     ASSERT_TRUE(fs) << fs.error().ToString();
     fs_ = *std::move(fs);
-    fs_->vfs().WatchDirectories([this](InodeId dir) { changed_.insert(dir); });
   }
   vfs::Vfs& vfs() { return fs_->vfs(); }
   InodeId MkDir(InodeId parent, const std::string& name) {
     auto made = vfs().MkDir(kRoot, parent, name, 0755);
     EXPECT_TRUE(made) << made.error().ToString();
+    vfs().Forget(made->inode.id, 1);
     return made->inode.id;
   }
   InodeId Write(InodeId parent, const std::string& name, const std::string& content) {
@@ -78,232 +79,112 @@ class TrashTest : public testing::Test {
     vfs().Forget(found->inode.id, 1);
     return found->inode.id;
   }
-  InodeId Top() { return Find(kRootInode, ".trash"); }
-  InodeId Hour() { return Find(Top(), meta::HourName(clock_.Wall())); }
-  static std::string TrashName(InodeId dir, InodeId inode, const std::string& name) {
-    return std::to_string(dir.value) + "-" + std::to_string(inode.value) + "-" + name;
+  using Paths = std::vector<std::string>;
+  TrashIndex Index(const std::string& path) {
+    TrashIndex index(fs_->meta(), std::nullopt, path);
+    EXPECT_TRUE(index.Load([] { return false; }).ok());
+    return index;
+  }
+  Paths Deleted() {
+    Paths paths;
+    for (const TrashIndex index = Index(""); const auto& entry : index.entries()) paths.push_back(entry.path);
+    return paths;
+  }
+  TrashIndex::Restored Restore(const std::string& path) {
+    return Index(path).Restore(std::nullopt, [](InodeId, std::string_view) { return Status(); }).value();
+  }
+  void Expire(Timestamp cutoff) {
+    for (TrashExpiry pass(fs_->meta(), cutoff); !pass.done();) ASSERT_TRUE(pass.Step());
+  }
+  void Unlink(InodeId dir, const std::string& name) { ASSERT_TRUE(vfs().Unlink(kRoot, dir, name).ok()); }
+  void RemoveTree(const std::string& name) {
+    const InodeId dir = Find(kRootInode, name);
+    for (const std::string& entry : Names(dir)) Unlink(dir, entry);
+    ASSERT_TRUE(vfs().RmDir(kRoot, kRootInode, name).ok());
   }
 
   test::SimDisk disk_;
   DayClock clock_;
   std::unique_ptr<FileSystem> fs_;
-  std::set<InodeId> changed_;
 };
 
-TEST(TrashHours, NamesRoundTrip) {
-  EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}), "2023-11-14-22");
-  EXPECT_EQ(meta::ParseHourName("2023-11-14-22")->sec(), 1'699'999'200);
-  EXPECT_EQ(meta::HourName({1'700'000'000'000'000'000}, PartitionId(12)), "2023-11-14-22.12");
-  EXPECT_EQ(meta::ParseHourName("2023-11-14-22.12")->sec(), 1'699'999'200);
-  for (const char* name :
-       {"", "2023-11-14-22.", "2023-11-14-22.0", "2023-11-14-22.02", "2023-11-14-22-1", "2023-11-14-22.x",
-        "2023-11-14", "2023-11-14-24", "2023-13-01-00", "2023-11-14-2x", "x023-11-14-22"})
-    EXPECT_FALSE(meta::ParseHourName(name)) << name;
-}
-
-TEST_F(TrashTest, DeletedFilesAndDirectoriesCanBeRestored) {
-  const InodeId dir = MkDir(kRootInode, "d");
-  const InodeId file = Write(dir, "f", "precious");
-  ASSERT_TRUE(vfs().Unlink(kRoot, dir, "f").ok());
-  ASSERT_TRUE(vfs().RmDir(kRoot, kRootInode, "d").ok());
-  EXPECT_EQ(Names(Hour()), (std::set{TrashName(dir, file, "f"), TrashName(kRootInode, dir, "d")}));
-  EXPECT_TRUE(changed_.contains(Hour()));
-  EXPECT_EQ(vfs().GetAttr(Top())->mode, S_IFDIR | 0700u);
-  // Entries in the trash change without a request from the kernel, so it must not cache them.
-  auto entry = vfs().Lookup(kRoot, Hour(), TrashName(dir, file, "f"));
-  ASSERT_TRUE(entry);
-  EXPECT_FALSE(entry->cacheable);
-  vfs().Forget(file, 1);
-
-  ASSERT_TRUE(vfs()
-                  .Rename(kRoot, Hour(), TrashName(kRootInode, dir, "d"), kRootInode, "d",
-                          vfs::RenameMode::kNoReplace)
-                  .ok());
-  ASSERT_TRUE(
-      vfs().Rename(kRoot, Hour(), TrashName(dir, file, "f"), dir, "f", vfs::RenameMode::kNoReplace).ok());
-  EXPECT_EQ(Read(Find(dir, "f")), "precious");
-  EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rfiles"), "1");
-}
-
-TEST_F(TrashTest, RecreatesHourDirectoryThatWasMovedOut) {
-  const InodeId f = Write(kRootInode, "f", "1");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  const std::string hour = meta::HourName(clock_.Wall());
-  for (const std::string place : {"recovered", "again"}) {
-    ASSERT_TRUE(vfs().Rename(kRoot, Top(), hour, kRootInode, place, vfs::RenameMode::kNoReplace).ok());
-    const InodeId g = Write(kRootInode, "g", "2");
-    ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
-    EXPECT_EQ(Names(Hour()), std::set{TrashName(kRootInode, g, "g")});
-  }
-  EXPECT_EQ(Names(Find(kRootInode, "recovered")), std::set{TrashName(kRootInode, f, "f")});
-  // The rename replaces an empty directory, which lands in the hour directory that is being moved.
-  const InodeId empty = MkDir(kRootInode, "empty");
-  ASSERT_TRUE(vfs().Rename(kRoot, Top(), hour, kRootInode, "empty", vfs::RenameMode::kReplace).ok());
-  EXPECT_TRUE(Names(Find(kRootInode, "empty")).contains(TrashName(kRootInode, empty, "empty")));
-  EXPECT_EQ(vfs().GetAttr(Find(kRootInode, "empty"))->nlink, 3u);
-}
-
-TEST_F(TrashTest, RenameMovesReplacedTargetToTrash) {
-  const InodeId old = Write(kRootInode, "a", "old"), fresh = Write(kRootInode, "b", "new");
-  ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "b", kRootInode, "a", vfs::RenameMode::kReplace).ok());
-  EXPECT_EQ(Find(kRootInode, "a"), fresh);
-  EXPECT_EQ(Read(Find(Hour(), TrashName(kRootInode, old, "a"))), "old");
-  // Restoring over an existing file moves that file to the trash.
-  ASSERT_TRUE(
-      vfs()
-          .Rename(kRoot, Hour(), TrashName(kRootInode, old, "a"), kRootInode, "a", vfs::RenameMode::kReplace)
-          .ok());
-  EXPECT_EQ(Read(Find(kRootInode, "a")), "old");
-  EXPECT_EQ(Names(Hour()), std::set{TrashName(kRootInode, fresh, "a")});
-  // The same applies to empty directories.
-  const InodeId d = MkDir(kRootInode, "d"), e = MkDir(kRootInode, "e");
-  Write(e, "x", "1");
-  EXPECT_EQ(vfs().Rename(kRoot, kRootInode, "d", kRootInode, "e", vfs::RenameMode::kReplace).code(),
-            Code::kNotEmpty);
-  ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "e", kRootInode, "d", vfs::RenameMode::kReplace).ok());
-  EXPECT_EQ(Find(Hour(), TrashName(kRootInode, d, "d")), d);
-}
-
-TEST_F(TrashTest, SkipsTrashForExtraLinksAndTrashEntries) {
-  const InodeId file = Write(kRootInode, "f", "x");
-  ASSERT_TRUE(vfs().Link(kRoot, file, kRootInode, "g"));
-  vfs().Forget(file, 1);
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  EXPECT_FALSE(Hour() && !Names(Hour()).empty());  // The file still has a name.
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
-  ASSERT_EQ(Names(Hour()).size(), 1u);
-  ASSERT_TRUE(vfs().Unlink(kRoot, Hour(), TrashName(kRootInode, file, "g")).ok());
-  EXPECT_TRUE(Names(Hour()).empty());
-  EXPECT_EQ(vfs().GetAttr(file).error().code(), Code::kNotFound);
-  // The trash directory itself cannot be removed, and long names are truncated.
-  EXPECT_EQ(vfs().RmDir(kRoot, kRootInode, ".trash").code(), Code::kNotPermitted);
-  EXPECT_EQ(vfs().Rename(kRoot, kRootInode, ".trash", kRootInode, "x", vfs::RenameMode::kReplace).code(),
-            Code::kNotPermitted);
-  const std::string name(255, 'n');
-  Write(kRootInode, name, "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, name).ok());
-  ASSERT_EQ(Names(Hour()).size(), 1u);
-  EXPECT_EQ(Names(Hour()).begin()->size(), 255u);
-}
-
-TEST_F(TrashTest, RecreatesHourDirectoryThatWasRemoved) {
-  Write(kRootInode, "f", "");
-  Write(kRootInode, "g", "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  const InodeId hour = Hour();
-  ASSERT_TRUE(vfs().Unlink(kRoot, hour, *Names(hour).begin()).ok());
-  ASSERT_TRUE(vfs().RmDir(kRoot, Top(), meta::HourName(clock_.Wall())).ok());
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
-  EXPECT_NE(Hour(), hour);
-  EXPECT_EQ(Names(Hour()).size(), 1u);
-}
-
-TEST_F(TrashTest, ExpiresHoursInBoundedStepsAndFreesObjects) {
-  const std::string content(10'000, 'c');
-  for (int i = 0; i < 30; ++i) {
-    const std::string name = std::to_string(i);
-    Write(kRootInode, name, content);
-    ASSERT_TRUE(vfs().SyncFs().ok());
-    ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, name).ok());
-    if (i == 14) clock_.now += 3'600'000'000'000;
-  }
-  // A user moves a whole tree into the trash.
-  const InodeId dir = MkDir(kRootInode, "dir");
-  Write(MkDir(dir, "sub"), "leaf", content);
-  const InodeId late = Hour();
-  ASSERT_TRUE(vfs().Rename(kRoot, kRootInode, "dir", late, "dir", vfs::RenameMode::kReplace).ok());
-  auto objects = [&] {
-    EXPECT_TRUE(fs_->copyset()->DrainDeletions().ok());
-    uint64_t n = 0;
-    EXPECT_TRUE(fs_->objects().List(ObjectId(0), [&](const object::ObjectName&) { return ++n; }).ok());
-    return n;
-  };
-  ASSERT_TRUE(vfs().SyncFs().ok());
-  EXPECT_EQ(objects(), 31u);
-  EXPECT_EQ(Names(Top()).size(), 2u);
-  EXPECT_EQ(vfs().ExpireTrash(100), 0u);
-  clock_.now += 24 * int64_t{3'600'000'000'000};  // Only the first hour directory has expired.
-  EXPECT_EQ(vfs().ExpireTrash(7), 7u);
-  EXPECT_EQ(vfs().ExpireTrash(7), 7u);
-  EXPECT_EQ(Names(Top()).size(), 2u);
-  EXPECT_EQ(vfs().ExpireTrash(7), 1u);
-  EXPECT_EQ(Names(Top()).size(), 1u);
-  EXPECT_EQ(objects(), 16u);
-  EXPECT_TRUE(changed_.contains(Top()));
-  clock_.now += 3'600'000'000'000;
-  size_t steps = 0;
-  while (*vfs().ExpireTrash(4) > 0) ++steps;
-  EXPECT_EQ(steps, 5u);  // 15 files, the leaf and two directories.
-  EXPECT_TRUE(Names(Top()).empty());
-  EXPECT_EQ(objects(), 0u);
-  EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rfiles"), "0");
-}
-
-TEST_F(TrashTest, RetentionCanChangeWhileMounted) {
-  vfs().SetTrashRetention(Duration());
-  Write(kRootInode, "f", "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  EXPECT_FALSE(Top());
-  vfs().SetTrashRetention(std::chrono::hours(48));
-  Write(kRootInode, "f", "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  EXPECT_EQ(Names(Hour()).size(), 1u);
-  clock_.now += 25 * int64_t{3'600'000'000'000};
-  EXPECT_EQ(vfs().ExpireTrash(10), 0u);
-  vfs().SetTrashRetention(std::chrono::hours(24));
-  EXPECT_EQ(vfs().ExpireTrash(10), 1u);
-}
-
-TEST_F(TrashTest, ReplacingRenameEnforcesQuota) {
-  const InodeId dir = MkDir(kRootInode, "dir");
-  Write(dir, "small", "");
-  Write(kRootInode, "large", std::string(10'000, 'x'));
-  ASSERT_TRUE(vfs().SyncFs().ok());
-  ASSERT_TRUE(fs_->copyset()->SetQuota(dir, {.bytes = 1000, .inodes = 0}).ok());
-  EXPECT_EQ(vfs().Rename(kRoot, kRootInode, "large", dir, "small", vfs::RenameMode::kReplace).code(),
-            Code::kQuotaExceeded);
-}
-
-TEST_F(TrashTest, ExpiryStopsWhenHourDirectoryIsRestored) {
-  for (int i = 0; i < 600; ++i) {
-    Write(kRootInode, "f", "");
-    ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  }
-  const InodeId top = Top(), hour = Hour();
-  const std::string name = meta::HourName(clock_.Wall());
-  clock_.now += 26 * int64_t{3'600'000'000'000};
-  size_t rescued = 0;
-  vfs().WatchDirectories([&](InodeId) {
-    if (fs_->meta().Execute(
-            meta::RenameOp{.parent = top, .name = name, .new_parent = kRootInode, .new_name = "back"}))
-      rescued = Names(hour).size();
-  });
-  ASSERT_TRUE(vfs().ExpireTrash(1000));
-  vfs().WatchDirectories(nullptr);
-  EXPECT_GT(rescued, 0u);
-  EXPECT_EQ(Names(hour).size(), rescued);
-}
-
-TEST_F(TrashTest, DeletesDirectlyWhenQuotaIsFull) {
-  Write(kRootInode, "f", "");
-  ASSERT_TRUE(fs_->copyset()->SetQuota(kRootInode, {.bytes = 0, .inodes = 1}).ok());
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
-  EXPECT_EQ(vfs().GetXattr(kRootInode, "curvefs.dir.rentries"), "0");
-}
-
-TEST_F(TrashTest, DisabledTrashIsOrdinaryDirectory) {
-  Write(kRootInode, "f", "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "f").ok());
+TEST_F(TrashTest, RetainsDirtyDataAcrossARemount) {
+  const InodeId dir = MkDir(kRootInode, "d"), file = Write(dir, "f", "precious");
+  RemoveTree("d");
+  EXPECT_EQ(vfs().Link(kRoot, file, kRootInode, "back").error().code(), Code::kNotFound);
+  EXPECT_EQ(vfs().MkDir(kRoot, dir, "new", 0755).error().code(), Code::kNotFound);
   Open(Duration());
-  const InodeId hour = Hour();
-  Write(kRootInode, "g", "");
-  ASSERT_TRUE(vfs().Unlink(kRoot, kRootInode, "g").ok());
-  EXPECT_EQ(Names(hour).size(), 1u);
-  clock_.now += 1'000 * int64_t{3'600'000'000'000};
-  EXPECT_EQ(vfs().ExpireTrash(10), 0u);
-  ASSERT_TRUE(vfs().Unlink(kRoot, hour, *Names(hour).begin()).ok());
-  ASSERT_TRUE(vfs().RmDir(kRoot, Top(), "2023-11-14-22").ok());
-  EXPECT_TRUE(vfs().RmDir(kRoot, kRootInode, ".trash").ok());
+  EXPECT_EQ(Restore("/d/f").entries, 2u);
+  EXPECT_EQ(Read(Find(Find(kRootInode, "d"), "f")), "precious");
+}
+
+TEST_F(TrashTest, RestoreSkipsEarlierDeletionsOfTheSameProcess) {
+  Write(MkDir(kRootInode, "d"), "in the first directory", "");
+  RemoveTree("d");
+  const InodeId dir = MkDir(kRootInode, "d");
+  for (const char* name : {"database", "journal"}) Write(dir, name, "");
+  Unlink(dir, "journal");
+  RemoveTree("d");
+  EXPECT_EQ(Restore("/d").older, 3u);
+  EXPECT_EQ(Names(dir), std::set<std::string>{"database"});
+}
+
+TEST_F(TrashTest, LongPauseEndsARemoval) {
+  for (const char* name : {"a", "b", "c"}) Write(kRootInode, name, "");
+  Unlink(kRootInode, "a");
+  clock_.now += 61'000'000'000;
+  for (const char* name : {"b", "c"}) Unlink(kRootInode, name);
+  EXPECT_EQ(Restore("").nearby, 0u);
+  EXPECT_EQ(Deleted(), Paths{"/a"});
+}
+
+TEST_F(TrashTest, LastTombstoneOrHandleFreesTheInode) {
+  const InodeId file = Write(kRootInode, "a", "data"), open = Write(kRootInode, "open", "data");
+  ASSERT_TRUE(vfs().Link(kRoot, file, kRootInode, "b"));
+  vfs().Forget(file, 1);
+  const auto handle = vfs().Open(kRoot, open, O_RDONLY, false).value().handle;
+  for (const char* name : {"a", "open"}) Unlink(kRootInode, name);
+  clock_.now += 1'000;
+  Unlink(kRootInode, "b");
+  Expire(clock_.Wall());
+  EXPECT_EQ(Deleted(), Paths{"/b"});
+  for (const InodeId inode : {file, open}) EXPECT_EQ(Read(inode), "data");
+  Expire({INT64_MAX});
+  vfs().Release(open, handle);
+  EXPECT_EQ(fs_->meta().Usage()->inodes, 0u);
+}
+
+TEST_F(TrashTest, OldestEntriesOfAFullQuotaGoFirst) {
+  const InodeId limited = MkDir(kRootInode, "q"), dir = MkDir(limited, "d");
+  ASSERT_TRUE(fs_->meta().SetQuota(limited, {.bytes = 25}).ok());
+  for (const auto& [parent, name] : {std::pair(kRootInode, "other"), {dir, "1"}, {dir, "2"}, {dir, "3"}}) {
+    Write(parent, name, "ten bytes.");
+    Unlink(parent, name);
+  }
+  ASSERT_TRUE(vfs().RmDir(kRoot, limited, "d").ok());
+  Write(limited, "live", "ten bytes.");
+  ASSERT_TRUE(vfs().SyncFs().ok());
+  Expire({});
+  EXPECT_EQ(Deleted(), (Paths{"/other", "/q/d/3", "/q/d"}));
+  ASSERT_TRUE(fs_->meta().SetQuota(meta::UserSubject(0), {.bytes = 25}).ok());
+  Expire({});
+  EXPECT_EQ(Deleted(), (Paths{"/q/d/3", "/q/d"}));
+}
+
+TEST_F(TrashTest, ViewAndExpirySpanHoursAndPages) {
+  for (int i = 0; i < 900; ++i) {
+    if (i == 450) clock_.now += 7'200'000'000'000;
+    Write(kRootInode, std::string(kMaxName, 'n'), "x");
+    Unlink(kRootInode, std::string(kMaxName, 'n'));
+  }
+  const InodeId top = Find(kRootInode, ".trash"), hour = Find(top, "2023-11-14-22");
+  EXPECT_EQ(Names(top), (std::set<std::string>{"2023-11-14-22", "2023-11-15-00"}));
+  EXPECT_FALSE(Find(top, "2023-11-14-23"));
+  EXPECT_EQ(Names(hour).size(), 450u);
+  EXPECT_EQ(Read(Find(hour, *Names(hour).rbegin())), "x");
+  Expire(clock_.Wall());
+  EXPECT_EQ(Names(top), std::set<std::string>{"2023-11-15-00"});
+  EXPECT_EQ(Deleted().size(), 450u);
 }
 
 }  // namespace

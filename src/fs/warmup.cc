@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "base/mutex.h"
 #include "fs/walk_tree.h"
 #include "meta/extents.h"
@@ -220,7 +221,8 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
   // their size.
   uint64_t expected_bytes = 0;
   for (const uint64_t id : inodes) {
-    const auto top = mode == WarmupMode::kFill ? meta.GetInode(InodeId(id)) : Fail(Code::kNotSupported);
+    const auto top =
+        mode == WarmupMode::kFill ? meta.GetInode(InodeIdOf(id, meta.root())) : Fail(Code::kNotSupported);
     if (!top) continue;
     RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) {
       expected_bytes += at.is_file() ? at.bytes : 0;
@@ -229,7 +231,7 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
   }
   expected_objects = expected_bytes / kBlockSize;
   for (uint64_t id : inodes) {
-    auto top = meta.GetInode(InodeId(id));
+    auto top = meta.GetInode(InodeIdOf(id, meta.root()));
     if (!top) {
       if (top.error().code() == Code::kNotFound) continue;
       return Fail(top.error());

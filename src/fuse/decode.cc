@@ -91,7 +91,8 @@ Operation DecodeSetAttr(Body& body) {
   change.atime = Timestamp::From(static_cast<int64_t>(in.atime), in.atimensec);
   change.mtime = Timestamp::From(static_cast<int64_t>(in.mtime), in.mtimensec);
   change.ctime = Timestamp::From(static_cast<int64_t>(in.ctime), in.ctimensec);
-  return SetAttributes{change, (in.valid & FATTR_FH) != 0};
+  change.by_handle = (in.valid & FATTR_FH) != 0;
+  return SetAttributes{change};
 }
 
 Operation DecodeRename(Body& body, uint64_t new_parent, uint32_t flags) {

@@ -31,7 +31,6 @@ struct GetAttr {
 };
 struct SetAttributes {
   vfs::SetAttr change;
-  bool by_handle = false;  // As for ftruncate(2).
 };
 struct ReadLink {};
 struct Symlink {
@@ -198,5 +197,10 @@ struct Dialect {
 // Decodes one message. Returns kInvalid if it is malformed; `unique` and `opcode` are still set if the header
 // was complete.
 Status DecodeRequest(std::string_view message, Dialect dialect, Request* request);
+
+template <typename... Ops>
+bool IsOneOf(const Request& request) {
+  return (std::holds_alternative<Ops>(request.operation) || ...);
+}
 
 }  // namespace curvefs::fuse

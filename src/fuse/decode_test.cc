@@ -105,7 +105,7 @@ TEST(InitTest, NegotiatesDefaultFlags) {
   EXPECT_TRUE(agreed->flags & FUSE_WRITEBACK_CACHE);
   EXPECT_TRUE(agreed->flags & FUSE_HANDLE_KILLPRIV_V2);
   EXPECT_TRUE(agreed->dialect.setxattr_ext);
-  EXPECT_EQ(agreed->reply.flags2, kDirectIoAllowMmap >> 32);
+  EXPECT_EQ(agreed->reply.flags2, (kDirectIoAllowMmap | kHasSyncFs) >> 32);
   EXPECT_FALSE(agreed->flags &
                (FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_AUTO_INVAL_DATA | FUSE_HANDLE_KILLPRIV));
 }

@@ -25,7 +25,7 @@ class FakeVfs : public vfs::Vfs {
   std::vector<std::string> names;  // The entries of every directory. Their cookies are 1, 2, and so on.
   uint64_t number = 0;             // The result of CopyFileRange() and Seek().
   bool has_writers = false;
-  std::atomic<bool> writers_must_wait = false;
+  std::atomic<bool> needs_admission = false;
   Duration attr_ttl{};
   std::optional<meta::FileLock> lock;      // The result of LockConflict().
   std::atomic<bool> crossed_locks{false};  // Lock owners 5 and 6 block each other.
@@ -102,7 +102,6 @@ class FakeVfs : public vfs::Vfs {
     Note("setprotection", inode, flags);
     return fail.load();
   }
-  bool IsWriteOnly(vfs::HandleId) override { return false; }
   Status SetXattr(const vfs::Caller& c, InodeId inode, std::string_view name, std::string_view value,
                   bool create, bool replace, bool kill_sgid) override {
     Note("setxattr", c, inode, name, value, create, replace, kill_sgid);
@@ -170,7 +169,8 @@ class FakeVfs : public vfs::Vfs {
   std::optional<StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
   bool TruncatedSince(const StalePages&) override { return false; }
   std::optional<Timestamp> MtimeForReader(const meta::Inode&) override { return std::nullopt; }
-  bool SyncsWrites(vfs::HandleId) override { return false; }
+  bool SyncsWrites(InodeId, vfs::HandleId) override { return false; }
+  bool AclChangedWhileWritten(InodeId) override { return false; }
   void NotePagesInvalidated(const StalePages&) override {}
   bool ReleaseLocks(InodeId inode, uint64_t owner) override {
     Note("release_locks", inode, owner);
@@ -204,10 +204,12 @@ class FakeVfs : public vfs::Vfs {
     Note("seek", inode, offset, data);
     return Outcome(number);
   }
-  bool WritersMustWait() override { return writers_must_wait; }
-  Status ThrottleWriter() override {
-    Note("ThrottleWriter");
-    return fail.load();
+  bool WritersMustWait() override { return false; }
+  bool NeedsAdmission(InodeId) override { return needs_admission; }
+  Result<bool> AdmitWrite(InodeId inode, vfs::HandleId handle) override {
+    if (!needs_admission) return false;
+    Note("admit_write", inode, handle);
+    return Outcome(false);
   }
   bool HasWriters(InodeId) override { return has_writers; }
 
@@ -227,23 +229,25 @@ class FakeVfs : public vfs::Vfs {
     return fail.load();
   }
   void ReleaseDir(InodeId inode, vfs::HandleId handle) override { Note("releasedir", inode, handle); }
-  Status FsyncDir(InodeId inode, vfs::HandleId handle) override {
+  Status FsyncDir(const vfs::Caller&, InodeId inode, vfs::HandleId handle) override {
     Note("fsyncdir", inode, handle);
     return fail.load();
   }
 
-  // No FUSE request leads to these functions.
-  void SkipHandles(vfs::HandleId) override {}
-  Result<meta::Inode> Reopen(InodeId inode, vfs::HandleId, int) override { return GetAttr(inode); }
-  std::vector<InodeId> FilesWithUnstoredWrites() override { return {}; }
-  uint64_t CachedLength(InodeId) override { return 0; }
-  Status SyncMetadata() override { return {}; }
+  Status CheckHandle(InodeId, vfs::HandleId) override { return {}; }
   Status CheckLossesReported() override { return {}; }
-  bool HoldsAdvisoryLock(InodeId) override { return false; }
+
+  // No FUSE request leads to these functions.
+  void Recover(bool, const std::function<void(InodeId, uint64_t)>&) override {}
+  bool HasCommands(bool) override { return false; }
+  void PrepareHandover() override {}
+  uint64_t CountLosses() override { return 0; }
+  Status SyncMetadata(uint64_t) override { return {}; }
+  std::vector<vfs::LostPath> ListLosses(bool) override { return {}; }
   void SetRemountedReadOnly(bool) override {}
   bool remounted_read_only() const override { return false; }
   void SetTrashRetention(Duration) override {}
-  Result<size_t> ExpireTrash(size_t) override { return Fail(Code::kNotSupported); }
+  Duration trash_retention() const override { return {}; }
   Result<client::DirUsage> DirectoryUsage(InodeId) override { return Fail(Code::kNotSupported); }
   Result<vfs::ReadCost> CostOfReading(InodeId) override { return Fail(Code::kNotSupported); }
   Status Compact(InodeId, const std::function<bool(uint64_t)>&) override { return Code::kNotSupported; }

@@ -1,11 +1,11 @@
 // Handlers serves decoded FUSE requests: it calls the Vfs, keeps the kernel's caches coherent, and replies.
 #pragma once
 
-#include <set>
 #include <string>
 
 #include "fuse/closing_handles.h"
 #include "fuse/decode.h"
+#include "fuse/deleted_inodes.h"
 #include "fuse/directory_aliases.h"
 #include "fuse/kernel_attributes.h"
 #include "fuse/kernel_names.h"
@@ -15,7 +15,6 @@
 #include "fuse/reply.h"
 #include "fuse/request_buffer.h"
 #include "fuse/squasher.h"
-#include "fuse/writeback_errors.h"
 #include "vfs/operation_monitor.h"
 #include "vfs/vfs.h"
 
@@ -36,7 +35,7 @@ struct HandlerOptions {
   CacheTimes times;
   InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
   vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
-  RecoveryOptions recovery;
+  vfs::RecoveryTable* recovery = nullptr;    // VfsOptions::recovery.
   meta::Squash squash;  // Requires that the kernel caches no dentries, listings or writes.
 };
 
@@ -55,8 +54,8 @@ class Handlers {
         options_(options),
         fd_(fd),
         pages_(vfs, fd),
-        recovery_(vfs, pages_, {fd, options.root, options.shared}, options.recovery, unmounted_),
-        locks_(vfs, pages_, closing_, recovery_, unmounted_),
+        recovery_(vfs, pages_, {fd, options.root, options.shared}, options.recovery),
+        locks_(vfs, pages_, closing_, unmounted_),
         attributes_([this, fd](InodeId inode) { return InvalidateAttributes(fd, ToKernelInode(inode)); }),
         names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
           InvalidateName(fd, ToKernelInode(dir), name, expire_only);
@@ -82,7 +81,6 @@ class Handlers {
   // Stops the helper threads. Requests that are queued on them get no reply. Idempotent.
   void Stop() {
     unmounted_ = true;
-    recovery_.Stop();
     pages_.Stop();
     locks_.Stop();
     aliases_.Stop();
@@ -99,8 +97,9 @@ class Handlers {
     const Request& request;
     Workspace& workspace;
     Responder reply;
-    uint64_t begun = 0;        // From KernelAttributes::Begin().
-    uint64_t names_begun = 0;  // From KernelNames::Begin().
+    uint64_t begun = 0;           // From KernelAttributes::Begin().
+    uint64_t names_begun = 0;     // From KernelNames::Begin().
+    uint32_t unsquashed_uid = 0;  // Set only if the mount squashes.
   };
 
   // handlers_names.cc
@@ -150,8 +149,8 @@ class Handlers {
   void On(Exchange& x, const Interrupt& op);
   void On(Exchange& x, const Destroy& op);
 
-  // Whether write(2) must be held back; invalidating the attributes makes the kernel send GETATTR first.
-  bool ThrottlesWriters() { return options_.writeback_cache && vfs_.WritersMustWait(); }
+  // Whether write(2) must pass Vfs::AdmitWrite. Without valid attributes, the kernel sends GETATTR first.
+  bool NeedsAdmission(InodeId inode) { return options_.writeback_cache && vfs_.NeedsAdmission(inode); }
 
   // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
   // `tar --sparse` treat a file without blocks as one hole, so the kernel must not cache such attributes.
@@ -159,11 +158,16 @@ class Handlers {
   // In that state, and with the writeback cache, reports one block instead. The result can be cached, which
   // saves a GETATTR per write(2).
   void AddPlaceholderBlock(meta::Inode* inode);
-  // Whether the kernel already has the mode, owner and size of a file that is open for writing.
-  bool KernelAttributesAreCurrent(InodeId inode);
   // Has the kernel write back the file's dirty pages, then replies with the attributes. The kernel passes
-  // such a reply to stat(2) but does not apply it to its inode, so KernelAttributesAreCurrent must hold.
-  void ReplyAttributesAfterWriteback(const Exchange& x, bool statx);
+  // such a reply to stat(2) but does not apply it to its inode, so it must already have the mode, owner and
+  // size. With a `writer`, the request belongs to a write(2), which is admitted again.
+  void ReplyAttributesAfterWriteback(const Exchange& x, bool statx, vfs::HandleId writer = 0);
+
+  // Before it sets an ACL or links a symbolic link, the kernel itself requires that the real user owns the
+  // inode. With all squashing, the inodes of the anonymous user are therefore *lent* to the caller: replies
+  // that stat(2) does not see name the caller as the owner, and are not cached. See ADR 0054.
+  bool IsLentToCaller(const Exchange& x, const meta::Inode& inode) const;
+  void LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const;
 
   void Fail(const Exchange& x, const Status& status);
   void ReplyStatus(const Exchange& x, const Status& status);
@@ -181,13 +185,10 @@ class Handlers {
   Recovery recovery_;
   ClosingHandles closing_;  // Empty unless the file system is shared.
   LockQueue locks_;
-  DirectoryAliases aliases_;  // Empty unless the file system is shared.
-  WritebackErrors writeback_errors_;
-  Mutex acl_changed_mu_;
-  // Files whose mode an ACL may have changed while they were open for writing.
-  std::set<InodeId> acl_changed_ CURVEFS_GUARDED_BY(acl_changed_mu_);
+  DirectoryAliases aliases_;     // Empty unless the file system is shared.
   KernelAttributes attributes_;  // Unused unless the file system is shared.
   KernelNames names_;            // Likewise.
+  DeletedInodes deleted_;        // Likewise.
 };
 
 }  // namespace curvefs::fuse

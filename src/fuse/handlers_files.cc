@@ -12,7 +12,6 @@
 #include "fuse/handlers.h"
 #include "fuse/inode_flags.h"
 #include "fuse/observe.h"
-#include "meta/acl.h"
 
 namespace curvefs::fuse {
 namespace {
@@ -42,16 +41,14 @@ void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   });
   WaitTimes waits;
   const auto serve = [&](Exchange& exchange) {
-    recovery_.NoteChanges(request);
     std::visit([&](const auto& op) { On(exchange, op); }, exchange.request.operation);
-    recovery_.NoteChanges(request);
   };
   if (const int error = recovery_.Admit(request); error != 0) {
     x.reply.Error(error);
   } else if (!options_.squash.enabled()) {
     serve(x);
   } else if (const Result<Request> squashed = SquashRequest(vfs_, options_.squash, options_.root, request)) {
-    Exchange mapped{*squashed, workspace, x.reply, x.begun, x.names_begun};
+    Exchange mapped{*squashed, workspace, x.reply, x.begun, x.names_begun, request.caller.uid};
     serve(mapped);
   } else {
     Fail(x, squashed.error());
@@ -66,6 +63,13 @@ void Handlers::Fail(const Exchange& x, const Status& status) {
     return;
   }
   const Code code = status.code();
+  // These requests have no name that could be missing.
+  if (options_.shared && (code == Code::kNotFound || code == Code::kStale) &&
+      IsOneOf<GetAttr, SetAttributes, Access, Open, OpenDir, ReadLink, GetXattr, SetXattr, ListXattr,
+              RemoveXattr>(x.request)) {
+    x.reply.Error(deleted_.ChooseErrno(x.request.caller.pid, x.request.inode, Clock::System().Steady()));
+    return;
+  }
   // Lookups and probes fail too often to format a line for each, even at the debug level.
   const bool routine = code == Code::kNotFound || code == Code::kExists || code == Code::kNoAttribute ||
                        code == Code::kWouldBlock;
@@ -94,15 +98,22 @@ void Handlers::AddPlaceholderBlock(meta::Inode* inode) {
   if (options_.writeback_cache && MayHideDirtyPages(*inode)) inode->bytes = kPlaceholderBytes;
 }
 
-bool Handlers::KernelAttributesAreCurrent(InodeId inode) {
-  if (options_.shared) return false;
-  MutexLock lock(acl_changed_mu_);
-  return !acl_changed_.contains(inode);
+bool Handlers::IsLentToCaller(const Exchange& x, const meta::Inode& inode) const {
+  // A set-user-id program would run as whichever user had looked it up last.
+  return options_.squash.all() && inode.uid == options_.squash.uid && x.unsquashed_uid != 0 &&
+         x.unsquashed_uid != inode.uid && (inode.mode & S_ISUID) == 0;
 }
 
-void Handlers::ReplyAttributesAfterWriteback(const Exchange& x, bool statx) {
-  pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply, statx] {
-    if (const Result<meta::Inode> inode = vfs_.GetAttr(id)) {
+void Handlers::LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const {
+  if (!IsLentToCaller(x, *inode)) return;
+  inode->uid = x.unsquashed_uid;
+  times->attr = {};
+}
+
+void Handlers::ReplyAttributesAfterWriteback(const Exchange& x, bool statx, vfs::HandleId writer) {
+  pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply, statx, writer] {
+    const Result<bool> admitted = vfs_.AdmitWrite(id, writer);
+    if (const Result<meta::Inode> inode = admitted ? vfs_.GetAttr(id) : curvefs::Fail(admitted.error())) {
       reply.Attributes(*inode, {.entry = {}, .attr = {}}, statx);
     } else {
       reply.Error(ToErrno(inode.error().code()));
@@ -111,28 +122,21 @@ void Handlers::ReplyAttributesAfterWriteback(const Exchange& x, bool statx) {
 }
 
 void Handlers::On(Exchange& x, const GetAttr& op) {
-  if (op.by_handle && writeback_errors_.any() && vfs_.HasWriters(x.request.inode)) {
-    if (auto failure = writeback_errors_.Consume(x.request.inode)) {
-      x.reply.Error(ToErrno(*failure));
-      return;
-    }
-  }
   // With its writeback cache the kernel sends this request at the start of write(2) if it has no attributes.
-  // Unlike writeback, it names the process and can fail without losing data, so this is where writers wait.
-  if (op.by_handle && ThrottlesWriters() && vfs_.HasWriters(x.request.inode)) {
-    if (const Status s = vfs_.ThrottleWriter(); !s.ok()) return Fail(x, s);
+  // Unlike writeback, it names the process and can fail without losing data, so this is where writers wait or
+  // are refused.
+  if (op.by_handle && options_.writeback_cache) {
+    const Result<bool> again = vfs_.AdmitWrite(x.request.inode, op.handle);
+    if (!again) return Fail(x, again.error());
+    if (*again) return ReplyAttributesAfterWriteback(x, op.statx, op.handle);
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
-  // The kernel does not know the immutable flag. It would accept a write into its cache, and fail only
-  // close(2).
-  if (op.by_handle && options_.writeback_cache && (inode->flags & meta::kImmutable) != 0 &&
-      vfs_.IsWriteOnly(op.handle))
-    return Fail(x, Code::kNotPermitted);
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
   const bool hides_pages = MayHideDirtyPages(*inode);
   // Writeback into a full write cache can wait for the object store, and stat(2) must not.
-  if (hides_pages && !op.by_handle && KernelAttributesAreCurrent(inode->id) && !vfs_.WritersMustWait())
+  if (hides_pages && !op.by_handle && !options_.shared && !vfs_.AclChangedWhileWritten(inode->id) &&
+      !vfs_.WritersMustWait())
     return ReplyAttributesAfterWriteback(x, op.statx);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
@@ -150,24 +154,23 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
   // Only with the writeback cache does close(2) invalidate a cached placeholder.
   if (hides_pages && !options_.writeback_cache) times = kNever;
+  // After an invalidation, the kernel passes the reply to stat(2) without applying it, so the inode stays
+  // lent. It must apply a length that another mount may have raised, because mmap(2) does not ask again.
+  if (!op.by_handle && IsLentToCaller(x, *inode) &&
+      !(options_.shared && inode->is_file() && inode->length > 0))
+    InvalidateAttributes(x.reply.fd(), ToKernelInode(inode->id));
   x.reply.Attributes(*inode, times, op.statx);
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
-  const auto set = [&] { return vfs_.SetAttributes(x.request.caller, x.request.inode, op.change); };
-  Result<meta::Inode> inode =
-      (op.change.what & vfs::SetAttr::kSize) == 0
-          ? set()
-          : recovery_.Write(x.request.inode, {.length = op.change.size, .truncates = true}, set);
+  Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
   if (!inode) return Fail(x, inode.error());
-  x.reply.Structs(EncodeAttrOut(*inode, CacheTimesFor(x, *inode)));
+  CacheTimes times = CacheTimesFor(x, *inode);
+  LendToCaller(x, &*inode, &times);
+  x.reply.Structs(EncodeAttrOut(*inode, times));
 }
 
 void Handlers::On(Exchange& x, const SetXattr& op) {
-  if (!options_.shared && op.name == meta::kAclAccess && vfs_.HasWriters(x.request.inode)) {
-    MutexLock lock(acl_changed_mu_);
-    acl_changed_.insert(x.request.inode);
-  }
   const Status s = vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
                                  op.kill_sgid);
   // Without FUSE_POSIX_ACL, the kernel does not expect an ACL to change the mode.
@@ -202,16 +205,12 @@ void Handlers::On(Exchange& x, const RemoveXattr& op) {
 // Open files.
 
 void Handlers::On(Exchange& x, const Open& op) {
-  const auto open = [&] { return vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid); };
-  Result<vfs::Opened> opened =
-      (op.flags & O_TRUNC) == 0 ? open() : recovery_.Write(x.request.inode, {.truncates = true}, open);
+  Result<vfs::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
   if (!opened) return Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
-  if (opened->attributes_changed || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteOpen(*opened, x.request.inode, op.flags);
-  if (x.reply.Structs(EncodeOpen(*opened))) return;
-  vfs_.Release(x.request.inode, opened->handle);
-  recovery_.NoteRelease(opened->handle, x.request.inode);
+  if (opened->attributes_changed || NeedsAdmission(x.request.inode))
+    InvalidateAttributes(x.reply.fd(), x.request.inode);
+  if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
 }
 
 void Handlers::On(Exchange& x, const Read& op) {
@@ -229,19 +228,19 @@ void Handlers::On(Exchange& x, const Write& op) {
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
   Result<size_t> written =
-      recovery_.Write(x.request.inode, {.length = op.offset + size, .syncs = flags.sync}, [&] {
-        return vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
-      });
+      vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
   if (!written) {
     if (flags.from_page_cache) {
-      writeback_errors_.Record(x.request.inode, written.error().code());
+      if (written.error().code() == Code::kIo)
+        recovery_.NoteFailedWriteback(x.request.inode, op.offset + size);
       InvalidateAttributes(x.reply.fd(), x.request.inode);
       // Readers must not see the pages that the flags of the file have refused.
       if (written.error().code() == Code::kNotPermitted) pages_.Post(x.request.inode, [] {});
     }
     return Fail(x, written.error());
   }
-  if (changes_attributes || ThrottlesWriters()) InvalidateAttributes(x.reply.fd(), x.request.inode);
+  if (changes_attributes || NeedsAdmission(x.request.inode))
+    InvalidateAttributes(x.reply.fd(), x.request.inode);
   const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
     reply.Structs(fuse_write_out{.size = n});
   };
@@ -252,16 +251,10 @@ void Handlers::On(Exchange& x, const Write& op) {
 void Handlers::On(Exchange& x, const Release& op) {
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kDuringRelease);
   if (vfs_.Release(x.request.inode, op.handle)) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteRelease(op.handle, x.request.inode);
   if (options_.shared) {
     locks_.Wake();  // First, so that no waiter still names this handle's owner as its blocker.
     closing_.Remove(x.request.inode, op.handle);
-  } else {
-    MutexLock lock(acl_changed_mu_);
-    if (!acl_changed_.empty() && !vfs_.HasWriters(x.request.inode)) acl_changed_.erase(x.request.inode);
   }
-  if (writeback_errors_.any() && !vfs_.HasWriters(x.request.inode))
-    (void)writeback_errors_.Consume(x.request.inode);  // close(2) reported it.
   x.reply.Ok();
 }
 
@@ -271,12 +264,9 @@ void Handlers::On(Exchange& x, const Flush& op) {
     return;
   }
   const Status s = vfs_.Flush(x.request.inode, op.handle);
-  if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) {
-    recovery_.NoteLocks(x.request.inode);
-    locks_.Wake();
-  }
+  if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
-  ReplyStatus(x, recovery_.IsLost(op.handle) ? Status(Code::kIo, "the handle was lost in a crash") : s);
+  ReplyStatus(x, s);
 }
 
 // Advisory locks. Unless the file system is shared, the kernel manages them.
@@ -323,14 +313,11 @@ void Handlers::On(Exchange& x, const SetLock& op) {
   if (op.lock.type == meta::LockType::kUnlock || (s.ok() && op.lock.type == meta::LockType::kRead))
     locks_.Wake();
   if (s.ok() && op.lock.type != meta::LockType::kUnlock) return locks_.Grant(x.request.inode, x.reply);
-  recovery_.NoteLocks(x.request.inode);
   x.reply.Error(LockErrno(s));
 }
 
 void Handlers::On(Exchange& x, const Fsync& op) {
-  const InodeId inode = x.request.inode;
-  ReplyStatus(x,
-              recovery_.Sync(inode, op.handle, [&] { return vfs_.Fsync(inode, op.handle, op.data_only); }));
+  ReplyStatus(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
 }
 
 void Handlers::On(Exchange& x, const ControlIoctl& op) {
@@ -404,10 +391,7 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
       x.reply.Error(EOPNOTSUPP);
       return;
   }
-  const uint64_t length = (mode & vfs::kFallocKeepSize) != 0 ? 0 : op.offset + op.len;
-  const Status s = recovery_.Write(x.request.inode, {.length = length}, [&] {
-    return vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
-  });
+  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
   ReplyStatus(x, s);
@@ -430,13 +414,11 @@ void Handlers::On(Exchange& x, const Seek& op) {
 void Handlers::On(Exchange& x, const CopyFileRange& op) {
   // The reply has a 32-bit count. Copy whole pages, so that the caller's next call stays aligned.
   uint64_t len = op.wide ? op.len : std::min<uint64_t>(op.len, 0xfffff000);
-  Result<size_t> copied = recovery_.Write(op.to, {}, [&] {
-    return vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
-  });
+  Result<size_t> copied =
+      vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
   if (!copied) return Fail(x, copied.error());
-  recovery_.NoteLength(op.to, op.to_offset + *copied);
   if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // The set-id bits may be gone.
-  if (vfs_.SyncsWrites(op.to_handle)) {  // The kernel handles O_SYNC only for write(2).
+  if (vfs_.SyncsWrites(op.to, op.to_handle)) {  // The kernel handles O_SYNC only for write(2).
     if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return Fail(x, s);
   }
   if (op.wide)
@@ -453,8 +435,10 @@ void Handlers::On(Exchange& x, const StatFs&) {
   x.reply.Structs(EncodeStatFs(*stat));
 }
 
+// sync(2) sends this request too and ignores the result, so the error does not count as a report.
 void Handlers::On(Exchange& x, const SyncFs&) {
-  ReplyStatus(x, vfs_.SyncFs());
+  const Status synced = vfs_.SyncFs();
+  ReplyStatus(x, synced.ok() ? vfs_.CheckLossesReported() : synced);
 }
 
 void Handlers::On(Exchange& x, const Refused& op) {

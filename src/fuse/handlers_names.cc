@@ -16,7 +16,8 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
   const bool hides_pages = MayHideDirtyPages(inode);
   // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
   const bool refuses_writes =
-      options_.writeback_cache && (inode.flags & meta::kImmutable) != 0 && vfs_.HasWriters(inode.id);
+      options_.writeback_cache && inode.is_file() &&
+      ((inode.flags & meta::kImmutable) != 0 ? vfs_.HasWriters(inode.id) : vfs_.NeedsAdmission(inode.id));
   if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
   if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
@@ -35,9 +36,9 @@ void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::stri
   if (!entry) return Fail(x, entry.error());
   AddPlaceholderBlock(&entry->inode);
   const InodeId inode = entry->inode.id;
-  recovery_.NoteLookup(inode);
-  fuse_entry_out out =
-      EncodeEntry(*entry, CacheTimesFor(x, entry->inode, name), recovery_.GenerationOf(inode));
+  CacheTimes times = CacheTimesFor(x, entry->inode, name);
+  LendToCaller(x, &entry->inode, &times);
+  fuse_entry_out out = EncodeEntry(*entry, times, recovery_.GenerationFor(inode));
   // To resolve the NFS file handle of a directory, the kernel looks up ".." until it finds a node it knows.
   if (name == ".." && inode == options_.root) {
     out.nodeid = kRootInode.value;
@@ -68,6 +69,7 @@ void Handlers::On(Exchange& x, const Lookup& op) {
     x.reply.Error(ESTALE);
     return;
   }
+  if (entry && options_.shared && op.name != ".") deleted_.NoteLookup(x.request.caller.pid, entry->inode.id);
   if (entry) NoteDirectoryDentry(x, entry->inode, op.name);
   ReplyEntry(x, std::move(entry), op.name);
 }
@@ -145,7 +147,8 @@ void Handlers::On(Exchange& x, const ReadLink&) {
 Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
   constexpr int kAttempts = 100;
   for (int i = 0; i < kAttempts; ++i) {
-    auto created = vfs_.Create(request.caller, request.inode, op.name, op.mode, op.flags);
+    auto created =
+        vfs_.Create(request.caller, request.inode, op.name, op.mode, op.flags | (op.exclusive ? O_EXCL : 0));
     if (created || created.error().code() != Code::kExists || op.exclusive) return created;
     auto entry = vfs_.Lookup(request.caller, request.inode, op.name);
     if (!entry && entry.error().code() == Code::kNotFound) continue;
@@ -174,12 +177,10 @@ void Handlers::On(Exchange& x, const Create& op) {
   if (!created) return Fail(x, created.error());
   AddPlaceholderBlock(&created->entry.inode);
   CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
-  if (ThrottlesWriters()) times.attr = {};
+  LendToCaller(x, &created->entry.inode, &times);
   const InodeId inode = created->entry.inode.id;
-  recovery_.NoteOpen(created->opened, inode, op.flags);
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   vfs_.Release(inode, created->opened.handle);
-  recovery_.NoteRelease(created->opened.handle, inode);
   vfs_.Forget(inode, 1);
 }
 
@@ -192,10 +193,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  recovery_.NoteOpen(*opened, x.request.inode, O_RDONLY);
-  if (x.reply.Structs(fuse_open_out{.fh = opened->handle})) return;
-  vfs_.ReleaseDir(x.request.inode, opened->handle);
-  recovery_.NoteRelease(opened->handle, x.request.inode);
+  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.ReleaseDir(x.request.inode, opened->handle);
 }
 
 void Handlers::On(Exchange& x, const ReadDir& op) {
@@ -206,7 +204,7 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
         if (!writer.Add(
                 entry,
                 entry.entry == nullptr ? CacheTimes() : CacheTimesFor(x, entry.entry->inode, entry.name),
-                recovery_.GenerationOf(entry.inode)))
+                entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.inode)))
           return false;
         if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;
@@ -220,13 +218,11 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
 
 void Handlers::On(Exchange& x, const ReleaseDir& op) {
   vfs_.ReleaseDir(x.request.inode, op.handle);
-  recovery_.NoteRelease(op.handle, x.request.inode);
   x.reply.Ok();
 }
 
 void Handlers::On(Exchange& x, const FsyncDir& op) {
-  const InodeId inode = x.request.inode;
-  ReplyStatus(x, recovery_.Sync(inode, /*handle=*/0, [&] { return vfs_.FsyncDir(inode, op.handle); }));
+  ReplyStatus(x, vfs_.FsyncDir(x.request.caller, x.request.inode, op.handle));
 }
 
 }  // namespace curvefs::fuse

@@ -32,7 +32,6 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
 }
 
 void LockQueue::Grant(InodeId inode, Responder reply) {
-  recovery_.NoteLocks(inode);
   const auto send_reply = [reply] { reply.Ok(); };
   const auto now = vfs_.GetAttr(inode);
   if (!now) return pages_.Post(inode, send_reply);  // Assume that the pages are stale.

@@ -17,7 +17,6 @@
 #include "fuse/closing_handles.h"
 #include "fuse/decode.h"
 #include "fuse/page_dropper.h"
-#include "fuse/recovery.h"
 #include "fuse/reply.h"
 #include "vfs/vfs.h"
 
@@ -33,9 +32,9 @@ class LockQueue {
   };
 
   // `unmounted` is set when the mount has ended, and stops waits for unreachable servers.
-  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing, Recovery& recovery,
+  LockQueue(vfs::Vfs& vfs, PageDropper& pages, const ClosingHandles& closing,
             const std::atomic<bool>& unmounted)
-      : vfs_(vfs), pages_(pages), closing_(closing), recovery_(recovery), unmounted_(unmounted) {}
+      : vfs_(vfs), pages_(pages), closing_(closing), unmounted_(unmounted) {}
   ~LockQueue() { Stop(); }
 
   // Queues request `unique`, and replies when it is granted, fails or is interrupted. The queue is bounded
@@ -77,7 +76,6 @@ class LockQueue {
   vfs::Vfs& vfs_;
   PageDropper& pages_;
   const ClosingHandles& closing_;
-  Recovery& recovery_;
   const std::atomic<bool>& unmounted_;
   Mutex mu_;
   CondVar wake_;

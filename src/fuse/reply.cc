@@ -13,6 +13,7 @@
 #include <cstring>
 #include <vector>
 
+#include "base/inode_number.h"
 #include "base/limits.h"
 
 namespace curvefs::fuse {
@@ -83,7 +84,7 @@ thread_local SentReply last_reply;
 
 fuse_attr EncodeAttr(const meta::Inode& inode) {
   fuse_attr attr{};
-  attr.ino = inode.id.value;
+  attr.ino = InodeNumberOf(inode.id);
   attr.size = inode.length;
   attr.blocks = (inode.bytes + 511) / 512;
   if (inode.is_dir()) {  // A directory's length counts its entries, but tools expect one block.
@@ -154,7 +155,8 @@ bool Responder::Attributes(const meta::Inode& inode, const CacheTimes& times, bo
 fuse_entry_out EncodeEntry(const vfs::Entry& entry, const CacheTimes& times, uint64_t generation) {
   fuse_entry_out out{};
   out.nodeid = entry.inode.id.value;
-  out.generation = generation;
+  // The kernel never revives a directory that it has removed, so a restored one must look like another inode.
+  out.generation = generation + entry.inode.generation;
   if (entry.cacheable) {
     SetTime(times.entry, &out.entry_valid, &out.entry_valid_nsec);
     SetTime(times.attr, &out.attr_valid, &out.attr_valid_nsec);
@@ -193,7 +195,7 @@ fuse_statfs_out EncodeStatFs(const vfs::StatFs& stat) {
 
 bool DirectoryWriter::Add(const vfs::DirEntry& entry, const CacheTimes& times, uint64_t generation) {
   fuse_direntplus record{};
-  record.dirent.ino = entry.inode.value;
+  record.dirent.ino = InodeNumberOf(entry.inode);
   record.dirent.off = entry.cookie;
   record.dirent.namelen = static_cast<uint32_t>(entry.name.size());
   record.dirent.type = entry.type;

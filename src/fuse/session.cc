@@ -72,7 +72,6 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
   ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, Normalize(options).mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
-  if (RecoveryTable* table = session->options_.recovery.table) table->Clear();
   session->WatchExternalChanges();
   session->WatchAttributes();
   RETURN_IF_ERROR(session->Handshake());  // On failure, the destructor unmounts.
@@ -96,10 +95,7 @@ std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, 
   session->agreed_.dialect.setxattr_ext = (connection.protocol_flags & FUSE_SETXATTR_EXT) != 0;
   session->WatchExternalChanges();
   session->WatchAttributes();
-  if (const size_t lost = session->handlers_.recovery().Resume(crashed); lost > 0) {
-    LogWarning("some open files lost unsynced writes or locks, and fail with EIO until they are closed",
-               {{"handles", lost}});
-  }
+  session->handlers_.recovery().Resume(crashed);
   // No request may get a reply before Run(), because the caller can still give up until then.
   session->handlers_.lock_queue().SetPaused(true);
   for (const LockQueue::Waiter& w : waiters)
@@ -356,18 +352,24 @@ Status Session::Quiesce(SteadyTime deadline) {
     return {Code::kBusy, "the mount is starting or stopping"};
   const client::RequestContext context(0);
   const client::MetadataTimeLimit limit(deadline - Clock::System().Steady());
-  RETURN_IF_ERROR(vfs_.CheckLossesReported());  // SyncFs would consume an error meant for an application.
   // Most data is stored while the mount still runs, so that the pause is short.
   RETURN_IF_ERROR(vfs_.SyncFs());
-  while (!TryPause(Clock::System().Steady() + kMaxPauseAttempt)) {
+  // An unprivileged user must not be able to prevent an upgrade.
+  const SteadyTime users_deadline = deadline - (deadline - Clock::System().Steady()) / 2;
+  const auto has_commands = [&] { return vfs_.HasCommands(Clock::System().Steady() < users_deadline); };
+  for (;;) {
+    for (; has_commands(); std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
+      if (Clock::System().Steady() >= deadline)
+        return {Code::kBusy, "a command such as 'curvefs clone' is running; try again when it has finished"};
+    }
+    if (TryPause(Clock::System().Steady() + kMaxPauseAttempt) && !has_commands()) break;
     Unpause();
     if (Clock::System().Steady() >= deadline)
       return {Code::kBusy, "requests to the mount are still in progress"};
     std::this_thread::sleep_for(kRetryDelay);
   }
   paused_at_ = Clock::System().Steady();
-  Status synced = vfs_.SyncFs();
-  if (synced.ok()) synced = handlers_.recovery().Checkpoint();
+  const Status synced = vfs_.SyncFs();
   if (!synced.ok()) Unpause();
   return synced;
 }

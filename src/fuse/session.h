@@ -45,7 +45,7 @@ struct SessionOptions {
   // If enabled, the kernel caches no dentries, listings or writes, because the mount must see which user
   // makes each request.
   meta::Squash squash;
-  RecoveryOptions recovery;
+  vfs::RecoveryTable* recovery = nullptr;  // VfsOptions::recovery.
   // Called when the session stops serving, so that the owner of other copies of the descriptors closes them.
   // May be null.
   std::function<void()> on_disconnect;
@@ -85,8 +85,8 @@ class Session {
 
   // Stops reading requests, and waits until all but the queued lock requests have a reply. Then makes all
   // acknowledged changes durable. After a success, the process may exit and leave the connection to another
-  // one. After a failure, the session is running again; kBusy means that requests were in progress until
-  // `deadline`. Call it during Run().
+  // one. After a failure, the session is running again; kBusy means that requests or commands were in
+  // progress until `deadline`. Call it during Run().
   Status Quiesce(SteadyTime deadline);
   void Unpause();  // Undoes Quiesce.
   std::vector<LockQueue::Waiter> LockWaiters() { return handlers_.lock_queue().Waiters(); }

@@ -203,7 +203,7 @@ TEST_F(SessionTest, CachesNegativeEntries) {
 TEST_F(SessionTest, DoesNotCacheVirtualFiles) {
   Start();
   fake().entry.cacheable = false;
-  auto out = Call(FUSE_LOOKUP, 1, Name(".stats")).As<fuse_entry_out>();
+  auto out = Call(FUSE_LOOKUP, 1, Name(".curvefs.stats")).As<fuse_entry_out>();
   EXPECT_EQ(out.entry_valid, 0u);
   EXPECT_EQ(out.attr_valid, 0u);
   fake().opened.direct = true;
@@ -246,7 +246,7 @@ TEST_F(SessionTest, ForwardsAttributeOperations) {
 }
 
 // The next write(2) sends a GETATTR, which reports the failed writeback.
-TEST_F(SessionTest, ReportsWritebackErrorToWriterOnce) {
+TEST_F(SessionTest, FailedWritebackInvalidatesTheAttributes) {
   Start();
   fake().has_writers = true;
   fake().fail = Code::kNoSpace;
@@ -258,18 +258,6 @@ TEST_F(SessionTest, ReportsWritebackErrorToWriterOnce) {
   Reply reply = Receive();
   EXPECT_EQ(reply.unique, unique);
   EXPECT_EQ(reply.error, ENOSPC);
-  fake().fail = Code::kOk;
-  const fuse_getattr_in by_handle{.getattr_flags = FUSE_GETATTR_FH, .dummy = 0, .fh = 1};
-  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);  // stat(2) is not a write.
-  EXPECT_EQ(Call(FUSE_GETATTR, 43, Bytes(by_handle)).error, 0);          // Another file.
-  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, ENOSPC);
-  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, 0);
-  // A write that bypasses the page cache reports its own error.
-  fake().fail = Code::kNoSpace;
-  in.write_flags = 0;
-  EXPECT_EQ(Call(FUSE_WRITE, 42, Bytes(in) + "abc").error, ENOSPC);
-  fake().fail = Code::kOk;
-  EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(by_handle)).error, 0);
 }
 
 TEST_F(SessionTest, ReportsDirectorySizeAsOneBlock) {
@@ -308,7 +296,8 @@ TEST_F(SessionTest, CreateAndOpen) {
       .flags = O_RDWR | O_CREAT | O_EXCL | O_TRUNC, .mode = S_IFREG | 0666, .umask = 02, .open_flags = 0};
   Reply reply = Call(FUSE_CREATE, 1, Bytes(in) + Name("new"));
   ASSERT_EQ(reply.body.size(), sizeof(fuse_entry_out) + sizeof(fuse_open_out));
-  EXPECT_EQ(fake().TakeCall(), "create 11/12/13/2 1 new 0100666 " + std::to_string(O_RDWR | O_TRUNC));
+  EXPECT_EQ(fake().TakeCall(),
+            "create 11/12/13/2 1 new 0100666 " + std::to_string(O_RDWR | O_TRUNC | O_EXCL));
   fake().fail = Code::kExists;
   EXPECT_EQ(Call(FUSE_CREATE, 1, Bytes(in) + Name("new")).error, EEXIST);
   in.flags = O_RDWR | O_CREAT;
@@ -533,18 +522,18 @@ TEST_F(SessionTest, ReleasesReferencesWhenReplyFails) {
       "create 11/12/13/0 1 new 00 0; release 42 77; forget 42 1; open 11/12/13/0 42 0 0; release 42 77");
 }
 
-TEST_F(SessionTest, WritersWaitInGetAttrWhileTheWriteCacheIsOverdrawn) {
+TEST_F(SessionTest, WritesAreAdmittedInGetAttr) {
   Start();
   fake().has_writers = true;
-  fake().writers_must_wait = true;
+  fake().needs_admission = true;
   EXPECT_EQ(CallExpectingInvalidation(42, FUSE_OPEN, 42, Bytes(fuse_open_in{O_WRONLY, 0})).error, 0);
   fake().TakeCalls();
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).error, 0);
-  EXPECT_EQ(fake().TakeCall().find("ThrottleWriter"), std::string::npos) << "stat(2) does not wait";
+  EXPECT_EQ(fake().TakeCall().find("admit_write"), std::string::npos) << "stat(2) does not wait";
   fake().fail = Code::kIo;
   EXPECT_EQ(Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{.getattr_flags = FUSE_GETATTR_FH, .fh = 77})).error,
             EIO);
-  EXPECT_EQ(fake().TakeCall(), "ThrottleWriter");
+  EXPECT_EQ(fake().TakeCall(), "admit_write 42 77");
 }
 
 TEST_F(SessionTest, RejectsUnsupportedRequests) {

@@ -80,7 +80,7 @@ class PermissionCheck {
   }
   Status Adjust(SetAttributes& op) const {
     ASSIGN_OR_RETURN(const InodeAndAcl file, ReadInodeAndAcl(vfs_, inode_));
-    ASSIGN_OR_RETURN(op.change, vfs::CheckSetAttr(user_, file.inode, file.acl, op.change, op.by_handle));
+    ASSIGN_OR_RETURN(op.change, vfs::CheckSetAttr(user_, file.inode, file.acl, op.change));
     return {};
   }
   Status Adjust(SetXattr& op) const {
@@ -171,13 +171,11 @@ class MountRules {
   const InodeId inode_;
 };
 
-// Returns whether the request concerns a virtual file, or looks one up by its long name.
+// Returns whether the request concerns a virtual file, or looks one up.
 bool IsForVirtualFile(const Request& request, InodeId root) {
   if (vfs::IsVirtualInode(request.inode)) return true;
   const auto* lookup = std::get_if<Lookup>(&request.operation);
-  if (lookup == nullptr || request.inode != root) return false;
-  const auto name = vfs::ParseVirtualName(lookup->name);
-  return name && !name->is_short;
+  return lookup != nullptr && request.inode == root && vfs::ParseVirtualName(lookup->name);
 }
 
 }  // namespace

@@ -2,6 +2,8 @@
 
 #include <sys/xattr.h>
 
+#include "base/inode_number.h"
+
 namespace curvefs::library {
 namespace {
 
@@ -13,10 +15,10 @@ timespec ToTimespec(Timestamp time) {
   return {.tv_sec = time.sec(), .tv_nsec = time.nsec()};
 }
 
-Status SetAttributes(Context& context, const meta::Inode& inode, SetAttr change, bool by_handle = false) {
+Status SetAttributes(Context& context, const meta::Inode& inode, SetAttr change) {
   RETURN_IF_ERROR(context.CheckWritable(inode.id));
   ASSIGN_OR_RETURN(const meta::Acl acl, context.AclOf(inode));
-  ASSIGN_OR_RETURN(change, vfs::CheckSetAttr(context.user, inode, acl, change, by_handle));
+  ASSIGN_OR_RETURN(change, vfs::CheckSetAttr(context.user, inode, acl, change));
   RETURN_IF_ERROR(vfs::CheckSquashedSetAttr(context.file_system.squash(), inode, change));
   const MutexLock lock(context.InodeMutex(inode.id));
   return context.FinishMutation(context.vfs.SetAttributes(context.caller, inode.id, change));
@@ -51,7 +53,7 @@ Status CheckXattr(Context& context, const meta::Inode& inode, std::string_view n
 
 struct stat ToStat(const meta::Inode& inode) {
   struct stat st{};
-  st.st_ino = inode.id.value;
+  st.st_ino = InodeNumberOf(inode.id);
   st.st_mode = inode.mode;
   st.st_nlink = inode.nlink;
   st.st_uid = inode.uid;
@@ -111,8 +113,9 @@ Status ChangeTimes(Context& context, const meta::Inode& inode, const timespec* t
 Status Truncate(Context& context, const meta::Inode& inode, int64_t length, bool by_handle) {
   if (length < 0) return {Code::kInvalid, "the length is negative"};
   if (!inode.is_file()) return inode.is_dir() ? Code::kIsDirectory : Code::kInvalid;
-  return SetAttributes(context, inode, {.what = SetAttr::kSize, .size = static_cast<uint64_t>(length)},
-                       by_handle);
+  return SetAttributes(
+      context, inode,
+      {.what = SetAttr::kSize, .size = static_cast<uint64_t>(length), .by_handle = by_handle});
 }
 
 Result<std::string> GetXattr(Context& context, const meta::Inode& inode, std::string_view name) {

@@ -262,7 +262,10 @@ int curvefs_disconnect(curvefs_t* client) {
 }
 
 int curvefs_syncfs(curvefs_t* client) {
-  return Call(client, "syncfs").RunOnSession([](Session& session) { return session.context().vfs.SyncFs(); });
+  return Call(client, "syncfs").RunOnSession([](Session& session) {
+    Context& context = session.context();
+    return context.vfs.FsyncDir(context.caller, context.file_system.root(), /*handle=*/0);
+  });
 }
 
 int curvefs_statvfs(curvefs_t* client, const char* path, struct statvfs* out) {

@@ -59,7 +59,7 @@ Status Context::CheckWritable(InodeId inode) const {
 
 Status Context::FinishMutation(Status result) {
   DirectoryCache::Invalidate();
-  return result.ok() && sync_metadata_ ? vfs.SyncMetadata() : result;
+  return result.ok() && sync_metadata_ ? vfs.SyncMetadata(vfs.CountLosses()) : result;
 }
 
 }  // namespace curvefs::library

@@ -30,7 +30,6 @@ class DirectoryCache {
   struct Walk {
     uint64_t generation = generation_;
     SteadyTime started = Clock::System().Steady();
-    // The trash of a standalone file system removes directories without a notification.
     Duration ttl = std::chrono::milliseconds(500);
   };
   // Record that the walk has checked the permissions of `dir`, or has followed one of its names.

@@ -38,9 +38,10 @@ Status CheckRange(int64_t offset, uint64_t size) {
 Result<FilePtr> CreateFile(Context& context, const meta::Inode& dir, std::string_view name, int flags,
                            uint32_t mode) {
   ASSIGN_OR_RETURN(mode, CheckCreate(context, dir, mode & 07777));
-  ASSIGN_OR_RETURN(const vfs::Vfs::Created created,
-                   name.empty() ? context.vfs.TmpFile(context.caller, dir.id, mode, flags & kVfsFlags)
-                                : context.vfs.Create(context.caller, dir.id, name, mode, flags & kVfsFlags));
+  ASSIGN_OR_RETURN(
+      const vfs::Vfs::Created created,
+      name.empty() ? context.vfs.TmpFile(context.caller, dir.id, mode, flags & kVfsFlags)
+                   : context.vfs.Create(context.caller, dir.id, name, mode, flags & (kVfsFlags | O_EXCL)));
   const InodeId id = created.entry.inode.id;
   auto file = std::make_shared<OpenFile>(context, id, /*is_dir=*/false, created.opened.handle, flags);
   context.vfs.Forget(id, 1);
@@ -144,7 +145,6 @@ Result<FilePtr> OpenFile::Reopen(Context& context, const OpenFile& inherited) {
 OpenFile::~OpenFile() {
   context_.locks.ReleaseLocalLocks(inode_, handle_);
   context_.vfs.Release(inode_, handle_);
-  context_.vfs.Forget(inode_, 0);  // Drops what the Vfs retains about a closed file for the kernel's cache.
 }
 
 Result<size_t> OpenFile::ReadAt(int64_t offset, std::span<char> out) {
@@ -305,7 +305,7 @@ Status OpenFile::AddName(std::string_view path) {
 }
 
 Status OpenFile::Sync() {
-  return is_dir_ ? context_.vfs.FsyncDir(inode_, handle_)
+  return is_dir_ ? context_.vfs.FsyncDir(context_.caller, inode_, handle_)
                  : context_.vfs.Fsync(inode_, handle_, /*data_only=*/false);
 }
 

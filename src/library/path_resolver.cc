@@ -15,8 +15,9 @@ Result<meta::Inode> LookupChild(Context& context, const meta::Inode& dir, std::s
   if (name == "." || (name == ".." && dir.id == meta.root())) return meta.GetInode(dir.id);
   if (name == "..") return meta.GetInode(dir.parent);
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
-  // The Vfs adds the virtual files and the effect of dirty data. Neither matters in the middle of a path.
-  if (!last) return meta.Lookup(dir.id, name);
+  // The Vfs adds the virtual files, the effect of dirty data and the tracking of lost names. Only the latter
+  // matters in the middle of a path.
+  if (!last && context.vfs.CountLosses() == 0) return meta.Lookup(dir.id, name);
   ASSIGN_OR_RETURN(vfs::Entry entry, context.vfs.Lookup(context.caller, dir.id, name));
   context.vfs.Forget(entry.inode.id, 1);
   return std::move(entry.inode);

@@ -63,7 +63,10 @@ Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, S
   // Context::FinishMutation syncs instead. This option would also sync the timestamps of each read and write.
   options.standalone.sync_metadata = false;
   options.on_pending_uploads = WaitWhileUploadsProgress(request.config.s3_timeout);
-  if (parent != nullptr) options.snapshot_parts = session->snapshot_parts_ = parent->snapshot_parts_;
+  if (parent != nullptr) {
+    options.restart = parent->identity_;
+    options.snapshot_parts = session->snapshot_parts_ = parent->snapshot_parts_;
+  }
   options.on_snapshot_part = [parts = &session->snapshot_parts_](fs::FileSystemOptions::SnapshotPart part) {
     const ForkGuard guard;
     parts->push_back(part);
@@ -72,6 +75,8 @@ Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, S
   // Exit handlers run in reverse order, and RocksDB registers its destructors when it opens a database.
   if (uses_rocksdb) ::on_exit(&SkipRocksDbDestructorsInChild, nullptr);
   ASSIGN_OR_RETURN(session->file_system_, std::move(opened));
+  session->identity_ = {.live_root = session->file_system_->live_root(),
+                        .uuid = session->file_system_->uuid()};
   if (const Status& writable = session->file_system_->store_writable(); !writable.ok())
     LogWarning("opened the file system read-only", {{"reason", writable.message()}});
   session->context_.emplace(*session->file_system_, settings.context);

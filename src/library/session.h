@@ -31,6 +31,8 @@ class Session {
 
   // The ids of the inodes in snapshots depend on this list. Modified only under a ForkGuard.
   std::vector<fs::FileSystemOptions::SnapshotPart> snapshot_parts_;
+  // A child process must open the same directory, even if its path has changed.
+  std::optional<fs::FileSystemOptions::Restart> identity_;
   std::unique_ptr<fs::FileSystem> file_system_;  // Null after Wrap.
   std::optional<Context> context_;
   DescriptorTable descriptors_;

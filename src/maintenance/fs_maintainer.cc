@@ -12,7 +12,6 @@
 #include "fs/cluster_generation.h"
 #include "fs/data_stack.h"
 #include "fs/volume_space.h"
-#include "vfs/trash.h"
 
 namespace curvefs::maintenance {
 namespace {
@@ -24,7 +23,6 @@ constexpr uint64_t kChunkCheckCost = 64 << 10;
 constexpr uint64_t kScanSliceCost = 2
                                     << 20;  // By default a leader spends a few percent of its time on scans.
 
-constexpr size_t kTrashEntriesPerStep = 200;
 constexpr uint64_t kMaintainerCacheBytes = 32 << 20;
 // A new token reaches the metaservers with their next heartbeat.
 constexpr Duration kServiceTokenPropagation = std::chrono::seconds(20);
@@ -48,7 +46,10 @@ class FsMaintainer::Index final : public data::ChunkIndex {
     if (records && records->empty()) return Fail(Code::kNotFound);
     return records;
   }
-  Result<std::vector<Appended>> Append(std::vector<FileRecords>) override { return Fail(Code::kReadOnly); }
+  Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest>,
+                                       const std::function<bool()>&) override {
+    return Fail(Code::kReadOnly);
+  }
 
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override {
     std::vector<meta::ReplaceRequest> requests;
@@ -206,10 +207,9 @@ Result<bool> FsMaintainer::FreeSpace() {
 }
 
 void FsMaintainer::BeginPass() {
-  (void)meta_->router().RefreshRoutes();
-  partitions_.clear();
-  for (const auto& partition : meta_->router().Partitions()) partitions_.push_back(partition.id);
-  phase_ = Phase::kTrash;
+  partitions_ = meta_->KnownPartitions(/*refresh=*/true);
+  trash_.emplace(*meta_, Timestamp{Clock::System().Wall().ns - trash_retention_.count()});
+  phase_ = trash_retention_ > Duration() ? Phase::kTrash : Phase::kChunks;
   skipped_chunks_ = false;
 }
 
@@ -229,12 +229,14 @@ Status FsMaintainer::ContinuePass() {
 }
 
 Status FsMaintainer::ExpireTrash() {
-  vfs::Trash trash(*meta_, Clock::System(), trash_retention_, /*uid=*/0, [](InodeId) {});
-  const auto removed = trash.Expire(kTrashEntriesPerStep, [](const meta::Inode&) {});
-  if (removed.value_or(0) < kTrashEntriesPerStep) phase_ = Phase::kChunks;
+  const Result<uint64_t> removed = trash_->Step();
+  if (!removed || trash_->done()) {
+    trash_.reset();
+    phase_ = Phase::kChunks;
+  }
   if (!removed) return removed.error();
   counters_.trash_entries_removed += *removed;
-  options_.throttle(*removed * kTrashEntryCost);
+  options_.throttle((*removed + 1) * kTrashEntryCost);
   return {};
 }
 

@@ -19,6 +19,7 @@
 #include "client/space/space_manager.h"
 #include "data/data_cache.h"
 #include "fs/objects.h"
+#include "fs/trash_expiry.h"
 #include "proto/mds.pb.h"
 
 namespace curvefs::maintenance {
@@ -83,6 +84,7 @@ class FsMaintainer {
   const MaintainerOptions options_;
   Counters& counters_;
   Duration trash_retention_{};
+  std::optional<fs::TrashExpiry> trash_;  // Set in Phase::kTrash.
 
   // Each member uses those above it.
   fs::OpenedObjects opened_;

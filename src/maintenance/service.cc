@@ -39,10 +39,10 @@ uint64_t RandomClaimant() {
   return uint64_t{random()} << 32 | random() | 1;
 }
 
-// Changes whenever another hour directory of the trash expires.
-int64_t TrashHour(const proto::FsInfo& fs) {
+// Changes whenever the trash of an idle file system should be expired again.
+int64_t TrashPeriod(const proto::FsInfo& fs) {
   if (fs.trash_s() == 0) return 0;
-  return (Clock::System().Wall().sec() - static_cast<int64_t>(fs.trash_s())) / 3'600;
+  return Clock::System().Wall().sec() / static_cast<int64_t>(std::min<uint64_t>(fs.trash_s(), 3'600));
 }
 
 // The MDS accepts only valid UTF-8, and a path need not be.
@@ -257,7 +257,7 @@ Result<bool> Service::Maintain(Entry& entry, const proto::FsInfo& fs, admin::Bac
     entry.freed_objects = backlog.freed_objects;
     in_pass = entry.maintainer && entry.maintainer->in_pass();
   }
-  const std::pair state{backlog.fingerprint, TrashHour(fs)};
+  const std::pair state{backlog.fingerprint, TrashPeriod(fs)};
   const bool pass_due = !in_pass && Now() >= entry.next_pass &&
                         (entry.passed != state || Now() >= entry.next_pass + kMaxPassPause);
   bool freeing = backlog.freed_objects > 0 || backlog.unclaimed_accounts > 0;

@@ -59,7 +59,7 @@ class Service {
     std::optional<client::Routes> routes;
     SteadyTime routes_at{}, worked_at{}, pass_began{}, next_pass{};
     std::optional<std::pair<uint64_t, int64_t>>
-        passed;             // The fingerprint and the trash hour of the last pass.
+        passed;             // The fingerprint and the trash period of the last pass.
     uint32_t failures = 0;  // Consecutive failed visits.
     uint32_t declines = 0;  // Since work last succeeded.
   };

@@ -21,11 +21,13 @@ bool Joinable(const FileLock& a, const FileLock& b) {
 
 const FileLock* FileLocks::Conflict(const FileLock& wanted) const {
   if (wanted.type == LockType::kUnlock) return nullptr;
+  const FileLock* lowest = nullptr;  // Programs enumerate locks by repeating F_GETLK after each result.
   for (const FileLock& held : locks_) {
     if (held.kind != wanted.kind || SameOwner(held, wanted) || !held.Overlaps(wanted)) continue;
-    if (held.type == LockType::kWrite || wanted.type == LockType::kWrite) return &held;
+    if (held.type != LockType::kWrite && wanted.type != LockType::kWrite) continue;
+    if (lowest == nullptr || held.begin < lowest->begin) lowest = &held;
   }
-  return nullptr;
+  return lowest;
 }
 
 void FileLocks::Apply(const FileLock& lock) {

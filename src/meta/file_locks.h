@@ -15,7 +15,7 @@ namespace curvefs::meta {
 enum class LockKind : uint8_t {
   kRange = 1,   // A byte range: POSIX and open file description locks of fcntl(2).
   kWhole = 2,   // The whole file: flock(2).
-  kAppend = 3,  // Internal: a mount holds it on a file while appending, or on the trash while emptying it.
+  kAppend = 3,  // Internal: a mount holds it on a file while appending.
 };
 enum class LockType : uint8_t { kUnlock = 0, kRead = 1, kWrite = 2 };
 

@@ -54,6 +54,14 @@ TEST(FileLocksTest, WritersExcludeAndReadersShare) {
   EXPECT_EQ(locks.Conflict(same_number), nullptr) << "another kind";
 }
 
+TEST(FileLocksTest, ReportsTheLowestConflict) {
+  FileLocks locks;
+  locks.Apply(Range(1, LockType::kWrite, 10, 14));
+  locks.Apply(Range(1, LockType::kRead, 1, 5));
+  EXPECT_EQ(locks.Conflict(Range(2, LockType::kWrite, 0, 99))->begin, 1u);
+  EXPECT_EQ(locks.Conflict(Range(2, LockType::kRead, 0, 99))->begin, 10u);
+}
+
 TEST(FileLocksTest, HandlesRangesThatEndAtTheMaximumOffset) {
   FileLocks locks;
   locks.Apply(Range(1, LockType::kWrite, 100, ~uint64_t{0}));

@@ -71,6 +71,13 @@ std::string LinkKey(FsId fs, InodeId inode, InodeId parent, std::string_view nam
   return k;
 }
 
+std::string TombstoneKey(FsId fs, InodeId inode, Timestamp time) {
+  std::string k = KindPrefix(fs, PartitionOf(inode), KeyKind::kTombstone);
+  PutBe(&k, static_cast<uint64_t>(time.ns), 8);
+  PutBe(&k, inode.value & kInodeCounterMask, 5);
+  return k;
+}
+
 std::string SharedKey(FsId fs, PartitionId partition, ObjectId object_id) {
   std::string k = KindPrefix(fs, partition, KeyKind::kShared);
   PutBe(&k, object_id.value, 8);
@@ -214,6 +221,9 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
   if (!r.ok()) return false;
   out->kind = static_cast<KeyKind>(kind[0]);
   switch (out->kind) {
+    case KeyKind::kTombstone:
+      out->time.ns = static_cast<int64_t>(r.Be(8));
+      [[fallthrough]];
     case KeyKind::kInode:
     case KeyKind::kOrphan:
     case KeyKind::kDentry:

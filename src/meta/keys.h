@@ -9,6 +9,7 @@
 //   'C' chunk        inode counter (5), chunk index (4), sequence (8)
 //   'X' xattr        inode counter (5), name
 //   'O' orphan       inode counter (5)       The inode has no name. It is purged once it is closed.
+//   'J' tombstone    time (8), inode counter (5)                          A deleted name in the trash.
 //   'F' freed        object id (8)           The object is waiting to be deleted.
 //   'R' refs         object id (8)           The object's reference count.
 //   'U' pack         object id (8)           The files that were packed into the object.
@@ -52,6 +53,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/clock.h"
 #include "base/ids.h"
 
 namespace curvefs::meta {
@@ -62,6 +64,7 @@ enum class KeyKind : char {
   kChunk = 'C',
   kXattr = 'X',
   kOrphan = 'O',
+  kTombstone = 'J',
   kFree = 'F',
   kRefs = 'R',
   kLink = 'L',
@@ -109,6 +112,7 @@ inline std::string InodeKey(FsId fs, InodeId inode) {
 inline std::string OrphanKey(FsId fs, InodeId inode) {
   return InodePrefix(fs, KeyKind::kOrphan, inode);
 }
+std::string TombstoneKey(FsId fs, InodeId inode, Timestamp time);
 std::string XattrKey(FsId fs, InodeId inode, std::string_view name);
 std::string DentryKey(FsId fs, InodeId parent, uint64_t name_hash, std::string_view name);
 // The lower bound of the keys of those entries of `parent` whose hash is at least `name_hash`.
@@ -166,10 +170,11 @@ struct ParsedKey {
   FsId fs;
   PartitionId partition;
   KeyKind kind{};
-  InodeId inode;              // I D C X O L Q W. For a dentry, the parent.
+  InodeId inode;              // I D C X O J L Q W. For a dentry, the parent.
   uint64_t name_hash = 0;     // D
   std::string_view name;      // D X L. For K, the locked key from its kind on. Points into the key.
   InodeId parent;             // L
+  Timestamp time;             // J
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
   ObjectId object_id;         // F R U G H p d

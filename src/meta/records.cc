@@ -69,6 +69,9 @@ std::string EncodeInode(const Inode& i) {
   w.Varint(15, i.bytes);
   w.Varint(16, i.former_parent.value);
   w.Fixed64(17, static_cast<uint64_t>(i.btime.ns));
+  w.Varint(18, i.anchor.value);
+  w.Varint(19, i.tombstones);
+  w.Varint(20, i.generation);
   return out;
 }
 
@@ -125,6 +128,15 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
         break;
       case 17:
         i.btime.ns = static_cast<int64_t>(r.number());
+        break;
+      case 18:
+        i.anchor = InodeId(r.number());
+        break;
+      case 19:
+        i.tombstones = U32(r.number());
+        break;
+      case 20:
+        i.generation = U32(r.number());
         break;
       default:
         break;
@@ -401,6 +413,35 @@ Result<Quota> DecodeQuota(std::string_view value) {
   }
   if (!r.ok()) return Fail(Malformed("quota"));
   return q;
+}
+
+std::string EncodeTombstone(const Tombstone& t) {
+  std::string out;
+  ProtoWriter w(&out);
+  w.Varint(1, t.parent.value);
+  w.Bytes(2, t.name);
+  w.Fixed64(3, t.deletion.process);
+  w.Varint(4, t.deletion.unlisted ? 1 : 0);
+  w.Fixed64(5, static_cast<uint64_t>(t.parent_mtime.ns));
+  w.Varint(6, t.quota.bytes);
+  w.Varint(7, t.quota.inodes);
+  return out;
+}
+
+Result<Tombstone> DecodeTombstone(InodeId inode, Timestamp time, std::string_view value) {
+  Tombstone t{.inode = inode, .deletion = {.time = time}};
+  ProtoReader r(value);
+  while (r.Next()) {
+    if (r.field() == 1) t.parent = InodeId(r.number());
+    if (r.field() == 2) t.name = r.bytes();
+    if (r.field() == 3) t.deletion.process = r.number();
+    if (r.field() == 4) t.deletion.unlisted = r.number() != 0;
+    if (r.field() == 5) t.parent_mtime.ns = static_cast<int64_t>(r.number());
+    if (r.field() == 6) t.quota.bytes = r.number();
+    if (r.field() == 7) t.quota.inodes = r.number();
+  }
+  if (!r.ok() || !t.parent || time.ns <= 0) return Fail(Malformed("tombstone"));
+  return t;
 }
 
 std::string EncodeRefs(const ObjectRefs& refs) {

@@ -30,12 +30,15 @@ struct Inode {
   // For a directory: its parent. The root is its own parent. For anything else: the primary parent, which is
   // the directory whose usage it counts toward (see Txn::AddDentry). 0 if the inode has no name.
   InodeId parent;
-  // For an orphan or an inode in the trash: a former ancestor, which decides token access (meta/subtree.h).
+  // For an inode without a name: the directory in which it was deleted or, as with O_TMPFILE, created.
   InodeId former_parent;
+  InodeId anchor;        // Likewise: the directory of the subtree token that did so, if any (meta/subtree.h).
   std::string symlink;   // The target of a symbolic link.
   uint64_t version = 0;  // Incremented whenever the file data or the directory's entries change.
   uint32_t flags = 0;    // A mask of InodeFlag.
   uint64_t bytes = 0;    // The total length of the chunk records that hold data.
+  uint32_t tombstones = 0;  // The number of its former names that are in the trash.
+  uint32_t generation = 0;  // How often the directory has been restored from the trash.
 
   bool is_dir() const { return S_ISDIR(mode); }
   bool is_file() const { return S_ISREG(mode); }
@@ -50,6 +53,7 @@ enum InodeFlag : uint32_t {
   kHasLinks = 16,      // The file may have link records.
   kImmutable = 32,     // As after `chattr +i`; see meta/ops/protection.h.
   kAppendOnly = 64,    // As after `chattr +a`.
+  kRetired = 128,      // The inode would have been purged, but tombstones retain it; see meta/ops/trash.h.
 };
 // The flags that chattr(1) sets. The operations maintain all others.
 inline constexpr uint32_t kProtectionFlags = kImmutable | kAppendOnly;
@@ -168,6 +172,26 @@ struct Quota {
 };
 std::string EncodeQuota(const Quota& quota);
 Result<Quota> DecodeQuota(std::string_view value);
+
+// What the deleting client states about a deletion that goes to the trash.
+struct Deletion {
+  Timestamp time;        // By the client's clock. 0: the deletion bypasses the trash.
+  uint64_t process = 0;  // Identifies the deleting process among those of all machines.
+  // A rename replaced the entry, or no listing has shown it. A recursive removal deletes no such entries.
+  bool unlisted = false;
+};
+
+// A deleted name in the trash.
+struct Tombstone {
+  InodeId inode;  // From the key, like deletion.time.
+  Deletion deletion;
+  InodeId parent;
+  std::string name;
+  Timestamp parent_mtime;  // Before the deletion.
+  Quota quota;             // That of a deleted directory.
+};
+std::string EncodeTombstone(const Tombstone& tombstone);
+Result<Tombstone> DecodeTombstone(InodeId inode, Timestamp time, std::string_view value);
 
 // The reference count of an object. An object without such a record has one reference.
 struct ObjectRefs {

@@ -19,10 +19,10 @@
 namespace curvefs::meta {
 
 // The kinds of records that a snapshot contains, in key order.
-inline constexpr KeyKind kSnapshotKinds[] = {KeyKind::kChunk,      KeyKind::kDentry, KeyKind::kLoan,
-                                             KeyKind::kInode,      KeyKind::kLink,   KeyKind::kOrphan,
-                                             KeyKind::kPartition,  KeyKind::kQuota,  KeyKind::kRefs,
-                                             KeyKind::kSuperBlock, KeyKind::kShared, KeyKind::kXattr};
+inline constexpr KeyKind kSnapshotKinds[] = {
+    KeyKind::kChunk,      KeyKind::kDentry, KeyKind::kLoan,      KeyKind::kInode, KeyKind::kTombstone,
+    KeyKind::kLink,       KeyKind::kOrphan, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kRefs,
+    KeyKind::kSuperBlock, KeyKind::kShared, KeyKind::kXattr};
 
 struct SnapshotMarker {
   SnapshotId id;  // From the key. The marker with id 0 only records `highest`.

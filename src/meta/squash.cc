@@ -2,7 +2,6 @@
 
 #include "meta/acl.h"
 #include "meta/ops/attributes.h"
-#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {
@@ -34,8 +33,7 @@ Status CheckSquashedSetAttr(const Squash& squash, const Inode& inode, const SetA
 
 Status CheckSquashedXattr(const Squash& squash, const Inode& inode, std::string_view name, bool remove) {
   if (name == kAclAccess || name == kAclDefault) return PermitIf(squash.AllowsUid(inode.uid));
-  // A write removes the first, and a restore from the trash removes the second.
-  if (name == "security.capability" || name == kTrashNameXattr) return PermitIf(remove);
+  if (name == "security.capability") return PermitIf(remove);  // A write removes it.
   return PermitIf(!name.starts_with("trusted."));
 }
 

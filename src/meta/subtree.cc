@@ -1,13 +1,10 @@
 #include "meta/subtree.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <utility>
 
 #include "base/bytes.h"
 #include "meta/delegation.h"
-#include "meta/ops/create.h"
-#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {
@@ -15,12 +12,15 @@ namespace {
 // Bounds the time for which one request blocks the event loop, and ends cycles. It suffices to replay all
 // locks of a session.
 constexpr size_t kMaxSubtreeReads = 2 * kMaxSessionLocks;
-constexpr int64_t kMaxClockSkewSeconds = 86'400;  // seconds
 
 Status DenyUnless(const Result<bool>& inside) {
   if (!inside) return inside.error();
   return *inside ? Status()
                  : Status(Code::kAccessDenied, "the inode is outside the directory that the token is for");
+}
+
+bool IsDeleted(const Inode& inode) {
+  return !inode.parent && NearestDirectoryOf(inode);
 }
 
 Result<bool> FalseIfMissing(const Status& s) {
@@ -65,30 +65,6 @@ Result<Inode> Subtree::GetAncestor(InodeId dir) const {
   return Inode{.id = dir, .mode = S_IFDIR, .parent = parent};
 }
 
-Result<bool> Subtree::IsTrash(InodeId dir) const {
-  ASSIGN_OR_RETURN(const InodeId trash, FindSubdirectory(kRootInode, kTrashName));
-  return trash && trash == dir;
-}
-
-Result<bool> Subtree::IsHourDirectory(InodeId dir) const {
-  const auto inode = GetAncestor(dir);
-  if (!inode) return FalseIfMissing(inode.error());
-  return inode->is_dir() && inode->parent ? IsTrash(inode->parent) : false;
-}
-
-Result<bool> Subtree::IsTrashDirectory(InodeId dir) const {
-  ASSIGN_OR_RETURN(const bool trash, IsTrash(dir));
-  return trash ? true : IsHourDirectory(dir);
-}
-
-Result<bool> Subtree::IsDeleted(const Inode& inode) const {
-  if (!inode.former_parent) return false;
-  if (!inode.parent) return true;
-  // The whole hourly directory may have been moved out of the trash.
-  ASSIGN_OR_RETURN(const Inode hour, GetAncestor(inode.parent));
-  return IsTrash(hour.parent);
-}
-
 Result<bool> Subtree::IsInside(InodeId dir) const {
   std::vector<InodeId> passed;
   while (dir && dir != top_ && dir != kRootInode && !inside_.contains(dir)) {
@@ -105,10 +81,9 @@ Result<bool> Subtree::IsInside(InodeId dir) const {
 // Follows former parents, because the inode's ancestors may have been deleted after it.
 Result<bool> Subtree::WasInside(Inode deleted) const {
   for (;;) {
-    auto ancestor = GetAncestor(deleted.former_parent);
+    auto ancestor = GetAncestor(NearestDirectoryOf(deleted));
     if (!ancestor) return FalseIfMissing(ancestor.error());
-    ASSIGN_OR_RETURN(const bool also_deleted, IsDeleted(*ancestor));
-    if (!also_deleted) return IsInside(ancestor->id);
+    if (!IsDeleted(*ancestor)) return IsInside(ancestor->id);
     deleted = *std::move(ancestor);
   }
 }
@@ -128,88 +103,58 @@ Result<bool> Subtree::HasLinkInside(InodeId file) const {
   }
 }
 
-Status Subtree::CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const {
+Status Subtree::CheckInode(InodeId id) const {
   ASSIGN_OR_RETURN(const Inode inode, Get(id));
-  ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
-  if (deleted)
-    return DenyUnless(!inode.parent || (trashed_since && inode.ctime >= *trashed_since) ? WasInside(inode)
-                                                                                        : false);
+  if (IsDeleted(inode)) return DenyUnless(WasInside(inode));
   ASSIGN_OR_RETURN(const bool primary_inside, IsInside(id == top_ ? id : inode.parent));
   return DenyUnless(primary_inside || (inode.flags & kHasLinks) == 0 ? primary_inside : HasLinkInside(id));
 }
 
 Status Subtree::CheckDirectory(InodeId id) const {
   ASSIGN_OR_RETURN(const Inode inode, Get(id));
-  ASSIGN_OR_RETURN(const bool deleted, IsDeleted(inode));
-  return deleted ? Status(Code::kNotFound) : DenyUnless(IsInside(id == top_ ? id : inode.parent));
+  return IsDeleted(inode) ? Status(Code::kNotFound) : DenyUnless(IsInside(id == top_ ? id : inode.parent));
 }
 
 bool Subtree::IsAncestorOfTop(InodeId id) const {
   return std::ranges::find(path_, id, &Step::parent) != path_.end();
 }
 
-Result<bool> Subtree::IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const {
-  if (parent == kRootInode) return name == kTrashName;
-  const auto hour = ParseHourName(name);
-  if (!hour || std::abs(hour->sec() - now.sec()) > kMaxClockSkewSeconds) return false;
-  return IsTrash(parent);
-}
-
-Status Subtree::CheckLookup(InodeId parent, std::string_view name, Timestamp now) const {
+Status Subtree::CheckLookup(InodeId parent, std::string_view name) const {
   if (std::ranges::any_of(path_, [&](const Step& s) { return s.parent == parent && s.name == name; }))
     return {};
-  const Status inside = CheckDirectory(parent);
-  return inside.code() == Code::kAccessDenied ? DenyUnless(IsTrashPath(parent, name, now)) : inside;
-}
-
-Status Subtree::CheckCreate(InodeId parent, std::string_view name, uint32_t mode, uint32_t uid,
-                            Timestamp now) const {
-  const Status inside = CheckDirectory(parent);
-  if (inside.code() != Code::kAccessDenied || mode != (S_IFDIR | 0700)) return inside;
-  ASSIGN_OR_RETURN(const Inode root, reader_.GetInode(kRootInode));
-  // The directory of another partition must not be created in this one.
-  if (const auto hour = ParseHourName(name); hour && name != HourName(*hour)) return inside;
-  return uid == root.uid ? DenyUnless(IsTrashPath(parent, name, now)) : inside;
+  return CheckDirectory(parent);
 }
 
 // ---- Transactions
 
 Status Subtree::CheckRead(std::string_view key) const {
   if (key == DirectoryRenameKey(reader_.fs().fs)) return {};
-  const bool is_quota = KindOfKey(key) == KeyKind::kQuota, is_orphan = KindOfKey(key) == KeyKind::kOrphan;
-  if (key.size() < kInodePrefix || (!OwnerOfKey(reader_.fs().fs, key) && !is_quota && !is_orphan))
-    return DenyUnless(false);
-  const InodeId id =
-      MakeInodeId(PartitionOfKey(key), GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader));
   ParsedKey parsed;
   const bool whole = ParseKey(key, &parsed);  // Otherwise it starts a range.
+  const InodeId id = whole ? parsed.inode : OwnerOfKey(reader_.fs().fs, key);
+  if (!id || (whole && parsed.fs != reader_.fs().fs)) return DenyUnless(false);
   if (whole && parsed.kind == KeyKind::kInode && IsAncestorOfTop(id)) return {};
-  if (whole && parsed.kind == KeyKind::kDentry && id == kRootInode && parsed.name == kTrashName) return {};
-  const Status inside = CheckInode(id, std::nullopt);
-  if (inside.code() == Code::kNotFound) return {};  // It has no records.
-  if (inside.code() != Code::kAccessDenied || !whole) return inside;
-  if (parsed.kind == KeyKind::kInode) return DenyUnless(IsTrashDirectory(id));
-  return parsed.kind == KeyKind::kDentry ? DenyUnless(IsHourDirectory(id)) : inside;
+  const Status inside = CheckInode(id);
+  return inside.code() == Code::kNotFound ? Status() : inside;  // A missing inode has no records.
 }
 
 Status Subtree::CheckLinkTarget(InodeId id) const {
   if (id == top_) return DenyUnless(false);
-  if (!IsRemote(id)) return CheckInode(id, std::nullopt);
+  if (!IsRemote(id)) return CheckInode(id);
   ASSIGN_OR_RETURN(const InodeId parent, remote_->Lookup(id, ""));
   return DenyUnless(IsInside(parent));
 }
 
 Status Subtree::CheckInodeWrite(const Inode& before, const Inode& after) const {
   if (((before.mode ^ after.mode) & S_IFMT) != 0 || before.bytes != after.bytes ||
-      (!before.is_dir() && before.length != after.length))
+      (!before.is_dir() && before.length != after.length) || ((before.flags | after.flags) & kRetired) != 0 ||
+      (after.anchor && after.anchor != before.anchor) || after.tombstones - before.tombstones > 1)
     return DenyUnless(false);
   if (before.id == top_)
     return DenyUnless(after.parent == before.parent && after.nlink > 0 &&
                       after.former_parent == before.former_parent);
   if (after.former_parent && after.former_parent != before.former_parent)
     RETURN_IF_ERROR(DenyUnless(IsInside(after.former_parent)));
-  // A former parent exempts an inode from the quotas of its owners.
-  if (after.former_parent && after.parent) return DenyUnless(IsHourDirectory(after.parent));
   if (!after.parent) return DenyUnless(after.nlink == 0);
   ASSIGN_OR_RETURN(const bool inside, IsInside(after.parent));
   if (inside || after.parent == before.parent) return {};
@@ -223,32 +168,10 @@ Status Subtree::CheckInodeWrite(const Inode& before, const Inode& after) const {
   return DenyUnless(linked);
 }
 
-// A deletion adds an entry to an hourly directory, and changes nothing else there.
-Status Subtree::CheckTrashWrite(const ParsedKey& key, std::string_view value) const {
-  RETURN_IF_ERROR(DenyUnless(IsHourDirectory(key.inode)));
-  if (key.kind == KeyKind::kDentry) {
-    RETURN_IF_ERROR(CheckNameUnused(reader_, key.inode, key.name));
-    ASSIGN_OR_RETURN(const Dentry entry, DecodeDentry(value));
-    return CheckLinkTarget(entry.inode);
-  }
-  if (key.kind != KeyKind::kInode) return DenyUnless(false);
-  ASSIGN_OR_RETURN(Inode expected, Get(key.inode));
-  ASSIGN_OR_RETURN(const Inode after, DecodeInode(key.inode, value));
-  expected.length = after.length;
-  expected.nlink = std::max(expected.nlink, after.nlink);
-  expected.mtime = after.mtime;
-  expected.ctime = after.ctime;
-  expected.version = after.version;
-  return DenyUnless(EncodeInode(expected) == EncodeInode(after));
-}
-
 Status Subtree::CheckWrite(std::string_view raw_key, const std::string_view* value) const {
   ParsedKey key;
   if (!ParseKey(raw_key, &key) || !key.inode) return DenyUnless(false);
-  const Status inside =
-      key.kind == KeyKind::kDentry ? CheckDirectory(key.inode) : CheckInode(key.inode, std::nullopt);
-  if (inside.code() == Code::kAccessDenied && value != nullptr) return CheckTrashWrite(key, *value);
-  RETURN_IF_ERROR(inside);
+  RETURN_IF_ERROR(key.kind == KeyKind::kDentry ? CheckDirectory(key.inode) : CheckInode(key.inode));
   switch (key.kind) {
     case KeyKind::kInode: {
       if (value == nullptr) return DenyUnless(false);
@@ -263,6 +186,11 @@ Status Subtree::CheckWrite(std::string_view raw_key, const std::string_view* val
     }
     case KeyKind::kLink:
       return value == nullptr ? Status() : DenyUnless(IsInside(key.parent));
+    case KeyKind::kTombstone: {
+      if (value == nullptr) return DenyUnless(false);
+      ASSIGN_OR_RETURN(const Tombstone tombstone, DecodeTombstone(key.inode, key.time, *value));
+      return DenyUnless(IsInside(tombstone.parent));
+    }
     case KeyKind::kQuota:
       return DenyUnless(value == nullptr && key.inode != top_);
     case KeyKind::kOrphan:
@@ -277,7 +205,7 @@ Status Subtree::CheckWrite(std::string_view raw_key, const std::string_view* val
 Status AnchorOrphans(Txn& txn, InodeId top) {
   for (const InodeId id : txn.new_orphans()) {
     ASSIGN_OR_RETURN(Inode orphan, txn.GetInode(id));
-    orphan.former_parent = top;
+    orphan.anchor = top;
     txn.PutInode(orphan);
   }
   return {};

@@ -15,6 +15,11 @@
 
 namespace curvefs::meta {
 
+// Returns the directory that decides which tokens may access the inode.
+inline InodeId NearestDirectoryOf(const Inode& inode) {
+  return inode.parent ? inode.parent : inode.anchor ? inode.anchor : inode.former_parent;
+}
+
 // The part of the directory tree that other copysets hold. A method returns kUnavailable if the caller must
 // wait.
 class RemoteTree {
@@ -23,7 +28,7 @@ class RemoteTree {
   virtual bool IsRemote(InodeId inode) = 0;
   // These require a remote inode, and return 0 if there is no such directory.
   virtual Result<InodeId> ParentOf(InodeId dir) = 0;
-  // Returns the subdirectory `name`. For an empty name, returns the inode's parent or former parent.
+  // Returns the subdirectory `name`. For an empty name, returns NearestDirectoryOf the inode.
   virtual Result<InodeId> Lookup(InodeId inode, std::string_view name) = 0;
 };
 
@@ -35,10 +40,8 @@ class Subtree {
 
   InodeId top() const { return top_; }  // The root of the subtree, or 0 if it is empty.
 
-  // Accepts an inode that has a name inside the subtree, or an orphan that was deleted there and may still be
-  // open. An inode that moved from the subtree into the trash is accepted only if its ctime is at least
-  // `trashed_since`.
-  Status CheckInode(InodeId id, std::optional<Timestamp> trashed_since) const;
+  // Accepts an inode that has a name inside the subtree, or that was deleted there and may still be open.
+  Status CheckInode(InodeId id) const;
   // Accepts a directory that is currently inside the subtree, so that its entries may be modified.
   Status CheckDirectory(InodeId id) const;
 
@@ -46,15 +49,8 @@ class Subtree {
 
   // Returns whether `id` is a directory on the path to the subtree. A mount may read its attributes.
   bool IsAncestorOfTop(InodeId id) const;
-  // Returns whether `dir` is the trash or one of its hourly directories. A mount may read their attributes
-  // too.
-  Result<bool> IsTrashDirectory(InodeId dir) const;
-  // Like CheckDirectory(parent), but also allows looking up the components of the path, the trash, and the
-  // hourly trash directories within a day of `now`.
-  Status CheckLookup(InodeId parent, std::string_view name, Timestamp now) const;
-  // Like CheckDirectory(parent), but also allows creating those trash directories, with mode 0700 and the
-  // same owner as the root.
-  Status CheckCreate(InodeId parent, std::string_view name, uint32_t mode, uint32_t uid, Timestamp now) const;
+  // Like CheckDirectory(parent), but also allows looking up the components of the path.
+  Status CheckLookup(InodeId parent, std::string_view name) const;
 
   // These check the raw records of a cross-partition transaction. They let a client damage its own subtree,
   // but neither modify nor link anything outside it. `value` is null for a deletion.
@@ -70,17 +66,12 @@ class Subtree {
   bool IsRemote(InodeId id) const { return remote_ != nullptr && remote_->IsRemote(id); }
   Result<InodeId> FindSubdirectory(InodeId parent, std::string_view name) const;
   Result<Inode> GetAncestor(InodeId dir) const;
-  Result<bool> IsHourDirectory(InodeId dir) const;
   Status CheckLinkTarget(InodeId id) const;
   Status CheckInodeWrite(const Inode& before, const Inode& after) const;
-  Status CheckTrashWrite(const ParsedKey& key, std::string_view value) const;
   Result<Inode> Get(InodeId id) const;
   Result<bool> IsInside(InodeId dir) const;
   Result<bool> WasInside(Inode deleted) const;
   Result<bool> HasLinkInside(InodeId file) const;
-  Result<bool> IsDeleted(const Inode& inode) const;
-  Result<bool> IsTrash(InodeId dir) const;
-  Result<bool> IsTrashPath(InodeId parent, std::string_view name, Timestamp now) const;
 
   const Reader& reader_;
   RemoteTree* remote_;
@@ -90,7 +81,7 @@ class Subtree {
   mutable size_t reads_ = 0;
 };
 
-// Sets the former parent of every orphan that `txn` created to `top`, so that it stays accessible from that
+// Sets the anchor of every orphan that `txn` created to `top`, so that it stays accessible from that
 // subtree even after its real parent is removed.
 Status AnchorOrphans(Txn& txn, InodeId top);
 

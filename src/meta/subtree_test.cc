@@ -29,7 +29,7 @@ class SubtreeTest : public testing::Test {
     return Rename(txn, {.parent = from, .name = name, .new_parent = to, .new_name = name}).has_value();
   }
   Subtree Tree() { return Subtree::At(txn, "/home/ann").value(); }
-  Code Where(InodeId inode) { return Tree().CheckInode(inode, kNow).code(); }
+  Code Where(InodeId inode) { return Tree().CheckInode(inode).code(); }
 
   Nothing nothing;
   FsContext fs;
@@ -37,17 +37,16 @@ class SubtreeTest : public testing::Test {
   const InodeId root = MakeRoot(txn, 0755, 7, 0).id, home = Make(root, "home");
   const InodeId ann = Make(home, "ann"), bob = Make(home, "bob"), dir = Make(ann, "dir");
   const InodeId hers = Make(dir, "hers", S_IFREG), his = Make(bob, "his", S_IFREG);
-  const InodeId trash = Make(root, kTrashName), hour = Make(trash, HourName(kNow));
 };
 
 TEST_F(SubtreeTest, OnlyThePathIsVisibleOutsideTheSubtree) {
   for (const InodeId inode : {ann, dir, hers}) EXPECT_EQ(Where(inode), kInside);
-  for (const InodeId inode : {root, home, bob, his, trash, hour}) EXPECT_EQ(Where(inode), kOutside);
+  for (const InodeId inode : {root, home, bob, his}) EXPECT_EQ(Where(inode), kOutside);
   EXPECT_TRUE(Tree().IsAncestorOfTop(home));
   EXPECT_FALSE(Tree().IsAncestorOfTop(bob));
-  EXPECT_EQ(Tree().CheckLookup(home, "ann", kNow).code(), kInside);
+  EXPECT_EQ(Tree().CheckLookup(home, "ann").code(), kInside);
   for (const char* name : {"bob", "missing", "home"})
-    EXPECT_EQ(Tree().CheckLookup(home, name, kNow).code(), kOutside);
+    EXPECT_EQ(Tree().CheckLookup(home, name).code(), kOutside);
 }
 
 TEST_F(SubtreeTest, FollowsRenamesAndHardLinks) {
@@ -60,28 +59,24 @@ TEST_F(SubtreeTest, FollowsRenamesAndHardLinks) {
 }
 
 TEST_F(SubtreeTest, OrphansBelongToTheirFormerSubtree) {
-  ASSERT_TRUE(Unlink(txn, dir, "hers", InodeId()) && RemoveDirectory(txn, ann, "dir", InodeId()));
+  ASSERT_TRUE(Unlink(txn, dir, "hers") && RemoveDirectory(txn, ann, "dir"));
   EXPECT_EQ(Where(hers), kInside);
   ASSERT_TRUE(AnchorOrphans(txn, ann).ok() && PurgeOrphan(txn, dir, 10).value());
   EXPECT_EQ(Where(hers), kInside);
-  ASSERT_TRUE(Unlink(txn, bob, "his", InodeId()).has_value());
+  ASSERT_TRUE(Unlink(txn, bob, "his").has_value());
   EXPECT_EQ(Where(his), kOutside);
 }
 
-TEST_F(SubtreeTest, TrashGivesNoAccessToOtherSubtrees) {
-  ASSERT_TRUE(Unlink(txn, dir, "hers", hour) && RemoveDirectory(txn, ann, "dir", hour) &&
-              Unlink(txn, bob, "his", hour));
-  EXPECT_EQ(Where(hers), kInside);
-  EXPECT_EQ(Where(his), kOutside);
-  EXPECT_EQ(Tree().CheckInode(hers, Timestamp{kNow.ns + 1}).code(), kOutside);
-  EXPECT_EQ(Tree().CheckDirectory(dir).code(), Code::kNotFound);
-  EXPECT_EQ(Tree().CheckLookup(hour, TrashName(bob, his, "his"), kNow).code(), kOutside);
-  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 7, kNow).code(), kInside);
-  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0777, 7, kNow).code(), kOutside);
-  EXPECT_EQ(Tree().CheckCreate(trash, HourName(kNow), S_IFDIR | 0700, 8, kNow).code(), kOutside);
-  EXPECT_EQ(Tree().CheckCreate(trash, "2030-01-01-00", S_IFDIR | 0700, 7, kNow).code(), kOutside);
-  ASSERT_TRUE(Move(trash, HourName(kNow), bob));
-  EXPECT_EQ(Where(hers), kOutside);
+TEST_F(SubtreeTest, TombstoneMustNameAnInodeAndAParentInside) {
+  const auto write = [&](InodeId inode, InodeId parent) {
+    const std::string record = EncodeTombstone({.parent = parent, .name = "name"});
+    const std::string_view value = record;
+    return Tree().CheckWrite(TombstoneKey(fs.fs, inode, kNow), &value).code();
+  };
+  EXPECT_EQ(write(hers, dir), kInside);
+  EXPECT_EQ(write(hers, bob), kOutside);
+  EXPECT_EQ(write(his, dir), kOutside);
+  EXPECT_EQ(Tree().CheckWrite(TombstoneKey(fs.fs, hers, kNow), nullptr).code(), kOutside);
 }
 
 TEST_F(SubtreeTest, BoundsTheWorkPerRequest) {
@@ -89,9 +84,9 @@ TEST_F(SubtreeTest, BoundsTheWorkPerRequest) {
   for (int i = 0; i < 5'000; ++i) deep = Make(deep, "d");
   const Subtree tree = Tree();
   size_t checks = 0;
-  while (tree.CheckInode(deep, kNow).ok()) ++checks;
+  while (tree.CheckInode(deep).ok()) ++checks;
   EXPECT_GT(checks, kMaxSessionLocks);
-  EXPECT_EQ(tree.CheckInode(deep, kNow).code(), Code::kTooBig);
+  EXPECT_EQ(tree.CheckInode(deep).code(), Code::kTooBig);
 }
 
 }  // namespace

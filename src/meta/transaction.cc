@@ -48,6 +48,7 @@ bool IsTransactionalKind(KeyKind kind) {
     case KeyKind::kDentry:
     case KeyKind::kXattr:
     case KeyKind::kOrphan:
+    case KeyKind::kTombstone:
     case KeyKind::kLink:
     case KeyKind::kQuota:
     case KeyKind::kSpace:
@@ -238,7 +239,23 @@ bool ApplyTracked(Txn& txn, std::string_view key, std::string_view value) {
   return true;
 }
 
+// A new hard link needs the same space as in Link. Call this before the writes are applied.
+void RequireSpaceForLink(Txn& txn, std::string_view writes) {
+  std::optional<ParsedKey> added;
+  bool moves = false;
+  kv::WriteBatch::ForEachTrusted(writes, [&](kv::RecordType type, std::string_view key, std::string_view) {
+    ParsedKey parsed;
+    if (!ParseKey(key, &parsed) || parsed.kind != KeyKind::kLink) return;
+    moves |= type == kv::RecordType::kDel;
+    added = parsed;
+  });
+  if (!added || moves) return;
+  if (const auto file = txn.GetInode(added->inode))
+    txn.RequireSpaceFor({file->id, ShareOf(*file), ShareIn(added->parent, *file)});
+}
+
 void Apply(Txn& txn, std::string_view writes, std::string_view encoded_bases) {
+  RequireSpaceForLink(txn, writes);
   std::map<std::string_view, std::optional<Inode>> bases;
   kv::WriteBatch::ForEachTrusted(encoded_bases,
                                  [&](kv::RecordType, std::string_view key, std::string_view value) {
@@ -379,6 +396,27 @@ Status ForEachOf(const Reader& reader, PartitionId partition, KeyKind kind,
 }
 
 }  // namespace
+
+std::vector<InodeId> DirectoriesOf(const Intent& intent) {
+  std::vector<InodeId> directories;
+  kv::WriteBatch::ForEachTrusted(intent.bases, [&](kv::RecordType, std::string_view key, std::string_view) {
+    if (ParsedKey parsed; ParseKey(key, &parsed)) directories.push_back(parsed.inode);
+  });
+  return directories;
+}
+
+Result<std::map<InodeId, LockedBy>> PreparedDirectories(const Reader& reader, PartitionId partition,
+                                                        Timestamp now) {
+  std::map<InodeId, LockedBy> directories;
+  RETURN_IF_ERROR(ForEachIntent(reader, partition, [&](const TransactionId& id, const Intent& intent) {
+    const LockedBy by{id, intent.coordinator, partition, AgeOf(intent.since, now)};
+    for (const InodeId dir : DirectoriesOf(intent)) {
+      if (LockedBy& oldest = directories[dir]; oldest.age <= by.age) oldest = by;
+    }
+    return true;
+  }));
+  return directories;
+}
 
 Status ForEachIntent(const Reader& reader, PartitionId partition,
                      const std::function<bool(const TransactionId&, const Intent&)>& visit) {

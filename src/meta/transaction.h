@@ -19,6 +19,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -72,7 +73,7 @@ struct Expectation {
 };
 
 // A transaction's reads and writes in one partition. All keys must be in that partition and of the kinds I,
-// D, X, O, L or Q. The mutex may be locked too.
+// D, X, O, J, L or Q. The mutex may be locked too.
 struct TransactionPart {
   std::vector<Expectation> expected;
   std::vector<std::string> empty;   // The dentry prefixes of directories that must be empty.
@@ -129,6 +130,13 @@ Result<Decision> Resolve(Txn& txn, PartitionId coordinator, const TransactionId&
 // Deletes the decision. For a committed transaction, call it only after Finish has succeeded everywhere. An
 // abort is deleted only if it is older than kAbortRetention.
 Status Forget(Txn& txn, PartitionId coordinator, const TransactionId& id);
+
+// Returns the directories whose inodes an intent will modify. Changes to a directory commute, so the intent
+// need not hold a lock on them.
+std::vector<InodeId> DirectoriesOf(const Intent& intent);
+// Returns those directories for all intents of the partition, each with its oldest transaction.
+Result<std::map<InodeId, LockedBy>> PreparedDirectories(const Reader& reader, PartitionId partition,
+                                                        Timestamp now);
 
 // Visit the partition's intents or decisions in id order, until `visit` returns false. Used for cleanup.
 Status ForEachIntent(const Reader& reader, PartitionId partition,

@@ -369,7 +369,7 @@ TEST(Transaction, RmdirOfABusyDirectoryFailsWithNotEmpty) {
   ASSERT_TRUE(dir);
   BusyCalls calls(partitions, dir->id);
   const Status s = RunTransaction(calls, fs, PartitionId(0), [&](Txn& t) -> Result<bool> {
-    ASSIGN_OR_RETURN(const auto removed, RemoveDirectory(t, kRootInode, "busy", InodeId()));
+    ASSIGN_OR_RETURN(const auto removed, RemoveDirectory(t, kRootInode, "busy"));
     (void)removed;
     return false;
   });

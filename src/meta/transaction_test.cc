@@ -105,6 +105,22 @@ TEST_F(Transactions, AppliesAllWritesOrNone) {
   EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent), 0u);
 }
 
+// Otherwise stat(2) could show the old link count of a directory after its new entry has become visible.
+TEST_F(Transactions, DirectoryIsListedFromPrepareUntilFinish) {
+  const auto prepared = [&] {
+    return *PreparedDirectories(Reader(partitions.Of(kParticipant), fs), kParticipant, {partitions.now});
+  };
+  Inode changed = remote_dir;
+  ++changed.nlink;
+  part.writes.Clear();
+  part.writes.Set(key, EncodeInode(changed));
+  ASSERT_TRUE(Prepare(kA, part).ok());
+  ASSERT_TRUE(Commit(kA).ok());
+  EXPECT_EQ(prepared().at(remote_dir.id).txn, kA);
+  ASSERT_TRUE(Finish(kA, true).ok());
+  EXPECT_TRUE(prepared().empty());
+}
+
 TEST_F(Transactions, OutdatedReadFailsWithStaleAndLeavesNoRecords) {
   part.expected = {{key, new_value}};
   EXPECT_EQ(Prepare(kA, part).code(), Code::kStale);

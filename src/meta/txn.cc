@@ -82,13 +82,14 @@ Result<std::vector<ChunkRecord>> Reader::ChunkRecords(InodeId inode, uint32_t ch
 Txn::Txn(const kv::View& base, const FsContext& fs, Timestamp now)
     : Reader(overlay_, fs), overlay_(base), now_(now) {}
 
+UsageShare ShareIn(InodeId dir, const Inode& inode) {
+  return {dir, inode.is_dir(), inode.is_file() ? inode.length : 0, UserSubject(inode.uid),
+          GroupSubject(inode.gid)};
+}
+
 UsageShare ShareOf(const Inode& inode) {
-  if (inode.nlink == 0 || inode.id == kRootInode) return {};
-  UsageShare share{inode.parent, inode.is_dir(), inode.is_file() ? inode.length : 0};
-  if (inode.former_parent) return share;  // Users cannot empty the trash, so they are not charged for it.
-  share.user = UserSubject(inode.uid);
-  share.group = GroupSubject(inode.gid);
-  return share;
+  if (inode.nlink > 0 && inode.id != kRootInode) return ShareIn(inode.parent, inode);
+  return {.bytes = inode.is_file() ? inode.length : 0};
 }
 
 UsageChange& Txn::TrackUsageOf(InodeId id, const UsageShare& before) const {
@@ -109,6 +110,12 @@ std::vector<UsageChange> Txn::usage_changes() const {
   for (const UsageChange& c : shares_) {
     if (c.before != c.after) changes.push_back(c);
   }
+  return changes;
+}
+
+std::vector<UsageChange> Txn::changes_to_check() const {
+  std::vector<UsageChange> changes = usage_changes();
+  if (required_) changes.push_back(*required_);
   return changes;
 }
 
@@ -147,7 +154,7 @@ void Txn::AddDentry(Inode* parent, std::string_view name, Inode* child) {
     Set(LinkKey(fs().fs, child->id, parent->id, name), {});
     child->flags |= kHasLinks;
   }
-  child->former_parent = InodeId();
+  child->former_parent = child->anchor = InodeId();
   ++parent->length;
   if (child->is_dir()) ++parent->nlink;
   parent->mtime = parent->ctime = now_;

@@ -26,6 +26,9 @@
 
 namespace curvefs::meta {
 
+// Bounds a walk along parents, which can form a cycle if they change meanwhile or are corrupt.
+inline constexpr int kMaxAncestorWalk = 10'000;
+
 // The parameters of a file system that operations depend on.
 struct FsContext {
   FsId fs{1};
@@ -76,10 +79,12 @@ struct UsageShare {
   InodeId primary_parent;  // 0 if the inode has no name.
   bool is_dir = false;
   uint64_t bytes = 0;       // The length of a regular file, and otherwise 0.
-  InodeId user{}, group{};  // See owner_subject.h. 0 if the inode has no name or is in the trash.
+  InodeId user{}, group{};  // See owner_subject.h. 0 if the inode has no name.
   friend bool operator==(const UsageShare&, const UsageShare&) = default;
 };
 UsageShare ShareOf(const Inode& inode);
+// Returns the share that the inode would have with the primary parent `dir`.
+UsageShare ShareIn(InodeId dir, const Inode& inode);
 struct UsageChange {
   InodeId inode;
   UsageShare before, after;
@@ -149,9 +154,16 @@ class Txn : public Reader {
   void Set(std::string_view key, std::string value) { overlay_.Set(key, std::move(value)); }
   void Del(std::string_view key) { overlay_.Del(key); }
 
+  // Makes the operation fail unless the quotas would allow `change` as well. The change is not applied.
+  void RequireSpaceFor(const UsageChange& change) { required_ = change; }
+  const std::optional<UsageChange>& required_space() const { return required_; }
+  void WaiveRequiredSpace() { required_.reset(); }
   // Exempts the operation from quota checks, because its space was charged earlier or it releases space.
   void BypassQuotas() { bypass_quotas_ = true; }
-  void EnforceQuotas() { bypass_quotas_ = false; }  // Undoes BypassQuotas.
+  // Lets the transaction exceed byte quotas by a bounded amount; see UsageTree::CheckWithExcess.
+  void AllowQuotaExcess() { quota_excess_ = true; }
+  void EnforceQuotas() { bypass_quotas_ = quota_excess_ = false; }  // Undoes the two functions above.
+  bool allows_quota_excess() const { return quota_excess_; }
   bool bypasses_quotas() const { return bypass_quotas_; }
 
   // Records that a directory moves to another parent. Such moves must be serialized to prevent cycles
@@ -164,6 +176,7 @@ class Txn : public Reader {
   Result<kv::WriteBatch> ToBatch();  // kTooBig if it exceeds the batch limits.
   // The inodes whose usage share changed. Empty unless FsContext::track_usage is set.
   std::vector<UsageChange> usage_changes() const;
+  std::vector<UsageChange> changes_to_check() const;  // Also includes required_space().
   // These objects must be durable before the batch is.
   const std::vector<ObjectRef>& new_objects() const { return new_objects_; }
   const std::vector<InodeId>& new_orphans() const { return new_orphans_; }
@@ -196,7 +209,8 @@ class Txn : public Reader {
   std::vector<ObjectRef> new_objects_, freed_objects_;
   mutable std::vector<UsageChange> shares_;     // One per inode, in the order of first access.
   mutable std::map<InodeId, size_t> share_of_;  // An index into shares_, built only when that is long.
-  bool bypass_quotas_ = false;
+  std::optional<UsageChange> required_;
+  bool bypass_quotas_ = false, quota_excess_ = false;
   bool moves_directory_ = false;
   std::vector<ObjectId> underused_packs_;
 };

@@ -2,6 +2,7 @@
 
 #include "base/format.h"
 #include "base/limits.h"
+#include "meta/ops/create.h"
 #include "meta/records.h"
 #include "meta/snapshots.h"
 #include "meta/volume_space.h"
@@ -24,6 +25,8 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
       return value.size() <= kMaxXattrValue;
     case KeyKind::kOrphan:
       return value == "1";
+    case KeyKind::kTombstone:
+      return CheckName(DecodeTombstone(key.inode, key.time, value).value_or(Tombstone()).name).ok();
     case KeyKind::kLink:
       return value.empty();
     case KeyKind::kQuota:

@@ -93,12 +93,67 @@ void UsageTree::Add(InodeId inode, const meta::UsageShare& share) {
   if (share.primary_parent) ApplyOne({inode, {}, share});
 }
 
+void UsageTree::ChargeOrphan(InodeId file, meta::UsageShare share) {
+  if (const auto known = orphans_.find(file); known != orphans_.end()) {
+    share.primary_parent = known->second.primary_parent;
+    share.bytes = known->second.bytes;
+    if (share == known->second) return;
+    ReleaseOrphan(file);
+  }
+  orphans_[file] = share;
+  orphaned_ += {share.bytes, 1};
+  for (const InodeId subject : {share.primary_parent, share.user, share.group})
+    AddToAncestors(NodeOf(subject), OwnWeight(share, share.bytes));
+}
+
+void UsageTree::ReleaseOrphan(InodeId file) {
+  const auto known = orphans_.extract(file);
+  if (!known) return;
+  const meta::UsageShare& share = known.mapped();
+  orphaned_ = orphaned_ - meta::Allowance{share.bytes, 1};
+  for (const InodeId subject : {share.primary_parent, share.user, share.group})
+    SubtractFromAncestors(NodeOf(subject), OwnWeight(share, share.bytes));
+}
+
+void UsageTree::CopyOrphans(const UsageTree& other) {
+  for (const auto& [file, share] : other.orphans_) ChargeOrphan(file, share);
+}
+
+meta::UsageShare UsageTree::ChargeOf(const meta::Inode& inode) const {
+  const auto known = orphans_.find(inode.id);
+  return known != orphans_.end() ? known->second : meta::ShareOf(inode);
+}
+
+// A transaction does not know which orphans are charged.
+meta::UsageChange UsageTree::WithOrphanCharge(const meta::UsageChange& change) const {
+  const auto known = orphans_.find(change.inode);
+  if (known == orphans_.end()) return change;
+  meta::UsageShare resized = known->second;
+  const bool truncates = change.after.bytes < change.before.bytes;
+  resized.bytes = truncates ? change.after.bytes : std::max(resized.bytes, change.after.bytes);
+  return {change.inode, known->second, change.after.primary_parent ? change.after : resized};
+}
+
+// Charges the orphans below a directory that is being removed to its parent.
+void UsageTree::LiftOrphans(const Node& removed) {
+  if (removed.below.files == 0) return;
+  for (auto& [file, share] : orphans_) {
+    const Node* at = Find(share.primary_parent);
+    while (at != nullptr && at != &removed) at = at->parent;
+    if (at == nullptr) continue;
+    SubtractFromAncestors(NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
+    share.primary_parent = removed.parent != nullptr ? removed.parent->id : kRootInode;
+    AddToAncestors(NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
+  }
+}
+
 void UsageTree::ApplyOne(const meta::UsageChange& change) {
   const meta::UsageShare &before = change.before, &after = change.after;
   if (const Node* node =
           before.is_dir && before.primary_parent != after.primary_parent ? Find(change.inode) : nullptr;
       node != nullptr && node->shared)
     moved_.push_back(change.inode);
+  if (RemovesDirectory(change)) LiftOrphans(*NodeOf(change.inode));
   if (after.is_dir && after.primary_parent && has_proxies())
     (void)BreakCycle(NodeOf(change.inode), NodeOf(after.primary_parent));
   if (before.user) {
@@ -131,6 +186,11 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
 
 void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
   for (const auto& c : changes) {
+    if (orphans_.contains(c.inode)) {
+      const meta::UsageShare after = WithOrphanCharge(c).after;
+      ReleaseOrphan(c.inode);
+      if (!c.after.primary_parent) ChargeOrphan(c.inode, after);
+    }
     if (c.inode <= counted_to_ && !RemovesDirectory(c)) ApplyOne(c);
   }
   // A directory goes after its former contents. Its node stays while that of a subdirectory refers to it.
@@ -182,7 +242,8 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
       it->second.bytes += sign * static_cast<int64_t>(weight.bytes);
     }
   };
-  for (const auto& c : changes) {
+  for (const auto& change : changes) {
+    const meta::UsageChange c = WithOrphanCharge(change);
     // The former contents of a removed directory have changes of their own.
     const Usage weight = RemovesDirectory(c) ? Usage{.subdirs = 1} : WeightOf(c.inode, c.before);
     const Usage remote = c.after.is_dir && c.after.primary_parent ? Describe(c.inode).remote : Usage();
@@ -211,8 +272,50 @@ std::vector<std::pair<QuotaUsage, meta::Allowance>> UsageTree::Growth(
   return growth;
 }
 
+Status UsageTree::CheckWithExcess(std::span<const meta::UsageChange> changes) {
+  std::vector<std::pair<InodeId, uint64_t>> excesses;
+  for (const auto& [node, delta] : Deltas(changes)) {
+    const Status fits = CheckLimit(*node, delta);
+    if (fits.ok()) continue;
+    RETURN_IF_ERROR(CheckLimit(*node, {.entries = delta.entries}));
+    const uint64_t left = Describe(*node).Headroom().bytes;
+    const uint64_t before = left == 0 && node->shared ? node->shared->excess_bytes : 0;
+    const uint64_t excess = before + static_cast<uint64_t>(delta.bytes) - left;
+    if (excess > kMaxQuotaExcess + node->quota.bytes / 16) return fits;
+    excesses.emplace_back(node->id, excess);
+  }
+  for (const auto& [subject, excess] : excesses) {
+    auto& shared = NodeOf(subject)->shared;
+    if (!shared) shared = std::make_unique<Node::Shared>();
+    shared->excess_bytes = excess;
+  }
+  return {};
+}
+
+int64_t UsageTree::HeadroomBytes(const meta::UsageShare& share) const {
+  const auto clamp = [](uint64_t bytes) {
+    return static_cast<int64_t>(std::min<uint64_t>(bytes, kUnlimitedHeadroom));
+  };
+  int64_t headroom = kUnlimitedHeadroom;
+  for (const InodeId subject : {share.primary_parent, share.user, share.group}) {
+    for (const QuotaUsage& limit : QuotasAbove(subject)) {
+      if (limit.quota.bytes == 0) continue;
+      headroom = std::min(headroom, limit.proxy ? clamp(limit.Headroom().bytes)
+                                                : clamp(limit.quota.bytes) - clamp(limit.total().bytes));
+    }
+  }
+  return headroom;
+}
+
 Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly,
                            bool checked) {
+  if (const auto known = orphans_.find(file); known != orphans_.end()) {
+    const uint64_t charged = known->second.bytes;
+    const meta::UsageChange change{
+        file, {.bytes = charged}, {.bytes = std::max(exactly ? share.bytes : charged, end)}};
+    if (checked) RETURN_IF_ERROR(Check({&change, 1}));
+    Apply({&change, 1});
+  }
   if (!share.primary_parent || share.is_dir) return {};
   const uint64_t before = EffectiveBytes(file, share);
   const uint64_t after = exactly ? std::max(share.bytes, end) : std::max(before, end);
@@ -336,6 +439,7 @@ void UsageTree::ResolveProxy(InodeId proxy, InodeId parent) {
   Node* above = parent ? NodeOf(parent) : nullptr;
   node->resolved = true;
   if (node->parent == above) return;
+  if (above == nullptr) LiftOrphans(*node);
   DetachProxy(node);
   if (!BreakCycle(node, above)) {
     node->resolved = false;

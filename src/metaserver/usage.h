@@ -3,6 +3,7 @@
 // Every linked inode is charged once, to its primary parent (see meta::UsageShare) and all ancestors of that.
 // A directory is not charged to itself. A file is charged its length, or its announced length if that is
 // larger, so that dirty data counts before it is stored.
+// An orphan is charged only between ChargeOrphan and ReleaseOrphan.
 //
 // The tree is built by adding the inodes in id order while mutations continue. Apply ignores a change to an
 // inode that has not been added yet, because Add will see its result.
@@ -27,6 +28,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/limits.h"
 #include "base/status.h"
 #include "meta/delegation.h"
 #include "meta/records.h"
@@ -91,6 +93,12 @@ class UsageTree {
   // Fails with kNoSpace or kQuotaExceeded if the changes would exceed a limit. A change that does not
   // increase usage always passes.
   Status Check(std::span<const meta::UsageChange> changes) const;
+  // Like Check, but lets growth exceed a byte limit. From the moment that a limit is reached, at most
+  // kMaxQuotaExcess bytes plus a sixteenth of the limit pass in this way.
+  Status CheckWithExcess(std::span<const meta::UsageChange> changes);
+  // Returns how many bytes a file with this charge may grow by, as far as this copyset knows. The result is
+  // negative if a limit is exceeded, and kUnlimitedHeadroom if none applies.
+  int64_t HeadroomBytes(const meta::UsageShare& share) const;
   // Returns the quotas that the changes affect, each with its usage before them and its net increase.
   std::vector<std::pair<QuotaUsage, meta::Allowance>> Growth(
       std::span<const meta::UsageChange> changes) const;
@@ -100,6 +108,14 @@ class UsageTree {
   // stored charge. An earlier, larger announcement stays in effect unless `exactly` is set. With `checked`,
   // fails like Check if the growth exceeds a limit.
   Status Announce(InodeId file, const meta::UsageShare& share, uint64_t end, bool exactly, bool checked);
+
+  // Charges a file without a name, regardless of any limit. Apply then follows its length, and moves the
+  // charge upward if the directory is removed. If the file is charged already, only its owners are updated.
+  void ChargeOrphan(InodeId file, meta::UsageShare share);
+  void ReleaseOrphan(InodeId file);  // Does nothing unless the file is charged as an orphan.
+  void CopyOrphans(const UsageTree& other);
+  meta::UsageShare ChargeOf(const meta::Inode& inode) const;  // Like meta::ShareOf, but knows the orphans.
+  meta::Allowance orphaned() const { return orphaned_; }      // The sum of their charges.
 
   // These return zeros for an unknown subject. Below includes the usage in other copysets.
   Usage Below(InodeId dir) const { return Describe(dir).total(); }
@@ -155,6 +171,7 @@ class UsageTree {
     struct Shared {
       Usage remote;
       meta::Allowance elsewhere, held;
+      uint64_t excess_bytes = 0;  // See CheckWithExcess.
     };
     std::unique_ptr<Shared> shared;  // Null for most nodes.
   };
@@ -167,6 +184,8 @@ class UsageTree {
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
   std::vector<std::pair<const Node*, Delta>> Deltas(std::span<const meta::UsageChange> changes) const;
   void ApplyOne(const meta::UsageChange& change);
+  meta::UsageChange WithOrphanCharge(const meta::UsageChange& change) const;
+  void LiftOrphans(const Node& removed);
   void SetParent(Node* node, Node* parent);
   void AddToAncestors(Node* from, const Usage& what);
   void SubtractFromAncestors(Node* from, const Usage& what);
@@ -177,7 +196,9 @@ class UsageTree {
   static Status CheckLimit(const Node& node, const Delta& delta);
 
   std::unordered_map<InodeId, Node> nodes_;
-  std::unordered_map<InodeId, uint64_t> announced_;  // Files with dirty data past their length.
+  std::unordered_map<InodeId, uint64_t> announced_;        // Files with dirty data past their length.
+  std::unordered_map<InodeId, meta::UsageShare> orphans_;  // Their bytes include dirty data.
+  meta::Allowance orphaned_;
   const std::set<PartitionId> partitions_;
   size_t quotas_ = 0, owner_quotas_ = 0, proxies_ = 0;
   bool remote_owner_quotas_ = false;

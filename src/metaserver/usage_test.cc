@@ -44,6 +44,22 @@ TEST(UsageTree, ToleratesCyclesAndDetachedDirectories) {
   EXPECT_EQ(tree.Below(kRootInode).bytes, 0u);
 }
 
+TEST(UsageTree, AcknowledgedWritesExceedAQuotaByABoundedAmount) {
+  constexpr uint64_t kLimit = 16 << 20, kStep = 1 << 20;
+  UsageTree tree({.bytes = kLimit});
+  tree.Complete();
+  uint64_t bytes = 0;
+  for (; bytes < 2 * kMaxQuotaExcess; bytes += kStep) {
+    const meta::UsageShare share{.primary_parent = kRootInode, .bytes = kStep};
+    const std::vector<meta::UsageChange> file{{InodeId(2 + bytes), {}, share}};
+    EXPECT_EQ(tree.HeadroomBytes(share), static_cast<int64_t>(kLimit - bytes));
+    EXPECT_EQ(tree.Check(file).ok(), bytes < kLimit);
+    if (!tree.CheckWithExcess(file).ok()) break;
+    tree.Apply(file);
+  }
+  EXPECT_EQ(bytes, kLimit + kMaxQuotaExcess + kLimit / 16);
+}
+
 // A batch of delegated operations can create or remove a whole tree, and lists its inodes in any order.
 class UsageOfWholeTree : public testing::Test {
  protected:

@@ -97,11 +97,13 @@ Status UsageTracker::CountSlice(const kv::View& state, FsId fs, size_t max_inode
   return {};
 }
 
-Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) const {
+Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) {
   std::vector<meta::UsageChange> changes;
   if (!tree_) return changes;
   changes = txn.usage_changes();
-  if (tree_->complete() && !txn.bypasses_quotas()) RETURN_IF_ERROR(tree_->Check(changes));
+  if (!tree_->complete() || txn.bypasses_quotas()) return changes;
+  if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check()));
+  RETURN_IF_ERROR(txn.allows_quota_excess() ? tree_->CheckWithExcess(changes) : tree_->Check(changes));
   return changes;
 }
 
@@ -118,9 +120,22 @@ void UsageTracker::SetQuota(InodeId dir, const meta::Quota& quota) {
 Status UsageTracker::AnnounceLength(const meta::Inode& file, uint64_t end, bool exactly) {
   if (!tree_ || !file.is_file()) return {};
   const meta::UsageShare share = meta::ShareOf(file);
-  RETURN_IF_ERROR(tree_->Announce(file.id, share, end, exactly, /*checked=*/tree_->complete()));
+  RETURN_IF_ERROR(tree_->Announce(file.id, share, end, exactly, /*checked=*/tree_->complete() && !exactly));
   if (recount_) (void)recount_->Announce(file.id, share, end, exactly, /*checked=*/false);
   return {};
+}
+
+void UsageTracker::ChargeOrphan(const meta::Reader& state, InodeId file) {
+  if (!tree_ || (!tree_->has_quotas() && !tree_->has_owner_quotas())) return;
+  const meta::Inode orphan = state.GetInode(file).value_or(meta::Inode());
+  if (!orphan.is_file() || orphan.nlink > 0 || (orphan.flags & meta::kRetired) != 0) return;
+  InodeId dir = orphan.former_parent;
+  for (int steps = 0; dir && tree_->IsLocal(dir) && steps < meta::kMaxAncestorWalk; ++steps) {
+    const meta::Inode ancestor = state.GetInode(dir).value_or(meta::Inode());
+    if (ancestor.nlink > 0) break;
+    dir = ancestor.former_parent;
+  }
+  tree_->ChargeOrphan(file, meta::ShareIn(dir ? dir : orphan.anchor ? orphan.anchor : kRootInode, orphan));
 }
 
 Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock& super) {
@@ -133,6 +148,7 @@ Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock&
 std::vector<InodeId> UsageTracker::FinishRecount(bool repair) {
   CURVEFS_CHECK(has_recount() && !counting());
   recount_->CopyProxyParents(*tree_);
+  recount_->CopyOrphans(*tree_);
   std::vector<InodeId> mismatches = tree_->Differences(*recount_, kMaxMismatches);
   if (repair && !mismatches.empty()) {
     tree_ = std::move(recount_);

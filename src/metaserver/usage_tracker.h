@@ -53,12 +53,16 @@ class UsageTracker {
 
   // Returns how `txn` changes usage, for a later call to Apply. Fails with kNoSpace or kQuotaExceeded if the
   // transaction would exceed a quota.
-  Result<std::vector<meta::UsageChange>> Check(meta::Txn& txn) const;
+  Result<std::vector<meta::UsageChange>> Check(meta::Txn& txn);
   void Apply(std::span<const meta::UsageChange> changes);
   // Records a quota that WriteQuota has persisted.
   void SetQuota(InodeId dir, const meta::Quota& quota);
-  // Charges file data that is written but not yet stored. See UsageTree::Announce.
+  // Charges file data that is written but not yet stored. See UsageTree::Announce. With `exactly`, no limit
+  // is checked.
   Status AnnounceLength(const meta::Inode& file, uint64_t end, bool exactly);
+  // If the file is an orphan and any quota exists, charges it to its owners and to the nearest of its former
+  // ancestors that still exists. UsageTree::ReleaseOrphan ends that.
+  void ChargeOrphan(const meta::Reader& state, InodeId file);
 
   // Starts a recount. Requires usage() != nullptr.
   Status StartRecount(const kv::View& state, const meta::SuperBlock& super);

@@ -119,6 +119,7 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
 struct Reopening {
   std::atomic<bool> requested{false};  // The session is ending, and a writable one should follow.
   std::optional<Status> result;        // Reported once the file system is mounted again.
+  std::optional<fs::FileSystemOptions::Restart> identity;  // What the last session has served.
 };
 
 // What a restarted process has received from its supervisor.
@@ -149,7 +150,9 @@ void NotifySupervisor(const Process& process, const Message& message) {
 // Ends a read-only session so that Serve can start a writable one. Fails if the mount is in use.
 void BeginReopening(const MountRequest& r, fuse::Session& session, Process& process) {
   Status status;
-  if (r.config.read_only) {
+  if (!r.config.snapshot.empty()) {
+    status = {Code::kReadOnly, "a snapshot is always read-only"};
+  } else if (r.config.read_only) {
     process.reopening.requested = true;
     if (::umount2(r.mount_point.c_str(), UMOUNT_NOFOLLOW) == 0) {
       (void)session.Stop(fuse::Session::StopMode::kAbort);
@@ -160,17 +163,6 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, Process& proc
     process.reopening.requested = false;
   }
   process.report.Reopened(status);
-}
-
-// Makes the next process fail the writable handles of the files that have lost a lock or a delegation. Call
-// it after collecting the held locks, so that a lock that is lost in between is not missed.
-void MarkFencedFiles(client::MetaClient& meta, fuse::RecoveryTable& table) {
-  for (const fuse::RecoveryTable::Handle& handle : table.Handles()) {
-    if ((handle.flags & O_ACCMODE) == O_RDONLY || vfs::IsVirtualInode(handle.inode)) continue;
-    if (meta.CheckLocks(handle.inode).code() != Code::kFenced && !meta.HasLostLock(handle.inode)) continue;
-    table.BeginWrite(handle.inode);
-    table.EndWrite(handle.inode);
-  }
 }
 
 // Makes everything durable and exits, leaving the connection, the sessions and the locks to the next process.
@@ -189,7 +181,7 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   Handover handover{file_system.HeldLocks(), session.LockWaiters(), session.paused_at()};
   // Append locks belong to this process, not to an application.
   std::erase_if(handover.locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
-  MarkFencedFiles(file_system.meta(), process.shared->table());
+  file_system.vfs().PrepareHandover();
   Status status = process.shared->SetHandover(handover, session.connection().devices);
   if (status.ok()) status = SendMessage(process.supervisor, {MessageType::kHandedOver});
   if (status.ok()) {
@@ -213,9 +205,7 @@ Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::F
   fuse::SessionOptions options = ToSessionOptions(r);
   options.monitor = &file_system.meters().operations;
   options.squash = file_system.squash();
-  if (process.shared != nullptr)
-    options.recovery = {&process.shared->table(),
-                        std::max<Duration>(3 * r.config.commit_interval, std::chrono::seconds(1))};
+  if (process.shared != nullptr) options.recovery = &process.shared->table();
   options.on_disconnect = [&process] { NotifySupervisor(process, {MessageType::kDisconnected}); };
   if (const auto& resumed = process.resumption) {
     file_system.vfs().SetRemountedReadOnly(!r.config.read_only &&
@@ -380,10 +370,12 @@ void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
     shared->SetSession(copyset, session);
   };
   options->on_snapshot_part = [shared](auto part) { shared->AddSnapshotPart(part); };
+  options->vfs.recovery = &shared->table();
   if (!process.resumption) return shared->Clear();
   const Resumption& resumed = *process.resumption;
   std::set<InodeId> open;
-  for (const fuse::RecoveryTable::Handle& handle : shared->table().Handles()) open.insert(handle.inode);
+  for (const vfs::RecoveryTable::HandleSlot* handle : shared->table().Handles())
+    open.emplace(handle->inode.get());
   options->restart = {.crashed = resumed.crashed,
                       .live_root = resumed.state.live_root,
                       .uuid = resumed.state.fs_uuid,
@@ -406,6 +398,11 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
   options.on_pending_uploads = ReportUploads(process.report, /*or_termination=*/!r.is_cluster());
   options.stack.secret = process.credentials->secret;
   options.cluster.token = process.credentials->token;
+  // In a cluster, changes are durable after about 0.1 s. The shorter the interval, the fewer of those does a
+  // crash report as lost.
+  options.vfs.sync_interval =
+      std::max<Duration>(r.config.commit_interval / (r.is_cluster() ? 4 : 1), std::chrono::milliseconds(100));
+  options.restart = process.reopening.identity;
   ConfigureRestarts(process, &options);
   if (r.is_cluster()) RETURN_IF_ERROR(OpenLog(r, process, early));
   ASSIGN_OR_RETURN(const auto file_system, fs::FileSystem::Open(r.source(), std::move(options)));
@@ -415,6 +412,7 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
     return s;
   }
 
+  process.reopening.identity = {.live_root = file_system->live_root(), .uuid = file_system->uuid()};
   MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;
   effective.root = file_system->root();
   if (!file_system->store_writable().ok()) {

@@ -163,7 +163,7 @@ struct SharedState::Layout {
   PairList sessions, snapshot_parts;
   uint64_t handover_bytes;
   char handover[32 << 20];
-  alignas(64) char table[fuse::RecoveryTable::kBytes];
+  alignas(64) char table[vfs::RecoveryTable::kBytes];
 };
 
 Result<std::unique_ptr<SharedState>> SharedState::Create() {
@@ -191,6 +191,7 @@ void SharedState::Clear() {
   const MutexLock lock(mu_);
   layout_->sessions.size = 0;
   layout_->snapshot_parts.size = 0;
+  table_.Clear();
 }
 
 void SharedState::SetSession(uint64_t copyset, uint64_t session) {

@@ -11,15 +11,15 @@
 #include "base/status.h"
 #include "client/predecessor.h"
 #include "fs/file_system.h"
-#include "fuse/recovery_table.h"
 #include "fuse/session.h"
 #include "mount/mount.h"
+#include "vfs/recovery_table.h"
 
 namespace curvefs::mount {
 
 // The version of proto::MountState, the shared memory and the supervisor's messages. A process refuses to
 // continue a mount with another version. Raise it for any change that an older process would misread.
-inline constexpr uint32_t kRestartFormat = 1;
+inline constexpr uint32_t kRestartFormat = 3;
 
 // The part that is constant for one FUSE connection.
 struct MountState {
@@ -50,9 +50,9 @@ class SharedState {
   ~SharedState();
 
   int id() const { return id_; }
-  fuse::RecoveryTable& table() { return table_; }
+  vfs::RecoveryTable& table() { return table_; }
 
-  // Forgets the sessions and snapshot parts. Call it before a file system is opened for a new connection.
+  // Forgets everything. Call it before a file system is opened for a new connection.
   void Clear();
   // These two ignore entries beyond 65,536.
   void SetSession(uint64_t copyset, uint64_t session);
@@ -71,7 +71,7 @@ class SharedState {
   const int id_;
   Layout* const layout_;
   Mutex mu_;  // Serializes the writers of the sessions and the snapshot parts.
-  fuse::RecoveryTable table_;
+  vfs::RecoveryTable table_;
 };
 
 }  // namespace curvefs::mount

@@ -10,7 +10,7 @@ target_link_libraries(curvefs_grpc_client PUBLIC curvefs_net nghttp2)
 
 # TLS credentials and the server port for gRPC. They are separate libraries, so that curvefs_net does not link gRPC.
 add_library(curvefs_grpc_tls STATIC grpc/credentials.cc)
-target_link_libraries(curvefs_grpc_tls PUBLIC curvefs_grpc_client PkgConfig::CURVEFS_GRPC)
+target_link_libraries(curvefs_grpc_tls PUBLIC curvefs_grpc_client CurveFS::grpc)
 add_library(curvefs_grpc_port STATIC grpc/port.cc)
 target_link_libraries(curvefs_grpc_port PUBLIC curvefs_grpc_tls PRIVATE grpc++_reflection)
 curvefs_test(grpc_port DIRS grpc USES curvefs_grpc_port)

@@ -190,7 +190,11 @@ void Client::Rep::Sweep() {
       ++it;
       continue;
     }
-    if (it->second.sent && connection) (void)connection->Send(kCancel, 0, it->first, {});
+    if (it->second.sent && connection) {
+      (void)connection->Send(kCancel, 0, it->first, {});
+      // The request must not be delivered when the network recovers, because its caller has seen it fail.
+      if (connection->stalled()) connection->Close({Code::kTimedOut, "the peer does not acknowledge data"});
+    }
     late.push_back(std::move(it->second.done));
     it = calls.erase(it);
   }

@@ -1,5 +1,7 @@
 #include "net/connection.h"
 
+#include <netinet/tcp.h>
+
 #include <algorithm>
 #include <array>
 
@@ -577,6 +579,7 @@ void Rep::Shutdown(const ConnectionPtr& self, const Status& why, bool notify_pee
   }
   state = State::kClosed;
   asio::error_code ignored;
+  if (self->stalled()) socket.set_option(Socket::linger(true, 0), ignored);
   socket.shutdown(Socket::shutdown_both, ignored);
   socket.close(ignored);
   core->sockets.erase(self.get());
@@ -593,6 +596,13 @@ void Rep::Shutdown(const ConnectionPtr& self, const Status& why, bool notify_pee
     if (call) call(why, nullptr);
     if (closed) closed(*self, why);
   });
+}
+
+bool Connection::stalled() const {
+  tcp_info info{};
+  socklen_t size = sizeof(info);
+  return getsockopt(rep_->socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+         (info.tcpi_retransmits > 0 || info.tcpi_probes > 0 || info.tcpi_backoff > 0);
 }
 
 HostLimit::Share Connection::frame_share() const {

@@ -82,6 +82,9 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   HostLimit::Share frame_share() const;
 
   bool open() const;
+  // Returns true while the kernel is repeating data that the peer has not acknowledged. Closing such a
+  // connection discards that data, so that it cannot arrive after its sender has given up.
+  bool stalled() const;
   bool full() const;  // True if the send queue has reached max_queue.
   size_t queued_bytes() const;
   const Hello& local_hello() const;   // The handshake message that this side sent.

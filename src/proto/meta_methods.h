@@ -97,6 +97,10 @@ enum class MetaCall : uint16_t {
   kUpdateSnapshots,
   kCaptureSnapshot,
   kCloneEntries,
+  kListTrash,
+  kUndelete,
+  kDropTombstones,
+  kPeekInode,
 };
 
 // The frame type of LeaseRecall, which the server sends unsolicited.
@@ -173,17 +177,27 @@ struct OpRpc<meta::LinkOp> : RpcWithInodeReply<MetaCall::kLink, LinkRequest, Lin
   }
 };
 
+template <typename Request>
+void EncodeDeletion(const meta::Deletion& deletion, Request* out) {
+  if (deletion.time.ns == 0) return;
+  out->mutable_trash()->set_time_ns(deletion.time.ns);
+  out->mutable_trash()->set_process(deletion.process);
+  out->mutable_trash()->set_unlisted(deletion.unlisted);
+}
+inline meta::Deletion DecodeDeletion(const Deletion& in) {
+  return {{in.time_ns()}, in.process(), in.unlisted()};
+}
+
 template <>
 struct OpRpc<meta::UnlinkOp> : RpcWithInodeReply<MetaCall::kUnlink, UnlinkRequest, UnlinkResponse> {
   static constexpr std::string_view kName = "Unlink";
   static void EncodeRequest(const meta::UnlinkOp& op, Request* out) {
     out->set_parent_inode_id(op.parent.value);
     out->set_name(std::string(op.name));
-    out->set_trash_inode_id(op.trash.value);
+    EncodeDeletion(op.trash, out);
   }
   static meta::UnlinkOp DecodeRequest(const Request& in) {
-    return {
-        .parent = InodeId(in.parent_inode_id()), .name = in.name(), .trash = InodeId(in.trash_inode_id())};
+    return {.parent = InodeId(in.parent_inode_id()), .name = in.name(), .trash = DecodeDeletion(in.trash())};
   }
 };
 
@@ -194,11 +208,10 @@ struct OpRpc<meta::RemoveDirectoryOp>
   static void EncodeRequest(const meta::RemoveDirectoryOp& op, Request* out) {
     out->set_parent_inode_id(op.parent.value);
     out->set_name(std::string(op.name));
-    out->set_trash_inode_id(op.trash.value);
+    EncodeDeletion(op.trash, out);
   }
   static meta::RemoveDirectoryOp DecodeRequest(const Request& in) {
-    return {
-        .parent = InodeId(in.parent_inode_id()), .name = in.name(), .trash = InodeId(in.trash_inode_id())};
+    return {.parent = InodeId(in.parent_inode_id()), .name = in.name(), .trash = DecodeDeletion(in.trash())};
   }
 };
 
@@ -213,7 +226,7 @@ struct OpRpc<meta::RenameOp> : RpcBase<MetaCall::kRename, RenameRequest, RenameR
     out->set_kind(static_cast<RenameKind>(op.kind));
     out->set_uid(op.uid);
     out->set_gid(op.gid);
-    out->set_trash_inode_id(op.trash.value);
+    EncodeDeletion(op.trash, out);
   }
   static meta::RenameOp DecodeRequest(const Request& in) {
     return {.parent = InodeId(in.parent_inode_id()),
@@ -223,7 +236,7 @@ struct OpRpc<meta::RenameOp> : RpcBase<MetaCall::kRename, RenameRequest, RenameR
             .kind = static_cast<meta::RenameKind>(in.kind()),
             .uid = in.uid(),
             .gid = in.gid(),
-            .trash = InodeId(in.trash_inode_id())};
+            .trash = DecodeDeletion(in.trash())};
   }
   static Status Validate(const Request& in) {
     static_assert(WHITEOUT_NO_REPLACE == static_cast<int>(meta::RenameKind::kWhiteoutNoReplace));
@@ -375,6 +388,84 @@ struct OpRpc<meta::CloneRangeOp> : RpcBase<MetaCall::kCloneRange, CloneRangeRequ
     ToWire(fs, reply.to, out->mutable_to());
   }
   static meta::CloneReply DecodeReply(Response& in) { return {.bytes = in.bytes(), .to = FromWire(in.to())}; }
+};
+
+inline void EncodeTombstoneId(const meta::TombstoneId& id, TombstoneId* out) {
+  out->set_time_ns(id.time.ns);
+  out->set_inode_id(id.inode.value);
+}
+inline meta::TombstoneId DecodeTombstoneId(const TombstoneId& in) {
+  return {{in.time_ns()}, InodeId(in.inode_id())};
+}
+
+template <MetaCall Call, typename RequestMessage, typename ResponseMessage>
+struct RpcWithTrashReply : RpcBase<Call, RequestMessage, ResponseMessage> {
+  static void EncodeReply(FsId fs, const std::vector<meta::TrashEntry>& reply, ResponseMessage* out) {
+    for (const meta::TrashEntry& entry : reply) {
+      TrashEntry* encoded = out->add_entry();
+      EncodeTombstoneId(entry.id(), encoded->mutable_id());
+      encoded->set_record(meta::EncodeTombstone(entry.tombstone));
+      ToWire(fs, entry.inode, encoded->mutable_inode());
+    }
+  }
+  static Result<std::vector<meta::TrashEntry>> DecodeReply(ResponseMessage& in) {
+    std::vector<meta::TrashEntry> reply;
+    for (const TrashEntry& entry : in.entry()) {
+      const meta::TombstoneId id = DecodeTombstoneId(entry.id());
+      ASSIGN_OR_RETURN(meta::Tombstone tombstone, meta::DecodeTombstone(id.inode, id.time, entry.record()));
+      reply.push_back({std::move(tombstone), FromWire(entry.inode())});
+    }
+    return reply;
+  }
+};
+
+template <>
+struct OpRpc<meta::ListTrashOp>
+    : RpcWithTrashReply<MetaCall::kListTrash, ListTrashRequest, ListTrashResponse> {
+  static constexpr std::string_view kName = "ListTrash";
+  static void EncodeRequest(const meta::ListTrashOp& op, Request* out) {
+    EncodeTombstoneId(op.from, out->mutable_start());
+    out->set_count(op.max_entries);
+    out->set_recall(op.recall);
+  }
+  static meta::ListTrashOp DecodeRequest(const Request& in) {
+    return {.from = DecodeTombstoneId(in.start()), .max_entries = in.count(), .recall = in.recall()};
+  }
+};
+
+template <>
+struct OpRpc<meta::PeekInodeOp>
+    : RpcWithInodeReply<MetaCall::kPeekInode, PeekInodeRequest, PeekInodeResponse> {
+  static constexpr std::string_view kName = "PeekInode";
+  static void EncodeRequest(const meta::PeekInodeOp& op, Request* out) { out->set_inode_id(op.inode.value); }
+  static meta::PeekInodeOp DecodeRequest(const Request& in) { return {.inode = InodeId(in.inode_id())}; }
+};
+
+template <>
+struct OpRpc<meta::UndeleteOp> : RpcWithInodeReply<MetaCall::kUndelete, UndeleteRequest, UndeleteResponse> {
+  static constexpr std::string_view kName = "Undelete";
+  static void EncodeRequest(const meta::UndeleteOp& op, Request* out) {
+    EncodeTombstoneId(op.id, out->mutable_id());
+    out->set_parent_inode_id(op.parent.value);
+    out->set_name(std::string(op.name));
+  }
+  static meta::UndeleteOp DecodeRequest(const Request& in) {
+    return {.id = DecodeTombstoneId(in.id()), .parent = InodeId(in.parent_inode_id()), .name = in.name()};
+  }
+};
+
+template <>
+struct OpRpc<meta::DropTombstonesOp>
+    : RpcWithTrashReply<MetaCall::kDropTombstones, DropTombstonesRequest, DropTombstonesResponse> {
+  static constexpr std::string_view kName = "DropTombstones";
+  static void EncodeRequest(const meta::DropTombstonesOp& op, Request* out) {
+    for (const meta::TombstoneId& id : op.ids) EncodeTombstoneId(id, out->add_id());
+  }
+  static meta::DropTombstonesOp DecodeRequest(const Request& in) {
+    meta::DropTombstonesOp op;
+    for (const TombstoneId& id : in.id()) op.ids.push_back(DecodeTombstoneId(id));
+    return op;
+  }
 };
 
 }  // namespace curvefs::proto

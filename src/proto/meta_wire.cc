@@ -107,6 +107,9 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out) {
   out->set_btime_ns(inode.btime.ns);
   out->set_rdev(inode.rdev);
   out->set_parent(inode.parent.value);
+  out->set_former_parent(inode.former_parent.value);
+  out->set_tombstones(inode.tombstones);
+  out->set_generation(inode.generation);
   out->set_symlink(inode.symlink);
   out->set_version(inode.version);
   out->set_flags(inode.flags);
@@ -127,6 +130,9 @@ meta::Inode FromWire(const proto::Inode& in) {
   inode.btime = {in.btime_ns()};
   inode.rdev = in.rdev();
   inode.parent = InodeId(in.parent());
+  inode.former_parent = InodeId(in.former_parent());
+  inode.tombstones = in.tombstones();
+  inode.generation = in.generation();
   inode.symlink = in.symlink();
   inode.version = in.version();
   inode.flags = in.flags();

@@ -20,18 +20,21 @@ using proto::MetaCall;
 // A metaserver revokes a contended repair lock if its holder has been silent for a few seconds.
 constexpr Duration kHeartbeatInterval = std::chrono::seconds(1);
 
-// Long enough for the sessions of crashed mounts to expire, including the grace period of a new leader.
+// Long enough for the sessions of crashed mounts to expire. Every election starts a grace period and gives
+// those sessions a new timeout, so this time starts again after each, up to kMaxAcquireTime in total.
 constexpr Duration kAcquireTimeout = std::chrono::seconds(45);
+constexpr Duration kMaxAcquireTime = std::chrono::minutes(10);
 constexpr Duration kAcquirePause = std::chrono::milliseconds(500);
 
 // The age at which a transaction counts as abandoned. Mounts use the same value.
 constexpr Duration kAbandonedAfter = std::chrono::seconds(10);
 
-constexpr KeyKind kKinds[] = {KeyKind::kInode,  KeyKind::kDentry,    KeyKind::kChunk, KeyKind::kXattr,
-                              KeyKind::kOrphan, KeyKind::kFree,      KeyKind::kRefs,  KeyKind::kLink,
-                              KeyKind::kShared, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kSuperBlock,
-                              KeyKind::kSpace,  KeyKind::kVolume,    KeyKind::kLoan,  KeyKind::kCatalog,
-                              KeyKind::kMarker, KeyKind::kVersion,   KeyKind::kPin,   KeyKind::kRetained};
+constexpr KeyKind kKinds[] = {KeyKind::kInode,    KeyKind::kDentry,    KeyKind::kChunk, KeyKind::kXattr,
+                              KeyKind::kOrphan,   KeyKind::kFree,      KeyKind::kRefs,  KeyKind::kLink,
+                              KeyKind::kShared,   KeyKind::kPartition, KeyKind::kQuota, KeyKind::kSuperBlock,
+                              KeyKind::kSpace,    KeyKind::kVolume,    KeyKind::kLoan,  KeyKind::kCatalog,
+                              KeyKind::kMarker,   KeyKind::kVersion,   KeyKind::kPin,   KeyKind::kRetained,
+                              KeyKind::kTombstone};
 
 }  // namespace
 
@@ -48,11 +51,16 @@ ExclusiveState::ExclusiveState(Copysets copysets)
 Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copysets, FsId fs) {
   std::unique_ptr<ExclusiveState> state(new ExclusiveState(std::move(copysets)));
   state->heartbeat_.Schedule();
-  for (const SteadyTime until = Clock::System().Steady() + kAcquireTimeout;;) {
+  const SteadyTime began = Clock::System().Steady();
+  for (SteadyTime until = began + kAcquireTimeout;;) {
     const Status acquired = state->AcquireLocks();
     if (acquired.ok()) break;
     state->ReleaseLocks();  // Do not block other clients while waiting.
-    if (acquired.code() != Code::kBusy || Clock::System().Steady() >= until) return Fail(acquired);
+    const bool in_grace_period = acquired.code() == Code::kWouldBlock;
+    if (!in_grace_period && acquired.code() != Code::kBusy) return Fail(acquired);
+    const SteadyTime now = Clock::System().Steady();
+    if (in_grace_period) until = std::min(now + kAcquireTimeout, began + kMaxAcquireTime);
+    if (now >= until) return Fail(Code::kBusy, acquired.message());
     client::PauseFor(kAcquirePause);
   }
   RETURN_IF_ERROR(state->ReadAll(fs));

@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "test/support/eventually.h"
+#include "vfs/node_fixture_test.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -20,36 +21,38 @@ struct FakeFile : Appender::Target {
     if (inode == kFile) locked = lock;
     return lock ? Code::kOk : unlocking;
   }
-  Status StoreAtEnd(InodeId inode, const BufferSlice& bytes) override {
-    if (inode == kUnreachable) return unreachable = true, unreachable.wait(true), Code::kOk;
+  Status StoreAtEnd(Node& node, const BufferSlice& bytes, uint64_t, bool) override {
+    if (node.id == kUnreachable) return unreachable = true, unreachable.wait(true), Code::kOk;
     EXPECT_TRUE(locked);
     ++attempts;
     if (failure == Code::kOk) content += bytes.view();
     return std::exchange(failure, Code::kOk);
   }
-  void OnAppendsDropped(InodeId, const Status& why) override { append_error = why.code(); }
 
   std::atomic<bool> locked = false, asked_for_taken = false, unreachable = false;
-  std::atomic<Code> taken = Code::kWouldBlock, append_error = Code::kOk;
+  std::atomic<Code> taken = Code::kWouldBlock;
   std::string content;
   int attempts = 0;
   Code failure = Code::kOk, unlocking = Code::kOk;
 };
 
-class AppenderTest : public testing::Test {
+class AppenderTest : public NodeFixture {
  protected:
   Code Append(std::string_view bytes, bool gather = true) {
-    return appender_.Append(kFile, BufferSlice::CopyOf(bytes), gather, &file_.append_error).code();
+    return appender_.Append(*nodes_->Activate(kFile), 0, BufferSlice::CopyOf(bytes), gather).code();
+  }
+  Status Gather(Appender& appender, InodeId inode, std::string_view bytes) {
+    return appender.Append(*nodes_->Activate(inode), 0, BufferSlice::CopyOf(bytes), true);
   }
 
   FakeFile file_;
-  Appender appender_{file_, std::chrono::hours(1)};
+  Appender appender_{file_, *nodes_, std::chrono::hours(1)};
 };
 
 TEST_F(AppenderTest, GathersUnderLockUntilStored) {
   for (const char* line : {"a", "b", "c"}) ASSERT_EQ(Append(line), Code::kOk);
   EXPECT_TRUE(file_.locked && file_.content.empty());
-  ASSERT_TRUE(appender_.Store(kFile).ok());
+  ASSERT_TRUE(appender_.Store(*nodes_->Activate(kFile)).ok());
   EXPECT_EQ(file_.content, "abc");
   EXPECT_EQ(file_.attempts, 1);
   EXPECT_FALSE(file_.locked || appender_.any());
@@ -72,10 +75,10 @@ TEST_F(AppenderTest, RetriesWhenLengthChanges) {
 }
 
 TEST_F(AppenderTest, NextAppendReportsDroppedAppends) {
-  for (const Code why : {Code::kQuotaExceeded, Code::kTimedOut}) {
+  for (const Code why : {Code::kQuotaExceeded, Code::kIo}) {
     ASSERT_EQ(Append("lost"), Code::kOk);
     file_.failure = why;
-    EXPECT_TRUE(appender_.Store(kFile).ok()) << "a reader does not get the writer's error";
+    EXPECT_TRUE(appender_.Store(*nodes_->Activate(kFile)).ok()) << "a reader does not get the writer's error";
     EXPECT_FALSE(file_.locked || appender_.any());
     EXPECT_EQ(Append("not taken"), why);
     EXPECT_EQ(Append("a", /*gather=*/false), Code::kOk);
@@ -91,22 +94,20 @@ TEST_F(AppenderTest, SucceedsWhenOnlyUnlockFails) {
 }
 
 TEST_F(AppenderTest, UnreachableCopysetDoesNotDelayOtherUnlocks) {
-  Appender soon(file_, std::chrono::milliseconds(1));
-  EXPECT_TRUE(soon.Append(kUnreachable, BufferSlice::CopyOf("b"), true, nullptr).ok());
+  Appender soon(file_, *nodes_, std::chrono::milliseconds(1));
+  EXPECT_TRUE(Gather(soon, kUnreachable, "b").ok());
   EXPECT_TRUE(test::Eventually([&] { return file_.unreachable.load(); }));
-  EXPECT_TRUE(soon.Append(kFile, BufferSlice::CopyOf("a"), true, nullptr).ok());
+  EXPECT_TRUE(Gather(soon, kFile, "a").ok());
   EXPECT_TRUE(test::Eventually([&] { return !file_.locked; }));
   file_.unreachable = false;
   file_.unreachable.notify_all();
 }
 
 TEST_F(AppenderTest, ReleasesLockWhileWaitingForAnother) {
-  Appender soon(file_, std::chrono::milliseconds(1));
-  std::thread waiter([&] {
-    EXPECT_EQ(soon.Append(kLockedElsewhere, BufferSlice::CopyOf("b"), true, nullptr).code(), Code::kIo);
-  });
+  Appender soon(file_, *nodes_, std::chrono::milliseconds(1));
+  std::thread waiter([&] { EXPECT_EQ(Gather(soon, kLockedElsewhere, "b").code(), Code::kIo); });
   EXPECT_TRUE(test::Eventually([&] { return file_.asked_for_taken.load(); }));
-  EXPECT_TRUE(soon.Append(kFile, BufferSlice::CopyOf("a"), true, nullptr).ok());
+  EXPECT_TRUE(Gather(soon, kFile, "a").ok());
   EXPECT_TRUE(test::Eventually([&] { return !file_.locked; }));
   EXPECT_EQ(file_.content, "a");
   file_.taken = Code::kIo;

@@ -1,7 +1,8 @@
-// VfsImpl: construction and shutdown, attributes, extended attributes and statistics.
+// VfsImpl: construction, attributes, extended attributes and statistics.
 #include <algorithm>
 
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "meta/acl.h"
 #include "meta/ops/protection.h"
 #include "vfs/vfs_core.h"
@@ -55,8 +56,8 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
                           const std::vector<meta::ChunkRecord>& records, bool more) {
   constexpr size_t kMaxListBytes =
       kMaxXattrValue - 1024;  // Leaves space for one more record and the trailer.
-  std::string out = fmt::format(R"({{"inode":{},"partition":{},"length":{},"bytes":{},"records":[)", inode.id,
-                                PartitionOf(inode.id), inode.length, inode.bytes);
+  std::string out = fmt::format(R"({{"inode":{},"partition":{},"length":{},"bytes":{},"records":[)",
+                                InodeNumberOf(inode.id), PartitionOf(inode.id), inode.length, inode.bytes);
   bool first = true;
   for (const auto& r : records) {
     more |= out.size() > kMaxListBytes;
@@ -95,7 +96,8 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   Core& c = *core_;
   c.Count(Call::kSetAttributes);
   RETURN_IF_ERROR(c.CheckWritable(id));
-  RETURN_IF_ERROR(c.appender.Store(id));
+  const NodeRef node = c.nodes.Activate(id);
+  RETURN_IF_ERROR(c.appender.Store(*node));
   if (change.what & SetAttr::kCtime)
     c.clock.ObserveKernelTime(change.ctime);  // Only the kernel can set the ctime.
   Timestamp now = c.clock.Wall();
@@ -115,8 +117,11 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   if (!meta::CheckUnprotected(committed).ok()) {
     // The kernel sends the times of earlier writes, and would fail close(2) if they were refused.
     const bool after_writes = change.what == (SetAttr::kMtime | SetAttr::kCtime) &&
-                              change.mtime == change.ctime && c.refs.HasWriters(id);
+                              change.mtime == change.ctime && change.by_handle;
     if (after_writes && !meta::CheckNotImmutable(committed).ok()) return c.Attributes(id);
+    // Linux allows setting both times of an append-only inode to the present, but not just one.
+    if (!after_writes && request.atime.has_value() != request.mtime.has_value())
+      return Fail(Code::kNotPermitted);
     if (!request.ctime) request.ctime = now;
     RETURN_IF_ERROR(meta::CheckProtection(committed, request));
   }
@@ -139,31 +144,33 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
     return {};
   };
   // Flush first, which can be slow, so that the ownership check below is not stale when it is used.
-  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && c.written.Get(id) &&
+  if (caller.uid != 0 && (request.mode || request.uid || request.gid) && node->GetUncommitted().written &&
       !c.meta.IsDelegated(id))
-    c.FlushAttributes(id);
-  // Deferred attributes were already acknowledged. Restore them if the mutation that carries them fails.
-  const auto had = c.dirty_attrs.GetDeferred(id);
-  RETURN_IF_ERROR(check_owner());
-  if (!resized && c.meta.shared()) {
-    ASSIGN_OR_RETURN(const bool done, c.SetAttributesWithData(&request));
-    if (done) return c.Attributes(id);
+    c.FlushAttributes(*node);
+  // The new owner's quota must count the buffered data now, or it could refuse that data later.
+  if ((request.uid || request.gid) && node->GetUncommitted().end > 0 && c.meta.HasQuotas(id)) {
+    ASSIGN_OR_RETURN(const meta::Inode current, c.meta.GetInode(id));
+    if (request.uid.value_or(current.uid) != current.uid || request.gid.value_or(current.gid) != current.gid)
+      RETURN_IF_ERROR(c.FlushFirst(*node));
   }
-  // An explicit mtime overrides that of writes that could not be stored.
-  if (resized || request.mtime) (void)c.written.Forget(id);
-  Core::Dirty dirty = c.DirtyOf(id);
+  RETURN_IF_ERROR(check_owner());
+  ASSIGN_OR_RETURN(const bool with_data,
+                   !resized && c.meta.shared() ? c.SetAttributesWithData(*node, &request) : false);
   Result<meta::Inode> inode = Fail(Code::kInvalid);
   if (resized) {
     request.size = change.size;
-    inode = c.Truncate(request);
-    dirty = c.DirtyOf(id);  // The truncation has committed or superseded the deferred attributes.
-    dirty.end = 0;          // Any remaining dirty data is below the new length.
+    inode = c.Truncate(*node, request);
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
+    if (inode) inode = c.View(*node, [&] { return inode; });
+  } else if (with_data) {
+    inode = c.Attributes(*node);
   } else {
-    inode = c.meta.Execute(request);
-    if (!inode && had && inode.error().code() != Code::kNotFound) c.dirty_attrs.Restore(id, *had);
+    // The mutation supersedes some of the uncommitted state, but a flush may commit the rest meanwhile.
+    const bool dirty = node->GetUncommitted().end > 0;
+    inode = c.ExecuteSetAttr(*node, request);
+    if (inode && dirty) inode = c.Attributes(*node);
   }
-  if (inode) c.ApplyDirty(&*inode, dirty);
+  if (inode) c.nodes.NoteChange(*node, {});
   return inode;
 }
 
@@ -171,9 +178,9 @@ Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
   Core& c = *core_;
   c.Count(Call::kSetAttributes);
   RETURN_IF_ERROR(c.CheckWritable(id));
-  if (flags != 0 && c.trash.Contains(id)) return Code::kNotPermitted;
-  RETURN_IF_ERROR(c.Store(id));
+  RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id)));
   const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
+  if (set) c.nodes.NoteChange(id);
   return set ? Status() : set.error();
 }
 
@@ -184,21 +191,24 @@ Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view n
   RETURN_IF_ERROR(c.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
   RETURN_IF_ERROR(CheckXattrName(name));
+  const NodeRef node = c.nodes.Activate(inode);
+  if (name == meta::kAclAccess && node->HasWriters()) node->acl_changed = true;
   // `cp -p` sets the mode through a minimal ACL. As a mode change, it can be committed with the file data.
   if (const auto mode =
-          name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(inode, value) : std::nullopt) {
+          name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(*node, value) : std::nullopt) {
     const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
     return set ? Status() : set.error();
   }
   // An ACL changes the mode, and a change of owner removes capabilities, so deferred attributes must be
   // committed first.
-  if (!name.starts_with("user.") && c.dirty_attrs.Get(inode)) c.FlushAttributes(inode);
+  if (!name.starts_with("user.") && node->GetUncommitted().attributes) c.FlushAttributes(*node);
   auto r = c.meta.Execute(meta::SetXattrOp{.inode = inode,
                                            .name = name,
                                            .value = value,
                                            .create = create,
                                            .replace = replace,
                                            .kill_sgid = kill_sgid});
+  if (r) c.nodes.NoteChange(*node, {});
   return r ? Status() : r.error();
 }
 
@@ -259,6 +269,7 @@ Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name)
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(CheckXattrName(name));
   auto r = c.meta.Execute(meta::RemoveXattrOp{inode, name});
+  if (r) c.nodes.NoteChange(inode);
   return r ? Status() : r.error();
 }
 
@@ -307,34 +318,6 @@ Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   return s;
 }
 
-Status VfsImpl::SyncFs() {
-  Core& c = *core_;
-  if (c.options.read_only) return Status();
-  Status flushed = c.FlushAll();
-  for (const InodeId inode : c.dirty_attrs.ListDeferred())
-    c.CommitDeferredAttributes(inode);  // These have no file data left to accompany.
-  Status synced = c.SyncAndReportLoss();
-  return flushed.ok() ? synced : flushed;
-}
-
-Status VfsImpl::Shutdown() {
-  constexpr Duration kTidying = std::chrono::seconds(5);
-  core_->control.Stop();
-  if (!core_->options.read_only) {
-    const Status appended = core_->appender.StoreAll(), flushed = core_->data.FlushForShutdown();
-    if (!flushed.ok()) {
-      // Commit what was stored, without waiting for the object store again.
-      for (const InodeId inode : core_->dirty_attrs.ListDeferred()) core_->CommitDeferredAttributes(inode);
-      (void)core_->meta.Sync();
-      return flushed;
-    }
-    RETURN_IF_ERROR(SyncFs());
-    RETURN_IF_ERROR(appended);
-  }
-  core_->data.FinishCompaction(kTidying);
-  return {};
-}
-
 std::string VfsImpl::StatsText() {
   Core& c = *core_;
   std::string out;
@@ -347,7 +330,8 @@ std::string VfsImpl::StatsText() {
   }
   line("vfs_bytes_read", c.bytes_read.load(std::memory_order_relaxed));
   line("vfs_bytes_written", c.bytes_written.load(std::memory_order_relaxed));
-  line("vfs_inodes_referenced", c.refs.size());
+  line("vfs_inodes_referenced", c.nodes.size());
+  line("vfs_lost_paths", c.syncer.ListLosses().size());
   data::DataStats d = c.data.stats();
   line("data_dirty_bytes", d.dirty_bytes);
   line("data_flushing_bytes", d.flushing_bytes);

@@ -1,6 +1,7 @@
 #include "vfs/control.h"
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <utility>
 #include <vector>
@@ -13,6 +14,8 @@ class ControlFiles::Exchange final : public ControlReply {
  public:
   explicit Exchange(std::optional<ControlUser> user) : user_(user) {}
   std::optional<ControlUser> user() const override { return user_; }
+  void AllowInterruption() override { interruptible_ = true; }
+  bool interruptible() const { return interruptible_; }
 
   bool Send(std::string_view line) override {
     MutexLock lock(mu_);
@@ -29,9 +32,11 @@ class ControlFiles::Exchange final : public ControlReply {
 
   Status Add(std::string_view part) {
     MutexLock lock(mu_);
-    if (begun_) return {Code::kBusy, ".control accepts one request per open; open it again to send another"};
+    if (begun_)
+      return {Code::kBusy, ".curvefs.control accepts one request per open; open it again to send another"};
     if (part.size() > kMaxRequest - request_.size())
-      return {Code::kTooBig, fmt::format("a request to .control is limited to {} bytes", kMaxRequest)};
+      return {Code::kTooBig,
+              fmt::format("a request to .curvefs.control is limited to {} bytes", kMaxRequest)};
     request_ += part;
     return {};
   }
@@ -76,6 +81,7 @@ class ControlFiles::Exchange final : public ControlReply {
 
  private:
   const std::optional<ControlUser> user_;
+  std::atomic<bool> interruptible_ = false;
   mutable Mutex mu_;
   CondVar lines_, drained_;
   std::string request_ CURVEFS_GUARDED_BY(mu_), waiting_ CURVEFS_GUARDED_BY(mu_);
@@ -146,6 +152,16 @@ void ControlFiles::Close(uint64_t handle) {
     open_.erase(found);
   }
   Reap();
+}
+
+bool ControlFiles::HasCommands(bool of_all_users) {
+  Reap();
+  const auto counts = [&](const std::shared_ptr<Exchange>& exchange) {
+    return !exchange->interruptible() && (of_all_users || !exchange->user());
+  };
+  MutexLock lock(mu_);
+  return std::ranges::any_of(open_, [&](const auto& open) { return counts(open.second); }) ||
+         std::ranges::any_of(running_, counts, &Running::exchange);
 }
 
 void ControlFiles::Stop() {

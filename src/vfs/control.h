@@ -55,6 +55,8 @@ class ControlReply {
   virtual bool cancelled() const = 0;
   // Returns nullopt if the sender may run all commands.
   virtual std::optional<ControlUser> user() const { return std::nullopt; }
+  // Declares that an upgrade of the mount may end the command instead of waiting for it.
+  virtual void AllowInterruption() {}
 };
 
 // Executes a request, on a dedicated thread. It may block, but must not access the mount through the kernel.
@@ -77,6 +79,9 @@ class ControlFiles {
   Status Write(uint64_t handle, std::string_view part);
   Result<std::string> Read(uint64_t handle, size_t n);  // An empty result means end of file.
   void Close(uint64_t handle);
+  // Returns whether exiting now would lose a command or its reply. The commands of unprivileged users count
+  // only with `of_all_users`.
+  bool HasCommands(bool of_all_users);
   // Cancels all commands and waits for them. Later calls to Open() fail.
   void Stop();
 

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <optional>
 
 #include "base/blocking.h"
@@ -18,8 +19,6 @@ constexpr uint64_t kChangeStep = kChunkSize;
 // cheap, because it needs no object.
 constexpr int kMaxReadAttempts = 8, kMaxHoleReadAttempts = 100;
 constexpr uint64_t kMaxCopy = uint64_t{1} << 30;  // Bytes per CopyFileRange call.
-// With more dirty bytes than this, no data is deferred, which bounds what a recall has to wait for.
-constexpr uint64_t kMaxDeferredBytes = 32 << 20;
 // With its writeback cache the kernel refreshes the block count only at close. We invalidate it whenever
 // writeback passes a multiple of this many bytes.
 constexpr uint64_t kBlockCountStep = 64 << 10;
@@ -38,13 +37,14 @@ Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::
   Core& c = *core_;
   c.Count(Call::kCreate);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  RETURN_IF_ERROR(c.ResolveLostNames(parent));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.CreateOpen({.parent = parent,
                                                          .name = name,
                                                          .mode = S_IFREG | (mode & 07777),
                                                          .uid = caller.uid,
                                                          .gid = caller.gid,
                                                          .umask = caller.umask}));
-  ASSIGN_OR_RETURN(Opened opened, c.MakeOpenedFile(inode, flags));
+  const Opened opened = c.OpenFile(*c.NoteCreated(inode, parent, name, flags), inode, flags);
   return Created{c.MakeEntry(std::move(inode), false), opened};
 }
 
@@ -57,22 +57,25 @@ Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint
                                                          .uid = caller.uid,
                                                          .gid = caller.gid,
                                                          .umask = caller.umask}));
-  ASSIGN_OR_RETURN(Opened opened, c.MakeOpenedFile(inode, flags));
+  const Opened opened = c.OpenFile(*c.nodes.Activate(inode.id), inode, flags);
   Entry entry = c.MakeEntry(std::move(inode), false);
-  CURVEFS_CHECK(!c.refs.MarkOrphan(entry.inode.id));  // The new handle holds a reference.
+  CURVEFS_CHECK(!c.nodes.SetOrphan(entry.inode.id, true));  // The new handle holds a reference.
+  c.ChargeOrphan(entry.inode.id);
   return Created{std::move(entry), opened};
 }
 
 Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool kill_suid_gid) {
   Core& c = *core_;
   c.Count(Call::kOpen);
+  const NodeRef node = c.nodes.Activate(id);
   if (c.virtuals.IsControl(id)) {
     std::optional<ControlUser> user;
     if (caller.uid != 0 && caller.uid != c.options.control_uid) user = {caller.uid, GroupsOf(caller)};
     if (user && id != VirtualFiles::IdOf(VirtualFile::kUserControl)) return Fail(Code::kAccessDenied);
     if ((flags & O_ACCMODE) == O_WRONLY)
-      return Fail(Code::kInvalid, ".control cannot be opened write-only; open it for reading and writing");
-    ASSIGN_OR_RETURN(Opened opened, c.MakeOpened(id, flags));
+      return Fail(Code::kInvalid,
+                  ".curvefs.control cannot be opened write-only; open it for reading and writing");
+    Opened opened = c.AddHandle(*node, {.flags = flags});
     if (Status s = c.control.Open(opened.handle, user); !s.ok()) {
       Release(id, opened.handle);
       return Fail(s);
@@ -84,61 +87,56 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   if (VirtualFiles::IsVirtual(id)) {
     if (Writes(flags) || (flags & O_TRUNC) != 0) return Fail(Code::kAccessDenied);
     if (auto inode = c.virtuals.Get(id); !inode) return Fail(inode.error());
-    ASSIGN_OR_RETURN(Opened opened, c.MakeOpened(id, flags));
     const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
-    c.files.Find(opened.handle)->content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text);
+    Opened opened = c.AddHandle(
+        *node, {.flags = flags, .content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text)});
     opened.keep_cache = false;
     opened.direct = true;
     return opened;
   }
   if ((c.options.read_only || IsSnapshotInode(id)) && (Writes(flags) || (flags & O_TRUNC) != 0))
     return Fail(Code::kReadOnly);
-  RETURN_IF_ERROR(c.AwaitDiscard(id));
   // Commit deferred timestamps first, so that they cannot overwrite the access time of this open.
-  if (c.dirty_attrs.Get(id)) c.FlushAttributes(id);
-  const Core::Dirty dirty = c.DirtyOf(id);
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.OpenInode(id));
-  bool changed = false;
-  auto prepare = [&]() -> Result<Opened> {
-    if (inode.is_dir() && Writes(flags)) return Fail(Code::kIsDirectory);
+  if (node->GetUncommitted().attributes) c.FlushAttributes(*node);
+  ASSIGN_OR_RETURN(meta::Inode inode, c.View(*node, [&] { return c.meta.OpenInode(id); }));
+  const bool truncates = (flags & O_TRUNC) != 0 && inode.is_file();
+  const auto prepare = [&]() -> Status {
+    if (inode.is_dir() && Writes(flags)) return Code::kIsDirectory;
     if (Writes(flags))
       RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
                                               : meta::CheckUnprotected(inode));
-    if ((flags & O_TRUNC) != 0 && inode.is_file()) {
-      Timestamp now = c.clock.Wall();
-      ASSIGN_OR_RETURN(inode,
-                       c.Truncate({.inode = id, .size = 0, .mtime = now, .kill_suid_gid = kill_suid_gid}));
-      if (kill_suid_gid) {
-        ASSIGN_OR_RETURN(inode, c.DropForeignSetgid(caller, std::move(inode)));
-      }
-      changed = true;
+    if (inode.is_file()) RETURN_IF_ERROR(c.ResolveLostNames(inode));
+    if (!truncates) return {};
+    ASSIGN_OR_RETURN(
+        inode,
+        c.Truncate(*node, {.inode = id, .size = 0, .mtime = c.clock.Wall(), .kill_suid_gid = kill_suid_gid}));
+    if (kill_suid_gid) {
+      ASSIGN_OR_RETURN(inode, c.DropForeignSetgid(caller, std::move(inode)));
     }
-    ASSIGN_OR_RETURN(Opened made, c.MakeOpenedFile(inode, flags));
-    if (changed) c.files.Find(made.handle)->truncated = true;
-    return made;
+    return {};
   };
-  Result<Opened> prepared = prepare();
-  if (!prepared) {
+  if (const Status prepared = prepare(); !prepared.ok()) {
     c.meta.NoteClosed(id);
-    return prepared;
+    return Fail(prepared);
   }
-  Opened opened = *prepared;
+  Opened opened = c.OpenFile(*node, inode, flags);
+  if (truncates) node->WithHandle(opened.handle, [](Handle& handle) { handle.truncated = true; });
   // From now on the file can have dirty pages in the kernel, which a cached block count of 0 would deny.
-  if (Writes(flags) && inode.bytes == 0 && (c.options.kernel_times || inode.length > 0)) changed = true;
+  opened.attributes_changed =
+      truncates || (Writes(flags) && inode.bytes == 0 && (c.options.kernel_times || inode.length > 0));
   // The kernel serves cached pages without a request, so a read-only open counts as the access. A read-write
   // handle updates the access time when a read arrives.
-  c.ApplyDirty(&inode, dirty);
-  if ((flags & (O_ACCMODE | O_NOATIME)) == O_RDONLY && c.UpdateAtime(inode)) changed = true;
-  opened.attributes_changed = changed;
+  if ((flags & (O_ACCMODE | O_NOATIME)) == O_RDONLY && c.UpdateAtime(inode)) opened.attributes_changed = true;
   return opened;
 }
 
 Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
   Core& c = *core_;
   c.Count(Call::kRead);
+  const NodeRef node = c.nodes.Activate(id);
+  const std::optional<Handle> file = node->FindHandle(handle);
   if (VirtualFiles::IsVirtual(id)) {
     if (!c.virtuals.IsControl(id)) {
-      const auto file = c.files.Find(handle);
       if (!file) return Fail(Code::kBadHandle);
       if (offset >= file->content.size) return BufferList();
       return BufferList{file->content.Sub(offset, std::min<size_t>(n, file->content.size - offset))};
@@ -146,21 +144,18 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     ASSIGN_OR_RETURN(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
-  if (c.meta.shared()) c.pages.NoteRead(id, n);
-  const auto file = c.files.Find(handle);
-  RETURN_IF_ERROR(c.AwaitDiscard(id));
+  if (c.meta.shared()) node->WithPages([n](KernelPages& pages) { pages.NoteRead(n); });
   for (int attempt = 1;; ++attempt) {
-    const uint64_t truncations = c.TruncationsOf(id);
-    const Core::Dirty dirty = c.DirtyOf(id);
-    ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
+    const uint64_t truncations = node->truncations;
+    ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
     if (inode.is_dir()) return Fail(Code::kIsDirectory);
-    c.ApplyDirty(&inode, dirty);
     if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.UpdateAtime(inode);  // See Open().
-    ASSIGN_OR_RETURN(BufferList data, c.data.Read(id, offset, n, inode.length, c.refs.StreamOf(id).get()));
+    ASSIGN_OR_RETURN(BufferList data,
+                     c.data.Read(id, offset, n, inode.length, file ? &node->stream : nullptr));
     // The length and the data are read separately, so a truncation in between looks like a hole.
     if (std::ranges::any_of(data, &BufferSlice::is_zero)) {
       ASSIGN_OR_RETURN(const meta::Inode now, c.meta.GetInode(id));
-      const bool truncated_here = c.TruncationsOf(id) != truncations;
+      const bool truncated_here = node->truncations != truncations;
       const bool maybe_truncated_remotely = now.version != inode.version && data.back().is_zero();
       const bool cheap = truncated_here && std::ranges::all_of(data, &BufferSlice::is_zero);
       if ((truncated_here || maybe_truncated_remotely) &&
@@ -176,24 +171,24 @@ Status VfsImpl::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
-Status VfsImpl::Core::BufferWrite(InodeId id, uint64_t at, BufferSlice bytes, bool timed,
-                                  bool from_page_cache) {
+Status VfsImpl::Core::BeginDataChange(Node& node) {
+  // A mount that was frozen notices that it is fenced when it next relies on a delegation.
+  if (meta.shared()) (void)meta.GetInode(node.id);
+  nodes.CollectRefusal(node);
+  const Result<uint64_t> begun = node.BeginWrite(/*handle=*/0);
+  return begun ? Status() : begun.error();
+}
+
+Status VfsImpl::Core::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::WriteOptions write) {
   const size_t n = bytes.size;
   if (at > layout.max_file_size() || n > layout.max_file_size() - at) return Code::kFileTooBig;
-  if (const bool tracks = meta.tracks_usage(); tracks && at + n > data.DirtyEnd(id)) {
-    RETURN_IF_ERROR(meta.AnnounceLength(id, at + n, /*exactly=*/false));
-  }
-  if (timed) dirty_attrs.NoteWrite(id);
-  // Give each write a distinct mtime, because the kernel drops cached pages only when the mtime changes.
-  const Timestamp now = timed ? written.Next(id, clock.Wall()) : Timestamp();
-  const auto before = timed ? written.Record(id, now) : std::nullopt;
-  Status s = from_page_cache ? data.WriteFromPageCache(id, at, std::move(bytes))
-                             : data.Write(id, at, std::move(bytes));
-  // If a concurrent flush has already stored this write, no later commit would carry its mtime.
-  if (s.ok() && timed && !written.Publish(id, now) && data.DirtyEnd(id) == 0 && written.Forget(id))
-    RETURN_IF_ERROR(TouchWritten(id, false));
-  if (!s.ok() && timed) written.Restore(id, before);
-  if (!s.ok() && meta.tracks_usage()) (void)meta.AnnounceLength(id, data.DirtyEnd(id), /*exactly=*/true);
+  RETURN_IF_ERROR(quotas.Charge(node, at + n, write.from_page_cache));
+  write.version = node.version;
+  write.previous_mtime = node.data_mtime;
+  const Status s = data.Write(node.id, at, std::move(bytes), write);
+  if (s.ok()) node.failure_reported = false;
+  if (!s.ok() && meta.tracks_usage())
+    (void)meta.AnnounceLength(node.id, node.GetUncommitted().end, /*exactly=*/true);
   return s;
 }
 
@@ -206,153 +201,174 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
     return data.size;
   }
   RETURN_IF_ERROR(c.CheckWritable(id));
-  const auto file = c.files.Find(handle);
-  if (file && !Writes(file->flags) && !flags.from_page_cache) return Fail(Code::kBadHandle);
-  RETURN_IF_ERROR(c.meta.CheckLocks(id));
+  const NodeRef node = c.nodes.Activate(id);
   const size_t n = data.size;
-  if (n == 0) return size_t{0};
-  const bool touch = !flags.from_page_cache || !c.options.kernel_times || flags.kill_suid_gid;
+  Status written = CheckHandle(id, handle);
+  if (written.ok() && n > 0) written = c.Write(*node, handle, offset, std::move(data), flags);
+  // The kernel drops the pages, and reports that only once, to whichever process closes the file first.
+  if (!written.ok() && flags.from_page_cache) {
+    c.nodes.RecordLoss(*node, {Loss::Kind::kWrite, "the kernel's writeback failed",
+                               written.code() == Code::kFenced ? Code::kIo : written.code()});
+    // That close(2) or fsync(2) sends no request. A mapping can outlast all descriptors, so none may follow.
+    if (!c.meta.shared() && !node->MayBeMappedWritable()) node->MarkReported();
+  }
+  RETURN_IF_ERROR(written);
+  c.bytes_written.fetch_add(n, std::memory_order_relaxed);
+  if (flags.sync && n > 0) RETURN_IF_ERROR(Fsync(id, handle, true));
+  return n;
+}
+
+Status VfsImpl::Core::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes,
+                            const WriteFlags& flags) {
+  const std::optional<Handle> file = node.FindHandle(handle);
+  if (file && !file->writes() && !flags.from_page_cache) return Code::kBadHandle;
+  const size_t n = bytes.size;
+  const bool touch = !flags.from_page_cache || !options.kernel_times || flags.kill_suid_gid;
   // Other mounts must not see the new mtime before the data, or they would cache the old data as current.
-  const bool later = touch && c.meta.shared();
+  const bool later = touch && meta.shared();
   // The kernel sets kill_suid_gid on every write by an unprivileged user, but few files have bits to clear.
   bool privileged = false;
-  bool first = flags.from_page_cache && c.data.DirtyEnd(id) == 0;
+  uint64_t length = node.GetUncommitted().end;
+  bool first = flags.from_page_cache && length == 0;
   // Writeback cannot be interrupted, so it must not wait for a metaserver merely to refine `first`.
   // If the file has become immutable, the metaserver refuses the data later.
-  if (flags.kill_suid_gid || !c.meta.shared() || !flags.from_page_cache || (file && file->append_only)) {
-    ASSIGN_OR_RETURN(const meta::Inode inode, c.meta.GetInode(id));
-    if (const Status s = c.CheckWriteProtection(inode, file.get(), flags); !s.ok()) {
-      if (flags.from_page_cache) c.files.SetWriteError(id, s.code());
-      return Fail(s);
+  if (flags.kill_suid_gid || !meta.shared() || !flags.from_page_cache || (file && file->append_only)) {
+    const Result<meta::Inode> inode = meta.GetInode(node.id);
+    if (!inode) {
+      // If the creation of the file was lost, that is the error to report.
+      const Result<uint64_t> begun = node.BeginWrite(handle, flags.from_page_cache);
+      return begun ? inode.error() : begun.error();
     }
-    first = first && inode.bytes == 0;
-    privileged = flags.kill_suid_gid && (inode.mode & (S_ISUID | S_ISGID)) != 0;
+    RETURN_IF_ERROR(CheckWriteProtection(node, *inode, file ? &*file : nullptr, flags));
+    node.version = inode->version;
+    node.NoteMtime(*inode);
+    length = std::max(length, inode->length);
+    first = first && inode->bytes == 0;
+    privileged = flags.kill_suid_gid && (inode->mode & (S_ISUID | S_ISGID)) != 0;
     // Any write removes file capabilities, even one by the superuser, who preserves set-id bits.
-    if (!privileged && (flags.kill_suid_gid || !flags.from_page_cache) && c.HasCapabilities(inode, handle)) {
+    if (!privileged && (flags.kill_suid_gid || !flags.from_page_cache) &&
+        HasCapabilities(node, *inode, handle)) {
       privileged = flags.kill_suid_gid;
       if (!privileged) {
-        auto plain = c.meta.Execute(meta::RemoveXattrOp{id, "security.capability"});
-        if (!plain && plain.error().code() != Code::kNoAttribute) return Fail(plain.error());
+        auto plain = meta.Execute(meta::RemoveXattrOp{node.id, "security.capability"});
+        if (!plain && plain.error().code() != Code::kNoAttribute) return plain.error();
       }
     }
   }
-  const bool count_is_stale = flags.from_page_cache && c.options.kernel_times &&
+  const bool count_is_stale = flags.from_page_cache && options.kernel_times &&
                               offset / kBlockCountStep != (offset + n) / kBlockCountStep;
   if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first || count_is_stale;
-  const bool at_end = c.meta.shared() && offset >= c.pages.Length(id);
-  if (flags.append && c.meta.shared()) {
-    RETURN_IF_ERROR(c.AppendShared(id, file.get(), data, flags.sync));
+
+  if (!flags.append) RETURN_IF_ERROR(appender.Store(node));
+  const Status locks = meta.CheckLocks(node.id);
+  nodes.CollectRefusal(node);
+  ASSIGN_OR_RETURN(const uint64_t discards, node.BeginWrite(handle, flags.from_page_cache));
+  RETURN_IF_ERROR(locks);
+  const data::WriteOptions write{.from_page_cache = flags.from_page_cache,
+                                 .time = later ? std::optional(clock.Wall()) : std::nullopt,
+                                 .discards = discards};
+  const bool at_end = meta.shared() && offset >= node.WithPages(std::mem_fn(&KernelPages::length));
+  if (meta.shared() && flags.append) {
+    RETURN_IF_ERROR(AppendShared(node, handle, bytes, length, flags.sync));
     // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
     if (file && flags.bypassed_pages != nullptr)
-      *flags.bypassed_pages = (file->flags & O_APPEND) != 0 && c.pages.WasRead(id);
+      *flags.bypassed_pages =
+          (file->flags & O_APPEND) != 0 && node.WithPages(std::mem_fn(&KernelPages::was_read));
+  } else if (meta.shared()) {
+    RETURN_IF_ERROR(WriteShared(node, offset, std::move(bytes), write, length));
   } else if (flags.append) {
-    BlockingLock appending(c.append_mu[id.value % c.append_mu.size()]);
-    ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
-    RETURN_IF_ERROR(c.BufferWrite(id, inode.length, std::move(data), later));
+    BlockingLock appending(node.appends.mu);
+    ASSIGN_OR_RETURN(const meta::Inode inode, Attributes(node));
+    RETURN_IF_ERROR(BufferWrite(node, inode.length, std::move(bytes), write));
   } else {
-    RETURN_IF_ERROR(c.appender.Store(id));
-    const Status buffered = c.BufferWrite(id, offset, std::move(data), later, flags.from_page_cache);
-    // The kernel reports a failed writeback only once, to whichever process closes the file first.
-    if (!buffered.ok() && flags.from_page_cache) c.files.SetWriteError(id, buffered.code());
-    RETURN_IF_ERROR(buffered);
+    RETURN_IF_ERROR(BufferWrite(node, offset, std::move(bytes), write));
   }
-  if (c.meta.shared() && !flags.from_page_cache) c.pages.NoteWrite(id, {offset, offset + n}, at_end);
-  if (touch && (!later || privileged)) RETURN_IF_ERROR(c.TouchWritten(id, flags.kill_suid_gid));
+  nodes.NoteChange(node, {.data = true, .length = offset + n});
+  if (meta.shared() && !flags.from_page_cache)
+    node.WithPages([&](KernelPages& pages) { pages.NoteWrite({offset, offset + n}, at_end); });
+  if (touch && (!later || privileged)) RETURN_IF_ERROR(TouchWritten(node.id, flags.kill_suid_gid));
   if (privileged) {
-    ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
-    ASSIGN_OR_RETURN(inode, c.DropForeignSetgid(flags.caller, std::move(inode)));
+    ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(node.id));
+    ASSIGN_OR_RETURN(inode, DropForeignSetgid(flags.caller, std::move(inode)));
   }
-  c.bytes_written.fetch_add(n, std::memory_order_relaxed);
-  if (flags.sync) RETURN_IF_ERROR(Fsync(id, handle, true));
-  return n;
+  return {};
 }
 
 bool VfsImpl::WritersMustWait() {
   return core_->data.IsOverdrawn();
 }
 
-Status VfsImpl::ThrottleWriter() {
-  return core_->data.WaitUntilWithinLimit();
+bool VfsImpl::NeedsAdmission(InodeId inode) {
+  const NodeRef node = core_->nodes.Find(inode);
+  return node && node->HasWriters() && (node->quota.near || node->RefusesWrites() || WritersMustWait());
+}
+
+Result<bool> VfsImpl::AdmitWrite(InodeId id, HandleId handle) {
+  Core& c = *core_;
+  const NodeRef node = c.nodes.Find(id);
+  const std::optional<Handle> file = node ? node->FindHandle(handle) : std::nullopt;
+  if (!file || !file->writes() || VirtualFiles::IsVirtual(id)) return false;
+  RETURN_IF_ERROR(c.data.WaitUntilWithinLimit());
+  if (const Result<uint64_t> begun = node->BeginWrite(handle); !begun) return Fail(begun.error());
+  ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
+  // The kernel does not know the immutable flag. It would accept the write, and fail only close(2). With
+  // O_RDWR, the request may be for a read.
+  if ((file->flags & O_ACCMODE) == O_WRONLY) RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
+  RETURN_IF_ERROR(c.quotas.AdmitWrite(*node, /*extends=*/(file->flags & O_APPEND) != 0 || inode.length == 0));
+  return node->quota.near.load();
 }
 
 Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   Core& c = *core_;
-  if (c.meta.shared()) c.pages.ConfirmOpen(inode, handle);
+  RETURN_IF_ERROR(CheckHandle(inode, handle));
+  const NodeRef node = c.nodes.Activate(inode);
+  if (c.meta.shared()) node->WithPages([&](KernelPages& pages) { pages.ConfirmOpen(handle); });
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
-  RETURN_IF_ERROR(c.appender.Store(inode));
+  RETURN_IF_ERROR(c.appender.Store(*node));
   auto may_wait = [&] {
+    bool reader = false, truncated = false;
+    node->WithHandle(handle, [&](Handle& open) {
+      reader = !open.writes();
+      truncated = std::exchange(open.truncated, false);
+    });
     // A reader has nothing to store, and must not fail because the writer's data is waiting for the store.
-    if (const auto file = c.files.Find(handle); file && !Writes(file->flags) && c.meta.IsDataDeferred(inode))
-      return true;
+    if (reader && c.meta.IsDataDeferred(inode)) return true;
     // The data must be stored before the lock is released, and close(2) must report a failure.
     if (c.meta.HoldsLock(inode,
                          [](const meta::FileLock& held) { return held.type == meta::LockType::kWrite; }))
       return false;
     // O_TRUNC has already destroyed the old data, so the new data must not stay volatile.
-    if (const auto file = c.files.Find(handle); file && file->truncated.exchange(false)) return false;
-    return c.TryDefer(inode);
+    return !truncated && c.TryDefer(inode);
   };
   const bool store =
-      !c.options.sync_close && c.options.store_close && c.data.DirtyEnd(inode) > 0 && !may_wait();
+      !c.options.sync_close && c.options.store_close && node->GetUncommitted().end > 0 && !may_wait();
   if (c.options.sync_close || store) AboutToBlock();
-  if (c.options.sync_close) return Fsync(inode, handle, false);
-  if (store) RETURN_IF_ERROR(c.Store(inode));
-  // Do not clear the error: other processes may share the handle.
-  const auto file = c.files.Find(handle);
-  return file ? file->write_error.load() : Code::kOk;
-}
-
-bool VfsImpl::Core::HasSpaceToDefer() const {
-  const data::DataStats stats = data.stats();
-  return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes && !data.LacksReservedSpace();
-}
-
-bool VfsImpl::Core::TryDefer(InodeId id) {
-  return meta.IsDelegated(id) && HasSpaceToDefer() &&
-         data.RunBetweenFlushes(id, [&] { return meta.DeferData(id, std::nullopt); });
-}
-
-std::vector<InodeId> VfsImpl::Core::StoreDeferred(std::span<const InodeId> ids, bool urgent) {
-  std::vector<InodeId> failed = data.FlushFiles(ids, urgent);
-  for (const InodeId id : ids) {
-    if (std::ranges::find(failed, id) == failed.end()) CommitDeferredAttributes(id);
-  }
-  return failed;
-}
-
-Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
-  Core& c = *core_;
-  c.Count(Call::kFsync);
-  if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
-  Status stored = c.Store(inode);
-  const auto file = c.files.Find(handle);
-  const Code write_error = file ? file->write_error.exchange(Code::kOk) : Code::kOk;
-  if (write_error != Code::kOk) file->append_error = Code::kOk;
-  if (stored.ok() && write_error != Code::kOk)
-    stored = {write_error, "earlier writes to this file could not be stored and were discarded"};
-  RETURN_IF_ERROR(stored);
-  RETURN_IF_ERROR(c.SyncMeta(handle));
-  // If the file's creation was lost, its data was silently dropped, like that of a deleted file.
-  if (c.meta.LostWriteCount() == 0) return {};
-  const auto there = c.meta.GetInode(inode);
-  if (there || there.error().code() != Code::kNotFound) return {};
-  return {Code::kIo, "the file was lost before its creation was committed; see the mount's log"};
+  // The close of a reader must not take an error away from the next fsync.
+  if (c.options.sync_close && (node->FindHandle(handle).value_or(Handle()).writes() || !node->GetLoss()))
+    return Fsync(inode, handle, false);
+  const Status stored = store ? c.Store(*node) : Status();
+  c.nodes.CollectRefusal(*node);
+  RETURN_IF_ERROR(node->ReportToClose(handle));
+  return stored;
 }
 
 bool VfsImpl::Release(InodeId inode, HandleId handle) {
   Core& c = *core_;
-  auto file = c.files.Remove(handle);
+  const NodeRef node = c.nodes.Find(inode);
+  if (!node || !node->FindHandle(handle)) return false;
+  const bool is_virtual = VirtualFiles::IsVirtual(inode);
+  if (is_virtual) c.control.Close(handle);
+  if (c.meta.shared() && !is_virtual)
+    c.ReleaseLocks(*node, [handle](const meta::FileLock& held) { return held.handle == handle; });
+  const std::optional<Handle> file = node->RemoveHandle(handle);
   if (!file) return false;
-  if (VirtualFiles::IsVirtual(inode)) c.control.Close(handle);
-  if (c.meta.shared() && !VirtualFiles::IsVirtual(inode))
-    c.ReleaseLocks(inode, [handle](const meta::FileLock& held) { return held.handle == handle; });
-  const bool purge = c.refs.DropOpen(inode, Writes(file->flags));
-  if (VirtualFiles::IsVirtual(inode)) return false;
+  const bool purge = c.nodes.NoteClosed(*node);
+  if (is_virtual) return false;
   c.meta.NoteClosed(inode);
   if (purge) c.PurgeOrphan(inode);
-  if (c.meta.shared()) c.pages.Close(inode);
-  if (purge || !c.options.kernel_times || !Writes(file->flags)) return false;
-  const auto left = c.Attributes(inode);
+  if (c.meta.shared()) node->WithPages(std::mem_fn(&KernelPages::Close));
+  if (purge || !c.options.kernel_times || !file->writes()) return false;
+  const auto left = c.Attributes(*node);
   return left && left->bytes == 0;
 }
 
@@ -366,33 +382,35 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
   const bool zero = (mode & (kFallocPunchHole | kFallocZeroRange)) != 0;
   if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
+  const NodeRef node = c.nodes.Activate(id);
   // The committed length must be current before dirty bytes are dropped or the file is extended.
-  RETURN_IF_ERROR(c.FlushFirst(id));
-  if (!zero) {
-    ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
+  RETURN_IF_ERROR(c.FlushFirst(*node));
+  RETURN_IF_ERROR(c.BeginDataChange(*node));
+  if (zero) {
+    RETURN_IF_ERROR(c.data.MutateRange(id, offset, len, [&]() -> Status {
+      for (uint64_t at = offset; at < offset + len;) {
+        uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
+        auto inode = c.meta.Execute(meta::ZeroRangeOp{id, at, to - at, kill});
+        if (!inode) return inode.error();
+        // Skip holes. Discarding a sparse disk image would otherwise take thousands of steps.
+        const auto next = c.data.SeekData(id, to, std::min(offset + len, inode->length));
+        if (!next) return next.error().code() == Code::kNoSuchExtent ? Status() : next.error();
+        at = std::max(to, *next / kChangeStep * kChangeStep);
+      }
+      return Status();
+    }));
+  } else {
+    ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(*node));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
     ASSIGN_OR_RETURN(const uint64_t free_bytes, c.FreeBytes());
     if (grown > free_bytes) return Code::kNoSpace;
-    auto r = c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
-    if (r && !keep_size) c.pages.NoteGrowth(id, offset + len);
-    if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
-    return r ? Status() : r.error();
   }
-  RETURN_IF_ERROR(c.data.MutateRange(id, offset, len, [&]() -> Status {
-    for (uint64_t at = offset; at < offset + len;) {
-      uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
-      auto inode = c.meta.Execute(meta::ZeroRangeOp{id, at, to - at, kill});
-      if (!inode) return inode.error();
-      // Skip holes. Discarding a sparse disk image would otherwise take thousands of steps.
-      const auto next = c.data.SeekData(id, to, std::min(offset + len, inode->length));
-      if (!next) return next.error().code() == Code::kNoSuchExtent ? Status() : next.error();
-      at = std::max(to, *next / kChangeStep * kChangeStep);
-    }
-    return Status();
-  }));
-  auto r = keep_size ? c.meta.GetInode(id) : c.meta.Execute(meta::AllocateOp{id, offset + len, true, kill});
-  if (r && !keep_size) c.pages.NoteGrowth(id, offset + len);
+  auto r = zero && keep_size ? c.meta.GetInode(id)
+                             : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
+  if (r && !keep_size) node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(offset + len); });
+  if (r) node->NoteMtime(*r);
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
+  if (r) c.nodes.NoteChange(*node, {.data = true, .length = keep_size ? 0 : offset + len});
   return r ? Status() : r.error();
 }
 
@@ -422,8 +440,10 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
     CopyOut(read, bytes.buffer->data());
     return Write(to, 0, to_offset, std::move(bytes), {.kill_suid_gid = caller.uid != 0, .caller = caller});
   }
-  RETURN_IF_ERROR(c.Flush(from, false));
-  RETURN_IF_ERROR(c.FlushFirst(to));
+  const NodeRef node = c.nodes.Activate(to);
+  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(from), false));
+  RETURN_IF_ERROR(c.FlushFirst(*node));
+  RETURN_IF_ERROR(c.BeginDataChange(*node));
   ASSIGN_OR_RETURN(meta::Inode source, c.meta.GetInode(from));
   if (source.is_dir()) return Fail(Code::kIsDirectory);
   if (from_offset >= source.length) return size_t{0};
@@ -442,7 +462,8 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
       auto reply = c.meta.Execute(request);
       if (!reply) return reply.error();
       copied += reply->bytes;
-      c.pages.NoteGrowth(to, to_offset + copied);
+      node->NoteMtime(reply->to);
+      node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(to_offset + copied); });
     }
     return Status();
   });
@@ -450,6 +471,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
     ASSIGN_OR_RETURN(meta::Inode target, c.meta.GetInode(to));
     ASSIGN_OR_RETURN(target, c.DropForeignSetgid(caller, std::move(target)));
   }
+  if (copied > 0) c.nodes.NoteChange(*node, {.data = true, .length = to_offset + copied});
   // If the source was truncated during the copy, report a short copy.
   if (!status.ok() && copied == 0) return Fail(status);
   return static_cast<size_t>(copied);
@@ -466,18 +488,18 @@ Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
               : c.data.SeekHole(id, offset, inode.length, kSeekUnitBytes);
 }
 
-bool VfsImpl::SyncsWrites(HandleId handle) {
-  const auto file = core_->files.Find(handle);
-  return file && (file->flags & O_DSYNC) != 0;
-}
-
-bool VfsImpl::IsWriteOnly(HandleId handle) {
-  const auto file = core_->files.Find(handle);
-  return file && (file->flags & O_ACCMODE) == O_WRONLY;
+bool VfsImpl::SyncsWrites(InodeId inode, HandleId handle) {
+  return (core_->nodes.Activate(inode)->FindHandle(handle).value_or(Handle()).flags & O_DSYNC) != 0;
 }
 
 bool VfsImpl::HasWriters(InodeId inode) {
-  return core_->refs.HasWriters(inode);
+  const NodeRef node = core_->nodes.Find(inode);
+  return node && node->HasWriters();
+}
+
+bool VfsImpl::AclChangedWhileWritten(InodeId inode) {
+  const NodeRef node = core_->nodes.Find(inode);
+  return node && node->acl_changed;
 }
 
 }  // namespace curvefs::vfs

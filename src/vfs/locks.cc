@@ -1,16 +1,19 @@
 // VfsImpl: coherence between mounts that share a file system, including advisory locks and appends.
 #include <algorithm>
+#include <functional>
 
 #include "base/blocking.h"
-#include "base/log.h"
-#include "client/request_context.h"
+#include "base/cancellation.h"
 #include "vfs/vfs_core.h"
 
 namespace curvefs::vfs {
 
+// ---- Advisory locks
+
 Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   Core& c = *core_;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotSupported;
+  const NodeRef node = c.nodes.Activate(inode);
   // A flock belongs to the open file. The kernel reuses its owner token for it; handles are never reused.
   if (lock.kind == meta::LockKind::kWhole) lock.owner = handle;
   // The next holder, on any mount, must see what was written under a write lock, so store it before an unlock
@@ -20,92 +23,38 @@ Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
         return held.type == meta::LockType::kWrite && held.kind == lock.kind && held.owner == lock.owner &&
                held.Overlaps(lock);
       });
+  const bool unlocks = lock.type == meta::LockType::kUnlock;
   Status stored;
-  if (lock.type == meta::LockType::kUnlock) {
-    stored = wrote ? c.StoreForNextHolder(inode) : c.Store(inode);
+  if (unlocks) {
+    stored = wrote ? c.StoreForNextHolder(*node) : c.Store(*node);
     // The data may already have been discarded by another process's flush.
-    if (const auto file = c.files.Find(handle); wrote && file && stored.ok())
-      stored = file->write_error.load();
+    if (const Status lost = wrote ? node->ReportToClose(handle) : Status(); stored.ok()) stored = lost;
   } else if (wrote) {
-    RETURN_IF_ERROR(c.Store(inode));
+    RETURN_IF_ERROR(c.Store(*node));
   }
   lock.handle = handle;
-  Status set = c.meta.SetLock(inode, lock);
+  const Status set = c.meta.SetLock(inode, lock);
+  c.NoteLocks(*node, set.ok() && !unlocks ? handle : 0);
   return set.ok() ? stored : set;
 }
 
-Status VfsImpl::Core::Flush(InodeId id, bool durable_soon) {
-  Status s = data.Flush(id, durable_soon);
-  return s.code() == Code::kBusy ? data.Flush(id, durable_soon) : s;
+void VfsImpl::Core::NoteLocks(Node& node, HandleId acquired_by) {
+  const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };
+  const MutexLock lock(locks_mu);
+  node.NoteLocks(meta.HoldsLock(node.id, is_advisory) || meta.HasLostLock(node.id), acquired_by);
 }
 
-// On a shared file system, data that fails for lack of space is discarded. Stored later, it could overwrite
-// another mount's writes, and until then it would fill the write cache. Every handle reports the error.
-Status VfsImpl::Core::Store(InodeId id) {
-  const Status appended = appender.Store(id);
-  Status s = Flush(id, true);
-  CommitDeferredAttributes(id);
-  if (meta.shared() && IsOutOfSpace(s.code())) DiscardDirty(id, s.code());
-  return s.ok() ? appended : s;
-}
-
-Status VfsImpl::Core::StoreForNextHolder(InodeId id) {
-  client::LetKilledCallerWait();
-  const Status s = Store(id);
-  if (s.ok() || !meta.shared() || data.DirtyEnd(id) == 0) return s;
-  LogError("discarded dirty data that could not be stored before its file lock was released",
-           {{"inode", id}, {"error", s}});
-  DiscardDirty(id, Code::kIo);
-  return s;
-}
-
-bool VfsImpl::Core::ReleaseLocks(InodeId id, const std::function<bool(const meta::FileLock&)>& which) {
+bool VfsImpl::Core::ReleaseLocks(Node& node, const std::function<bool(const meta::FileLock&)>& which) {
   const auto writes = [&](const meta::FileLock& held) {
     return held.type == meta::LockType::kWrite && which(held);
   };
-  if (data.DirtyEnd(id) > 0 && meta.HoldsLock(id, writes)) {
+  if (node.GetUncommitted().end > 0 && meta.HoldsLock(node.id, writes)) {
     AboutToBlock();
-    (void)StoreForNextHolder(id);
+    (void)StoreForNextHolder(node);
   }
-  return meta.ReleaseLocks(id, which);
-}
-
-std::optional<Vfs::StalePages> VfsImpl::FindStalePages(const meta::Inode& now) {
-  Core& c = *core_;
-  c.pages.NoteLost(c.meta.LostWriteCount());
-  const auto first = c.pages.FindStalePages(now);
-  if (!first || (!first->ranges.empty() && first->truncated_from == 0)) return first;
-  // This mount's own concurrent write or commit can make the pages look stale, so check again.
-  c.pages.AwaitCommit(now.id);
-  auto newer = c.pages.FindStalePages(c.Attributes(now.id).value_or(now));
-  if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
-  return newer;
-}
-
-bool VfsImpl::TruncatedSince(const StalePages& stale) {
-  return core_->pages.TruncatedSince(stale);
-}
-
-std::optional<Timestamp> VfsImpl::MtimeForReader(const meta::Inode& now) {
-  return core_->pages.MtimeForReader(now);
-}
-
-void VfsImpl::NotePagesInvalidated(const StalePages& stale) {
-  core_->pages.NotePagesInvalidated(stale);
-}
-
-void VfsImpl::Core::DiscardDirty(InodeId id, Code why) {
-  const CancellationScope uninterruptible(nullptr);  // The data must not reach the store later.
-  files.SetWriteError(id, why);
-  (void)data.MutateRange(id, 0, ~uint64_t{0}, [] { return Status(); });
-  AfterDiscard(id);
-  pages.Invalidate(id);
-}
-
-void VfsImpl::Core::HandleLostLock(InodeId id) {
-  if (data.DirtyEnd(id) == 0) return pages.Invalidate(id);
-  LogError("discarded dirty data because its file lock was lost when the session expired", {{"inode", id}});
-  DiscardDirty(id, Code::kIo);
+  const bool released = meta.ReleaseLocks(node.id, which);
+  if (released) NoteLocks(node);
+  return released;
 }
 
 Result<std::optional<meta::FileLock>> VfsImpl::LockConflict(InodeId inode, const meta::FileLock& wanted) {
@@ -115,28 +64,86 @@ Result<std::optional<meta::FileLock>> VfsImpl::LockConflict(InodeId inode, const
 
 bool VfsImpl::ReleaseLocks(InodeId inode, uint64_t owner) {
   if (VirtualFiles::IsVirtual(inode)) return false;
-  return core_->ReleaseLocks(inode, [owner](const meta::FileLock& held) {
+  return core_->ReleaseLocks(*core_->nodes.Activate(inode), [owner](const meta::FileLock& held) {
     return held.kind == meta::LockKind::kRange && held.owner == owner;
   });
 }
 
+// ---- The kernel's page cache
+
+std::optional<Vfs::StalePages> VfsImpl::FindStalePages(const meta::Inode& now) {
+  Core& c = *core_;
+  const NodeRef node = c.nodes.Find(now.id);
+  if (!node) return std::nullopt;
+  const auto find = [&](const meta::Inode& inode) {
+    return node->WithPages([&](KernelPages& pages) { return pages.FindStalePages(inode); });
+  };
+  const auto first = find(now);
+  if (!first || (!first->ranges.empty() && first->truncated_from == 0)) return first;
+  // This mount's own concurrent write or commit can make the pages look stale, so check again.
+  if (node->buffer() != nullptr)
+    node->buffer()->AwaitCommit(Clock::System().Steady() + std::chrono::milliseconds(20));
+  auto newer = find(c.Attributes(*node).value_or(now));
+  if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
+  return newer;
+}
+
+bool VfsImpl::TruncatedSince(const StalePages& stale) {
+  const NodeRef node = core_->nodes.Find(stale.inode);
+  return node && node->WithPages([&](KernelPages& pages) { return pages.TruncatedSince(stale); });
+}
+
+std::optional<Timestamp> VfsImpl::MtimeForReader(const meta::Inode& now) {
+  const NodeRef node = core_->nodes.Find(now.id);
+  return node ? node->WithPages([&](KernelPages& pages) { return pages.MtimeForReader(now); }) : std::nullopt;
+}
+
+void VfsImpl::NotePagesInvalidated(const StalePages& stale) {
+  if (const NodeRef node = core_->nodes.Find(stale.inode))
+    node->WithPages([&](KernelPages& pages) { pages.NotePagesInvalidated(stale); });
+}
+
+// ---- Writes and appends
+
+Status VfsImpl::Core::WriteShared(Node& node, uint64_t at, BufferSlice bytes, const data::WriteOptions& write,
+                                  uint64_t length) {
+  if (at > layout.max_file_size() || bytes.size > layout.max_file_size() - at) return Code::kFileTooBig;
+  // A mapping cannot extend the file.
+  ASSIGN_OR_RETURN(const bool buffered,
+                   write.from_page_cache ? true : quotas.MayBuffer(node, length, at + bytes.size));
+  if (buffered) return BufferWrite(node, at, std::move(bytes), write);
+  AboutToBlock();
+  if (!LockUnlessCancelled(node.appends.mu)) return CancelledError();
+  const AdoptedLock lock(node.appends.mu);
+  RETURN_IF_ERROR(
+      Flush(node, true));  // The earlier writes are acknowledged, so they must not share its fate.
+  return StoreWrite(node, at, bytes, *write.discards, /*acknowledged=*/false);
+}
+
 // Appends are gathered only during a burst, only if the file has no advisory lock (they must not outlive it),
-// and only if storing them does not depend on the object store. The burst is tracked per file, not per
-// handle, because writers that queue in the kernel would each appear to pause.
-Status VfsImpl::Core::AppendShared(InodeId id, OpenFile* file, const BufferSlice& bytes, bool synced) {
+// and only if storing them depends neither on the object store nor on a quota. The burst is tracked per file,
+// not per handle, because writers that queue in the kernel would each appear to pause.
+Status VfsImpl::Core::AppendShared(Node& node, HandleId handle, const BufferSlice& bytes, uint64_t length,
+                                   bool synced) {
   constexpr Duration kMaxBurstPause = std::chrono::milliseconds(2);  // The longest pause within a burst.
   constexpr uint64_t kMinBurstLength = 16;
   // Under a delegation, the write cache gathers the appends.
-  if (file == nullptr || !options.gather_appends || meta.IsDelegated(id))
-    return appender.Append(id, bytes, /*gather=*/false, file != nullptr ? &file->append_error : nullptr);
-  const auto burst = refs.BurstOf(id);
-  const uint64_t in_a_row = clock.Steady() - burst.ended > kMaxBurstPause ? 1 : burst.appends + 1;
+  if (!options.gather_appends || meta.IsDelegated(node.id))
+    return appender.Append(node, handle, bytes, /*gather=*/false);
+  bool handle_qualifies = false;
+  node.WithHandle(handle, [&](Handle& open) {
+    handle_qualifies = ++open.appends > kMinBurstLength && open.sync_error == Code::kOk;
+  });
+  const uint64_t in_a_row =
+      clock.Steady() - node.appends.burst_ended.load() > kMaxBurstPause ? 1 : node.appends.burst + 1;
   const bool gather =
-      ++file->appends > kMinBurstLength && in_a_row > kMinBurstLength && !synced &&
-      file->write_error == Code::kOk && data.MayStage(Appender::kMaxGathered) &&
-      !meta.HoldsLock(id, [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; });
-  const Status s = appender.Append(id, bytes, gather, &file->append_error);
-  refs.SetBurst(id, {.appends = s.ok() ? in_a_row : 0, .ended = clock.Steady()});
+      handle_qualifies && in_a_row > kMinBurstLength && !synced && data.MayStage(Appender::kMaxGathered) &&
+      !meta.HoldsLock(node.id,
+                      [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; }) &&
+      quotas.MayBuffer(node, length, length + Appender::kMaxGathered).value_or(false);
+  const Status s = appender.Append(node, handle, bytes, gather);
+  node.appends.burst = s.ok() ? in_a_row : 0;
+  node.appends.burst_ended = clock.Steady();
   return s;
 }
 
@@ -145,39 +152,44 @@ Status VfsImpl::Core::LockEnd(InodeId id, bool locked) {
                            .type = locked ? meta::LockType::kWrite : meta::LockType::kUnlock});
 }
 
-Status VfsImpl::Core::StoreAtEnd(InodeId id, const BufferSlice& bytes) {
+Status VfsImpl::Core::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferSlice& bytes,
+                                 uint64_t discards, bool acknowledged) {
   // The write below may wait for memory while it blocks the file's flushes, so the file must hold little.
   constexpr uint64_t kMaxDirtyBytes = 1 << 20;
-  if (data.DirtyBytes(id) > kMaxDirtyBytes) RETURN_IF_ERROR(Flush(id, false));
-  uint64_t end = ~uint64_t{0};
-  bool deferred = false;
-  // No flush may commit the bytes before they are either deferred or conditional on the file's length.
-  Status s = data.MutateRange(id, 0, 0, [&]() -> Status {
-    const uint64_t dirty_end = data.DirtyEnd(id);
-    ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(id));
-    end = std::max(stored.length, dirty_end);
-    const Status written = BufferWrite(id, end, bytes, /*timed=*/true);
-    deferred = written.ok() && HasSpaceToDefer() && meta.DeferData(id, stored.version);
-    if (!deferred) index.ExpectLength(id, stored.length);
+  if (node.GetUncommitted().bytes > kMaxDirtyBytes) RETURN_IF_ERROR(Flush(node, false));
+  data::DirtyFile& buffer = *node.buffer();
+  const bool appends = !at;
+  bool buffered = false, deferred = false;
+  // No flush may commit the bytes before they are either deferred or subject to their conditions.
+  Status s = data.MutateRange(node.id, 0, 0, [&]() -> Status {
+    const uint64_t dirty_end = node.GetUncommitted().end;
+    ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(node.id));
+    if (appends) at = std::max(stored.length, dirty_end);
+    buffered = true;
+    const Status written = BufferWrite(node, *at, bytes, {.time = clock.Wall(), .discards = discards});
+    deferred = appends && written.ok() && HasSpaceToDefer() && meta.DeferData(node.id, stored.version);
+    if (!deferred)
+      buffer.BeginSynchronousWrite(appends ? std::optional(stored.length) : std::nullopt, acknowledged);
     return written;
   });
-  pages.Invalidate(id);
-  if (deferred || end == ~uint64_t{0}) return s;
-  if (s.ok()) s = data.Flush(id, true);
-  // The next append uses the same offset, so these bytes must never be stored later.
-  if (!s.ok()) {
+  const auto invalidate = [&] { node.WithPages(std::mem_fn(&KernelPages::Invalidate)); };
+  if (appends) invalidate();
+  if (deferred || !buffered) return s;
+  if (s.ok()) s = data.Flush(node.id, true);
+  // A conflict with another mount's write to a small file is not a failure.
+  while (!appends && s.code() == Code::kBusy) s = data.Flush(node.id, true);
+  // The next append uses the same offset, and a write that has failed must never be stored later.
+  if (!s.ok() && node.GetUncommitted().discards == discards) {
     const CancellationScope uninterruptible(nullptr);
-    (void)data.MutateRange(id, end, ~uint64_t{0}, [] { return Status(); });
-    AfterDiscard(id);
-    pages.Invalidate(id);
+    (void)data.MutateRange(node.id, *at, bytes.size, [] { return Status(); });
+    if (node.GetUncommitted().end == 0) buffer.ClearWriteTime();
+    invalidate();
   }
-  index.ExpectLength(id, std::nullopt);
-  return s;
-}
-
-void VfsImpl::Core::OnAppendsDropped(InodeId id, const Status& why) {
-  LogError("discarded acknowledged appends that could not be stored", {{"inode", id}, {"error", why}});
-  files.SetWriteError(id, IsOutOfSpace(why.code()) ? why.code() : Code::kIo, /*in_append=*/true);
+  buffer.EndSynchronousWrite();
+  nodes.CollectRefusal(node);
+  if (node.GetUncommitted().discards == discards) return s;
+  if (!acknowledged) node.MarkReported();
+  return {Code::kIo, "the file has lost data; see the mount's log"};
 }
 
 }  // namespace curvefs::vfs

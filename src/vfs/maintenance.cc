@@ -53,13 +53,11 @@ bool VfsImpl::remounted_read_only() const {
 }
 
 void VfsImpl::SetTrashRetention(Duration retention) {
-  if (!core_->options.read_only) core_->trash.SetRetention(retention);
+  if (!core_->options.read_only) core_->deletions.SetRetention(retention);
 }
 
-Result<size_t> VfsImpl::ExpireTrash(size_t max) {
-  Core& c = *core_;
-  if (c.remounted_read_only) return size_t{0};
-  return c.trash.Expire(max, [&c](const meta::Inode& inode) { c.AfterUnlink(inode); });
+Duration VfsImpl::trash_retention() const {
+  return core_->deletions.retention();
 }
 
 void VfsImpl::WatchNames(std::function<void(InodeId, std::string_view)> watcher) {
@@ -68,12 +66,11 @@ void VfsImpl::WatchNames(std::function<void(InodeId, std::string_view)> watcher)
 }
 
 void VfsImpl::NoteExternalChange(InodeId dir, std::string_view name) {
-  {
+  if (!name.empty()) {
     MutexLock lock(core_->name_watcher_mu);
     if (core_->name_watcher) core_->name_watcher(dir, name);
   }
-  MutexLock lock(core_->watcher_mu);
-  if (core_->watcher) core_->watcher(dir);
+  core_->NotifyDirectoryChanged(dir);
 }
 
 void VfsImpl::WatchDirectories(std::function<void(InodeId)> watcher) {
@@ -83,9 +80,11 @@ void VfsImpl::WatchDirectories(std::function<void(InodeId)> watcher) {
 
 Duration VfsImpl::AttrTtl(const meta::Inode& inode) {
   if (inode.id == core_->meta.root()) core_->root.Update(inode);
-  if (inode.is_file()) {
-    core_->pages.NoteAttributes(inode);
-    const auto newer = core_->pages.FindStalePages(inode);
+  if (const NodeRef node = inode.is_file() ? core_->nodes.Find(inode.id) : NodeRef()) {
+    const auto newer = node->WithPages([&](KernelPages& pages) {
+      pages.NoteAttributes(inode);
+      return pages.FindStalePages(inode);
+    });
     if (newer && !newer->only_appended) return {};  // Forces a GETATTR before the next read.
   }
   // An attribute invalidation blocks on an inode that the kernel is evicting. Inodes that can be evicted at
@@ -111,7 +110,7 @@ Status VfsImpl::Compact(InodeId id, const std::function<bool(uint64_t)>& proceed
   RETURN_IF_ERROR(c.CheckWritable(id));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
   if (!inode.is_file()) return {};
-  RETURN_IF_ERROR(c.Flush(id, false));
+  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(id), false));
   ASSIGN_OR_RETURN(inode, c.meta.GetInode(id));
   for (uint64_t at = 0; at < inode.length;) {
     if (proceed && !proceed(at)) return Code::kInterrupted;

@@ -73,7 +73,7 @@ Status CheckHardLink(const Identity& user, const meta::Inode& inode, const meta:
 }
 
 Result<SetAttr> CheckSetAttr(const Identity& user, const meta::Inode& inode, const meta::Acl& acl,
-                             SetAttr change, bool by_handle) {
+                             SetAttr change) {
   if (user.is_root()) return change;
   const auto sets = [&change](uint32_t bits) { return (change.what & bits) != 0; };
   const bool owner = user.uid == inode.uid, writer = Grants(user, inode, acl, kMayWrite);
@@ -89,7 +89,7 @@ Result<SetAttr> CheckSetAttr(const Identity& user, const meta::Inode& inode, con
   }
   if (sets(SetAttr::kAtime | SetAttr::kMtime) && !owner) return Fail(Code::kNotPermitted);
   if (sets(SetAttr::kSize)) {
-    if (!by_handle && !writer) return Fail(Code::kAccessDenied);
+    if (!change.by_handle && !writer) return Fail(Code::kAccessDenied);
     change.what |= SetAttr::kKillSuidGid;
   } else if (sets(SetAttr::kAtimeNow | SetAttr::kMtimeNow) && !owner) {
     // A writer may set both times to the present, but not just one.

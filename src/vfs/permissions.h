@@ -50,10 +50,9 @@ Status CheckSticky(const Identity& user, const meta::Inode& dir, const meta::Ino
 Status CheckHardLink(const Identity& user, const meta::Inode& inode, const meta::Acl& acl);
 
 // Returns the change to apply, which may clear set-id bits that `change` would retain. Fails with
-// kNotPermitted or kAccessDenied. `by_handle` means that a truncation comes through a handle that is open for
-// writing.
+// kNotPermitted or kAccessDenied.
 Result<SetAttr> CheckSetAttr(const Identity& user, const meta::Inode& inode, const meta::Acl& acl,
-                             SetAttr change, bool by_handle);
+                             SetAttr change);
 
 // Applies meta::CheckSquashedSetAttr to `change`.
 Status CheckSquashedSetAttr(const meta::Squash& squash, const meta::Inode& inode, const SetAttr& change);

@@ -22,8 +22,8 @@ uint32_t Granted(const Identity& user, uint32_t mode, const meta::Acl& acl = {})
   return granted;
 }
 
-Code SetAttrCode(const Identity& user, uint32_t mode, const SetAttr& change, bool by_handle = false) {
-  const auto checked = CheckSetAttr(user, InodeWithMode(mode), {}, change, by_handle);
+Code SetAttrCode(const Identity& user, uint32_t mode, const SetAttr& change) {
+  const auto checked = CheckSetAttr(user, InodeWithMode(mode), {}, change);
   return checked ? Code::kOk : checked.error().code();
 }
 
@@ -88,8 +88,8 @@ TEST(Permissions, OwnerChangesOnlyToOwnGroups) {
 TEST(Permissions, ChmodNeedsOwnerAndDropsForeignSetgid) {
   const SetAttr chmod{.what = SetAttr::kMode, .mode = 06755};
   EXPECT_EQ(SetAttrCode(kMember, 0777, chmod), Code::kNotPermitted);
-  EXPECT_EQ(CheckSetAttr(kOwner, InodeWithMode(0), {}, chmod, false)->mode, 04755u);
-  EXPECT_EQ(CheckSetAttr({10, 20, {}}, InodeWithMode(0), {}, chmod, false)->mode, 06755u);
+  EXPECT_EQ(CheckSetAttr(kOwner, InodeWithMode(0), {}, chmod)->mode, 04755u);
+  EXPECT_EQ(CheckSetAttr({10, 20, {}}, InodeWithMode(0), {}, chmod)->mode, 06755u);
   EXPECT_EQ(SetAttrCode(kMember, 04775, {.what = SetAttr::kMode, .mode = 0775}), Code::kOk);
   EXPECT_EQ(SetAttrCode(kStranger, 04775, {.what = SetAttr::kMode, .mode = 0775}), Code::kNotPermitted);
 }
@@ -101,11 +101,10 @@ TEST(Permissions, WriterMayTouchAndTruncate) {
     EXPECT_EQ(SetAttrCode(kMember, 0664, change), Code::kOk);
     EXPECT_EQ(SetAttrCode(kStranger, 0664, change), Code::kAccessDenied);
   }
-  EXPECT_EQ(SetAttrCode(kStranger, 0664, truncate, /*by_handle=*/true), Code::kOk);
+  EXPECT_EQ(SetAttrCode(kStranger, 0664, {.what = SetAttr::kSize, .by_handle = true}), Code::kOk);
   EXPECT_EQ(SetAttrCode(kMember, 0664, {.what = SetAttr::kMtime}), Code::kNotPermitted);
   EXPECT_EQ(SetAttrCode(kOwner, 0, {.what = SetAttr::kMtime}), Code::kOk);
-  EXPECT_NE(CheckSetAttr(kMember, InodeWithMode(0664), {}, truncate, false)->what & SetAttr::kKillSuidGid,
-            0u);
+  EXPECT_NE(CheckSetAttr(kMember, InodeWithMode(0664), {}, truncate)->what & SetAttr::kKillSuidGid, 0u);
 }
 
 TEST(Permissions, XattrRulesDependOnNamespace) {

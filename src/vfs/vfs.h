@@ -8,6 +8,9 @@
 // Inode lifetime: each Entry that is returned holds one reference on its inode, which the caller releases
 // with Forget(). An unlinked inode is purged once its last reference and its last handle are gone, or after a
 // crash by the next mount.
+//
+// Losses: a fence, a restart or a refused commit can lose acknowledged changes. node.h describes how the
+// calls report that, and docs/semantics.md states the contract.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +32,7 @@
 #include "meta/file_locks.h"
 #include "meta/records.h"
 #include "vfs/control.h"
+#include "vfs/recovery_table.h"
 
 namespace curvefs::vfs {
 
@@ -80,6 +84,7 @@ struct SetAttr {
   uint32_t uid = 0, gid = 0;
   uint64_t size = 0;
   Timestamp atime, mtime, ctime;
+  bool by_handle = false;  // From ftruncate(2) or the kernel's writeback, but never from futimens(3).
 };
 
 struct StatFs {
@@ -113,6 +118,13 @@ struct ReadCost {
   friend bool operator==(const ReadCost&, const ReadCost&) = default;
 };
 
+// A file or directory that has lost acknowledged changes.
+struct LostPath {
+  std::string path;  // From the root of the mount. A part that is not known appears as "<inode N>".
+  std::string cause;
+  bool reported = false;  // A call has failed because of the loss.
+};
+
 enum class RenameMode { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoReplace };
 
 // Bits of `mode` for Fallocate.
@@ -130,13 +142,17 @@ struct VfsOptions {
   enum class Atime { kRelatime, kNoatime, kStrict } atime = Atime::kRelatime;
   bool dir_atime = true;                    // Listing a directory updates its access time.
   Duration trash = Duration();              // The trash retention period. Zero disables the trash.
-  std::string config_text;                  // The contents of the virtual file .config.
-  std::function<std::string()> stats_text;  // Returns additional lines for .stats. May be null.
+  std::string config_text;                  // The contents of .curvefs.config.
+  std::function<std::string()> stats_text;  // Returns additional lines for .curvefs.stats. May be null.
   // Returns how many objects a write-back cache has lost before their upload. When the number rises, the next
   // fsync of each open file fails. May be null.
   std::function<uint64_t()> lost_objects;
-  ControlService control;    // Serves the virtual file .control. If null, that file does not exist.
-  uint32_t control_uid = 0;  // The owner of .control. Only this user and root may open it.
+  // Receives the state that the next mount process needs. May be null; otherwise it must outlive the Vfs.
+  RecoveryTable* recovery = nullptr;
+  // Changes that no application syncs are marked as durable after about this time.
+  Duration sync_interval = std::chrono::seconds(1);
+  ControlService control;    // Serves .curvefs.control. If null, that file does not exist.
+  uint32_t control_uid = 0;  // The owner of .curvefs.control. Only this user and root may open it.
 };
 
 class Vfs {
@@ -167,7 +183,7 @@ class Vfs {
     uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
     std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
     bool only_appended = false;        // `ranges` holds only data that this mount has appended.
-    // Counters that let PageCacheTracker detect events that happen while the pages are being dropped.
+    // Counters that let KernelPages detect events that happen while the pages are being dropped.
     uint32_t invalidations = 0;
     uint64_t writes = 0;
   };
@@ -211,7 +227,7 @@ class Vfs {
 
   // ---- Open files
 
-  // In the next three functions, `flags` are those of open(2) without O_CREAT, O_EXCL and O_NOCTTY.
+  // In the next three functions, `flags` are those of open(2) without O_CREAT and O_NOCTTY.
   virtual Result<Created> Create(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
                                  int flags) = 0;
   virtual Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) = 0;
@@ -220,15 +236,20 @@ class Vfs {
   // Accepts all of `data` or fails; there are no short writes.
   virtual Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                                WriteFlags flags) = 0;
-  // Returns true while writeback from the kernel has filled the write cache beyond its limit. The caller
-  // should then hold back write(2) calls with ThrottleWriter. Never blocks.
+  // Returns true while writeback from the kernel has filled the write cache beyond its limit. Never blocks.
   virtual bool WritersMustWait() = 0;
-  // Waits until the write cache is within its limit. Returns the flush error if the cache cannot be flushed.
-  virtual Status ThrottleWriter() = 0;
+  // With its writeback cache, the kernel accepts write(2) without a request, unless it lacks the attributes.
+  // This returns whether writes to the file must pass AdmitWrite first. Never blocks.
+  virtual bool NeedsAdmission(InodeId inode) = 0;
+  // Decides on a write(2) of which only the handle is known. Waits while the write cache is over its limit.
+  // Returns true if the decision should be repeated after the kernel has written back the file's pages.
+  virtual Result<bool> AdmitWrite(InodeId inode, HandleId handle) = 0;
   // Called for close(2) of each descriptor that refers to the handle.
   virtual Status Flush(InodeId inode, HandleId handle) = 0;
-  // Makes the file durable. If acknowledged writes were lost, fails once for each handle.
+  // Makes the file durable. After a loss, fails once for each handle.
   virtual Status Fsync(InodeId inode, HandleId handle, bool data_only) = 0;
+  // Makes everything durable, for the mount's own purposes. It leaves losses for applications to receive;
+  // they sync the whole mount with FsyncDir.
   virtual Status SyncFs() = 0;
   // Closes a handle and releases the locks that were acquired through it. Returns true if the kernel must
   // invalidate the attributes, because it may have cached a placeholder block count for an empty file.
@@ -240,11 +261,11 @@ class Vfs {
   virtual Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) = 0;
   // Returns whether the file is open for writing, in which case the kernel may hold dirty pages of it.
   virtual bool HasWriters(InodeId inode) = 0;
+  // Returns whether an ACL may have changed the mode of the file while it has been open for writing.
+  virtual bool AclChangedWhileWritten(InodeId inode) = 0;
   // Returns whether the handle was opened with O_SYNC or O_DSYNC.
-  virtual bool SyncsWrites(HandleId handle) = 0;
-  // Returns whether the handle was opened with O_WRONLY.
-  virtual bool IsWriteOnly(HandleId handle) = 0;
-  // Appends `part` to the request on a handle of .control. Returns kNotSupported for any other file.
+  virtual bool SyncsWrites(InodeId inode, HandleId handle) = 0;
+  // Appends `part` to the request on a handle of .curvefs.control. Returns kNotSupported for any other file.
   virtual Status Control(InodeId inode, HandleId handle, std::string_view part) = 0;
 
   // ---- Advisory locks. Only a shared file system uses these; otherwise the kernel manages the locks.
@@ -266,8 +287,9 @@ class Vfs {
   virtual Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                          const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
   virtual void ReleaseDir(InodeId inode, HandleId handle) = 0;
-  // On the root directory, this is equivalent to SyncFs().
-  virtual Status FsyncDir(InodeId inode, HandleId handle) = 0;
+  // Like Fsync. On the root directory, it covers the whole mount. Without a handle, a loss is reported once
+  // to each process.
+  virtual Status FsyncDir(const Caller&, InodeId inode, HandleId handle) = 0;
 
   // ---- Coherence of the kernel's caches (see ADRs 0019 and 0027)
 
@@ -292,37 +314,43 @@ class Vfs {
   // Likewise, for the (directory, name) of NoteExternalChange.
   virtual void WatchNames(std::function<void(InodeId, std::string_view)>) {}
   // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
-  // be called while serving a request from the kernel.
+  // be called while serving a request from the kernel. With an empty name, only the attributes of `dir` have
+  // changed, and it may be any inode.
   virtual void NoteExternalChange(InodeId /*dir*/, std::string_view /*name*/) {}
 
   // ---- Restarting the mount process (see ADR 0053)
 
-  // Makes new handles get ids from `next` on. Call it before anything is opened.
-  virtual void SkipHandles(HandleId next) = 0;
-  // Recreates a handle of the previous process, without the side effects of open(2), and returns the file's
-  // attributes. Returns kStale or kNotFound if the inode no longer exists.
-  virtual Result<meta::Inode> Reopen(InodeId inode, HandleId handle, int flags) = 0;
-  // Returns the open files with acknowledged writes that SyncMetadata would not make durable, because they
-  // are still cached or because they were lost and a handle has yet to report it.
-  virtual std::vector<InodeId> FilesWithUnstoredWrites() = 0;
-  // Returns the end of the file's data that is only in the write cache, or 0. Sends no request.
-  virtual uint64_t CachedLength(InodeId inode) = 0;
-  // Makes all acknowledged mutations durable, without flushing file data.
-  virtual Status SyncMetadata() = 0;
-  // Returns whether this mount holds or has lost a lock on the file, or is fenced from writing it. Sends no
-  // request.
-  virtual bool HoldsAdvisoryLock(InodeId inode) = 0;
+  // Recreates the nodes and handles in VfsOptions::recovery, and records what the previous process has lost.
+  // Call it before anything is opened. It first calls `visit` for each inode that was open or unsynced, with
+  // a lower bound of the length that the kernel has cached. A crash during this call loses nothing more.
+  virtual void Recover(bool crashed, const std::function<void(InodeId, uint64_t length)>& visit) = 0;
+  // Returns kIo for a handle that has not survived a restart, because its file or a lock on that is gone.
+  virtual Status CheckHandle(InodeId inode, HandleId handle) = 0;
+  virtual bool HasCommands(bool of_all_users) = 0;  // See ControlFiles::HasCommands.
+  // Call before exiting for an upgrade, after the held locks have been collected for the next process.
+  virtual void PrepareHandover() = 0;
+
+  // ---- Losses
+
+  virtual uint64_t CountLosses() = 0;  // The result rises with each loss.
+  // Makes all acknowledged mutations durable, without flushing file data. Returns kIo if anything has been
+  // lost since CountLosses returned `losses`.
+  virtual Status SyncMetadata(uint64_t losses) = 0;
+  // Returns the inodes whose losses still matter, those that no call has reported first. Without
+  // `find_paths`, it sends no request, so the paths of the latest losses may be unknown.
+  virtual std::vector<LostPath> ListLosses(bool find_paths) = 0;
+  // Returns kIo if no call has reported one of them.
+  virtual Status CheckLossesReported() = 0;
 
   // ---- Administration
 
   // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
-  // itself; while this is set, the Vfs also stops updating access times and expiring the trash.
+  // itself; while this is set, the Vfs also stops updating access times.
   virtual void SetRemountedReadOnly(bool read_only) = 0;
   virtual bool remounted_read_only() const = 0;
   // Changes VfsOptions::trash.
   virtual void SetTrashRetention(Duration retention) = 0;
-  // Removes at most `max` expired entries from the trash, and returns how many it removed.
-  virtual Result<size_t> ExpireTrash(size_t max) = 0;
+  virtual Duration trash_retention() const = 0;
   // Returns the recursive usage of a directory, including dirty data. The first call may scan all inodes.
   virtual Result<client::DirUsage> DirectoryUsage(InodeId dir) = 0;
   // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
@@ -330,12 +358,10 @@ class Vfs {
   // Stores the file's dirty data and compacts all its chunks. Calls `proceed`, which may be null, with the
   // offset of each chunk, and returns kInterrupted if that returns false.
   virtual Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) = 0;
-  // Returns the contents of .stats.
+  // Returns the contents of .curvefs.stats.
   virtual std::string StatsText() = 0;
   // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
   virtual Status Shutdown() = 0;
-  // Returns kIo if the next fsync will report a lost delegation. It neither clears the error nor blocks.
-  virtual Status CheckLossesReported() = 0;
 };
 
 }  // namespace curvefs::vfs

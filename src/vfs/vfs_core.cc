@@ -3,13 +3,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/log.h"
-#include "client/rpc/pause.h"
 #include "meta/acl.h"
 #include "meta/ops/protection.h"
 
@@ -28,140 +22,68 @@ Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
   return inode;
 }
 
-Result<std::vector<meta::ChunkRecord>> MetaChunkIndex::Records(InodeId inode, uint64_t offset, uint64_t len) {
-  return meta_.GetChunkRecords(inode, offset, len);
+VfsImpl::Core::Core(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v,
+                    const Clock& c)
+    : meta(m),
+      objects(o),
+      options(std::move(v)),
+      layout(d.layout),
+      high_latency_store(d.high_latency_store),
+      inline_max(d.inline_max),
+      clock(c),
+      data(index, o, d),
+      nodes(data, options.recovery, m.root(), [this] { syncer.Schedule(); }),
+      syncer(nodes, m, options, [this](Node& node) { CommitDeferredAttributes(node); }),
+      deletions(c, options.read_only ? Duration() : options.trash),
+      control(options.control) {
+  meta.WatchLosses([this](const client::SessionLoss& loss) { RecordSessionLoss(loss); });
+  meta.HandleDeferredData(
+      [this](std::span<const InodeId> ids, bool urgent) { return data.FlushFiles(ids, urgent); });
 }
 
-// The data can never be committed and would occupy the write cache permanently. Open handles report the loss.
-Status MetaChunkIndex::DiscardRefused(InodeId id, Code refusal) {
-  if (refusal == Code::kNotPermitted) {
-    LogError("discarded dirty data because the file has become immutable", {{"inode", id}});
-  } else {
-    LogError("discarded dirty data because the file was moved out of the directory that the token grants",
-             {{"inode", id}});
+VfsImpl::Core::~Core() {
+  syncer.Stop();
+  meta.HandleDeferredData(nullptr);
+  meta.WatchLosses(nullptr);
+}
+
+// ---- Attributes
+
+Result<meta::Inode> VfsImpl::Core::View(Node& node, absl::FunctionRef<Result<meta::Inode>()> read) {
+  (void)appender.Store(node);
+  // This is read before the inode, so data that is committed in between appears in at least one of the two.
+  data::Uncommitted dirty = node.GetUncommitted();
+  ASSIGN_OR_RETURN(meta::Inode inode, read());
+  if (dirty.end > 0 && meta.shared()) {
+    // A mount that was frozen or cut off may only now find out that the dirty data is lost.
+    (void)meta.CheckLocks(node.id);
+    node.buffer()->CheckUnchanged(inode.version);
+    nodes.CollectRefusal(node);
+    if (node.GetUncommitted().discards != dirty.discards) dirty = {};
   }
-  (void)written_.Forget(id);
-  lost_(id);
-  return Code::kNotFound;
-}
-
-Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector<FileRecords> files) {
-  std::vector<meta::AppendRequest> requests;
-  requests.reserve(files.size());
-  for (auto& file : files) {
-    requests.push_back({.inode = file.inode,
-                        .records = std::move(file.records),
-                        .written = written_.Get(file.inode),
-                        .base_fingerprint = file.base_fingerprint,
-                        .length = ExpectedLength(file.inode),
-                        .attributes = meta_.shared() ? dirty_attrs_.BeginCommit(file.inode) : std::nullopt});
+  if (!inode.is_file()) return inode;
+  node.NoteMtime(inode);
+  if (dirty.written) {  // The commit of the data will have the same result.
+    inode.mtime = *dirty.written >= inode.ctime ? *dirty.written : std::max(inode.mtime, *dirty.written);
+    inode.ctime = std::max(inode.ctime, *dirty.written);
   }
-  auto sent = [&](size_t i, bool stored) {
-    if (meta_.shared()) dirty_attrs_.EndCommit(requests[i].inode, stored);
-  };
-  for (const auto& request : requests) pages_.BeginCommit(request.inode);
-  const auto response = meta_.AppendChunks(requests);
-  for (size_t i = 0; i < requests.size(); ++i) {
-    const bool stored = response && i < response->size() && (*response)[i];
-    pages_.EndCommit(requests[i].inode, stored ? std::optional((*response)[i]->inode.version) : std::nullopt);
+  if (const auto& set = dirty.attributes) {
+    inode.atime = set->atime.value_or(inode.atime);
+    inode.mtime = set->mtime.value_or(inode.mtime);
+    inode.ctime = std::max(inode.ctime, set->ctime.value_or(inode.ctime));
+    inode.mode = (inode.mode & ~07777u) | set->mode.value_or(inode.mode & 07777);
+    inode.uid = set->uid.value_or(inode.uid);
+    inode.gid = set->gid.value_or(inode.gid);
   }
-  if (!response) {
-    for (size_t i = 0; i < requests.size(); ++i) sent(i, false);
-    DiscardRunIfDenied(response.error());
-    return Fail(response.error());
-  }
-  const auto& replies = *response;
-  std::vector<Appended> appended;
-  appended.reserve(replies.size());
-  for (size_t i = 0; i < replies.size(); ++i) {
-    const auto& reply = replies[i];
-    if (!reply) {
-      const Code code = reply.error().code();
-      const bool refused = code == Code::kAccessDenied || code == Code::kNotPermitted;
-      const Status why = refused ? DiscardRefused(requests[i].inode, code) : reply.error();
-      sent(i, why.code() == Code::kNotFound);
-      appended.push_back(Fail(why));
-      continue;
-    }
-    if (requests[i].written) written_.MarkCommitted(requests[i].inode, *requests[i].written);
-    sent(i, true);
-    if (requests[i].length) {
-      MutexLock lock(lengths_mu_);
-      // The condition may have been removed meanwhile.
-      if (auto it = lengths_.find(requests[i].inode); it != lengths_.end()) it->second = reply->inode.length;
-    }
-    std::vector<data::ChunkLoad> loads;
-    for (const auto& c : reply->chunks)
-      loads.push_back({c.chunk_index, c.records, c.live_bytes, c.inline_bytes, c.overwritten});
-    appended.push_back(std::move(loads));
-  }
-  return appended;
-}
-
-void MetaChunkIndex::ExpectLength(InodeId inode, std::optional<uint64_t> length) {
-  MutexLock lock(lengths_mu_);
-  if (length) {
-    lengths_[inode] = *length;
-  } else {
-    lengths_.erase(inode);
-  }
-}
-
-std::optional<uint64_t> MetaChunkIndex::ExpectedLength(InodeId inode) {
-  MutexLock lock(lengths_mu_);
-  const auto it = lengths_.find(inode);
-  return it == lengths_.end() ? std::nullopt : std::optional(it->second);
-}
-
-Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<Replacement> chunks) {
-  std::vector<meta::ReplaceRequest> requests;
-  requests.reserve(chunks.size());
-  for (auto& c : chunks) requests.push_back({c.inode, std::move(c.before), std::move(c.after)});
-  auto statuses = meta_.ReplaceChunks(requests);
-  if (!statuses) DiscardRunIfDenied(statuses.error());
-  return statuses;
-}
-
-void MetaChunkIndex::DiscardRunIfDenied(const Status& failure) {
-  if (failure.code() != Code::kAccessDenied) return;
-  BlockingLock lock(mu_);
-  runs_.clear();
-}
-
-Result<ObjectId> MetaChunkIndex::AllocateObjectIds(InodeId file, uint32_t n) {
-  if (!LockUnlessCancelled(mu_)) return Fail(CancelledError());
-  const AdoptedLock lock(mu_);
-  const SteadyTime now = Clock::System().Steady();
-  Run& run = runs_[PartitionOf(file)];
-  if (n > run.end - run.next || (meta_.shared() && now >= run.expires)) {
-    ASSIGN_OR_RETURN(const ObjectId first, meta_.AllocateObjectIds(PartitionOf(file), std::max(n, kRun)));
-    run = {first.value, first.value + std::max(n, kRun), now + kRunLifetime};
-  }
-  return ObjectId(std::exchange(run.next, run.next + n));
-}
-
-bool VfsImpl::Core::HasLostData(InodeId inode) {
-  if (!meta.shared() || data.DirtyEnd(inode) == 0) return false;
-  // A mount that was frozen notices that it is fenced when it next relies on the delegation.
-  if (meta.IsDataDeferred(inode)) (void)meta.GetInode(inode);
-  return meta.CheckLocks(inode).code() == Code::kFenced;
-}
-
-Status VfsImpl::Core::AwaitDiscard(InodeId inode) {
-  constexpr int kMaxPolls = 2'000;
-  for (int polls = 0; HasLostData(inode); ++polls) {
-    if (polls == kMaxPolls) return {Code::kIo, "earlier writes to the file were lost; see the mount's log"};
-    client::PauseFor(std::chrono::milliseconds(5));
-  }
-  return {};
+  inode.length = std::max(inode.length, dirty.end);
+  inode.bytes = std::max(inode.bytes, std::min(inode.bytes + dirty.bytes, inode.length));
+  return inode;
 }
 
 Result<meta::Inode> VfsImpl::Core::Attributes(InodeId id) {
   if (VirtualFiles::IsVirtual(id)) return virtuals.Get(id);
-  const Dirty dirty = DirtyOf(id);
-  ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(id));
-  ApplyDirty(&inode, dirty);
-  return inode;
+  const NodeRef node = nodes.Find(id);
+  return node ? Attributes(*node) : meta.GetInode(id);
 }
 
 namespace {
@@ -171,82 +93,116 @@ bool IsPlain(const meta::Inode& inode) {
   return (inode.mode & (S_ISUID | S_ISGID)) == 0 && (inode.flags & meta::kHasXattrs) == 0;
 }
 
+// Copies from `earlier` the fields that `change` does not set.
+void MergeEarlier(const meta::SetAttrOp& earlier, meta::SetAttrOp* change) {
+  if (!change->mode) change->mode = earlier.mode;
+  if (!change->uid) change->uid = earlier.uid;
+  if (!change->gid) change->gid = earlier.gid;
+  if (!change->atime) change->atime = earlier.atime;
+  if (!change->mtime) change->mtime = earlier.mtime;
+}
+
 }  // namespace
 
-std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(InodeId id, std::string_view value) {
-  if (!meta.shared() || data.DirtyEnd(id) == 0) return std::nullopt;
+std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(Node& node, std::string_view value) {
+  if (!meta.shared() || node.GetUncommitted().end == 0) return std::nullopt;
   const auto acl = meta::ParseAcl(value);
-  const auto inode = Attributes(id);
+  const auto inode = Attributes(node);
   if (!acl || !meta::IsMinimal(*acl) || !inode || !IsPlain(*inode)) return std::nullopt;
   return (inode->mode & S_ISVTX) | meta::ModeOf(*acl);
 }
 
-Result<bool> VfsImpl::Core::SetAttributesWithData(meta::SetAttrOp* request) {
-  const InodeId id = request->inode;
+Result<bool> VfsImpl::Core::SetAttributesWithData(Node& node, meta::SetAttrOp* request) {
   // Under a delegation, a mutation of its own costs less than a flush. An mtime must follow the data anyway.
-  if (!request->mtime && !request->atime && meta.IsDelegated(id)) return false;
-  bool noted = false;
-  if (written.Get(id) && data.DirtyEnd(id) > 0) {
-    ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(id));
-    meta::SetAttrOp set = *request;
-    if (const auto had = dirty_attrs.Get(id)) MergeEarlier(*had, &set);
-    // If owner and mode do not change, only the timestamps are new, and those can be deferred. A chown still
-    // clears set-id bits and capabilities, even if the owner stays the same.
-    const bool same = set.mode.value_or(inode.mode & 07777) == (inode.mode & 07777) &&
-                      set.uid.value_or(inode.uid) == inode.uid && set.gid.value_or(inode.gid) == inode.gid;
-    const bool times_only = same && (IsPlain(inode) || !(set.uid || set.gid || set.kill_suid_gid));
-    if (times_only) set = {.inode = id, .atime = set.atime, .mtime = set.mtime};
-    if (!set.ctime) set.ctime = clock.Wall();
-    noted = dirty_attrs.Put(id, set, times_only);  // Fails if a commit is in flight.
-    if (noted && times_only && written.Get(id)) return true;
-    (void)data.Flush(id, true);
-  }
-  const auto left = dirty_attrs.Remove(id);
-  if (noted && !left) return true;
-  if (left) MergeEarlier(*left, request);
+  if (!request->mtime && !request->atime && meta.IsDelegated(node.id)) return false;
+  const data::Uncommitted dirty = node.GetUncommitted();
+  if (!dirty.written || dirty.end == 0) return false;
+  ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(node.id));
+  meta::SetAttrOp set = *request;
+  if (dirty.attributes) MergeEarlier(*dirty.attributes, &set);
+  // If owner and mode do not change, only the timestamps are new, and those can be deferred. A chown still
+  // clears set-id bits and capabilities, even if the owner stays the same.
+  const bool same = set.mode.value_or(inode.mode & 07777) == (inode.mode & 07777) &&
+                    set.uid.value_or(inode.uid) == inode.uid && set.gid.value_or(inode.gid) == inode.gid;
+  const bool times_only = same && (IsPlain(inode) || !(set.uid || set.gid || set.kill_suid_gid));
+  if (times_only) set = {.inode = node.id, .atime = set.atime, .mtime = set.mtime};
+  if (!set.ctime) set.ctime = clock.Wall();
+  const bool attached = node.buffer()->SetAttributes(set);
+  if (attached && times_only) return true;
+  (void)data.Flush(node.id, true);
+  const data::Uncommitted left = node.GetUncommitted();
+  if (attached && !left.attributes && left.discards == dirty.discards) return true;
+  // Only the earlier attributes have been acknowledged.
+  if (attached) node.buffer()->ClearAttributes(set);
+  if (attached && dirty.attributes) node.buffer()->SetAttributes(*dirty.attributes);
   return false;
 }
 
-void VfsImpl::Core::CommitDeferredAttributes(InodeId inode) {
-  if (!dirty_attrs.GetDeferred(inode)) return;
+Result<meta::Inode> VfsImpl::Core::ExecuteSetAttr(Node& node, meta::SetAttrOp request) {
+  const std::optional<meta::SetAttrOp> deferred = node.GetUncommitted().attributes;
+  // A truncation or an explicit mtime overrides the time of writes that are not stored yet.
+  const bool sets_mtime = request.mtime || request.size;
+  // Any other mutation leaves the deferred times with the data, which would otherwise override them.
+  if (deferred && (sets_mtime || request.atime)) {
+    const auto mtime = request.mtime;
+    MergeEarlier(*deferred, &request);
+    if (request.size) request.mtime = mtime;
+  }
+  if (node.buffer() != nullptr && (sets_mtime || request.mtime)) node.buffer()->ClearWriteTime();
+  ASSIGN_OR_RETURN(meta::Inode inode, meta.Execute(request));
+  node.NoteMtime(inode);
+  if (deferred && (sets_mtime || request.atime)) node.buffer()->ClearAttributes(*deferred);
+  return inode;
+}
+
+void VfsImpl::Core::CommitDeferredAttributes(Node& node) {
+  if (const data::Uncommitted dirty = node.GetUncommitted(); !dirty.attributes || dirty.end > 0) return;
   // Serialize with flushes, which may commit the attributes first.
-  (void)data.MutateRange(inode, 0, 0, [&]() -> Status {
-    const auto left = dirty_attrs.GetDeferred(inode);
+  (void)data.MutateRange(node.id, 0, 0, [&]() -> Status {
+    const auto left = node.GetUncommitted().attributes;
     if (!left) return {};
-    const auto set = meta.Execute(*left);
+    const auto set = ExecuteSetAttr(node, *left);
     // They stay deferred, unless the file is gone or has become immutable or append-only.
-    if (!set && set.error().code() != Code::kNotFound && set.error().code() != Code::kNotPermitted)
-      return set.error();
-    if (left->mtime) (void)written.Forget(inode);
-    dirty_attrs.MarkCommitted(inode, *left);
+    if (set || set.error().code() == Code::kNotFound || set.error().code() == Code::kNotPermitted)
+      node.buffer()->ClearAttributes(*left);
     return {};
   });
 }
 
-void VfsImpl::Core::AfterDiscard(InodeId inode) {
-  if (data.DirtyEnd(inode) > 0) return;
-  (void)written.Forget(inode);
-  CommitDeferredAttributes(inode);
+void VfsImpl::Core::FlushAttributes(Node& node) {
+  (void)data.Flush(node.id, true);
+  CommitDeferredAttributes(node);
 }
 
 Entry VfsImpl::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
-  refs.AddLookup(inode.id);
-  if (inode.is_file() && maybe_dirty) {
-    const Dirty dirty = DirtyOf(inode.id);
-    if (auto again = meta.GetInode(inode.id)) inode = *std::move(again);
-    ApplyDirty(&inode, dirty);
-  }
+  nodes.AddLookup(inode.id);
+  if (inode.is_file() && maybe_dirty) inode = Attributes(inode.id).value_or(inode);
   return {std::move(inode), true};
 }
 
 void VfsImpl::Core::AfterUnlink(const meta::Inode& inode) {
-  if (inode.nlink == 0 && refs.MarkOrphan(inode.id)) PurgeOrphan(inode.id);
+  if (const NodeRef node = nodes.Find(inode.id); node && FateOf(inode) != Node::Fate::kLives) {
+    // The deletion may have been lost already.
+    if (node->GetLoss() && FateOf(meta.GetInode(inode.id)) == Node::Fate::kLives) return;
+    nodes.NoteDeleted(*node, FateOf(inode));
+    if (nodes.IsOpen(*node)) ChargeOrphan(inode.id);
+  }
+  if (inode.nlink == 0 && nodes.SetOrphan(inode.id, true)) PurgeOrphan(inode.id);
+}
+
+void VfsImpl::Core::ChargeOrphan(InodeId file) {
+  if (meta.tracks_usage()) (void)meta.AnnounceLength(file, data.DirtyEnd(file), /*exactly=*/true);
 }
 
 void VfsImpl::Core::PurgeOrphan(InodeId inode) {
-  data.Forget(inode);
-  (void)written.Forget(inode);
-  (void)dirty_attrs.Remove(inode);
+  const NodeRef node = nodes.Find(inode);
+  // A file in the trash needs its dirty data, and any mount may have restored it by now.
+  const bool matters = node && (data.IsDirty(inode) || node->GetLoss() || node->HasDataAtRisk());
+  if (!matters || !deletions.has_trashed() || FateOf(meta.GetInode(inode)) == Node::Fate::kDeleted) {
+    data.Forget(inode);
+    if (node && node->buffer() != nullptr) node->buffer()->Discard();
+    if (node) nodes.NoteDeleted(*node, Node::Fate::kDeleted);
+  }
   meta.ReleaseOrphan(inode);
 }
 
@@ -269,65 +225,57 @@ Status VfsImpl::Core::CheckWritable(InodeId inode) const {
   return Status();
 }
 
-Status VfsImpl::Core::CheckWriteProtection(const meta::Inode& inode, const OpenFile* file,
+Status VfsImpl::Core::CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* handle,
                                            const WriteFlags& flags) {
   RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
   // As on local file systems, the append-only flag does not affect handles that were open before it was set.
-  if ((inode.flags & meta::kAppendOnly) == 0 || file == nullptr || !file->append_only || flags.at_end)
+  if ((inode.flags & meta::kAppendOnly) == 0 || handle == nullptr || !handle->append_only || flags.at_end)
     return {};
   // The kernel writes pages back through any handle of the file.
-  return flags.from_page_cache && files.HasUnrestrictedWriter(inode.id) ? Code::kOk : Code::kNotPermitted;
+  return flags.from_page_cache && node.HasUnrestrictedWriter() ? Code::kOk : Code::kNotPermitted;
 }
 
 std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
   if (parent != meta.root()) return std::nullopt;
   const auto named = ParseVirtualName(name);
   if (!named) return std::nullopt;
-  if (named->is_short) {
-    // Programs keep a .config of their own in home directories, and one may be mounted as the root.
-    // Only .stats is rare enough as a real name to be taken for the virtual file during an outage.
-    bounded = bounded && named->file == VirtualFile::kStats;
-    auto dir = bounded ? root.GetInode() : meta.GetInode(parent);
-    if (dir && dir->uid != 0) return std::nullopt;
-  }
   // A real entry takes precedence. It can exist if this mount's root is a subdirectory for other mounts.
   if (bounded ? root.HasEntry(name) : meta.Lookup(parent, name).has_value()) return std::nullopt;
-  return named->file;
+  return named;
 }
 
 Status VfsImpl::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
   if (options.read_only || IsSnapshotInode(parent)) return Code::kReadOnly;
-  if (VirtualFileOf(parent, name, /*bounded=*/false) || trash.IsName(parent, name))
-    return Code::kNotPermitted;
+  if (VirtualFileOf(parent, name, /*bounded=*/false)) return Code::kNotPermitted;
   return Status();
 }
 
-Result<meta::Inode> VfsImpl::Core::Truncate(meta::SetAttrOp request) {
+Result<meta::Inode> VfsImpl::Core::Truncate(Node& node, meta::SetAttrOp request) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
-  RETURN_IF_ERROR(appender.Store(request.inode));
+  RETURN_IF_ERROR(appender.Store(node));
   // Store the data that survives the truncation first. Otherwise a crash could leave zeros in its place.
-  if (size > 0 && data.DirtyEnd(request.inode) > 0) (void)FlushFirst(request.inode);
-  const Status truncated = data.MutateRange(request.inode, size, ~uint64_t{0}, [&]() -> Status {
-    ++TruncationsOf(request.inode);
-    const auto waiting = dirty_attrs.GetDeferred(request.inode);
-    if (waiting) {
-      const auto mtime = request.mtime;  // Truncation supersedes a deferred mtime.
-      MergeEarlier(*waiting, &request);
-      request.mtime = mtime;
-    }
+  if (size > 0 && node.GetUncommitted().end > 0) (void)FlushFirst(node);
+  if (size > 0) {  // Shrinking builds on nothing that was lost, and must work on a full disk.
+    ASSIGN_OR_RETURN(const meta::Inode before, Attributes(node));
+    if (size > before.length) RETURN_IF_ERROR(BeginDataChange(node));
+  }
+  RETURN_IF_ERROR(data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
+    ++node.truncations;
     do {  // A file with very many records is truncated in several steps.
-      reply = meta.Execute(request);
+      reply = ExecuteSetAttr(node, request);
       if (!reply) return reply.error();
-      pages.NoteAttributes(*reply);
+      node.WithPages([&](KernelPages& pages) { pages.NoteAttributes(*reply); });
     } while (reply->length > size);
-    if (waiting) dirty_attrs.MarkCommitted(request.inode, *waiting);
     return Status();
-  });
-  if (!truncated.ok()) return Fail(truncated);
-  if (meta.shared()) AfterDiscard(request.inode);
+  }));
+  node.version = reply->version;
+  node.quota.admitted_end = 0;
+  nodes.CollectRefusal(node);
+  nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
+  if (size == 0) node.Supersede();
   // Dirty data beyond `size` no longer counts toward quotas.
-  if (meta.tracks_usage()) (void)meta.AnnounceLength(request.inode, size, /*exactly=*/true);
+  if (meta.tracks_usage()) (void)meta.AnnounceLength(node.id, size, /*exactly=*/true);
   return reply;
 }
 
@@ -338,54 +286,15 @@ Status VfsImpl::Core::TouchWritten(InodeId inode, bool kill_suid_gid) {
   return r ? Status() : r.error();
 }
 
-bool VfsImpl::Core::HasCapabilities(const meta::Inode& inode, HandleId handle) {
+bool VfsImpl::Core::HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle) {
   constexpr Duration kCacheTime = std::chrono::seconds(1);
   if ((inode.flags & meta::kHasXattrs) == 0) return false;
-  const auto file = files.Find(handle);
   const SteadyTime now = clock.Steady();
-  if (file && file->no_capabilities_until.load() > now) return false;
+  if (node.FindHandle(handle).value_or(Handle()).no_capabilities_until > now) return false;
   const auto value = meta.Execute(meta::GetXattrOp{inode.id, "security.capability"});
   const bool none = !value && value.error().code() == Code::kNoAttribute;
-  if (none && file) file->no_capabilities_until = now + kCacheTime;
+  if (none) node.WithHandle(handle, [&](Handle& open) { open.no_capabilities_until = now + kCacheTime; });
   return !none;
-}
-
-bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
-  if (caller.uid == 0 || caller.uid == inode.uid) return true;
-  if (caller.groups) return false;
-  if (caller.pid == 0) return true;  // The caller is in another pid namespace, so rely on the kernel's check.
-  const std::string process = "/proc/" + std::to_string(caller.pid);
-  uint64_t capabilities = 0;
-  std::ifstream status(process + "/status");
-  for (std::string line; std::getline(status, line);)
-    if (line.starts_with("CapEff:")) capabilities = std::strtoull(line.c_str() + 7, nullptr, 16);
-  if ((capabilities >> static_cast<int>(instead) & 1) == 0) return false;
-  // A capability in a user namespace applies only to the users mapped into it; see user_namespaces(7).
-  std::ifstream map(process + "/uid_map");
-  for (uint64_t inside, outside, n; map >> inside >> outside >> n;)
-    if (inode.uid >= outside && inode.uid < outside + n) return true;
-  return false;
-}
-
-std::vector<uint32_t> GroupsOf(const Caller& caller) {
-  std::vector<uint32_t> groups{caller.gid};
-  if (caller.groups) {
-    groups.insert(groups.end(), caller.groups->begin(), caller.groups->end());
-    return groups;
-  }
-  // FUSE does not pass supplementary groups. They are needed rarely enough to read them from /proc.
-  std::ifstream status("/proc/" + std::to_string(caller.pid) + "/status");
-  for (std::string line; std::getline(status, line);) {
-    if (!line.starts_with("Groups:")) continue;
-    std::istringstream numbers(line.substr(7));
-    for (uint32_t gid; numbers >> gid;) groups.push_back(gid);
-    break;
-  }
-  return groups;
-}
-
-bool InGroup(const Caller& caller, uint32_t gid) {
-  return caller.uid == 0 || caller.gid == gid || std::ranges::count(GroupsOf(caller), gid) > 0;
 }
 
 Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
@@ -395,39 +304,25 @@ Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta:
   return meta.Execute(meta::SetAttrOp{.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
 }
 
-Status VfsImpl::Core::SyncAndReportLoss() {
-  Status s = meta.Sync();
-  const uint64_t lost = meta.shared() ? meta.LostWriteCount() : 0;
-  if (lost_writes_reported.exchange(lost) >= lost || !s.ok()) return s;
-  return {Code::kIo, "acknowledged operations were lost with their delegation; see the mount's log"};
-}
-
-Status VfsImpl::Core::SyncMeta(HandleId handle) {
-  Status s = SyncAndReportLoss();
-  const uint64_t lost = Losses();
-  const auto file = lost == 0 ? nullptr : files.Find(handle);
-  if (!file || file->losses_reported.exchange(lost) == lost || !s.ok()) return s;
-  return {Code::kIo, "acknowledged writes or metadata changes were lost; see the mount's log"};
-}
-
-Result<Opened> VfsImpl::Core::MakeOpened(InodeId inode, int flags) {
-  refs.AddOpen(inode, (flags & O_ACCMODE) != O_RDONLY);
-  Opened opened;
-  opened.handle = files.Add(inode, flags, Losses());
-  // The offset of an append is known only here, so the kernel must not cache the data at its own offset.
-  opened.direct = meta.shared() && (options.direct_io || (flags & O_APPEND) != 0);
+Opened VfsImpl::Core::AddHandle(Node& node, Handle handle) {
+  syncer.CheckLostObjects();  // The new handle has no part in an earlier loss.
+  const Opened opened{.handle = handle.id = next_handle.fetch_add(1, std::memory_order_relaxed)};
+  nodes.AddHandle(node, std::move(handle));
   return opened;
 }
 
-Result<Opened> VfsImpl::Core::MakeOpenedFile(const meta::Inode& inode, int flags) {
-  ASSIGN_OR_RETURN(Opened opened, MakeOpened(inode.id, flags));
-  if ((inode.flags & meta::kAppendOnly) != 0 && (flags & O_ACCMODE) != O_RDONLY) {
-    files.Find(opened.handle)->append_only = true;
-    opened.direct = true;  // A page does not show whether it was written at the end of the file.
-  }
-  if (!meta.shared()) return opened;
-  pages.NoteLost(meta.LostWriteCount());
-  opened.keep_cache = pages.Open(inode, opened.handle);
+Opened VfsImpl::Core::OpenFile(Node& node, const meta::Inode& inode, int flags) {
+  Handle handle{.flags = flags};
+  handle.append_only = (inode.flags & meta::kAppendOnly) != 0 && handle.writes();
+  // The offset of an append is known only here, so the kernel must not cache the data at its own offset. And
+  // a page does not show whether it was written at the end of an append-only file.
+  const bool direct = handle.append_only || (meta.shared() && (options.direct_io || (flags & O_APPEND) != 0));
+  if (handle.writes()) quotas.Examine(node);
+  node.version = inode.version;
+  Opened opened = AddHandle(node, std::move(handle));
+  opened.direct = direct;
+  if (meta.shared())
+    opened.keep_cache = node.WithPages([&](KernelPages& pages) { return pages.Open(inode, opened.handle); });
   return opened;
 }
 

@@ -15,7 +15,7 @@
 
 namespace curvefs::vfs {
 
-// The calls that .stats counts, and their names there.
+// The calls that .curvefs.stats counts, and their names there.
 enum class Call : uint8_t {
   kLookup,
   kMkNod,
@@ -93,7 +93,8 @@ class VfsImpl final : public Vfs {
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                        WriteFlags flags) override;
   bool WritersMustWait() override;
-  Status ThrottleWriter() override;
+  bool NeedsAdmission(InodeId inode) override;
+  Result<bool> AdmitWrite(InodeId inode, HandleId handle) override;
   Status Flush(InodeId inode, HandleId handle) override;
   Status Fsync(InodeId inode, HandleId handle, bool data_only) override;
   Status SyncFs() override;
@@ -103,8 +104,8 @@ class VfsImpl final : public Vfs {
                                uint64_t to_offset, uint64_t len) override;
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
   bool HasWriters(InodeId inode) override;
-  bool SyncsWrites(HandleId handle) override;
-  bool IsWriteOnly(HandleId handle) override;
+  bool AclChangedWhileWritten(InodeId inode) override;
+  bool SyncsWrites(InodeId inode, HandleId handle) override;
   Status Control(InodeId inode, HandleId handle, std::string_view part) override;
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) override;
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
@@ -113,7 +114,7 @@ class VfsImpl final : public Vfs {
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const DirEntry&)>& visit, bool accessed = true) override;
   void ReleaseDir(InodeId inode, HandleId handle) override;
-  Status FsyncDir(InodeId inode, HandleId handle) override;
+  Status FsyncDir(const Caller&, InodeId inode, HandleId handle) override;
   std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;
   void NotePagesInvalidated(const StalePages& stale) override;
@@ -124,16 +125,17 @@ class VfsImpl final : public Vfs {
   void WatchDirectories(std::function<void(InodeId)> watcher) override;
   void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
   void NoteExternalChange(InodeId dir, std::string_view name) override;
-  void SkipHandles(HandleId next) override;
-  Result<meta::Inode> Reopen(InodeId inode, HandleId handle, int flags) override;
-  std::vector<InodeId> FilesWithUnstoredWrites() override;
-  uint64_t CachedLength(InodeId inode) override;
-  Status SyncMetadata() override;
-  bool HoldsAdvisoryLock(InodeId inode) override;
+  void Recover(bool crashed, const std::function<void(InodeId, uint64_t length)>& visit) override;
+  Status CheckHandle(InodeId inode, HandleId handle) override;
+  bool HasCommands(bool of_all_users) override;
+  void PrepareHandover() override;
+  uint64_t CountLosses() override;
+  Status SyncMetadata(uint64_t losses) override;
+  std::vector<LostPath> ListLosses(bool find_paths) override;
   void SetRemountedReadOnly(bool read_only) override;
   bool remounted_read_only() const override;
   void SetTrashRetention(Duration retention) override;
-  Result<size_t> ExpireTrash(size_t max) override;
+  Duration trash_retention() const override;
   Result<client::DirUsage> DirectoryUsage(InodeId dir) override;
   Result<ReadCost> CostOfReading(InodeId inode) override;
   Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) override;

@@ -1,9 +1,5 @@
 // The names of the virtual files in the root of a mount: statistics, the effective configuration, and the
 // control file (control.h). Directory listings do not show them.
-//
-// Each has a long name, which always works, and a short name such as ".stats". The short names work only if
-// the superuser owns the root directory, because programs create their own .config in a mounted home
-// directory.
 #pragma once
 
 #include <cstdint>
@@ -25,23 +21,14 @@ enum class VirtualFile : uint8_t { kStats, kConfig, kControl, kUserControl };
 inline constexpr std::string_view kStatsName = ".curvefs.stats";
 inline constexpr std::string_view kConfigName = ".curvefs.config";
 inline constexpr std::string_view kControlName = ".curvefs.control";
-// Like the control file, but any user may open it, and only some commands are available. It has no short
-// name.
+// Like the control file, but any user may open it, and only some commands are available.
 inline constexpr std::string_view kUserControlName = ".curvefs.user";
 
-struct VirtualName {
-  VirtualFile file;
-  bool is_short;
-};
-
-constexpr std::optional<VirtualName> ParseVirtualName(std::string_view name) {
-  if (name == kUserControlName) return VirtualName{VirtualFile::kUserControl, false};
-  constexpr std::string_view kPrefix = ".curvefs";
-  const bool is_short = !name.starts_with(kPrefix);
-  if (!is_short) name.remove_prefix(kPrefix.size());
-  if (name == ".stats") return VirtualName{VirtualFile::kStats, is_short};
-  if (name == ".config") return VirtualName{VirtualFile::kConfig, is_short};
-  if (name == ".control") return VirtualName{VirtualFile::kControl, is_short};
+constexpr std::optional<VirtualFile> ParseVirtualName(std::string_view name) {
+  if (name == kStatsName) return VirtualFile::kStats;
+  if (name == kConfigName) return VirtualFile::kConfig;
+  if (name == kControlName) return VirtualFile::kControl;
+  if (name == kUserControlName) return VirtualFile::kUserControl;
   return std::nullopt;
 }
 

@@ -224,7 +224,7 @@ def test_mount_helper_follows_the_conventions_of_mount8(box, populated):
     assert system.is_mounted(path)
     assert {"nosuid", "nodev", "noatime"} <= system.mounts_at(path)[0]
     assert (path / "note").read_text() == "a note"
-    assert "sync-close = true" in (path / ".config").read_text()
+    assert "sync-close = true" in (path / ".curvefs.config").read_text()
     box.curvefs("umount", path)
 
 

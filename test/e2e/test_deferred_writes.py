@@ -4,6 +4,7 @@ A mount that holds the delegation on a directory stores its closed files in batc
 that were set while they were open.
 """
 import contextlib
+import mmap
 import os
 import random
 import struct
@@ -11,6 +12,7 @@ import time
 
 import pytest
 
+from harness import filesystem
 from harness.filesystem import acquire_delegation
 from harness.sandbox import ANY_FAILURE
 from harness.system import frozen
@@ -409,3 +411,40 @@ def test_previous_owner_cannot_chmod_after_chown_on_the_other_mount(box, unpacke
     assert not box.call_as_user(1000, is_permitted, os.fchmod, file.fd, 0o4755)
     file.close()
     file.expect(mode=0o755, uid=0)
+
+
+def test_background_syncs_leave_small_files_in_packs(mounts, views):
+    """A sync for which a program waits stores small files in the metadata, from where they must be compacted."""
+    def write_for_a_second():
+        acquire_delegation(views[0])
+        for _ in range(100):
+            (views[0] / os.urandom(8).hex()).write_bytes(os.urandom(20_000))
+            time.sleep(0.01)
+
+    filesystem.wait_until_cheap(mounts[0], "data_inline_records", write_for_a_second, 1)
+
+
+def test_times_do_not_change_when_the_data_is_stored(cluster_fs):
+    def times_of(file):
+        status = os.stat(file)
+        return status.st_mtime_ns, status.st_ctime_ns
+
+    def date_ahead(fd):
+        os.ftruncate(fd, 100)
+        os.utime(fd, (1 << 32, 1 << 32))
+
+    seen = {}
+    with cluster_fs.mount() as mount:
+        acquire_delegation(mount.path)
+        for i, extend in enumerate(10 * [lambda fd: os.ftruncate(fd, 100), lambda fd: os.posix_fallocate(fd, 0, 100),
+                                         date_ahead]):
+            with open(mount / str(i), "w+b") as file:
+                extend(file.fileno())
+                if i % 2:
+                    file.write(b"x")
+                else:
+                    with mmap.mmap(file.fileno(), 100) as mapping:
+                        mapping[0] = 1
+            seen[str(i)] = times_of(mount / str(i))
+    with cluster_fs.mount() as mount:
+        assert {name: times_of(mount / name) for name in seen} == seen

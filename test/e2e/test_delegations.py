@@ -4,7 +4,6 @@ import errno
 import os
 import random
 import shutil
-import signal
 import tempfile
 import time
 from pathlib import Path
@@ -12,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from harness import disks, system
-from harness.cluster import METASERVERS
+from harness.cluster import METASERVERS, uncommitted_changes
 from harness.crash_writer import sleep_until_crash
 from harness.filesystem import acquire_delegation, wait_until_cheap
 from harness.messages import expect_message, mentions
 from harness.sandbox import join_all
-from harness.util import (KIB, MIB, MOUNT_FAILED, create_empty_files, directory_usage, fsync, full, has_data, mode_of,
-                          opened, raises_errno, wait_until)
+from harness.util import (KIB, MIB, create_empty_files, directory_usage, fsync, full, has_data, mode_of,
+                          opened, raises_errno, wait_until, write_synced)
 from harness.workloads import Sequence
 
 both_layouts = pytest.mark.parametrize("partitions", [1, 3])
@@ -221,39 +220,15 @@ def test_synchronous_mount_loses_nothing_when_killed(fs, option):
     assert_has_files(other / directory.name, 50)
 
 
-@contextlib.contextmanager
 def uncommitted_files(box, cluster, holder, count, append_to_synced=b""):
-    """Freezes the metaservers, and yields a directory in which `holder` has then written files without sending them."""
-    servers = [cluster.pids()[name] for name in METASERVERS]
-
-    def write(directory):
-        os.chdir(directory)  # a lookup from the root would need the servers
-        acquire_delegation(directory)
-        (directory / "synced").write_bytes(b"synced")
-        fsync(directory)
-        for pid in servers:
-            system.send_signal(pid, signal.SIGSTOP)
-        for _ in range(10):  # one batch goes out and gets no reply, so all later operations stay in the queue
-            os.utime(".")
-            time.sleep(0.02)
+    """Yields a directory in which `holder` has written files without sending them."""
+    def change():
         write_files(Path(), count)
         if append_to_synced:
             with open("synced", "ab") as file:
                 file.write(append_to_synced)
 
-    for _ in range(10):  # on a busy machine, the mount can return the delegation too early
-        directory = new_directory(holder)
-        writer = box.fork(write, directory)
-        try:
-            if system.has_exited(writer.pid, 4):
-                writer.join()
-                yield directory
-                return
-            writer.kill()
-        finally:
-            for pid in servers:
-                system.send_signal(pid, signal.SIGCONT)
-    pytest.fail("the holder of a delegation waits for the metaservers")
+    return uncommitted_changes(box, cluster, holder, lambda: write_synced("synced", b"synced"), change)
 
 
 @pytest.mark.parametrize("partitions", [full(1), 3])
@@ -311,10 +286,10 @@ def test_restart_does_not_hide_what_a_fenced_holder_lost(box, cluster, cluster_f
         time.sleep(3)  # the background sync is not observable
         holder.crash()
     else:
-        box.curvefs("mount", "--upgrade", holder, code=MOUNT_FAILED, says="were lost")
-    with raises_errno(errno.EIO):
-        fsync(holder)
-    holder.upgrade()
+        holder.upgrade()
+    for path in (directory / "synced", holder):
+        with raises_errno(errno.EIO):
+            fsync(path)
 
 
 def test_frozen_idle_mount_need_not_be_fenced(fs):

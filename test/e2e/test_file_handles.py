@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from harness.util import GUEST, opened, raises_errno, write_synced
+from harness.util import GUEST, opened, raises_errno, wait_until, write_synced
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _AT_FDCWD, _MAX_HANDLE_BYTES = -100, 128
@@ -111,3 +111,19 @@ def test_handle_follows_a_directory_that_another_mount_moves(box, cluster):
     (there / "a").rmdir()
     with opened_by_handle(here, handle) as fd:
         assert os.listdir(fd) == ["c"]
+
+
+def test_handle_is_stale_after_another_mount_deletes_the_file(cluster_fs):
+    here, there = cluster_fs.mount(), cluster_fs.mount()
+    (there / "file").touch()
+    (there / "dir").mkdir()
+
+    for name, remove in ("file", os.unlink), ("dir", os.rmdir):
+        with opened(here / name, os.O_PATH) as fd:  # The kernel must keep the inode cached.
+            handle = handle_of(here / name)
+            remove(there / name)
+            wait_until(lambda fd=fd: not os.path.exists(fd), "the inode is purged")
+            with raises_errno(errno.ESTALE), opened_by_handle(here, handle):
+                pass
+    with raises_errno(errno.ENOENT):
+        (here / "file").stat()

@@ -45,6 +45,13 @@ def gateway(request, build_dir, cluster):
         gateway.fs.fsck()
 
 
+def crash(mount):
+    """Receives the mount point's error too, which would fail later tests and the unmount. Files retain theirs."""
+    mount.crash()
+    with contextlib.suppress(OSError):
+        fsync(mount)
+
+
 @pytest.fixture
 def name(gateway):
     """The name of a new directory or bucket. Its subdirectories p0, p1 and p2 are in different partitions."""
@@ -202,7 +209,7 @@ class TestS3:
                 client.put_object(Bucket=name, Key=key, Body=data)
         if gateway.default_options:
             fsync(gateway.mount)  # With the default options, an upload is not durable yet.
-        gateway.mount.crash()
+        crash(gateway.mount)
         for key, data in objects.items():
             assert has_data(here / key, data) and client.get_object(Bucket=name, Key=key)["Body"].read() == data
 
@@ -351,7 +358,7 @@ class TestNfs:
         write_as_gateway_user(here / "a", b"")
         file = client.open("/a")
         client.pwrite(file, b"unstable", 0)
-        gateway.mount.crash()
+        crash(gateway.mount)
         if not has_data(here / "a", b"unstable"):  # On a very slow machine, the mount can store the write first.
             with pytest.raises(OSError, match="NFS4ERR_IO"):
                 client.call("fsync", file)

@@ -10,7 +10,8 @@ import pytest
 
 from harness import system
 from harness.filesystem import Standalone, acquire_delegation
-from harness.util import opened, partition_of, raises_errno, require_programs, wait_until, write_synced
+from harness.util import (OPERATION_FAILED, opened, partition_of, raises_errno, require_programs, wait_until,
+                          write_synced)
 
 
 @pytest.fixture(params=["standalone", "cluster"])
@@ -64,6 +65,9 @@ def test_flag_protects_a_file(box, pair, flag):
         assert_refused(lambda: os.open(file, os.O_WRONLY | os.O_APPEND), lambda: os.utime(file))
     else:
         os.utime(file)
+        with open(file, "ab"):
+            for option in "-a", "-m":
+                box.run("touch", option, file, code=1, says="not permitted")
     assert file.read_bytes() == b"data"
     box.run("chattr", f"-{flag}", a / "file")
     assert flags_of(box, file) == ""
@@ -89,9 +93,6 @@ def test_flags_protect_directories_across_partitions(box, pair):
     (log / "new").touch()
     os.link(plain / "file", log / "link")
     (plain / "file").rename(log / "moved")
-    (plain / "deleted").touch()
-    (plain / "deleted").unlink()  # creates the trash in the immutable root
-    box.run("chattr", "+i", next(a.path.glob(".trash/*/*-deleted")), code=1, says="not permitted")
 
 
 def test_append_only_file_grows_only_at_its_end(box, pair):
@@ -110,6 +111,8 @@ def test_append_only_file_grows_only_at_its_end(box, pair):
             mapping[0:1] = b"x"
             mapping.flush()
     wait_until(lambda: (b / "log").read_bytes() == b"123", "the refused page is dropped")
+    if a is b:  # The kernel does not tell a standalone mount that msync has reported the loss.
+        a.umount(code=OPERATION_FAILED, says="/log")
 
 
 def test_open_descriptor_cannot_change_an_immutable_file(box, pair):

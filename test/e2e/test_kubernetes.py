@@ -202,15 +202,9 @@ def test_quota_is_enforced_and_expansion_lifts_it(controller, attach):
     expected = {"BYTES": {"total": 8 * MIB, "used": 6 * MIB, "available": 2 * MIB},
                 "INODES": {"total": 100, "used": 1, "available": 99}}
     wait_until(lambda: attachment.usage(path) == expected, lambda: f"the usage is exact: {attachment.usage(path)}")
-    failure = None
-    # The kernel reports a second error at close.
-    with contextlib.suppress(OSError), opened(path / "second") as fd:
-        try:
-            os.write(fd, bytes(12 * MIB))
-            os.fsync(fd)
-        except OSError as error:
-            failure = error.errno
-    assert failure == errno.EDQUOT
+    with raises_errno(errno.EDQUOT):
+        write_synced(path / "second", bytes(12 * MIB))
+    assert (path / "second").stat().st_size <= 2 * MIB
     (path / "second").unlink()
 
     for size in 32 * MIB, 16 * MIB:  # A volume never shrinks.

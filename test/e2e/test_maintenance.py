@@ -76,11 +76,12 @@ def test_trash_expires_and_packs_shrink_without_a_mount(box, cluster):
         for name in [name for name in files if int(name) % 5 != 0]:
             (mount / name).unlink()
             del files[name]
-        for i, hour in enumerate(list((mount / ".trash").iterdir())):
-            hour.rename(mount / f".trash/2001-01-01-0{i}")
+    fs.update("--trash", "1s")
     wait_until(lambda: disk_usage(fs.store) < 2 * 50 * KIB * len(files), "the deleted data is gone")
     assert_files_intact(fs, files)
-    assert list(fs.mount().path.glob(".trash/*")) == []
+    mount = fs.mount()
+    wait_until(lambda: not os.listdir(mount / ".trash"), "the last entries expire")
+    fs.update("--trash", 0)
 
 
 def test_mounts_maintain_an_encrypted_file_system(box, cluster):

@@ -160,6 +160,16 @@ def test_remounts_read_only_and_back(box, fs, mount_helpers):
     assert file.read_text() == "synced by the remount"
 
 
+def test_remount_keeps_a_directory_that_was_renamed(box, cluster_fs, mount_helpers):
+    whole = cluster_fs.mount()
+    (whole / "top/original").mkdir(parents=True)
+    mount = cluster_fs.mount("--subdir", "/top", "--read-only")
+    (whole / "top").rename(whole / "moved")
+    (whole / "top").mkdir()
+    box.run("mount", "-o", "remount,rw", mount)
+    assert os.listdir(mount) == ["original"]
+
+
 def test_remounts_writable_when_started_read_only(box, fs, mount_helpers):
     fs.mount().umount()
     mount = fs.mount("-o", "ro,noexec")
@@ -265,3 +275,13 @@ def test_mount_reports_that_it_cannot_start_threads(box, standalone):
 def test_closed_standard_descriptors_are_not_reused_for_files(standalone):
     mount = standalone.mount(foreground=True, wrapper=["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"])
     assert [os.readlink(f"/proc/{mount.pid}/fd/{fd}") for fd in range(3)] == ["/"] * 3
+
+
+def test_read_only_mount_reports_quotas(box, standalone):
+    with standalone.mount() as mount:
+        (mount / "dir").mkdir()
+        box.curvefs("quota", "set", mount / "dir", "--inodes", 10)
+        quotas = box.json("quota", "list", mount)
+    with standalone.mount("--read-only") as mount:
+        assert os.statvfs(mount / "dir").f_files == 10
+        assert box.json("quota", "list", mount) == quotas

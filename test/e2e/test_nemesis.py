@@ -1,9 +1,10 @@
 """Random faults in a whole cluster under load, in the style of Jepsen.
 
-Servers and mounts are killed, stopped and cut off, disks fill up or slow down, and the power fails. Afterward,
-both mounts must have everything that was synced or seen on the other mount, and show the same tree. Unsynced
-operations must have survived in order, and only a mount that was killed or cut off may have lost any. The replicas
-must be equal, and fsck must find nothing. The long runs also take snapshots, each of which must be a consistent tree.
+Servers and mounts are killed, stopped, restarted and cut off, disks fill up or slow down, and the power fails.
+Afterward, both mounts must have everything that was synced or seen on the other mount, and show the same tree.
+Unsynced operations must have survived in order, and only a mount that was killed or cut off may have lost any. The
+replicas must be equal, and fsck must find nothing. The long runs also take snapshots, and check that a sample
+of them are consistent trees.
 
 --seed repeats the sequence of faults, but not their exact timing. --faults restricts their kinds.
 """
@@ -90,7 +91,8 @@ def verify(nemesis):
         assert RenameStorm.find_problems(clients[0].path / "storm", models) == []
     tree = list_tree(clients[0].path)
     assert find_tree_problems(tree, list_tree(clients[1].path)) == []
-    for snapshot in (clients[0].path / ".snapshots").glob("*"):
+    snapshots = sorted((clients[0].path / ".snapshots").glob("*"))
+    for snapshot in nemesis.rng.sample(snapshots, min(len(snapshots), 5)):  # a late one takes minutes to walk
         old_tree = list_tree(snapshot)
         assert find_tree_problems(old_tree, old_tree) == [], snapshot
     wait_until(lambda: check_unless_uploading(fs), "the write-back cache has reported that it is empty")
@@ -106,7 +108,7 @@ def verify(nemesis):
 
     # gc deletes everything that the killed mounts left behind, and nothing else.
     for client in clients:
-        client.mount.umount()
+        client.umount()
     fs.curvefs("gc", fs.url, "--older-than", "0s", "--delete", timeout=900)
     assert fs.count_garbage() == 0
     fs.fsck()

@@ -1,6 +1,5 @@
 """File systems with several partitions, and changes of the cluster's topology."""
 import errno
-import os
 import shutil
 
 import pytest
@@ -41,51 +40,6 @@ def test_retire_warns_if_no_other_metaserver_can_take_the_replicas(cluster, part
     cluster.curvefs("topology", "retire", 1, code=None, says="replicas of metaserver 1 cannot move")
     cluster.curvefs("topology", "retire", 1, "--undo")
     assert cluster.json("topology", "list") == before
-
-
-def test_trash_has_a_directory_in_each_partition(box, cluster):
-    fs = cluster.create_fs(box, "--partitions", 3, "--trash", "1d")
-    a, b = fs.mount(), fs.mount()
-    for top in ("t0", "t1", "t2"):
-        (a / top / "s").mkdir(parents=True)
-        for name in "abc":
-            (a / top / "s" / name).touch()
-    (a / "t0/s").rename(a / "t1/moved")  # its files stay in their partition
-
-    def delete(mount, name):
-        for directory in ("t1/moved", "t1/s", "t2/s"):
-            (mount / directory / name).unlink()
-
-    def current_hour():
-        return max(name[:13] for name in os.listdir(a / ".trash"))
-
-    delete(a, "a")  # creates this hour's directories
-    transactions, hour = a.counter("meta_transactions"), current_hour()
-    delete(a, "b")
-    assert a.counter("meta_transactions") == transactions or current_hour() != hour
-    delete(b, "c")
-    assert len(list(a.path.glob(".trash/*/*-[abc]"))) == 9
-    assert not (a / "t2/s/c").exists()
-
-    (a / "t2/s").rmdir()
-    (a / "t2").rmdir()
-    next(a.path.glob(".trash/*/*-t2")).rename(a / "t2")
-    assert (b / "t2").is_dir()
-
-    # Deletion inside the trash is permanent, whichever partition holds the entry.
-    (a / "t1").rename(a / ".trash/t1")
-    (a / ".trash/t1/moved/d").touch()
-    shutil.rmtree(a / ".trash/t1")
-    assert not [path for path in (a / ".trash").rglob("*") if path.name.endswith(("-moved", "-d"))]
-
-    (a / ".trash/expired").mkdir()
-    (a / ".trash/expired/f").touch()
-    (a / ".trash/expired").rename(a / ".trash/2020-01-01-00.2")
-    (a / ".trash/2020-01-01-00").mkdir()
-    fs.mount()
-    wait_until(lambda: not list(a.path.glob(".trash/2020-*")), "the expired directories are purged")
-    box.unmount_all()
-    fs.assert_clean_after_gc()
 
 
 @pytest.mark.parametrize("layout", ["four-mounts"])
@@ -163,7 +117,7 @@ def test_file_system_grows_as_its_partitions_fill_up(box, private_cluster):
     create_empty_files(a / "a", 300)
     wait_for_copysets(4)  # the full one, and three with free space
     with system.frozen(cluster.custom_mds.pid):
-        box.run("cat", a / ".stats", timeout=10)
+        box.run("cat", a / ".curvefs.stats", timeout=10)
 
     def uses_new_partitions():
         """The MDS lists a copyset before it is ready."""

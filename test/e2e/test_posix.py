@@ -11,9 +11,9 @@ def conformance(box):
     return box.program("test/posix/posix_conformance")
 
 
-@pytest.mark.parametrize("engine", ["memory", full("rocksdb")])
-def test_standalone(conformance, box, standalone, engine):
-    with standalone.mount("--meta-engine", engine) as mount:
+@pytest.mark.parametrize("engine, trash", [("memory", "0s"), ("memory", "1d"), full("rocksdb", "1d")])
+def test_standalone(conformance, box, standalone, engine, trash):
+    with standalone.mount("--meta-engine", engine, "--trash", trash) as mount:
         (mount / "work").mkdir()
         box.run(conformance, mount / "work", timeout=None)
         shutil.rmtree(mount / "work")
@@ -32,6 +32,5 @@ def test_one_partition(conformance, box, metaservers):
 @pytest.mark.full
 def test_three_partitions(conformance, box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3, "--trash", "1d")
-    fs.update("--trash", 0)  # a file in the trash still has a link
     # With --here, the suite works in the root, whose subdirectories are spread over the partitions.
     box.run(conformance, "--here", fs.mount("-o", "suid,dev"), timeout=None)

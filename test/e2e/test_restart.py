@@ -75,6 +75,7 @@ def test_open_files_mappings_and_working_directories_survive(box, fs, restart):
     (mount / "a/b").mkdir(parents=True)
     for name in ("read", "mapped", "unlinked", "written"):
         write_synced(mount / "a/b" / name, data)
+    fsync(mount)  # the new directories are in other partitions
     shell = box.spawn("sh", "-c", "kill -STOP $$; cmp read mapped && mkdir made && pwd -P", cwd=mount / "a/b")
     with (opened(mount / "a/b/read", os.O_RDONLY) as reader, opened(mount / "a/b/unlinked", os.O_RDONLY) as unlinked,
           opened(mount / "a/b/written", os.O_RDWR) as writer, opened(mount / "a/b/mapped", os.O_RDONLY) as mapped,
@@ -140,6 +141,21 @@ def test_files_in_snapshots_keep_their_identity(box, fs, restart):
         assert os.pread(second, 100, 0) == b"second"
 
 
+def test_snapshot_mount_never_switches_to_a_newer_snapshot(box, cluster_fs, restart):
+    live = cluster_fs.mount()
+    for name in "ab":
+        write_synced(live / name, b"old")
+    box.curvefs("snapshot", "create", live, "s")
+    mount = cluster_fs.mount("--snapshot", "s")
+    restart(mount)
+    assert (mount / "a").read_bytes() == b"old"
+    write_synced(live / "b", b"new")
+    for command in "delete", "create":
+        box.curvefs("snapshot", command, live, "s")
+    restart(mount)
+    assert outcome((mount / "b").read_bytes) == "ESTALE"
+
+
 def test_append_only_handle_stays_restricted(box, mount):
     require_programs("chattr")
     write_synced(mount / "log", b"first")
@@ -180,6 +196,26 @@ def test_upgrade_keeps_unsynced_writes(fs):
     mount.umount()
     assert "not closed cleanly" not in mount.log()
     assert (fs.mount() / "file").read_bytes() == b"bc" + b"a" * (MIB - 2) + b"end"
+
+
+def test_upgrade_waits_for_commands(box, fs):
+    mount = fs.mount()
+    for i in range(100):
+        (mount / f"tree/{i}").mkdir(parents=True)
+
+    def run_commands():
+        while not (box / "stop").exists():
+            name = f"copy{len(os.listdir(mount))}"
+            box.curvefs("clone", mount / "tree", mount / name)
+            box.curvefs("snapshot", "create", mount, name)
+
+    child = box.fork(run_commands)
+    wait_until((mount / "copy1").exists, "the commands run")
+    for _ in range(3):
+        mount.upgrade()
+    (box / "stop").touch()
+    child.join()
+    assert not list(mount.path.glob(".curvefs-clone-*")) and "crash" not in mount.log()
 
 
 def test_upgrade_keeps_locks_and_their_waiters(box, cluster_fs):
@@ -264,6 +300,16 @@ def test_upgrade_is_refused_while_the_mds_is_down(box, private_cluster):
     private_cluster.start("mds1")
 
 
+def test_upgrade_of_an_evicted_mount_is_refused(box, cluster_fs):
+    mount = cluster_fs.mount()
+    (client,) = wait_until(lambda: [row for row in cluster_fs.json("client", "list", cluster_fs.name)
+                                    if row.get("pid") == mount.pid], "the mount has reported its pid")
+    cluster_fs.curvefs("client", "evict", client["id"])
+    box.curvefs("mount", "--upgrade", mount, code=MOUNT_FAILED, says="could not start now.*evicted")
+    assert not system.has_exited(mount.pid, 0)
+    mount.kill()
+
+
 def test_upgrade_is_refused_without_the_credentials_or_the_directory(box, standalone, s3):
     keys = box.write("keys", f"[default]\naws_access_key_id={s3.access_key}\naws_secret_access_key={s3.secret_key}\n")
     mount = standalone.mount("--data", "s3://bucket/fs", *s3.options,
@@ -303,10 +349,8 @@ def test_crash_fails_the_descriptors_that_lost_writes(fs):
         mount.crash()
         assert_fails_with_eio(os.fsync, fd)
         assert_fails_with_eio(os.pwrite, fd, b"more", 0)
-        assert_fails_with_eio(os.fsync, fd)
         os.dup2(0, fd)  # closes the file without reporting the error again
     assert (mount / "file").stat().st_size == 6
-    assert_fails_with_eio(fsync, mount / "file")
     with opened(mount / "file", os.O_WRONLY | os.O_APPEND) as fd:
         os.write(fd, b" again")
         os.fsync(fd)
@@ -356,9 +400,10 @@ def test_append_leaves_no_zeros_in_place_of_the_lost_end_of_a_closed_file(box, s
     os.stat(mount / "log")  # lets the next open(2) resolve the path without a request
     with system.frozen(mount.supervisor_pid):
         system.kill_and_wait(mount.pid)
-        appender = box.fork(append, b" again")
+        appender = box.fork(outcome, append, b" again")
         wait_until(lambda: system.state_of(appender.pid) in "SD", "the appender waits for the mount")
-    appender.join()
+    assert appender.join() == "EIO"
+    append(b" again")
     mount.umount()
     assert (standalone.mount() / "log").read_bytes()[:100] == b"synced again"
 
@@ -405,6 +450,7 @@ def test_kernel_forgets_the_names_that_a_crash_undid(standalone, old_kernel):
         os.fsync(directory)
     (mount / "new").write_text("new")
     assert (mount / "new").stat().st_ino > lost_inode
+    assert_fails_with_eio(fsync, mount)
 
 
 def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cluster_fs):
@@ -522,6 +568,7 @@ def test_crashes_under_load_lose_no_synced_data(box, fs, old_kernel):
         for worker in workers:
             worker.join()
     assert all((mount / name).read_bytes() == data for name, data in synced)
+    outcome(fsync, mount)  # reports the remaining losses
     mount.umount()
     fs.fsck()
 

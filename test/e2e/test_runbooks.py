@@ -66,12 +66,11 @@ def test_a_deleted_tree(box, site):
     drill()
     site.mount.umount()
     site.fs.mount()  # A running mount needs up to ten seconds to notice the trash.
-    box.shell(f"rm {site.project}/d*/hard")  # The trash has only the last name of a file.
-    expected, restored = describe_tree(site.project), describe_tree(site.project, directory_times=False)
+    expected = describe_tree(site.project)
     box.curvefs("snapshot", "create", site.mount, "monday")
     box.run("rm", "-rf", site.project)
     from_trash()
-    assert describe_tree(site.project, directory_times=False) == restored
+    assert describe_tree(site.project) == expected
     from_snapshot()
     assert describe_tree(site.mount / "project-monday") == expected
     site.fs.fsck()
@@ -87,19 +86,23 @@ def test_a_disk(site):
 
 
 def test_a_majority(site):
-    find, recover, finish = site.runbook("A majority")
+    find, recover, retire, finish = site.runbook("A majority")
     survivor, *lost = METASERVERS
-    site.cluster.replace_mds("--heartbeat-interval", "500ms")  # Each step of a rebuild takes one heartbeat.
     site.mount.umount()
     address = site.cluster.processes()[survivor]["address"]
     replicas = {row["copyset"]: peer["replica"] for row in site.cluster.json("copyset", "list")
                 for peer in row["peers"] if peer["address"] == address}
     site.fs.fsck()  # This leaves the survivor time to receive the last changes.
+    lost_ids = [server["id"] for server in site.cluster.metaservers() if server["address"] != address]
     site.destroy(*lost)
+    # The MDS fails over too, so the lost metaservers never report to it. Each step of a rebuild takes one heartbeat.
+    site.cluster.replace_mds("--heartbeat-interval", "500ms")
     find()
     site.cluster.kill(survivor)
     for copyset, replica in replicas.items():
         recover(COPYSET=copyset, REPLICA=replica)
+    for lost_id in lost_ids:
+        retire(ID=lost_id)
     site.cluster.start(*METASERVERS)
     finish()
     site.assert_intact()

@@ -1,13 +1,13 @@
-"""Snapshots, clones, backups, restores and the trash, on standalone and cluster file systems."""
+"""Snapshots, clones, backups and restores, on standalone and cluster file systems."""
+import contextlib
 import errno
 import itertools
 import os
-import pathlib
+import random
 import shutil
 
 import pytest
 
-from harness import system
 from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
 from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, files_below, fill_tree, has_data, partition_of,
@@ -81,6 +81,64 @@ def test_snapshot_keeps_the_tree_and_returns_its_space(box, fs):
     wait_until(lambda: fs.object_count() == 0, "the objects are deleted")
     mount.umount()
     fs.assert_no_leaks()
+
+
+def test_inode_numbers_are_small_and_stable(box, fs):
+    def numbers_below(top):
+        assert all(entry.inode() == os.lstat(entry).st_ino for entry in os.scandir(top))
+        return [path.lstat().st_ino for path in (top, *sorted(top.rglob("*")))]
+
+    with fs.mount() as mount:
+        for name in "abc":
+            (mount / name).mkdir()
+            (mount / name / "file").touch()
+        for name in "one", "two":
+            snapshot(mount, "create", name)
+        live = numbers_below(mount.path)
+        numbers = [*live, *numbers_below(mount / ".snapshots"), (mount / ".curvefs.stats").stat().st_ino]
+        assert len(set(numbers)) == len(numbers) and max(numbers) < 1 << 53
+    with fs.mount("--snapshot", "two") as mount:
+        assert numbers_below(mount.path) == live
+
+
+def test_diff_equals_a_comparison_of_the_trees(box, fs):
+    mount, rng = fs.mount(), random.Random(1)
+
+    def paths():
+        return [mount.path, *sorted(mount.path.rglob("*"))]
+
+    def read_tree():
+        """Maps each path to its identity, which is the inodes that lead to it, and to its state."""
+        identities, tree = {mount.path.parent: ()}, {}
+        for path in paths():
+            status = path.stat()
+            identities[path] = (*identities[path.parent], status.st_ino)
+            data = path.is_file() and (path.read_bytes(), status.st_nlink, status.st_ctime_ns)
+            state = status.st_mode, sorted(os.listxattr(path)), data
+            tree["/" + "/".join(path.relative_to(mount).parts)] = identities[path], state
+        return tree
+
+    def change_something():
+        existing = paths()
+        old, new = rng.choice(existing), rng.choice([p for p in existing if p.is_dir()]) / rng.choice("abcd")
+        with contextlib.suppress(OSError):  # Many combinations are invalid.
+            rng.choice([new.mkdir, new.mkdir, lambda: os.mknod(new), old.unlink, old.rmdir, lambda: old.rename(new),
+                        *3 * [lambda: os.link(old, new)], lambda: write_synced(old, rng.randbytes(9)),
+                        lambda: old.chmod(0o700 | rng.randrange(64)),
+                        lambda: os.setxattr(old, f"user.{rng.random()}", b"")])()
+
+    trees = []
+    for i, changes in enumerate([150, 5, 5, 5, 5, 10, 30]):
+        for _ in range(changes):
+            change_something()
+        snapshot(mount, "create", i)
+        trees.append(read_tree())
+    for i, j in [*itertools.pairwise(range(len(trees))), (0, 6), (6, 2)]:
+        a, b = trees[i], trees[j]
+        same = {path for path in a.keys() & b.keys() if a[path][0] == b[path][0]}
+        expected = [*(("-", path) for path in a.keys() - same), *(("+", path) for path in b.keys() - same),
+                    *(("M", path) for path in same if a[path] != b[path])]
+        assert sorted((row["change"], row["path"]) for row in snapshot(mount, "diff", i, j)) == sorted(expected)
 
 
 def test_snapshot_is_one_moment_of_all_mounts_and_partitions(box, cluster):
@@ -272,53 +330,6 @@ def test_dump_and_load_of_a_cluster(box, cluster):
     copy.fsck()
 
 
-def test_users_restore_their_own_deletions(box, fs):
-    if fs.env:
-        fs.update("--trash", "1d")
-    mount = fs.mount(*([] if fs.env else ["--trash", "1d"]))
-    home, private = mount / "home", mount / "private"
-    fill_tree(home / "project")
-    fill_tree(private)
-    for last in "ab":
-        (home / "project" / ("n" * 254 + last)).write_text(last)
-    box.shell(f"rm {home}/project/d*/hard")  # The trash has only the last name of a file.
-    box.run("chown", "-R", f"{GUEST}:{GUEST}", home)
-    expected = describe_tree(home, directory_times=False)
-    as_guest = [*system.as_user(GUEST), shutil.copy(box.program("curvefs"), box / "curvefs")]
-    box.run(*system.as_user(GUEST), "rm", "-rf", home / "project")
-    shutil.rmtree(private)
-
-    listing = box.run(*as_guest, "trash", "list", mount).stdout
-    assert f"{home}/project/d0/large" in listing and "private" not in listing
-    box.run(*as_guest, "trash", "restore", private, code=ANY_FAILURE)
-    box.run(*as_guest, "snapshot", "create", mount, "mine", code=ANY_FAILURE)
-    box.run(*as_guest, "trash", "restore", home / "project")
-    assert describe_tree(home, directory_times=False) == expected and not private.exists()
-    private.mkdir()
-    (private / "d0").write_text("in the way")
-    box.curvefs("trash", "restore", private, code=OPERATION_FAILED, says="the name is in use")
-    assert (private / "d0").read_text() == "in the way" and (private / "d1/large").exists()
-    mount.umount()
-    fs.fsck()
-
-
-def test_trash_restore_respects_permissions(box, standalone):
-    mount = standalone.mount("--trash", "1d")
-    group = 2000
-    as_member = ["setpriv", "--reuid", GUEST, "--regid", GUEST, "--groups", group]
-    restore = [*as_member, shutil.copy(box.program("curvefs"), box / "curvefs"), "trash", "restore"]
-    box.shell(f"""
-        mkdir -m 700 taken locked; mkdir -m 777 locked/open; mkdir -m 2770 team; mkdir own; chgrp {group} team
-        touch taken/key locked/open/file team/file own/setuid; chmod 4755 own/setuid
-        chown {GUEST} locked/open/file team/file own
-        rm -r taken locked/open/file team/file own/setuid
-        mkdir -m 700 taken; chown {GUEST} taken""", cwd=mount)
-    box.curvefs("trash", "restore", mount / "taken", code=OPERATION_FAILED, says="the name is in use")
-    box.run(*restore, mount)
-    assert [path.relative_to(mount) for path in files_below(mount.path) if ".trash" not in path.parts] == [
-        pathlib.Path("team/file")]
-
-
 def test_space_of_snapshots_counts_on_a_volume(box, standalone):
     box.run("truncate", "-s", "128M", box / "volume")
     mount = standalone.mount("--data", f"volume:{box.path}/volume")
@@ -339,12 +350,3 @@ def test_space_of_snapshots_counts_on_a_volume(box, standalone):
     wait_until(lambda: used_space(mount) < 10 * MIB, "the space is free")
     mount.umount()
     standalone.fsck()
-
-
-def test_trash_that_a_user_has_prepared_is_refused(box, standalone):
-    with standalone.mount() as mount:
-        (mount / ".trash").mkdir()
-        os.chown(mount / ".trash", GUEST, GUEST)
-        (mount / "secret").touch()
-    with standalone.mount("--trash", "1d") as mount, raises_errno(errno.EPERM):
-        (mount / "secret").unlink()

@@ -1,4 +1,4 @@
-"""Space management on a standalone mount: the control file, compaction, usage, quotas, the trash and gc."""
+"""Space management on a standalone mount: the control file, compaction, usage, quotas and gc."""
 import errno
 import json
 import os
@@ -12,7 +12,7 @@ import pytest
 from harness import system
 from harness.messages import expect_message
 from harness.util import (GUEST, KIB, MIB, OPERATION_FAILED, USAGE_ERROR, directory_usage, files_below, has_data,
-                          mode_of, opened, raises_errno, sample_tree, total_space, write_synced)
+                          mode_of, opened, raises_errno, sample_tree, total_space, write_in_synced_pieces, write_synced)
 
 
 @pytest.fixture(autouse=True)
@@ -33,7 +33,7 @@ def assert_usage_matches_tree(directory):
 
 
 def test_control_file_is_hidden_and_private(box, mount):
-    control = mount / ".control"
+    control = mount / ".curvefs.control"
     assert (mode_of(control), control.stat().st_uid) == (0o600, 0)
     assert not [name for name in os.listdir(mount) if "control" in name]
     with pytest.raises(OSError):
@@ -43,7 +43,7 @@ def test_control_file_is_hidden_and_private(box, mount):
 
 def test_control_file_rejects_invalid_requests(mount):
     def call(request):
-        with open(mount / ".control", "r+b", buffering=0) as control:
+        with open(mount / ".curvefs.control", "r+b", buffering=0) as control:
             control.write(request)
             return b"".join(iter(lambda: control.read(1000), b"")).decode()
 
@@ -138,8 +138,8 @@ def test_quota_stops_an_endless_buffered_writer(box, quota_dir):
 def test_outer_quota_includes_subdirectories(box, quota_dir):
     write_synced(quota_dir / "b", bytes(9 * MIB))
     with raises_errno(errno.EDQUOT):
-        write_synced(quota_dir / "b", bytes(10 * MIB))
-    os.truncate(quota_dir / "b", 8 * MIB)  # until now, the kernel reports the size that was rejected
+        write_in_synced_pieces(quota_dir / "b", bytes(11 * MIB), MIB)
+    os.truncate(quota_dir / "b", 8 * MIB)
     (box / "source").write_bytes(bytes(3 * MIB))
     box.run("cp", box / "source", quota_dir / "c", code=1, says="error")
     (quota_dir / "c").unlink()
@@ -179,8 +179,7 @@ def test_quota_of_the_root_is_the_capacity(box, standalone, mount):
     (mount / "small").write_bytes(bytes(MIB))
     box.curvefs("quota", "set", mount, "--bytes", "20M")
     assert total_space(mount) == 20 * MIB
-    with raises_errno(errno.ENOSPC):
-        write_synced(mount / "large", bytes(20 * MIB))
+    box.run("dd", "if=/dev/zero", f"of={mount}/large", "bs=1M", "count=21", "oflag=dsync", code=1, says="No space")
     (mount / "large").unlink()
     mount.umount()
     with standalone.mount():
@@ -204,37 +203,6 @@ def test_limits_given_at_creation_are_enforced(box, standalone):
     mount = standalone.mount(*limits)
     box.curvefs("quota", "set", mount, "--inodes", 100)
     (mount / "d").touch()
-
-
-def test_trash_lists_restores_and_purges_deleted_files(box, standalone):
-    with standalone.mount() as mount:
-        (mount / "b").touch()
-    mount = standalone.mount("--trash", "7d")
-    trash, directory = mount / ".trash", mount / "t"
-    assert any('trash = "7d"' in line for line in mount.config())
-    directory.mkdir()
-    (mount / "b").unlink()
-    assert mode_of(trash) == 0o700
-    assert len(list(trash.glob("*/*"))) == 1
-
-    (directory / "x").write_text("replaced")
-    (directory / "y").write_text("new")
-    (directory / "y").rename(directory / "x")
-    assert [path.read_text() for path in trash.glob("*/*-x")] == ["replaced"]
-    shutil.rmtree(directory)
-    assert len(list(trash.glob("*/*-*"))) >= 4
-
-    next(trash.glob("*/*-t")).rename(directory)
-    for path in list(trash.glob("*/*-x")):
-        path.rename(directory / path.name)
-    assert "replaced" in [path.read_text() for path in directory.glob("*-x")]
-
-    with pytest.raises(OSError):
-        trash.rmdir()
-    for hour in list(trash.iterdir()):
-        shutil.rmtree(hour)
-    assert os.listdir(trash) == []
-    box.run(*system.as_user(GUEST), "ls", trash, code=2)
 
 
 def test_gc_deletes_only_old_unreferenced_objects(box, standalone):

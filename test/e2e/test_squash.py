@@ -124,6 +124,11 @@ def test_all_users_become_the_anonymous_user(box, mount_with):
     assert box.run(*system.as_user(ALICE + 1), "cat", mount / "tmp/d/f").stdout == "1\n2\n"
     box.run(*as_alice, "cat", mount / "tmp/secret", code=1, says="Permission denied")
     assert os.access(mount / "tmp/d/f", os.W_OK) and not os.access(mount / "tmp/secret", os.R_OK)
+    # For these operations, the kernel compares the owner with the real user.
+    script = ('cd "$0"; ln -s f d/s; ln -P d/s d/t; setfacl -m u:9:r d/f; cp -r --preserve=mode d e; '
+              'cp -r --preserve=mode,timestamps,xattr d g; stat -c %u d e g d/* e/* g/*')
+    assert set(box.run(*as_alice, "sh", "-ec", script, mount / "tmp").stdout.split()) == {"7"}
+    box.run(*as_alice, "setfacl", "-m", "u:7:r", mount / "tmp/secret", code=1, says="not permitted")
 
 
 def test_root_manages_a_mount_that_it_cannot_enter(box, standalone):

@@ -11,8 +11,8 @@ import pytest
 from harness import disks
 from harness.crash_writer import CrashWriter, sleep_until_crash
 from harness.filesystem import Standalone
-from harness.util import (GIB, KIB, MIB, full, has_data, opened, raises_errno, retry, total_space, wait_until,
-                          write_in_synced_pieces, write_synced)
+from harness.util import (GIB, KIB, MIB, OPERATION_FAILED, full, has_data, opened, raises_errno, retry, total_space,
+                          wait_until, write_in_synced_pieces, write_synced)
 from harness.volumes import NbdServer, allocated_bytes, image_file, loop_device
 from harness.workloads import fill_until_full, fill_with_mixed_files, used_space
 
@@ -99,7 +99,7 @@ def test_full_volume_reports_enospc_and_space_comes_back(box):
 def test_fsync_reports_enospc_although_another_descriptor_was_closed_first(box, how):
     mount, data = fs_on(box, f"volume:{image_file(box, 64 * MIB)}").mount(), os.urandom(8 * MIB)
     write_synced(mount / "filler", os.urandom(58 * MIB))
-    with opened(mount / "file") as fd:
+    with opened(mount / "file", os.O_CREAT | (os.O_RDWR if how == "mmap" else os.O_WRONLY)) as fd:
         if how == "write":
             os.write(fd, data)
             box.run("true")  # closes the inherited descriptor
@@ -109,6 +109,8 @@ def test_fsync_reports_enospc_although_another_descriptor_was_closed_first(box, 
                 mapping[:] = data
         with raises_errno(errno.ENOSPC):
             os.fsync(fd)
+    # The kernel does not tell the mount that fsync has reported the loss. Any O_RDWR handle could have a mapping.
+    mount.umount(code=OPERATION_FAILED if how == "mmap" else 0)
 
 
 @pytest.mark.parametrize("size", [64 * MIB, full(512 * MIB)])
@@ -147,14 +149,14 @@ def test_codecs_clones_compaction_quotas_and_trash(box):
         with opened(mount / "original") as source, opened(mount / "clone") as target:
             assert os.copy_file_range(source, target, len(data)) == len(data)
         (mount / "original").unlink()
-        next((mount / ".trash").glob("*/*")).unlink()
+        box.curvefs("trash", "empty", mount)
         write_in_synced_pieces(mount / "pieces", data[:MIB], 16 * KIB)
         box.curvefs("compact", mount / "pieces")
         assert len(box.json("info", mount / "pieces")[0]["records"]) == 1
         (mount / "limited").mkdir()
         box.curvefs("quota", "set", mount / "limited", "--bytes", "1MiB")
         with raises_errno(errno.EDQUOT):
-            write_synced(mount / "limited/file", data)
+            write_in_synced_pieces(mount / "limited/file", data, MIB)
     assert b"confidential" not in image.read_bytes()
     with fs.mount() as mount:
         assert has_data(mount / "clone", data) and has_data(mount / "pieces", data[:MIB])

@@ -1,4 +1,4 @@
-// Fuzzes the decoders of the .control protocol. A decoded request must survive a round trip.
+// Fuzzes the decoders of the .curvefs.control protocol. A decoded request must survive a round trip.
 #include <cstdint>
 #include <string_view>
 

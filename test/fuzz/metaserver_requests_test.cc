@@ -42,7 +42,7 @@ class FuzzRun final : public HandlersTest {
     outside_ = RecordsOutside();
     random_.Numbers("inode_id", {1, 2, 3, 4, 5, 6, 7});
     random_.Numbers("parent_inode_id", {1, 2, 3, 4});
-    random_.Numbers("trash_inode_id", {0, 0, 0, 2});
+    random_.Numbers("time_ns", {0, 1, 2});
     random_.Numbers("mode", {S_IFREG | 0644, S_IFREG | 06755, S_IFDIR | 0755, S_IFLNK | 0777, S_IFIFO});
     random_.Numbers("size", {8, 4096});
     random_.Numbers("snapshot_id", {0, 0, 1, 2});

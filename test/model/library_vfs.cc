@@ -281,7 +281,7 @@ void LibraryVfs::ReleaseDir(InodeId inode, HandleId handle) {
   Release(inode, handle);
 }
 
-Status LibraryVfs::FsyncDir(InodeId inode, HandleId) {
+Status LibraryVfs::FsyncDir(const Caller&, InodeId inode, HandleId) {
   ASSIGN_OR_RETURN(const vfs::Opened dir, OpenDir(inode));
   const Status synced = Check(curvefs_fsync(client_, dir.handle));
   Release(inode, dir.handle);

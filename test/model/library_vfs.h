@@ -63,7 +63,7 @@ class LibraryVfs final : public fuse::FakeVfs {
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const vfs::DirEntry&)>& visit, bool) override;
   void ReleaseDir(InodeId inode, HandleId handle) override;
-  Status FsyncDir(InodeId inode, HandleId) override;
+  Status FsyncDir(const Caller&, InodeId inode, HandleId) override;
 
  private:
   std::string PathOf(InodeId parent, std::string_view name) {

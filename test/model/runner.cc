@@ -34,6 +34,7 @@ std::string Runner::Open() {
   std::mt19937_64 random(setup_.seed);
   fs::FileSystemOptions options;
   options.standalone.seed = setup_.seed;
+  if (setup_.seed % 4 >= 2) options.vfs.trash = std::chrono::hours(1);  // The model does not know about it.
   options.standalone.engine = setup_.engine;
   options.standalone.copyset.rocks.env = rocks_env_.get();
   options.standalone.copyset.rocks.memory_bytes = setup_.seed % 2 == 0 ? 1 << 20 : 64 << 20;
@@ -113,7 +114,7 @@ std::string Runner::Apply(const Op& op) {
       return CompareStatus({}, s);
     }
     case Kind::kFsyncDir: {
-      const Status s = Subject().FsyncDir(kRootInode, 0);
+      const Status s = Subject().FsyncDir({}, kRootInode, 0);
       Synced();
       return CompareStatus({}, s);
     }

@@ -9,8 +9,6 @@ target_link_libraries(curvefs_test_support PUBLIC curvefs_base curvefs_meta curv
 add_executable(s3_test_server s3_server_main.cc)
 target_link_libraries(s3_test_server PRIVATE curvefs_test_support)
 # Runs real etcd servers. It is a separate library because it needs gRPC.
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(CURVEFS_GRPC REQUIRED IMPORTED_TARGET grpc++)
 add_library(curvefs_test_etcd STATIC etcd/etcd_cluster.cc)
 target_include_directories(curvefs_test_etcd PUBLIC ${CMAKE_SOURCE_DIR})
-target_link_libraries(curvefs_test_etcd PUBLIC curvefs_test_support curvefs_proto PRIVATE PkgConfig::CURVEFS_GRPC)
+target_link_libraries(curvefs_test_etcd PUBLIC curvefs_test_support curvefs_proto PRIVATE CurveFS::grpc)

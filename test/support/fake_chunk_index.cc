@@ -38,18 +38,21 @@ Result<std::vector<meta::ChunkRecord>> FakeChunkIndex::Records(InodeId inode, ui
   return out;
 }
 
-Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vector<FileRecords> files) {
+Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vector<meta::AppendRequest> files,
+                                                                       const std::function<bool()>& wanted) {
   std::lock_guard lock(mu_);
   ++append_calls_;
   if (fail_appends_ > 0) {
     --fail_appends_;
     return Fail(fail_code_, "injected failure: append to the chunk index");
   }
-  if (std::ranges::find(files, over_quota_, &FileRecords::inode) != files.end())
+  if (!wanted()) return Fail(Code::kFenced);
+  if (std::ranges::find(files, over_quota_, &meta::AppendRequest::inode) != files.end())
     return Fail(Code::kQuotaExceeded);
   size_t records = 0;
   std::set<InodeId> conflicting;  // Files whose records no longer match base_fingerprint.
-  for (const auto& [inode, added, base_fingerprint] : files) {
+  for (const meta::AppendRequest& file : files) {
+    const auto& [inode, added, base_fingerprint] = std::tie(file.inode, file.records, file.base_fingerprint);
     records += added.size();
     if (!files_.contains(inode)) continue;
     if (base_fingerprint) {
@@ -65,7 +68,8 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
   }
   CURVEFS_CHECK(records <= 1000);
   std::vector<Appended> appended;
-  for (auto& [inode, added, base_fingerprint] : files) {
+  for (meta::AppendRequest& file : files) {
+    const InodeId inode = file.inode;
     auto it = files_.find(inode);
     if (conflicting.contains(inode)) {
       appended.push_back(Fail(Code::kBusy));
@@ -74,7 +78,7 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
     if (it == files_.end()) {
       appended.push_back(Fail(Code::kNotFound));
     } else {
-      appended.push_back(AppendTo(&it->second, std::move(added)));
+      appended.push_back(Committed{AppendTo(&it->second, std::move(file.records))});
     }
   }
   if (lose_code_ != Code::kOk) return Fail(lose_code_, "injected failure: the reply was lost");

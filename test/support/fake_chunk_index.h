@@ -22,7 +22,8 @@ class FakeChunkIndex final : public data::ChunkIndex {
       : objects_(objects), layout_(layout) {}
 
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
-  Result<std::vector<Appended>> Append(std::vector<FileRecords> files) override;
+  Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest> files,
+                                       const std::function<bool()>& wanted) override;
   Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
   Result<ObjectId> AllocateObjectIds(InodeId file, uint32_t n) override;

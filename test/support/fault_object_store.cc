@@ -25,6 +25,7 @@ Result<uint32_t> FaultObjectStore::Put(const ObjectName& name, const BufferList&
   {
     std::unique_lock lock(mu_);
     ++puts_;
+    ++puts_by_thread_[std::this_thread::get_id()];
     if (hold_puts_) {
       ++blocked_puts_;
       changed_.notify_all();
@@ -149,6 +150,11 @@ void FaultObjectStore::SetSpace(DiskSpace space) {
 uint64_t FaultObjectStore::puts() const {
   std::lock_guard lock(mu_);
   return puts_;
+}
+
+uint64_t FaultObjectStore::puts_by_this_thread() {
+  std::lock_guard lock(mu_);
+  return puts_by_thread_[std::this_thread::get_id()];
 }
 
 uint64_t FaultObjectStore::reads() const {

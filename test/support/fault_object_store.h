@@ -4,9 +4,11 @@
 
 #include <condition_variable>
 #include <cstdint>
+#include <map>
 #include <mutex>
 #include <random>
 #include <set>
+#include <thread>
 
 #include "object/object_store.h"
 
@@ -62,6 +64,7 @@ class FaultObjectStore final : public object::ObjectStore {
   void SetSpace(DiskSpace space);  // Overrides the result of Space.
 
   uint64_t puts() const;
+  uint64_t puts_by_this_thread();
   uint64_t reads() const;
   uint64_t read_bytes() const;
 
@@ -83,6 +86,7 @@ class FaultObjectStore final : public object::ObjectStore {
   bool has_space_ = false;
   DiskSpace space_;
   uint64_t puts_ = 0, reads_ = 0, read_bytes_ = 0;
+  std::map<std::thread::id, uint64_t> puts_by_thread_;
 };
 
 }  // namespace curvefs::test

@@ -37,6 +37,7 @@ class DelegatedRecords {
     InodeId delegation;  // The delegation that covers it.
     // Positions in the OperationQueue, or 0. A node with `created` has never been visible to another mount.
     uint64_t created = 0, modified = 0, data_modified = 0;
+    uint64_t acknowledged = 0;  // Like `modified`, but without access times and compactions.
     uint64_t named = 0;  // The last operation that had it as an operand, such as the source of a clone.
 
    private:

@@ -89,17 +89,19 @@ bool DelegationState::CollectInodes(const kv::WriteBatch& writes, WrittenInodes*
 
 namespace {
 
+bool ListsOwners(const meta::DelegationAccount& account, const meta::UsageShare& share) {
+  return std::ranges::count(account.owners, share.user) > 0 &&
+         std::ranges::count(account.owners, share.group) > 0;
+}
+
 // Returns false if the transaction increases the usage of a user or group whose quota the account may ignore.
 bool CoversOwners(const meta::DelegationAccount& account, const meta::Txn& txn) {
-  const auto listed = [&](InodeId owner) {
-    return std::ranges::find(account.owners, owner) != account.owners.end();
-  };
   return account.owners.empty() ||
          std::ranges::all_of(txn.usage_changes(), [&](const meta::UsageChange& change) {
            const auto& [inode, before, after] = change;
            if (!after.user) return true;
            if (before.user && (before.user != after.user || before.group != after.group)) return false;
-           return (before.user && after.bytes <= before.bytes) || (listed(after.user) && listed(after.group));
+           return (before.user && after.bytes <= before.bytes) || ListsOwners(account, after);
          });
 }
 
@@ -129,6 +131,7 @@ bool DelegationState::BlocksDeferredData(const DelegableMutation& mutation) cons
 DelegationState::Attempt DelegationState::Mutate(const DelegableMutation& mutation, Timestamp time,
                                                  SteadyTime now) {
   const InodeId subject = mutation.operands.front().inode;
+  if (mutation.operands.front().role == meta::Role::kTrash) return {AttemptResult::kNotDelegable};
   if (records_.Find(subject) == nullptr) return {AttemptResult::kMissingInode, subject};
   const PartitionId partition = PartitionOf(subject);
   Account& account = accounts_[partition];
@@ -163,10 +166,9 @@ DelegationState::Attempt DelegationState::Mutate(const DelegableMutation& mutati
   const Result<kv::WriteBatch> writes = txn.ToBatch();
   WrittenInodes written;
   if (!writes || !CollectInodes(*writes, &written)) return finish(AttemptResult::kNotDelegable);
-  // The leader never moves anything to the trash in a batch.
-  if (const meta::Operand& last = mutation.operands.back();
-      last.role == meta::Role::kTrash &&
-      std::ranges::any_of(written, [&](const auto& entry) { return entry.first.id == last.inode; }))
+  if (const auto& link = txn.required_space();
+      link && delegations_.at(link->after.primary_parent).under_quota &&
+      !(account.latest.granted - account.charged).Contains({link->after.bytes, 1}))
     return finish(AttemptResult::kNotDelegable);
   QueuedOperation operation{.method = std::to_underlying(mutation.method),
                             .request = mutation.encode(),
@@ -226,6 +228,7 @@ void DelegationState::Apply(const DelegableMutation& mutation, QueuedOperation o
       queue_.NoteSuperseded(inode.id, position);
     DelegatedRecords::Node& node = records_.PutInode(std::move(inode), id);
     node.modified = position;
+    if (mutation.kind != MutationKind::kBackground) node.acknowledged = std::max(node.acknowledged, position);
     if (node.inode.id == new_inode) node.created = position;
     if (mutation.kind == MutationKind::kAppend || mutation.kind == MutationKind::kFileData)
       node.data_modified = position;
@@ -386,11 +389,28 @@ std::vector<InodeId> DelegationState::NoteCommitted(const Batch& batch,
   return dropped;
 }
 
-size_t DelegationState::Clear(std::vector<InodeId>* damaged) {
+std::optional<int64_t> DelegationState::HeadroomBytes(InodeId file) const {
+  const DelegatedRecords::Node* node = records_.Find(file);
+  if (node == nullptr || node->inode.nlink == 0) return std::nullopt;
+  if (!delegations_.at(node->delegation).under_quota) return kUnlimitedHeadroom;
+  const auto account = accounts_.find(PartitionOf(file));
+  if (account == accounts_.end()) return std::nullopt;
+  const meta::DelegationAccount& latest = account->second.latest;
+  if (!latest.owners.empty() && !ListsOwners(latest, meta::ShareOf(node->inode))) return std::nullopt;
+  return static_cast<int64_t>((latest.granted - account->second.charged).bytes);
+}
+
+size_t DelegationState::Clear(std::vector<SessionLoss>* losses) {
+  const uint64_t committed = queue_.committed();
   records_.ForEachNode([&](const DelegatedRecords::Node& node) {
-    if (node.data_modified > queue_.committed() || queue_.IsDeferred(node.inode.id))
-      damaged->push_back(node.inode.id);
+    const SessionLoss loss{.inode = node.inode.id,
+                           .data = node.data_modified > committed || queue_.IsDeferred(node.inode.id),
+                           .creation = node.created > committed,
+                           .metadata = node.acknowledged > committed,
+                           .deleted = node.inode.nlink == 0};
+    if (loss.data || loss.metadata) losses->push_back(loss);
   });
+  std::ranges::sort(*losses, {}, &SessionLoss::inode);
   records_.Clear();
   absl::erase_if(delegations_, [](const auto& entry) { return entry.second.phase != Phase::kAcquiring; });
   draining_.clear();

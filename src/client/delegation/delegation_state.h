@@ -24,6 +24,7 @@
 
 #include "client/delegation/delegated_records.h"
 #include "client/delegation/operation_queue.h"
+#include "client/meta_client.h"
 #include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 #include "proto/meta_methods.h"
@@ -133,8 +134,10 @@ class DelegationState {
   // Completes the batch. Returns the inodes whose nodes were dropped.
   std::vector<InodeId> NoteCommitted(const Batch& batch, const proto::ApplyOperationsResponse& response);
   // Drops everything but acquisitions in flight. Returns the number of lost entries of the queue, and adds
-  // the files that lose data to `damaged`.
-  size_t Clear(std::vector<InodeId>* damaged);
+  // the inodes that they had modified to `losses`.
+  size_t Clear(std::vector<SessionLoss>* losses);
+  // Implements Delegations::HeadroomBytes.
+  std::optional<int64_t> HeadroomBytes(InodeId file) const;
 
   const DelegatedRecords& records() const { return records_; }
   OperationQueue& queue() { return queue_; }

@@ -317,9 +317,14 @@ TEST_F(DelegationStateTest, ClearReportsLostDataAndCancelsAcquisitions) {
   state_.BeginAcquire(kOtherDir);
   const auto read = state_.BeginRead();
 
-  std::vector<InodeId> damaged;
-  EXPECT_EQ(state_.Clear(&damaged), 2u);
-  EXPECT_EQ(Inodes(damaged.begin(), damaged.end()), (Inodes{kOld, kFirst}));
+  std::vector<SessionLoss> losses;
+  EXPECT_EQ(state_.Clear(&losses), 2u);
+  Inodes lost;
+  for (const SessionLoss& loss : losses) {
+    EXPECT_TRUE(loss.data && !loss.creation);
+    lost.insert(loss.inode);
+  }
+  EXPECT_EQ(lost, (Inodes{kOld, kFirst})) << "no application has asked for the access time";
   const auto grant = GrantOf(kOtherDir);
   EXPECT_TRUE(state_.EndAcquire(kOtherDir, &grant, *read, {}).ok());
   EXPECT_TRUE(state_.delegations().empty());

@@ -138,20 +138,14 @@ void Delegations::Send(DelegationState::Batch batch) {
 
 // Later operations may depend on those that were lost, so all of them go.
 void Delegations::Reset(const Status& why, size_t lost_in_flight) {
-  std::vector<InodeId> damaged;
-  const size_t lost = lost_in_flight + state_.Clear(&damaged);
-  for (const InodeId file : damaged) damaged_[file] = false;
-  any_damaged_ = !damaged_.empty();
-  discard_due_ = discarding_ = true;
+  std::vector<SessionLoss> losses;
+  const size_t lost = lost_in_flight + state_.Clear(&losses);
   copyset_.leases().Clear();
   if (lost > 0 && !options_.bug.Is(DelegationBug::kHideLoss)) {
-    lost_operations_ += lost;
-    LogError("lost acknowledged operations that were not yet committed; the next fsync fails",
-             {{"copyset", copyset_.copyset()},
-              {"session", session_},
-              {"operations", lost},
-              {"files_with_lost_data", damaged.size()},
-              {"error", why}});
+    counters_.lost_operations += lost;
+    LogError("lost acknowledged operations that were not yet committed",
+             {{"copyset", copyset_.copyset()}, {"session", session_}, {"operations", lost}, {"error", why}});
+    for (const SessionLoss& loss : losses) on_loss_(loss);
   }
   // If the leader only rejected the batch, it still records the delegations. A refused token cannot return
   // them.
@@ -176,9 +170,7 @@ void Delegations::RunDataWriter() {
     const SteadyTime now = Clock::System().Steady();
     const bool any = queue.deferred_files() > queue.stalled_files();
     if (!any) deferred_at_.reset();
-    if (discard_due_) {
-      DiscardDamaged();
-    } else if (any && (flush_to_ > queue.LastCut() || !deferred_at_ || now >= *deferred_at_ + kDataDelay)) {
+    if (any && (flush_to_ > queue.LastCut() || !deferred_at_ || now >= *deferred_at_ + kDataDelay)) {
       StoreDeferred(/*stalled=*/false);
     } else if (queue.stalled_files() > 0 && now >= next_retry) {
       StoreDeferred(/*stalled=*/true);
@@ -200,7 +192,7 @@ void Delegations::StoreDeferred(bool stalled) {
   if (!stalled) deferred_at_.reset();
   mu_.Unlock();
   std::vector<InodeId> failed = files;
-  if (const MutexLock running(handler_mu_); handler_.store) failed = handler_.store(files, urgent);
+  if (const MutexLock running(handler_mu_); handler_) failed = handler_(files, urgent);
   mu_.Lock();
 
   std::ranges::sort(failed);
@@ -224,25 +216,6 @@ void Delegations::StoreDeferred(bool stalled) {
   flush_to_ = std::max(flush_to_, through);
   returns_due_ = true;
   sender_wake_.NotifyOne();
-}
-
-void Delegations::DiscardDamaged() {
-  discard_due_ = false;
-  std::vector<InodeId> files;
-  for (const auto& [file, discarded] : damaged_) {
-    if (!discarded) files.push_back(file);
-  }
-  mu_.Unlock();
-  for (const InodeId file : files) {
-    if (const MutexLock running(handler_mu_); handler_.discard) handler_.discard(file);
-    {
-      const MutexLock lock(mu_);
-      damaged_[file] = true;
-    }
-    NoteClosed(file);
-  }
-  mu_.Lock();
-  discarding_ = discard_due_;
 }
 
 }  // namespace curvefs::client

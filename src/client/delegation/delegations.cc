@@ -39,8 +39,12 @@ bool FirstTime(absl::InlinedVector<InodeId, 4>* seen, InodeId inode) {
 }  // namespace
 
 Delegations::Delegations(CopysetClient& copyset, DelegationOptions options,
-                         std::function<bool(InodeId)> is_open)
-    : copyset_(copyset), options_(options), is_open_(std::move(is_open)), state_(copyset.fs()) {
+                         std::function<bool(InodeId)> is_open, LossWatcher on_loss)
+    : copyset_(copyset),
+      options_(options),
+      is_open_(std::move(is_open)),
+      on_loss_(std::move(on_loss)),
+      state_(copyset.fs()) {
   if (!options_.enabled) return;
   copyset_.OnDelegationRecall([this](const proto::LeaseRecall& recall) { OnRecall(recall); });
   sender_ = Thread([this] { RunSender(); });
@@ -117,10 +121,10 @@ Status Delegations::CheckMayAwaitData() {
   return {Code::kUnavailable, "the data of other files must be stored first"};
 }
 
-Status Delegations::AwaitCommit() {
+Status Delegations::AwaitCommit(bool urgent) {
   RETURN_IF_ERROR(CheckMayAwaitData());
   const uint64_t position = state_.queue().last();
-  if (state_.queue().committed() < position) RequestFlush();
+  if (urgent && state_.queue().committed() < position) RequestFlush();
   return Await([&]() CURVEFS_REQUIRES(mu_) { return state_.queue().committed() >= position; });
 }
 
@@ -186,22 +190,13 @@ void Delegations::NoteQueued(SteadyTime now) {
 
 Result<bool> Delegations::TryMutate(const DelegableMutation& mutation) {
   using enum DelegableMutation::Kind;
+  RETURN_IF_ERROR(MutationPrecondition::Check());
   if (!options_.enabled) return false;
   const MutexLock lock(mu_);
   const InodeId subject = mutation.operands.front().inode;
   if (mutation.kind != kBackground && mutation.kind != kProbe) policy_.NoteMutation(Clock::System().Steady());
-  // A mutation that waits while earlier operations are lost may depend on them. For example, a rename would
-  // publish a file without its data.
-  const auto check_no_loss = [&, lost = lost_operations_.load()]() -> Status {
-    if (lost_operations_ == lost) return {};
-    return {Code::kIo, "earlier operations were lost with their delegation; see the mount's log"};
-  };
   for (Tried tried;;) {
-    if (mutation.kind == kMetadata) RETURN_IF_ERROR(check_no_loss());
-    if (mutation.kind != kMetadata && mutation.kind != kBackground) {
-      for (const meta::Operand& operand : mutation.operands)
-        RETURN_IF_ERROR(CheckIntactLocked(operand.inode));
-    }
+    RETURN_IF_ERROR(MutationPrecondition::Check());
     const SteadyTime now = Clock::System().Steady();
     if (state_.records().Find(subject) != nullptr) {
       if (stop_) return Fail(Code::kUnavailable, "the mount is shutting down");
@@ -226,8 +221,7 @@ Result<bool> Delegations::TryMutate(const DelegableMutation& mutation) {
     ASSIGN_OR_RETURN(const bool retry, RemoveObstacle(mutation, attempt, &tried));
     if (retry) continue;
     RETURN_IF_ERROR(PrepareRequest(mutation, attempt));
-    if (mutation.kind == kAppend) RETURN_IF_ERROR(CheckIntactLocked(subject));
-    if (mutation.kind == kMetadata) RETURN_IF_ERROR(check_no_loss());
+    RETURN_IF_ERROR(MutationPrecondition::Check());
     return false;
   }
 }
@@ -269,8 +263,8 @@ Result<bool> Delegations::ObtainInode(const DelegableMutation& mutation, InodeId
   const InodeId subject = mutation.operands.front().inode;
   const auto operand = std::ranges::find(mutation.operands, inode, &meta::Operand::inode);
   const bool named = operand != mutation.operands.end();  // Otherwise the evaluation found it in a directory.
-  if (PartitionOf(inode) != PartitionOf(subject) || (named && operand->role == meta::Role::kTrash) ||
-      state_.BlocksDeferredData(mutation) || (mutation.kind == kBackground && inode == subject))
+  if (PartitionOf(inode) != PartitionOf(subject) || state_.BlocksDeferredData(mutation) ||
+      (mutation.kind == kBackground && inode == subject))
     return false;
 
   // The delegation that would cover the inode, if that is known.
@@ -291,12 +285,8 @@ Result<bool> Delegations::ObtainInode(const DelegableMutation& mutation, InodeId
   }
   if (delegation != nullptr || mutation.kind == kBackground) return false;
 
-  // A move to the trash modifies a directory that all mounts share.
-  const bool deletes_to_trash = mutation.method != proto::MetaCall::kRename &&
-                                mutation.operands.back().role == meta::Role::kTrash &&
-                                mutation.operands.back().inode;
   if (mutation.kind == kProbe || (!wanted && !named)) wanted = inode;
-  if (!wanted || deletes_to_trash || !FirstTime(&tried->acquired, wanted)) return false;
+  if (!wanted || !FirstTime(&tried->acquired, wanted)) return false;
   if (!policy_.ShouldAcquire(wanted, Clock::System().Steady())) return false;
   return Acquire(wanted, /*regular_file=*/mutation.kind == kProbe);
 }
@@ -470,6 +460,12 @@ bool Delegations::IsUncommitted(InodeId inode) {
   return node != nullptr && node->created > state_.queue().committed();
 }
 
+std::optional<int64_t> Delegations::HeadroomBytes(InodeId file) {
+  if (!active_) return std::nullopt;
+  const MutexLock lock(mu_);
+  return state_.HeadroomBytes(file);
+}
+
 // ---- Deferred data
 
 bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
@@ -482,8 +478,8 @@ bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
   const DelegationState::Delegation& delegation = *state_.Find(node->delegation);
   if (delegation.phase != Phase::kHeld || delegation.under_quota || !IsValid(now)) return false;
   OperationQueue& queue = state_.queue();
-  if (stop_ || !has_handler_ || discarding_ || deferrals_paused_ || now < no_deferrals_until_ ||
-      queue.stalled_files() > 0 || queue.deferred_files() >= kMaxDeferredFiles || damaged_.contains(file))
+  if (stop_ || !has_handler_ || deferrals_paused_ || now < no_deferrals_until_ || queue.stalled_files() > 0 ||
+      queue.deferred_files() >= kMaxDeferredFiles)
     return false;
   state_.Defer(file, now);
   if (options_.bug.Is(DelegationBug::kCutBeforeData)) queue.NoteStalled(file);
@@ -506,26 +502,7 @@ void Delegations::SetDataHandler(DeferredDataHandler handler) {
   const MutexLock running(handler_mu_);
   handler_ = std::move(handler);
   const MutexLock lock(mu_);
-  has_handler_ = handler_.store != nullptr;
-}
-
-Status Delegations::CheckIntactLocked(InodeId file) const {
-  if (!damaged_.contains(file)) return {};
-  return {Code::kFenced, "earlier writes to the file were lost with its delegation; reopen the file"};
-}
-
-Status Delegations::CheckIntact(InodeId file) {
-  if (!any_damaged_) return {};
-  const MutexLock lock(mu_);
-  return CheckIntactLocked(file);
-}
-
-void Delegations::NoteClosed(InodeId inode) {
-  if (!any_damaged_ || is_open_(inode)) return;
-  const MutexLock lock(mu_);
-  if (const auto found = damaged_.find(inode); found != damaged_.end() && found->second)
-    damaged_.erase(found);
-  any_damaged_ = !damaged_.empty();
+  has_handler_ = handler_ != nullptr;
 }
 
 // ---- Flushing and recalls
@@ -542,11 +519,10 @@ Status Delegations::Flush() {
   return AwaitCommit();
 }
 
-Status Delegations::Sync() {
+Status Delegations::Sync(bool urgent) {
+  if (!active_ || options_.bug.Is(DelegationBug::kSyncDoesNotWait)) return {};
   const MutexLock lock(mu_);
-  if (!options_.bug.Is(DelegationBug::kSyncDoesNotWait)) RETURN_IF_ERROR(AwaitCommit());
-  if (std::exchange(losses_reported_, lost_operations_.load()) == lost_operations_) return {};
-  return {Code::kIo, "acknowledged operations were lost with their delegation; see the mount's log"};
+  return AwaitCommit(urgent);
 }
 
 // Runs on the thread that drives the connection.
@@ -575,7 +551,6 @@ DelegationCounters Delegations::counters() {
   counters.queued_bytes = state_.queue().weight();
   counters.deferred_files = state_.queue().deferred_files();
   counters.cached_bytes = state_.records().bytes();
-  counters.lost_operations = lost_operations_;
   return counters;
 }
 

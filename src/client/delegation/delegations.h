@@ -12,7 +12,6 @@
 
 #include <atomic>
 #include <functional>
-#include <map>
 #include <optional>
 #include <vector>
 
@@ -65,14 +64,15 @@ struct DelegationCounters {
 class Delegations {
  public:
   // `copyset` must outlive this object. `is_open` returns whether the mount has an inode open; it is called
-  // without a lock.
-  Delegations(CopysetClient& copyset, DelegationOptions options, std::function<bool(InodeId)> is_open);
+  // without a lock. `on_loss` receives each inode whose operations are lost.
+  Delegations(CopysetClient& copyset, DelegationOptions options, std::function<bool(InodeId)> is_open,
+              LossWatcher on_loss);
   // Queued operations are lost; call Flush() first. Stops the copyset client if delegations are enabled.
   ~Delegations();
 
   // Returns true if the mutation was evaluated locally, whether it succeeded or not. Returns false if the
-  // caller must send it to the leader; all earlier operations are committed by then. Returns kFenced for a
-  // mutation of the data of a file that has lost data.
+  // caller must send it to the leader; all earlier operations are committed by then. Returns kFenced if the
+  // caller's MutationPrecondition does not hold.
   Result<bool> TryMutate(const DelegableMutation& mutation);
 
   enum class ReadIf {
@@ -95,23 +95,20 @@ class Delegations {
 
   // Returns whether this mount has created the inode and the leader may not know it yet.
   bool IsUncommitted(InodeId inode);
-  // Returns kFenced if data of the file was lost. Further writes would leave a hole in its place, so they
-  // fail until the file is closed.
-  Status CheckIntact(InodeId file);
-  // Call after an inode was closed.
-  void NoteClosed(InodeId inode);
+  // Returns the part of the quota allowance that is left for the file, kUnlimitedHeadroom if no quota
+  // applies, or nullopt if only the leader knows.
+  std::optional<int64_t> HeadroomBytes(InodeId file);
 
   // Starts to send all queued operations, without waiting.
   void StartFlush();
   // Waits until all operations so far are committed or lost.
   Status Flush();
-  // Like Flush, but returns kIo once after operations were lost.
-  Status Sync();
+  // Like Flush, on behalf of the vfs. Unless it is `urgent`, it sends nothing earlier than usual.
+  Status Sync(bool urgent);
 
   // Fails the calls that are waiting. Used during shutdown, together with CopysetClient::Stop.
   void Stop();
   DelegationCounters counters();
-  uint64_t lost_operations() const { return lost_operations_.load(std::memory_order_relaxed); }
 
  private:
   using Phase = DelegationState::Phase;
@@ -130,13 +127,12 @@ class Delegations {
   Result<bool> Acquire(InodeId inode, bool regular_file) CURVEFS_REQUIRES(mu_);
   Status Fetch(const DelegatedRecords::Range& range) CURVEFS_REQUIRES(mu_);
   Status PrepareRequest(const DelegableMutation& mutation, const Attempt& attempt) CURVEFS_REQUIRES(mu_);
-  Status CheckIntactLocked(InodeId file) const CURVEFS_REQUIRES(mu_);
   bool IsValid(SteadyTime now) CURVEFS_REQUIRES(mu_);
   Status Revalidate() CURVEFS_REQUIRES(mu_);
   Status AwaitReset() CURVEFS_REQUIRES(mu_);
   Status AwaitSettled(InodeId delegation) CURVEFS_REQUIRES(mu_);
   Status CheckMayAwaitData() CURVEFS_REQUIRES(mu_);
-  Status AwaitCommit() CURVEFS_REQUIRES(mu_);
+  Status AwaitCommit(bool urgent = true) CURVEFS_REQUIRES(mu_);
   Status Await(const std::function<bool()>& done) CURVEFS_REQUIRES(mu_);
   Duration LeaseTtl(InodeId delegation) CURVEFS_REQUIRES(mu_);
   bool QueueIsFull() CURVEFS_REQUIRES(mu_);
@@ -154,14 +150,12 @@ class Delegations {
   void Reset(const Status& why, size_t lost_in_flight) CURVEFS_REQUIRES(mu_);
   void RunDataWriter();
   void StoreDeferred(bool stalled) CURVEFS_REQUIRES(mu_);
-  void DiscardDamaged() CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
   const DelegationOptions options_;
   const std::function<bool(InodeId)> is_open_;
-  // Lets callers skip the mutex while nothing is delegated, or no file is damaged.
-  std::atomic<bool> active_{false}, any_damaged_{false};
-  std::atomic<uint64_t> lost_operations_{0};
+  const LossWatcher on_loss_;
+  std::atomic<bool> active_{false};  // Lets callers skip the mutex while nothing is delegated.
 
   Mutex handler_mu_;  // Held while `handler_` runs. Acquired before `mu_`.
   DeferredDataHandler handler_ CURVEFS_GUARDED_BY(handler_mu_);
@@ -178,7 +172,6 @@ class Delegations {
   bool session_ended_ CURVEFS_GUARDED_BY(mu_) = false;  // The sender must reset the state.
   bool return_all_ CURVEFS_GUARDED_BY(mu_) =
       false;  // The leader still records delegations from before a reset.
-  uint64_t losses_reported_ CURVEFS_GUARDED_BY(mu_) = 0;
 
   uint64_t flush_to_ CURVEFS_GUARDED_BY(mu_) = 0;  // Entries up to this position are sent without delay.
   uint64_t awaited_ CURVEFS_GUARDED_BY(mu_) = 0;   // A caller or another mount is waiting for this position.
@@ -190,11 +183,6 @@ class Delegations {
   bool has_handler_ CURVEFS_GUARDED_BY(mu_) = false;
   bool deferrals_paused_ CURVEFS_GUARDED_BY(mu_) = false;  // Until a batch can end somewhere.
   SteadyTime no_deferrals_until_ CURVEFS_GUARDED_BY(mu_){};
-  // Files that have lost data, and whether their remaining dirty data has been discarded.
-  std::map<InodeId, bool> damaged_ CURVEFS_GUARDED_BY(mu_);
-  bool discard_due_ CURVEFS_GUARDED_BY(mu_) = false;
-  bool discarding_ CURVEFS_GUARDED_BY(mu_) =
-      false;  // From a reset until the data writer has caught up with it.
 
   DelegationCounters counters_ CURVEFS_GUARDED_BY(mu_);
   std::thread::id data_writer_id_ CURVEFS_GUARDED_BY(mu_);

@@ -22,7 +22,8 @@ constexpr Duration kReportInterval = std::chrono::seconds(2);
 
 // A mount with a disk cache always reports, so that its death is noticed soon if it has pending uploads.
 bool IsIdle(const proto::MountReport& report) {
-  return report.operations_per_second() == 0 && report.store_error().empty() && report.cache_dir().empty();
+  return report.operations_per_second() == 0 && report.store_error().empty() && report.cache_dir().empty() &&
+         report.lost_paths() == 0;
 }
 
 proto::UmountFsRequest MakeUmountRequest(const MdsSessionOptions& options, uint64_t session) {
@@ -142,6 +143,11 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   }
   request.set_mount_point_verified(options_.mount_point_verified);
   return mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);
+}
+
+Status MdsSession::CheckAdmission() {
+  const auto mounted = MountOnce();  // A repeated request returns the same session.
+  return mounted ? Status() : mounted.error();
 }
 
 Status MdsSession::Mount() {

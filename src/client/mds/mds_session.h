@@ -60,6 +60,8 @@ class MdsSession {
   const meta::Squash& squash() const { return squash_; }  // The users that the token squashes.
   // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
   Result<proto::S3Keys> s3_keys() const;
+  // Asks the MDS whether it still accepts this client and its token. Blocks, and fails like Begin().
+  Status CheckAdmission();
   uint64_t id() const;
   uint64_t begun() const;  // Returns how many sessions have been opened.
 

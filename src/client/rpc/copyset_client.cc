@@ -293,6 +293,8 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
           unknown_.fetch_add(1, std::memory_order_relaxed);
           break;
         default:
+          if (header.has_quotas() || (last.ok() && call == proto::MetaCall::kRenewSession))
+            has_quotas_ = header.has_quotas();
           result.session_expired = last.code() == Code::kFenced;
           result.deferred = last.code() == Code::kLocked || last.code() == Code::kWrongPartition;
           if (last.code() == Code::kLocked) result.locked = FromWire(header.locked_by());

@@ -122,6 +122,7 @@ class CopysetClient {
   LeaseCache& leases() { return leases_; }
   FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
+  bool has_quotas() const { return has_quotas_; }  // See ResponseHeader.has_quotas.
   bool wants_leases() const { return options_.leases; }
 
   // Applies a mutation exactly once. A zero `timeout` selects the one in the options. `by` is as for Read().
@@ -295,7 +296,7 @@ class CopysetClient {
   std::atomic<size_t> leader_{0};  // The index of the presumed leader.
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};
 
-  std::atomic<bool> refreshing_{false};
+  std::atomic<bool> refreshing_{false}, has_quotas_{false};
   std::atomic<SteadyTime> timed_out_at_{};  // When a call last used up the whole of `options_.timeout`.
 
   Mutex mu_;

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <string>
 #include <thread>
@@ -69,6 +70,11 @@ class FakeServer {
       EXPECT_TRUE(session_->Push(proto::kLeaseRecallFrame, bytes).ok());
     });
   }
+  // Runs `hook` once, on the server's thread, before the next scripted reply.
+  void BeforeNextReply(std::function<void()> hook) {
+    MutexLock lock(mu_);
+    hook_ = std::move(hook);
+  }
   // Stops replying to any request.
   void Hang() {
     MutexLock lock(mu_);
@@ -130,6 +136,7 @@ class FakeServer {
     proto::CreateRequest in;
     ASSERT_TRUE(in.ParseFromArray(request.bytes.data(), static_cast<int>(request.bytes.size())));
     seen_.push_back({call, in.header(), {}});
+    if (hook_) std::exchange(hook_, nullptr)();
     if (replies_.empty()) {
       proto::CreateResponse response;
       response.mutable_inode()->set_inode_id(42);
@@ -154,6 +161,7 @@ class FakeServer {
   Mutex mu_;
   std::deque<std::string> replies_ CURVEFS_GUARDED_BY(mu_);
   std::vector<RecordedCall> seen_ CURVEFS_GUARDED_BY(mu_);
+  std::function<void()> hook_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool hangs_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;

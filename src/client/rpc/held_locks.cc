@@ -54,25 +54,10 @@ std::vector<FileLock> WriteLocksOf(const meta::FileLocks& locks) {
 
 }  // namespace
 
-HeldLocks::HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop)
-    : copyset_(copyset), drop_(std::move(drop)), drop_task_(Duration(), [this] { Drop(); }) {}
-
-void HeldLocks::Drop() {
-  MutexLock guard(mu_);
-  while (!dropping_.empty()) {
-    const InodeId inode = *dropping_.begin();
-    mu_.Unlock();
-    if (drop_) drop_(inode);
-    mu_.Lock();
-    dropping_.erase(inode);
-    dropped_.NotifyAll();
-  }
-}
-
 void HeldLocks::MarkLost(InodeId inode, const FileLock& lock) {
   // A lost read lock matters only to an atomic conversion, which flock(2) does not have.
   if (GuardsData(lock) || lock.kind == meta::LockKind::kRange) lost_[inode].Apply(lock);
-  if (GuardsData(lock) && dropping_.insert(inode).second) drop_task_.FlushNow();
+  if (GuardsData(lock)) on_loss_({.inode = inode, .write_lock = true});
 }
 
 // Forgets the lost locks of this owner in this range. Returns whether any was a write lock.
@@ -90,13 +75,12 @@ bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
 
 Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
   MutexLock guard(mu_);
-  if (held_.empty() && lost_.empty() && dropping_.empty()) return 0;
+  if (held_.empty() && lost_.empty()) return 0;
   SyncSession();
   bool guarded = false;
   for (const InodeId inode : files) {
     const auto lost = lost_.find(inode);
-    if ((lost != lost_.end() && std::ranges::any_of(lost->second.all(), GuardsData)) ||
-        dropping_.contains(inode))
+    if (lost != lost_.end() && std::ranges::any_of(lost->second.all(), GuardsData))
       return Fail(Code::kFenced,
                   "the file lock was lost when the metaserver session expired; acquire the lock again");
     const auto it = held_.find(inode);
@@ -119,8 +103,6 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
       *again = false;
       return {Code::kIo, "the read lock was lost when the metaserver session expired; release it first"};
     }
-    // The new holder must not read dirty data that is about to be discarded.
-    while (lock.type != meta::LockType::kUnlock && dropping_.contains(inode)) dropped_.Wait(mu_);
     request.set_order(++order_);
     round = replays_;
   }

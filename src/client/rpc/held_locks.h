@@ -6,11 +6,9 @@
 #include <functional>
 #include <map>
 #include <optional>
-#include <set>
 #include <span>
 #include <vector>
 
-#include "base/deferred_task.h"
 #include "base/ids.h"
 #include "base/mutex.h"
 #include "base/status.h"
@@ -23,10 +21,9 @@ namespace curvefs::client {
 
 class HeldLocks {
  public:
-  // `copyset` must outlive this object. `drop` is called on a background thread for each file whose write
-  // lock was lost. It must discard the file's dirty data, which could otherwise overwrite the next holder's
-  // writes.
-  HeldLocks(CopysetClient& copyset, std::function<void(InodeId)> drop);
+  // `copyset` must outlive this object. `on_loss` receives each file whose write lock was lost. It must
+  // discard the file's dirty data, which could otherwise overwrite the next holder's writes.
+  HeldLocks(CopysetClient& copyset, LossWatcher on_loss) : copyset_(copyset), on_loss_(std::move(on_loss)) {}
 
   // Acquires or releases a lock without waiting for other holders. Returns kWouldBlock on a conflict,
   // kNoMemory if there are too many locks, and kIo for the release of a write lock that had been lost, or
@@ -52,7 +49,6 @@ class HeldLocks {
   size_t size();
 
  private:
-  void Drop();
   void MarkLost(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
   bool ForgetLost(InodeId inode, meta::FileLock lock);
   std::vector<meta::FileLock> HeldOrLost(InodeId inode);
@@ -61,6 +57,7 @@ class HeldLocks {
   uint64_t SyncSession() CURVEFS_REQUIRES(mu_);  // Acquires the CopysetClient's mutex under `mu_`.
 
   CopysetClient& copyset_;
+  const LossWatcher on_loss_;
   // Held during a SetLock call, so that requests are sent in `order_`. Acquired before `mu_`.
   Mutex request_mu_;
   Mutex mu_;
@@ -70,10 +67,6 @@ class HeldLocks {
   uint64_t predecessor_ CURVEFS_GUARDED_BY(mu_) = 0;  // Not zero while Inherit is running.
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
   std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
-  std::set<InodeId> dropping_ CURVEFS_GUARDED_BY(mu_);
-  CondVar dropped_;
-  const std::function<void(InodeId)> drop_;
-  DeferredTask drop_task_;
 };
 
 }  // namespace curvefs::client

@@ -18,12 +18,8 @@ constexpr InodeId kFile{5}, kRead{6}, kAppended{7};
 // The session has expired, so another mount may hold the lock.
 TEST(HeldLocks, LostWriteLockFencesWritesAndDropsDirtyData) {
   FakeCopyset f;
-  std::promise<void> go_on;
   std::vector<InodeId> dropped;
-  HeldLocks locks(*f.copyset, [&, wait = go_on.get_future().share()](InodeId inode) {
-    dropped.push_back(inode);
-    wait.wait();
-  });
+  HeldLocks locks(*f.copyset, [&](const SessionLoss& loss) { dropped.push_back(loss.inode); });
   ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok());
   ASSERT_TRUE(locks.Set(kRead, {.type = meta::LockType::kRead}).ok());
   ASSERT_TRUE(locks.Set(kAppended, {.kind = meta::LockKind::kAppend}).ok());
@@ -40,15 +36,14 @@ TEST(HeldLocks, LostWriteLockFencesWritesAndDropsDirtyData) {
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code(), Code::kFenced);
   EXPECT_EQ(*locks.SessionFor(std::vector{kRead}), 0u);
-  go_on.set_value();
-  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok()) << "Set waits for the drop";
-  EXPECT_EQ(dropped, std::vector{kFile});
+  EXPECT_EQ(dropped, std::vector{kFile}) << "the loss is recorded before a mutation is refused";
+  ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite}).ok());
   EXPECT_EQ(*locks.SessionFor(std::vector{kFile}), f.copyset->session());
 }
 
 TEST(HeldLocks, FileIsFencedUntilAllLostLocksAreReleased) {
   FakeCopyset f;
-  HeldLocks locks(*f.copyset, nullptr);
+  HeldLocks locks(*f.copyset, [](const SessionLoss&) {});
   ASSERT_TRUE(locks.Set(kFile, {.begin = 0, .last = 9}).ok());
   ASSERT_TRUE(locks.Set(kFile, {.begin = 20, .last = 29}).ok());
   ASSERT_TRUE(f.copyset->ReopenSession(f.copyset->session()).ok());
@@ -62,16 +57,15 @@ TEST(HeldLocks, FileIsFencedUntilAllLostLocksAreReleased) {
 
 TEST(HeldLocks, ReleaseKeepsLockOfNewHandleWhenOwnerIsReused) {
   FakeCopyset f;
-  std::promise<void> dropping, resume;
-  HeldLocks locks(*f.copyset, [&, resumed = resume.get_future().share()](InodeId) {
-    dropping.set_value();
-    resumed.wait();
-  });
+  HeldLocks locks(*f.copyset, [](const SessionLoss&) {});
   ASSERT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 1}).ok());
-  // After a session change, Set waits for the drop callback. That holds the new request in flight.
-  ASSERT_TRUE(f.copyset->ReopenSession(f.copyset->session()).ok());
+  std::promise<void> in_flight, resume;
+  f.server.BeforeNextReply([&] {
+    in_flight.set_value();
+    resume.get_future().wait();
+  });
   std::thread locker([&] { EXPECT_TRUE(locks.Set(kFile, {.owner = 7, .handle = 2}).ok()); });
-  dropping.get_future().wait();
+  in_flight.get_future().wait();
 
   std::atomic<bool> selected = false;
   std::thread closer([&] {

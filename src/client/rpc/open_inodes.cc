@@ -158,7 +158,8 @@ void OpenInodes::Close(InodeId inode) {
   auto it = open_.find(inode);
   if (it == open_.end() || it->second.count == 0 || --it->second.count > 0) return;
   closed_.push_back(inode);
-  close_task_.Schedule();
+  // The file counts against its quotas until the report arrives, even if it is deleted.
+  it->second.reported&& copyset_.has_quotas() ? close_task_.FlushNow() : close_task_.Schedule();
 }
 
 // Removes a batch of inodes that are still closed, and returns those that the leader may consider open.
@@ -232,6 +233,17 @@ bool OpenInodes::IsOpen(InodeId inode) {
   MutexLock lock(mu_);
   const auto it = open_.find(inode);
   return it != open_.end() && it->second.count > 0;
+}
+
+void OpenInodes::ReportNow(InodeId inode) {
+  {
+    MutexLock lock(mu_);
+    const auto it = open_.find(inode);
+    if (it == open_.end() || it->second.count == 0 || it->second.confirmed) return;
+    ++it->second.count;  // A concurrent close must be reported after this.
+  }
+  (void)SendOpen(inode);
+  Close(inode);
 }
 
 Status OpenInodes::Replay() {

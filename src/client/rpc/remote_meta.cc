@@ -59,6 +59,7 @@ void EncodeAppend(const meta::AppendRequest& r, bool conditional, proto::AppendC
   if (r.written) file->set_written_ns(r.written->ns);
   if (conditional && r.base_fingerprint) file->set_base_fingerprint(*r.base_fingerprint);
   if (conditional && r.length) file->set_length(*r.length);
+  if (conditional && r.version) file->set_version(*r.version);
   if (r.attributes) ToWire(*r.attributes, file->mutable_attributes());
   for (const meta::ChunkRecord& record : r.records) ToWire(r.inode, record, file->add_chunk());
 }
@@ -92,13 +93,12 @@ void AppendLimits(std::vector<Limit>* limits, const Limits& in) {
 
 }  // namespace
 
-RemoteMeta::RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock,
-                       DelegationOptions delegations)
+RemoteMeta::RemoteMeta(CopysetClient& copyset, const LossWatcher& on_loss, DelegationOptions delegations)
     : copyset_(copyset),
       access_(copyset),
       open_(copyset),
-      locks_(copyset, std::move(lost_lock)),
-      delegations_(copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); }) {
+      locks_(copyset, on_loss),
+      delegations_(copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); }, on_loss) {
   // No other mount can delete an inode while it is delegated.
   open_.DelayReports(
       [this](InodeId inode) { return delegations_.Covers(inode) || delegations_.IsUncommitted(inode); });
@@ -497,6 +497,7 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
   const LeaseCache::MutationGuard bypass_cache(leases(), std::move(files));
   proto::AppendChunksRequest request;
   for (const meta::AppendRequest& r : requests) EncodeAppend(r, /*conditional=*/true, request.add_file());
+  request.set_acknowledged(std::ranges::all_of(requests, &meta::AppendRequest::acknowledged));
   ASSIGN_OR_RETURN(const proto::AppendChunksResponse response,
                    copyset_.Mutate<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request),
                                                                 Duration(), nullptr, session));
@@ -706,6 +707,22 @@ Result<RemoteMeta::UsageAndLimits> RemoteMeta::GetDirUsage(InodeId inode) {
   UsageAndLimits result{.below = UsageFrom(response.usage()), .limits = {}};
   AppendLimits(&result.limits, response.limit());
   return result;
+}
+
+Result<int64_t> RemoteMeta::HeadroomBytes(InodeId file) {
+  if (const auto delegated = delegations_.HeadroomBytes(file)) return *delegated;
+  if (!copyset_.has_quotas()) return kUnlimitedHeadroom;
+  RETURN_IF_ERROR(CommitCreation(file));
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.Read<proto::GetDirUsageResponse>(MetaCall::kGetDirUsage,
+                                                             RequestFor<proto::GetDirUsageRequest>(file)));
+  return response.headroom_bytes();
+}
+
+void RemoteMeta::ReportOpenOrphan(InodeId file) {
+  if (!copyset_.has_quotas() || !open_.IsOpen(file)) return;
+  // After a failure, the regular report follows.
+  if (delegations_.Flush().ok()) open_.ReportNow(file);
 }
 
 Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {

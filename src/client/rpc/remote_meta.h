@@ -28,9 +28,8 @@ namespace curvefs::client {
 
 class RemoteMeta final {
  public:
-  // `copyset` must outlive this object. `lost_lock` is called when a write lock is lost; see HeldLocks.
-  RemoteMeta(CopysetClient& copyset, std::function<void(InodeId)> lost_lock,
-             DelegationOptions delegations = {});
+  // `copyset` must outlive this object. `on_loss` must not be null.
+  RemoteMeta(CopysetClient& copyset, const LossWatcher& on_loss, DelegationOptions delegations = {});
   ~RemoteMeta();
 
   // Executes an operation locally or with one RPC.
@@ -71,10 +70,7 @@ class RemoteMeta final {
   Result<std::vector<meta::SharedObject>> ListUnderusedPacks(PartitionId partition, std::string* cursor);
 
   Result<meta::Inode> OpenInode(InodeId inode);
-  void NoteClosed(InodeId inode) {
-    open_.Close(inode);
-    delegations_.NoteClosed(inode);
-  }
+  void NoteClosed(InodeId inode) { open_.Close(inode); }
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
@@ -96,6 +92,10 @@ class RemoteMeta final {
     std::vector<Limit> limits;  // The quotas that apply to the inode, innermost first.
   };
   Result<UsageAndLimits> GetDirUsage(InodeId inode);
+  Result<int64_t> HeadroomBytes(InodeId file);
+  // If this mount has the deleted file open, lets the leader charge it to its quotas without delay.
+  void ReportOpenOrphan(InodeId file);
+  bool has_quotas() const { return copyset_.has_quotas(); }
   Status SetQuota(InodeId dir, const meta::Quota& quota);
   Result<std::vector<Limit>> ListQuotas(bool owners);
   Result<std::vector<InodeId>> CheckUsage(bool repair);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "client/snapshot/snapshots.h"
 
 namespace curvefs::client {
@@ -14,12 +15,13 @@ void SnapshotMeta::RestoreParts(std::span<const Part> parts, std::function<void(
 
 InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
   if (!inode) return inode;
+  if (snapshot == mounted_) return InodeId(inode.value + kMirrorOffset);
   const MutexLock lock(mu_);
   const PartitionId next(kFirstSnapshotPartition.value + static_cast<uint32_t>(parts_.size()));
   const auto [found, added] = partition_of_.try_emplace({snapshot, PartitionOf(inode)}, next);
   if (added) parts_.push_back(found->first);
   if (added && on_new_part_) on_new_part_(found->first);
-  CURVEFS_CHECK(found->second < kSnapshotsDirectoryPartition);
+  CURVEFS_CHECK(found->second < kFirstMirrorPartition);
   return MakeInodeId(found->second, inode.value);
 }
 
@@ -34,6 +36,7 @@ meta::Inode SnapshotMeta::Present(SnapshotId snapshot, meta::Inode inode) {
 
 Result<SnapshotMeta::Origin> SnapshotMeta::OriginOf(InodeId id) {
   if (!IsSnapshotInode(id)) return Origin{SnapshotId(), id};
+  if (mounted_ && IsMirrorInode(id)) return Origin{mounted_, InodeId(id.value - kMirrorOffset)};
   const size_t index = PartitionOf(id).value - kFirstSnapshotPartition.value;
   const MutexLock lock(mu_);
   if (index >= parts_.size()) return Fail(Code::kStale, "the inode is not in a snapshot");
@@ -52,9 +55,15 @@ Result<meta::Inode> SnapshotMeta::RootOf(const proto::Snapshot& snapshot) {
 }
 
 Status SnapshotMeta::MountSnapshot(std::string_view name) {
-  ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
-  ASSIGN_OR_RETURN(const meta::Inode root, RootOf(snapshot));
-  root_ = root.id;
+  // The first part records the mounted snapshot. Its name may belong to another snapshot by now.
+  Result<Origin> first = OriginOf(MakeInodeId(kFirstSnapshotPartition, 1));
+  if (!first) {
+    ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
+    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(snapshot));
+    first = OriginOf(root.id);
+  }
+  mounted_ = first->snapshot;
+  root_ = Present(mounted_, live_.root());
   return {};
 }
 
@@ -93,9 +102,11 @@ Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
 
 template <typename Op>
 Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
-  if constexpr (meta::kIsMutation<Op>) {
+  if constexpr (meta::kIsMutation<Op> || std::is_same_v<Op, meta::ListTrashOp> ||
+                std::is_same_v<Op, meta::PeekInodeOp>) {
     return Fail(IsSnapshotInode(op.routing_inode()) ? Code::kReadOnly : Code::kCrossDevice);
   } else {
+    if (IsTrashInode(op.routing_inode())) return trash_.Read(op);
     if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op);
     ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.routing_inode()));
     Op real = op;
@@ -125,6 +136,7 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
 
 Result<meta::CloneReply> SnapshotMeta::Run(const meta::CloneRangeOp& op) {
   if (IsSnapshotInode(op.to)) return Fail(Code::kReadOnly);
+  if (IsTrashInode(op.from)) return Fail(Code::kCrossDevice);
   ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.from));
   meta::CloneRangeOp real = op;
   real.from = origin.inode;
@@ -135,6 +147,12 @@ Result<meta::CloneReply> SnapshotMeta::Run(const meta::CloneRangeOp& op) {
               "a token for a directory cannot share data with a snapshot; copy it with cp");
 }
 
+InodeId SnapshotMeta::ViewAt(InodeId parent, std::string_view name) const {
+  if (parent != root_) return {};
+  if (name == kSnapshotsName) return kSnapshotsDirectory;
+  return name == kTrashName && parent == kRootInode ? kTrashDirectory : InodeId();
+}
+
 Result<meta::AnyReply> SnapshotMeta::ExecuteAny(const meta::AnyOp& any) {
   return std::visit(
       [&]<typename Op>(const Op& op) -> Result<meta::AnyReply> {
@@ -142,13 +160,12 @@ Result<meta::AnyReply> SnapshotMeta::ExecuteAny(const meta::AnyOp& any) {
         // A real entry takes precedence. It can exist if this mount's root is a subdirectory for other
         // mounts.
         if constexpr (std::is_same_v<Op, meta::LookupOp>) {
-          if (op.parent == root_ && op.name.view() == kSnapshotsName) {
+          if (const InodeId view = ViewAt(op.parent, op.name)) {
             const auto real = live_.Execute(op);
-            return real || real.error().code() != Code::kNotFound ? real : GetInode(kSnapshotsDirectory);
+            return real || real.error().code() != Code::kNotFound ? real : GetInode(view);
           }
         } else if constexpr (std::is_same_v<Op, meta::RenameOp>) {
-          if (op.new_parent == root_ && op.new_name.view() == kSnapshotsName)
-            return Fail(Code::kNotPermitted);
+          if (ViewAt(op.new_parent, op.new_name)) return Fail(Code::kNotPermitted);
         }
         return live_.ExecuteAny(any);
       },
@@ -158,6 +175,7 @@ Result<meta::AnyReply> SnapshotMeta::ExecuteAny(const meta::AnyOp& any) {
 Result<std::vector<meta::ChunkRecord>> SnapshotMeta::GetChunkRecords(InodeId inode, uint64_t offset,
                                                                      uint64_t len) {
   if (!IsSnapshotInode(inode)) return live_.GetChunkRecords(inode, offset, len);
+  if (IsTrashInode(inode)) return trash_.GetChunkRecords(inode, offset, len);
   ASSIGN_OR_RETURN(const Origin origin, OriginOf(inode));
   return reader_.Read(origin.snapshot, [&](const meta::Reader& reader) {
     return meta::RecordsInRange(reader, origin.inode, offset, len);

@@ -1,5 +1,5 @@
-// SnapshotMeta adds the read-only directory /.snapshots to a MetaClient, or presents one snapshot as the
-// whole file system.
+// SnapshotMeta adds the read-only directories /.snapshots and /.trash to a MetaClient, or presents one
+// snapshot as the whole file system.
 //
 // An inode of a snapshot needs an id that differs from that of the live inode. Each pair of a snapshot and a
 // partition therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
@@ -7,6 +7,7 @@
 
 #include "client/meta_client.h"
 #include "client/snapshot/snapshot_reader.h"
+#include "client/snapshot/trash_view.h"
 
 namespace curvefs::client {
 
@@ -25,7 +26,8 @@ class SnapshotMeta final : public MetaClient {
   void RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part);
 
   // Makes the snapshot the root. Call it before other threads use this object. Returns kNotFound if the
-  // snapshot does not exist or lacks the mounted directory.
+  // snapshot does not exist or lacks the mounted directory. If RestoreParts has continued an earlier object,
+  // the root is the snapshot of that object, even if it has been deleted.
   Status MountSnapshot(std::string_view name);
 
   struct Origin {
@@ -38,6 +40,7 @@ class SnapshotMeta final : public MetaClient {
   FsId fs() const override { return live_.fs(); }
   FsId object_fs() const override { return live_.object_fs(); }
   InodeId root() const override { return root_; }
+  std::vector<PartitionId> KnownPartitions(bool refresh) override { return live_.KnownPartitions(refresh); }
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& op) override {
     return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateIn(partition, op);
@@ -93,7 +96,6 @@ class SnapshotMeta final : public MetaClient {
   Status CheckLocks(InodeId inode) override {
     return IsSnapshotInode(inode) ? Status() : live_.CheckLocks(inode);
   }
-  void WatchLocks(std::function<void(InodeId)> lost) override { live_.WatchLocks(std::move(lost)); }
 
   Result<MetaUsage> Usage() override { return live_.Usage(); }
   Status TrackUsage() override { return live_.TrackUsage(); }
@@ -106,6 +108,8 @@ class SnapshotMeta final : public MetaClient {
   Status AnnounceLength(InodeId file, uint64_t end, bool exactly) override {
     return live_.AnnounceLength(file, end, exactly);
   }
+  Result<int64_t> HeadroomBytes(InodeId file) override { return live_.HeadroomBytes(file); }
+  bool HasQuotas(InodeId inode) override { return live_.HasQuotas(inode); }
   std::vector<Limit> LimitsAbove(InodeId inode) override {
     return live_.LimitsAbove(IsSnapshotInode(inode) ? live_.root() : inode);
   }
@@ -118,12 +122,13 @@ class SnapshotMeta final : public MetaClient {
 
   bool shared() const override { return !IsSnapshotInode(root_) && live_.shared(); }
   Duration AttrTtl(const meta::Inode& inode) override {
+    if (IsTrashInode(inode.id)) return {};
     return IsSnapshotInode(inode.id) ? kSnapshotTtl : live_.AttrTtl(inode);
   }
   Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override {
-    return dir == kSnapshotsDirectory ? Duration()
-           : IsSnapshotInode(inode)   ? kSnapshotTtl
-                                      : live_.NameTtl(dir, name, inode);
+    return dir == kSnapshotsDirectory || IsTrashInode(inode) ? Duration()
+           : IsSnapshotInode(inode)                          ? kSnapshotTtl
+                                                             : live_.NameTtl(dir, name, inode);
   }
   void WatchAttributes(AttributeWatcher watcher) override { live_.WatchAttributes(std::move(watcher)); }
   bool IsDelegated(InodeId inode) override { return !IsSnapshotInode(inode) && live_.IsDelegated(inode); }
@@ -136,7 +141,10 @@ class SnapshotMeta final : public MetaClient {
   }
 
   Status Sync() override { return live_.Sync(); }
-  uint64_t LostWriteCount() override { return live_.LostWriteCount(); }
+  Status SyncPartition(PartitionId partition, bool urgent) override {
+    return partition >= kFirstSnapshotPartition ? Status() : live_.SyncPartition(partition, urgent);
+  }
+  void WatchLosses(LossWatcher watcher) override { live_.WatchLosses(std::move(watcher)); }
   std::string StatsText() override { return live_.StatsText(); }
 
  private:
@@ -149,6 +157,7 @@ class SnapshotMeta final : public MetaClient {
   // Executes a read of the directory /.snapshots itself.
   template <typename Op>
   Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op);
+  InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
   Result<meta::Inode> RootOf(const proto::Snapshot& snapshot);
 
   InodeId Present(SnapshotId snapshot, InodeId inode);
@@ -156,8 +165,10 @@ class SnapshotMeta final : public MetaClient {
 
   MetaClient& live_;
   SnapshotClient& client_;
+  TrashView trash_{live_};
   SnapshotReader reader_;
   InodeId root_;
+  SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (base/inode_number.h).
   const Timestamp started_ = Clock::System().Wall();
   Mutex mu_;  // No other lock is acquired while this one is held.
   std::function<void(Part)> on_new_part_;

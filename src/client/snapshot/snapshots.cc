@@ -8,7 +8,6 @@
 #include "base/printable.h"
 #include "client/rpc/pause.h"
 #include "meta/delegation.h"
-#include "meta/ops/trash.h"
 #include "meta/snapshots.h"
 
 namespace curvefs::client {
@@ -140,9 +139,10 @@ class SnapshotDiff {
             if (version.snapshot < std::min(from_, to_) || version.snapshot >= std::max(from_, to_) ||
                 !meta::ParseKey(version.key, &key) || key.kind != meta::KeyKind::kInode)
               return {};
-            return MarkAncestors(key.inode);
+            return MarkChanged(key.inode);
           }));
     }
+    RETURN_IF_ERROR(ReportIfModified(top, "/"));
     pending_ = {{top, top, ""}};
     while (!pending_.empty()) {
       const Directories next = std::move(pending_.back());
@@ -158,19 +158,42 @@ class SnapshotDiff {
     std::string path;
   };
 
-  // Returns an inode with id 0 if the snapshot has none, or has it only in the trash.
+  // Returns an inode with id 0 if the snapshot has none.
   Result<meta::Inode> Find(SnapshotId snapshot, InodeId id) {
     auto inode = reader_.Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(id); });
     // kStale: the partition is newer than the snapshot.
     if (!inode && inode.error().code() != Code::kNotFound && inode.error().code() != Code::kStale)
       return inode;
-    return inode && inode->nlink > 0 && !inode->former_parent ? *inode : meta::Inode();
+    return inode.value_or(meta::Inode());
   }
 
-  Status MarkAncestors(InodeId id) {
-    while (id && changed_.insert(id).second) {
+  using Records = std::map<std::string, std::string>;
+  Result<Records> ReadRecords(SnapshotId snapshot, meta::KeyKind kind, InodeId id) {
+    Records records;
+    const std::string prefix = meta::InodePrefix(client_.context().fs, kind, id);
+    RETURN_IF_ERROR(reader_.Read(snapshot, [&](const meta::Reader& reader) {
+      return reader.view().Scan(prefix, kv::PrefixEnd(prefix),
+                                [&](std::string_view key, std::string_view value) {
+                                  records.emplace(key, value);
+                                  return true;
+                                });
+    }));
+    return records;
+  }
+
+  // Marks the inode and the directories above each of its names.
+  Status MarkChanged(InodeId first) {
+    for (std::vector<InodeId> stack{first}; !stack.empty();) {
+      const InodeId id = stack.back();
+      stack.pop_back();
+      if (!id || !changed_.insert(id).second) continue;
       ASSIGN_OR_RETURN(const meta::Inode inode, Find(to_, id));
-      id = inode.parent;
+      stack.push_back(inode.parent);
+      if ((inode.flags & meta::kHasLinks) == 0) continue;
+      ASSIGN_OR_RETURN(const Records links, ReadRecords(to_, meta::KeyKind::kLink, id));
+      for (const auto& [key, value] : links) {
+        if (meta::ParsedKey link; meta::ParseKey(key, &link)) stack.push_back(link.parent);
+      }
     }
     return {};
   }
@@ -180,7 +203,7 @@ class SnapshotDiff {
     if (!dir) return entries;
     RETURN_IF_ERROR(reader_.Read(snapshot, [&](const meta::Reader& reader) {
       return meta::ListDirectory(reader, dir, 0, [&](const meta::ListedEntry& entry) {
-        if (dir != kRootInode || entry.name != meta::kTrashName) entries.emplace(entry.name, entry.dentry);
+        entries.emplace(entry.name, entry.dentry);
         return true;
       });
     }));
@@ -188,35 +211,44 @@ class SnapshotDiff {
   }
 
   // The times of a directory change with its entries, which are reported themselves.
-  static bool IsModified(const meta::Inode& a, const meta::Inode& b) {
-    return std::tie(a.mode, a.uid, a.gid) != std::tie(b.mode, b.uid, b.gid) ||
-           (!a.is_dir() && std::tie(a.version, a.length, a.mtime, a.ctime) !=
-                               std::tie(b.version, b.length, b.mtime, b.ctime));
+  static bool AttributesDiffer(const meta::Inode& a, const meta::Inode& b) {
+    if (std::tie(a.mode, a.uid, a.gid) != std::tie(b.mode, b.uid, b.gid) ||
+        ((a.flags ^ b.flags) & meta::kProtectionFlags) != 0)
+      return true;
+    if (a.is_dir()) return a.version == b.version && a.mtime != b.mtime;
+    return std::tie(a.version, a.length, a.nlink, a.mtime, a.ctime) !=
+           std::tie(b.version, b.length, b.nlink, b.mtime, b.ctime);
+  }
+
+  Status ReportIfModified(InodeId id, const std::string& path) {
+    ASSIGN_OR_RETURN(const meta::Inode old, Find(from_, id));
+    ASSIGN_OR_RETURN(const meta::Inode now, Find(to_, id));
+    if (AttributesDiffer(old, now)) return report_('M', path);
+    if (((old.flags | now.flags) & meta::kHasXattrs) == 0) return {};
+    ASSIGN_OR_RETURN(const Records before, ReadRecords(from_, meta::KeyKind::kXattr, id));
+    ASSIGN_OR_RETURN(const Records after, ReadRecords(to_, meta::KeyKind::kXattr, id));
+    return before == after ? Status() : report_('M', path);
   }
 
   Status Compare(const Directories& dirs) {
     ASSIGN_OR_RETURN(const auto before, ListAll(from_, dirs.before));
     ASSIGN_OR_RETURN(const auto after, ListAll(to_, dirs.after));
+    std::vector<Directories> below;
     for (const auto& [name, entry] : before) {
       if (const auto same = after.find(name); same != after.end() && same->second.inode == entry.inode)
         continue;
       RETURN_IF_ERROR(report_('-', dirs.path + "/" + name));
-      if (entry.type != S_IFDIR >> 12) continue;
-      ASSIGN_OR_RETURN(const meta::Inode moved, Find(to_, entry.inode));
-      if (!moved.id) pending_.push_back({entry.inode, InodeId(), dirs.path + "/" + name});
+      if (entry.type == S_IFDIR >> 12) below.push_back({entry.inode, InodeId(), dirs.path + "/" + name});
     }
     for (const auto& [name, entry] : after) {
       const auto same = before.find(name);
-      const bool added = same == before.end() || same->second.inode != entry.inode,
-                 is_dir = entry.type == S_IFDIR >> 12;
+      const bool added = same == before.end() || same->second.inode != entry.inode;
+      if (!added && !changed_.contains(entry.inode)) continue;
       const std::string path = dirs.path + "/" + name;
-      if (added) RETURN_IF_ERROR(report_('+', path));
-      if (added ? !is_dir : !changed_.contains(entry.inode)) continue;
-      ASSIGN_OR_RETURN(const meta::Inode old, Find(from_, entry.inode));
-      ASSIGN_OR_RETURN(const meta::Inode now, Find(to_, entry.inode));
-      if (!added && IsModified(old, now)) RETURN_IF_ERROR(report_('M', path));
-      if (is_dir) pending_.push_back({old.id, entry.inode, path});
+      RETURN_IF_ERROR(added ? report_('+', path) : ReportIfModified(entry.inode, path));
+      if (entry.type == S_IFDIR >> 12) below.push_back({added ? InodeId() : entry.inode, entry.inode, path});
     }
+    pending_.insert(pending_.end(), below.rbegin(), below.rend());  // The removals are visited first.
     return {};
   }
 

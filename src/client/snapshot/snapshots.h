@@ -49,8 +49,8 @@ Result<std::map<SnapshotId, SnapshotSpace>> MeasureSnapshots(SnapshotClient& cli
                                                              const proto::SnapshotCatalog& catalog);
 
 // Reports the paths below `top` that were added ('+'), removed ('-') or modified ('M') from one snapshot to
-// another, until `report` fails. A rename is a removal and an addition. The cost depends on the number of
-// changes and on the size of the directories that contain them.
+// another, until `report` fails. A rename removes and adds every path below it. The removal of a path
+// precedes its addition. The cost depends on the number of changes and on the size of their directories.
 Status DiffSnapshots(SnapshotClient& client, InodeId top, SnapshotId from, SnapshotId to,
                      const std::function<Status(char change, const std::string& path)>& report);
 

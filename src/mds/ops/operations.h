@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/format.h"
+#include "base/inode_number.h"
 #include "base/status.h"
 #include "mds/state/master_key.h"
 #include "mds/state/state.h"
@@ -30,7 +31,7 @@ inline constexpr uint32_t kMaxObjectIdsPerRequest = 65'536;
 inline constexpr size_t kMaxPartitionsPerCopyset = 64;  // Further partitions go to a new copyset.
 inline constexpr size_t kReplicas = 3;                  // Per copyset, each in a different zone.
 inline constexpr size_t kMaxTenants = 50;               // File systems in a shared copyset.
-inline constexpr uint32_t kEndOfPartitionIds = 1u << 23;
+inline constexpr uint32_t kEndOfPartitionIds = kMirrorPartitions;
 
 using EventSink = std::function<void(std::string_view kind, std::string text, bool warning)>;
 

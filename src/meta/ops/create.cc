@@ -2,7 +2,6 @@
 
 #include "meta/acl.h"
 #include "meta/ops/protection.h"
-#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {
@@ -50,7 +49,8 @@ Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateOp& request) 
   Inode inode;
   if (request.reserved) {
     ASSIGN_OR_RETURN(inode, txn.GetInode(request.reserved));
-    if (inode.nlink != 0 || ((inode.mode ^ request.mode) & S_IFMT) != 0) return Fail(Code::kInvalid);
+    if (inode.nlink != 0 || inode.former_parent || ((inode.mode ^ request.mode) & S_IFMT) != 0)
+      return Fail(Code::kInvalid);
     txn.DeleteOrphan(inode.id);
   } else {
     ASSIGN_OR_RETURN(inode.id, txn.NewInode(PartitionOf(parent.id)));
@@ -103,9 +103,7 @@ Result<Inode> Create(Txn& txn, const CreateOp& request) {
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);  // Removed, but still open as a working directory.
   RETURN_IF_ERROR(CheckNameUnused(txn, parent.id, request.name));
-  // An immutable root directory must not prevent the deletions elsewhere that need the trash.
-  if (parent.id != kRootInode || request.name.view() != kTrashName || !S_ISDIR(request.mode))
-    RETURN_IF_ERROR(CheckNotImmutable(parent));
+  RETURN_IF_ERROR(CheckNotImmutable(parent));
   if (S_ISDIR(request.mode) && parent.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
   ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   txn.AddDentry(&parent, request.name, &inode);
@@ -122,6 +120,8 @@ Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
   RETURN_IF_ERROR(CheckNotImmutable(parent));
   ASSIGN_OR_RETURN(Inode inode, MakeInode(txn, parent, request));
   inode.nlink = 0;
+  inode.former_parent = parent.id;
+  txn.RequireSpaceFor({inode.id, {}, ShareIn(parent.id, inode)});
   txn.PutInode(inode);
   txn.PutOrphan(inode.id);
   return inode;

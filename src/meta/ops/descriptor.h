@@ -70,11 +70,11 @@ struct OpFlags {
 
 // How an operation uses an inode. This decides what a token for a subdirectory requires of the inode.
 enum class Role {
-  kInode,            // It is inside the subtree, was recently deleted there, or is open in the session.
+  kInode,            // It is inside the subtree, was deleted there, or is open in the session.
   kInodeOrAncestor,  // Like kInode, but the directories on the path to the subtree are allowed too.
-  kLinkSource,       // It gets another name, so it must be inside the subtree and not in the trash.
+  kLinkSource,       // It gets another name, so it must be inside the subtree or have been deleted there.
   kDirectory,        // Its entries are read or modified, so it must be inside the subtree now.
-  kTrash,            // It receives deleted entries, or is 0. The evaluate function validates it.
+  kTrash,            // The trash of its partition is accessed, which such a token cannot do.
 };
 
 // An inode that an operation names. The metaserver checks each operand against the client's token. During a

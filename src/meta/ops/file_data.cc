@@ -157,9 +157,10 @@ class NewObjects {
   std::map<ObjectId, Use> objects_;
 };
 
-// Returns kBusy if one of the request's preconditions does not hold, and kNotPermitted for an immutable file.
+// Returns kBusy or kStale if a precondition does not hold, and kNotPermitted for an immutable file.
 Status CheckPreconditions(const Txn& txn, const Inode& inode, const AppendRequest& request) {
   RETURN_IF_ERROR(CheckNotImmutable(inode));
+  if (request.version && *request.version != inode.version) return Code::kStale;
   if (request.length && *request.length != inode.length) return Code::kBusy;
   if (!request.base_fingerprint || request.records.empty()) return {};
   const ChunkRecord& record = request.records.front();
@@ -222,7 +223,7 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
     if (inode && requests.size() > 1 && !files.insert(request.inode).second)
       return Fail(Code::kInvalid, "a file appears twice in one append");
     if (const Status s = inode ? CheckPreconditions(txn, *inode, request) : Status();
-        s.code() == Code::kBusy || s.code() == Code::kNotPermitted) {
+        s.code() == Code::kBusy || s.code() == Code::kStale || s.code() == Code::kNotPermitted) {
       replies.push_back(Fail(s));
     } else if (!s.ok()) {
       return Fail(s);
@@ -235,6 +236,7 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
       return Fail(inode.error());
     }
   }
+  if (std::ranges::all_of(requests, &AppendRequest::acknowledged)) txn.AllowQuotaExcess();
   // Register the objects first, because one record of a request can cover another and drop its reference.
   objects.Put(txn);
   for (size_t i = 0; i < requests.size(); ++i) {
@@ -515,7 +517,13 @@ Result<bool> PurgeOrphan(Txn& txn, InodeId id, uint32_t max_records) {
     return true;
   }
   Inode inode = *std::move(found);
-  // Delete from the end, so that the next call does not scan this call's tombstones, which is slow in
+  if (inode.tombstones > 0) {
+    inode.flags |= kRetired;
+    txn.PutInode(inode);
+    txn.DeleteOrphan(id);
+    return true;
+  }
+  // Delete from the end, so that the next call does not scan this call's deleted keys, which is slow in
   // RocksDB.
   ASSIGN_OR_RETURN(auto records, LastRecords(txn, inode, 0, max_records));
   for (uint32_t i = 0; i < max_records && !records.empty(); ++i, records.pop_back())

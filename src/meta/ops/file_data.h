@@ -31,6 +31,9 @@ struct AppendRequest {
   std::optional<uint64_t> base_fingerprint;
   std::optional<uint64_t> length;       // The expected length of the file.
   std::optional<SetAttrOp> attributes;  // Applied to the same file after the records. Must not set a size.
+  std::optional<uint64_t> version;      // The expected Inode::version. A mismatch gives kStale.
+  // The write has been acknowledged to an application, so the data may exceed a quota by a bounded amount.
+  bool acknowledged = false;
 };
 struct AppendReply {
   Inode inode;
@@ -40,9 +43,9 @@ struct AppendReply {
 // and extends the file. Returns kBusy if a precondition fails, kInvalid if a record crosses a chunk boundary,
 // and kFileTooBig if it ends beyond the maximum file size.
 Result<AppendReply> AppendChunks(Txn& txn, const AppendRequest& request);
-// Appends to several distinct files, whose records may share objects. kNotFound, kBusy and kNotPermitted (the
-// file is immutable) are reported per file and leave only that file unchanged. Any other error, or a file
-// that appears twice, fails the whole call.
+// Appends to several distinct files, whose records may share objects. kNotFound, kBusy, kStale and
+// kNotPermitted (the file is immutable) are reported per file and leave only that file unchanged. Any other
+// error, or a file that appears twice, fails the whole call.
 Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vector<AppendRequest>& requests);
 
 struct ReplaceRequest {
@@ -136,6 +139,7 @@ struct CloneRangeOp {
 
 // Removes up to `max_records` chunk records of an orphan, and the inode itself once none are left. Returns
 // false if more calls are needed. If the inode is not an orphan, does nothing and returns true.
+// An orphan that has tombstones is only retired (trash.h).
 Result<bool> PurgeOrphan(Txn& txn, InodeId inode, uint32_t max_records);
 
 // The size that RecordsInRange assumes for a record, not counting its inline data.

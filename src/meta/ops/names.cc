@@ -79,18 +79,20 @@ Result<std::vector<DirEntry>> ReadDirOp::Evaluate(const Reader& reader) const {
   return page;
 }
 
-Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view name) {
+Result<Inode> AddName(Txn& txn, Inode inode, InodeId parent_id, std::string_view name) {
   RETURN_IF_ERROR(CheckName(name));
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
-  if (parent.nlink == 0) return Fail(Code::kNotFound);
-  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
-  if (inode.is_dir()) return Fail(Code::kNotPermitted);
+  if (parent.nlink == 0 || (inode.flags & kRetired) != 0) return Fail(Code::kNotFound);
   RETURN_IF_ERROR(CheckNameUnused(txn, parent_id, name));
   RETURN_IF_ERROR(CheckNotImmutable(parent));
   RETURN_IF_ERROR(CheckUnprotected(inode));
-  if (inode.nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
-  if (inode.nlink == 0) txn.DeleteOrphan(id);
-  ++inode.nlink;
+  if ((inode.is_dir() ? parent : inode).nlink >= kMaxLinks) return Fail(Code::kTooManyLinks);
+  if (inode.nlink == 0) {
+    txn.DeleteOrphan(inode.id);
+  } else if (inode.parent != parent_id) {  // The directory is charged once the other names are gone.
+    txn.RequireSpaceFor({inode.id, ShareOf(inode), ShareIn(parent_id, inode)});
+  }
+  inode.nlink += inode.is_dir() ? 2 : 1;
   inode.ctime = txn.now();
   txn.AddDentry(&parent, name, &inode);
   txn.PutInode(inode);
@@ -98,43 +100,52 @@ Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view nam
   return inode;
 }
 
-Result<Inode> Unlink(Txn& txn, InodeId parent_id, std::string_view name, InodeId trash) {
+Result<Inode> Link(Txn& txn, InodeId id, InodeId parent_id, std::string_view name) {
+  RETURN_IF_ERROR(CheckName(name));
+  ASSIGN_OR_RETURN(const Inode parent, txn.GetDirectory(parent_id));
+  if (parent.nlink == 0) return Fail(Code::kNotFound);
+  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(id));
+  if (inode.is_dir()) return Fail(Code::kNotPermitted);
+  return AddName(txn, std::move(inode), parent_id, name);
+}
+
+Status DeleteName(Txn& txn, Inode* parent, std::string_view name, Inode* child, const Deletion& deletion) {
+  if (child->is_dir()) {
+    ASSIGN_OR_RETURN(const bool has_entries, txn.HasEntries(child->id));
+    if (has_entries) return Code::kNotEmpty;
+  }
+  RETURN_IF_ERROR(AddTombstone(txn, deletion, *parent, name, child));
+  RETURN_IF_ERROR(txn.RemoveDentry(parent, name, child));
+  txn.DropQuota(child);
+  child->nlink = child->is_dir() || child->nlink == 0 ? 0 : child->nlink - 1;
+  child->ctime = txn.now();
+  if (child->nlink == 0) txn.PutOrphan(child->id);
+  return {};
+}
+
+namespace {
+
+Result<Inode> RemoveEntryOfType(Txn& txn, InodeId parent_id, std::string_view name, bool is_dir,
+                                const Deletion& trash) {
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
   ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
   ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
   RETURN_IF_ERROR(CheckRemovable(parent, inode));
-  if (inode.is_dir()) return Fail(Code::kIsDirectory);
-  txn.BypassQuotas();
-  ASSIGN_OR_RETURN(bool trashed, MoveToTrash(txn, &parent, name, &inode, trash));
-  if (trashed) return inode;
-  RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
-  if (inode.nlink > 0) --inode.nlink;
-  inode.ctime = txn.now();
-  if (inode.nlink == 0) txn.PutOrphan(inode.id);
+  if (inode.is_dir() != is_dir) return Fail(is_dir ? Code::kNotDirectory : Code::kIsDirectory);
+  RETURN_IF_ERROR(DeleteName(txn, &parent, name, &inode, trash));
   txn.PutInode(inode);
   txn.PutInode(parent);
   return inode;
 }
 
-Result<Inode> RemoveDirectory(Txn& txn, InodeId parent_id, std::string_view name, InodeId trash) {
-  ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(parent_id));
-  ASSIGN_OR_RETURN(Dentry dentry, txn.GetDentry(parent_id, name));
-  ASSIGN_OR_RETURN(Inode inode, txn.GetInode(dentry.inode));
-  RETURN_IF_ERROR(CheckRemovable(parent, inode));
-  if (!inode.is_dir()) return Fail(Code::kNotDirectory);
-  ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(inode.id));
-  if (has_entries) return Fail(Code::kNotEmpty);
-  txn.BypassQuotas();
-  ASSIGN_OR_RETURN(bool trashed, MoveToTrash(txn, &parent, name, &inode, trash));
-  if (trashed) return inode;
-  RETURN_IF_ERROR(txn.RemoveDentry(&parent, name, &inode));
-  txn.DropQuota(&inode);
-  inode.nlink = 0;
-  inode.ctime = txn.now();
-  txn.PutOrphan(inode.id);
-  txn.PutInode(inode);
-  txn.PutInode(parent);
-  return inode;
+}  // namespace
+
+Result<Inode> Unlink(Txn& txn, InodeId parent, std::string_view name, const Deletion& trash) {
+  return RemoveEntryOfType(txn, parent, name, /*is_dir=*/false, trash);
+}
+
+Result<Inode> RemoveDirectory(Txn& txn, InodeId parent, std::string_view name, const Deletion& trash) {
+  return RemoveEntryOfType(txn, parent, name, /*is_dir=*/true, trash);
 }
 
 }  // namespace curvefs::meta

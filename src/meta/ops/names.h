@@ -70,6 +70,8 @@ struct ReadDirOp {
 // Adds a hard link. An orphan, such as one from CreateUnnamed, becomes an ordinary file. Returns kExists,
 // kNotPermitted for a directory, kTooManyLinks, or kNotFound if the inode or the parent is gone.
 Result<Inode> Link(Txn& txn, InodeId inode, InodeId parent, std::string_view name);
+// Like Link, for an inode that the caller has read. It may also be a directory without a name.
+Result<Inode> AddName(Txn& txn, Inode inode, InodeId parent, std::string_view name);
 
 struct LinkOp {
   InodeId inode;
@@ -83,35 +85,38 @@ struct LinkOp {
   Result<Reply> Evaluate(Txn& txn) const { return Link(txn, inode, parent, name); }
 };
 
-// Removes a dentry and returns the updated inode. If its link count is 0, the inode has become an orphan,
-// which is purged once no client has it open. If `trash` is given, the last name moves into that directory
-// instead (see trash.h). Returns kNotFound, or kIsDirectory.
-Result<Inode> Unlink(Txn& txn, InodeId parent, std::string_view name, InodeId trash = InodeId());
+// Deletes the entry of a file or an empty directory, and adds it to the trash as `deletion` says. If the link
+// count drops to 0, the inode becomes an orphan, which is purged once no client has it open. The caller
+// stores both inodes.
+Status DeleteName(Txn& txn, Inode* parent, std::string_view name, Inode* child, const Deletion& deletion);
+
+// Deletes a name with DeleteName and returns the updated inode. Returns kNotFound or kIsDirectory.
+Result<Inode> Unlink(Txn& txn, InodeId parent, std::string_view name, const Deletion& trash = {});
 
 struct UnlinkOp {
   InodeId parent;
   InlineString name;
-  InodeId trash;
+  Deletion trash;
 
   using Reply = Inode;
   OpFlags flags() const { return {.may_span_partitions = true}; }
   InodeId routing_inode() const { return parent; }
-  Operands<2> operands() const { return {{{parent, Role::kDirectory, name}, {trash, Role::kTrash}}}; }
+  Operands<1> operands() const { return {{{parent, Role::kDirectory, name}}}; }
   Result<Reply> Evaluate(Txn& txn) const { return Unlink(txn, parent, name, trash); }
 };
 
 // Like Unlink, for an empty directory. Returns kNotFound, kNotDirectory or kNotEmpty.
-Result<Inode> RemoveDirectory(Txn& txn, InodeId parent, std::string_view name, InodeId trash = InodeId());
+Result<Inode> RemoveDirectory(Txn& txn, InodeId parent, std::string_view name, const Deletion& trash = {});
 
 struct RemoveDirectoryOp {
   InodeId parent;
   InlineString name;
-  InodeId trash;
+  Deletion trash;
 
   using Reply = Inode;
   OpFlags flags() const { return {.may_span_partitions = true}; }
   InodeId routing_inode() const { return parent; }
-  Operands<2> operands() const { return {{{parent, Role::kDirectory, name}, {trash, Role::kTrash}}}; }
+  Operands<1> operands() const { return {{{parent, Role::kDirectory, name}}}; }
   Result<Reply> Evaluate(Txn& txn) const { return RemoveDirectory(txn, parent, name, trash); }
 };
 

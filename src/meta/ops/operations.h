@@ -12,16 +12,19 @@
 #include "meta/ops/file_data.h"
 #include "meta/ops/names.h"
 #include "meta/ops/rename.h"
+#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 
 // Any operation, as a value.
-using AnyOp = std::variant<LookupOp, ReadDirOp, CreateOp, LinkOp, UnlinkOp, RemoveDirectoryOp, RenameOp,
-                           GetInodeOp, SetAttrOp, SetXattrOp, RemoveXattrOp, GetXattrOp, ListXattrsOp,
-                           ZeroRangeOp, AllocateOp, CloneRangeOp>;
+using AnyOp =
+    std::variant<LookupOp, ReadDirOp, CreateOp, LinkOp, UnlinkOp, RemoveDirectoryOp, RenameOp, GetInodeOp,
+                 SetAttrOp, SetXattrOp, RemoveXattrOp, GetXattrOp, ListXattrsOp, ZeroRangeOp, AllocateOp,
+                 CloneRangeOp, ListTrashOp, PeekInodeOp, UndeleteOp, DropTombstonesOp>;
 
 // The reply to any operation. Each distinct Reply type appears once.
-using AnyReply = std::variant<Inode, std::vector<DirEntry>, RenameReply, std::string, CloneReply>;
+using AnyReply =
+    std::variant<Inode, std::vector<DirEntry>, RenameReply, std::string, CloneReply, std::vector<TrashEntry>>;
 
 // Calls `visit.template operator()<Op>()` for each descriptor type.
 template <typename Visitor>

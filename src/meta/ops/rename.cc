@@ -2,9 +2,10 @@
 
 #include <utility>
 
+#include "base/format.h"
 #include "meta/ops/create.h"
+#include "meta/ops/names.h"
 #include "meta/ops/protection.h"
-#include "meta/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {
@@ -17,16 +18,24 @@ struct Parents {
   Inode& to() { return same ? from_copy : to_copy; }
 };
 
-// Drops the target's link, as unlink or rmdir would. The caller removes the dentry and stores the inode.
-void RemoveTarget(Txn& txn, Inode* target) {
-  if (target->is_dir()) {
-    target->nlink = 0;
-    txn.DropQuota(target);
-  } else if (target->nlink > 0) {
-    --target->nlink;
+// Returns whether `dir` is `ancestor` or one of its descendants.
+Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor) {
+  // A corrupt tree may contain a cycle. Detect it with Brent's algorithm.
+  InodeId mark;
+  uint64_t steps = 0, next_mark = 1;
+  for (InodeId at = dir;;) {
+    if (at == ancestor) return true;
+    if (at == kRootInode || !at) return false;
+    if (at == mark)
+      return Fail(Code::kCorrupt, fmt::format("directory {} is its own ancestor; run `curvefs fsck`", at));
+    if (++steps == next_mark) {
+      mark = at;
+      next_mark *= 2;
+    }
+    ASSIGN_OR_RETURN(Inode inode,
+                     txn.Reader::GetInode(at));  // Bypasses usage tracking, which costs a search per inode.
+    at = inode.parent;
   }
-  target->ctime = txn.now();
-  if (target->nlink == 0) txn.PutOrphan(target->id);
 }
 
 Status AddWhiteout(Txn& txn, const RenameOp& request, Inode* parent) {
@@ -73,8 +82,6 @@ Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
   RETURN_IF_ERROR(CheckRemovable(parents.from(), moved));
   RETURN_IF_ERROR(target ? CheckRemovable(parents.to(), *target) : CheckNotImmutable(parents.to()));
 
-  std::optional<Inode> replaced;  // Set here if the target moves to the trash.
-
   // Prevent cycles: neither directory may end up below itself.
   if (!parents.same) {
     if (moved.is_dir() || (exchange && target->is_dir())) txn.NoteDirectoryMove();
@@ -90,23 +97,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
   if (target && !exchange) {
     if (target->is_dir() && !moved.is_dir()) return Fail(Code::kIsDirectory);
     if (!target->is_dir() && moved.is_dir()) return Fail(Code::kNotDirectory);
-    if (target->is_dir()) {
-      ASSIGN_OR_RETURN(bool has_entries, txn.HasEntries(target->id));
-      if (has_entries) return Fail(Code::kNotEmpty);
-    }
-    ASSIGN_OR_RETURN(bool trashed,
-                     MoveToTrash(txn, &parents.to(), request.new_name, &*target, request.trash));
-    if (trashed) {
-      // MoveToTrash modified the trash directory, which may be a parent or the moved inode. Reload them.
-      ASSIGN_OR_RETURN(moved, txn.GetInode(moved.id));
-      ASSIGN_OR_RETURN(parents.from_copy, txn.GetDirectory(request.parent));
-      if (!parents.same) {
-        ASSIGN_OR_RETURN(parents.to_copy, txn.GetDirectory(request.new_parent));
-      }
-      replaced = std::exchange(target, std::nullopt);
-    } else {
-      RemoveTarget(txn, &*target);
-    }
+    RETURN_IF_ERROR(DeleteName(txn, &parents.to(), request.new_name, &*target, request.trash));
   }
   if (!parents.same && moved.is_dir() && !(target && target->is_dir()) && parents.to().nlink >= kMaxLinks) {
     return Fail(Code::kTooManyLinks);
@@ -114,7 +105,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
 
   // These calls also update a moved directory's ".." and the link counts of its parents.
   RETURN_IF_ERROR(txn.RemoveDentry(&parents.from(), request.name, &moved));
-  if (target) RETURN_IF_ERROR(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
+  if (exchange) RETURN_IF_ERROR(txn.RemoveDentry(&parents.to(), request.new_name, &*target));
   txn.AddDentry(&parents.to(), request.new_name, &moved);
   moved.ctime = txn.now();
   if (exchange) {
@@ -127,8 +118,7 @@ Result<RenameReply> Rename(Txn& txn, const RenameOp& request) {
   txn.PutInode(moved);
   txn.PutInode(parents.from());
   if (!parents.same) txn.PutInode(parents.to());
-  if (!replaced && !exchange) replaced = std::move(target);
-  return RenameReply{std::move(moved), std::move(replaced)};
+  return RenameReply{std::move(moved), exchange ? std::nullopt : std::move(target)};
 }
 
 }  // namespace curvefs::meta

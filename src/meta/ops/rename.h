@@ -32,15 +32,14 @@ struct RenameOp {
   InlineString new_name;
   RenameKind kind = RenameKind::kReplace;
   uint32_t uid = 0, gid = 0;  // The owner of the whiteout.
-  InodeId trash;              // The directory that receives a replaced inode, or 0 to delete it.
+  Deletion trash;             // Applies to the entry that is replaced.
   InodeId whiteout;           // An inode from ReserveInode to use for the whiteout, or 0 for a new one.
 
   using Reply = RenameReply;
   OpFlags flags() const { return {.may_span_partitions = true}; }
   InodeId routing_inode() const { return parent; }
-  Operands<3> operands() const {
-    return {
-        {{parent, Role::kDirectory, name}, {new_parent, Role::kDirectory, new_name}, {trash, Role::kTrash}}};
+  Operands<2> operands() const {
+    return {{{parent, Role::kDirectory, name}, {new_parent, Role::kDirectory, new_name}}};
   }
   Result<Reply> Evaluate(Txn& txn) const { return Rename(txn, *this); }
 };

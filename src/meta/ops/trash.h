@@ -1,38 +1,86 @@
-// The trash retains deleted files for a while. It is a directory in the root with one subdirectory per hour.
-// Unlink, RemoveDirectory and Rename take such an hourly directory and move an inode there instead of
-// deleting it.
+// The trash retains deleted files for a while. See ADR 0060.
+//
+// A deletion has the same effects with and without the trash. In addition, it writes a Tombstone into the
+// partition of the inode. An orphan that has tombstones is *retired* instead of purged: it loses its orphan
+// record and can no longer be opened or linked. It becomes an orphan again when its last tombstone is
+// dropped.
 #pragma once
 
-#include <optional>
-#include <string>
-#include <string_view>
+#include <vector>
 
+#include "meta/ops/descriptor.h"
 #include "meta/txn.h"
 
 namespace curvefs::meta {
 
-inline constexpr std::string_view kTrashName = ".trash";  // In the root directory.
+inline constexpr uint32_t kMaxTrashEntriesPerOp = 200;
 
-// Returns the name of an hourly directory: "YYYY-MM-DD-HH" in UTC, plus ".PARTITION" except for partition 0.
-std::string HourName(Timestamp time, PartitionId partition = PartitionId(0));
-// Returns the start of the hour, or nullopt if HourName cannot produce `name`.
-std::optional<Timestamp> ParseHourName(std::string_view name);
+// The trash is ordered by these ids, so the oldest deletion comes first.
+struct TombstoneId {
+  Timestamp time;
+  InodeId inode;
+  friend auto operator<=>(const TombstoneId&, const TombstoneId&) = default;
+};
 
-// Returns an entry's name in the trash, "<parent inode>-<inode>-<name>", truncated to kMaxName.
-std::string TrashName(InodeId parent, InodeId inode, std::string_view name);
+struct TrashEntry {
+  Tombstone tombstone;
+  Inode inode;  // Its id is 0 if the inode is missing, which fsck reports.
+  TombstoneId id() const { return {tombstone.deletion.time, tombstone.inode}; }
+};
 
-// Has the original name of an entry whose name in the trash has the maximum length.
-inline constexpr std::string_view kTrashNameXattr = "trusted.curvefs.name";
+// Adds the tombstone of an entry that is about to be removed, unless deletion.time is 0. The caller stores
+// `child`.
+Status AddTombstone(Txn& txn, const Deletion& deletion, const Inode& parent, std::string_view name,
+                    Inode* child);
 
-// Moves the last name of `child` into the hourly directory `trash`, stores all three inodes and returns true.
-// A directory must be empty.
-//
-// Returns false without any change if `trash` is 0, the file has other names, or it is in the trash already.
-// The last case is not detected if an ancestor is in another copyset. Returns kBadHandle if `trash` no longer
-// exists or was moved out of the trash.
-Result<bool> MoveToTrash(Txn& txn, Inode* parent, std::string_view name, Inode* child, InodeId trash);
+// Reads the entries of the partition of `from.inode`, starting at `from`. A shorter page is the last one.
+struct ListTrashOp {
+  TombstoneId from;
+  uint32_t max_entries = kMaxTrashEntriesPerOp;  // At least 1, and at most the default.
+  bool recall = false;  // First recalls all delegations, so that no completed deletion is missing.
 
-// Returns whether `dir` is `ancestor` or one of its descendants. Returns kCorrupt if it finds a cycle.
-Result<bool> IsBelow(Txn& txn, InodeId dir, InodeId ancestor);
+  using Reply = std::vector<TrashEntry>;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return from.inode; }
+  Operands<1> operands() const { return {{{from.inode, Role::kTrash}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const;
+};
+
+// Reads the committed inode of a former parent. Unlike GetInodeOp, it recalls no delegation and takes no
+// lease, so the expiry does not slow down the mounts that work in the directory.
+struct PeekInodeOp {
+  InodeId inode;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return inode; }
+  Operands<1> operands() const { return {{{inode, Role::kTrash}}}; }
+  Result<Reply> Evaluate(const Reader& reader) const { return reader.GetInode(inode); }
+};
+
+// Replaces a tombstone with an entry in `parent`. Does not restore the quota of a directory. Returns kExists,
+// kTooManyLinks, kNotPermitted because of inode flags, or kNotFound if the tombstone or the parent is gone.
+struct UndeleteOp {
+  TombstoneId id;
+  InodeId parent;
+  InlineString name;
+
+  using Reply = Inode;
+  OpFlags flags() const { return {.may_span_partitions = true}; }
+  InodeId routing_inode() const { return id.inode; }
+  Operands<2> operands() const { return {{{id.inode, Role::kTrash}, {parent, Role::kDirectory}}}; }
+  Result<Reply> Evaluate(Txn& txn) const;
+};
+
+// Deletes tombstones permanently, and returns those that existed, each with its updated inode.
+struct DropTombstonesOp {
+  std::vector<TombstoneId> ids;  // In one partition, and at most kMaxTrashEntriesPerOp.
+
+  using Reply = std::vector<TrashEntry>;
+  OpFlags flags() const { return {}; }
+  InodeId routing_inode() const { return ids.empty() ? kRootInode : ids.front().inode; }
+  Operands<1> operands() const { return {{{routing_inode(), Role::kTrash}}}; }
+  Result<Reply> Evaluate(Txn& txn) const;
+};
 
 }  // namespace curvefs::meta

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "meta/keys.h"
+#include "metaserver/sharing/usage_host.h"
 
 namespace curvefs::metaserver {
 
@@ -10,11 +11,9 @@ using meta::KeyKind;
 
 namespace {
 
-// Returns true if a directory gets another parent, unless it is known to be empty and to have been deleted.
-bool MovesContents(const UsageTree& tree, const meta::UsageChange& change) {
+bool MovesDirectory(const meta::UsageChange& change) {
   const auto& [inode, before, after] = change;
-  return after.is_dir && before.primary_parent && before.primary_parent != after.primary_parent &&
-         (after.user || tree.Below(inode) != Usage());
+  return after.is_dir && before.primary_parent && before.primary_parent != after.primary_parent;
 }
 
 }  // namespace
@@ -103,7 +102,7 @@ void DelegationGuard::CheckWrites(const meta::Txn& txn, const kv::WriteBatch& ba
   if (tracker == nullptr) return;
   // The entries of such a move are in other copysets, so CheckSubtrees does not see it.
   if (any_confined && tracker->tree().has_proxies() &&
-      std::ranges::any_of(txn.usage_changes(), std::bind_front(&MovesContents, std::cref(tracker->tree())))) {
+      std::ranges::any_of(txn.usage_changes(), MovesDirectory)) {
     for (const uint64_t session : table_.HoldersIn(fs_.fs)) {
       if (session != request_.session) conflict_.sessions.insert(session);
     }
@@ -120,19 +119,26 @@ void DelegationGuard::CheckQuotas(const meta::Txn& txn, const UsageTree* usage) 
     return;
   }
   for (const meta::UsageChange& change : changes) {
-    if (!MovesContents(*usage, change)) continue;
+    if (!MovesDirectory(change)) continue;
     const auto& [inode, before, after] = change;
     if (!std::ranges::equal(usage->QuotasAbove(before.primary_parent),
                             usage->QuotasAbove(after.primary_parent), {}, &QuotaUsage::dir, &QuotaUsage::dir))
       conflict_.sessions.merge(table_.HoldersIn(fs_.fs));
   }
+  within_allowance_ = by_holder;
   for (const auto& [quota, growth] : usage->Growth(changes)) {
     auto reservations = table_.ReservationsAgainst({fs_.fs, quota.dir});
     // A batch within its allowance never waits, so two holders cannot wait for each other.
     if (const auto own =
             by_holder ? reservations.extract(request_.session) : decltype(reservations)::node_type();
-        own && own.mapped().Contains(growth))
+        own && own.mapped().Contains(growth)) {
+      // A hostile holder may never report what it has used, so the excess has a bound of its own.
+      const meta::Allowance excess =
+          quota.used.amount() + growth - meta::Allowance{quota.quota.bytes, quota.quota.inodes};
+      within_allowance_ &= usage->orphaned().Contains(LimitedPart(excess, quota.quota));
       continue;
+    }
+    within_allowance_ &= growth == meta::Allowance();
     meta::Allowance reserved;
     for (const auto& [session, allowance] : reservations) reserved += allowance;
     if ((quota.Headroom() - reserved).Contains(growth)) continue;

@@ -39,6 +39,9 @@ class DelegationGuard final : public kv::View {
   void CheckWrites(const meta::Txn& txn, const kv::WriteBatch& batch, const UsageTracker* tracker);
 
   const DelegationConflict& conflict() const { return conflict_; }
+  // Returns whether CheckWrites has found a holder's batch that uses only reserved quota. Its operations have
+  // been acknowledged, so it must succeed even if an open orphan has taken that space since.
+  bool within_allowance() const { return within_allowance_; }
 
  private:
   bool IsChecked(std::string_view key) const;
@@ -55,6 +58,7 @@ class DelegationGuard final : public kv::View {
   const Request request_;
   mutable InodeId last_passed_;  // Consecutive reads usually concern the same inode.
   mutable DelegationConflict conflict_;
+  bool within_allowance_ = false;
 };
 
 }  // namespace curvefs::metaserver

@@ -20,34 +20,26 @@ using google::protobuf::Descriptor;
 using google::protobuf::Message;
 using namespace proto;  // NOLINT: the table names most of its messages
 
-// A mount reports an open file with a delay of up to this long, and may have deleted the file by then.
-constexpr Duration kOpenReportDelay = std::chrono::seconds(10);
-constexpr Timestamp kAlways{INT64_MIN};
+Status NeedsFullTokenError() {
+  return {Code::kAccessDenied,
+          "the token is confined to a directory; this operation needs a token for the whole file system"};
+}
 
 struct Scope {
   const meta::Subtree& tree;
   const meta::Reader& reader;
   const MetaTarget& target;
   uint64_t session;
-  Timestamp now;
 
-  // A session retains access to its open files wherever they move. A new leader does not know them during its
-  // grace period, so it accepts any file that was deleted inside the subtree.
+  // A session retains access to its open files wherever they move.
   Status Has(uint64_t inode) const {
-    const Timestamp trashed_since =
-        target.copyset->sessions().in_grace_period() ? kAlways : Timestamp{now.ns - kOpenReportDelay.count()};
-    const Status s = tree.CheckInode(InodeId(inode), trashed_since);
+    const Status s = tree.CheckInode(InodeId(inode));
     return s.code() == Code::kAccessDenied &&
                    target.copyset->session_table().HasOpen(session, {target.fs, InodeId(inode)})
                ? Status()
                : s;
   }
   Status HasDirectory(uint64_t dir) const { return tree.CheckDirectory(InodeId(dir)); }
-
-  Status CheckTrashDirectory(InodeId dir) const {
-    ASSIGN_OR_RETURN(const bool trash, tree.IsTrashDirectory(dir));
-    return trash ? Status() : Has(dir.value);
-  }
 
   // A transaction's id names the token that runs it. See ADR 0046.
   Status OwnsTransaction(const std::string& transaction) const {
@@ -99,15 +91,13 @@ struct Scope {
       case meta::Role::kInode:
         return Has(operand.inode.value);
       case meta::Role::kInodeOrAncestor:
-        if (tree.IsAncestorOfTop(operand.inode)) return {};
-        if (const Status s = Has(operand.inode.value); s.code() != Code::kAccessDenied) return s;
-        return CheckTrashDirectory(operand.inode);
+        return tree.IsAncestorOfTop(operand.inode) ? Status() : Has(operand.inode.value);
       case meta::Role::kLinkSource:
-        return tree.CheckInode(operand.inode, std::nullopt);
+        return tree.CheckInode(operand.inode);
       case meta::Role::kDirectory:
         return tree.CheckDirectory(operand.inode);
       case meta::Role::kTrash:
-        return {};
+        return NeedsFullTokenError();
     }
     return Code::kAccessDenied;
   }
@@ -147,21 +137,12 @@ void Allow(Rules& rules, Rule rule) {
    ...);
 }
 
-Status NeedsFullTokenError() {
-  return {Code::kAccessDenied,
-          "the token is confined to a directory; this operation needs a token for the whole file system"};
-}
-
 void AllowNames(Rules& rules) {
   Allow<LookupRequest, GetDentryRequest>(rules, [](const Scope& s, auto& in) {
-    return s.tree.CheckLookup(InodeId(in.parent_inode_id()), in.name(), s.now);
+    return s.tree.CheckLookup(InodeId(in.parent_inode_id()), in.name());
   });
   Allow<ReadDirRequest, ListDentryRequest>(
       rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.dir_inode_id()); });
-  Allow<CreateRequest>(rules, [](const Scope& s, auto& in) {
-    if (in.umask() != 0 || in.gid() != 0 || in.open_order() != 0) return s.HasDirectory(in.parent_inode_id());
-    return s.tree.CheckCreate(InodeId(in.parent_inode_id()), in.name(), in.mode(), in.uid(), s.now);
-  });
   Allow<DeleteDentryRequest>(rules,
                              [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
   // A reserved inode belongs to the subtree, like any other orphan that the token creates.
@@ -169,7 +150,7 @@ void AllowNames(Rules& rules) {
     return in.reserve() && s.tree.top() ? Status() : s.HasDirectory(in.parent_inode_id());
   });
   const auto link = [](const Scope& s, const auto& in) -> Status {
-    RETURN_IF_ERROR(s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt));
+    RETURN_IF_ERROR(s.tree.CheckInode(InodeId(in.inode_id())));
     return s.HasDirectory(in.parent_inode_id());
   };
   Allow<CreateDentryRequest, UpdateDentryRequest>(
@@ -185,8 +166,7 @@ void AllowInodes(Rules& rules) {
     return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
   });
   Allow<AcquireDelegationRequest>(rules, [](const Scope& s, auto& in) {
-    return in.regular_file() ? s.tree.CheckInode(InodeId(in.inode_id()), std::nullopt)
-                             : s.HasDirectory(in.inode_id());
+    return in.regular_file() ? s.tree.CheckInode(InodeId(in.inode_id())) : s.HasDirectory(in.inode_id());
   });
   // ReadDelegated needs a delegation, and ApplyOperations checks each of its operations.
   Allow<ReadDelegatedRequest, ApplyOperationsRequest>(rules, [](const Scope&, auto&) { return Status(); });
@@ -293,8 +273,7 @@ Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, ui
         meta::Subtree::At(reader, *target.subdir, target.copyset->exchange().remote_tree(reader.fs().fs)));
     tree->emplace(std::move(created));
   }
-  return AllRules().at(request->GetDescriptor())({**tree, reader, target, session, target.copyset->now()},
-                                                 *request);
+  return AllRules().at(request->GetDescriptor())({**tree, reader, target, session}, *request);
 }
 
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,

@@ -87,22 +87,23 @@ TEST_F(ConfinementTest, CachedReplyOfAnotherMethodOpensNoInode) {
   EXPECT_FALSE(copyset->session_table().IsOpen({fs.fs, kRootInode}));
 }
 
-TEST_F(ConfinementTest, TrashedFileCannotBeLinkedBackWhateverItsCtime) {
-  const uint64_t trash = Make(1, ".trash", S_IFDIR | 0700).inode().inode_id();
+TEST_F(ConfinementTest, CanDeleteToTheTrashButNotAccessIt) {
   proto::UnlinkRequest unlink;
   unlink.set_parent_inode_id(ann);
   unlink.set_name("hers");
-  unlink.set_trash_inode_id(Make(trash, "2030-01-01-00", S_IFDIR | 0700).inode().inode_id());
-  ASSERT_EQ(CodeOf(AsAnn<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
-  proto::UpdateInodeRequest update;
-  update.set_inode_id(hers);
-  update.set_ctime_ns(INT64_MAX);
-  ASSERT_EQ(CodeOf(AsAnn<proto::UpdateInodeResponse>("UpdateInode", update)), Code::kOk);
-  proto::LinkRequest link;
-  link.set_inode_id(hers);
-  link.set_parent_inode_id(ann);
-  link.set_name("back");
-  EXPECT_EQ(CodeOf(AsAnn<proto::LinkResponse>("Link", link)), Code::kAccessDenied);
+  unlink.mutable_trash()->set_time_ns(5);
+  ASSERT_EQ(AsAnn<proto::UnlinkResponse>("Unlink", unlink).inode().tombstones(), 1u);
+  proto::UndeleteRequest undelete;
+  undelete.mutable_id()->set_time_ns(5);
+  undelete.mutable_id()->set_inode_id(hers);
+  undelete.set_parent_inode_id(ann);
+  undelete.set_name("back");
+  EXPECT_EQ(CodeOf(AsAnn<proto::UndeleteResponse>("Undelete", undelete)), Code::kAccessDenied);
+  proto::DropTombstonesRequest drop;
+  *drop.add_id() = undelete.id();
+  EXPECT_EQ(CodeOf(AsAnn<proto::DropTombstonesResponse>("DropTombstones", drop)), Code::kAccessDenied);
+  EXPECT_EQ(CodeOf(AsAnn<proto::ListTrashResponse>("ListTrash", proto::ListTrashRequest())),
+            Code::kAccessDenied);
 }
 
 }  // namespace

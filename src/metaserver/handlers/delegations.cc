@@ -105,7 +105,8 @@ class DelegatedBatch {
       RETURN_IF_ERROR(Evaluate(static_cast<proto::MetaCall>(operation.method()), operation.request()));
       if (txn_.moves_directory()) return {Code::kInvalid, "a directory cannot be moved under a delegation"};
     }
-    txn_.EnforceQuotas();  // A deletion must not exempt the other operations.
+    txn_.EnforceQuotas();       // One operation must not exempt the others.
+    txn_.WaiveRequiredSpace();  // The holder has compared it with its allowance.
 
     for (const auto& charge : in.charge())
       RETURN_IF_ERROR(records_.Charge(PartitionId(charge.partition_id()), {charge.bytes(), charge.inodes()}));
@@ -151,8 +152,7 @@ class DelegatedBatch {
     typename Rpc::Request request;
     RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
     RETURN_IF_ERROR(Rpc::Validate(request));
-    Op op = Rpc::DecodeRequest(request);
-    if constexpr (requires { op.trash; }) op.trash = InodeId();  // A move to the trash is never delegated.
+    const Op op = Rpc::DecodeRequest(request);
     ASSIGN_OR_RETURN(const auto reply, op.Evaluate(txn_));
     if constexpr (std::is_same_v<Op, meta::CreateOp>) {
       if (reply.is_dir()) return records_.GrantNewDirectory(reply);

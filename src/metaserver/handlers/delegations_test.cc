@@ -629,7 +629,7 @@ TEST_F(HostileHolderTest, CannotRunOtherMethodsOrOversizedBatches) {
   EXPECT_EQ(Apply(holder, batch), Code::kTooBig);
 }
 
-TEST_F(HostileHolderTest, CannotMoveDirectoriesOrUseTheTrash) {
+TEST_F(HostileHolderTest, CannotMoveDirectories) {
   for (const uint64_t inode : {top, dir, sibling}) ASSERT_EQ(Acquire(holder, inode), Code::kOk);
   EXPECT_EQ(Apply(holder, OperationBatch().Add(MetaCall::kRename, RenameOf(top, "sibling", dir, "moved"))),
             Code::kInvalid);
@@ -637,11 +637,6 @@ TEST_F(HostileHolderTest, CannotMoveDirectoriesOrUseTheTrash) {
   exchange.set_kind(proto::EXCHANGE);
   EXPECT_EQ(Apply(holder, OperationBatch().Add(MetaCall::kRename, exchange)), Code::kInvalid);
   EXPECT_EQ(InodeOf(sibling).parent, InodeId(top));
-
-  auto unlink = RemovalOf(dir, "file");
-  unlink.set_trash_inode_id(MakeDir(MakeDir(1, ".trash"), "2030-01-01-00"));
-  EXPECT_EQ(Apply(holder, OperationBatch().Add(MetaCall::kUnlink, unlink)), Code::kOk);
-  EXPECT_EQ(InodeOf(file).nlink, 0u);
 }
 
 TEST_F(HostileHolderTest, CannotGainADelegationBelowAnUndelegatedDirectory) {

@@ -63,10 +63,13 @@ std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, cons
   return request;
 }
 
+// Sets ResponseHeader.has_quotas in an encoded response, if the file system has any.
+std::string WithQuotaHint(const MetaTarget& target, std::string encoded);
+
 // Returns a callback that sends an encoded response or an error.
 inline auto ReplySender(const MetaTarget& target, ReplyCallback reply) {
   return [target, reply = std::move(reply)](Result<std::string> encoded) {
-    reply(encoded ? *std::move(encoded) : FailureOf(target, encoded.error()));
+    reply(encoded ? WithQuotaHint(target, *std::move(encoded)) : FailureOf(target, encoded.error()));
   };
 }
 
@@ -76,6 +79,8 @@ template <typename Request, typename Response>
 Result<std::string> EncodeReadReply(const MetaTarget& target, const Request& request, const Status& s,
                                     Response* response) {
   if constexpr (requires { LeasedPartsOf(request, *response); }) {
+    const LeasedParts parts = LeasedPartsOf(request, *response);
+    if (s.ok()) RETURN_IF_ERROR(CheckDirectoriesCurrent(target, parts));
     constexpr bool kIsLookup = std::is_same_v<Request, proto::LookupRequest>;
     if (request.header().wants_leases() && (s.ok() || (kIsLookup && s.code() == Code::kNotFound))) {
       if (!s.ok()) {
@@ -83,7 +88,8 @@ Result<std::string> EncodeReadReply(const MetaTarget& target, const Request& req
         response->mutable_header()->set_status(ToWire(s.code()));
         response->mutable_header()->set_message(s.message());
       }
-      GrantLeases(target, request.header(), LeasedPartsOf(request, *response), response->mutable_header());
+      GrantLeases(target, request.header(), s.ok() ? parts : LeasedPartsOf(request, *response),
+                  response->mutable_header());
       return response->SerializeAsString();
     }
   }
@@ -100,6 +106,9 @@ RequestMode ModeOf(const Request& request) {
     return {.on_delegation = OnDelegation::kHide, .directory = InodeId(request.dir_inode_id())};
   } else if constexpr (std::is_same_v<Request, proto::GetInodesRequest>) {
     return {.on_delegation = OnDelegation::kHide};
+  } else if constexpr (std::is_same_v<Request, proto::ListTrashRequest> ||
+                       std::is_same_v<Request, proto::PeekInodeRequest>) {
+    return {.on_delegation = OnDelegation::kIgnore};
   } else {
     return kClientRequest;
   }
@@ -164,9 +173,10 @@ Status RecordCreatedAsOpen(const MetaTarget& target, const Request& request, con
     proto::GetXattrRequest probe;
     probe.set_inode_id(response.inode().inode_id());
     RETURN_IF_ERROR(CheckInSubtree(target, target.copyset->ProposedState(target.fs), &probe));
-    return target.copyset->session_table().RecordOpen(request.header().session_id(),
-                                                      {target.fs, InodeId(response.inode().inode_id())},
-                                                      request.open_order());
+    const InodeRef created{target.fs, InodeId(response.inode().inode_id())};
+    RETURN_IF_ERROR(target.copyset->session_table().RecordOpen(request.header().session_id(), created,
+                                                               request.open_order()));
+    target.copyset->orphans().UpdateCharge(created);
   }
   return {};
 }
@@ -200,7 +210,7 @@ void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f,
   auto deliver = [target, request, reply = std::move(reply)](Result<std::string> encoded) {
     const Status s =
         encoded ? RecordCreatedAsOpen<Request, Response>(target, *request, *encoded) : encoded.error();
-    reply(s.ok() ? *std::move(encoded) : FailureOf(target, s));
+    reply(s.ok() ? WithQuotaHint(target, *std::move(encoded)) : FailureOf(target, s));
   };
   target.copyset->MutateOnce(target.fs,
                              {.session = header.session_id(),

@@ -114,6 +114,19 @@ Status ServeOp(std::conditional_t<meta::kIsMutation<Op>, meta::Txn, const meta::
   return {};
 }
 
+void ListTrash(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  MetaTarget target = at;
+  const auto request = Decode<proto::ListTrashRequest>(target, bytes, reply);
+  if (!request) return;
+  auto list = [at, bytes = std::string(bytes), reply = std::move(reply)](const Status& recalled) {
+    recalled.ok() ? Run<&ServeOp<meta::ListTrashOp>>(at, bytes, reply) : reply(FailureOf(at, recalled));
+  };
+  DelegationTable& delegations = target.copyset->delegations().table();
+  const DelegationConflict holders{.sessions = delegations.HoldersIn(target.fs)};
+  if (!request->recall() || target.subdir || holders.empty()) return list({});
+  delegations.Recall(holders, 0, std::move(list));
+}
+
 constexpr uint16_t kFirstMethodNumber = to_underlying(MetaCall::kGetDentry);
 
 // Returns the table, indexed by number - kFirstMethodNumber. A hand-written row overrides a generated one.
@@ -131,6 +144,7 @@ std::vector<MetaMethod> BuildMethodTable() {
     }
   });
   for (const MetaMethod& method : kHandWrittenMethods) add(method);
+  add({to_underlying(MetaCall::kListTrash), "ListTrash", false, &ListTrash});
   for (const MetaMethod& method : table) CURVEFS_CHECK(method.run != nullptr);
   return table;
 }

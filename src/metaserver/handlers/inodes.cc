@@ -139,7 +139,9 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
                         .written = written,
                         .base_fingerprint = base_fingerprint,
                         .length = length,
-                        .attributes = attributes});
+                        .attributes = attributes,
+                        .version = file.has_version() ? std::optional(file.version()) : std::nullopt,
+                        .acknowledged = in.acknowledged()});
   }
   ASSIGN_OR_RETURN(const auto replies, meta::AppendChunks(txn, requests));
   for (const auto& reply : replies) {

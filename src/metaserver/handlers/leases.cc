@@ -1,6 +1,8 @@
 #include "metaserver/handlers/leases.h"
 
 #include <chrono>
+#include <map>
+#include <optional>
 
 #include "metaserver/handlers/handler_call.h"
 
@@ -51,6 +53,35 @@ LeasedParts LeasedPartsOf(const proto::OpenInodeRequest&, const proto::OpenInode
 LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out) {
   if (out.has_inode()) return {LeaseOnInode(out.inode())};
   return {{InodeId(in.inode_id()), LeaseTable::kAttributes}};
+}
+
+Status CheckDirectoriesCurrent(const MetaTarget& target, const LeasedParts& parts) {
+  const meta::Reader state = target.copyset->AppliedState(target.fs);
+  PartitionId scanned;
+  std::optional<std::map<InodeId, meta::LockedBy>> pending;
+  for (const ReadLeaseManager::Wanted& part : parts) {
+    if (part.parts != LeaseTable::kAttributes || part.covering) continue;  // A directory has no `covering`.
+    if (!pending || PartitionOf(part.inode) != scanned) {
+      scanned = PartitionOf(part.inode);
+      ASSIGN_OR_RETURN(pending, meta::PreparedDirectories(state, scanned, target.copyset->now()));
+    }
+    if (const auto found = pending->find(part.inode); found != pending->end()) {
+      target.copyset->set_locked_by(found->second);
+      return Code::kLocked;
+    }
+  }
+  return {};
+}
+
+std::string WithQuotaHint(const MetaTarget& target, std::string encoded) {
+  const UsageTracker* tracker = target.copyset->file_systems().FindTracker(target.fs);
+  if (tracker == nullptr || (!tracker->tree().has_quotas() && !tracker->tree().has_owner_quotas()))
+    return encoded;
+  // A protobuf parser merges concatenated messages, and every response has its header in field 1.
+  proto::CloseSessionResponse hint;
+  hint.mutable_header()->set_has_quotas(true);
+  hint.AppendToString(&encoded);
+  return encoded;
 }
 
 void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,

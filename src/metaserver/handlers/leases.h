@@ -35,4 +35,8 @@ inline LeasedParts LeasedPartsOf(const proto::RenewSessionRequest&, const proto:
 void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const LeasedParts& parts,
                  proto::ResponseHeader* out);
 
+// Returns kLocked if a prepared transaction will change the link count, size or times of a directory whose
+// attributes are among `parts`. The transaction may have committed in another copyset already.
+Status CheckDirectoriesCurrent(const MetaTarget& target, const LeasedParts& parts);
+
 }  // namespace curvefs::metaserver

@@ -24,6 +24,7 @@ bool MayWrite(meta::KeyKind kind) {
     case meta::KeyKind::kChunk:
     case meta::KeyKind::kXattr:
     case meta::KeyKind::kOrphan:
+    case meta::KeyKind::kTombstone:
     case meta::KeyKind::kFree:
     case meta::KeyKind::kRefs:
     case meta::KeyKind::kLink:

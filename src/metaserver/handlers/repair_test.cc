@@ -92,7 +92,7 @@ TEST_F(RepairLockTest, SurvivesFailover) {
   EXPECT_EQ(Look("a"), Code::kUnavailable);
   EXPECT_EQ(Write(holder, CreateBatch("a"), /*unlock=*/true), Code::kOk);
   EXPECT_EQ(Look("a"), Code::kOk);
-  EXPECT_EQ(Lock(holder), Code::kBusy) << "clients may still replay their open files";
+  EXPECT_EQ(Lock(holder), Code::kWouldBlock) << "clients may still replay their open files";
 }
 
 TEST_F(RepairLockTest, EndsWithItsSession) {

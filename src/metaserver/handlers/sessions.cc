@@ -32,6 +32,7 @@ Status ServeRenewSession(const MetaTarget& target, const meta::Reader&, const pr
 // still in flight can be opened and then survives until it is closed.
 Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader, InodeId id, bool replay) {
   ASSIGN_OR_RETURN(meta::Inode inode, reader.GetInode(id));
+  if ((inode.flags & meta::kRetired) != 0) return Fail(Code::kNotFound);
   ASSIGN_OR_RETURN(const bool orphan, reader.IsOrphan(id));
   // The purge of an orphan that is not open may have started, but never during the grace period.
   if (!orphan || target.copyset->session_table().IsOpen({target.fs, id}) ||
@@ -56,6 +57,7 @@ Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, cons
     if (in.replay() && s.code() == Code::kLocked) s = {};
     if (s.ok()) s = target.copyset->session_table().RecordOpen(session, {target.fs, InodeId(id)}, in.order());
     if (!s.ok() && s.code() != Code::kNotFound) return s;
+    target.copyset->orphans().UpdateCharge({target.fs, InodeId(id)});
     out->add_status(ToWire(s.code()));
     if (s.ok() && inode && in.with_inodes()) ToWire(target.fs, *inode, out->add_inode());
   }
@@ -66,9 +68,11 @@ Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, cons
 Status ServeCloseInode(const MetaTarget& target, const meta::Reader&, const proto::CloseInodeRequest& in,
                        proto::CloseInodeResponse*) {
   if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
-  for (const uint64_t id : in.inode_id())
-    RETURN_IF_ERROR(target.copyset->session_table().RecordClose(in.header().session_id(),
-                                                                {target.fs, InodeId(id)}, in.order()));
+  for (const uint64_t id : in.inode_id()) {
+    const InodeRef file{target.fs, InodeId(id)};
+    RETURN_IF_ERROR(target.copyset->session_table().RecordClose(in.header().session_id(), file, in.order()));
+    target.copyset->orphans().UpdateCharge(file);
+  }
   return {};
 }
 

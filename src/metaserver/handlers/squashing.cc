@@ -1,7 +1,6 @@
 #include "metaserver/handlers/squashing.h"
 
 #include "meta/acl.h"
-#include "meta/ops/trash.h"
 #include "meta/squash.h"
 #include "meta/transaction.h"
 #include "metaserver/handlers/confinement.h"
@@ -49,19 +48,7 @@ class SquashRules {
     });
   }
 
-  // Any mount creates the directories of the trash, which belong to the owner of the root directory.
-  bool CreatesTrashDirectory(const proto::CreateRequest& in) const {
-    if (in.mode() != (S_IFDIR | 0700) || in.gid() != 0) return false;
-    const auto root = reader_.GetInode(kRootInode);
-    if (!root || root->uid != in.uid()) return false;
-    if (InodeId(in.parent_inode_id()) == kRootInode) return in.name() == meta::kTrashName;
-    const auto trash = reader_.GetDentry(kRootInode, meta::kTrashName);
-    return trash && trash->inode == InodeId(in.parent_inode_id()) && meta::ParseHourName(in.name());
-  }
-
-  Status Check(const proto::CreateRequest& in) const {
-    return CreatesTrashDirectory(in) ? Status() : CheckNewInode(in);
-  }
+  Status Check(const proto::CreateRequest& in) const { return CheckNewInode(in); }
   Status Check(const proto::CreateInodeRequest& in) const {
     return in.reserve() ? Status() : CheckNewInode(in);
   }
@@ -116,17 +103,16 @@ class SquashRules {
     using enum meta::KeyKind;
     meta::ParsedKey key;
     if (!meta::ParseKey(raw_key, &key)) return false;
-    if (key.kind == kDentry || key.kind == kLink || key.kind == kOrphan) return true;
+    if (key.kind == kDentry || key.kind == kLink || key.kind == kOrphan || key.kind == kTombstone)
+      return true;
     if (key.kind == kQuota) return deletes;
     if (deletes || (key.kind != kInode && key.kind != kXattr)) return false;
     const auto before = reader_.GetInode(key.inode);
     if (!before) return false;
-    const bool reserved = before->nlink == 0 && before->uid == 0 && (before->mode & 07777) == 0 &&
-                          (before->is_dir() || S_ISCHR(before->mode));
-    if (key.kind == kXattr) {
-      return key.name == meta::kTrashNameXattr ||
-             (reserved && (key.name == meta::kAclAccess || key.name == meta::kAclDefault));
-    }
+    const bool reserved = before->nlink == 0 && !before->former_parent && before->uid == 0 &&
+                          (before->mode & 07777) == 0 && (before->is_dir() || S_ISCHR(before->mode));
+    if (key.kind == kXattr)
+      return reserved && (key.name == meta::kAclAccess || key.name == meta::kAclDefault);
     const auto after = meta::DecodeInode(key.inode, value);
     if (!after || ((before->mode ^ after->mode) & S_IFMT) != 0 || (before->flags & meta::kImmutable) != 0 ||
         ((before->flags ^ after->flags) & meta::kProtectionFlags) != 0)

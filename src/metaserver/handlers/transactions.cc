@@ -91,28 +91,12 @@ Status ServeListTransactions(const MetaTarget& target, const meta::Reader& reade
 
 // ---- Mutations. These check transaction locks themselves.
 
-// Finish cannot fail, so quota is reserved when the writes are prepared. Removing a name is always allowed,
-// even if another name inherits the charge or the trash needs new directories.
+// Finish cannot fail, so quota is reserved when the writes are prepared.
 Status ReservePreparedQuotas(const MetaTarget& target, const meta::Txn& txn, PartitionId partition,
                              const meta::TransactionId& id) {
   meta::Txn finished(txn.view(), txn.fs(), txn.now());
   RETURN_IF_ERROR(meta::Finish(finished, partition, id, /*committed=*/true));
-  std::vector<meta::UsageChange> charged;
-  bool trashes = false;
-  for (meta::UsageChange change : finished.usage_changes()) {
-    const meta::Inode before = txn.GetInode(change.inode).value_or(meta::Inode());
-    const meta::Inode after = finished.GetInode(change.inode).value_or(meta::Inode());
-    if (before.nlink > 0 && change.after.bytes <= change.before.bytes) {
-      trashes |= after.former_parent && after.parent;
-      if (after.former_parent) change.after = {};
-      if (change.after.primary_parent && !after.is_dir() && after.nlink < before.nlink) continue;
-    }
-    charged.push_back(change);
-  }
-  if (trashes)
-    std::erase_if(charged,
-                  [](const auto& change) { return change.after.is_dir && !change.before.primary_parent; });
-  return target.copyset->exchange().ReserveQuotas(finished, charged,
+  return target.copyset->exchange().ReserveQuotas(finished, finished.changes_to_check(),
                                                   meta::IntentKey(txn.fs().fs, partition, id));
 }
 

@@ -1,6 +1,5 @@
 // Tests the methods of cross-partition transactions and their effect on ordinary requests.
 #include "meta/keys.h"
-#include "meta/ops/trash.h"
 #include "meta/transaction.h"
 #include "metaserver/handlers/handlers_fixture_test.h"
 
@@ -67,49 +66,6 @@ class TransactionCallsTest : public HandlersTest {
     return Call<proto::GetInodeResponse>("GetInode", request);
   }
 };
-
-// The unlink needs no transaction, even though the directory's parent is in another copyset.
-TEST_F(TransactionCallsTest, UnlinkMovesToTheTrashOfTheSamePartition) {
-  const InodeId dir = MakeInodeId(PartitionId(4), 100), hour = MakeInodeId(PartitionId(4), 101);
-  const InodeId away = MakeInodeId(PartitionId(3), 7), top(50);
-  std::optional<Status> put;
-  copyset->Mutate(
-      FsId(2),
-      [&](meta::Txn& txn) -> Status {
-        for (const auto& [id, parent] :
-             {std::pair(dir, away), std::pair(hour, top), std::pair(top, kRootInode)}) {
-          meta::Inode inode;
-          inode.id = id;
-          inode.mode = S_IFDIR | 0755;
-          inode.nlink = 2;
-          inode.parent = parent;
-          if (id == top) {
-            ASSIGN_OR_RETURN(meta::Inode root, txn.GetDirectory(kRootInode));
-            txn.AddDentry(&root, meta::kTrashName, &inode);
-            txn.PutInode(root);
-          }
-          txn.PutInode(inode);
-        }
-        return {};
-      },
-      [&](const Status& s) { put = s; });
-  for (int i = 0; i < 100 && !put; ++i) Turn();
-  ASSERT_TRUE(put && put->ok());
-  auto unlink = [&](const std::string& name, InodeId trash) {
-    proto::UnlinkRequest request;
-    request.set_parent_inode_id(dir.value);
-    request.set_name(name);
-    request.set_trash_inode_id(trash.value);
-    return Call<proto::UnlinkResponse>("Unlink", request);
-  };
-  ASSERT_EQ(CodeOf(Make(dir.value, "f")), Code::kOk);
-  EXPECT_EQ(CodeOf(unlink("f", away)), Code::kWrongPartition);
-  EXPECT_EQ(CodeOf(unlink("f", MakeInodeId(PartitionId(4), 102))), Code::kBadHandle) << "it is gone";
-  const auto kept = unlink("f", hour);
-  ASSERT_EQ(CodeOf(kept), Code::kOk);
-  EXPECT_EQ(kept.inode().nlink(), 1u);
-  EXPECT_EQ(kept.inode().parent(), hour.value);
-}
 
 TEST_F(TransactionCallsTest, MissingPartitionFailsWithWrongPartition) {
   EXPECT_EQ(CodeOf(Inode(MakeInodeId(PartitionId(3), 1).value)), Code::kWrongPartition);

@@ -44,6 +44,8 @@ Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
   for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent)) {
     if (!limit.proxy) EncodeUsage(limit, out->add_limit());
   }
+  const bool quotas_known = target.copyset->exchange().MayDelegate(reader.fs().fs, inode);
+  out->set_headroom_bytes(quotas_known ? usage->HeadroomBytes(usage->ChargeOf(inode)) : 0);
   return {};
 }
 

@@ -34,11 +34,10 @@ Result<std::unique_ptr<Copyset>> Copyset::Open(Disk& disk, std::string dir, obje
                                                const Clock& clock) {
   std::unique_ptr<Copyset> c(new Copyset(disk, std::move(dir), objects, options, clock));
   RETURN_IF_ERROR(c->Recover(format));
-  // Quotas must be enforced from the first operation on.
-  if (!options.read_only) {
-    ASSIGN_OR_RETURN(const bool has_quotas, UsageTracker::HasQuotas(*c->store_, c->super_));
-    if (has_quotas) RETURN_IF_ERROR(c->TrackUsage());
-  }
+  // Quotas must be enforced and reported from the first operation on. Damaged metadata must stay readable.
+  const Result<bool> has_quotas = UsageTracker::HasQuotas(*c->store_, c->super_);
+  const Status tracked = !has_quotas ? has_quotas.error() : *has_quotas ? c->TrackUsage() : Status();
+  if (!options.read_only) RETURN_IF_ERROR(tracked);
   if (options.background && !options.read_only) {
     c->commit_loop_ = std::make_unique<ThreadLoop>("commit");
     c->maintenance_loop_ = std::make_unique<ThreadLoop>("housekeeping");
@@ -357,7 +356,10 @@ Status Copyset::PurgeOrphans() {
 void Copyset::ReleaseOrphan(InodeId inode) {
   if (options_.read_only) return;
   const OrphanPurger::Step step{.orphan = {fs_.fs, inode}, .max_records = kInlinePurgeRecords};
-  const Result<bool> gone = Mutate([&](meta::Txn& txn) { return step.Run(txn); });
+  const Result<bool> gone = Mutate([&](meta::Txn& txn) CURVEFS_REQUIRES(strand_) {
+    if (usage_.started()) usage_.tree().ReleaseOrphan(inode);
+    return step.Run(txn);
+  });
   if (gone && *gone) return;
   {
     MutexLock lock(mu_);

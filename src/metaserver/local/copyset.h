@@ -117,8 +117,9 @@ class Copyset {
   Result<Usage> UsageBelow(InodeId dir) const;  // Fails with kUnavailable before TrackUsage.
   std::vector<QuotaUsage> QuotasAbove(InodeId inode) const;
   // See UsageTree::Announce. Does nothing unless usage is tracked. Fails with kNotFound if the file does not
-  // exist.
+  // exist. An orphan counts against its quotas from this call until ReleaseOrphan.
   Status AnnounceLength(InodeId file, uint64_t end, bool exactly);
+  int64_t HeadroomBytes(InodeId file);  // See UsageTree::HeadroomBytes.
   // Sets the quota of a directory; see WriteQuota.
   Status SetQuota(InodeId dir, const meta::Quota& quota);
   std::vector<QuotaUsage> ListQuotas() const;

@@ -32,8 +32,9 @@ Status Copyset::SweepOrDefer() {
   from = std::max<uint64_t>(from, 1);
   bool reachable = !options_.store_reachable || options_.store_reachable();
   if (const Status s = reachable ? Sweep(from, kNoLimit, counters.next_object_id) : Status(); !s.ok()) {
-    LogWarning("failed to sweep objects left unreferenced by a crash; retrying in the background",
-               {{"path", dir_}, {"error", s}});
+    LogWarning(
+        "failed to sweep objects left unreferenced by the previous process; retrying in the background",
+        {{"path", dir_}, {"error", s}});
     reachable = false;
   }
   if (reachable && !options_.late_puts) {
@@ -81,7 +82,8 @@ Status Copyset::Sweep(uint64_t from, uint64_t below, uint64_t unused_from) {
   const bool keep = options_.keep_unknown && options_.keep_unknown();
   if (!lost.empty() && !keep) {
     RETURN_IF_ERROR(objects_.DeleteMany(lost));
-    LogInfo("deleted objects left unreferenced by a crash", {{"path", dir_}, {"objects", lost.size()}});
+    LogInfo("deleted objects left unreferenced by the previous process",
+            {{"path", dir_}, {"objects", lost.size()}});
   }
   if (highest == 0) return {};
   // Never reuse the ids that the lost batches allocated. If the objects were kept, also move them out of the

@@ -78,10 +78,19 @@ std::vector<QuotaUsage> Copyset::ListOwners() const {
   });
 }
 
+int64_t Copyset::HeadroomBytes(InodeId file) {
+  return strand_.Run([&]() CURVEFS_REQUIRES(strand_) {
+    const auto inode = meta::Reader(*store_, fs_).GetInode(file);
+    const UsageTree* usage = usage_.usage();
+    return usage != nullptr && inode ? usage->HeadroomBytes(usage->ChargeOf(*inode)) : kUnlimitedHeadroom;
+  });
+}
+
 Status Copyset::AnnounceLength(InodeId file, uint64_t end, bool exactly) {
   return strand_.Run([&]() CURVEFS_REQUIRES(strand_) -> Status {
     if (!usage_.started()) return {};
     ASSIGN_OR_RETURN(const meta::Inode inode, meta::Reader(*store_, fs_).GetInode(file));
+    if (inode.nlink == 0) usage_.ChargeOrphan(meta::Reader(*store_, fs_), file);
     return usage_.AnnounceLength(inode, end, exactly);
   });
 }

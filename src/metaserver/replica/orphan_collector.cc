@@ -9,7 +9,7 @@
 namespace curvefs::metaserver {
 
 OrphanCollector::OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
-                                 const FileSystemTable& file_systems, const RepairLockTable& repair_locks,
+                                 FileSystemTable& file_systems, const RepairLockTable& repair_locks,
                                  const SessionTable& sessions, ReadViews& pins)
     : pipeline_(pipeline),
       proposals_(proposals),
@@ -18,7 +18,11 @@ OrphanCollector::OrphanCollector(RequestPipeline& pipeline, const ProposalQueue&
       sessions_(sessions),
       pins_(pins),
       purger_(OrphanPurger::Policy{
-          .may_purge = [this](InodeRef orphan) { return MayPurge(orphan); },
+          .may_purge =
+              [this](InodeRef orphan) {
+                UpdateCharge(orphan);  // A session may have expired, or a quota may be new.
+                return MayPurge(orphan);
+              },
           // Assume the worst case of one extent per page.
           .estimate_records =
               [this](InodeRef orphan) {
@@ -34,6 +38,17 @@ bool OrphanCollector::MayPurge(InodeRef orphan) const {
   if (repair_locks_.IsLocked(orphan.fs)) return false;
   if (auto intact = intact_.find(orphan); intact != intact_.end() && intact->second >= scans_) return false;
   return !sessions_.IsOpen(orphan);
+}
+
+void OrphanCollector::UpdateCharge(InodeRef inode) {
+  UsageTracker* usage = file_systems_.FindTracker(inode.fs);
+  if (usage == nullptr) return;
+  const auto intact = intact_.find(inode);
+  if (sessions_.IsOpen(inode) || (intact != intact_.end() && intact->second > scans_ + 1)) {
+    usage->ChargeOrphan(ProposedState(inode.fs), inode.inode);
+  } else {
+    usage->tree().ReleaseOrphan(inode.inode);
+  }
 }
 
 bool OrphanCollector::HasPendingPurge(FsId fs) const {

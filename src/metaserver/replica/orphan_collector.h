@@ -26,9 +26,8 @@ namespace curvefs::metaserver {
 class OrphanCollector {
  public:
   // All arguments must outlive the collector.
-  OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals,
-                  const FileSystemTable& file_systems, const RepairLockTable& repair_locks,
-                  const SessionTable& sessions, ReadViews& pins);
+  OrphanCollector(RequestPipeline& pipeline, const ProposalQueue& proposals, FileSystemTable& file_systems,
+                  const RepairLockTable& repair_locks, const SessionTable& sessions, ReadViews& pins);
 
   void StepDown();
   // Finds the orphans that may be purged, and starts purging them. Call it about once a second on the leader,
@@ -36,7 +35,13 @@ class OrphanCollector {
   void Scan();
 
   // Records that a mutation is turning the inode into an orphan.
-  void AddOrphan(InodeRef orphan) { intact_[orphan] = scans_ + 1; }
+  void AddOrphan(InodeRef orphan) {
+    intact_[orphan] = scans_ + 1;
+    UpdateCharge(orphan);
+  }
+  // Makes an orphan count against its quotas while it is open or waits for a link, and not otherwise. Does
+  // nothing for any other inode.
+  void UpdateCharge(InodeRef inode);
   // Retains an inode that was created without a link and is not open, so that its creator has about a minute
   // to link it.
   void WaitForLink(InodeRef orphan) { intact_[orphan] = scans_ + kScansToWaitForLink; }
@@ -58,7 +63,7 @@ class OrphanCollector {
 
   RequestPipeline& pipeline_;
   const ProposalQueue& proposals_;
-  const FileSystemTable& file_systems_;
+  FileSystemTable& file_systems_;
   const RepairLockTable& repair_locks_;
   const SessionTable& sessions_;
   ReadViews& pins_;

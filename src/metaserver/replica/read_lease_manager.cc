@@ -5,7 +5,6 @@
 
 #include "base/bytes.h"
 #include "meta/keys.h"
-#include "meta/ops/trash.h"
 #include "meta/transaction.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
@@ -118,6 +117,11 @@ ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& ba
           // and reply to the client before the write is applied here.
           if (set && meta::DecodeLock(value).value_or(meta::Lock{.writes = true}).writes)
             name = AddChange(meta::LockedKeyOf(key), &writes.changes);
+        } else if (parsed.kind == meta::KeyKind::kIntent) {
+          // Likewise for the directories that the transaction modifies without a lock.
+          const auto intent = set ? meta::DecodeIntent(value).value_or(meta::Intent()) : meta::Intent();
+          for (const InodeId dir : meta::DirectoriesOf(intent))
+            writes.changes.parts[{parsed.fs, dir}] |= LeaseTable::kAttributes;
         } else {
           name = AddChange(key, &writes.changes);
           if (name) writes.dentries.push_back(*name);
@@ -192,9 +196,6 @@ void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
   auto link = links_.find(session);
   if (link == links_.end() || writes.changes.parts.empty()) return;
   const kv::View& state = proposals_.applied_state();
-  // The deletions of all other mounts would have to recall the listing of an hourly trash directory.
-  const bool creates_trash = std::ranges::any_of(
-      writes.changes.names, [](const auto& name) { return meta::ParseHourName(name.second).has_value(); });
   proto::LeaseRecall message = NewMessage(session);
   for (const auto& [item, parts] : writes.changes.parts) {
     if ((parts & LeaseTable::kAttributes) == 0) continue;
@@ -207,7 +208,7 @@ void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
       message.add_dir_inode_id(item.inode.value);
       continue;
     }
-    // Do not lease a directory that the client has not read, such as the trash. Clients that all modify it
+    // Do not lease a directory that the client has not read. Clients that all modify it
     // would recall it from each other on every mutation.
     if (inode->is_dir() && inode->length > 0 &&
         (table_.HeldParts(session, item) & LeaseTable::kAttributes) == 0)
@@ -219,8 +220,7 @@ void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
       continue;
     }
     ToWire(item.fs, *inode, message.add_inode());
-    if (inode->is_dir() && inode->length == 0 && !creates_trash &&
-        table_.Grant(session, item, LeaseTable::kNames))
+    if (inode->is_dir() && inode->length == 0 && table_.Grant(session, item, LeaseTable::kNames))
       message.add_empty_dir_inode_id(item.inode.value);
   }
   for (const LeaseTable::Item& dir : writes.dentries) {

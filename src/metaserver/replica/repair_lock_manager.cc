@@ -43,7 +43,7 @@ Status RepairLockManager::Acquire(FsId fs, uint64_t session) {
   if (session == 0) return {Code::kInvalid, "the repair lock requires a session"};
   if (table_.IsLocked(fs)) return table_.Admit(fs, session);
   if (sessions_.in_grace_period())
-    return {Code::kBusy,
+    return {Code::kWouldBlock,
             "cannot lock the file system: clients are replaying their open files after a failover"};
   const bool leased = std::ranges::any_of(read_leases_.SessionsWithUnexpiredLeases(), [&](uint64_t other) {
     const FsId used = session_table_.FsOf(other);

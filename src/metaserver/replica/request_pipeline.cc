@@ -69,6 +69,7 @@ Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, Pro
   UsageTracker* usage = file_systems_.FindTracker(fs);
   std::vector<meta::UsageChange> changes;
   if (usage != nullptr) {
+    if (evaluation.delegations_.within_allowance()) txn.BypassQuotas();
     ASSIGN_OR_RETURN(changes, usage->Check(txn));
   }
   struct Effects {
@@ -91,11 +92,12 @@ Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, Pro
   }));
   read_leases_.BeginMutation(effects->leases, session);
   effects->delegations = delegations_.OnProposed(batch);
-  for (const InodeId orphan : txn.new_orphans()) on_new_orphan_({fs, orphan});
   // The counters follow the proposed state, against which the next mutation is evaluated.
-  if (usage == nullptr) return {};
-  exchange_.BeforeApply(fs, changes);
-  usage->Apply(changes);
+  if (usage != nullptr) {
+    exchange_.BeforeApply(fs, changes);
+    usage->Apply(changes);
+  }
+  for (const InodeId orphan : txn.new_orphans()) on_new_orphan_({fs, orphan});
   return {};
 }
 

@@ -160,7 +160,8 @@ class RequestPipeline {
   void set_locked_by(const meta::LockedBy& by) { locked_by_ = by; }
   // Sets locked_by() if `error` is a kLocked from the evaluation's view.
   void RecordLockConflict(const Status& error, const Evaluation& evaluation) {
-    if (evaluation.request_.mode.txn_locks == TxnLocks::kCheck && error.code() == Code::kLocked)
+    if (evaluation.request_.mode.txn_locks == TxnLocks::kCheck && error.code() == Code::kLocked &&
+        evaluation.locks_.by().txn != meta::TransactionId())
       locked_by_ = evaluation.locks_.by();
   }
 

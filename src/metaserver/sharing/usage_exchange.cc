@@ -84,10 +84,7 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
           transaction ? exchange_.LocalOutcome(fs_, PartitionOf(id), *transaction) : std::nullopt;
       return !committed ? InodeId() : *committed ? kCommittedOutcome : kAbortedOutcome;
     }
-    if (name.empty()) {
-      const meta::Inode inode = state().GetInode(id).value_or(meta::Inode());
-      return inode.parent ? inode.parent : inode.former_parent;
-    }
+    if (name.empty()) return meta::NearestDirectoryOf(state().GetInode(id).value_or(meta::Inode()));
     const meta::Dentry entry = state().GetDentry(id, name).value_or(meta::Dentry());
     return S_ISDIR(entry.type << 12) ? entry.inode : InodeId();
   }
@@ -413,7 +410,7 @@ bool UsageExchange::MustWait(const meta::Txn* txn) {
   const FsId fs = txn->fs().fs;
   const UsageTracker* tracker = file_systems_.FindTracker(fs);
   const bool unrestricted = !active_.contains(fs) && (tracker == nullptr || tracker->usage() != nullptr);
-  return !unrestricted && !Admit(*txn, txn->usage_changes());
+  return !unrestricted && !Admit(*txn, txn->changes_to_check());
 }
 
 // This does not wake any waiter, because the caller is still evaluating a request.
@@ -428,7 +425,7 @@ bool UsageExchange::MayDelegate(FsId fs, const meta::Inode& inode) {
   if (current->subscriber.recalling() || current->authority.recalling()) return false;
   if (!current->tree().complete()) return !current->authority.PeersMayHaveQuotas();
   if (current->tree().has_quotas() && !current->authority.ready()) return false;
-  return std::ranges::all_of(std::array{inode.is_dir() ? inode.id : inode.parent,
+  return std::ranges::all_of(std::array{inode.is_dir() ? inode.id : meta::NearestDirectoryOf(inode),
                                         meta::UserSubject(inode.uid), meta::GroupSubject(inode.gid)},
                              [&](InodeId subject) { return current->subscriber.KnowsQuotasAbove(subject); });
 }

@@ -516,6 +516,17 @@ TEST_F(WritebackTest, CrashTestDetectsUnsyncedRemoval) {
   EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
 }
 
+TEST_F(WritebackTest, CompactedObjectIsWrittenThrough) {
+  Open();
+  ObjectName compacted = Name(1);
+  compacted.compaction = 1;
+  SetOutage(true);
+  EXPECT_FALSE(store_->Put(compacted, One("stored long ago")));
+  SetOutage(false);
+  ASSERT_TRUE(store_->Put(compacted, One("stored long ago")));
+  EXPECT_EQ(IdsInStore(), std::set<uint64_t>{1});
+}
+
 TEST_F(WritebackTest, PutWritesThroughWhenCacheIsFull) {
   options_.size_bytes = 250'000;
   Open();

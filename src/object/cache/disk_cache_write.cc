@@ -65,7 +65,8 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
       if (known->in_write && known->state != State::kRemoving && !lost_.contains(name)) return known->digest;
     }
     // Only the store can tell whether a cached name is still taken, or whether it accepts writes again.
-    write_through = known != nullptr || ownership_lost_;
+    // A compacted object replaces data that is already safe, which must not come to depend on a cache disk.
+    write_through = known != nullptr || ownership_lost_ || name.compaction > 0;
   }
   // The cached copy stays if the store refuses, so that the name remains known.
   std::optional<uint32_t> stored;

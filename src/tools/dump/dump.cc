@@ -33,7 +33,7 @@ constexpr KindName kKinds[] = {
     {KeyKind::kXattr, "xattr"}, {KeyKind::kOrphan, "orphan"},       {KeyKind::kFree, "free"},
     {KeyKind::kRefs, "refs"},   {KeyKind::kShared, "shared"},       {KeyKind::kLink, "link"},
     {KeyKind::kQuota, "quota"}, {KeyKind::kPartition, "partition"}, {KeyKind::kSuperBlock, "super"},
-    {KeyKind::kSpace, "space"}, {KeyKind::kVolume, "volume"}};
+    {KeyKind::kSpace, "space"}, {KeyKind::kVolume, "volume"},       {KeyKind::kTombstone, "tombstone"}};
 
 void PutBytes(Json* j, const std::string& field, std::string_view bytes) {
   if (IsPrintableUtf8(bytes)) {
@@ -148,6 +148,9 @@ Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
   Put(j, "rdev", i.rdev);
   Put(j, "parent", i.parent.value);
   Put(j, "former_home", i.former_parent.value);
+  Put(j, "anchor", i.anchor.value);
+  Put(j, "tombstones", i.tombstones);
+  Put(j, "generation", i.generation);
   if (!i.symlink.empty()) PutBytes(j, "symlink", i.symlink);
   Put(j, "version", i.version);
   Put(j, "flags", i.flags);
@@ -170,6 +173,9 @@ std::string InodeFromJson(InodeId id, Fields& f) {
   i.rdev = f.Number32("rdev");
   i.parent = InodeId(f.Number("parent"));
   i.former_parent = InodeId(f.Number("former_home"));
+  i.anchor = InodeId(f.Number("anchor"));
+  i.tombstones = f.Number32("tombstones");
+  i.generation = f.Number32("generation");
   i.symlink = f.Bytes("symlink");
   i.version = f.Number("version");
   i.flags = f.Number32("flags");
@@ -330,6 +336,7 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     }
     case KeyKind::kXattr:
     case KeyKind::kOrphan:
+    case KeyKind::kTombstone:
     case KeyKind::kLink:
       PutBytes(j, "value", value);
       return {};
@@ -345,6 +352,9 @@ Json KeyToJson(const meta::ParsedKey& key) {
   j["fs"] = key.fs.value;
   Put(&j, "partition", key.partition.value);
   switch (key.kind) {
+    case KeyKind::kTombstone:
+      j["time_ns"] = key.time.ns;
+      [[fallthrough]];
     case KeyKind::kInode:
     case KeyKind::kOrphan:
     case KeyKind::kQuota:
@@ -411,6 +421,8 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
       return Pair{meta::InodeKey(fs, inode), InodeFromJson(inode, f)};
     case KeyKind::kOrphan:
       return Pair{meta::OrphanKey(fs, inode), f.Bytes("value")};
+    case KeyKind::kTombstone:
+      return Pair{meta::TombstoneKey(fs, inode, f.Time("time_ns")), f.Bytes("value")};
     case KeyKind::kLink:
       return Pair{meta::LinkKey(fs, inode, InodeId(f.Number("parent")), f.Bytes("name")), f.Bytes("value")};
     case KeyKind::kQuota:

@@ -34,13 +34,14 @@ class Checker {
  public:
   // The stored attributes of an inode, and the values that follow from the rest of the metadata.
   struct InodeFacts {
-    uint32_t mode = 0, nlink = 0, flags = 0;
+    uint32_t mode = 0, nlink = 0, flags = 0, tombstones = 0;
     uint64_t length = 0, bytes = 0;
     InodeId parent;
     size_t symlink_size = 0;
     // The remaining fields are computed by the pass.
-    uint32_t names = 0;    // The dentries that point to the inode.
-    uint32_t subdirs = 0;  // The subdirectories of a directory.
+    uint32_t names = 0;          // The dentries that point to the inode.
+    uint32_t deleted_names = 0;  // The tombstones that point to it.
+    uint32_t subdirs = 0;        // The subdirectories of a directory.
     uint64_t entries = 0;
     uint64_t chunk_bytes = 0;
     uint64_t chunk_end = 0;

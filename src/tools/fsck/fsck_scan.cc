@@ -6,6 +6,7 @@
 #include "base/format.h"
 #include "meta/acl.h"
 #include "meta/snapshots.h"
+#include "meta/well_formed.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {
@@ -67,6 +68,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       facts.mode = inode->mode;
       facts.nlink = inode->nlink;
       facts.flags = inode->flags;
+      facts.tombstones = inode->tombstones;
       facts.length = inode->length;
       facts.bytes = inode->bytes;
       facts.parent = inode->parent;
@@ -83,6 +85,9 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       return ScanExtent(key, raw_key, value);
     case KeyKind::kXattr:
       if (value.size() > kMaxXattrValue || key.name.size() > kMaxXattrName) malformed("xattr");
+      return;
+    case KeyKind::kTombstone:
+      if (!meta::IsWellFormed(key, value)) malformed("tombstone");
       return;
     case KeyKind::kOrphan:
     case KeyKind::kLink:

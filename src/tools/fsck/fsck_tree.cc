@@ -56,6 +56,13 @@ Status Checker::ScanEntries() {
           ++orphans_;
         }
         break;
+      case KeyKind::kTombstone:
+        if (owner == nullptr) {
+          ownerless("a tombstone");
+        } else {
+          ++owner->deleted_names;
+        }
+        break;
       case KeyKind::kQuota:
         if (!meta::IsOwnerSubject(key.inode) && (owner == nullptr || !owner->is_dir())) ownerless("a quota");
         break;
@@ -295,8 +302,15 @@ void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
                DescribeInode(id) + " is marked as an orphan but still has a name");
     Drop(meta::OrphanKey(fs_, id));
   }
+  if (facts.tombstones != facts.deleted_names) {
+    AddFinding(Level::kRepairable, "link-count",
+               fmt::format("{} has tombstone count {}, should be {}", DescribeInode(id), facts.tombstones,
+                           facts.deleted_names));
+    EditInode(id)->tombstones = facts.deleted_names;
+  }
   if (!named) {
-    if (facts.orphan) return;  // The next mount purges it.
+    if (facts.deleted_names > 0 && (facts.flags & meta::kRetired) != 0) return;  // It is in the trash.
+    if (facts.orphan) return;                                                    // The next mount purges it.
     AddFinding(Level::kRepairable, "unreachable",
                fmt::format("inode {} has no name; a repair moves it to /lost+found", id));
     return MoveToLostAndFound(id, facts);
@@ -343,6 +357,7 @@ void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
   if (facts.access_acl) flags |= meta::kHasAccessAcl;
   if (facts.default_acl) flags |= meta::kHasDefaultAcl;
   if (facts.has_links) flags |= meta::kHasLinks;
+  if (facts.names > 0) flags &= ~uint32_t{meta::kRetired};
   if (flags != facts.flags) {
     AddFinding(Level::kRepairable, "flags",
                DescribeInode(id) + " has flags that do not match its extended attributes or hard links");

@@ -1,12 +1,17 @@
 """Clusters on the local machine."""
+import contextlib
 import itertools
 import json
+import os
 import re
 import signal
+import tempfile
+import time
+from pathlib import Path
 
 from harness import system
-from harness.filesystem import FileSystem
-from harness.util import DEADLINE, require_programs, retry, wait_until
+from harness.filesystem import FileSystem, acquire_delegation
+from harness.util import DEADLINE, fsync, require_programs, retry, wait_until
 
 METASERVERS = ["metaserver1", "metaserver2", "metaserver3"]
 
@@ -224,3 +229,38 @@ class MetaserverGroup:
         fs = FileSystem(box, args, args)
         fs.mount_options, fs.foreground = ["-o", "suid,dev"], True
         return fs
+
+
+@contextlib.contextmanager
+def uncommitted_changes(box, cluster, holder, prepare, change):
+    """Freezes the metaservers, and yields a new directory that `holder` has then changed without sending that.
+
+    `prepare` and `change` run in that directory, in a child process. What `prepare` does must be durable.
+    """
+    servers = [cluster.pids()[name] for name in METASERVERS]
+
+    def run(directory):
+        os.chdir(directory)  # a lookup from the root would need the servers
+        acquire_delegation(directory)
+        prepare()
+        fsync(directory)
+        for pid in servers:
+            system.send_signal(pid, signal.SIGSTOP)
+        for _ in range(10):  # one batch goes out and gets no reply, so all later operations stay in the queue
+            os.utime(".")
+            time.sleep(0.02)
+        change()
+
+    for _ in range(10):  # on a busy machine, the mount can return the delegation too early
+        directory = Path(tempfile.mkdtemp(dir=holder))
+        child = box.fork(run, directory)
+        try:
+            if system.has_exited(child.pid, 4):
+                child.join()
+                yield directory
+                return
+            child.kill()
+        finally:
+            for pid in servers:
+                system.send_signal(pid, signal.SIGCONT)
+    raise AssertionError("the holder of a delegation waits for the metaservers")

@@ -40,10 +40,10 @@ class Mount:
 
     def config(self):
         """Returns the lines of the mount's configuration file."""
-        return (self / ".config").read_text().splitlines()
+        return (self / ".curvefs.config").read_text().splitlines()
 
     def stats(self):
-        return parse_stats((self / ".stats").read_text())
+        return parse_stats((self / ".curvefs.stats").read_text())
 
     def counter(self, name):
         return self.stats()[name]
@@ -94,10 +94,13 @@ def parse_stats(text):
     return {name: int(value) for name, value in map(str.split, text.splitlines())}
 
 
+def mount_point_of(path):
+    return next(parent for parent in (Path(path), *Path(path).parents) if system.is_mounted(parent))
+
+
 def counter_at(path, name):
     """Returns a counter of the mount that contains `path`."""
-    root = next(parent for parent in (Path(path), *Path(path).parents) if system.is_mounted(parent))
-    return parse_stats((root / ".stats").read_text())[name]
+    return parse_stats((mount_point_of(path) / ".curvefs.stats").read_text())[name]
 
 
 def acquire_delegation(directory):

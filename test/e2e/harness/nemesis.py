@@ -15,7 +15,7 @@ from harness import disks, system
 from harness.cluster import Cluster
 from harness.crash_writer import CrashWriter
 from harness.s3 import start_test_server
-from harness.util import DEADLINE, fsync, retry
+from harness.util import DEADLINE, retry
 from harness.workloads import RenameStorm, Sequence
 
 RECOVERY_DEADLINE = 2 * DEADLINE
@@ -108,18 +108,20 @@ class Client:
         self.models = []  # of the rename storms that have stopped
         self.sequences = {}  # by the name of their directory
         self.fenced_sequences = set()  # the names of those that ran while the mount lost operations
-        self.silenced = self.expired = False  # what the current round has done to the mount
-        self._lost = 0  # the operations that the running mount is known to have lost
-        self._position = 0  # of the writer's manifest when the current round began
+        self.silenced = self.interrupted = False  # what the current round has done to the mount
+        self._root = None  # a descriptor of the mount point, which reports each loss
+        self._had_loss = False  # since the file system was last mounted
         self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
         self._writer_process = self._storm = self._sequence = None
 
     def start_mount(self):
-        capabilities = "+sys_admin,+dac_override"
-        wrapper = ["setpriv", "--reuid", self.uid, "--securebits", "+no_setuid_fixup", "--inh-caps", capabilities,
-                   "--ambient-caps", capabilities]
-        self.mount = self._fs.mount("--allow-other", *self._options, at=self.path, foreground=True, wrapper=wrapper)
-        self._lost = 0
+        self.mount = self._fs.mount("--allow-other", *self._options, at=self.path, foreground=True,
+                                    wrapper=system.with_network_uid(self.uid))
+        self._root, self._had_loss = os.open(self.path, os.O_RDONLY), False
+
+    def umount(self):
+        os.close(self._root)
+        self.mount.umount()
 
     def start_load(self):
         box, name = self._fs.box, f"{self.name}-{len(self.writers) + 1}"
@@ -129,7 +131,7 @@ class Client:
         self.writers[name] = CrashWriter(box, name)
         self._writer_process = self.writers[name].start(self.path / name, threads=1,
                                                         seed=self._seed * 100 + len(self.writers))
-        self._storm = RenameStorm(box, self.path / "storm", name) if self._with_storm else None
+        self._storm = RenameStorm(box, self.path / "storm", name, self._had_loss) if self._with_storm else None
         self._sequence = Sequence(box, self.path / f"{name}-sequence", sync_rate=0.02, pause=0.04)
         self.sequences[f"{name}-sequence"] = self._sequence
 
@@ -144,32 +146,28 @@ class Client:
         return self._sequence.observe(other.path / next(reversed(self.sequences)))
 
     def begin_round(self):
-        self.silenced = self.expired = False
-        self._position = next(reversed(self.writers.values())).position()
+        self.silenced = self.interrupted = False
+
+    def _has_lost_changes(self):
+        try:
+            os.fsync(self._root)
+        except OSError as error:
+            assert self.interrupted or (self.silenced and error.errno == errno.EIO), f"fsync on {self.name}: {error}"
+            return True
+        return False
 
     def end_round(self):
-        """Checks that the load runs. Only a mount that was silent may lose operations, and then its load restarts."""
-        error = None
-        try:
-            fsync(self.path)  # afterward, the mount has counted all its losses
-        except OSError as raised:
-            error = raised
-        if self.expired:  # the operations that were in flight may fail, because their outcome is unknown
+        """Checks that the load runs. Only a mount that was silent may lose changes, and then its load restarts."""
+        # The operations that were in flight in an interrupted mount may fail, because their outcome is unknown.
+        if (lost := self._has_lost_changes()) or self.interrupted:
             self.stop_load()
-        lost = self.mount.counter("delegation_lost_operations") - self._lost
-        assert not error or self.expired or (lost and error.errno == errno.EIO), f"fsync on {self.name}: {error}"
-        if lost:
-            assert self.silenced, f"{self.name} has lost {lost} operations although it was not cut off"
-            print(f"{self.name} was fenced and has lost {lost} operations", flush=True)
-            self.stop_load()
-            self._lost = self.mount.counter("delegation_lost_operations")
-            # Another process may have received the EIO, and the writer may have continued after the loss.
-            name, writer = next(reversed(self.writers.items()))
-            writer.withdraw_promises(self._position)
-            for directory in (self.path / name).glob("t*/order-*"):
-                shutil.rmtree(directory)
-            self.fenced_sequences.add(next(reversed(self.sequences)))
-        if lost or self.expired:
+            if self._has_lost_changes() or lost:
+                print(f"{self.name} has lost changes", flush=True)
+                self._had_loss = True
+                # The workloads may have continued after the loss. What they have synced must still be there.
+                for directory in (self.path / next(reversed(self.writers))).glob("t*/order-*"):
+                    shutil.rmtree(directory)
+                self.fenced_sequences.add(next(reversed(self.sequences)))
             self.start_load()
         assert self._writer_process.poll() is None, f"the writer on {self.name} got an error"
         for workload in filter(None, [self._storm, self._sequence]):
@@ -189,6 +187,7 @@ class Client:
     def kill(self):
         self.mount.kill_processes()
         self.stop_load()
+        os.close(self._root)
         self.mount.detach()
 
     def restart(self):
@@ -232,7 +231,8 @@ class Nemesis:
         self.faults = {"kill": self._kill_server, "stop": self._stop_server, "partition": self._partition_server,
                        "full-disk": self._fill_disk, "kill-mount": self._kill_mount, "stop-mount": self._stop_mount,
                        "partition-mount": self._partition_mount, "fence-mount": self._fence_mount,
-                       "expire-session": self._expire_session, "power": self._cut_power}
+                       "expire-session": self._expire_session, "crash-mount": self._crash_mount,
+                       "upgrade-mount": self._upgrade_mount, "power": self._cut_power}
         if use_s3:
             self.faults["stop-s3"] = self._stop_s3
         self._throttle = WriteThrottle.create(self.cluster.dir)
@@ -345,6 +345,19 @@ class Nemesis:
         yield
         client.restart()
 
+    def _crash_mount(self):
+        client = self.rng.choice(self.clients)
+        self._log(f"crash the process of {client.name}")
+        client.interrupted = True
+        client.mount.crash()
+        return contextlib.nullcontext()
+
+    def _upgrade_mount(self):
+        client = self.rng.choice(self.clients)
+        self._log(f"upgrade {client.name}")
+        retry(client.mount.upgrade, "no long request, such as a snapshot, prevents the upgrade", RECOVERY_DEADLINE)
+        return contextlib.nullcontext()
+
     def _stop_mount(self, client=None):
         client = client or self.rng.choice(self.clients)
         self._log(f"stop {client.name}")
@@ -370,7 +383,7 @@ class Nemesis:
     @contextlib.contextmanager
     def _expire_session(self):
         client = self.rng.choice(self.clients)
-        client.expired = True
+        client.interrupted = True
         with self.rng.choice([self._stop_mount, self._partition_mount])(client):
             self._log("wait until its session expires")
             time.sleep(SESSION_TIMEOUT + 2)

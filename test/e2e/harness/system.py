@@ -105,6 +105,13 @@ def as_user(uid):
     return ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups"]
 
 
+def with_network_uid(uid):
+    """Returns a command prefix for a mount whose packets a routing rule can match by `uid`."""
+    capabilities = "+sys_admin,+dac_override"
+    return ["setpriv", "--reuid", uid, "--securebits", "+no_setuid_fixup", "--inh-caps", capabilities,
+            "--ambient-caps", capabilities]
+
+
 def free_ports(count):
     """Returns unused loopback ports. They are below the ranges of ephemeral ports and of `cluster up`."""
     ports = set()

@@ -141,16 +141,14 @@ def fill_tree(root):
     fsync(root)
 
 
-def describe_tree(root, directory_times=True):
+def describe_tree(root):
     """Returns the contents and attributes of everything below `root`, except inode numbers, atime and ctime."""
     def describe(path):
         st = path.lstat()
-        is_dir = stat.S_ISDIR(st.st_mode)
         contents = (hashlib.sha1(path.read_bytes()).hexdigest() if stat.S_ISREG(st.st_mode)
                     else os.readlink(path) if stat.S_ISLNK(st.st_mode) else None)
         xattrs = {name: os.getxattr(path, name) for name in os.listxattr(path, follow_symlinks=False)}
-        return (st.st_mode, st.st_uid, st.st_gid, st.st_nlink, st.st_size,
-                st.st_mtime_ns if directory_times or not is_dir else None, contents, xattrs)
+        return (st.st_mode, st.st_uid, st.st_gid, st.st_nlink, st.st_size, st.st_mtime_ns, contents, xattrs)
 
     return {str(path.relative_to(root)): describe(path) for path in root.rglob("*")}
 

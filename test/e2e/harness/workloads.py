@@ -8,8 +8,8 @@ import os
 import random
 import time
 
-from harness.filesystem import counter_at
-from harness.util import DEADLINE, KIB, MIB, fsync, retry, wait_until, write_synced
+from harness.filesystem import mount_point_of
+from harness.util import DEADLINE, KIB, MIB, retry, wait_until, write_synced
 
 
 def used_space(path):
@@ -37,28 +37,18 @@ def fill_with_mixed_files(mount, files, target_bytes, rng, prefix=""):
         remaining -= size
 
 
-class Syncer:
-    """Makes a mount's operations durable, and raises EIO if it has lost any since this object was created.
-
-    A mount reports a loss to only one fsync, which another workload may have called.
-    """
-
-    def __init__(self, directory):
-        self._directory = directory
-        self._lost = counter_at(directory, "delegation_lost_operations")
-
-    def sync(self):
-        fsync(self._directory)
-        if counter_at(self._directory, "delegation_lost_operations") != self._lost:
-            raise OSError(errno.EIO, "the mount has lost operations")
-
-
 class Workload:
     """Repeats step() in a child process until stop() is called or an operation fails."""
 
-    def __init__(self, box):
+    def __init__(self, box, directory=None):
+        """sync() applies to the mount that contains `directory`."""
         self._shared = memoryview(mmap.mmap(-1, 16)).cast("q")  # completed steps, and the stop flag
+        self._mount_point = directory and mount_point_of(directory)
         self._child = box.fork(self._run)
+
+    def sync(self):
+        """Makes everything durable, and raises EIO if the mount has lost anything since the first step."""
+        os.fsync(self._mount_fd)
 
     def step(self):
         raise NotImplementedError
@@ -76,6 +66,7 @@ class Workload:
 
     def _run(self):
         try:
+            self._mount_fd = self._mount_point and os.open(self._mount_point, os.O_RDONLY)
             while not self._shared[1]:
                 self.step()
                 self._shared[0] += 1
@@ -142,10 +133,9 @@ class Sequence(Workload):
 
     def __init__(self, box, directory, sync_rate, pause=0):
         self._directory, self._sync_rate, self._pause = directory, sync_rate, pause
-        self._syncer = Syncer(directory)
         self._synced = memoryview(mmap.mmap(-1, 8)).cast("q")  # the number of files before the last fsync
         self._seen = 0  # the number of names that another mount has listed
-        super().__init__(box)
+        super().__init__(box, directory)
 
     @classmethod
     def data_of(cls, number):
@@ -163,7 +153,7 @@ class Sequence(Workload):
         else:
             path.write_bytes(self.data_of(self.steps))
         if random.random() < self._sync_rate:
-            self._syncer.sync()
+            self.sync()
             self._synced[0] = self.steps + 1
         time.sleep(self._pause)
 
@@ -177,14 +167,14 @@ class Sequence(Workload):
         """Checks the files after a crash of the mount, and returns their number.
 
         A mount that was `fenced` continues after its loss, so the files that were not durable can have a gap, or
-        can lack their data.
+        can lack their data unless they were renamed.
         """
         numbers = self._numbers_in(directory)
         ordered = max(self._synced[0], self._seen, 0 if fenced else len(numbers))
         assert numbers[:ordered] == list(range(ordered)), f"{self._synced[0]} were synced and {self._seen} seen"
         for number in numbers:
             data, expected = (directory / str(number)).read_bytes(), self.data_of(number)
-            complete = number < self._synced[0] or (not fenced and (number < ordered - 1 or number % 2 == 1))
+            complete = number < self._synced[0] or number % 2 == 1 or (not fenced and number < ordered - 1)
             intact = data == expected if complete else expected.startswith(data)
             assert intact, f"{directory}/{number} has {len(data)} of {len(expected)} bytes, {data.count(0)} zeros"
         return len(numbers)
@@ -206,15 +196,16 @@ class RenameStorm(Workload):
         for i in range(cls.COUNT):
             os.makedirs(f"{root}/d{i}/s{i}")
 
-    def __init__(self, box, root, name):
+    def __init__(self, box, root, name, after_loss=False):
+        """With `after_loss`, the mount has lost changes earlier, so each shared directory can make one rename fail."""
+        self._allowed_refusals = self.COUNT if after_loss else 0
         self._root, self._name, self._rng = root, name, random.Random(name)
         self._files = {}  # the paths of each file, by its id, which is also its data
         self._directories = {}  # the path of each directory, by its id
         self._in_doubt = set()  # the ids of the entries that were modified since the last fsync
         self._unsynced = set()  # those of them that were also created since then
-        self._syncer = Syncer(root)
         self._ids = self._shared_moves = self._stale_errors = 0
-        super().__init__(box)
+        super().__init__(box, root)
 
     def result(self):
         return {"links": {key: len(paths) for key, paths in self._files.items()},
@@ -247,7 +238,7 @@ class RenameStorm(Workload):
             self.finish()
 
     def finish(self):
-        self._syncer.sync()
+        self.sync()
         self._in_doubt.clear()
         self._unsynced.clear()
 
@@ -313,6 +304,9 @@ class RenameStorm(Workload):
                 self._shared_moves += 1
                 return
             except OSError as error:
+                if error.errno == errno.EIO and self._allowed_refusals > 0:
+                    self._allowed_refusals -= 1
+                    return
                 # The kernel returns ESTALE if it cannot apply another mount's rename because a local call is
                 # using the old name (src/fuse/directory_aliases.h). That must be rare.
                 self._stale_errors += error.errno == errno.ESTALE
@@ -334,7 +328,6 @@ class RenameStorm(Workload):
                 problems.append(f"{path}: the directory has two names or is in a loop")
                 return
             visited.add(info.st_ino)
-            in_trash = path.startswith(f"{root}/.trash")  # must be consistent, but is not in the models
             subdirectories = 0
             for entry in list(os.scandir(path)):
                 child = os.lstat(entry.path)
@@ -344,15 +337,14 @@ class RenameStorm(Workload):
                     subdirectories += 1
                     if entry.name in shared_names:
                         shared.append(entry.name)
-                    if entry.name.endswith(".dir") and not in_trash:
+                    if entry.name.endswith(".dir"):
                         directories.append(entry.name.removesuffix(".dir").rpartition("+")[2])
                     walk(entry.path, depth + 1)
                     continue
                 names[child.st_ino] += 1
                 link_counts[child.st_ino] = child.st_nlink
-                if not in_trash:
-                    with open(entry.path) as file:
-                        inodes[file.read()].add(child.st_ino)
+                with open(entry.path) as file:
+                    inodes[file.read()].add(child.st_ino)
             if info.st_nlink != 2 + subdirectories:
                 problems.append(f"{path}: {info.st_nlink} links, but {subdirectories} subdirectories")
             os.utime(path)  # blocks if a transaction has left the directory locked

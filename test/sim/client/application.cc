@@ -169,7 +169,8 @@ void Application::WriteAndClose(const Node& file, vfs::HandleId handle, uint64_t
   }
   if (status.ok() && random_.Percent(5)) {
     status = vfs_.Fsync(file.inode, handle, false);
-    if (status.code() != Code::kNotFound) RecordSync(status);
+    // The sync covers the only partition, but it does not report the losses of other files.
+    if (status.ok() && vfs_.CountLosses() == 0) RecordSync(status);
   }
   if (Status closed = vfs_.Flush(file.inode, handle); status.ok()) status = std::move(closed);
   // Another mount can have read the earlier records before it removed the file.
@@ -201,7 +202,7 @@ void Application::Chmod(const Node& node) {
 }
 
 void Application::Sync() {
-  RecordSync(vfs_.FsyncDir(tops_.front().inode, 0));
+  RecordSync(vfs_.FsyncDir({}, kRootInode, 0));
 }
 
 // ---- Series of calls

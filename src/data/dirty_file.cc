@@ -1,0 +1,137 @@
+#include "data/dirty_file.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace curvefs::data {
+
+Uncommitted DirtyFile::GetUncommitted() const {
+  const MutexLock lock(mu);
+  return {.end = std::max(dirty.end(), withdrawn ? 0 : flushing.end()),
+          .bytes = dirty.bytes() + (withdrawn ? 0 : flushing.bytes()),
+          .written = written_,
+          .attributes = attributes_ ? std::optional(*attributes_) : std::nullopt,
+          .discards = discards};
+}
+
+void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOptions& options) {
+  if (empty() && discarding.empty()) {
+    base_version_ = std::max(options.version, own_versions_.to);
+    requires_unchanged_ = false;
+  }
+  dirty.Insert(offset, data);
+  dirty_bytes = dirty.bytes();
+  if (!options.time) return;
+  // Each write gets a distinct mtime, because the kernel drops cached pages only when the mtime changes. A
+  // larger difference means that the clock was set back. The commit enforces this rule too, but stat(2) may
+  // have shown the time by then.
+  constexpr int64_t kMaxAheadNs = 20'000'000;
+  Timestamp time = *options.time;
+  for (const Timestamp last : {last_written_, options.previous_mtime}) {
+    if (last >= time && last.ns - time.ns <= kMaxAheadNs) time.ns = last.ns + 1;
+  }
+  written_ = last_written_ = time;
+  if (attributes_) attributes_->mtime.reset();
+}
+
+void DirtyFile::Discard() {
+  const MutexLock lock(mu);
+  DiscardLocked();
+}
+
+void DirtyFile::DiscardLocked() {
+  ++discards;
+  withdrawn = !flushing.empty();
+  dirty.Clear();
+  discarding.Clear();
+  dirty_bytes = 0;
+  space_error = Code::kOk;
+  written_.reset();
+  attributes_.reset();
+  own_versions_ = {};  // Lost commits have not used their version numbers.
+}
+
+void DirtyFile::Refuse(Code why) {
+  if (withdrawn) return;
+  DiscardLocked();
+  refusal_ = why;
+}
+
+bool DirtyFile::SetAttributes(const meta::SetAttrOp& set) {
+  const MutexLock lock(mu);
+  if (dirty.empty()) return false;
+  attributes_ = std::make_unique<meta::SetAttrOp>(set);
+  return true;
+}
+
+void DirtyFile::ClearAttributes(const meta::SetAttrOp& set) {
+  const MutexLock lock(mu);
+  if (attributes_ && *attributes_ == set) attributes_.reset();
+}
+
+void DirtyFile::ClearWriteTime() {
+  const MutexLock lock(mu);
+  written_.reset();
+  last_written_ = {};
+}
+
+void DirtyFile::RequireUnchanged() {
+  const MutexLock lock(mu);
+  requires_unchanged_ = true;
+}
+
+void DirtyFile::CheckUnchanged(uint64_t version) {
+  const MutexLock lock(mu);
+  if (requires_unchanged_ && !empty() && !committing_ && version > base_version_) Refuse(Code::kStale);
+}
+
+void DirtyFile::BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged) {
+  const MutexLock lock(mu);
+  acknowledged_ = acknowledged;
+  expected_length_ = length;
+}
+
+void DirtyFile::EndSynchronousWrite() {
+  const MutexLock lock(mu);
+  acknowledged_ = true;
+  expected_length_.reset();
+}
+
+VersionRun DirtyFile::GetOwnVersions() const {
+  const MutexLock lock(mu);
+  return own_versions_;
+}
+
+void DirtyFile::AwaitCommit(SteadyTime deadline) {
+  const MutexLock lock(mu);
+  while (committing_ && commit_ended_.WaitUntil(mu, deadline)) {
+  }
+}
+
+bool DirtyFile::BeginCommit(meta::AppendRequest* request) {
+  const MutexLock lock(mu);
+  CURVEFS_CHECK(!committing_);
+  if (withdrawn || forgotten) return false;
+  committing_ = true;
+  request->written = written_;
+  request->length = expected_length_;
+  if (attributes_) request->attributes = *attributes_;
+  if (requires_unchanged_) request->version = base_version_;
+  request->acknowledged = acknowledged_;
+  return true;
+}
+
+void DirtyFile::EndCommit(const meta::AppendRequest& sent, const ChunkIndex::Committed* committed) {
+  const MutexLock lock(mu);
+  CURVEFS_CHECK(std::exchange(committing_, false));
+  commit_ended_.NotifyAll();
+  if (committed == nullptr || withdrawn) return;
+  if (written_ == sent.written) written_.reset();
+  if (attributes_ && *attributes_ == sent.attributes) attributes_.reset();
+  if (expected_length_ && sent.length) expected_length_ = committed->length;
+  if (committed->version == base_version_ + 1) ++base_version_;
+  if (committed->version != own_versions_.to + 1) own_versions_.from = committed->version - 1;
+  own_versions_.to = committed->version;
+}
+
+}  // namespace curvefs::data

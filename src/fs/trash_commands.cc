@@ -1,0 +1,96 @@
+#include "fs/trash_commands.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "base/format.h"
+#include "client/trash_cursor.h"
+#include "fs/file_system.h"
+#include "fs/trash_index.h"
+
+namespace curvefs::fs {
+namespace {
+
+// On a mount that squashes root, no sender may see or restore the files of other users.
+std::optional<vfs::ControlUser> TrashUser(const FileSystem& fs, const ControlProgress& progress) {
+  const meta::Squash& squash = fs.squash();
+  if (!squash.enabled()) return progress.user();
+  vfs::ControlUser user = progress.user().value_or(vfs::ControlUser{::geteuid(), {::getegid()}});
+  user.uid = squash.MapUid(user.uid);
+  for (uint32_t& gid : user.groups) gid = squash.MapGid(gid);
+  return user;
+}
+
+Result<TrashIndex> LoadTrash(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(std::string path, Base64Decode(FieldOr<std::string>(arguments, "path", "")));
+  while (path.ends_with('/')) path.pop_back();
+  TrashIndex index(fs.meta(), TrashUser(fs, progress), std::move(path));
+  RETURN_IF_ERROR(index.Load([&] { return progress.cancelled(); }));
+  return index;
+}
+
+Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const TrashIndex index, LoadTrash(fs, arguments, progress));
+  std::vector<const TrashIndex::Entry*> sorted;
+  for (const TrashIndex::Entry& entry : index.entries()) sorted.push_back(&entry);
+  std::ranges::stable_sort(sorted, {}, &TrashIndex::Entry::path);
+  for (const TrashIndex::Entry* entry : sorted) {
+    // On a standalone mount, a deleted file can still have dirty data.
+    const meta::Inode inode =
+        fs.meta().shared() ? entry->inode : fs.vfs().GetAttr(entry->inode.id).value_or(entry->inode);
+    if (!progress.Report({{"path", Base64Encode(entry->path)},
+                          {"directory", inode.is_dir()},
+                          {"uid", uint64_t{inode.uid}},
+                          {"bytes", inode.is_dir() ? 0 : inode.length},
+                          {"deleted_ns", static_cast<uint64_t>(entry->id().time.ns)}}))
+      return Fail(Code::kInterrupted);
+  }
+  return ControlFields();
+}
+
+Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& arguments,
+                                   ControlProgress& progress) {
+  RETURN_IF_ERROR(fs.CheckWritable());
+  ASSIGN_OR_RETURN(TrashIndex index, LoadTrash(fs, arguments, progress));
+  std::optional<Timestamp> since;
+  if (arguments.contains("since_ns"))
+    since = {static_cast<int64_t>(FieldOr<uint64_t>(arguments, "since_ns", 0))};
+  const uint64_t losses = fs.vfs().CountLosses();
+  ASSIGN_OR_RETURN(const TrashIndex::Restored restored,
+                   index.Restore(since, [&](InodeId inode, std::string_view name) {
+                     fs.vfs().NoteExternalChange(inode, name);
+                     return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+                   }));
+  RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));
+  return ControlFields{
+      {"restored", restored.entries},    {"older", restored.older},
+      {"nearby", restored.nearby},       {"nearby_since_ns", static_cast<uint64_t>(restored.nearby_since.ns)},
+      {"conflicts", restored.conflicts}, {"denied", restored.denied}};
+}
+
+Result<ControlFields> TrashEmpty(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  RETURN_IF_ERROR(fs.CheckWritable());
+  ASSIGN_OR_RETURN(const TrashIndex index, LoadTrash(fs, arguments, progress));
+  const std::vector<meta::TombstoneId> ids = index.Droppable();
+  const uint64_t losses = fs.vfs().CountLosses();
+  uint64_t removed = 0;
+  for (std::span left(ids); !left.empty();) {
+    const size_t n = std::min<size_t>(left.size(), meta::kMaxTrashEntriesPerOp);
+    ASSIGN_OR_RETURN(const uint64_t dropped, client::DropFromTrash(fs.meta(), left.first(n)));
+    left = left.subspan(n);
+    if (!progress.Report({{"done", removed += dropped}})) return Fail(Code::kInterrupted);
+  }
+  RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));
+  return ControlFields{{"removed", removed}};
+}
+
+}  // namespace
+
+void AddTrashCommands(ControlServer& server, FileSystem& fs) {
+  server.AddForAllUsers("trash_list", std::bind_front(&TrashList, std::ref(fs)));
+  server.AddForAllUsers("trash_restore", std::bind_front(&TrashRestore, std::ref(fs)));
+  server.AddForAllUsers("trash_empty", std::bind_front(&TrashEmpty, std::ref(fs)));
+}
+
+}  // namespace curvefs::fs

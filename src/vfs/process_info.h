@@ -1,0 +1,28 @@
+// Facts about the process that made a request, from /proc.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "meta/records.h"
+#include "vfs/vfs.h"
+
+namespace curvefs::vfs {
+
+// Bit numbers from capabilities(7).
+enum class Capability : uint8_t { kChown = 0, kFowner = 3 };
+// Returns whether the caller is root, owns the file, or has the capability `instead`.
+bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead);
+// Returns whether the caller is root, or has `gid` as its primary or a supplementary group.
+bool InGroup(const Caller& caller, uint32_t gid);
+
+// Returns CLOCK_BOOTTIME in nanoseconds.
+int64_t BootTimeNs();
+struct ProcessStart {
+  uint32_t pid = 0;
+  int64_t boot_time_ns = 0;  // Rounded down to a clock tick.
+};
+// Returns the process to which a thread belongs, or nullopt if the thread is not visible.
+std::optional<ProcessStart> StartOfProcess(uint32_t tid);
+
+}  // namespace curvefs::vfs

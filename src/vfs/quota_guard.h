@@ -1,0 +1,44 @@
+// QuotaGuard applies byte quotas to writes before they are acknowledged, so that a quota never has to discard
+// one. See ADR 0059. Thread-safe.
+//
+// On a shared file system, a write is buffered only while the quota is far away. Closer to it, the write is
+// stored before it returns, and the metaserver decides. Buffered writes may exceed a quota by a bounded
+// amount.
+//
+// On a standalone file system, the kernel accepts writes into its page cache without asking. Those are always
+// stored, and the *next* write is refused. Close to a quota, the pages are written back before each write.
+#pragma once
+
+#include "client/meta_client.h"
+#include "data/data_cache.h"
+#include "vfs/node.h"
+
+namespace curvefs::vfs {
+
+class QuotaGuard {
+ public:
+  // The references must outlive this object.
+  QuotaGuard(client::MetaClient& meta, data::DataCache& data, const Clock& clock)
+      : meta_(meta), data_(data), clock_(clock) {}
+
+  // ---- Shared file systems
+
+  // Returns whether a write that extends the file from `length` to `end` may be buffered.
+  Result<bool> MayBuffer(Node& node, uint64_t length, uint64_t end);
+
+  // ---- Standalone file systems
+
+  // Charges a write that ends at `end`. Fails at a quota, unless the write comes from the page cache.
+  Status Charge(Node& node, uint64_t end, bool from_page_cache);
+  // Updates Node::Quota::near, and returns the headroom. Call it when a file is opened for writing.
+  int64_t Examine(Node& node);
+  // Decides on a write whose range is unknown. `extends` means that it can only extend the file.
+  Status AdmitWrite(Node& node, bool extends);
+
+ private:
+  client::MetaClient& meta_;
+  data::DataCache& data_;
+  const Clock& clock_;
+};
+
+}  // namespace curvefs::vfs
