@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Builds the Python package with pip, and installs it in build/venv with the packages that its tests need.
+# With the argument "full", it also installs the libraries that only `make test-full` needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The environment also sees Debian's packages, which provide pytest.
 [ -x build/venv/bin/pip ] || "${PYTHON:-/usr/bin/python3}" -m venv --system-site-packages build/venv
-build/venv/bin/pip install --quiet -r test/e2e/python/requirements.txt
+build/venv/bin/pip install --quiet -r "test/e2e/python/requirements${1:+-$1}.txt"
 # Without isolation, the build uses the pinned tools, and is incremental.
 CMAKE_BUILD_PARALLEL_LEVEL=${JOBS:-$(nproc)} build/venv/bin/pip install --quiet --no-build-isolation .

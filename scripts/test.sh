@@ -12,7 +12,7 @@
 #   mutation   the tests that inject bugs into Raft and the MDS, under AddressSanitizer
 #   asan, tsan all unit tests under a sanitizer, including the mutation tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
-#   slow       the long runs of the C++ and end-to-end tests
+#   slow       the long runs of the C++ and end-to-end tests, and the Python package with Zarr, Dask and other libraries
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
 #   kubernetes the CSI driver and the Helm charts
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
@@ -101,7 +101,7 @@ run_group() {
     slow)
       build release all && run_ctest release -L full
       run_pytest -m full -n 0
-      check "install the Python package" scripts/setup_python.sh
+      check "install the Python package" scripts/setup_python.sh full
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
       ;;
     package)

@@ -5,8 +5,11 @@ import gc
 import inspect
 import os
 import pickle
+import signal
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import curvefs
 import numpy
@@ -297,6 +300,34 @@ def test_child_can_exit_after_its_parent_has_used_rocksdb(box):
         print(os.waitstatus_to_exitcode(os.wait()[1]))
     """
     assert box.run(sys.executable, "-c", script, box / "fs").stdout == "7\n"
+
+
+def test_close_fails_after_a_loss_that_no_call_has_reported(box, fs):
+    def write_and_stop(directory):
+        client = curvefs.Client(fs.url, **UNSYNCED)
+        for number in range(30):  # gets the directory delegated
+            client.write_file(f"{directory}/{number}", b"x")
+        client.write_file(f"{directory}/last", b"x" * 300_000)
+        os.kill(os.getpid(), signal.SIGSTOP)
+        client.write_file("unrelated", b"x")
+        try:
+            client.close()
+        except OSError as error:
+            return error.errno
+        return 0
+
+    mount = fs.mount()
+
+    def loses_data():
+        directory = Path(tempfile.mkdtemp(dir=mount))
+        child = box.fork(write_and_stop, directory.name)
+        wait_until(lambda: system.state_of(child.pid) == "T", "the client has stopped")
+        lost = "last" not in os.listdir(directory) or (directory / "last").stat().st_size == 0
+        os.kill(child.pid, signal.SIGCONT)
+        assert child.join() == errno.EIO or not lost
+        return lost
+
+    wait_until(loses_data, "the client is fenced before it has stored the file")
 
 
 def test_counters_can_be_read_as_a_whole_file(client):

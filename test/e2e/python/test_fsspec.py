@@ -1,4 +1,5 @@
 """The fsspec file system: fsspec's own abstract test suite, and pandas and PyArrow in the same process."""
+import errno
 import os
 import pickle
 import sys
@@ -6,6 +7,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import fsspec
+import fsspec.generic
 import pandas
 import pyarrow.dataset
 import pyarrow.parquet
@@ -13,6 +15,7 @@ import pytest
 from fsspec.tests import abstract
 
 from harness.cluster import Cluster
+from harness.util import full
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +48,11 @@ class Fixtures(abstract.AbstractFixtures):
 
 
 class TestAbstractSuite(Fixtures, *(suite for name, suite in vars(abstract).items() if name.endswith("Tests"))):
-    pass
+    @pytest.fixture(params=["cluster-path", full("absolute-path")])
+    def fs_path(self, request, fs):
+        path = f"/{uuid.uuid4().hex}"
+        fs.mkdir(path)
+        return fs.unstrip_protocol(path).removeprefix("curvefs://") if request.param == "cluster-path" else path
 
 
 class TestOperations(Fixtures):
@@ -54,10 +61,85 @@ class TestOperations(Fixtures):
             assert pool.submit(fsspec.url_to_fs, url).result()[0].client is fs.client
         assert pickle.loads(pickle.dumps(fs)).client is fs.client
 
-    def test_url_of_another_file_system_is_rejected(self, fs, fs_path):
-        for call in (fs.rm, fs.open, fs.find):
-            with pytest.raises(ValueError, match="not in the file system"):
-                call(f"curvefs://127.0.0.1:1/other{fs_path}")
+    def test_instance_without_a_source_accepts_the_paths_that_it_returns(self, fs, url):
+        bare = fsspec.filesystem("curvefs", asynchronous=True)
+        with bare.transaction:
+            bare.write_text(f"{url}/file", "x")
+        [path] = bare.ls(url, detail=False)
+        assert bare.find(url) == fs.glob(f"{url}/*") == [bare.info(path)["name"]] == [path]
+        assert bare.unstrip_protocol(path) == f"curvefs://{path}" == f"{url}/file"
+        assert bare.cat(path) == b"x"
+        with pytest.raises(ValueError, match="name the file system"):
+            bare.ls("/")
+        with pytest.raises(ValueError, match="not a valid URL"):
+            fs.ls("curvefs://host:port/demo")
+
+    def test_url_of_another_file_system_leads_there(self, box, fs_path, url):
+        fs = fsspec.filesystem("curvefs", source=box / "fs")
+        with fs.client:
+            paths = [f"{fs_path}/file", f"{url}/file"]
+            fs.pipe(paths[0], b"old")
+            fs.copy(*paths)
+            fs.pipe(paths[0], b"new")
+            with pytest.raises(OSError) as failure:
+                fs.mv(*paths)
+            assert failure.value.errno == errno.EXDEV
+            assert fs.cat_ranges(paths, None, None) == [b"new", b"old"]
+
+    def test_rsync_copies_in_every_direction(self, box, url):
+        for name in ("a", "a[1]"):
+            (box.mkdir("in/dir") / name).write_text(name)
+        places = [f"file://{box / 'in'}", f"{url}/one", f"{url}/two", f"file://{box / 'out'}"]
+        for source, target in zip(places, places[1:]):
+            fsspec.generic.rsync(source, target)
+        box.assert_same_tree(box / "in", box / "out")
+
+    def test_blockcache_stores_the_blocks_that_were_read(self, box, fs, url):
+        cached, path = fsspec.url_to_fs(f"blockcache::{url}/file", cache_storage=str(box / "cache"))
+        fs.pipe(path, b"a" * 8192)
+        with cached.open(path, block_size=4096) as file:
+            assert file.read(1) == b"a"
+        fs.pipe(path, b"b" * 8192)
+        with cached.open(path, block_size=4096) as file:
+            assert file.read() == b"a" * 4096 + b"b" * 4096
+
+    @pytest.mark.parametrize("method", ["copy", "get"])
+    def test_recursive_copy_handles_symbolic_links(self, box, fs, fs_path, url, method):
+        links = {"to-dir": "dir", "to-parent": "..", "dangling": "missing", "loop": "loop"}
+        fs.pipe(f"{url}/tree/dir/file", b"x")
+        for name, destination in {**links, "to-file": "dir/file", "../named": "tree"}.items():
+            fs.client.symlink(destination, f"{fs_path}/tree/{name}")
+        calls, target = (os, str(box / "out")) if method == "get" else (fs.client, f"{fs_path}/out")
+        getattr(fs, method)(f"{url}/named/", target, recursive=True)
+        assert {name: calls.readlink(f"{target}/{name}") for name in links} == links
+        assert calls.lstat(f"{target}/to-file").st_size == 1
+
+        # A second copy must not write through a link that the first one created.
+        fs.mv(f"{url}/tree/to-file", f"{url}/tree/dangling")
+        getattr(fs, method)(f"{url}/named/", target, recursive=True)
+        assert calls.lstat(f"{target}/dangling").st_size == 1
+
+    @pytest.mark.parametrize("pattern, target, expected", [
+        ("**", "new", "b/sub/z new/sub/x new/x new/y"),
+        ("**", "b", "b/sub/x b/sub/z b/x b/y"),
+        ("**/x", "b", "a/y b/sub/x b/sub/z b/x"),
+        ("**", "a", "a/sub/x a/x a/y b/sub/z"),
+    ])
+    def test_mv_of_a_pattern_preserves_the_tree(self, fs, fs_path, url, pattern, target, expected):
+        fs.pipe({f"{url}/{name}": b"" for name in ("a/x", "a/y", "a/sub/x", "b/sub/z")})
+        fs.mv(f"{url}/a/{pattern}", f"{url}/{target}", recursive=True)
+        assert fs.find(fs_path) == [f"{fs_path}/{name}" for name in expected.split()]
+
+    def test_mv_of_a_pattern_does_not_overwrite_its_sources(self, fs, url):
+        fs.pipe({f"{url}/a/x": b"outer", f"{url}/a/a/x": b"inner"})
+        with pytest.raises(ValueError, match="one of its sources"):
+            fs.mv(f"{url}/a/**", url)
+
+    def test_pickled_file_continues_at_its_position(self, fs, url):
+        fs.pipe(f"{url}/file", b"abc")
+        with fs.open(f"{url}/file") as file:
+            file.read(1)
+            assert pickle.loads(pickle.dumps(file)).read() == b"bc"
 
     def test_ranges_work_like_slices(self, fs, fs_path):
         path, data = f"{fs_path}/file", b"0123456789"
@@ -171,5 +253,6 @@ def test_transaction_does_not_commit_a_file_whose_write_failed(box):
 
 
 def test_rm_refuses_the_top_directory(shared):
-    with pytest.raises(OSError, match="top directory"):
-        shared.rm("/", recursive=True)
+    for top in ("/", shared.unstrip_protocol("/")):
+        with pytest.raises(OSError, match="top directory"):
+            shared.rm(top, recursive=True)
