@@ -294,8 +294,10 @@ Status RunTrashRestore(const SnapshotArgs& args) {
   if (NumberIn(result, "older") > 0)
     text += fmt::format("; {} deleted earlier stayed in the trash (see --all)", entries("older"));
   if (NumberIn(result, "nearby") > 0) {
-    text += fmt::format("\nif several processes removed the tree, add --since '{}' to restore up to {} more",
-                        TimeIn(result, "nearby_since_ns"), NumberIn(result, "nearby"));
+    text += fmt::format(
+        "\nif several processes removed the tree, add --since '{}' to restore up to {} more; "
+        "first check with 'curvefs trash list' that no stale journal or lock file is among them",
+        TimeIn(result, "nearby_since_ns"), NumberIn(result, "nearby"));
   }
   PrintResult(args.json, FieldsToJson(result), text + "\n");
   if (NumberIn(result, "denied") > 0)
@@ -307,6 +309,13 @@ Status RunTrashRestore(const SnapshotArgs& args) {
         Code::kExists,
         fmt::format("{} stayed in the trash, because the name is in use; rename the current file and repeat",
                     entries("conflicts"))};
+  if (NumberIn(result, "missing") > 0) {
+    return {
+        Code::kNotFound,
+        fmt::format(
+            "the tree is incomplete: at least {} had already left the trash, or may not be restored by you",
+            entries("missing"))};
+  }
   return {};
 }
 

@@ -66,7 +66,8 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
   return ControlFields{
       {"restored", restored.entries},    {"older", restored.older},
       {"nearby", restored.nearby},       {"nearby_since_ns", static_cast<uint64_t>(restored.nearby_since.ns)},
-      {"conflicts", restored.conflicts}, {"denied", restored.denied}};
+      {"conflicts", restored.conflicts}, {"denied", restored.denied},
+      {"missing", restored.missing}};
 }
 
 Result<ControlFields> TrashEmpty(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {

@@ -34,7 +34,7 @@ Status TrashExpiry::Visit(const meta::TrashEntry& entry) {
   const meta::Inode& inode = entry.inode;
   if (scanned_ || (inode.flags & meta::kRetired) == 0) return {};
   const auto charge = [&](InodeId subject) {
-    const uint64_t bytes = inode.is_file() ? inode.length / std::max(inode.tombstones, 1U) : 0;
+    const uint64_t bytes = std::min(inode.length, inode.bytes) / std::max(inode.tombstones, 1U);
     if (subjects_.contains(subject)) subjects_[subject].entries.emplace_back(entry.id(), bytes);
   };
   charge(kRootInode);

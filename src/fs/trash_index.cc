@@ -78,8 +78,14 @@ Status TrashIndex::Locate(Entry* entry) {
   ASSIGN_OR_RETURN(const Directory* dir, FindDirectory(entry->tombstone.parent, 0));
   if (dir == nullptr || !entry->inode.id) return {};
   entry->path = dir->path + "/" + entry->tombstone.name;
-  entry->visible = dir->searchable && (!user_ || entry->inode.uid == user_->uid ||
-                                       (dir->inode.uid == user_->uid && !MayGrantPrivileges(entry->inode)));
+  const meta::Inode& inode = entry->inode;
+  entry->visible = dir->searchable && (!user_ || inode.uid == user_->uid);
+  if (entry->visible || !dir->searchable || MayGrantPrivileges(inode)) return {};
+  // The owner may have continued to use the file under another name, in a private directory.
+  ASSIGN_OR_RETURN(const Directory* latest,
+                   FindDirectory(inode.parent ? inode.parent : inode.former_parent, 0));
+  entry->visible = latest != nullptr && latest->searchable &&
+                   (dir->inode.uid == user_->uid || entry->tombstone.deletion.uid == user_->uid);
   return {};
 }
 
@@ -101,7 +107,7 @@ Result<const TrashIndex::Directory*> TrashIndex::FindDirectory(InodeId id, int d
   constexpr int kMaxDepth = 2'048;  // More than a path can have.
   const auto [known, added] = directories_.try_emplace(id);
   std::optional<Directory>& result = known->second;
-  if (!added || depth > kMaxDepth) return result ? &*result : nullptr;
+  if (!added || !id || depth > kMaxDepth) return result ? &*result : nullptr;
   const Entry* deleted = deleted_directories_.contains(id) ? &deleted_directories_[id] : nullptr;
   const Result<meta::Inode> inode = deleted != nullptr ? deleted->inode : meta_.GetInode(id);
   if (!inode && inode.error().code() != Code::kNotFound) return Fail(inode.error());
@@ -117,7 +123,7 @@ Result<const TrashIndex::Directory*> TrashIndex::FindDirectory(InodeId id, int d
 }
 
 Result<bool> TrashIndex::MayAccess(const meta::Inode& dir, uint32_t wanted) const {
-  if (!user_) return true;
+  if (!user_ || dir.uid == user_->uid) return true;  // The owner could change the mode.
   meta::Acl acl;
   if ((dir.flags & meta::kHasAccessAcl) != 0) {
     ASSIGN_OR_RETURN(const std::string encoded, meta_.Execute(meta::GetXattrOp{dir.id, meta::kAclAccess}));
@@ -135,39 +141,69 @@ std::vector<meta::TombstoneId> TrashIndex::Droppable() const {
   return ids;
 }
 
+bool TrashIndex::PrecedesRestoredRemoval(const Entry& entry) const {
+  const meta::Tombstone& tombstone = entry.tombstone;
+  const Result<meta::Inode> dir =
+      entry.path == path_ ? meta_.Lookup(tombstone.parent, tombstone.name) : meta_.GetInode(tombstone.parent);
+  return dir && entry.id().time < dir->restored_since;
+}
+
 // Goes back in time, so that a directory comes before its former entries.
-std::vector<const TrashIndex::Entry*> TrashIndex::LastRemoval() const {
+Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
   // The clocks of mounts differ, but a directory was certainly removed after its entries.
   const Entry* last = &entries_.back();
   for (auto dir = deleted_directories_.find(last->tombstone.parent);
        dir != deleted_directories_.end() && dir->second.visible && dir->second.path.size() >= path_.size();
        dir = deleted_directories_.find(last->tombstone.parent))
     last = &dir->second;
+  if (PrecedesRestoredRemoval(*last)) {
+    return Fail(Code::kNotFound,
+                "the last removal has already been restored; to restore an earlier deletion, "
+                "give its path or add --since");
+  }
 
   std::vector<const Entry*> chosen;
   std::set<std::string_view> paths;
   std::set<InodeId> skipped;
-  bool recursive = false;
+  std::map<std::string_view, Timestamp> began;  // When the process last listed each directory.
   for (const Entry& entry : std::views::reverse(entries_)) {
     const meta::Deletion& deletion = entry.tombstone.deletion;
     if (deletion.process != last->tombstone.deletion.process) continue;
     if (!chosen.empty() && IsLongPause(entry, chosen.back()->id().time)) break;
-    // An operand of the removal need not have been listed, but an entry of a directory that it removed has.
-    const bool earlier =
-        recursive && deletion.unlisted && deleted_directories_.contains(entry.tombstone.parent);
-    if (earlier || skipped.contains(entry.tombstone.parent) || !paths.insert(entry.path).second) {
+    const std::string_view path = entry.path;
+    Timestamp& listed = began[path.substr(0, path.rfind('/'))];
+    listed = std::max(listed, deletion.listed);
+    bool earlier = !paths.insert(path).second || skipped.contains(entry.tombstone.parent);
+    for (size_t end = path_.size(); end < path.size(); end = path.find('/', end + 1))
+      earlier |= deletion.time < began[path.substr(0, end)];
+    if (path != path_)
+      earlier |= deletion.time < directories_.at(entry.tombstone.parent)->inode.restored_since;
+    if (earlier) {
       skipped.insert(entry.inode.id);
       continue;
     }
-    recursive |= !deletion.unlisted && entry.path != path_;
     chosen.push_back(&entry);
   }
   return chosen;
 }
 
+uint64_t TrashIndex::CountMissing(const std::vector<const Entry*>& chosen) const {
+  std::map<std::pair<InodeId, uint64_t>, uint32_t> found;
+  for (const Entry& entry : entries_) ++found[{entry.tombstone.parent, entry.tombstone.deletion.process}];
+  uint64_t missing = 0;
+  for (const Entry* entry : chosen) {
+    const meta::Deletion& deletion = entry->tombstone.deletion;
+    if (deletion.entries > 0)
+      missing += deletion.entries - std::min(deletion.entries, found[{entry->inode.id, deletion.process}]);
+  }
+  return missing;
+}
+
 Result<TrashIndex::Restored> TrashIndex::Restore(std::optional<Timestamp> since, const Changed& changed) {
   std::vector<const Entry*> chosen;
-  if (!since && !entries_.empty()) chosen = LastRemoval();
+  if (!since && !entries_.empty()) {
+    ASSIGN_OR_RETURN(chosen, LastRemoval());
+  }
   for (const Entry& entry : entries_) {
     if (since && entry.id().time >= *since) chosen.push_back(&entry);
   }
@@ -175,6 +211,7 @@ Result<TrashIndex::Restored> TrashIndex::Restore(std::optional<Timestamp> since,
     return Fail(Code::kNotFound, fmt::format("the trash has nothing from {} that you may restore",
                                              path_.empty() ? "/" : ToPrintable(path_)));
   }
+  Restored restored{.missing = CountMissing(chosen), .nearby_since = entries_.back().id().time};
   std::set<meta::TombstoneId> ids;
   for (const Entry* entry : chosen) ids.insert(entry->id());
   for (size_t i = 0; i < chosen.size(); ++i) {
@@ -182,7 +219,6 @@ Result<TrashIndex::Restored> TrashIndex::Restore(std::optional<Timestamp> since,
     if (parent != deleted_directories_.end() && ids.insert(parent->second.id()).second)
       chosen.push_back(&parent->second);
   }
-  Restored restored{.nearby_since = entries_.back().id().time};
   for (const Entry& entry : std::views::reverse(entries_)) {
     restored.older += !ids.contains(entry.id());
     if (IsLongPause(entry, restored.nearby_since)) continue;
@@ -201,6 +237,7 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
   std::map<InodeId, uint64_t*> failures;          // For one without a successor, the counter of the reason.
   std::map<InodeId, const Entry*> first_deleted;  // For each restored directory, among its restored entries.
   std::string_view last_restored;
+  const Timestamp began = std::ranges::min(chosen, {}, &Entry::id)->id().time;
   for (const Entry* entry : chosen) {
     const meta::Tombstone& tombstone = entry->tombstone;
     const auto fail = [&](uint64_t* reason) { ++*(failures[tombstone.inode] = reason); };
@@ -212,9 +249,14 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
         successors.contains(tombstone.parent) ? successors[tombstone.parent] : tombstone.parent;
     ASSIGN_OR_RETURN(const meta::Inode dir, meta_.GetInode(parent));
     ASSIGN_OR_RETURN(const bool writable, MayAccess(dir, W_OK | X_OK));
+    const meta::UndeleteOp undelete{entry->id(), parent, tombstone.name,
+                                    entry->path.size() >= path_.size() ? began : Timestamp()};
     const Result<meta::Inode> inode =
-        writable && entry->visible ? meta_.Execute(meta::UndeleteOp{entry->id(), parent, tombstone.name})
-                                   : Fail(Code::kNotPermitted);
+        writable && entry->visible ? meta_.Execute(undelete) : Fail(Code::kNotPermitted);
+    if (!inode && inode.error().code() == Code::kNotFound) {
+      fail(&restored->missing);
+      continue;
+    }
     if (const Code code = inode ? Code::kOk : inode.error().code();
         code == Code::kExists || code == Code::kNotPermitted) {
       const auto existing = meta_.Lookup(parent, tombstone.name);

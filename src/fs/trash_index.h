@@ -27,6 +27,7 @@ class TrashIndex {
     uint64_t older = 0;      // Not restored, because they belong to other deletions.
     uint64_t conflicts = 0;  // Not restored, because the name is in use.
     uint64_t denied = 0;     // Not restored, because the user may not write to the directory.
+    uint64_t missing = 0;    // Were part of the removal, but have left the trash or are not visible.
     // The other deletions that came directly before, with no long pause, and the time of the first one.
     uint64_t nearby = 0;
     Timestamp nearby_since;
@@ -35,8 +36,8 @@ class TrashIndex {
   using Changed = std::function<Status(InodeId, std::string_view name)>;
 
   // `path` starts at the root of the mount, which is "". With `user`, the index has only the entries that the
-  // user could reach, and that the user owns or whose former parent the user owns. `meta` must outlive the
-  // index.
+  // user could reach, and that the user owns, has deleted, or whose former parent the user owns. `meta` must
+  // outlive the index.
   TrashIndex(client::MetaClient& meta, std::optional<vfs::ControlUser> user, std::string path)
       : meta_(meta), user_(std::move(user)), path_(std::move(path)) {}
   // Call it first. Returns kInterrupted once `cancelled` returns true.
@@ -62,7 +63,9 @@ class TrashIndex {
   Result<std::string> NameOfLiveDirectory(const meta::Inode& dir);
   // `wanted` is a mask of W_OK and X_OK.
   Result<bool> MayAccess(const meta::Inode& dir, uint32_t wanted) const;
-  std::vector<const Entry*> LastRemoval() const;
+  Result<std::vector<const Entry*>> LastRemoval() const;
+  bool PrecedesRestoredRemoval(const Entry& entry) const;
+  uint64_t CountMissing(const std::vector<const Entry*>& chosen) const;
   Status Undelete(std::vector<const Entry*> chosen, const Changed& changed, Restored* restored);
 
   client::MetaClient& meta_;

@@ -99,6 +99,7 @@ class TrashTest : public testing::Test {
   void Unlink(InodeId dir, const std::string& name) { ASSERT_TRUE(vfs().Unlink(kRoot, dir, name).ok()); }
   void RemoveTree(const std::string& name) {
     const InodeId dir = Find(kRootInode, name);
+    vfs().NoteListing(kRoot, dir);
     for (const std::string& entry : Names(dir)) Unlink(dir, entry);
     ASSERT_TRUE(vfs().RmDir(kRoot, kRootInode, name).ok());
   }
@@ -123,10 +124,33 @@ TEST_F(TrashTest, RestoreSkipsEarlierDeletionsOfTheSameProcess) {
   RemoveTree("d");
   const InodeId dir = MkDir(kRootInode, "d");
   for (const char* name : {"database", "journal"}) Write(dir, name, "");
+  vfs().NoteListing(kRoot, dir);
   Unlink(dir, "journal");
   RemoveTree("d");
   EXPECT_EQ(Restore("/d").older, 3u);
   EXPECT_EQ(Names(dir), std::set<std::string>{"database"});
+  EXPECT_FALSE(Index("/d").Restore(std::nullopt, nullptr));
+  EXPECT_EQ(Restore("/d/journal").entries, 1u);
+  EXPECT_FALSE(Index("/d").Restore(std::nullopt, nullptr));
+}
+
+TEST_F(TrashTest, RemovalContinuesWhenItListsAgainAfterABatchOrAtTheEnd) {
+  const InodeId dir = MkDir(kRootInode, "d");
+  for (int i = 0; i < 1'100; ++i) Write(dir, std::to_string(i), "");
+  for (int i = 0; i < 1'100; ++i) {
+    if (i % 1'024 == 0) vfs().NoteListing(kRoot, dir);
+    Unlink(dir, std::to_string(i));
+  }
+  RemoveTree("d");
+  EXPECT_EQ(Restore("/d").entries, 1'101u);
+}
+
+TEST_F(TrashTest, RestoreCountsTheEntriesThatHaveExpired) {
+  const InodeId dir = MkDir(kRootInode, "d");
+  for (const char* name : {"a", "b", "c"}) Write(dir, name, "");
+  RemoveTree("d");
+  Expire(Index("/d/c").entries().at(0).id().time);
+  EXPECT_EQ(Restore("/d").missing, 2u);
 }
 
 TEST_F(TrashTest, LongPauseEndsARemoval) {

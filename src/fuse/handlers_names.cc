@@ -198,6 +198,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
 
 void Handlers::On(Exchange& x, const ReadDir& op) {
   DirectoryWriter writer(&x.workspace.scratch, std::min(op.size, kMaxTransfer), op.plus);
+  if (op.cookie == 0) vfs_.NoteListing(x.request.caller, x.request.inode);
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {

@@ -72,6 +72,7 @@ std::string EncodeInode(const Inode& i) {
   w.Varint(18, i.anchor.value);
   w.Varint(19, i.tombstones);
   w.Varint(20, i.generation);
+  w.Varint(21, static_cast<uint64_t>(i.restored_since.ns));
   return out;
 }
 
@@ -137,6 +138,9 @@ Result<Inode> DecodeInode(InodeId id, std::string_view value) {
         break;
       case 20:
         i.generation = U32(r.number());
+        break;
+      case 21:
+        i.restored_since.ns = static_cast<int64_t>(r.number());
         break;
       default:
         break;
@@ -421,10 +425,12 @@ std::string EncodeTombstone(const Tombstone& t) {
   w.Varint(1, t.parent.value);
   w.Bytes(2, t.name);
   w.Fixed64(3, t.deletion.process);
-  w.Varint(4, t.deletion.unlisted ? 1 : 0);
+  w.Varint(4, t.deletion.uid);
   w.Fixed64(5, static_cast<uint64_t>(t.parent_mtime.ns));
   w.Varint(6, t.quota.bytes);
   w.Varint(7, t.quota.inodes);
+  w.Fixed64(8, static_cast<uint64_t>(t.deletion.listed.ns));
+  w.Varint(9, t.deletion.entries);
   return out;
 }
 
@@ -435,10 +441,12 @@ Result<Tombstone> DecodeTombstone(InodeId inode, Timestamp time, std::string_vie
     if (r.field() == 1) t.parent = InodeId(r.number());
     if (r.field() == 2) t.name = r.bytes();
     if (r.field() == 3) t.deletion.process = r.number();
-    if (r.field() == 4) t.deletion.unlisted = r.number() != 0;
+    if (r.field() == 4) t.deletion.uid = U32(r.number());
     if (r.field() == 5) t.parent_mtime.ns = static_cast<int64_t>(r.number());
     if (r.field() == 6) t.quota.bytes = r.number();
     if (r.field() == 7) t.quota.inodes = r.number();
+    if (r.field() == 8) t.deletion.listed.ns = static_cast<int64_t>(r.number());
+    if (r.field() == 9) t.deletion.entries = U32(r.number());
   }
   if (!r.ok() || !t.parent || time.ns <= 0) return Fail(Malformed("tombstone"));
   return t;

@@ -37,8 +37,9 @@ struct Inode {
   uint64_t version = 0;  // Incremented whenever the file data or the directory's entries change.
   uint32_t flags = 0;    // A mask of InodeFlag.
   uint64_t bytes = 0;    // The total length of the chunk records that hold data.
-  uint32_t tombstones = 0;  // The number of its former names that are in the trash.
-  uint32_t generation = 0;  // How often the directory has been restored from the trash.
+  uint32_t tombstones = 0;   // The number of its former names that are in the trash.
+  uint32_t generation = 0;   // How often the directory has been restored from the trash.
+  Timestamp restored_since;  // When the removal began that the last of those restores has undone, or 0.
 
   bool is_dir() const { return S_ISDIR(mode); }
   bool is_file() const { return S_ISREG(mode); }
@@ -177,8 +178,10 @@ Result<Quota> DecodeQuota(std::string_view value);
 struct Deletion {
   Timestamp time;        // By the client's clock. 0: the deletion bypasses the trash.
   uint64_t process = 0;  // Identifies the deleting process among those of all machines.
-  // A rename replaced the entry, or no listing has shown it. A recursive removal deletes no such entries.
-  bool unlisted = false;
+  uint32_t uid = 0;      // The user of that process.
+  // When the process listed the parent. What it deleted there before belongs to another removal. May be 0.
+  Timestamp listed;
+  uint32_t entries = 0;  // For a directory: the removal has deleted at least this many of its entries.
 };
 
 // A deleted name in the trash.

@@ -182,10 +182,12 @@ void EncodeDeletion(const meta::Deletion& deletion, Request* out) {
   if (deletion.time.ns == 0) return;
   out->mutable_trash()->set_time_ns(deletion.time.ns);
   out->mutable_trash()->set_process(deletion.process);
-  out->mutable_trash()->set_unlisted(deletion.unlisted);
+  out->mutable_trash()->set_uid(deletion.uid);
+  out->mutable_trash()->set_listed_ns(deletion.listed.ns);
+  out->mutable_trash()->set_entries(deletion.entries);
 }
 inline meta::Deletion DecodeDeletion(const Deletion& in) {
-  return {{in.time_ns()}, in.process(), in.unlisted()};
+  return {{in.time_ns()}, in.process(), in.uid(), {in.listed_ns()}, in.entries()};
 }
 
 template <>
@@ -448,9 +450,10 @@ struct OpRpc<meta::UndeleteOp> : RpcWithInodeReply<MetaCall::kUndelete, Undelete
     EncodeTombstoneId(op.id, out->mutable_id());
     out->set_parent_inode_id(op.parent.value);
     out->set_name(std::string(op.name));
+    out->set_since_ns(op.since.ns);
   }
   static meta::UndeleteOp DecodeRequest(const Request& in) {
-    return {.id = DecodeTombstoneId(in.id()), .parent = InodeId(in.parent_inode_id()), .name = in.name()};
+    return {DecodeTombstoneId(in.id()), InodeId(in.parent_inode_id()), in.name(), {in.since_ns()}};
   }
 };
 

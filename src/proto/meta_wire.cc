@@ -110,6 +110,7 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out) {
   out->set_former_parent(inode.former_parent.value);
   out->set_tombstones(inode.tombstones);
   out->set_generation(inode.generation);
+  out->set_restored_since_ns(inode.restored_since.ns);
   out->set_symlink(inode.symlink);
   out->set_version(inode.version);
   out->set_flags(inode.flags);
@@ -133,6 +134,7 @@ meta::Inode FromWire(const proto::Inode& in) {
   inode.former_parent = InodeId(in.former_parent());
   inode.tombstones = in.tombstones();
   inode.generation = in.generation();
+  inode.restored_since = {in.restored_since_ns()};
   inode.symlink = in.symlink();
   inode.version = in.version();
   inode.flags = in.flags();

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <fstream>
 
 #include "base/format.h"
@@ -15,43 +16,78 @@ namespace {
 // The result survives a restart of the mount. A caller without a pid is the library's own process, or is in
 // another pid namespace, where only users can be distinguished.
 uint64_t IdentifyProcess(const Caller& caller) {
-  thread_local uint32_t cached_tid = 0;
-  thread_local SteadyTime cached_until;
-  thread_local uint64_t cached = 0;
+  struct Identity {
+    uint32_t tid = 0, uid = 0;
+    SteadyTime valid_until;
+    uint64_t process = 0;
+  };
+  thread_local std::array<Identity, 64> cache;
   const uint32_t tid = caller.pid != 0 ? caller.pid : static_cast<uint32_t>(::getpid());
-  if (const SteadyTime now = Clock::System().Steady(); tid != cached_tid || now > cached_until) {
+  Identity& cached = cache[tid % cache.size()];
+  const SteadyTime now = Clock::System().Steady();
+  if (tid != cached.tid || caller.uid != cached.uid || now > cached.valid_until) {
     std::string boot;
     std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
     const ProcessStart start = StartOfProcess(tid).value_or(ProcessStart{tid});
-    cached = Xxh3(fmt::format("{} {} {}", boot, start.pid, start.boot_time_ns));
-    cached_tid = tid;
-    cached_until = now + std::chrono::seconds(1);
+    cached = {tid, caller.uid, now + std::chrono::seconds(1),
+              Xxh3(fmt::format("{} {} {} {}", boot, start.pid, start.boot_time_ns, caller.uid))};
   }
-  return cached + caller.uid;
+  return cached.process;
 }
 
 }  // namespace
 
-void DeletionTracker::NoteCreated(InodeId dir, std::string_view name) {
-  if (retention() == Duration()) return;
-  const uint64_t hash = Xxh3(name, dir.value);
-  unlisted_[hash % unlisted_.size()] = hash;
+DeletionTracker::Activity& DeletionTracker::ActivityOf(uint64_t process, InodeId dir) {
+  constexpr size_t kMaxRecent = 32'768;
+  if (recent_.size() >= kMaxRecent) older_ = std::exchange(recent_, {});
+  recent_.insert(older_.extract(process + dir.value));
+  return recent_[process + dir.value];
 }
 
-void DeletionTracker::NoteListed(InodeId dir, std::string_view name) {
-  if (retention() == Duration()) return;
-  uint64_t hash = Xxh3(name, dir.value);
-  unlisted_[hash % unlisted_.size()].compare_exchange_strong(hash, 0);
+Timestamp DeletionTracker::NextTime() {
+  return last_ = {std::max(clock_.Wall().ns, last_.ns + 1)};
 }
 
-meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std::string_view name) {
+void DeletionTracker::NoteCreated(const Caller& caller, InodeId dir) {
+  if (retention() == Duration()) return;
+  const uint64_t process = IdentifyProcess(caller);
+  const MutexLock lock(mu_);
+  for (const InodeId scope : {dir, InodeId()}) ActivityOf(process, scope).created = true;
+}
+
+bool DeletionTracker::HasCreated(const Caller& caller) {
+  if (retention() == Duration()) return false;
+  const uint64_t process = IdentifyProcess(caller);
+  const MutexLock lock(mu_);
+  return ActivityOf(process, InodeId()).created;
+}
+
+void DeletionTracker::NoteListing(const Caller& caller, InodeId dir) {
+  // Some programs, such as those written in Go, list a directory again after each batch of deletions.
+  constexpr uint32_t kMinBatch = 1'000;
+  const uint64_t process = IdentifyProcess(caller);
+  const MutexLock lock(mu_);
+  Activity& activity = ActivityOf(process, dir);
+  if (activity.created || activity.deleted < kMinBatch) activity = {.listed = NextTime()};
+}
+
+meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir) {
   if (retention() == Duration()) return {};
-  int64_t last = last_ns_, now = clock_.Wall().ns;
-  do {
-    now = std::max(now, last + 1);
-  } while (!last_ns_.compare_exchange_weak(last, now));
-  const uint64_t hash = Xxh3(name, dir.value);
-  return {{now}, IdentifyProcess(caller), unlisted_[hash % unlisted_.size()] == hash};
+  const uint64_t process = IdentifyProcess(caller);
+  const MutexLock lock(mu_);
+  return {NextTime(), process, caller.uid, ActivityOf(process, dir).listed};
+}
+
+void DeletionTracker::NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted) {
+  if (deletion.time.ns == 0) return;
+  const MutexLock lock(mu_);
+  ++ActivityOf(deletion.process, dir).deleted;
+  recent_.erase(deletion.process + deleted.id.value);
+}
+
+uint32_t DeletionTracker::CountIn(const meta::Deletion& deletion, InodeId dir) {
+  const MutexLock lock(mu_);
+  return ActivityOf(deletion.process, dir).deleted;
 }
 
 }  // namespace curvefs::vfs

@@ -1,11 +1,11 @@
 // DeletionTracker describes each deletion for the trash, so that a restore can tell one recursive removal
-// from the deletions before it (ADR 0060). Thread-safe and lock-free.
+// from the deletions before it (ADR 0060). Thread-safe.
 #pragma once
 
-#include <array>
 #include <atomic>
-#include <string_view>
+#include <unordered_map>
 
+#include "base/mutex.h"
 #include "meta/records.h"
 #include "vfs/vfs.h"
 
@@ -17,20 +17,39 @@ class DeletionTracker {
   DeletionTracker(const Clock& clock, Duration retention) : clock_(clock), retention_(retention) {}
   void SetRetention(Duration retention) { retention_ = retention; }
   Duration retention() const { return retention_.load(std::memory_order_relaxed); }
-  bool has_trashed() const { return retention() > Duration() || last_ns_ != 0; }  // May be a false positive.
+  // Returns false if none of the orphans of this mount can be in the trash, or restored from it.
+  bool has_trashed() const { return has_trashed_; }
+  void NoteOrphan(const meta::Inode& inode) {
+    if (inode.tombstones > 0) has_trashed_ = true;
+  }
 
-  // Record that this mount has created an entry, or has shown it in a listing.
-  void NoteCreated(InodeId dir, std::string_view name);
-  void NoteListed(InodeId dir, std::string_view name);
+  void NoteCreated(const Caller& caller, InodeId dir);
+  bool HasCreated(const Caller& caller);  // Always false if the trash is disabled.
+  void NoteListing(const Caller& caller, InodeId dir);
+
   // Returns an empty Deletion if the trash is disabled. The times are strictly increasing.
-  meta::Deletion Describe(const Caller& caller, InodeId dir, std::string_view name);
+  meta::Deletion Describe(const Caller& caller, InodeId dir);
+  void NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted);
+  // Returns a lower bound for the entries that the process of `deletion` has deleted since it listed `dir`.
+  uint32_t CountIn(const meta::Deletion& deletion, InodeId dir);
 
  private:
+  // What one process has done in one directory since it listed it. Directory 0 stands for all directories.
+  struct Activity {
+    Timestamp listed;
+    uint32_t deleted = 0;
+    bool created = false;
+  };
+  Activity& ActivityOf(uint64_t process, InodeId dir) CURVEFS_REQUIRES(mu_);
+  Timestamp NextTime() CURVEFS_REQUIRES(mu_);
+
   const Clock& clock_;
   std::atomic<Duration> retention_;
-  std::atomic<int64_t> last_ns_{0};
-  // A direct-mapped cache of the hashes of new entries. An evicted entry counts as listed.
-  std::array<std::atomic<uint64_t>, 4'096> unlisted_{};
+  std::atomic<bool> has_trashed_{false};
+  Mutex mu_;
+  Timestamp last_ CURVEFS_GUARDED_BY(mu_);
+  // When `recent_` is full, it replaces `older_`. The key is the sum of the process and the directory.
+  std::unordered_map<uint64_t, Activity> recent_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::vfs

@@ -214,6 +214,7 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
     c.nodes.AddHandle(*node, std::move(handle));
     if (inode->nlink == 0 && !IsSnapshotInode(id)) {
       CURVEFS_CHECK(!c.nodes.SetOrphan(id, true));
+      c.deletions.NoteOrphan(*inode);
       c.ChargeOrphan(id);
     }
   }

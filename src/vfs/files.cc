@@ -44,7 +44,7 @@ Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::
                                                          .uid = caller.uid,
                                                          .gid = caller.gid,
                                                          .umask = caller.umask}));
-  const Opened opened = c.OpenFile(*c.NoteCreated(inode, parent, name, flags), inode, flags);
+  const Opened opened = c.OpenFile(*c.NoteCreated(caller, inode, parent, name, flags), inode, flags);
   return Created{c.MakeEntry(std::move(inode), false), opened};
 }
 

@@ -101,10 +101,10 @@ void VfsImpl::Forget(InodeId inode, uint64_t count) {
   if (c.nodes.DropLookups(inode, count)) c.PurgeOrphan(inode);
 }
 
-NodeRef VfsImpl::Core::NoteCreated(const meta::Inode& inode, InodeId parent, std::string_view name,
-                                   int flags) {
+NodeRef VfsImpl::Core::NoteCreated(const Caller& caller, const meta::Inode& inode, InodeId parent,
+                                   std::string_view name, int flags) {
   NodeRef node = nodes.Activate(inode.id);
-  deletions.NoteCreated(parent, name);
+  deletions.NoteCreated(caller, parent);
   nodes.NoteChange(parent);
   nodes.NoteChange(*node, {.parent = parent, .name = name});
   if (inode.is_dir()) {
@@ -152,9 +152,9 @@ Status VfsImpl::Core::ResolveLostNames(InodeId dir, int depth) {
   return {};
 }
 
-Result<Entry> VfsImpl::Core::CreateEntry(const meta::CreateOp& request) {
+Result<Entry> VfsImpl::Core::CreateEntry(const Caller& caller, const meta::CreateOp& request) {
   ASSIGN_OR_RETURN(meta::Inode inode, meta.Execute(request));
-  NoteCreated(inode, request.parent, request.name, O_EXCL);
+  NoteCreated(caller, inode, request.parent, request.name, O_EXCL);
   return MakeEntry(std::move(inode), false);
 }
 
@@ -209,14 +209,14 @@ Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_v
   auto request = NewInode(caller, parent, name, mode);
   if ((request.mode & S_IFMT) == 0) request.mode |= S_IFREG;
   request.rdev = rdev;
-  return c.CreateEntry(request);
+  return c.CreateEntry(caller, request);
 }
 
 Result<Entry> VfsImpl::MkDir(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
   Core& c = *core_;
   c.Count(Call::kMkDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  return c.CreateEntry(NewInode(caller, parent, name, S_IFDIR | (mode & 07777)));
+  return c.CreateEntry(caller, NewInode(caller, parent, name, S_IFDIR | (mode & 07777)));
 }
 
 Result<Entry> VfsImpl::Symlink(const Caller& caller, InodeId parent, std::string_view name,
@@ -226,7 +226,7 @@ Result<Entry> VfsImpl::Symlink(const Caller& caller, InodeId parent, std::string
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   auto request = NewInode(caller, parent, name, S_IFLNK | 0777);
   request.symlink = target;
-  return c.CreateEntry(request);
+  return c.CreateEntry(caller, request);
 }
 
 Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) {
@@ -261,8 +261,9 @@ Status VfsImpl::Unlink(const Caller& caller, InodeId parent, std::string_view na
   Core& c = *core_;
   c.Count(Call::kUnlink);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  ASSIGN_OR_RETURN(meta::Inode inode,
-                   c.meta.Execute(meta::UnlinkOp{parent, name, c.deletions.Describe(caller, parent, name)}));
+  const meta::Deletion deletion = c.deletions.Describe(caller, parent);
+  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(meta::UnlinkOp{parent, name, deletion}));
+  c.deletions.NoteDeleted(deletion, parent, inode);
   c.nodes.NoteChange(parent);
   c.PassOnName(parent, name, inode.id);
   c.AfterUnlink(inode);
@@ -273,8 +274,13 @@ Status VfsImpl::RmDir(const Caller& caller, InodeId parent, std::string_view nam
   Core& c = *core_;
   c.Count(Call::kRmDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(meta::RemoveDirectoryOp{
-                                          parent, name, c.deletions.Describe(caller, parent, name)}));
+  meta::Deletion deletion = c.deletions.Describe(caller, parent);
+  if (deletion.time.ns != 0) {
+    if (const auto dir = c.meta.Lookup(parent, name))
+      deletion.entries = c.deletions.CountIn(deletion, dir->id);
+  }
+  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(meta::RemoveDirectoryOp{parent, name, deletion}));
+  c.deletions.NoteDeleted(deletion, parent, inode);
   c.nodes.NoteChange(parent);
   c.PassOnName(parent, name, inode.id);
   c.AfterUnlink(inode);
@@ -316,8 +322,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
                          .kind = KindOf(mode),
                          .uid = caller.uid,
                          .gid = caller.gid,
-                         .trash = c.deletions.Describe(caller, new_parent, new_name)};
-  request.trash.unlisted = true;
+                         .trash = c.deletions.Describe(caller, new_parent)};
   ASSIGN_OR_RETURN(const auto reply, c.RetryAfterLoss([&](const auto& no_loss) -> Result<meta::RenameReply> {
     // A refusal is counted before it frees its memory, so the order of these checks matters.
     if (c.AnyDirty() || c.data.stats().refusals > 0 || c.nodes.has_losses()) {
@@ -362,6 +367,13 @@ void VfsImpl::ReleaseDir(InodeId inode, HandleId handle) {
   Release(inode, handle);
 }
 
+// Programs also list a directory to confirm that they have emptied it.
+void VfsImpl::NoteListing(const Caller& caller, InodeId dir) {
+  Core& c = *core_;
+  if (c.deletions.HasCreated(caller) && c.meta.GetInode(dir).value_or(meta::Inode()).length > 0)
+    c.deletions.NoteListing(caller, dir);
+}
+
 Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
                         const std::function<bool(const DirEntry&)>& visit, bool accessed) {
   Core& c = *core_;
@@ -382,7 +394,6 @@ Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
                                                                  /*skip_delegated_inodes=*/true}));
     for (auto& l : listed) {
       DirEntry e{l.name, l.dentry.inode, l.dentry.type, l.cookie, nullptr};
-      c.deletions.NoteListed(id, l.name);
       Entry entry;
       if (l.inode.id && attributes) {
         c.NoteFound(id, l.name, l.inode);

@@ -69,4 +69,16 @@ Status QuotaGuard::AdmitWrite(Node& node, bool extends) {
   return meta_.AnnounceLength(node.id, length, /*exactly=*/true);  // Space was freed in the meantime.
 }
 
+std::vector<InodeId> QuotaGuard::NoteOrphan(const meta::Inode& orphan) {
+  constexpr Duration kTimeToForget = std::chrono::milliseconds(2);
+  std::vector<InodeId> due;
+  if (meta_.shared() || !meta_.tracks_usage() || !orphan.is_file()) return due;
+  const SteadyTime now = clock_.Steady();
+  const MutexLock lock(mu_);
+  for (; !new_orphans_.empty() && new_orphans_.front().first <= now; new_orphans_.pop_front())
+    due.push_back(new_orphans_.front().second);
+  new_orphans_.emplace_back(now + kTimeToForget, orphan.id);
+  return due;
+}
+
 }  // namespace curvefs::vfs

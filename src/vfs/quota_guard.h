@@ -9,6 +9,10 @@
 // stored, and the *next* write is refused. Close to a quota, the pages are written back before each write.
 #pragma once
 
+#include <deque>
+#include <vector>
+
+#include "base/mutex.h"
 #include "client/meta_client.h"
 #include "data/data_cache.h"
 #include "vfs/node.h"
@@ -34,11 +38,16 @@ class QuotaGuard {
   int64_t Examine(Node& node);
   // Decides on a write whose range is unknown. `extends` means that it can only extend the file.
   Status AdmitWrite(Node& node, bool extends);
+  // The kernel forgets a deleted file shortly after the deletion, unless a descriptor refers to it. The mount
+  // does not see O_PATH descriptors. Returns the earlier orphans that must be charged if they still exist.
+  std::vector<InodeId> NoteOrphan(const meta::Inode& orphan);
 
  private:
   client::MetaClient& meta_;
   data::DataCache& data_;
   const Clock& clock_;
+  Mutex mu_;
+  std::deque<std::pair<SteadyTime, InodeId>> new_orphans_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::vfs

@@ -286,6 +286,8 @@ class Vfs {
   // `accessed`, the directory's access time is updated.
   virtual Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                          const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
+  // Call it before a ReadDir at cookie 0 on behalf of a process. It marks where a recursive removal begins.
+  virtual void NoteListing(const Caller&, InodeId) {}
   virtual void ReleaseDir(InodeId inode, HandleId handle) = 0;
   // Like Fsync. On the root directory, it covers the whole mount. Without a handle, a loss is reported once
   // to each process.

@@ -187,7 +187,12 @@ void VfsImpl::Core::AfterUnlink(const meta::Inode& inode) {
     nodes.NoteDeleted(*node, FateOf(inode));
     if (nodes.IsOpen(*node)) ChargeOrphan(inode.id);
   }
-  if (inode.nlink == 0 && nodes.SetOrphan(inode.id, true)) PurgeOrphan(inode.id);
+  if (inode.nlink > 0) return;
+  deletions.NoteOrphan(inode);
+  if (nodes.SetOrphan(inode.id, true)) return PurgeOrphan(inode.id);
+  for (const InodeId earlier : quotas.NoteOrphan(inode)) {
+    if (nodes.IsOrphan(earlier)) ChargeOrphan(earlier);
+  }
 }
 
 void VfsImpl::Core::ChargeOrphan(InodeId file) {
@@ -198,7 +203,7 @@ void VfsImpl::Core::PurgeOrphan(InodeId inode) {
   const NodeRef node = nodes.Find(inode);
   // A file in the trash needs its dirty data, and any mount may have restored it by now.
   const bool matters = node && (data.IsDirty(inode) || node->GetLoss() || node->HasDataAtRisk());
-  if (!matters || !deletions.has_trashed() || FateOf(meta.GetInode(inode)) == Node::Fate::kDeleted) {
+  if (!deletions.has_trashed() || (matters && FateOf(meta.GetInode(inode)) == Node::Fate::kDeleted)) {
     data.Forget(inode);
     if (node && node->buffer() != nullptr) node->buffer()->Discard();
     if (node) nodes.NoteDeleted(*node, Node::Fate::kDeleted);

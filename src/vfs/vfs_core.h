@@ -179,8 +179,9 @@ struct VfsImpl::Core final : Appender::Target {
   // length since `inode` was read.
   Entry MakeEntry(meta::Inode inode, bool maybe_dirty);
   // Call after creating an inode under a name. `flags` are those of open(2).
-  NodeRef NoteCreated(const meta::Inode& inode, InodeId parent, std::string_view name, int flags);
-  Result<Entry> CreateEntry(const meta::CreateOp& request);
+  NodeRef NoteCreated(const Caller& caller, const meta::Inode& inode, InodeId parent, std::string_view name,
+                      int flags);
+  Result<Entry> CreateEntry(const Caller& caller, const meta::CreateOp& request);
   // Call before the file gets a new name. Refuses a damaged file. With `flush`, commits its data first.
   Status PrepareToPublish(InodeId inode, bool flush);
   Status CheckTreeIntact(InodeId top);  // Fails once for the losses in and below a directory.

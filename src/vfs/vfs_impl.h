@@ -111,6 +111,7 @@ class VfsImpl final : public Vfs {
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool ReleaseLocks(InodeId inode, uint64_t owner) override;
   Result<Opened> OpenDir(InodeId inode) override;
+  void NoteListing(const Caller& caller, InodeId dir) override;
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const DirEntry&)>& visit, bool accessed = true) override;
   void ReleaseDir(InodeId inode, HandleId handle) override;

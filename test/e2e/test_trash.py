@@ -63,16 +63,20 @@ def test_restore_gives_the_tree_as_it_was_when_its_removal_began(box, fs, pair):
     box.curvefs("quota", "set", a / "tree/d2", "--inodes", 100)
     box.run("rm", a / "tree/d3/small")
     expected = describe_tree(a.path)
-    box.run("rm", "-rf", a / "tree")
+    box.run("rm", "-rf", a / "tree/d1", a / "tree")
     box.curvefs("trash", "restore", b / "tree", says="1 entry deleted earlier")
     assert describe_tree(a.path) == expected
     assert box.json("quota", "get", a / "tree/d2")["inodes"] == 100
 
     # This process deletes both the journal and the tree.
     with contextlib.closing(sqlite3.connect(a / "tree/db", isolation_level=None)) as database:
-        database.executescript("create table t (v); insert into t values (1)")
+        database.executescript("create table t (v); begin; insert into t values (1)")
+        assert "db-journal" in os.listdir(a / "tree")
+        database.execute("commit")
+    box.run("ls", a / "tree")
     shutil.rmtree(a / "tree")
     box.curvefs("trash", "restore", b / "tree")
+    box.curvefs("trash", "restore", b / "tree", code=ANY_FAILURE, says="already been restored")
     assert set(describe_tree(a.path)) == {*expected, "tree/db"}
     box.unmount_all()
     fs.fsck()
@@ -84,7 +88,7 @@ def test_restore_explains_a_removal_by_several_processes_through_a_bind_mount(bo
     try:
         box.shell("rm d/a; rm d/b; rmdir d", cwd=bound)
         assert [row["path"] for row in box.json("trash", "list", bound / "d/a")] == [f"{bound}/d/a"]
-        since = re.search("--since '(.*)' to restore up to 2", box.curvefs("trash", "restore", bound / "d").stdout)[1]
+        since = re.search("--since '(.*?)' to restore up to 2", box.curvefs("trash", "restore", bound / "d").stdout)[1]
         box.curvefs("trash", "restore", bound / "d", "--since", "0s", code=ANY_FAILURE, says="nothing")
         box.curvefs("trash", "restore", bound / "d", "--since", since)
         assert sorted(os.listdir(bound / "d")) == ["a", "b"]
@@ -129,11 +133,13 @@ def test_trash_restore_respects_permissions(box, standalone):
         mkdir -m 700 taken locked; mkdir -m 777 locked/open; mkdir -m 2770 team; mkdir own; chgrp {group} team
         touch taken/key locked/open/file team/file own/setuid; chmod 4755 own/setuid
         chown {GUEST} locked/open/file team/file own
-        rm -r taken locked/open/file team/file own/setuid
+        touch locked/private team/other; ln locked/private own/link
+        rm -r taken locked/open/file team/file own/setuid own/link
         mkdir -m 700 taken; chown {GUEST} taken""", cwd=mount)
     box.curvefs("trash", "restore", mount / "taken", code=OPERATION_FAILED, says="the name is in use")
-    box.run(*restore, mount)
-    assert list(files_below(mount.path)) == [mount / "team/file"]
+    box.run(*as_member, "rm", "-f", mount / "team/other")
+    box.run(*restore, mount, "--all")
+    assert set(files_below(mount.path)) == {mount / "locked/private", mount / "team/file", mount / "team/other"}
 
 
 def test_view_is_read_only_and_current_until_the_trash_is_emptied(box, fs, pair):
@@ -224,6 +230,19 @@ def test_open_files_without_a_name_count_against_quotas(box, pair, subject):
         shutil.rmtree(a / "q/d", ignore_errors=True)
         retry(use_quota, "the closed files no longer count")
     box.curvefs("quota", "check", a)
+
+
+def test_path_descriptors_do_not_escape_a_quota(box, standalone):
+    mount = standalone.mount()
+    box.curvefs("quota", "set", mount, "--user", 0, "--bytes", "5M")
+    with raises_errno(errno.EDQUOT), contextlib.ExitStack() as files:
+        for _ in range(30):
+            with opened(mount / "file") as fd:
+                os.ftruncate(fd, 2 * MIB)
+                os.write(fd, bytes(2 * MIB))
+                os.fsync(fd)
+            files.enter_context(opened(mount / "file", os.O_PATH))
+            (mount / "file").unlink()
 
 
 def test_hard_links_cannot_carry_files_into_a_full_directory(box, pair):

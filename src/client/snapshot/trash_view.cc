@@ -87,7 +87,7 @@ Result<meta::Inode> TrashView::Read(const meta::GetInodeOp& op) {
   const Timestamp now = Clock::System().Wall();  // A new mtime makes the kernel drop its cached listing.
   return meta::Inode{.id = op.inode,
                      .mode = S_IFDIR | 0700,
-                     .uid = live_.shared() ? root.uid : ::geteuid(),
+                     .uid = !live_.shared() || root.uid == ::geteuid() ? ::geteuid() : 0,
                      .nlink = 1,
                      .atime = now,
                      .mtime = now,

@@ -72,7 +72,10 @@ Result<Inode> UndeleteOp::Evaluate(Txn& txn) const {
   Inode& inode = entry.inode;
   if (!inode.id || (inode.is_dir() && inode.nlink > 0)) return Fail(Code::kNotFound);
   inode.flags &= ~uint32_t{kRetired};
-  if (inode.is_dir()) ++inode.generation;
+  if (inode.is_dir()) {
+    ++inode.generation;
+    inode.restored_since = since;
+  }
   return AddName(txn, std::move(inode), parent, name);
 }
 

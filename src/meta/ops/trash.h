@@ -64,6 +64,7 @@ struct UndeleteOp {
   TombstoneId id;
   InodeId parent;
   InlineString name;
+  Timestamp since;  // Becomes Inode::restored_since of a directory.
 
   using Reply = Inode;
   OpFlags flags() const { return {.may_span_partitions = true}; }
