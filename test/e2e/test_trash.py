@@ -188,7 +188,7 @@ def test_backup_contains_the_trash(box, standalone):
         box.curvefs("backup", "create", mount)
         box.curvefs("trash", "empty", mount)
     standalone.fsck()
-    box.curvefs("restore", "--from", f"dir:{standalone.store}", "--standalone", copy.dir, "--takeover")
+    box.curvefs("restore", "--from", f"dir:{standalone.dir}", "--standalone", copy.dir, "--takeover")
     with copy.mount() as mount:
         box.curvefs("trash", "restore", mount)
         assert has_data(mount / "file", data)
