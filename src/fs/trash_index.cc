@@ -11,6 +11,7 @@
 #include "client/trash_cursor.h"
 #include "meta/acl.h"
 #include "meta/squash.h"
+#include "vfs/deletion_tracker.h"
 #include "vfs/permissions.h"
 
 namespace curvefs::fs {
@@ -150,8 +151,17 @@ bool TrashIndex::PrecedesRestoredRemoval(const Entry& entry) const {
 
 // Goes back in time, so that a directory comes before its former entries.
 Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
+  auto candidates = std::views::reverse(entries_) | std::views::filter([this](const Entry& entry) {
+                      return entry.tombstone.deletion.listed != vfs::kNotListedSinceCreation ||
+                             entry.inode.is_dir() || entry.path == path_;
+                    });
+  if (candidates.empty()) {
+    return Fail(Code::kNotFound,
+                "the trash has only files that the deleting process had created, such as journals; "
+                "to restore one, give its path or add --since");
+  }
   // The clocks of mounts differ, but a directory was certainly removed after its entries.
-  const Entry* last = &entries_.back();
+  const Entry* last = &candidates.front();
   for (auto dir = deleted_directories_.find(last->tombstone.parent);
        dir != deleted_directories_.end() && dir->second.visible && dir->second.path.size() >= path_.size();
        dir = deleted_directories_.find(last->tombstone.parent))
@@ -166,7 +176,7 @@ Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
   std::set<std::string_view> paths;
   std::set<InodeId> skipped;
   std::map<std::string_view, Timestamp> began;  // When the process last listed each directory.
-  for (const Entry& entry : std::views::reverse(entries_)) {
+  for (const Entry& entry : candidates) {
     const meta::Deletion& deletion = entry.tombstone.deletion;
     if (deletion.process != last->tombstone.deletion.process) continue;
     if (!chosen.empty() && IsLongPause(entry, chosen.back()->id().time)) break;
@@ -249,8 +259,9 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
         successors.contains(tombstone.parent) ? successors[tombstone.parent] : tombstone.parent;
     ASSIGN_OR_RETURN(const meta::Inode dir, meta_.GetInode(parent));
     ASSIGN_OR_RETURN(const bool writable, MayAccess(dir, W_OK | X_OK));
-    const meta::UndeleteOp undelete{entry->id(), parent, tombstone.name,
-                                    entry->path.size() >= path_.size() ? began : Timestamp()};
+    const meta::UndeleteOp undelete{
+        entry->id(), parent, tombstone.name,
+        entry->path.size() >= path_.size() && restored->missing == 0 ? began : Timestamp()};
     const Result<meta::Inode> inode =
         writable && entry->visible ? meta_.Execute(undelete) : Fail(Code::kNotPermitted);
     if (!inode && inode.error().code() == Code::kNotFound) {

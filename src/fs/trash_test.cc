@@ -134,6 +134,16 @@ TEST_F(TrashTest, RestoreSkipsEarlierDeletionsOfTheSameProcess) {
   EXPECT_FALSE(Index("/d").Restore(std::nullopt, nullptr));
 }
 
+TEST_F(TrashTest, TemporaryFileIsRestoredOnlyByName) {
+  Write(MkDir(kRootInode, "d"), "f", "");
+  RemoveTree("d");
+  Write(kRootInode, "journal", "");
+  Unlink(kRootInode, "journal");
+  EXPECT_EQ(Restore("").entries, 2u);
+  EXPECT_FALSE(Index("").Restore(std::nullopt, nullptr));
+  EXPECT_EQ(Restore("/journal").entries, 1u);
+}
+
 TEST_F(TrashTest, RemovalContinuesWhenItListsAgainAfterABatchOrAtTheEnd) {
   const InodeId dir = MkDir(kRootInode, "d");
   for (int i = 0; i < 1'100; ++i) Write(dir, std::to_string(i), "");
@@ -155,6 +165,7 @@ TEST_F(TrashTest, RestoreCountsTheEntriesThatHaveExpired) {
 
 TEST_F(TrashTest, LongPauseEndsARemoval) {
   for (const char* name : {"a", "b", "c"}) Write(kRootInode, name, "");
+  vfs().NoteListing(kRoot, kRootInode);
   Unlink(kRootInode, "a");
   clock_.now += 61'000'000'000;
   for (const char* name : {"b", "c"}) Unlink(kRootInode, name);

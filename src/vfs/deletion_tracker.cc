@@ -48,18 +48,19 @@ Timestamp DeletionTracker::NextTime() {
   return last_ = {std::max(clock_.Wall().ns, last_.ns + 1)};
 }
 
-void DeletionTracker::NoteCreated(const Caller& caller, InodeId dir) {
+void DeletionTracker::NoteCreated(const Caller& caller, InodeId dir, std::string_view name) {
   if (retention() == Duration()) return;
   const uint64_t process = IdentifyProcess(caller);
   const MutexLock lock(mu_);
-  for (const InodeId scope : {dir, InodeId()}) ActivityOf(process, scope).created = true;
+  for (const InodeId scope : {InodeId(), dir, InodeId(Xxh3(name, dir.value))})
+    ActivityOf(process, scope).created = NextTime();
 }
 
 bool DeletionTracker::HasCreated(const Caller& caller) {
   if (retention() == Duration()) return false;
   const uint64_t process = IdentifyProcess(caller);
   const MutexLock lock(mu_);
-  return ActivityOf(process, InodeId()).created;
+  return ActivityOf(process, InodeId()).created.ns != 0;
 }
 
 void DeletionTracker::NoteListing(const Caller& caller, InodeId dir) {
@@ -68,14 +69,17 @@ void DeletionTracker::NoteListing(const Caller& caller, InodeId dir) {
   const uint64_t process = IdentifyProcess(caller);
   const MutexLock lock(mu_);
   Activity& activity = ActivityOf(process, dir);
-  if (activity.created || activity.deleted < kMinBatch) activity = {.listed = NextTime()};
+  if (activity.created.ns != 0 || activity.deleted < kMinBatch) activity = {.listed = NextTime()};
 }
 
-meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir) {
+meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std::string_view name) {
   if (retention() == Duration()) return {};
   const uint64_t process = IdentifyProcess(caller);
   const MutexLock lock(mu_);
-  return {NextTime(), process, caller.uid, ActivityOf(process, dir).listed};
+  const Activity activity = ActivityOf(process, dir);
+  const bool temporary = activity.created.ns != 0 &&
+                         ActivityOf(process, InodeId(Xxh3(name, dir.value))).created > activity.listed;
+  return {NextTime(), process, caller.uid, temporary ? kNotListedSinceCreation : activity.listed};
 }
 
 void DeletionTracker::NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted) {

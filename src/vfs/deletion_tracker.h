@@ -11,6 +11,9 @@
 
 namespace curvefs::vfs {
 
+// The value of Deletion::listed for a temporary file: its process has created it, and not listed it since.
+inline constexpr Timestamp kNotListedSinceCreation{-1};
+
 class DeletionTracker {
  public:
   // A retention of zero disables the trash. `clock` must outlive this object.
@@ -23,22 +26,22 @@ class DeletionTracker {
     if (inode.tombstones > 0) has_trashed_ = true;
   }
 
-  void NoteCreated(const Caller& caller, InodeId dir);
+  void NoteCreated(const Caller& caller, InodeId dir, std::string_view name);
   bool HasCreated(const Caller& caller);  // Always false if the trash is disabled.
   void NoteListing(const Caller& caller, InodeId dir);
 
   // Returns an empty Deletion if the trash is disabled. The times are strictly increasing.
-  meta::Deletion Describe(const Caller& caller, InodeId dir);
+  meta::Deletion Describe(const Caller& caller, InodeId dir, std::string_view name);
   void NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted);
   // Returns a lower bound for the entries that the process of `deletion` has deleted since it listed `dir`.
   uint32_t CountIn(const meta::Deletion& deletion, InodeId dir);
 
  private:
-  // What one process has done in one directory since it listed it. Directory 0 stands for all directories.
+  // What one process has done in one directory since it listed it. Directory 0 stands for all directories,
+  // and the hash of a name for one entry.
   struct Activity {
-    Timestamp listed;
+    Timestamp listed, created;
     uint32_t deleted = 0;
-    bool created = false;
   };
   Activity& ActivityOf(uint64_t process, InodeId dir) CURVEFS_REQUIRES(mu_);
   Timestamp NextTime() CURVEFS_REQUIRES(mu_);

@@ -60,7 +60,6 @@ Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint
   const Opened opened = c.OpenFile(*c.nodes.Activate(inode.id), inode, flags);
   Entry entry = c.MakeEntry(std::move(inode), false);
   CURVEFS_CHECK(!c.nodes.SetOrphan(entry.inode.id, true));  // The new handle holds a reference.
-  c.ChargeOrphan(entry.inode.id);
   return Created{std::move(entry), opened};
 }
 

@@ -104,7 +104,7 @@ void VfsImpl::Forget(InodeId inode, uint64_t count) {
 NodeRef VfsImpl::Core::NoteCreated(const Caller& caller, const meta::Inode& inode, InodeId parent,
                                    std::string_view name, int flags) {
   NodeRef node = nodes.Activate(inode.id);
-  deletions.NoteCreated(caller, parent);
+  deletions.NoteCreated(caller, parent, name);
   nodes.NoteChange(parent);
   nodes.NoteChange(*node, {.parent = parent, .name = name});
   if (inode.is_dir()) {
@@ -261,7 +261,7 @@ Status VfsImpl::Unlink(const Caller& caller, InodeId parent, std::string_view na
   Core& c = *core_;
   c.Count(Call::kUnlink);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  const meta::Deletion deletion = c.deletions.Describe(caller, parent);
+  const meta::Deletion deletion = c.deletions.Describe(caller, parent, name);
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(meta::UnlinkOp{parent, name, deletion}));
   c.deletions.NoteDeleted(deletion, parent, inode);
   c.nodes.NoteChange(parent);
@@ -274,7 +274,7 @@ Status VfsImpl::RmDir(const Caller& caller, InodeId parent, std::string_view nam
   Core& c = *core_;
   c.Count(Call::kRmDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  meta::Deletion deletion = c.deletions.Describe(caller, parent);
+  meta::Deletion deletion = c.deletions.Describe(caller, parent, name);
   if (deletion.time.ns != 0) {
     if (const auto dir = c.meta.Lookup(parent, name))
       deletion.entries = c.deletions.CountIn(deletion, dir->id);
@@ -322,7 +322,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
                          .kind = KindOf(mode),
                          .uid = caller.uid,
                          .gid = caller.gid,
-                         .trash = c.deletions.Describe(caller, new_parent)};
+                         .trash = c.deletions.Describe(caller, new_parent, new_name)};
   ASSIGN_OR_RETURN(const auto reply, c.RetryAfterLoss([&](const auto& no_loss) -> Result<meta::RenameReply> {
     // A refusal is counted before it frees its memory, so the order of these checks matters.
     if (c.AnyDirty() || c.data.stats().refusals > 0 || c.nodes.has_losses()) {

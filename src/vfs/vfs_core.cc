@@ -317,6 +317,7 @@ Opened VfsImpl::Core::AddHandle(Node& node, Handle handle) {
 }
 
 Opened VfsImpl::Core::OpenFile(Node& node, const meta::Inode& inode, int flags) {
+  if (inode.nlink == 0) ChargeOrphan(inode.id);
   Handle handle{.flags = flags};
   handle.append_only = (inode.flags & meta::kAppendOnly) != 0 && handle.writes();
   // The offset of an append is known only here, so the kernel must not cache the data at its own offset. And

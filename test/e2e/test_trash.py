@@ -190,7 +190,7 @@ def test_backup_contains_the_trash(box, standalone):
     standalone.fsck()
     box.curvefs("restore", "--from", f"dir:{standalone.dir}", "--standalone", copy.dir, "--takeover")
     with copy.mount() as mount:
-        box.curvefs("trash", "restore", mount)
+        box.curvefs("trash", "restore", mount / "file")
         assert has_data(mount / "file", data)
     copy.fsck()
 
@@ -243,6 +243,22 @@ def test_path_descriptors_do_not_escape_a_quota(box, standalone):
                 os.fsync(fd)
             files.enter_context(opened(mount / "file", os.O_PATH))
             (mount / "file").unlink()
+
+
+@pytest.mark.parametrize("reopened", [False, True])
+def test_first_write_to_a_file_without_a_name_is_checked(box, standalone, reopened):
+    mount = standalone.mount()
+    box.curvefs("quota", "set", mount, "--user", 0, "--bytes", "5M")
+    with raises_errno(errno.EDQUOT), contextlib.ExitStack() as files:
+        for _ in range(6):
+            if reopened:
+                (mount / "file").touch()
+                path = f"/proc/self/fd/{files.enter_context(opened(mount / 'file', os.O_PATH))}"
+                (mount / "file").unlink()
+            fd = files.enter_context(opened(path, os.O_WRONLY) if reopened else
+                                     opened(mount.path, os.O_TMPFILE | os.O_WRONLY))
+            os.write(fd, bytes(2 * MIB))
+            os.fsync(fd)
 
 
 def test_hard_links_cannot_carry_files_into_a_full_directory(box, pair):
