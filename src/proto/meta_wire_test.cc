@@ -144,27 +144,34 @@ TEST(OpRpc, NamesAndMessagesMatchTheService) {
   });
 }
 
+void FillFields(google::protobuf::Message& in) {
+  using Field = google::protobuf::FieldDescriptor;
+  const auto* reflection = in.GetReflection();
+  for (int i = 0; i < in.GetDescriptor()->field_count(); ++i) {
+    const Field* field = in.GetDescriptor()->field(i);
+    // The hand-written Create handler reads these two from the message.
+    if (field->name() == "open_existing" || field->name() == "open_order") continue;
+    const auto type = field->cpp_type();
+    if (type == Field::CPPTYPE_UINT32) reflection->SetUInt32(&in, field, static_cast<uint32_t>(i + 1));
+    if (type == Field::CPPTYPE_UINT64) reflection->SetUInt64(&in, field, static_cast<uint64_t>(i + 1));
+    if (type == Field::CPPTYPE_INT64) reflection->SetInt64(&in, field, i + 1);
+    if (type == Field::CPPTYPE_BOOL) reflection->SetBool(&in, field, true);
+    if (type == Field::CPPTYPE_ENUM) reflection->SetEnumValue(&in, field, 1);
+    if (type == Field::CPPTYPE_STRING) reflection->SetString(&in, field, field->name());
+    if (type == Field::CPPTYPE_MESSAGE && field->name() != "header")
+      FillFields(field->is_repeated() ? *reflection->AddMessage(&in, field)
+                                      : *reflection->MutableMessage(&in, field));
+  }
+}
+
 // Gives every scalar field of the request a distinct value, and expects all of them back after decoding and
 // encoding. This catches a field that either direction forgets.
 TEST(OpRpc, RequestsRoundTripThroughDescriptors) {
-  using Field = google::protobuf::FieldDescriptor;
   meta::ForEachOpType([]<typename Op>() {
     if constexpr (proto::HasRpc<Op>) {
       using Rpc = proto::OpRpc<Op>;
       typename Rpc::Request in, out;
-      const auto* reflection = in.GetReflection();
-      for (int i = 0; i < in.GetDescriptor()->field_count(); ++i) {
-        const Field* field = in.GetDescriptor()->field(i);
-        // The hand-written Create handler reads these two from the message.
-        if (field->name() == "open_existing" || field->name() == "open_order") continue;
-        const auto type = field->cpp_type();
-        if (type == Field::CPPTYPE_UINT32) reflection->SetUInt32(&in, field, static_cast<uint32_t>(i + 1));
-        if (type == Field::CPPTYPE_UINT64) reflection->SetUInt64(&in, field, static_cast<uint64_t>(i + 1));
-        if (type == Field::CPPTYPE_INT64) reflection->SetInt64(&in, field, i + 1);
-        if (type == Field::CPPTYPE_BOOL) reflection->SetBool(&in, field, true);
-        if (type == Field::CPPTYPE_ENUM) reflection->SetEnumValue(&in, field, 1);
-        if (type == Field::CPPTYPE_STRING) reflection->SetString(&in, field, field->name());
-      }
+      FillFields(in);
       Rpc::EncodeRequest(Rpc::DecodeRequest(in), &out);
       EXPECT_EQ(out.DebugString(), in.DebugString()) << Rpc::kName;
     }
