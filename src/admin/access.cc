@@ -63,7 +63,7 @@ Status ConfirmNewToken(Cluster& cluster, const std::string& fs_name) {
 }
 
 // Wrong credentials would break every mount, so they must open the data store first.
-Result<proto::S3Keys> VerifiedLocalKeys(const proto::FsInfo& fs, bool read_only,
+Result<proto::S3Keys> VerifiedLocalKeys(Cluster& cluster, const proto::FsInfo& fs, bool read_only,
                                         const fs::ObjectsOptions& store) {
   ASSIGN_OR_RETURN(const auto credentials, fs::LocalS3Credentials(Disk::Posix()));
   if (credentials.expires != Timestamp()) {
@@ -72,7 +72,12 @@ Result<proto::S3Keys> VerifiedLocalKeys(const proto::FsInfo& fs, bool read_only,
                 "use permanent keys, or give each mount its own role");
   }
   if (fs.unclaimed() && !read_only) RETURN_IF_ERROR(fs::ClaimDataStore(Disk::Posix(), fs, store));
-  RETURN_IF_ERROR(StatusOnly(fs::OpenDataStore(Disk::Posix(), fs, store, read_only)));
+  ASSIGN_OR_RETURN(const fs::OpenedObjects opened, fs::OpenDataStore(Disk::Posix(), fs, store, read_only));
+  if (!opened.may_delete() && !fs.has_s3_maintenance_keys())
+    cluster.Warn(
+        fmt::format("these credentials cannot delete objects; to free space, the maintenance service needs "
+                    "others, such as from 'curvefs fs keys set {} --maintenance'",
+                    fs.fs_name()));
   proto::S3Keys keys;
   keys.set_access_key(credentials.access_key);
   keys.set_secret_key(credentials.secret_key);
@@ -81,10 +86,11 @@ Result<proto::S3Keys> VerifiedLocalKeys(const proto::FsInfo& fs, bool read_only,
 }
 
 // Null `keys` removes the stored ones.
-Status SendS3Keys(Cluster& cluster, const std::string& fs_name, bool read_only, const proto::S3Keys* keys) {
+Status SendS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user, const proto::S3Keys* keys) {
   proto::SetS3KeysRequest request;
   request.set_fs_name(fs_name);
-  request.set_read_only(read_only);
+  request.set_read_only(user == S3KeysUser::kReadOnlyMounts);
+  request.set_maintenance(user == S3KeysUser::kMaintenance);
   if (keys != nullptr) *request.mutable_keys() = *keys;
   return StatusOnly(cluster.mds().Call<proto::SetS3KeysResponse>("MdsService/SetS3Keys", request));
 }
@@ -147,27 +153,40 @@ Status RevokeToken(Cluster& cluster, const std::string& fs_name, uint32_t token_
                       token_id, fs_name, s.message())};
 }
 
-Status SetS3Keys(Cluster& cluster, const std::string& fs_name, bool read_only,
+Status SetS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user,
                  const std::optional<std::string>& s3_ca) {
   ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), fs_name));
   proto::S3Keys keys;
   if (fs.has_s3()) {
-    ASSIGN_OR_RETURN(keys, VerifiedLocalKeys(fs, read_only, {.s3_ca = s3_ca}));
+    ASSIGN_OR_RETURN(keys,
+                     VerifiedLocalKeys(cluster, fs, user == S3KeysUser::kReadOnlyMounts,
+                                       {.s3_ca = s3_ca, .deletion_optional = user == S3KeysUser::kMounts}));
   }
   // The MDS rejects the request if the file system does not use S3.
-  RETURN_IF_ERROR(SendS3Keys(cluster, fs_name, read_only, fs.has_s3() ? &keys : nullptr));
+  RETURN_IF_ERROR(SendS3Keys(cluster, fs_name, user, fs.has_s3() ? &keys : nullptr));
   if (!cluster.options().tls.given())
     cluster.Warn("the cluster has no TLS, so any host that can reach an MDS can obtain these credentials");
-  if (!fs.require_token()) {
+  if (!fs.require_token() && user != S3KeysUser::kMaintenance) {
     cluster.Warn(fmt::format(
         "'{}' has no tokens, so every client of the cluster can obtain these credentials", fs_name));
   }
   return {};
 }
 
-Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, bool read_only) {
+Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user) {
   RETURN_IF_ERROR(StatusOnly(fs::FindFs(cluster.mds(), fs_name)));
-  return SendS3Keys(cluster, fs_name, read_only, nullptr);
+  return SendS3Keys(cluster, fs_name, user, nullptr);
+}
+
+Result<std::string> UpdateRecoveryKey(Cluster& cluster, const std::string& fs_name,
+                                      const RecoveryKeyUpdate& update) {
+  proto::UpdateRecoveryKeyRequest request;
+  request.set_fs_name(fs_name);
+  request.set_new_key(update.new_key);
+  request.set_saved_key(update.saved_key);
+  ASSIGN_OR_RETURN(const auto response, cluster.mds().Call<proto::UpdateRecoveryKeyResponse>(
+                                            "MdsService/UpdateRecoveryKey", request));
+  return response.key();
 }
 
 }  // namespace curvefs::admin

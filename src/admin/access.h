@@ -40,10 +40,25 @@ Result<proto::ListFsTokensResponse> ListTokens(Cluster& cluster, const std::stri
 // recorded but not confirmed by the timeout; the call can then be repeated.
 Status RevokeToken(Cluster& cluster, const std::string& fs_name, uint32_t token_id);
 
-// Stores the S3 credentials of this process in the MDS, after verifying that they can open the data store. A
-// file system has two sets of credentials: one for mounts with a read-only token, and one for all others.
-Status SetS3Keys(Cluster& cluster, const std::string& fs_name, bool read_only,
+// A file system has separate S3 credentials for each of these.
+enum class S3KeysUser { kMounts, kReadOnlyMounts, kMaintenance };
+
+// Stores the S3 credentials of this process in the MDS, after verifying that they can open the data store.
+Status SetS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user,
                  const std::optional<std::string>& s3_ca);
-Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, bool read_only);
+Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user);
+
+// Returns whether the backups of `fs` need a recovery key.
+inline bool UsesRecoveryKey(const proto::FsInfo& fs) {
+  return fs.require_token() && !fs.has_volume();
+}
+
+// See UpdateRecoveryKeyRequest.
+struct RecoveryKeyUpdate {
+  std::string new_key, saved_key;
+};
+// Applies `update`, which may be empty, and returns the recovery key.
+Result<std::string> UpdateRecoveryKey(Cluster& cluster, const std::string& fs_name,
+                                      const RecoveryKeyUpdate& update);
 
 }  // namespace curvefs::admin

@@ -367,7 +367,8 @@ Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& nam
                                .limits = {image.capacity_bytes(), image.capacity_inodes(), image.trash_s()},
                                .block_size = image.block_size(),
                                .chunk_size = image.chunk_size(),
-                               .partitions = std::min(image.partitions(), kPartitionsPerRequest)}));
+                               .partitions = std::min(image.partitions(), kPartitionsPerRequest),
+                               .require_token = image.require_token()}));
   request.clear_attempt();
   request.mutable_origin()->set_uuid(image.uuid());
   request.mutable_origin()->set_fs_id(image.object_fs_id());

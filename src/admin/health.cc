@@ -405,9 +405,11 @@ void CheckLosses(const ClusterReport& report, HealthCheck* check) {
     if (lost.lost_paths() == 0) return;
     const bool complete = lost.lost_paths() <= static_cast<uint64_t>(lost.lost_path_size());
     AddFinding(check, lost.unreported_loss() ? kWarning : kNotice, MountName(mount),
-               fmt::format("it has lost unsynced changes to {}{}",
-                           ToPrintable(fmt::to_string(fmt::join(lost.lost_path(), ", "))),
-                           complete ? "" : fmt::format(" and others, {} in all", lost.lost_paths())),
+               lost.lost_path().empty()
+                   ? fmt::format("it has lost unsynced changes to {} paths", lost.lost_paths())
+                   : fmt::format("it has lost unsynced changes to {}{}",
+                                 ToPrintable(fmt::to_string(fmt::join(lost.lost_path(), ", "))),
+                                 complete ? "" : fmt::format(" and others, {} in all", lost.lost_paths())),
                "run 'curvefs status {}' on that machine, and write those files again",
                ToPrintable(mount.mount_dir()));
   });
@@ -456,9 +458,28 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   check->evidence = fmt::format("{} wait for upload in running mounts", config::RoundedSize(pending_bytes));
 }
 
+void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
+  if (!fs.require_token() || usage.backup_key_id().empty()) return;
+  const std::string subject = fmt::format("file system '{}'", fs.fs_name());
+  if (!fs.recovery_key().confirmed()) {
+    AddFinding(check, kNotice, subject,
+               "a restore needs its recovery key, of which no copy has been confirmed",
+               "save the output of 'curvefs fs recovery-key show {0}' outside the cluster, and run 'curvefs "
+               "fs recovery-key confirm {0} FILE'",
+               fs.fs_name());
+  }
+  if (std::ranges::any_of(usage.backup_key_id(),
+                          [&](uint64_t id) { return id == 0 || id != fs.recovery_key().id(); })) {
+    AddFinding(
+        check, kNotice, subject, "some of its backups are not protected by its current recovery key",
+        "replace them with 'curvefs backup create MNT' on a read-write mount of the whole file system");
+  }
+}
+
 // Only mounts create backups, and a file system without mounts does not change.
 void CheckBackups(const ClusterReport& report, HealthCheck* check) {
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    CheckRecoveryKey(*fs, usage, check);
     if (fs->mount_num() == 0) return;
     const uint64_t interval = usage.has_backup_interval_s() ? usage.backup_interval_s()
                               : fs->has_s3()                ? proto::kDefaultBackupIntervalSeconds
@@ -471,6 +492,27 @@ void CheckBackups(const ClusterReport& report, HealthCheck* check) {
         "run 'curvefs backup create MNT' on a read-write mount of the whole file system, and check its log");
   });
   check->evidence = "no automatic backup is overdue";
+}
+
+void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
+  constexpr uint64_t kStuckMs = 30'000;
+  constexpr uint64_t kStuckPinMs = 3'600'000;  // A scan of a large file system needs its pin for minutes.
+  uint64_t oldest_ms = 0;
+  ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    const auto examine = [&](uint64_t age_ms, uint64_t limit_ms, const char* cause, const char* action) {
+      oldest_ms = std::max(oldest_ms, age_ms);
+      if (age_ms <= limit_ms) return;
+      AddFinding(check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
+                 fmt::format("{} for {} s", cause, age_ms / 1000), "{}", action);
+    };
+    examine(usage.oldest_transaction_ms(), kStuckMs, "a prepared transaction has held its locks",
+            "make all of its copysets available; if the transaction remains, run 'curvefs fsck --repair'");
+    examine(usage.oldest_recall_ms(), kStuckMs, "a client has not returned a recalled delegation",
+            "find the client with 'curvefs client list', and evict it or revoke its token");
+    examine(usage.oldest_pin_ms(), kStuckPinMs, "a client has pinned a view of the metadata",
+            "stop the fsck, gc or dump that uses it, or revoke its token");
+  });
+  check->evidence = fmt::format("the oldest transaction, recall or pin is {} s old", oldest_ms / 1000);
 }
 
 void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directory, HealthCheck* check) {
@@ -565,9 +607,10 @@ Severity HealthCheck::severity() const {
 
 Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_directory) {
   Health health;
-  for (const char* name : {"mds", "etcd", "metaservers", "quorum", "replica-lag", "replica-digests",
-                           "disk-space", "configuration", "clock-skew", "certificates", "store-errors",
-                           "lost-changes", "pending-uploads", "quotas", "backups", "file-systems"})
+  for (const char* name :
+       {"mds", "etcd", "metaservers", "quorum", "replica-lag", "replica-digests", "disk-space",
+        "configuration", "clock-skew", "certificates", "store-errors", "lost-changes", "pending-uploads",
+        "holdings", "quotas", "backups", "file-systems"})
     health.checks.push_back({.name = name});
   const auto check = [&](std::string_view name) {
     return &*std::ranges::find(health.checks, name, &HealthCheck::name);
@@ -585,6 +628,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
     CheckStores(report, check("store-errors"));
     CheckLosses(report, check("lost-changes"));
     CheckUploads(report, check("pending-uploads"));
+    CheckHoldings(report, check("holdings"));
     CheckQuotas(report, name_directory, check("quotas"));
     CheckBackups(report, check("backups"));
     CheckFileSystems(report, check("file-systems"));

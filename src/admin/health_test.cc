@@ -92,6 +92,21 @@ TEST_F(HealthTest, ReplicaLagsIfBehindOrDisconnected) {
   EXPECT_EQ(Summary(), "degraded replica-lag");
 }
 
+TEST_F(HealthTest, DegradedWhileHoldingIsStuck) {
+  report_.file_systems.add_fs()->set_fs_id(4);
+  report_.copysets.mutable_copyset(0)->set_fs_id(4);
+  proto::FsUsage& usage = *Replica(1).add_file_system();
+  usage.set_fs_id(4);
+  for (const auto& [set_age, limit_ms] : {std::pair(&proto::FsUsage::set_oldest_transaction_ms, 30'000u),
+                                          std::pair(&proto::FsUsage::set_oldest_recall_ms, 30'000u),
+                                          std::pair(&proto::FsUsage::set_oldest_pin_ms, 3'600'000u)}) {
+    (usage.*set_age)(limit_ms + 1);
+    EXPECT_EQ(Summary(), "degraded holdings");
+    (usage.*set_age)(limit_ms);
+    EXPECT_EQ(Summary(), "healthy");
+  }
+}
+
 TEST_F(HealthTest, BlamesReplicaThatDiffersFromMajority) {
   Replica(2).mutable_scrub()->set_diverged(true);
   EXPECT_EQ(Summary(), "broken replica-digests");

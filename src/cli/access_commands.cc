@@ -1,5 +1,6 @@
 // `curvefs fs token` and `curvefs fs keys`.
 #include <charconv>
+#include <cstdio>
 #include <ctime>
 #include <memory>
 
@@ -7,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/common_options.h"
 #include "cli/output.h"
+#include "cli/recovery_key_command.h"
 #include "cli/table.h"
 #include "config/values.h"
 #include "fs/fs_info.h"
@@ -23,7 +25,12 @@ struct TokenArgs : MdsArgs {
 struct KeysArgs : MdsArgs {
   std::string fs;
   std::optional<std::string> s3_ca;
-  bool read_only = false;
+  bool read_only = false, maintenance = false;
+
+  admin::S3KeysUser user() const {
+    using enum admin::S3KeysUser;
+    return maintenance ? kMaintenance : read_only ? kReadOnlyMounts : kMounts;
+  }
 };
 
 std::string FormatUtcTime(int64_t seconds) {
@@ -73,6 +80,7 @@ Json TokenToJson(const proto::FsToken& token) {
 }
 
 Status RunTokenCreate(admin::Cluster& cluster, const TokenArgs& args) {
+  ASSIGN_OR_RETURN(const proto::FsInfo before, fs::FindFs(cluster.mds(), args.fs));
   ASSIGN_OR_RETURN(const admin::CreatedToken token, admin::CreateToken(cluster, args.fs, args.options));
   Json json = TokenToJson(token.info);
   std::string text = fmt::format("created token {} of '{}': {}\n", token.info.token_id(), args.fs,
@@ -86,6 +94,8 @@ Status RunTokenCreate(admin::Cluster& cluster, const TokenArgs& args) {
   }
   // The token is printed even without a confirmation, because it cannot be shown again.
   PrintResult(args.json, json, text);
+  if (!before.require_token() && !before.has_volume() && !AnnounceRecoveryKey(cluster, args.fs).empty())
+    std::fputs("Any earlier backups stay readable without it until the next backup replaces them.\n", stderr);
   return token.enforced;
 }
 
@@ -116,6 +126,12 @@ Status RunTokenRevoke(admin::Cluster& cluster, const TokenArgs& args) {
 }
 
 void PrintKeysResult(const KeysArgs& args, bool stored) {
+  if (args.maintenance) {
+    return PrintResult(
+        args.json, {{"fs", args.fs}, {"maintenance", true}, {"keys", stored}},
+        fmt::format("the maintenance service of '{}' now gets {}", args.fs,
+                    stored ? "separate S3 credentials from the MDS" : "the S3 credentials of the mounts"));
+  }
   PrintResult(args.json, {{"fs", args.fs}, {"read_only", args.read_only}, {"keys", stored}},
               fmt::format("{} mounts of '{}' {}", args.read_only ? "read-only" : "read-write", args.fs,
                           stored ? "now get their S3 credentials from the MDS"
@@ -123,13 +139,13 @@ void PrintKeysResult(const KeysArgs& args, bool stored) {
 }
 
 Status RunKeysSet(admin::Cluster& cluster, const KeysArgs& args) {
-  RETURN_IF_ERROR(admin::SetS3Keys(cluster, args.fs, args.read_only, args.s3_ca));
+  RETURN_IF_ERROR(admin::SetS3Keys(cluster, args.fs, args.user(), args.s3_ca));
   PrintKeysResult(args, /*stored=*/true);
   return {};
 }
 
 Status RunKeysRemove(admin::Cluster& cluster, const KeysArgs& args) {
-  RETURN_IF_ERROR(admin::RemoveS3Keys(cluster, args.fs, args.read_only));
+  RETURN_IF_ERROR(admin::RemoveS3Keys(cluster, args.fs, args.user()));
   PrintKeysResult(args, /*stored=*/false);
   return {};
 }
@@ -207,6 +223,11 @@ void AddKeysCommand(Command& parent) {
         "--read-only", &args->read_only,
         "Act on the credentials for mounts with a read-only token. Those mounts never receive the "
         "read-write credentials.");
+    command
+        ->AddFlag("--maintenance", &args->maintenance,
+                  "Act on the credentials for the maintenance service, which must allow deleting objects. "
+                  "Mounts never receive them.")
+        .Excludes("--read-only");
   }
   set.SetDescription(
       "The credentials are read from the environment or ~/.aws/credentials, and verified against the data "

@@ -258,9 +258,7 @@ void AddConsoleCommand(Command& parent) {
   args->cluster.timeout = std::chrono::seconds(8);
   Command& command = parent.AddCommand("console", "Serve a web console for a cluster");
   command.SetDescription(
-      "On a loopback address, every user of this machine can view the console, including the names of files. "
-      "Changes, and "
-      "all access on another address, need its token.");
+      "The console shows the names of files and can evict clients, so all access needs its token.");
   command.AddOption("--listen", "HOST:PORT", &args->listen,
                     "Address of the console. Port 0 picks a free port.");
   command.AddOption("--token-file", "FILE", &args->token_file,

@@ -16,6 +16,7 @@
 #include "devcluster/lifecycle.h"
 #include "devcluster/supervisor.h"
 #include "fs/mount_table.h"
+#include "fs/token_file.h"
 
 namespace curvefs::cli {
 namespace {
@@ -71,32 +72,37 @@ class StartPrinter final : public devcluster::StartObserver {
               {"name", plan.name},
               {"logs", args_.dir + "/log"},
               {"console", devcluster::ConsoleUrl(plan)}};
+    // The token stays out of output that may go to a log.
+    std::string console = devcluster::ConsoleUrl(plan);
+    if (const auto token =
+            fs::ReadToken(args_.dir + devcluster::kConsoleTokenFile, fs::TokenVariable::kRetain);
+        token && terminal_)
+      console += "#token=" + *token;
     std::string tls_exports;
     if (tls.given()) {
       json["tls"] = {{"ca", tls.ca}, {"cert", tls.cert}, {"key", tls.key}};
       tls_exports = fmt::format("  export CURVEFS_TLS_CA={} CURVEFS_TLS_CERT={} CURVEFS_TLS_KEY={}\n", tls.ca,
                                 tls.cert, tls.key);
     }
-    PrintResult(
-        args_.json, json,
-        fmt::format("\n"
-                    "The cluster is up{0}.\n"
-                    "  console  {4}  (changes need the token in {2}{5})\n"
-                    "  MDS      {1}\n"
-                    "  data     {2}\n"
-                    "  logs     {2}/log\n\n"
-                    "Create a file system and mount it:\n"
-                    "  export CURVEFS_MDS={1}\n"
-                    "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
-                    "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
-                    "Try a failure:\n"
-                    "  curvefs cluster kill {2} mds1\n"
-                    "  curvefs status\n"
-                    "  curvefs cluster start {2} mds1\n\n"
-                    "Stop the cluster:\n"
-                    "  curvefs umount ~/mnt && curvefs cluster down {2}",
-                    args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background", mds,
-                    args_.dir, tls_exports, devcluster::ConsoleUrl(plan), devcluster::kConsoleTokenFile));
+    PrintResult(args_.json, json,
+                fmt::format("\n"
+                            "The cluster is up{0}.\n"
+                            "  console  {4}  (its token is in {2}{5})\n"
+                            "  MDS      {1}\n"
+                            "  data     {2}\n"
+                            "  logs     {2}/log\n\n"
+                            "Create a file system and mount it:\n"
+                            "  export CURVEFS_MDS={1}\n"
+                            "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
+                            "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
+                            "Try a failure:\n"
+                            "  curvefs cluster kill {2} mds1\n"
+                            "  curvefs status\n"
+                            "  curvefs cluster start {2} mds1\n\n"
+                            "Stop the cluster:\n"
+                            "  curvefs umount ~/mnt && curvefs cluster down {2}",
+                            args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background",
+                            mds, args_.dir, tls_exports, console, devcluster::kConsoleTokenFile));
     std::fflush(stdout);
   }
 

@@ -45,9 +45,8 @@ Status CompactPath(const std::string& path, const CompactArgs& args, Json* resul
       Print("{}: {}\n", name, CompactCountersText(fields));
     }
   };
-  ASSIGN_OR_RETURN(
-      const fs::ControlFields total,
-      fs::ControlClient(target.mount_point).Call({"compact", {{"inode", target.inode}}}, on_file));
+  ASSIGN_OR_RETURN(const fs::ControlFields total,
+                   fs::ControlClient(target).Call({"compact", {{"inode", target.inode}}}, on_file));
   progress.reset();
   const uint64_t files = fs::FieldOr<uint64_t>(total, "files", 0);
   const uint64_t changed = fs::FieldOr<uint64_t>(total, "changed", 0);

@@ -115,8 +115,9 @@ Result<uint64_t> LoadFromStream(const DumpArgs& args, std::istream& in) {
   const auto next = [&](std::string* line) { return bool(std::getline(in, *line)); };
   std::string first_line;
   bool unread = next(&first_line);
-  if (fs::IsClusterSource(args.dir) ||
-      tools::ParseDumpHeader(first_line).value_or(tools::DumpHeader()).from_cluster)
+  const tools::DumpHeader header = tools::ParseDumpHeader(first_line).value_or(tools::DumpHeader());
+  const bool needs_recovery_key = header.image.require_token() && header.url.in_s3();
+  if (fs::IsClusterSource(args.dir) || header.from_cluster || needs_recovery_key)
     return LoadByImport(args, first_line, next);
   if (!args.data.empty())
     return Fail(Code::kNotSupported, "--data applies only to moving a file system into or out of a cluster");

@@ -2,6 +2,7 @@
 #include <cstdlib>
 #include <memory>
 
+#include "admin/access.h"
 #include "admin/backlog.h"
 #include "admin/file_systems.h"
 #include "admin/json.h"
@@ -10,6 +11,7 @@
 #include "cli/commands.h"
 #include "cli/common_options.h"
 #include "cli/output.h"
+#include "cli/recovery_key_command.h"
 #include "cli/table.h"
 #include "config/values.h"
 #include "fs/cluster_data.h"
@@ -71,8 +73,10 @@ Json FsToJson(const proto::FsInfo& fs) {
                   {"sse", fs.s3().sse()},
                   {"storage_class", fs.s3().storage_class()},
                   {"keys", fs.has_s3_keys()},
-                  {"read_keys", fs.has_s3_read_keys()}};
+                  {"read_keys", fs.has_s3_read_keys()},
+                  {"maintenance_keys", fs.has_s3_maintenance_keys()}};
   }
+  if (admin::UsesRecoveryKey(fs)) json["recovery_key_confirmed"] = fs.recovery_key().confirmed();
   if (fs.has_volume())
     json["volume"] = {{"size", fs.volume().volume_size()}, {"block_size", fs.volume().block_size()}};
   json["waiting_caches"] = Json::array();
@@ -126,6 +130,7 @@ void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* b
   if (!fs.s3().storage_class().empty()) table.AddRow("S3 class", fs.s3().storage_class());
   if (fs.has_s3_keys()) table.AddRow("S3 keys", "distributed to read-write mounts");
   if (fs.has_s3_read_keys()) table.AddRow("S3 keys", "distributed to mounts with a read-only token");
+  if (fs.has_s3_maintenance_keys()) table.AddRow("S3 keys", "distributed to the maintenance service");
   table.AddRow("capacity", CapacityText(fs));
   table.AddRow("inodes", fs.inodes() == 0 ? "unlimited" : std::to_string(fs.inodes()));
   table.AddRow("trash",
@@ -137,6 +142,10 @@ void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* b
   if (fs.require_token())
     table.AddRow("token",
                  fs.require_token_pending() ? "required (not confirmed by all metaservers)" : "required");
+  if (admin::UsesRecoveryKey(fs))
+    table.AddRow("recovery", fs.recovery_key().confirmed()
+                                 ? "key confirmed"
+                                 : "key not confirmed; see 'curvefs help fs recovery-key'");
   if (backlog != nullptr) AddMaintenanceRows(fs.maintenance(), *backlog, &table);
   table.AddRow("mounts", fs.mountpoints_size());
   for (const auto& m : fs.mountpoints())
@@ -164,8 +173,11 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
       fs.require_token()
           ? fmt::format("create a token with: curvefs fs token create {0} --out {0}.token\n", fs.fs_name())
           : "";
+  Json json = FsToJson(fs);
+  if (admin::UsesRecoveryKey(fs))
+    json["recovery_key"] = AnnounceRecoveryKey(cluster, fs.fs_name(), /*quiet=*/args.json);
   PrintResult(
-      args.json, FsToJson(fs),
+      args.json, json,
       fmt::format("file system '{0}' is {1}, with its data in {2}\n"
                   "{4}mount it with: curvefs mount mds://{3}/{0} MNT{5}",
                   fs.fs_name(), fs.state() == proto::FS_NEW ? "being created" : admin::FsStateName(fs),
@@ -459,6 +471,7 @@ void AddFsCommand(Command& parent) {
   AddFsDeleteCommand(group);
   AddTokenCommand(group);
   AddKeysCommand(group);
+  AddRecoveryKeyCommand(group);
 }
 
 void AddPartitionCommand(Command& parent) {

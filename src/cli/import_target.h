@@ -14,6 +14,7 @@ struct ImportTarget {
   std::string name;               // In the cluster. Empty means the name of the original.
   fs::ObjectsOptions store;       // `data` is required.
   bool takeover = false;
+  std::string recovery_key;  // That of the original. If it is empty and one is needed, a new one is created.
 };
 
 // Creates the file system, and prints what the operator must know next. After a failure, a cluster file

@@ -322,10 +322,9 @@ Status RunLocks(const LiveArgs& args) {
   std::vector<fs::ControlFields> locks;
   // The kernel manages all locks of a standalone file system, and the locks on directories.
   if (fs::IsClusterSource(mount.source) && !target.is_dir) {
-    RETURN_IF_ERROR(
-        admin::StatusOnly(fs::ControlClient(target.mount_point)
-                              .Call({"locks", {{"inode", target.inode}}},
-                                    [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
+    RETURN_IF_ERROR(admin::StatusOnly(
+        fs::ControlClient(target).Call({"locks", {{"inode", target.inode}}},
+                                       [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
   } else {
     ASSIGN_OR_RETURN(locks, ReadKernelLocks(args.path));
   }

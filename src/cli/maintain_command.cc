@@ -84,12 +84,11 @@ void AddMaintainCommand(Command& parent) {
   Command& command =
       parent.AddCommand("maintain", "Compact and delete data in the background, without a mount");
   command.SetDescription(
-      "Runs until it is stopped. It compacts files, deletes freed objects and expires the trash, for each "
-      "file "
-      "system whose data store this machine can reach and that is not encrypted. Each file system is "
-      "maintained "
-      "by one such service at a time. Every metaserver runs one by default, so you need this command only if "
-      "the metaservers cannot reach the data store. With TLS, it needs a server's certificate.");
+      "Runs until it is stopped. It deletes freed objects, expires the trash and backups, and compacts files "
+      "that are not encrypted, for each file system whose data store this machine can reach. Each file "
+      "system is maintained by one such service at a time. Every metaserver runs one by default, so you need "
+      "this command only if the metaservers cannot reach the data store. With TLS, it needs a server's "
+      "certificate.");
   command.AddOption("--name", "TEXT", &args->service.name, "Name of this service in 'curvefs fs info'.");
   command.AddOption("--workers", "N", &args->service.workers,
                     "Number of file systems to work on at the same time.");

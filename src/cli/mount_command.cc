@@ -41,8 +41,10 @@ int RunMount(const MountArgs& args, int usage_exit_code) {
       Disk::Posix(), args.standalone, [](const char* name) { return std::getenv(name); }, args.option_lists,
       args.flags);
   if (!config) return config::ReportError("mount", config.error(), usage_exit_code);
-  // Any client that may write can create setuid programs and device nodes for every other mount.
-  if (!args.cluster.empty()) config->kernel_flags |= (MS_NOSUID | MS_NODEV) & ~config->cleared_kernel_flags;
+  // Any client that may write can create setuid programs and device nodes for every other mount. A
+  // snapshot retains those that have been removed.
+  if (!args.cluster.empty() || !config->snapshot.empty())
+    config->kernel_flags |= (MS_NOSUID | MS_NODEV) & ~config->cleared_kernel_flags;
   mount::MountRequest request{
       .dir = args.standalone,
       .cluster = args.cluster,

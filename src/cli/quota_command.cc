@@ -68,12 +68,12 @@ Result<fs::ControlFields> CallQuotaCommand(
     const QuotaArgs& args, const std::string& command, fs::ControlFields fields,
     const std::function<void(const fs::ControlFields&)>& on_row = nullptr) {
   ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(args.path));
-  fields["inode"] = target.inode;
+  if (command == "quota_get" || command == "quota_set") fields["inode"] = target.inode;
   if (const bool is_group = !args.group.empty(); is_group || !args.user.empty()) {
     ASSIGN_OR_RETURN(const uint64_t id, OwnerId(is_group ? args.group : args.user, is_group));
     fields[is_group ? "gid" : "uid"] = id;
   }
-  return fs::ControlClient(target.mount_point).Call({command, std::move(fields)}, on_row);
+  return fs::ControlClient(target).Call({command, std::move(fields)}, on_row);
 }
 
 Status CallAndPrintQuota(const QuotaArgs& args, const std::string& command, fs::ControlFields fields) {

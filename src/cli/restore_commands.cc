@@ -9,8 +9,11 @@
 #include "cli/common_options.h"
 #include "cli/import_target.h"
 #include "cli/output.h"
+#include "cli/recovery_key_command.h"
 #include "fs/cluster_data.h"
 #include "fs/mount_source.h"
+#include "fs/token_file.h"
+#include "net/recovery_key.h"
 #include "proto/heartbeat.pb.h"
 #include "proto/shared_numbers.h"
 #include "tools/cluster_tools.h"
@@ -34,7 +37,15 @@ Status ImportIntoDirectory(const ImportTarget& target, const proto::FsImage& ima
   if (!own_objects) {
     ASSIGN_OR_RETURN(url, fs::ResolveStoreUrl({}, /*fresh=*/true, target.store, dir));
   }
-  RETURN_IF_ERROR(tools::ImportStandalone(Disk::Posix(), dir, image, url, engine, records));
+  std::string key = target.recovery_key;
+  if (key.empty() && image.require_token()) {
+    ASSIGN_OR_RETURN(key, net::NewRecoveryKey());
+  }
+  RETURN_IF_ERROR(tools::ImportStandalone(Disk::Posix(), dir, image, url, engine, key, records));
+  if (key != target.recovery_key)
+    PrintWarning(fmt::format(
+        "restoring its backups will need the new recovery key in {}{}; copy that to another machine", dir,
+        fs::kRecoveryKeyFile));
   if (target.takeover && !own_objects) RETURN_IF_ERROR(fs::TakeOverStore(Disk::Posix(), dir));
   Print("created the file system in {}\n", dir);
   if (image.trash_s() > 0) Print("the original had a trash; mount it with --trash {}s\n", image.trash_s());
@@ -44,7 +55,13 @@ Status ImportIntoDirectory(const ImportTarget& target, const proto::FsImage& ima
 }
 
 Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const tools::RecordSource& records,
-                     const std::string& source, tools::ClusterAccess* access) {
+                     const std::string& source, const std::string& recovery_key,
+                     tools::ClusterAccess* access) {
+  if (!recovery_key.empty()) {
+    const auto stored =
+        admin::UpdateRecoveryKey(cluster, fs.fs_name(), {.new_key = recovery_key, .saved_key = recovery_key});
+    if (!stored) return stored.error();
+  }
   if (fs.require_token()) {
     ASSIGN_OR_RETURN(const admin::CreatedToken token,
                      admin::CreateToken(cluster, fs.fs_name(), {.comment = "created by a restore"}));
@@ -62,7 +79,7 @@ Status ImportIntoNewClusterFs(const ImportTarget& target, const proto::FsImage& 
   tools::ClusterAccess access{
       .tls = target.cluster.tls, .cluster = target.cluster.name, .s3_ca = target.store.s3_ca.value_or("")};
   ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFsForImport(cluster, name, image, target.store));
-  if (const Status s = FillClusterFs(cluster, fs, records, source, &access); !s.ok()) {
+  if (const Status s = FillClusterFs(cluster, fs, records, source, target.recovery_key, &access); !s.ok()) {
     if (!admin::DeleteFs(cluster, fs, {}))
       PrintWarning(fmt::format(
           "'{0}' is incomplete; remove it with 'curvefs fs delete {0} --yes', without --data", name));
@@ -71,6 +88,7 @@ Status ImportIntoNewClusterFs(const ImportTarget& target, const proto::FsImage& 
   Print("created the file system {}\n", source);
   if (!access.token.empty())
     Print("tokens are not restored; this new one has full access: {}\n", access.token);
+  if (admin::UsesRecoveryKey(fs) && target.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
   if (target.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), source, access));
   PrintOwnership(target, source);
   return {};
@@ -79,7 +97,7 @@ Status ImportIntoNewClusterFs(const ImportTarget& target, const proto::FsImage& 
 struct RestoreArgs {
   ImportTarget target{.cluster = {.on_warning = PrintWarning}};
   tools::OpenBackupOptions backup;
-  std::string passphrase_file, rsa_key_file;
+  std::string passphrase_file, rsa_key_file, recovery_key_file;
 };
 
 Status RunRestore(RestoreArgs args) {
@@ -90,6 +108,10 @@ Status RunRestore(RestoreArgs args) {
   target.store.data = fs::AbsoluteStoreUrl(*target.store.data);
   ASSIGN_OR_RETURN(args.backup.secret, fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                                       std::getenv(fs::kPassphraseVariable)));
+  if (!args.recovery_key_file.empty()) {
+    ASSIGN_OR_RETURN(target.recovery_key, fs::ReadRecoveryKey(args.recovery_key_file));
+    args.backup.recovery_key = target.recovery_key;
+  }
   std::optional<ProgressLine> progress(std::in_place, "verifying the backup");
   args.backup.store = target.store;
   args.backup.progress = [&](uint64_t records) {
@@ -174,6 +196,8 @@ void AddRestoreCommand(Command& parent) {
       "File with the passphrase of an encrypted file system. Alternatively, set CURVEFS_PASSPHRASE.");
   command.AddOption("--encrypt-rsa-key", "FILE", &args->rsa_key_file,
                     "Private RSA key (PEM) of an encrypted file system.");
+  command.AddOption("--recovery-key-file", "FILE", &args->recovery_key_file,
+                    "File with the recovery key of a file system that requires tokens.");
   command.BeginSection("S3");
   command.AddOption("--s3-endpoint", "URL", &target.store.s3_endpoint,
                     "Address of the S3 service. Default: AWS.");

@@ -104,9 +104,12 @@ Status RunSnapshotList(const SnapshotArgs& args) {
 
 Status RunSnapshotDiff(const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallMount(
-      args, {"snapshot_diff", {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}}},
-      "comparing", &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(CallMount(args,
+                                              {"snapshot_diff",
+                                               {{"old", Base64Encode(args.name)},
+                                                {"new", Base64Encode(args.other)},
+                                                {"present", args.other.empty()}}},
+                                              "comparing", &rows)));
   if (args.json) PrintJson(RowsToJson(rows));
   for (size_t i = 0; !args.json && i < rows.size(); ++i)
     Print("{} {}\n", TextIn(rows[i], "change"), PathIn(rows[i]));
@@ -192,13 +195,13 @@ Status RunClone(const SnapshotArgs& args) {
   if (!target.has_filename()) target = target.parent_path();
   ASSIGN_OR_RETURN(const fs::PathInMount source, fs::FindPathInMount(args.path));
   ASSIGN_OR_RETURN(const fs::PathInMount parent, fs::FindPathInMount(target.parent_path() / "."));
-  if (source.mount_point != parent.mount_point)
+  if (source.device != parent.device)
     return {Code::kCrossDevice, "the source and the target must be in the same mount; use cp between mounts"};
   if (struct stat st{}; ::lstat(target.c_str(), &st) == 0) return FromErrno(EEXIST, args.other);
   const std::string name = ".curvefs-clone-" + NewUuid();
   ASSIGN_OR_RETURN(
       const auto cloned,
-      CallMount(fs::ControlClient(source.mount_point),
+      CallMount(fs::ControlClient(parent),
                 {"clone", {{"source", source.inode}, {"parent", parent.inode}, {"name", name}}}, "cloning"));
   const std::filesystem::path temporary = target.parent_path() / name;
   std::error_code ignored;
@@ -229,15 +232,14 @@ Result<fs::ControlFields> CallTrash(const SnapshotArgs& args, fs::ControlRequest
   std::filesystem::path existing = path;
   while (!std::filesystem::exists(existing, error) && existing.has_relative_path())
     existing = existing.parent_path();
-  ASSIGN_OR_RETURN(const fs::ControlClient found, fs::ControlClient::For(existing));
+  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(existing));
   // The path may lead through a bind mount of a subdirectory.
   while (!fs::FindMount(existing) && existing.has_relative_path()) existing = existing.parent_path();
   ASSIGN_OR_RETURN(const fs::MountEntry via, fs::FindMount(existing));
   const std::string outside = via.mount_point == "/" ? "" : via.mount_point,
                     inside = via.root == "/" ? "" : via.root;
   request.arguments["path"] = Base64Encode(inside + path.string().substr(outside.size()));
-  auto result = CallMount(fs::ControlClient(found.mount_point(), /*any_user=*/true), request,
-                          "reading the trash", rows);
+  auto result = CallMount(fs::ControlClient(found, /*any_user=*/true), request, "reading the trash", rows);
   for (auto& row : rows != nullptr ? std::span(*rows) : std::span<fs::ControlFields>())
     row["path"] =
         Base64Encode(Base64Decode(TextIn(row, "path")).value_or("").replace(0, inside.size(), outside));

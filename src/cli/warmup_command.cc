@@ -45,9 +45,11 @@ Status SendWarmupRequests(const WarmupArgs& args, WarmupTotals* totals) {
     std::vector<uint64_t> inodes;
     inodes.swap(inodes_by_mount[mount_point]);
     if (inodes.empty()) return {};
-    const std::string mode = args.check ? "check" : args.evict ? "evict" : "fill";
-    const fs::ControlRequest request{
-        "warmup", {{"inodes", std::move(inodes)}, {"mode", mode}, {"threads", args.threads}}};
+    const fs::ControlRequest request{"warmup",
+                                     {{"inodes", std::move(inodes)},
+                                      {"check", args.check},
+                                      {"evict", args.evict},
+                                      {"threads", args.threads}}};
     ASSIGN_OR_RETURN(const fs::ControlFields result,
                      fs::ControlClient(mount_point).Call(request, show_progress));
     for (const char* name : kWarmupCounters) totals->counters[name] += fs::FieldOr<uint64_t>(result, name, 0);

@@ -13,7 +13,6 @@
 namespace curvefs::client {
 namespace {
 
-constexpr Duration kMaintenanceInterval = std::chrono::seconds(10);
 constexpr Duration kPartitionDiscoveryInterval = std::chrono::minutes(1);
 constexpr Duration kBusyPartitionDiscoveryInterval = std::chrono::seconds(4);
 constexpr Duration kPackScanInterval = std::chrono::minutes(1);
@@ -131,9 +130,6 @@ void ClusterMeta::RunMaintenance() {
     (void)router_.RefreshRoutes();
   }
   transactions_.ForgetCompleted();
-  if (maintained_at_ != SteadyTime() && now - maintained_at_ < kMaintenanceInterval) return;
-  maintained_at_ = now;
-  transactions_.FinishAbandoned();
 }
 
 // ---- Namespace operations
@@ -328,8 +324,9 @@ bool ClusterMeta::IsDelegated(InodeId inode) {
 }
 
 bool ClusterMeta::DeferData(InodeId file, std::optional<uint64_t> version) {
-  // With a limit, close(2) must be able to report that the data does not fit.
-  if (limits().any()) return false;
+  // With a limit, close(2) must be able to report that the data does not fit. A tenant must be able to return
+  // its delegations while the store is unreachable.
+  if (limits().any() || confined_) return false;
   const auto session = router_.SessionFor(file);
   return session && (*session)->meta->delegations().DeferData(file, version);
 }
@@ -433,21 +430,13 @@ Result<meta::CloneReply> ClusterMeta::Run(const meta::CloneRangeOp& op) {
   if (PartitionOf(op.from) == PartitionOf(op.to) && !op.from_snapshot) return Route(op);
   ASSIGN_OR_RETURN(const CopysetSessionPtr lender, router_.SessionFor(op.from));
   ASSIGN_OR_RETURN(const CopysetSessionPtr borrower, router_.SessionFor(op.to));
-  ASSIGN_OR_RETURN(const proto::SharedRange range, lender->meta->LendRange(op));
-  const auto borrowed = borrower->meta->BorrowRange(op, range);
-  if (borrowed) return meta::CloneReply{range.len(), *borrowed};
-  // After any other error, the borrower may have the loans, so they are left to fsck.
-  using enum Code;
-  const Code code = borrowed.error().code();
-  if (code == kQuotaExceeded || code == kNoSpace || code == kNotFound || code == kFileTooBig ||
-      code == kTooBig) {
-    std::vector<ObjectId> loans;
-    for (const std::string& record : range.record())
-      loans.push_back(meta::DecodeChunk(InodeId(), 0, record).value_or(meta::ChunkRecord()).loan);
-    (void)lender->meta->ReturnLoans(PartitionOf(op.from), loans);
-  }
+  ASSIGN_OR_RETURN(const uint64_t session, borrower->meta->SessionFor(op.to));
+  RETURN_IF_ERROR(lender->meta->delegations().Flush());
+  RETURN_IF_ERROR(borrower->meta->delegations().Flush());
+  const LeaseCache::MutationGuard bypass_cache(borrower->client->leases(), {op.to});
+  auto cloned = transactions_.RunAtServer(PartitionOf(op.to), op, session);
   // If the target has too many extents to overwrite at once, the kernel copies the bytes instead.
-  return Fail(code == kTooBig ? Status(kCrossDevice) : borrowed.error());
+  return !cloned && cloned.error().code() == Code::kTooBig ? Fail(Code::kCrossDevice) : cloned;
 }
 
 Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {

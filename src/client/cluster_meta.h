@@ -41,6 +41,8 @@ class ClusterMeta final : public MetaClient {
   Result<Layout> FetchLayout();
   // Sets the directory that is mounted. Call before other threads use this object.
   void SetRoot(InodeId root) { root_ = root; }
+  // Likewise, declares that the token is confined to a subtree.
+  void SetConfined(bool confined) { confined_ = confined; }
   // Sets the limits of the whole file system, which the metaservers enforce.
   void SetLimits(const meta::Quota& limits) {
     limit_bytes_ = limits.bytes;
@@ -51,9 +53,9 @@ class ClusterMeta final : public MetaClient {
   // Leaves the repacking of underused packs to a maintenance service, or resumes it.
   void PauseRepacking(bool paused) { repacking_paused_ = paused; }
   const meta::FsContext& context() const { return context_; }
-  void FinishAbandonedTransactions() { transactions_.FinishAbandoned(); }
+  TransactionClient& transactions() { return transactions_; }
   PartitionRouter& router() { return router_; }
-  // Discovers new partitions and finishes abandoned transactions. Call it every few seconds from a single
+  // Discovers new partitions and forgets completed transactions. Call it every few seconds from a single
   // thread; most calls do nothing.
   void RunMaintenance();
 
@@ -163,8 +165,9 @@ class ClusterMeta final : public MetaClient {
   Mutex usage_mu_;
   std::map<PartitionId, KnownUsage> known_usage_ CURVEFS_GUARDED_BY(usage_mu_);
 
+  bool confined_ = false;
+
   // Used only by RunMaintenance().
-  SteadyTime maintained_at_{};
   SteadyTime routes_refreshed_at_ = Clock::System().Steady();
 
   std::atomic<bool> repacking_paused_{false};

@@ -67,7 +67,6 @@ class PartitionRouter {
   // Like Partitions, but asks the MDS first. Fails if it does not reply.
   Result<std::vector<Routes::Partition>> FetchPartitions();
   size_t partition_count();
-  const std::string& token() const { return options_.client.token; }
   // These call the DirectoryPlacer with the current routes.
   PartitionId PartitionForDirectory(InodeId parent);
   void NoteNewDirectory(InodeId dir);

@@ -3,13 +3,11 @@
 #include <map>
 #include <memory>
 
-#include "base/log.h"
 #include "client/request_context.h"
 
 namespace curvefs::client {
 namespace {
 
-constexpr Duration kAbandonedAge = std::chrono::seconds(10);
 constexpr int kCheckCallerFromRound = 8;  // Checking reads /proc, so skip it for short waits.
 
 // While it exists, no lease cache serves reads. The leaders report a transaction's changes only when it is
@@ -39,26 +37,29 @@ class LeaseCachePause {
 TransactionClient::TransactionClient(PartitionRouter& router, const meta::FsContext& context)
     : router_(router),
       context_(context),
-      calls_(
-          [this](PartitionId partition) -> Result<std::shared_ptr<CopysetClient>> {
-            ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-            return session->client;
-          },
-          router.token()) {}
+      calls_([this](PartitionId partition) -> Result<std::shared_ptr<CopysetClient>> {
+        ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+        return session->client;
+      }) {}
 
 Status TransactionClient::RunTransaction(PartitionId coordinator, meta::Guesses guesses,
-                                         const std::function<Status(meta::Txn&)>& evaluate) {
+                                         const std::function<Status(meta::Txn&)>& evaluate,
+                                         const std::function<Status()>& run_at_server) {
   transactions_.fetch_add(1, std::memory_order_relaxed);
   RETURN_IF_ERROR(router_.FlushDelegated());  // The transaction reads the records from the leaders.
   RETURN_IF_ERROR(MutationPrecondition::Check());
   const LeaseCachePause pause(router_);
-  return meta::RunTransaction(
+  if (restricted_) return run_at_server();
+  const Status s = meta::RunTransaction(
       calls_, context_, coordinator,
       [&](meta::Txn& txn) -> Result<bool> {
         RETURN_IF_ERROR(evaluate(txn));
         return txn.moves_directory();
       },
       std::move(guesses));
+  if (s.code() != Code::kAccessDenied) return s;
+  restricted_ = true;
+  return run_at_server();
 }
 
 Status TransactionClient::WaitForLock(const meta::LockedBy& by, int round) {
@@ -66,24 +67,32 @@ Status TransactionClient::WaitForLock(const meta::LockedBy& by, int round) {
   if (stopped_ || (round >= kCheckCallerFromRound && CallerWasKilled()))
     return {Code::kInterrupted, "interrupted while waiting for a conflicting cross-partition transaction"};
   Status s = meta::WaitForLock(calls_, by, round);
-  if (s.code() != Code::kNotPermitted) return s;
-  calls_.Pause(round);  // A read-only mount may not resolve the transaction, so it waits for another mount.
+  if (s.code() != Code::kNotPermitted && s.code() != Code::kAccessDenied) return s;
+  calls_.Pause(round);  // The token may not resolve the transaction, so wait until the leader has.
   return {};
 }
 
-void TransactionClient::FinishAbandoned() {
-  const auto partitions = router_.Partitions();
-  if (partitions.size() < 2) return;
-  for (const Routes::Partition& p : partitions) {
-    if (stopped_) return;
-    const auto finished = calls_.FinishAbandoned(p.id, kAbandonedAge);
-    if (!finished && finished.error().code() == Code::kAccessDenied) return;  // The token is for a subtree.
-    if (!finished && !stopped_) {
-      LogWarning("failed to finish abandoned transactions; will retry",
-                 {{"partition", p.id}, {"error", finished.error()}});
+Result<std::string> TransactionClient::Submit(PartitionId coordinator, proto::RunTransactionRequest request,
+                                              std::span<const meta::Operand> operands, uint64_t within) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr leader, router_.SessionFor(coordinator));
+  request.mutable_header()->set_partition_id(coordinator.value);
+  for (const auto& [copyset, open] : router_.OpenSessions()) {
+    auto* session = request.add_session();
+    session->set_copyset_id(copyset);
+    session->set_session_id(open->client->session());
+  }
+  for (int round = 0;; ++round) {
+    const auto reply = leader->client->Mutate<proto::RunTransactionResponse>(
+        proto::MetaCall::kRunTransaction, request, Duration(), nullptr, within);
+    if (reply) return reply->response();
+    if (reply.error().code() != Code::kWouldBlock) return Fail(reply.error());
+    // If another copyset is unavailable, this waits for as long as any call to it would.
+    for (const meta::Operand& operand : operands) {
+      ASSIGN_OR_RETURN(const CopysetSessionPtr other, router_.SessionFor(operand.inode));
+      RETURN_IF_ERROR(other->client->RenewSession());
     }
-    if (finished && *finished > 0)
-      LogInfo("finished abandoned transactions", {{"partition", p.id}, {"count", *finished}});
+    if (stopped_ || CallerWasKilled()) return Fail(Code::kInterrupted);
+    calls_.Pause(round);
   }
 }
 

@@ -332,7 +332,7 @@ std::string StandardMountOptionsMarkdown() {
   for (const std::string_view name : kIgnoredOptions) ignored += fmt::format(" `{}`", name);
   return fmt::format(
       "\n### Standard options of mount(8) and fstab(5)\n\n"
-      "- Passed to the kernel:{}. Cluster mounts default to `nosuid` and `nodev`.\n"
+      "- Passed to the kernel:{}. Cluster and snapshot mounts default to `nosuid` and `nodev`.\n"
       "- Shorthand for the options above:{}.\n"
       "- Accepted without effect, because mount(8) or systemd handles them or they are always on:{} `x-*` "
       "`X-*` `comment=*`.\n"

@@ -4,7 +4,7 @@
 
 namespace curvefs::console {
 
-Status CheckAccess(const AccessPolicy& policy, const net::HttpRequest& request) {
+Status CheckAccess(const std::string& token, const net::HttpRequest& request) {
   const auto header = [&](const char* name) {
     const auto found = request.headers.find(name);
     return found != request.headers.end() ? found->second : "";
@@ -14,11 +14,7 @@ Status CheckAccess(const AccessPolicy& policy, const net::HttpRequest& request) 
       (!origin.empty() && origin != "http://" + host && origin != "https://" + host))
     return {Code::kNotPermitted, "the request comes from another web site"};
   // Comparing hashes reveals nothing about the token through timing.
-  if (net::TokenHash(header("authorization")) == net::TokenHash("Bearer " + policy.token)) return {};
-  // With DNS rebinding, a foreign page reaches the loopback address under its own host name.
-  auto address = net::ParseAddress(host);
-  if (!address) address = net::ParseAddress(host + ":80");
-  if (request.method == "GET" && policy.loopback && address && net::IsLoopbackHost(address->host)) return {};
+  if (net::TokenHash(header("authorization")) == net::TokenHash("Bearer " + token)) return {};
   return {Code::kAccessDenied, "this needs the token of the console"};
 }
 

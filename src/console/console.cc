@@ -79,8 +79,7 @@ Result<std::unique_ptr<Console>> Console::Start(ConsoleOptions options) {
     return Fail(Code::kInvalid, "--https needs --tls-ca, --tls-cert and --tls-key");
   options.cluster.on_warning = nullptr;  // The health checks show the same problems.
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(options.cluster));
-  std::unique_ptr<Console> console(
-      new Console(std::move(cluster), {options.token, net::IsLoopbackHost(options.listen.host)}));
+  std::unique_ptr<Console> console(new Console(std::move(cluster), options.token));
   const net::HttpOptions http{.address = options.listen,
                               .tls = options.https ? options.cluster.tls : net::TlsFiles(),
                               .require_client_certificate = false};
@@ -96,7 +95,7 @@ Console::~Console() {
 net::HttpResponse Console::Serve(const net::HttpRequest& request) {
   net::HttpResponse response{404, "not found\n"};
   if (request.path.starts_with("/api/")) {
-    const Status allowed = CheckAccess(policy_, request);
+    const Status allowed = CheckAccess(token_, request);
     const Result<Json> result = allowed.ok() ? ServeApi(request) : Fail(allowed);
     // Only this console may make the page ask for a token.
     const Code code = result ? Code::kOk : result.error().code();

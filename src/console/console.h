@@ -36,15 +36,15 @@ class Console {
   };
   using SamplePtr = std::shared_ptr<const Sample>;
 
-  Console(admin::Cluster cluster, AccessPolicy policy)
-      : cluster_(std::move(cluster)), policy_(std::move(policy)) {}
+  Console(admin::Cluster cluster, std::string token)
+      : cluster_(std::move(cluster)), token_(std::move(token)) {}
   net::HttpResponse Serve(const net::HttpRequest& request);
   Result<admin::Json> ServeApi(const net::HttpRequest& request);
   Result<SamplePtr> RecentSample();
   Result<SamplePtr> TakeSample();
 
   admin::Cluster cluster_;
-  const AccessPolicy policy_;
+  const std::string token_;
   Mutex sample_mu_;  // Held while a sample is taken, so that all browsers share it.
   Result<SamplePtr> sample_ CURVEFS_GUARDED_BY(sample_mu_);
   SteadyTime sampled_at_ CURVEFS_GUARDED_BY(sample_mu_){};

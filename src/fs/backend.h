@@ -59,6 +59,8 @@ class Backend {
   virtual bool confined() const { return false; }
   // The settings that a backup records; see BackupSite::image. Thread-safe.
   virtual proto::FsImage Image() = 0;
+  // The key that protects new backups, or an empty string. Thread-safe.
+  virtual std::string RecoveryKey() = 0;
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   // See FileSystem::CheckRestartable.
   virtual Status CheckRestartable() = 0;

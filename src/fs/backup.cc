@@ -1,5 +1,7 @@
 #include "fs/backup.h"
 
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
 #include <zstd.h>
 
 #include <algorithm>
@@ -12,12 +14,16 @@
 #include "kv/scratch_memory.h"
 #include "meta/delegation.h"
 #include "meta/snapshots.h"
+#include "net/recovery_key.h"
 #include "net/token.h"
 
 namespace curvefs::fs {
 namespace {
 
-constexpr uint32_t kBackupFormat = 1;
+constexpr uint32_t kBackupFormat = 1, kBackupFormatWithRecoveryKey = 2;
+// A mount that cannot delete lets this many expired backups wait for a client that can. Beyond that it
+// releases their snapshots, because the catalog is limited.
+constexpr uint32_t kMaxUndeletedBackups = 100;
 // A part ends with the first record beyond this size, so it fits into an object even if it does not compress.
 constexpr size_t kBackupPartBytes = 2 << 20;
 constexpr size_t kMaxBackupPartBytes = kBackupPartBytes + kMaxKey + kMaxValue + 8;
@@ -38,11 +44,24 @@ uint64_t BackupIdAt(Timestamp time) {
   return std::strtoull(text, nullptr, 10);
 }
 
-std::optional<Gcm> CipherOf(const proto::BackupManifest& manifest, const std::optional<DataKey>& key) {
-  if (!key) return std::nullopt;
+std::optional<Gcm> CipherOf(const proto::BackupManifest& manifest, const BackupKeys& keys) {
+  if (!keys.data && keys.recovery.empty()) return std::nullopt;
+  const std::string data_key(keys.data ? keys.data->view() : "");
   std::array<unsigned char, DataKey::kBytes> bytes;
-  std::ranges::copy(net::TokenHash(std::string(key->view()) + manifest.salt()), bytes.begin());
+  std::ranges::copy(net::TokenHash(data_key + keys.recovery + manifest.salt()), bytes.begin());
   return Gcm(DataKey(bytes));
+}
+
+// The data key is left out, so that a forged wrapped key is never used.
+std::string ManifestTag(proto::BackupManifest manifest, const std::string& recovery_key) {
+  manifest.clear_tag();
+  const std::string bytes = manifest.SerializeAsString();
+  const std::string key = net::TokenHash("manifest key of " + recovery_key);
+  std::string tag(SHA256_DIGEST_LENGTH, '\0');
+  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+                     reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
+                     reinterpret_cast<unsigned char*>(tag.data()), nullptr) != nullptr);
+  return tag;
 }
 
 // The nonce marks the last part, so that an encrypted backup cannot be truncated.
@@ -60,7 +79,7 @@ Result<uint32_t> PutDurably(object::ObjectStore& store, const object::ObjectName
 class BackupWriter {
  public:
   BackupWriter(const BackupSite& site, FsId fs, proto::BackupManifest* manifest)
-      : store_(site.store), fs_(fs), manifest_(*manifest), cipher_(CipherOf(*manifest, site.key)) {}
+      : store_(site.store), fs_(fs), manifest_(*manifest), cipher_(CipherOf(*manifest, site.keys)) {}
 
   Status Add(std::string_view key, std::string_view value) {
     if (part_.size() >= kBackupPartBytes) RETURN_IF_ERROR(WritePart(/*last=*/false));
@@ -72,8 +91,9 @@ class BackupWriter {
     return {};
   }
 
-  Status Finish() {
+  Status Finish(const std::string& recovery_key) {
     RETURN_IF_ERROR(WritePart(/*last=*/true));
+    if (!recovery_key.empty()) manifest_.set_tag(ManifestTag(manifest_, recovery_key));
     const auto digest =
         PutDurably(store_, BackupObjectName(manifest_.id(), 0, fs_), manifest_.SerializeAsString());
     return digest ? Status() : digest.error();
@@ -140,7 +160,7 @@ Status WriteBackup(const BackupSite& site, SnapshotId snapshot, const BackupProg
   if (entry == catalog.snapshot().end() || entry->state() != proto::Snapshot::READY)
     return {Code::kStale, "the backup took so long that a later one replaced it"};
   manifest->set_schedule(catalog.schedule().SerializeAsString());
-  return writer.Finish();
+  return writer.Finish(site.keys.recovery);
 }
 
 // Returns the objects of each backup, with the manifest first if there is one.
@@ -175,8 +195,10 @@ Result<proto::BackupManifest> ReadManifest(object::ObjectStore& store, const obj
   proto::BackupManifest manifest;
   if (!manifest.ParseFromString(bytes) || manifest.part_digest().empty())
     return Fail(Code::kCorrupt, "its manifest is malformed");
-  if (manifest.format() != kBackupFormat)
+  if (manifest.format() != kBackupFormat && manifest.format() != kBackupFormatWithRecoveryKey)
     return Fail(Code::kUnsupportedVersion, "a newer version of curvefs has written it");
+  if (manifest.id() != name.object_id.value - object::kFirstBackupObjectId)
+    return Fail(Code::kCorrupt, "its manifest is that of another backup");
   return manifest;
 }
 
@@ -203,7 +225,12 @@ void DescribeImage(const meta::SuperBlock& super, proto::FsImage* image) {
 Result<proto::BackupManifest> CreateBackup(
     const BackupSite& site, const BackupProgress& progress,
     const std::function<Status(const proto::SnapshotCatalog&)>& precondition) {
+  if (site.image.require_token() && site.keys.recovery.empty())
+    return Fail(Code::kAccessDenied,
+                "the MDS has not provided the recovery key that a backup needs; 'curvefs fs recovery-key "
+                "show' reports the reason");
   proto::Snapshot entry;
+  entry.set_recovery_key_id(net::RecoveryKeyId(site.keys.recovery));
   entry.set_kind(proto::Snapshot::BACKUP);
   Result<proto::Snapshot> snapshot = Fail(Code::kExists);
   // Another backup may have been started in the same second.
@@ -221,7 +248,8 @@ Result<proto::BackupManifest> CreateBackup(
   }
   if (!snapshot) return Fail(snapshot.error());
   proto::BackupManifest manifest;
-  manifest.set_format(kBackupFormat);
+  manifest.set_format(site.keys.recovery.empty() ? kBackupFormat : kBackupFormatWithRecoveryKey);
+  manifest.set_recovery_key_id(entry.recovery_key_id());
   manifest.set_id(entry.backup_id());
   manifest.set_created_ns(entry.created_ns());
   if (const Status s = WriteBackup(site, SnapshotId(snapshot->id()), progress, &manifest); !s.ok()) {
@@ -249,9 +277,17 @@ Status ExpireBackups(const BackupSite& site) {
       (snapshot.uploaded() ? complete : incomplete).push_back(snapshot.backup_id());
   }
   if (complete.empty()) return {};
-  const uint32_t retained =
+  uint32_t retained =
       catalog.schedule().backups() != 0 ? catalog.schedule().backups() : kDefaultRetainedBackups;
   std::ranges::sort(complete, std::greater());
+  const auto key_of = [&](uint64_t id) {
+    return std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::backup_id)->recovery_key_id();
+  };
+  if (const uint64_t key = key_of(complete.front()); key != 0) {
+    const auto older = std::ranges::find_if(complete, [&](uint64_t id) { return key_of(id) != key; });
+    retained = std::min(retained, static_cast<uint32_t>(older - complete.begin()));
+  }
+  if (!site.may_delete) retained += kMaxUndeletedBackups;
   // The backups from before a restore are not in the catalog, but also expire.
   const uint64_t oldest = complete.size() > retained ? complete[retained - 1] : 0;
   std::erase_if(incomplete, [&](uint64_t id) { return id > complete.front(); });
@@ -267,11 +303,27 @@ Result<std::vector<ListedBackup>> ListBackups(object::ObjectStore& store) {
   return backups;
 }
 
-Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                  const std::optional<DataKey>& key, const RecordSink& sink) {
+Status AuthenticateBackup(const proto::BackupManifest& manifest, const std::string& recovery_key) {
+  if (recovery_key.empty()) {
+    if (manifest.recovery_key_id() == 0) return {};
+    return {Code::kAccessDenied,
+            "the backup needs the recovery key, which only a mount with an unrestricted token has"};
+  }
+  if (manifest.recovery_key_id() == 0)
+    return {Code::kCorrupt, "it has no recovery key, so it is forged or from before tokens were required"};
+  if (manifest.recovery_key_id() != net::RecoveryKeyId(recovery_key))
+    return {Code::kCorrupt, "it was created with another recovery key"};
+  // Comparing hashes keeps the timing from revealing the correct tag.
+  if (net::TokenHash(manifest.tag()) == net::TokenHash(ManifestTag(manifest, recovery_key))) return {};
+  return {Code::kCorrupt, "its manifest is forged or has been modified"};
+}
+
+Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest, const BackupKeys& keys,
+                  const RecordSink& sink) {
+  RETURN_IF_ERROR(AuthenticateBackup(manifest, keys.recovery));
   proto::FsImage image;
   if (!image.ParseFromString(manifest.image())) return {Code::kCorrupt, "its manifest is malformed"};
-  const std::optional<Gcm> cipher = CipherOf(manifest, key);
+  const std::optional<Gcm> cipher = CipherOf(manifest, keys);
   const auto parts = static_cast<size_t>(manifest.part_digest_size());
   std::string opened, part(kMaxBackupPartBytes, '\0');
   uint64_t records = 0;
@@ -309,7 +361,7 @@ Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manif
 }
 
 Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                              const std::optional<DataKey>& key, const BackupProgress& progress) {
+                              const BackupKeys& keys, const BackupProgress& progress) {
   kv::ScratchMemory scratch;
   std::pmr::unordered_set<uint64_t> stored(&scratch);
   RETURN_IF_ERROR(store.List(ObjectId(0), [&](const object::ObjectName& name) {
@@ -318,11 +370,11 @@ Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupMan
   }));
   uint64_t records = 0, missing = 0;
   RETURN_IF_ERROR(
-      ReadBackup(store, manifest, key, [&](std::string_view record_key, std::string_view value) -> Status {
+      ReadBackup(store, manifest, keys, [&](std::string_view record_key, std::string_view value) -> Status {
         if (records++ % 4096 == 0) RETURN_IF_ERROR(progress(records));
         if (meta::KindOfKey(record_key) != meta::KeyKind::kChunk) return {};
-        ASSIGN_OR_RETURN(const meta::ChunkRecord extent, meta::DecodeChunk(InodeId(), 0, value));
-        missing += extent.in_object() && !stored.contains(extent.object_id.value);
+        const auto extent = meta::DecodeChunk(InodeId(), 0, value);  // A restore skips a malformed one.
+        missing += extent && extent->in_object() && !stored.contains(extent->object_id.value);
         return {};
       }));
   return missing;

@@ -26,20 +26,28 @@ using BackupProgress = std::function<Status(uint64_t records)>;
 void DescribeImage(const FsDescription& description, proto::FsImage* image);
 void DescribeImage(const meta::SuperBlock& super, proto::FsImage* image);
 
+// The secrets of a backup. Reading it needs all that it was created with.
+struct BackupKeys {
+  std::optional<DataKey> data;  // Set if the file system is encrypted.
+  std::string recovery;         // Not empty if it requires tokens. See ADR 0062.
+};
+
 // What a mount needs to manage its backups.
 struct BackupSite {
   client::SnapshotClient& client;
   object::ObjectStore& store;  // Below the caches and codecs.
-  std::optional<DataKey> key;
-  proto::FsImage image;  // Without the fields from the super block.
+  BackupKeys keys;
+  proto::FsImage image;    // Without the fields from the super block.
+  bool may_delete = true;  // See OpenedObjects::may_delete.
 };
 
 // Creates a backup. `precondition` is as for CreateSnapshot. After a failure, the backup is removed.
 Result<proto::BackupManifest> CreateBackup(
     const BackupSite& site, const BackupProgress& progress,
     const std::function<Status(const proto::SnapshotCatalog&)>& precondition);
-// Deletes the backups beyond the number in the schedule, and those that a later one has overtaken. Their
-// snapshots are only marked.
+// Deletes the backups beyond the number in the schedule, those that a later one has overtaken, and those from
+// before the recovery key of the newest one. Their snapshots are only marked. Needs neither keys nor an
+// image.
 Status ExpireBackups(const BackupSite& site);
 
 struct ListedBackup {
@@ -50,12 +58,16 @@ struct ListedBackup {
 // Returns the backups in a store, oldest first.
 Result<std::vector<ListedBackup>> ListBackups(object::ObjectStore& store);
 
+// Returns kAccessDenied if the backup needs a recovery key and `recovery_key` is empty, and kCorrupt if
+// `recovery_key` is not empty and the manifest was not written with it.
+Status AuthenticateBackup(const proto::BackupManifest& manifest, const std::string& recovery_key);
+
 // Passes the records of a backup to `sink`, in key order. Returns kCorrupt if a part is missing, damaged or
-// encrypted with another key; earlier records have been passed by then.
-Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                  const std::optional<DataKey>& key, const RecordSink& sink);
+// encrypted with another key; earlier records have been passed by then. Also fails like AuthenticateBackup.
+Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest, const BackupKeys& keys,
+                  const RecordSink& sink);
 // Reads the whole backup, and returns the number of its extents whose objects are missing from the store.
 Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                              const std::optional<DataKey>& key, const BackupProgress& progress);
+                              const BackupKeys& keys, const BackupProgress& progress);
 
 }  // namespace curvefs::fs

@@ -93,6 +93,7 @@ class ClusterBackend final : public Backend {
       top = *found;
     }
     meta_->SetRoot(top);
+    meta_->SetConfined(confined());
     if (const auto inode = meta_->GetInode(top); !inode) {
       return {inode.error().code(),
               fmt::format("cannot read the root directory of {}: {}", name(), inode.error())};
@@ -142,7 +143,7 @@ class ClusterBackend final : public Backend {
     std::function<Result<client::CacheRounds>()> rounds;
     if (registry_) rounds = [this] { return registry_->OtherCacheRounds(); };
     freed_ = std::make_unique<client::FreedObjectsThread>(*meta_, *objects_, kFreedObjectsInterval,
-                                                          std::move(rounds), maintained_by_service_);
+                                                          std::move(rounds), deletion_paused_);
   }
 
   std::string uuid() const override { return description_.uuid; }
@@ -161,6 +162,7 @@ class ClusterBackend final : public Backend {
     const MutexLock lock(mu_);
     return image_;
   }
+  std::string RecoveryKey() override { return session_ ? session_->recovery_key() : ""; }
   std::vector<client::HeldLock> HeldLocks() override {
     std::vector<client::HeldLock> all;
     for (const auto& [copyset, session] : meta_->router().OpenSessions())
@@ -333,7 +335,9 @@ class ClusterBackend final : public Backend {
     image_.set_wrapped_key(description_.wrapped_key);  // Only the reply to the mount request has it.
     meta_->SetLimits({fs.capacity(), fs.inodes()});
     maintained_by_service_ = !fs.maintenance().worker().empty();
-    meta_->PauseRepacking(maintained_by_service_);
+    deletion_paused_ = maintained_by_service_ || confined() || !opened_->may_delete();
+    // A service has no key for encrypted data.
+    meta_->PauseRepacking(maintained_by_service_ && description_.wrapped_key.empty());
     if (space_) {
       space_->PauseReclaiming(maintained_by_service_);
       space_->GrowLater(fs.volume().volume_size());
@@ -373,7 +377,7 @@ class ClusterBackend final : public Backend {
   std::string config_text_;
   bool read_only_ = false;
   bool endpoint_failed_ = false;  // A failed switch has been logged. Only the session thread uses this.
-  std::atomic<bool> maintained_by_service_{false};
+  std::atomic<bool> maintained_by_service_{false}, deletion_paused_{false};
 
   // The FileSystem owns these.
   const OpenedObjects* opened_ = nullptr;

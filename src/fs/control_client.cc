@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <fstream>
 #include <utility>
 
 #include "base/format.h"
@@ -32,16 +33,32 @@ class Descriptor {
   int fd_;
 };
 
+std::string MountIdOf(const Descriptor& file) {
+  std::ifstream info(fmt::format("/proc/self/fdinfo/{}", file.get()));
+  for (std::string name, value; info >> name >> value;) {
+    if (name == "mnt_id:") return value;
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<PathInMount> FindPathInMount(const std::string& path) {
   struct stat st{};
-  if (::lstat(path.c_str(), &st) != 0) return Fail(FromErrno(errno, path));
+  const Descriptor file(::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  if (file.get() < 0 || ::fstat(file.get(), &st) != 0) return Fail(FromErrno(errno, path));
   // Compare devices instead of names, because bind mounts and symbolic links also lead into a mount.
   const std::string device = std::to_string(major(st.st_dev)) + ":" + std::to_string(minor(st.st_dev));
-  for (const MountEntry& m : CurrentMounts()) {
+  const std::string id = MountIdOf(file);
+  const auto is_read_only = [](const MountEntry& m) { return m.options.starts_with("ro,"); };
+  std::vector<MountEntry> mounts = CurrentMounts();
+  // Prefer the mount of the path itself, and then a writable one.
+  std::ranges::stable_sort(mounts, {},
+                           [&](const MountEntry& m) { return std::pair(m.id != id, is_read_only(m)); });
+  for (const MountEntry& m : mounts) {
     if (m.type == kFsType && m.device == device && m.root == "/")
-      return PathInMount{path, m.mount_point, st.st_ino, S_ISDIR(st.st_mode)};
+      return PathInMount{path,      m.mount_point,       st.st_dev,
+                         st.st_ino, S_ISDIR(st.st_mode), is_read_only(mounts.front())};
   }
   return Fail(Code::kNotSupported,
               path + " is not in a mounted CurveFS; mount it, and give a path below the mount point");
@@ -49,15 +66,15 @@ Result<PathInMount> FindPathInMount(const std::string& path) {
 
 Result<ControlClient> ControlClient::For(const std::string& path) {
   ASSIGN_OR_RETURN(PathInMount found, FindPathInMount(path));
-  return ControlClient(found.mount_point);
+  return ControlClient(found);
 }
 
 Result<ControlFields> ControlClient::Call(const ControlRequest& request,
                                           const std::function<void(const ControlFields&)>& progress) const {
   const std::string name =
       mount_point_ + "/" + std::string(any_user_ ? vfs::kUserControlName : vfs::kControlName);
-  int fd = ::open(name.c_str(), O_RDWR | O_CLOEXEC);
-  const bool by_ioctl = fd < 0 && errno == EROFS;
+  int fd = read_only_ ? -1 : ::open(name.c_str(), O_RDWR | O_CLOEXEC);
+  const bool by_ioctl = read_only_ || (fd < 0 && errno == EROFS);
   if (by_ioctl) fd = ::open(name.c_str(), O_RDONLY | O_CLOEXEC);
   const Descriptor file(fd);
   if (file.get() < 0) {

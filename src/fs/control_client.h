@@ -11,15 +11,28 @@
 
 namespace curvefs::fs {
 
+// A path, its inode and the mount that contains it.
+struct PathInMount {
+  std::string path;
+  std::string mount_point;  // Has the control file, unlike a bind mount of a subdirectory.
+  uint64_t device = 0, inode = 0;
+  bool is_dir = false;
+  bool read_only = false;  // `path` leads through a read-only mount.
+};
+// Does not follow a symbolic link in the last component. Returns the errors of ControlClient::For.
+Result<PathInMount> FindPathInMount(const std::string& path);
+
 class ControlClient {
  public:
   // Returns a client for the mount that contains `path`. Returns kNotSupported if that is not a CurveFS
   // mount, and kNotFound if the path does not exist.
   static Result<ControlClient> For(const std::string& path);
-  // `mount_point` must be the root of a CurveFS mount. `any_user` selects the channel for the commands that
-  // need no privileges.
-  explicit ControlClient(std::string mount_point, bool any_user = false)
-      : mount_point_(std::move(mount_point)), any_user_(any_user) {}
+  // `mount_point` must be the root of a CurveFS mount.
+  explicit ControlClient(std::string mount_point) : mount_point_(std::move(mount_point)) {}
+  // Has no right to write if `target` is read-only. `any_user` selects the channel for the commands that need
+  // no privileges.
+  explicit ControlClient(const PathInMount& target, bool any_user = false)
+      : mount_point_(target.mount_point), any_user_(any_user), read_only_(target.read_only) {}
 
   const std::string& mount_point() const { return mount_point_; }
 
@@ -31,17 +44,7 @@ class ControlClient {
 
  private:
   std::string mount_point_;
-  bool any_user_;
+  bool any_user_ = false, read_only_ = false;
 };
-
-// A path, its inode and the mount that contains it.
-struct PathInMount {
-  std::string path;
-  std::string mount_point;
-  uint64_t inode = 0;
-  bool is_dir = false;
-};
-// Does not follow a symbolic link in the last component. Returns the errors of ControlClient::For.
-Result<PathInMount> FindPathInMount(const std::string& path);
 
 }  // namespace curvefs::fs

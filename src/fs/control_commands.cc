@@ -11,7 +11,9 @@
 #include "base/inode_number.h"
 #include "client/request_context.h"
 #include "fs/file_system.h"
+#include "fs/snapshot_commands.h"
 #include "fs/trace.h"
+#include "fs/trash_commands.h"
 #include "fs/walk_tree.h"
 #include "fs/warmup.h"
 #include "meta/owner_subject.h"
@@ -22,8 +24,9 @@ namespace {
 // The command "compact". The argument "inode" is a file or the top of a tree. Reports the relative path and
 // the read costs of each file that changed, and returns the totals. In between it reports "done_bytes" of
 // "total_bytes".
-Result<ControlFields> Compact(client::MetaClient& meta, vfs::Vfs& vfs, const ControlFields& arguments,
-                              ControlProgress& progress) {
+Result<ControlFields> Compact(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  client::MetaClient& meta = fs.meta();
+  vfs::Vfs& vfs = fs.vfs();
   const InodeId top = InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), meta.root());
   if (!top) return Fail(Code::kInvalid, "the command 'compact' needs the argument 'inode'");
   ASSIGN_OR_RETURN(curvefs::meta::Inode inode, meta.GetInode(top));
@@ -110,18 +113,6 @@ std::optional<std::string> PathOf(client::MetaClient& meta, InodeId dir) {
   return path.empty() ? "/" : path;
 }
 
-// The parts of a file system that the commands use.
-struct MountView {
-  client::MetaClient& meta;
-  vfs::Vfs& vfs;
-  bool read_only = false;
-
-  Status CheckWritable() const {
-    return read_only || vfs.remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
-                                                  : Status();
-  }
-};
-
 ControlFields QuotaFields(const client::Limit& q, const std::string& path) {
   return {{"inode", q.dir.value},       {"path", path},
           {"bytes", q.quota.bytes},     {"inodes", q.quota.inodes},
@@ -137,56 +128,55 @@ ControlFields OwnerFields(const client::Limit& q) {
 }
 
 // Returns the subject that the argument "uid", "gid" or "inode" names.
-Result<InodeId> QuotaSubject(const MountView& fs, const ControlFields& arguments) {
+Result<InodeId> QuotaSubject(FileSystem& fs, const ControlFields& arguments) {
   for (const auto& [name, subject] :
        {std::pair("uid", &meta::UserSubject), std::pair("gid", &meta::GroupSubject)}) {
     if (arguments.contains(name))
       return subject(static_cast<uint32_t>(FieldOr<uint64_t>(arguments, name, 0)));
   }
   ASSIGN_OR_RETURN(meta::Inode dir,
-                   fs.meta.GetInode(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.meta.root())));
+                   fs.meta().GetInode(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.meta().root())));
   if (!dir.is_dir()) return Fail(Code::kNotDirectory, "only directories have quotas");
   return dir.id;
 }
 
-Result<std::vector<client::Limit>> OwnerUsage(const MountView& fs) {
+Result<std::vector<client::Limit>> OwnerUsage(FileSystem& fs) {
   // This makes the usage include dirty data.
-  if (const auto used = fs.vfs.DirectoryUsage(fs.meta.root()); !used) return Fail(used.error());
-  return fs.meta.ListOwners();
+  if (const auto used = fs.vfs().DirectoryUsage(fs.meta().root()); !used) return Fail(used.error());
+  return fs.meta().ListOwners();
 }
 
-Result<ControlFields> QuotaOf(const MountView& fs, InodeId dir) {
+Result<ControlFields> QuotaOf(FileSystem& fs, InodeId dir) {
   if (meta::IsOwnerSubject(dir)) {
     ASSIGN_OR_RETURN(const std::vector<client::Limit> owners, OwnerUsage(fs));
     const auto found = std::ranges::find(owners, dir, &client::Limit::dir);
     return OwnerFields(found != owners.end() ? *found : client::Limit{.dir = dir, .quota = {}, .used = {}});
   }
   // This starts usage tracking if necessary, and includes dirty data.
-  ASSIGN_OR_RETURN(const client::DirUsage used, fs.vfs.DirectoryUsage(dir));
+  ASSIGN_OR_RETURN(const client::DirUsage used, fs.vfs().DirectoryUsage(dir));
   client::Limit q{.dir = dir, .quota = {}, .used = used};
-  for (const client::Limit& above : fs.meta.LimitsAbove(dir)) {
+  for (const client::Limit& above : fs.meta().LimitsAbove(dir)) {
     if (above.dir == dir) q.quota = above.quota;
   }
-  return QuotaFields(q, PathOf(fs.meta, dir).value_or("?"));
+  return QuotaFields(q, PathOf(fs.meta(), dir).value_or("?"));
 }
 
 // The command "quota_set", with a subject and the arguments "bytes" and "inodes". A limit that is not given
 // stays unchanged, and 0 removes it.
-Result<ControlFields> SetQuota(const MountView& fs, const ControlFields& arguments) {
-  RETURN_IF_ERROR(fs.CheckWritable());
+Result<ControlFields> SetQuota(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
   ASSIGN_OR_RETURN(const InodeId subject, QuotaSubject(fs, arguments));
   ASSIGN_OR_RETURN(ControlFields now, QuotaOf(fs, subject));
   const meta::Quota quota{FieldOr<uint64_t>(arguments, "bytes", FieldOr<uint64_t>(now, "bytes", 0)),
                           FieldOr<uint64_t>(arguments, "inodes", FieldOr<uint64_t>(now, "inodes", 0))};
-  RETURN_IF_ERROR(fs.meta.SetQuota(subject, quota));
+  RETURN_IF_ERROR(fs.meta().SetQuota(subject, quota));
   return QuotaOf(fs, subject);
 }
 
-Result<ControlFields> ListQuotas(const MountView& fs, ControlProgress& progress) {
+Result<ControlFields> ListQuotas(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   uint64_t n = 0;
-  ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta.ListQuotas());
+  ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta().ListQuotas());
   for (const client::Limit& q : quotas) {
-    const auto path = PathOf(fs.meta, q.dir);
+    const auto path = PathOf(fs.meta(), q.dir);
     if (!path) continue;
     if (!progress.Report(QuotaFields(q, *path))) return Fail(Code::kInterrupted);
     ++n;
@@ -195,17 +185,15 @@ Result<ControlFields> ListQuotas(const MountView& fs, ControlProgress& progress)
 }
 
 // The command "quota_check". Recounts the usage and reports each directory whose counters were wrong.
-Result<ControlFields> CheckQuotas(const MountView& fs, const ControlFields& arguments,
-                                  ControlProgress& progress) {
+Result<ControlFields> CheckQuotas(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   const bool repair = FieldOr<bool>(arguments, "repair", false);
-  if (repair) RETURN_IF_ERROR(fs.CheckWritable());
-  ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs.DirectoryUsage(fs.meta.root()));
-  ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta.CheckUsage(repair));
+  ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs().DirectoryUsage(fs.meta().root()));
+  ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta().CheckUsage(repair));
   for (InodeId dir : wrong) {
     const std::string name =
         meta::IsOwnerSubject(dir)
             ? fmt::format("{} {}", meta::IsGroupSubject(dir) ? "group" : "user", meta::UidOrGidOf(dir))
-            : PathOf(fs.meta, dir).value_or("?");
+            : PathOf(fs.meta(), dir).value_or("?");
     if (!progress.Report({{"inode", dir.value}, {"path", name}})) return Fail(Code::kInterrupted);
   }
   return ControlFields{{"wrong", uint64_t{wrong.size()}},
@@ -214,43 +202,33 @@ Result<ControlFields> CheckQuotas(const MountView& fs, const ControlFields& argu
                        {"directories", used.subdirs}};
 }
 
-// `mounted` is called for each request, because the file system is still being opened when this runs.
-void AddQuotaCommands(ControlServer& server, const std::function<MountView()>& mounted) {
-  server.Add("quota_set", [=](const ControlFields& a, ControlProgress&) { return SetQuota(mounted(), a); });
-  server.Add("quota_get", [=](const ControlFields& a, ControlProgress&) -> Result<ControlFields> {
-    const MountView fs = mounted();
-    ASSIGN_OR_RETURN(const InodeId subject, QuotaSubject(fs, a));
-    return QuotaOf(fs, subject);
-  });
-  server.Add("quota_list",
-             [=](const ControlFields&, ControlProgress& p) { return ListQuotas(mounted(), p); });
-  server.Add("quota_report", [=](const ControlFields&, ControlProgress& p) -> Result<ControlFields> {
-    ASSIGN_OR_RETURN(const std::vector<client::Limit> owners, OwnerUsage(mounted()));
-    for (const client::Limit& owner : owners) {
-      if (!p.Report(OwnerFields(owner))) return Fail(Code::kInterrupted);
-    }
-    return ControlFields{{"owners", uint64_t{owners.size()}}};
-  });
-  server.Add("quota_check",
-             [=](const ControlFields& a, ControlProgress& p) { return CheckQuotas(mounted(), a, p); });
+Result<ControlFields> GetQuota(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
+  ASSIGN_OR_RETURN(const InodeId subject, QuotaSubject(fs, arguments));
+  return QuotaOf(fs, subject);
 }
 
-// The command "remount", sent after the kernel flags have changed. If "read_only" is set, syncs all earlier
-// writes.
-Result<ControlFields> NoteRemount(vfs::Vfs& vfs, const ControlFields& arguments) {
-  const bool read_only = FieldOr<bool>(arguments, "read_only", false);
-  vfs.SetRemountedReadOnly(read_only);
-  if (read_only) RETURN_IF_ERROR(vfs.SyncFs());
+Result<ControlFields> ReportOwners(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
+  ASSIGN_OR_RETURN(const std::vector<client::Limit> owners, OwnerUsage(fs));
+  for (const client::Limit& owner : owners) {
+    if (!progress.Report(OwnerFields(owner))) return Fail(Code::kInterrupted);
+  }
+  return ControlFields{{"owners", uint64_t{owners.size()}}};
+}
+
+// The command "remount", sent after the kernel flags have changed. It needs no right, because the flags come
+// from the kernel. Through a read-only mount, it syncs all earlier writes.
+Result<ControlFields> NoteRemount(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
+  fs.NoteRemount();
+  if (!progress.opened_for_writing()) RETURN_IF_ERROR(fs.vfs().SyncFs());
   return ControlFields{};
 }
 
 // The command "locks". Reports each holder and waiter of the locks on the argument "inode". Fails with
 // kNotSupported on a standalone file system, whose locks the kernel manages.
-Result<ControlFields> ReportLocks(client::MetaClient& meta, const ControlFields& arguments,
-                                  ControlProgress& progress) {
+Result<ControlFields> ReportLocks(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   const client::MetadataTimeLimit limit(std::chrono::seconds(10));
   ASSIGN_OR_RETURN(const auto locks,
-                   meta.ListLocks(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), meta.root())));
+                   fs.meta().ListLocks(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.root())));
   for (const auto& [lock, client, waited] : locks) {
     const char* kind = lock.kind == meta::LockKind::kRange   ? "fcntl"
                        : lock.kind == meta::LockKind::kWhole ? "flock"
@@ -265,7 +243,7 @@ Result<ControlFields> ReportLocks(client::MetaClient& meta, const ControlFields&
 }
 
 // The command "probe". Times one request to the metadata and one to the data store.
-Result<ControlFields> ProbeServers(FileSystem& fs) {
+Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, ControlProgress&) {
   constexpr Duration kProbeLimit = std::chrono::seconds(5);
   ControlFields fields;
   const auto timed = [&](const std::string& name, const std::function<Status()>& probe) {
@@ -294,34 +272,80 @@ Result<ControlFields> ProbeServers(FileSystem& fs) {
   return fields;
 }
 
+Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
+  for (const auto& [path, cause, reported] : fs.vfs().ListLosses(/*find_paths=*/true)) {
+    if (!progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}))
+      return Fail(Code::kInterrupted);
+  }
+  return ControlFields();
+}
+
+Result<ControlFields> WarmupCommand(FileSystem& fs, const ControlFields& arguments,
+                                    ControlProgress& progress) {
+  return Warmup(fs.meta(), fs.cache(), arguments, progress);
+}
+
+Result<ControlFields> TraceCommand(FileSystem& fs, const ControlFields& arguments,
+                                   ControlProgress& progress) {
+  return TraceOperations(fs.meta(), fs.meters().operations, arguments, progress);
+}
+
 }  // namespace
 
-void AddControlCommands(ControlServer& server, FileSystem& fs) {
-  // The copyset of a standalone file system enforces read-only mode itself. Metaservers do not know about it.
-  const auto view = [&fs] { return MountView{fs.meta(), fs.vfs(), fs.is_cluster() && fs.read_only()}; };
-  server.Add("remount", [&fs](const ControlFields& a, ControlProgress&) { return NoteRemount(fs.vfs(), a); });
-  server.Add("warmup", [&fs](const ControlFields& a, ControlProgress& p) {
-    return Warmup(fs.meta(), fs.cache(), a, p);
-  });
-  server.Add("compact", [view](const ControlFields& a, ControlProgress& p) -> Result<ControlFields> {
-    const MountView mount = view();
-    RETURN_IF_ERROR(mount.CheckWritable());
-    return Compact(mount.meta, mount.vfs, a, p);
-  });
-  AddQuotaCommands(server, view);
-  server.Add("trace", [&fs](const ControlFields& a, ControlProgress& p) {
-    return TraceOperations(fs.meta(), fs.meters().operations, a, p);
-  });
-  server.Add("locks",
-             [&fs](const ControlFields& a, ControlProgress& p) { return ReportLocks(fs.meta(), a, p); });
-  server.Add("losses", [&fs](const ControlFields&, ControlProgress& progress) -> Result<ControlFields> {
-    for (const auto& [path, cause, reported] : fs.vfs().ListLosses(/*find_paths=*/true)) {
-      if (!progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}))
-        return Fail(Code::kInterrupted);
-    }
-    return ControlFields();
-  });
-  server.Add("probe", [&fs](const ControlFields&, ControlProgress&) { return ProbeServers(fs); });
+const std::vector<ControlCommand>& ControlCommands() {
+  using enum ControlCommand::Right;
+  using enum ControlCommand::Kind;
+  constexpr uint32_t kAdminister = kWrite | kWholeFs | kUnsquashed;
+  constexpr bool kForAllUsers = true;
+  // clang-format off
+  static const auto& commands = *new std::vector<ControlCommand>{
+      {"remount", NoteRemount, kRead},
+      {"probe", ProbeServers, kRead},
+      {"losses", ReportLosses, kRead},
+      {"locks", ReportLocks, kRead, {{"inode", kInode}}},
+      {"trace", TraceCommand, kProcess, {{"milliseconds", kNumber}}},
+      {"warmup", WarmupCommand, kRead,
+       {{"inodes", kInodes}, {"threads", kNumber}, {"check", kFlag}, {"evict", kFlag, kProcess}}},
+      {"compact", Compact, kWrite, {{"inode", kInode}}},
+      {"clone", CloneCommand, kWrite | kUnsquashed,
+       {{"source", kInode}, {"parent", kInode}, {"name", kEntryName}}},
+      {"quota_get", GetQuota, kRead,
+       {{"inode", kInode}, {"uid", kNumber, kWholeFs}, {"gid", kNumber, kWholeFs}}},
+      {"quota_set", SetQuota, kWrite | kUnsquashed,
+       {{"inode", kInnerInode}, {"uid", kNumber, kWholeFs}, {"gid", kNumber, kWholeFs},
+        {"bytes", kNumber}, {"inodes", kNumber}}},
+      {"quota_list", ListQuotas, kRead},
+      {"quota_report", ReportOwners, kWholeFs},
+      {"quota_check", CheckQuotas, kWholeFs, {{"repair", kFlag, kWrite}}},
+      {"snapshot_create", SnapshotCreate, kAdminister, {{"name", kBytes}}},
+      {"snapshot_delete", SnapshotDelete, kAdminister, {{"name", kBytes}}},
+      {"snapshot_list", SnapshotList, kRead},
+      {"snapshot_diff", SnapshotDiff, kUnsquashed,
+       {{"old", kBytes}, {"new", kBytes}, {"present", kFlag, kAdminister}}},
+      {"schedule", SetSchedule, kWholeFs | kUnsquashed,
+       {{"hourly", kNumber, kWrite}, {"daily", kNumber, kWrite}, {"weekly", kNumber, kWrite},
+        {"backups", kNumber, kWrite}, {"backup_interval_s", kNumber, kWrite}}},
+      {"backup_create", BackupCreate, kAdminister},
+      {"backup_list", BackupList, kWholeFs, {{"id", kNumber}, {"verify", kFlag}}},
+      {"trash_list", TrashList, kRead, {{"path", kBytes}}, kForAllUsers},
+      {"trash_restore", TrashRestore, kWrite, {{"path", kBytes}, {"since_ns", kNumber}}, kForAllUsers},
+      {"trash_empty", TrashEmpty, kWrite, {{"path", kBytes}}, kForAllUsers},
+  };
+  // clang-format on
+  return commands;
+}
+
+Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& request,
+                                        ControlProgress& progress) {
+  const auto command =
+      std::ranges::find(ControlCommands(), std::string_view(request.command), &ControlCommand::name);
+  if (command == ControlCommands().end()) {
+    return Fail(Code::kNotSupported, fmt::format("the mount process does not support the command '{}'; check "
+                                                 "that it runs the same version of curvefs",
+                                                 request.command));
+  }
+  RETURN_IF_ERROR(AuthorizeControlRequest(fs, *command, request.arguments, progress));
+  return command->handler(fs, request.arguments, progress);
 }
 
 }  // namespace curvefs::fs

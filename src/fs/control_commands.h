@@ -1,14 +1,15 @@
-// The commands that a mount accepts through its control file: remount, warmup, compact and the quota
-// commands.
+// The commands that a mount accepts through its control file.
 #pragma once
 
-#include "fs/control_server.h"
+#include "fs/control_access.h"
 
 namespace curvefs::fs {
 
-class FileSystem;
+// Returns all commands, with their operands and the rights that they need.
+const std::vector<ControlCommand>& ControlCommands();
 
-// Registers the commands. `fs` may still be opening, and must outlive the last request of `server`.
-void AddControlCommands(ControlServer& server, FileSystem& fs);
+// Authorizes and executes a request. Returns kNotSupported for an unknown command. Thread-safe.
+Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& request,
+                                        ControlProgress& progress);
 
 }  // namespace curvefs::fs

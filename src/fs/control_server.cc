@@ -128,23 +128,12 @@ bool ControlProgress::Report(const ControlFields& fields) {
   return reply_.Send(EncodeLine("progress", ToJson(fields)));
 }
 
-Result<ControlFields> ControlServer::Run(const std::string& text, ControlProgress& progress) const {
-  ASSIGN_OR_RETURN(ControlRequest request, DecodeControlRequest(text));
-  auto handler = handlers_.find(request.command);
-  if (handler == handlers_.end()) {
-    return Fail(Code::kNotSupported, fmt::format("the mount process does not support the command '{}'; check "
-                                                 "that it runs the same version of curvefs",
-                                                 request.command));
-  }
-  if (progress.user() && !for_all_users_.contains(request.command))
-    return Fail(Code::kAccessDenied,
-                "only root and the user who mounted the file system may run this command");
-  return handler->second(request.arguments, progress);
-}
-
-void ControlServer::Serve(const std::string& request, vfs::ControlReply& reply) const {
+void ServeControlRequest(
+    const std::string& request, vfs::ControlReply& reply,
+    const std::function<Result<ControlFields>(const ControlRequest&, ControlProgress&)>& run) {
   ControlProgress progress(reply);
-  auto result = Run(request, progress);
+  const Result<ControlRequest> decoded = DecodeControlRequest(request);
+  const Result<ControlFields> result = decoded ? run(*decoded, progress) : Fail(decoded.error());
   if (result) {
     (void)reply.Send(EncodeLine("result", ToJson(*result)));
   } else {

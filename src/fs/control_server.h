@@ -1,5 +1,5 @@
-// The protocol and the dispatcher for commands that tools send to a mount process. vfs/control.h is the
-// transport, and fs/control_client.h is the client.
+// The protocol for commands that tools send to a mount process. vfs/control.h is the
+// transport, fs/control_commands.h has the commands, and fs/control_client.h is the client.
 //
 // A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
 // string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines
@@ -10,7 +10,6 @@
 #include <cstdint>
 #include <functional>
 #include <map>
-#include <set>
 #include <string>
 #include <string_view>
 #include <variant>
@@ -59,29 +58,16 @@ class ControlProgress {
   bool Report(const ControlFields& fields);
   bool cancelled() const { return reply_.cancelled(); }
   std::optional<vfs::ControlUser> user() const { return reply_.user(); }
+  bool opened_for_writing() const { return reply_.opened_for_writing(); }
   void AllowInterruption() { reply_.AllowInterruption(); }
 
  private:
   vfs::ControlReply& reply_;
 };
 
-// Dispatches requests to handlers. All calls of Add must precede the first request; Serve is thread-safe.
-class ControlServer {
- public:
-  using Handler = std::function<Result<ControlFields>(const ControlFields& arguments, ControlProgress&)>;
-  void Add(std::string command, Handler handler) { handlers_[std::move(command)] = std::move(handler); }
-  // The handler must check ControlProgress::user() itself.
-  void AddForAllUsers(const std::string& command, Handler handler) {
-    Add(command, std::move(handler));
-    for_all_users_.insert(command);
-  }
-  void Serve(const std::string& request, vfs::ControlReply& reply) const;
-
- private:
-  Result<ControlFields> Run(const std::string& request, ControlProgress& progress) const;
-
-  std::map<std::string, Handler> handlers_;
-  std::set<std::string> for_all_users_;
-};
+// Decodes `request`, calls `run`, and sends the result or the error.
+void ServeControlRequest(
+    const std::string& request, vfs::ControlReply& reply,
+    const std::function<Result<ControlFields>(const ControlRequest&, ControlProgress&)>& run);
 
 }  // namespace curvefs::fs

@@ -5,7 +5,7 @@
 #include <random>
 #include <thread>
 
-#include "fs/control_server.h"
+#include "fs/control_commands.h"
 #include "fs/file_system.h"
 #include "fs/support_test.h"
 #include "test/support/sim_disk.h"
@@ -46,8 +46,10 @@ TEST(ControlWire, RejectsMalformedLines) {
 
 class ControlTest : public testing::Test {
  protected:
-  void SetUp() override {
+  void SetUp() override { OpenAt(""); }
+  void OpenAt(const std::string& subdir) {
     FileSystemOptions options;
+    options.subdir = subdir;
     options.standalone.seed = 1;
     options.standalone.copyset.background = false;
     options.data.inline_max = 0;
@@ -119,6 +121,67 @@ TEST_F(ControlTest, OnlyOwnerAndRootMayOpenControlFile) {
   EXPECT_EQ(vfs().Create(kRoot, kRootInode, ".curvefs.control", 0644, O_RDWR).error().code(),
             Code::kNotPermitted);
   EXPECT_EQ(vfs().Unlink(kRoot, kRootInode, ".curvefs.control").code(), Code::kNotPermitted);
+}
+
+class FakeControlSender final : public vfs::ControlReply {
+ public:
+  bool Send(std::string_view) override { return true; }
+  bool cancelled() const override { return false; }
+  bool opened_for_writing() const override { return writes; }
+  std::optional<vfs::ControlUser> user() const override { return identity; }
+
+  bool writes = true;
+  std::optional<vfs::ControlUser> identity;
+};
+
+ControlValue SampleOperand(ControlCommand::Kind kind, InodeId inode) {
+  if (kind == ControlCommand::kFlag) return true;
+  if (kind == ControlCommand::kBytes || kind == ControlCommand::kEntryName) return std::string("name");
+  if (kind == ControlCommand::kInodes) return std::vector<uint64_t>{inode.value};
+  return inode.value;
+}
+
+// Walks the table, and returns each command that `sender` may run, with the operands that it may give.
+std::string AllowedRequests(FileSystem& fs, FakeControlSender sender, InodeId inode) {
+  const ControlProgress progress(sender);
+  std::string allowed;
+  for (const ControlCommand& command : ControlCommands()) {
+    const auto check = [&](std::string_view name, const ControlValue& value) {
+      return AuthorizeControlRequest(fs, command, {{std::string(name), value}}, progress).code();
+    };
+    if (!AuthorizeControlRequest(fs, command, {}, progress).ok()) continue;
+    EXPECT_EQ(check("undeclared", true), Code::kInvalid) << command.name;
+    allowed.append(" ").append(command.name);
+    for (const ControlCommand::Operand& operand : command.operands) {
+      EXPECT_EQ(check(operand.name, std::vector<std::string>()), Code::kInvalid) << command.name;
+      if (check(operand.name, SampleOperand(operand.kind, inode)) == Code::kOk)
+        allowed.append(":").append(operand.name);
+    }
+  }
+  return allowed;
+}
+
+// A new command or operand fails this test unless it is refused, or is added here as harmless.
+TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
+  FakeControlSender reader, user;
+  reader.writes = false;
+  user.identity = vfs::ControlUser{12345, {}};
+  EXPECT_EQ(AllowedRequests(*fs_, reader, kRootInode),
+            " remount probe losses locks:inode warmup:inodes:threads:check quota_get:inode:uid:gid"
+            " quota_list quota_report quota_check snapshot_list snapshot_diff:old:new schedule"
+            " backup_list:id:verify trash_list:path");
+  EXPECT_EQ(AllowedRequests(*fs_, user, kRootInode),
+            " trash_list:path trash_restore:path:since_ns trash_empty:path");
+
+  ASSERT_TRUE(vfs().MkDir(kRoot, kRootInode, "inside", 0755));
+  const InodeId outside = vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;
+  ASSERT_TRUE(fs_->Shutdown().ok());
+  fs_.reset();
+  ASSERT_NO_FATAL_FAILURE(OpenAt("inside"));
+  EXPECT_EQ(AllowedRequests(*fs_, FakeControlSender(), outside),
+            " remount probe losses locks trace:milliseconds warmup:threads:check:evict compact clone:name"
+            " quota_get quota_set:bytes:inodes quota_list snapshot_list snapshot_diff:old:new"
+            " trash_list:path trash_restore:path:since_ns trash_empty:path");
 }
 
 TEST_F(ControlTest, LimitsOpenHandlesAndRequestSize) {

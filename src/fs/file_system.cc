@@ -10,9 +10,7 @@
 #include "fs/backend.h"
 #include "fs/control_commands.h"
 #include "fs/mount_source.h"
-#include "fs/snapshot_commands.h"
 #include "fs/snapshot_service.h"
-#include "fs/trash_commands.h"
 #include "fs/trash_expiry.h"
 #include "fs/walk_tree.h"
 #include "vfs/vfs_impl.h"
@@ -31,14 +29,6 @@ Result<meta::Squash> CombineSquash(const meta::Squash& options, meta::Squash tok
   }
   token.mode = std::max(token.mode, options.mode);
   return token;
-}
-
-// These commands bypass the permissions of files, or affect all users.
-void RefuseAdministration(ControlServer& server, const Status& why) {
-  for (const char* command : {"clone", "quota_set", "snapshot_create", "snapshot_delete", "snapshot_diff",
-                              "schedule", "backup_create"})
-    server.Add(command,
-               [why](const ControlFields&, ControlProgress&) -> Result<ControlFields> { return Fail(why); });
 }
 
 }  // namespace
@@ -63,7 +53,9 @@ Result<std::unique_ptr<FileSystem>> FileSystem::Open(Disk& disk, const Clock& cl
 
 Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions options) {
   on_pending_uploads_ = std::move(options.on_pending_uploads);
+  kernel_read_only_ = std::move(options.kernel_read_only);
   options.vfs.read_only |= !options.snapshot.empty();
+  options.objects.deletion_optional = true;
 
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
@@ -123,14 +115,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
   meta_->RestoreParts(options.snapshot_parts, options.on_snapshot_part);
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
-  AddControlCommands(control_, *this);
-  AddSnapshotCommands(control_, *this);
-  AddTrashCommands(control_, *this);
-  const Status squashed(Code::kAccessDenied,
-                        "this mount squashes root; run the command on a mount without squashing");
-  if (squash_.enabled()) RefuseAdministration(control_, squashed);
   options.vfs.control = [this](const std::string& request, vfs::ControlReply& reply) {
-    control_.Serve(request, reply);
+    ServeControlRequest(request, reply, std::bind_front(&RunControlCommand, std::ref(*this)));
   };
   options.vfs.control_uid = ::geteuid();
   if (stack_.cache != nullptr) options.vfs.lost_objects = [cache = stack_.cache] { return cache->lost(); };
@@ -139,7 +125,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   backend_->AttachVfs(*vfs_);
   const Status writable =
       read_only_               ? Status(Code::kReadOnly, "the mount is read-only")
-      : store.squash.enabled() ? squashed
+      : store.squash.enabled() ? Status(Code::kAccessDenied, "the token squashes root")
       : backend_->confined()
           ? Status(Code::kAccessDenied,
                    "snapshots and backups cover the whole file system, so they need a token for all of it")
@@ -147,12 +133,13 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   snapshots_ = std::make_unique<SnapshotService>(
       backend_->snapshots(), *vfs_, *uncached_store_,
       SnapshotService::Options{writable, store.in_s3, opened_.volume != nullptr, stack_.key,
-                               [this] { return backend_->Image(); }});
+                               [this] { return backend_->Image(); },
+                               [this] { return backend_->RecoveryKey(); }, opened_.may_delete});
   if (options.standalone.copyset.background) snapshots_->Start();
   if (!read_only_ && backend_->expires_trash())
-    trash_ = std::make_unique<TrashLoop>(*meta_, clock, [this] {
-      return backend_->maintained_by_service() || vfs_->remounted_read_only() ? Duration()
-                                                                              : vfs_->trash_retention();
+    trash_ = std::make_unique<TrashLoop>(*meta_, clock, [this]() -> std::optional<Duration> {
+      if (backend_->maintained_by_service() || vfs_->remounted_read_only()) return std::nullopt;
+      return vfs_->trash_retention();
     });
   return {};
 }
@@ -172,6 +159,13 @@ FileSystem::~FileSystem() {
 Status FileSystem::CheckWritable() const {
   return read_only_ || vfs_->remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
                                                    : Status();
+}
+
+void FileSystem::NoteRemount() {
+  if (!kernel_read_only_) return;
+  // The flag is read again after each store, so that a concurrent call cannot leave an outdated value.
+  for (bool flag; (flag = kernel_read_only_()) != vfs_->remounted_read_only();)
+    vfs_->SetRemountedReadOnly(flag);
 }
 
 Status FileSystem::Shutdown() {
@@ -206,7 +200,7 @@ Result<std::optional<Timestamp>> FileSystem::ProbeStore() {
   if (opened_.volume != nullptr) {
     const auto superblock = opened_.volume->ReadSuperblock();
     if (!superblock) return Fail(superblock.error());
-  } else if (!read_only_) {
+  } else if (!read_only_ && opened_.may_delete()) {
     const Result<Timestamp> now = uncached_store_->StoreTime();
     if (now) return *now;
     if (now.error().code() != Code::kNotSupported) return Fail(now.error());

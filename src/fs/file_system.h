@@ -87,6 +87,8 @@ struct FileSystemOptions {
   Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
+  // Returns whether the kernel has marked the superblock read-only. May be null, and runs on any thread.
+  std::function<bool()> kernel_read_only;
   std::optional<Restart> restart;
   std::vector<SnapshotPart> snapshot_parts;  // Those of an earlier process whose inode ids must stay valid.
   // These report what a later process needs for the two fields above. They may be null, and run on any
@@ -139,7 +141,6 @@ class FileSystem {
   // Sends a request to the data store, past the caches. Returns the store's time, if it has a clock and this
   // mount may write to it.
   Result<std::optional<Timestamp>> ProbeStore();
-  const ControlServer& control() const { return control_; }
 
   bool is_cluster() const { return is_cluster_; }
   std::string uuid() const;  // Empty for a meta:// source.
@@ -150,6 +151,7 @@ class FileSystem {
   // True if the options asked for it, the token allows only reads, or store_writable() is an error.
   bool read_only() const { return read_only_; }
   Status CheckWritable() const;  // Returns kReadOnly also after a read-only remount.
+  void NoteRemount();            // Follows FileSystemOptions::kernel_read_only. Thread-safe.
   // The users that the options or the token squash. The caller of the Vfs must apply this.
   const meta::Squash& squash() const { return squash_; }
   // An error, with the remedy, if another copy of the metadata owned the data store at the time of Open.
@@ -169,10 +171,10 @@ class FileSystem {
   meta::Squash squash_;
   std::atomic<bool> gave_up_{false};
   UploadProgress on_pending_uploads_;
+  std::function<bool()> kernel_read_only_;
 
   // Each member uses those above it. The destructor closes the parts of `backend_` that use later members.
   MountMeters meters_;
-  ControlServer control_;
   std::unique_ptr<Backend> backend_;
   OpenedObjects opened_;  // Its `store` has been moved into `stack_`.
   DataStack stack_;

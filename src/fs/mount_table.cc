@@ -85,6 +85,7 @@ std::vector<MountEntry> ParseMountInfo(std::string_view text) {
     if (fields.size() < 5 || std::distance(dash, fields.end()) < 3) continue;
     mounts.push_back({Unescaped(fields[4]), dash[1], Unescaped(dash[2]), fields[2], Unescaped(fields[3])});
     if (std::distance(fields.begin(), dash) < 6 || std::distance(dash, fields.end()) < 4) continue;
+    mounts.back().id = fields[0];
     mounts.back().options = fields[5] + "," + dash[3];
     mounts.back().propagates = std::any_of(fields.begin() + 6, dash, [](const std::string& field) {
       return field.starts_with("shared:") || field.starts_with("master:");

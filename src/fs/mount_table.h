@@ -20,6 +20,7 @@ struct MountEntry {
   std::string root;         // The directory of the file system that is mounted. "/" except for bind mounts.
   std::string options;      // The options of the mount, followed by those of the superblock.
   bool propagates = false;  // The mount is a shared or slave mount (mount_namespaces(7)).
+  std::string id = {};      // As mnt_id in /proc/PID/fdinfo.
 };
 
 // Parses a mountinfo file (proc(5)), preserving the order. Skips malformed lines.

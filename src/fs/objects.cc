@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdlib>
 #include <filesystem>
 #include <nlohmann/json.hpp>
@@ -17,6 +18,7 @@
 #include "base/mutex.h"
 #include "fs/mount_table.h"
 #include "meta/store_generation.h"
+#include "object/forwarding_store.h"
 #include "object/lazy_store.h"
 #include "object/s3/client.h"
 #include "object/s3/credentials.h"
@@ -98,10 +100,28 @@ Result<std::shared_ptr<s3::Client>> MakeProber(Disk& disk, s3::ClientOptions cli
   return prober;
 }
 
+// Implements OpenedObjects::may_delete.
+class OptionalDeletionStore final : public object::ForwardingStore {
+ public:
+  OptionalDeletionStore(std::unique_ptr<ObjectStore> inner, std::function<bool()> may_delete)
+      : ForwardingStore(std::move(inner)), may_delete_(std::move(may_delete)) {}
+
+  Status Delete(const object::ObjectName& name) override {
+    return may_delete_() ? inner_->Delete(name) : Status();
+  }
+  Status DeleteMany(std::span<const object::ObjectName> names) override {
+    return may_delete_() ? inner_->DeleteMany(names) : Status();
+  }
+
+ private:
+  const std::function<bool()> may_delete_;
+};
+
 // Checks that the store works and belongs to the file system. Sets `*writable` to the verdict of `ownership`,
-// which may be null.
+// which may be null. If `may_delete` is null, the permission to delete is required.
 Status ProbeStore(s3::Client& prober, const s3::Location& location, const FsDescription& description,
-                  ObjectsUse use, StoreOwnership* ownership, Status* writable) {
+                  ObjectsUse use, StoreOwnership* ownership, Status* writable,
+                  std::atomic<bool>* may_delete) {
   // Ownership comes first, so that a copy does not even write the probe. The steps below explain other
   // errors.
   if (ownership != nullptr && use == ObjectsUse::kUse) {
@@ -113,10 +133,16 @@ Status ProbeStore(s3::Client& prober, const s3::Location& location, const FsDesc
     if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
     if (writable->code() != Code::kNotOwner) RETURN_IF_ERROR(*writable);
   }
-  if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok()); !s.ok()) {
+  bool deletes = true;
+  if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok(),
+                           may_delete != nullptr ? &deletes : nullptr);
+      !s.ok()) {
     if (!IsOutOfSpace(s.code()) || use == ObjectsUse::kCreate) return s;
     LogWarning("the data store is full; files can still be read and deleted", {{"error", s.message()}});
   }
+  if (!deletes && may_delete->exchange(false))
+    LogInfo("the S3 credentials cannot delete objects; this client will not free space",
+            {{"store", location.ToString()}});
   return use == ObjectsUse::kCreate ? s3::Claim(prober, location, description.uuid, description.name)
                                     : s3::CheckClaim(prober, location, description.uuid);
 }
@@ -481,8 +507,16 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
         S3Marker(client, location, description), std::move(metadata), url.data, StoreOwnership::Options());
     opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
   }
-  auto look = [prober, client, location, description, use, ownership = opened.ownership](Status* writable) {
-    const Status s = ProbeStore(*prober, location, description, use, ownership.get(), writable);
+  std::shared_ptr<std::atomic<bool>> may_delete;
+  if (options.deletion_optional) {
+    may_delete = std::make_shared<std::atomic<bool>>(true);
+    opened.may_delete = [may_delete] { return may_delete->load(); };
+    opened.store = std::make_unique<OptionalDeletionStore>(std::move(opened.store), opened.may_delete);
+  }
+  auto look = [prober, client, may_delete, location, description, use,
+               ownership = opened.ownership](Status* writable) {
+    const Status s =
+        ProbeStore(*prober, location, description, use, ownership.get(), writable, may_delete.get());
     client->set_conditional_writes(prober->conditional_writes());
     return s;
   };
@@ -492,13 +526,14 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
 
   const ObjectsUse later_use =
       use == ObjectsUse::kRead || !opened.writable.ok() ? ObjectsUse::kRead : ObjectsUse::kUse;
-  opened.switch_endpoint = [&disk, client, location, description, options, later_use,
+  opened.switch_endpoint = [&disk, client, location, description, options, later_use, may_delete,
                             current = url](const StoreUrl& to) mutable -> Status {
     if (to == current) return {};
     ASSIGN_OR_RETURN(const s3::ClientOptions moved, ToClientOptions(to, location, options));
     ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> moved_prober, MakeProber(disk, moved, options));
     Status unused;
-    RETURN_IF_ERROR(ProbeStore(*moved_prober, location, description, later_use, nullptr, &unused));
+    RETURN_IF_ERROR(
+        ProbeStore(*moved_prober, location, description, later_use, nullptr, &unused, may_delete.get()));
     client->set_conditional_writes(moved_prober->conditional_writes());
     client->SetEndpoint(moved);
     current = to;

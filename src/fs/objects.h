@@ -33,6 +33,8 @@ struct ObjectsOptions {
   // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
   // directory.
   std::string mount_point;
+  // Accepts S3 credentials that cannot delete objects. See OpenedObjects::may_delete.
+  bool deletion_optional = false;
   // Opens the device of a volume. Tests replace it.
   std::function<Result<std::unique_ptr<object::BlockDevice>>(const std::string& url, bool writable)>
       open_device = object::OpenBlockDevice;
@@ -69,6 +71,9 @@ struct OpenedObjects {
   std::function<Status(const StoreUrl& url)> switch_endpoint = [](const StoreUrl&) { return Status(); };
   // Returns false while an S3 store has not been reached yet. A background thread keeps probing it.
   std::function<bool()> reached = [] { return true; };
+  // Returns false if the probe found that the S3 credentials cannot delete. Deletions then succeed without
+  // effect, which leaves their objects to `curvefs gc`.
+  std::function<bool()> may_delete = [] { return true; };
   // Returns lines for .curvefs.stats.
   std::function<std::string()> stats_text = [] { return std::string(); };
   // See DataOptions::store_latency. Null unless the store is in S3.

@@ -43,6 +43,8 @@ ControlFields BackupFields(const proto::BackupManifest& manifest) {
           {"stored_bytes", manifest.stored_bytes()}};
 }
 
+}  // namespace
+
 Result<ControlFields> SnapshotCreate(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
   ASSIGN_OR_RETURN(const std::string name, PathArgument(arguments, "name"));
   RETURN_IF_ERROR(client::CheckSnapshotName(name));
@@ -53,8 +55,9 @@ Result<ControlFields> SnapshotCreate(FileSystem& fs, const ControlFields& argume
 Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   client::SnapshotClient& client = fs.snapshots().client();
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
-  auto spaces = client::MeasureSnapshots(client, catalog);
-  // A token for a directory cannot see the space.
+  auto spaces =
+      fs.live_root() == kRootInode ? client::MeasureSnapshots(client, catalog) : Fail(Code::kAccessDenied);
+  // A mount of a directory cannot see the space.
   if (!spaces && spaces.error().code() != Code::kAccessDenied) return Fail(spaces.error());
   for (const proto::Snapshot& snapshot : catalog.snapshot()) {
     if (!client::IsVisible(snapshot)) continue;
@@ -78,23 +81,23 @@ Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& argume
   return SnapshotFields(snapshot);
 }
 
-// Without "new", compares with a temporary snapshot of the present.
+// With "present", compares with a temporary snapshot instead of "new".
 Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
   SnapshotService& service = fs.snapshots();
   ASSIGN_OR_RETURN(const std::string old_name, PathArgument(arguments, "old"));
   ASSIGN_OR_RETURN(const std::string new_name, PathArgument(arguments, "new"));
+  const bool present = FieldOr<bool>(arguments, "present", false);
   ASSIGN_OR_RETURN(const auto top, fs.snapshot_meta().OriginOf(fs.root()));
   ASSIGN_OR_RETURN(const proto::Snapshot from, client::FindSnapshot(service.client(), old_name));
-  ASSIGN_OR_RETURN(const proto::Snapshot to, new_name.empty()
-                                                 ? service.Create("", proto::Snapshot::TEMPORARY)
-                                                 : client::FindSnapshot(service.client(), new_name));
+  ASSIGN_OR_RETURN(const proto::Snapshot to, present ? service.Create("", proto::Snapshot::TEMPORARY)
+                                                     : client::FindSnapshot(service.client(), new_name));
   const Status compared = client::DiffSnapshots(
       service.client(), top.inode, SnapshotId(from.id()), SnapshotId(to.id()),
       [&](char change, const std::string& path) {
         return ReportOrStop(progress, {{"change", std::string(1, change)}, {"path", Base64Encode(path)}});
       });
-  if (new_name.empty())
+  if (present)
     RETURN_IF_ERROR(service.Delete([&](const proto::Snapshot& other) { return other.id() == to.id(); }));
   RETURN_IF_ERROR(compared);
   return ControlFields();
@@ -150,7 +153,7 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
       return s.backup_id() == id && s.state() == proto::Snapshot::READY;
     });
     if (manifest && FieldOr<bool>(arguments, "verify", false)) {
-      const auto missing = VerifyBackup(site.store, *manifest, site.key, CountReporter(progress));
+      const auto missing = VerifyBackup(site.store, *manifest, site.keys, CountReporter(progress));
       if (!missing && missing.error().code() != Code::kCorrupt) return Fail(missing.error());
       if (!missing) fields["error"] = missing.error().message();
       if (missing && *missing > 0)
@@ -163,27 +166,12 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
 
 Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
-  RETURN_IF_ERROR(fs.CheckWritable());
   ASSIGN_OR_RETURN(const uint64_t inodes,
-                   CloneTree(fs.snapshot_meta(), fs.snapshots().client(), fs.vfs(),
+                   CloneTree(*fs.snapshot_meta().CopyWithPrivileges(), fs.snapshots().client(), fs.vfs(),
                              InodeIdOf(FieldOr<uint64_t>(arguments, "source", 0), fs.root()),
                              InodeIdOf(FieldOr<uint64_t>(arguments, "parent", 0), fs.root()),
                              FieldOr<std::string>(arguments, "name", ""), CountReporter(progress)));
   return ControlFields{{"inodes", inodes}};
-}
-
-}  // namespace
-
-void AddSnapshotCommands(ControlServer& server, FileSystem& fs) {
-  const auto on_fs = [&fs](auto command) { return std::bind_front(command, std::ref(fs)); };
-  server.Add("snapshot_create", on_fs(&SnapshotCreate));
-  server.Add("snapshot_list", on_fs(&SnapshotList));
-  server.Add("snapshot_delete", on_fs(&SnapshotDelete));
-  server.Add("snapshot_diff", on_fs(&SnapshotDiff));
-  server.Add("schedule", on_fs(&SetSchedule));
-  server.Add("backup_create", on_fs(&BackupCreate));
-  server.Add("backup_list", on_fs(&BackupList));
-  server.Add("clone", on_fs(&CloneCommand));
 }
 
 }  // namespace curvefs::fs

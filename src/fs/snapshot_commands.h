@@ -1,13 +1,11 @@
 // The control commands for snapshots, backups and clones.
 #pragma once
 
-#include "fs/control_server.h"
+#include "fs/control_access.h"
 
 namespace curvefs::fs {
 
-class FileSystem;
-
-// `fs` must outlive `server`. It need not be open yet.
-void AddSnapshotCommands(ControlServer& server, FileSystem& fs);
+ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SetSchedule, BackupCreate,
+    BackupList, CloneCommand;
 
 }  // namespace curvefs::fs

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "net/recovery_key.h"
 #include "proto/shared_numbers.h"
 
 namespace curvefs::fs {
@@ -56,7 +57,8 @@ Result<BackupSite> SnapshotService::Site() {
   if (options_.on_volume)
     return Fail(Code::kNotSupported,
                 "a volume cannot store backups, because its objects have no names; use 'curvefs dump'");
-  BackupSite site{client_, store_, options_.key, options_.describe()};
+  BackupSite site{
+      client_, store_, {options_.key, options_.recovery_key()}, options_.describe(), options_.may_delete()};
   if (site.image.uuid().empty())
     return Fail(Code::kNotSupported, "backups need a mount with an mds:// source");
   return site;
@@ -141,16 +143,20 @@ Status SnapshotService::BackUpIfDue(const proto::SnapshotCatalog& catalog) {
   if (interval == Duration()) return {};
   next_run_ = std::min(next_run_, Clock::System().Steady() + interval / 4);
   const int64_t due_before = Clock::System().Wall().ns - interval.count();
+  // Backups from before the current recovery key are replaced at once.
+  const auto has_old_key = [key = net::RecoveryKeyId(options_.recovery_key())](const proto::Snapshot& s) {
+    return s.kind() == proto::Snapshot::BACKUP && key != 0 && s.recovery_key_id() != key;
+  };
   const auto check_due = [&](const proto::SnapshotCatalog& current) {
     const bool recent = std::ranges::any_of(current.snapshot(), [&](const proto::Snapshot& s) {
       return s.kind() == proto::Snapshot::BACKUP && s.state() != proto::Snapshot::DELETING &&
-             s.created_ns() > due_before;
+             s.created_ns() > due_before && !has_old_key(s);
     });
     return recent ? Status(Code::kWouldBlock) : Status();
   };
   Status s = check_due(catalog);
   // The first backup is due one interval after the creation of the file system.
-  if (s.ok()) {
+  if (s.ok() && std::ranges::none_of(catalog.snapshot(), has_old_key)) {
     s = client::ForEachRecord(client_, SnapshotId(), PartitionId(0), meta::KeyKind::kSuperBlock,
                               [&](std::string_view, std::string_view value) {
                                 return meta::DecodeSuperBlock(value).value_or(meta::SuperBlock()).created.ns >

@@ -19,6 +19,8 @@ class SnapshotService {
     bool in_s3 = false, on_volume = false;
     std::optional<DataKey> key;
     std::function<proto::FsImage()> describe;  // See BackupSite::image.
+    std::function<std::string()> recovery_key;
+    std::function<bool()> may_delete;
   };
 
   // The references must outlive the service. `store` is below the caches and codecs.

@@ -9,6 +9,7 @@
 #include "fs/backend.h"
 #include "fs/backup.h"
 #include "fs/local_meta.h"
+#include "fs/token_file.h"
 #include "fs/volume_space.h"
 #include "meta/store_generation.h"
 
@@ -92,6 +93,11 @@ class StandaloneBackend final : public Backend {
     options->data.reservation = space_;
     options->data.compact_existing_data = !options->vfs.read_only;
     DescribeImage(dir_->description(), &image_);
+    ASSIGN_OR_RETURN(const bool has_key, disk_.Exists(path_ + kRecoveryKeyFile));
+    if (has_key) {
+      ASSIGN_OR_RETURN(recovery_key_, ReadRecoveryKey(path_ + kRecoveryKeyFile));
+    }
+    image_.set_require_token(has_key);
     image_.set_trash_s(static_cast<uint64_t>(options->vfs.trash / std::chrono::seconds(1)));
     expires_trash_ = options->vfs.trash.count() > 0 && options->standalone.copyset.background;
     return {};
@@ -121,6 +127,7 @@ class StandaloneBackend final : public Backend {
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *meta_; }
   proto::FsImage Image() override { return image_; }
+  std::string RecoveryKey() override { return recovery_key_; }
   const FsDir* dir() const override { return dir_.get(); }
   metaserver::Copyset* copyset() override { return copyset_.get(); }
 
@@ -287,6 +294,7 @@ class StandaloneBackend final : public Backend {
   ObjectsOptions objects_options_;
   std::unique_ptr<object::ObjectStore> test_store_;
   uint64_t random_ = 0;  // The state of SplitMix.
+  std::string recovery_key_;
   bool expires_trash_ = false;
   proto::FsImage image_;
   const OpenedObjects* opened_ = nullptr;

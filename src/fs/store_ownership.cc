@@ -224,6 +224,7 @@ void StoreOwnership::AdvanceOrRetryLater(std::optional<uint64_t> modified_at) {
   const Status advanced = Advance(modified_at);
   // A retry cannot help if another copy owns the store or if a disk is read-only.
   if (advanced.ok() || advanced.code() == Code::kNotOwner || advanced.code() == Code::kReadOnly) return;
+  if (advanced.code() == Code::kAccessDenied) return;  // A bucket policy may protect the marker from mounts.
   LogInfo("failed to advance the store generation", {{"store", store_}, {"error", advanced}});
   const MutexLock lock(mu_);
   modified_at_ = store_generation_;

@@ -9,6 +9,7 @@
 
 #include "base/disk.h"
 #include "base/log.h"
+#include "net/recovery_key.h"
 #include "net/token.h"
 
 namespace curvefs::fs {
@@ -33,6 +34,14 @@ Result<std::string> ReadToken(const std::string& file, TokenVariable handling) {
   if (token) return token;
   return Fail(token.error().code(), (file.empty() ? "CURVEFS_TOKEN" : "--token-file " + file) +
                                         std::string(": ") + token.error().message());
+}
+
+Result<std::string> ReadRecoveryKey(const std::string& file) {
+  constexpr size_t kMaxFile = 4096;
+  const auto text = Disk::Posix().ReadWholeFile(file, kMaxFile);
+  const auto key = text ? net::ParseRecoveryKey(*text) : text;
+  if (key) return key;
+  return Fail(Code::kInvalid, "failed to read the recovery key in " + file + ": " + key.error().message());
 }
 
 Status WriteSecret(const std::string& path, const std::string& secret) {

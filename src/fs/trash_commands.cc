@@ -30,6 +30,8 @@ Result<TrashIndex> LoadTrash(FileSystem& fs, const ControlFields& arguments, Con
   return index;
 }
 
+}  // namespace
+
 Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   ASSIGN_OR_RETURN(const TrashIndex index, LoadTrash(fs, arguments, progress));
   std::vector<const TrashIndex::Entry*> sorted;
@@ -51,7 +53,6 @@ Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, 
 
 Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
-  RETURN_IF_ERROR(fs.CheckWritable());
   ASSIGN_OR_RETURN(TrashIndex index, LoadTrash(fs, arguments, progress));
   std::optional<Timestamp> since;
   if (arguments.contains("since_ns"))
@@ -71,7 +72,6 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
 }
 
 Result<ControlFields> TrashEmpty(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
-  RETURN_IF_ERROR(fs.CheckWritable());
   ASSIGN_OR_RETURN(const TrashIndex index, LoadTrash(fs, arguments, progress));
   const std::vector<meta::TombstoneId> ids = index.Droppable();
   const uint64_t losses = fs.vfs().CountLosses();
@@ -84,14 +84,6 @@ Result<ControlFields> TrashEmpty(FileSystem& fs, const ControlFields& arguments,
   }
   RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));
   return ControlFields{{"removed", removed}};
-}
-
-}  // namespace
-
-void AddTrashCommands(ControlServer& server, FileSystem& fs) {
-  server.AddForAllUsers("trash_list", std::bind_front(&TrashList, std::ref(fs)));
-  server.AddForAllUsers("trash_restore", std::bind_front(&TrashRestore, std::ref(fs)));
-  server.AddForAllUsers("trash_empty", std::bind_front(&TrashEmpty, std::ref(fs)));
 }
 
 }  // namespace curvefs::fs

@@ -37,14 +37,10 @@ Status TrashExpiry::Visit(const meta::TrashEntry& entry) {
     const uint64_t bytes = std::min(inode.length, inode.bytes) / std::max(inode.tombstones, 1U);
     if (subjects_.contains(subject)) subjects_[subject].entries.emplace_back(entry.id(), bytes);
   };
-  charge(kRootInode);
-  if (!inode.is_dir()) {  // The deleted files of other owners need a directory for their paths.
-    charge(meta::UserSubject(inode.uid));
-    charge(meta::GroupSubject(inode.gid));
-  }
   InodeId dir = entry.tombstone.parent;
-  for (int steps = 0; dir && dir != kRootInode && steps < meta::kMaxAncestorWalk; ++steps) {
-    charge(dir);
+  std::set<InodeId> ancestors;
+  while (dir && dir != kRootInode && ancestors.size() < meta::kMaxAncestorWalk &&
+         ancestors.insert(dir).second) {
     const auto [known, added] = parents_.try_emplace(dir);
     if (added) {
       const Result<meta::Inode> found = meta_.Execute(meta::PeekInodeOp{dir});
@@ -52,6 +48,17 @@ Status TrashExpiry::Visit(const meta::TrashEntry& entry) {
       if (found) known->second = found->parent ? found->parent : found->former_parent;
     }
     dir = known->second;
+  }
+  // No quota would limit an entry without a path. A short cycle only means that directories are being moved.
+  if (!dir || ancestors.size() >= meta::kMaxAncestorWalk) {
+    doomed_.push_back(entry.id());
+    return {};
+  }
+  std::ranges::for_each(ancestors, charge);
+  charge(kRootInode);
+  if (!inode.is_dir()) {  // The deleted files of other owners need a directory for their paths.
+    charge(meta::UserSubject(inode.uid));
+    charge(meta::GroupSubject(inode.gid));
   }
   return {};
 }
@@ -99,21 +106,21 @@ Result<uint64_t> TrashExpiry::Step() {
   return dropped;
 }
 
-TrashLoop::TrashLoop(client::MetaClient& meta, const Clock& clock, std::function<Duration()> retention)
+TrashLoop::TrashLoop(client::MetaClient& meta, const Clock& clock, Retention retention)
     : meta_(meta), clock_(clock), retention_(std::move(retention)) {
   loop_.Post([this] { Step(); });
 }
 
 void TrashLoop::Step() {
   Duration pause = std::chrono::seconds(10);
-  if (const Duration retention = retention_(); retention > Duration()) {
+  if (const std::optional<Duration> retention = retention_()) {
     const SteadyTime began = Clock::System().Steady();
-    if (!pass_) pass_.emplace(meta_, Timestamp{clock_.Wall().ns - retention.count()});
+    if (!pass_) pass_.emplace(meta_, TrashCutoff(clock_.Wall(), *retention));
     const Result<uint64_t> removed = pass_->Step();
     if (!removed) LogWarning("failed to remove expired entries from the trash", {{"error", removed.error()}});
     if (!removed || pass_->done()) pass_.reset();
-    pause = pass_ ? 4 * (Clock::System().Steady() - began)
-                  : std::clamp<Duration>(retention, std::chrono::seconds(1), pause);
+    if (*retention > Duration()) pause = std::clamp<Duration>(*retention, std::chrono::seconds(1), pause);
+    if (pass_) pause = 4 * (Clock::System().Steady() - began);
   } else {
     pass_.reset();
   }

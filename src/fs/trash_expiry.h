@@ -43,11 +43,19 @@ class TrashExpiry {
   std::map<InodeId, InodeId> parents_;  // Of live and deleted directories.
 };
 
+// Returns the cutoff for a pass. Without a retention, nothing expires, but the quotas still apply: a client
+// can add entries to a trash that is turned off.
+inline Timestamp TrashCutoff(Timestamp now, Duration retention) {
+  return retention > Duration() ? Timestamp{now.ns - retention.count()} : Timestamp();
+}
+
 // Runs a TrashExpiry every ten seconds, on a background thread that works at most a fifth of the time.
 class TrashLoop {
  public:
-  // The loop skips its work while `retention` returns zero. `meta` and `clock` must outlive this object.
-  TrashLoop(client::MetaClient& meta, const Clock& clock, std::function<Duration()> retention);
+  using Retention = std::function<std::optional<Duration>()>;
+
+  // The loop skips its work while `retention` returns nullopt. `meta` and `clock` must outlive this object.
+  TrashLoop(client::MetaClient& meta, const Clock& clock, Retention retention);
   // Waits for the step in progress.
   ~TrashLoop() { loop_.Stop(); }
 
@@ -56,7 +64,7 @@ class TrashLoop {
 
   client::MetaClient& meta_;
   const Clock& clock_;
-  const std::function<Duration()> retention_;
+  const Retention retention_;
   std::optional<TrashExpiry> pass_;
   ThreadLoop loop_{"trash"};
 };

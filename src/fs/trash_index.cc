@@ -11,7 +11,6 @@
 #include "client/trash_cursor.h"
 #include "meta/acl.h"
 #include "meta/squash.h"
-#include "vfs/deletion_tracker.h"
 #include "vfs/permissions.h"
 
 namespace curvefs::fs {
@@ -151,10 +150,10 @@ bool TrashIndex::PrecedesRestoredRemoval(const Entry& entry) const {
 
 // Goes back in time, so that a directory comes before its former entries.
 Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
-  auto candidates = std::views::reverse(entries_) | std::views::filter([this](const Entry& entry) {
-                      return entry.tombstone.deletion.listed != vfs::kNotListedSinceCreation ||
-                             entry.inode.is_dir() || entry.path == path_;
-                    });
+  auto candidates =
+      std::views::reverse(entries_) | std::views::filter([this](const Entry& entry) {
+        return !entry.tombstone.deletion.temporary || entry.inode.is_dir() || entry.path == path_;
+      });
   if (candidates.empty()) {
     return Fail(Code::kNotFound,
                 "the trash has only files that the deleting process had created, such as journals; "

@@ -206,6 +206,16 @@ TEST_F(TrashTest, OldestEntriesOfAFullQuotaGoFirst) {
   EXPECT_EQ(Deleted(), (Paths{"/q/d/3", "/q/d"}));
 }
 
+TEST_F(TrashTest, EntryCannotEscapeItsQuotaByLosingItsParent) {
+  const InodeId limited = MkDir(kRootInode, "q"), dir = MkDir(limited, "d"), file = Write(dir, "f", "data");
+  Unlink(dir, "f");
+  Open(Duration());
+  ASSERT_TRUE(fs_->meta().SetQuota(limited, {.bytes = 1}).ok());
+  ASSERT_TRUE(vfs().RmDir(kRoot, limited, "d").ok());
+  Expire({});
+  EXPECT_EQ(fs_->meta().GetInode(file).value_or(meta::Inode()).tombstones, 0u);
+}
+
 TEST_F(TrashTest, ViewAndExpirySpanHoursAndPages) {
   for (int i = 0; i < 900; ++i) {
     if (i == 450) clock_.now += 7'200'000'000'000;

@@ -194,15 +194,10 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
     return Fail(Code::kNotSupported, "this mount has no disk cache; mount it with --cache-dir");
   }
   const auto inodes = FieldOr<std::vector<uint64_t>>(arguments, "inodes", {});
-  const auto mode_name = FieldOr<std::string>(arguments, "mode", "fill");
   if (inodes.empty()) return Fail(Code::kInvalid, "the command 'warmup' needs the argument 'inodes'");
-  if (mode_name != "fill" && mode_name != "check" && mode_name != "evict") {
-    return Fail(Code::kInvalid,
-                fmt::format("unknown warmup mode '{}'; expected fill, check or evict", mode_name));
-  }
-  const WarmupMode mode = mode_name == "fill"    ? WarmupMode::kFill
-                          : mode_name == "check" ? WarmupMode::kCheck
-                                                 : WarmupMode::kEvict;
+  const WarmupMode mode = FieldOr<bool>(arguments, "check", false)   ? WarmupMode::kCheck
+                          : FieldOr<bool>(arguments, "evict", false) ? WarmupMode::kEvict
+                                                                     : WarmupMode::kFill;
   const uint64_t threads =
       std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
   if (mode != WarmupMode::kCheck) cache->AwaitFills();

@@ -11,7 +11,7 @@ namespace curvefs::fs {
 
 inline constexpr uint64_t kMaxWarmupThreads = 64;
 
-// The arguments are "inodes" (files and tops of trees), "mode" ("fill", "check" or "evict") and "threads"
+// The arguments are "inodes" (files and tops of trees), the flags "check" and "evict", and "threads"
 // (the number of concurrent reads). The progress lines and the result have these totals:
 //
 //   files, objects, bytes         The files that were found, and the objects that they reference.

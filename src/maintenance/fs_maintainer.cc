@@ -8,6 +8,8 @@
 
 #include "base/format.h"
 #include "base/log.h"
+#include "client/snapshot/cluster_snapshots.h"
+#include "fs/backup.h"
 #include "fs/cluster_data.h"
 #include "fs/cluster_generation.h"
 #include "fs/data_stack.h"
@@ -26,13 +28,6 @@ constexpr uint64_t kScanSliceCost = 2
 constexpr uint64_t kMaintainerCacheBytes = 32 << 20;
 // A new token reaches the metaservers with their next heartbeat.
 constexpr Duration kServiceTokenPropagation = std::chrono::seconds(20);
-
-// Returns true for an error that concerns one file, or that would affect a mount just as well.
-bool IsHarmless(const Status& s) {
-  const Code code = s.code();
-  return s.ok() || code == Code::kBusy || code == Code::kStale || code == Code::kCorrupt ||
-         code == Code::kTooBig || code == Code::kNotFound || IsOutOfSpace(code);
-}
 
 }  // namespace
 
@@ -81,7 +76,6 @@ class FsMaintainer::Index final : public data::ChunkIndex {
 };
 
 Status CheckMaintainable(const proto::FsInfo& fs, const fs::ObjectsOptions& store) {
-  if (!fs.codes().encrypted_with().empty()) return {Code::kAccessDenied, "the file system is encrypted"};
   if (fs.unclaimed()) return {Code::kNotFound, "the file system has never been mounted"};
   ASSIGN_OR_RETURN(const fs::OpenedObjects opened,
                    fs::OpenDataStore(Disk::Posix(), fs, store, /*read_only=*/true));
@@ -110,6 +104,7 @@ Status FsMaintainer::OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs)
   ASSIGN_OR_RETURN(opened_, fs::OpenDataStore(Disk::Posix(), fs, options_.store, /*read_only=*/false,
                                               std::move(generation)));
   RETURN_IF_ERROR(opened_.writable);
+  if (!fs.codes().encrypted_with().empty()) return {};  // Deleting needs no codecs.
   ASSIGN_OR_RETURN(const fs::FsDescription description, fs::DescriptionOf(fs));
   ASSIGN_OR_RETURN(fs::DataStack stack,
                    fs::MakeDataStack(Disk::Posix(), {description, source}, std::move(opened_.store), {},
@@ -155,10 +150,11 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
     ASSIGN_OR_RETURN(const auto info, mds.Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
     client::CacheRounds all;
     for (const proto::WritebackCacheInfo& cache : info.fs().writeback_cache())
-      all[cache.id()] = cache.round();
+      all[cache.id()] = {cache.round(), cache.of_subtree()};
     return all;
   };
   self->freed_ = std::make_unique<client::FreedObjects>(*self->meta_, *self->opened_.store, rounds);
+  if (!fs.codes().encrypted_with().empty()) return self;
 
   data::DataOptions data{
       .read_cache_bytes = kMaintainerCacheBytes, .compact_existing_data = false, .flush_threads = 1};
@@ -184,6 +180,7 @@ void FsMaintainer::Cancel() {
 
 Status FsMaintainer::ApplySettings(const proto::FsInfo& fs) {
   trash_retention_ = std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds));
+  uploads_pending_ = !fs.writeback_cache().empty();
   if (space_) space_->GrowLater(fs.volume().volume_size());
   meta_->RunMaintenance();
   if (!fs.has_s3()) return {};
@@ -208,14 +205,16 @@ Result<bool> FsMaintainer::FreeSpace() {
 
 void FsMaintainer::BeginPass() {
   partitions_ = meta_->KnownPartitions(/*refresh=*/true);
-  trash_.emplace(*meta_, Timestamp{Clock::System().Wall().ns - trash_retention_.count()});
-  phase_ = trash_retention_ > Duration() ? Phase::kTrash : Phase::kChunks;
+  trash_.emplace(*meta_, fs::TrashCutoff(Clock::System().Wall(), trash_retention_));
+  phase_ = Phase::kBackups;
   skipped_chunks_ = false;
 }
 
 Status FsMaintainer::ContinuePass() {
   if (!chunks_.empty()) return CompactNextChunk();
   switch (phase_) {
+    case Phase::kBackups:
+      return ExpireBackups();
     case Phase::kTrash:
       return ExpireTrash();
     case Phase::kChunks:
@@ -228,11 +227,22 @@ Status FsMaintainer::ContinuePass() {
   return {};
 }
 
+// The mount that creates a backup may not be allowed to delete the old ones.
+Status FsMaintainer::ExpireBackups() {
+  phase_ = Phase::kTrash;
+  client::ClusterSnapshots snapshots(*meta_);
+  RETURN_IF_ERROR(fs::ExpireBackups({snapshots, *opened_.store}));
+  return client::PurgeSnapshots(snapshots, [this] {
+    options_.throttle(kChunkCheckCost);
+    return false;
+  });
+}
+
 Status FsMaintainer::ExpireTrash() {
   const Result<uint64_t> removed = trash_->Step();
   if (!removed || trash_->done()) {
     trash_.reset();
-    phase_ = Phase::kChunks;
+    phase_ = data_ ? Phase::kChunks : Phase::kDone;
   }
   if (!removed) return removed.error();
   counters_.trash_entries_removed += *removed;
@@ -262,10 +272,7 @@ Status FsMaintainer::CompactNextChunk() {
   const Status s = data_->Compact(inode, chunk_index, data::CompactionGoal::kFewRecords);
   ++counters_.chunks_checked;
   options_.throttle(kChunkCheckCost);
-  if (!s.ok() && s.code() != Code::kCorrupt && s.code() != Code::kTooBig) skipped_chunks_ = true;
-  if (s.code() == Code::kCorrupt)
-    LogWarning("failed to compact a damaged file", {{"fs", meta_->fs()}, {"error", s}});
-  return IsHarmless(s) ? Status() : s;
+  return HandleRewriteResult(s);
 }
 
 Status FsMaintainer::Repack(PartitionId partition) {
@@ -277,9 +284,24 @@ Status FsMaintainer::Repack(PartitionId partition) {
   }
   options_.throttle(cursor_.empty() ? 0 : kScanSliceCost);
   index_->SetUnderusedPacks(std::move(packs));
-  const Status s = data_->Repack();
-  skipped_chunks_ |= IsOutOfSpace(s.code());
-  return IsHarmless(s) ? Status() : s;
+  return HandleRewriteResult(data_->Repack());
+}
+
+// Returns an error only if the whole file system is affected. A client can cause almost any error for its own
+// files, by what it does or does not put into the store.
+Status FsMaintainer::HandleRewriteResult(const Status& s) {
+  const Code code = s.code();
+  if (s.ok() || code == Code::kTooBig || code == Code::kNotFound) return {};
+  const bool transient = code == Code::kBusy || code == Code::kStale || IsOutOfSpace(code);
+  // CheckDelete reads the marker, which shows whether the store works.
+  const bool general =
+      !transient && ((IsNoReply(code) && code != Code::kIo) || !opened_.ownership->CheckDelete().ok());
+  skipped_chunks_ |= transient || general || uploads_pending_;
+  if (general) return s;
+  if (!transient && !uploads_pending_ && !std::exchange(logged_rewrite_failure_, true))
+    LogWarning("failed to compact a file; 'curvefs fsck --deep' lists damaged files",
+               {{"fs", meta_->fs()}, {"error", s}});
+  return {};
 }
 
 }  // namespace curvefs::maintenance

@@ -1,5 +1,6 @@
 // FsMaintainer is a client of one cluster file system that only does maintenance: it deletes freed objects,
-// reclaims volume space, expires the trash, compacts fragmented chunks and repacks underused packs.
+// reclaims volume space, expires backups and the trash, compacts fragmented chunks and repacks underused
+// packs.
 //
 // It is not a mount: the MDS does not record it, and it takes neither read leases nor delegations. Every step
 // is one that a mount could take, so it may be killed at any time. See ADR 0044.
@@ -39,7 +40,7 @@ struct MaintainerOptions {
 };
 
 // Returns an error if this process cannot maintain `fs`, without using a token. The reasons are
-// encryption, a data store that is unreachable, and a data directory of another user.
+// a data store that is unreachable, and a data directory of another user.
 Status CheckMaintainable(const proto::FsInfo& fs, const fs::ObjectsOptions& store);
 
 // Not thread-safe, except for Cancel.
@@ -57,7 +58,8 @@ class FsMaintainer {
   // any.
   Result<bool> FreeSpace();
 
-  // A pass expires the trash, and then scans each partition for chunks and packs to rewrite.
+  // A pass expires backups and the trash. Unless the data is encrypted, it then scans each partition for
+  // chunks and packs to rewrite.
   void BeginPass();
   // Takes a bounded step of the pass. After an error, the next call continues the pass.
   Status ContinuePass();
@@ -71,19 +73,23 @@ class FsMaintainer {
 
  private:
   class Index;
-  enum class Phase { kTrash, kChunks, kPacks, kDone };
+  enum class Phase { kBackups, kTrash, kChunks, kPacks, kDone };
 
   FsMaintainer(MaintainerOptions options, Counters& counters);
   Status OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs);
   Status OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs);
+  Status ExpireBackups();
   Status ExpireTrash();
   Status ScanChunks(PartitionId partition);
   Status CompactNextChunk();
   Status Repack(PartitionId partition);
+  Status HandleRewriteResult(const Status& s);
 
   const MaintainerOptions options_;
   Counters& counters_;
   Duration trash_retention_{};
+  bool uploads_pending_ = false;  // Some write-back cache may have objects that the store lacks.
+  bool logged_rewrite_failure_ = false;
   std::optional<fs::TrashExpiry> trash_;  // Set in Phase::kTrash.
 
   // Each member uses those above it.
@@ -92,7 +98,7 @@ class FsMaintainer {
   std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
   std::unique_ptr<client::FreedObjects> freed_;
   std::unique_ptr<Index> index_;
-  std::unique_ptr<data::DataCache> data_;
+  std::unique_ptr<data::DataCache> data_;  // Null if the data is encrypted.
 
   Phase phase_ = Phase::kDone;
   std::vector<PartitionId> partitions_;  // Those that the pass has not finished. It works on the last one.

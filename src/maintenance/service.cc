@@ -126,6 +126,10 @@ Status Service::UpdateEntries() {
       if (entry == nullptr) entry = std::make_shared<Entry>();
       // An id can be reused after an etcd restore. The old entry is then dropped first.
       if (!entry->info.uuid().empty() && entry->info.uuid() != fs.uuid()) continue;
+      // New credentials may remove the reason for declining.
+      if (entry->info.s3_keys().version() != fs.s3_keys().version() ||
+          entry->info.s3_maintenance_keys().version() != fs.s3_maintenance_keys().version())
+        entry->due = Now();
       entry->info = fs;
       entry->listed = true;
       const bool stuck = entry->visiting && Now() - entry->progress_at > kMaxStepTime;

@@ -265,7 +265,7 @@ void Mds::Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Do
   });
 }
 
-// Removes the mounts whose session has expired. Runs eight times per session time.
+// Removes expired mounts and the write-back caches of revoked tokens. Runs eight times per session time.
 void Mds::ExpireSessions() {
   if (!serves_) return;
   const SteadyTime now = loop_.clock().Steady();
@@ -291,6 +291,14 @@ void Mds::ExpireSessions() {
     }
     Mutate([id](StateTxn& txn, OpContext&) { return EndMount(txn, id.first, id.second); },
            [](const Status&) {});
+  }
+  for (const proto::WritebackCacheInfo& cache : RevokedWritebackCaches(*state_)) {
+    if (!serves_ || resigning_) return;
+    context_.record_event("mount",
+                          FormatLogLine("abandoned the write-back cache of a revoked token",
+                                        {{"host", cache.host()}, {"path", cache.dir()}}),
+                          true);
+    Mutate([&](StateTxn& txn, OpContext&) { return txn.Remove(cache), Status(); }, [](const Status&) {});
   }
   std::erase_if(last_refresh_, [&](const auto& s) {
     return state_->Find<proto::Mountpoint>(MountKey(s.first.first, s.first.second)) == nullptr;

@@ -1,4 +1,5 @@
 // Mount records and cache records are listed publicly, so only the token may decide who can change them.
+#include "mds/client_methods.h"
 #include "mds/mds_fixture_test.h"
 #include "net/token.h"
 
@@ -17,7 +18,8 @@ class MountOwnerTest : public testing::Test {
     AddToken("expired", "", /*read_only=*/false, /*expires_s=*/cluster_.loop_.clock().Wall().sec() + 2);
     for (const char* token : {"ann", "ann renewed"}) AddToken(token, "/ann");
     AddToken("anna", "/anna");
-    for (const char* token : {"admin", "expired", "ann", "ann renewed", "anna"}) Mount(token);
+    for (const char* token : {"admin", "expired", "ann", "ann renewed", "anna"})
+      ASSERT_EQ(Mount(token, token), Code::kOk);
     cluster_.loop_.Advance(std::chrono::seconds(3));
   }
   void AddToken(const std::string& token, const std::string& subdir, bool read_only = false,
@@ -34,20 +36,26 @@ class MountOwnerTest : public testing::Test {
         cluster_.Mutate([&](StateTxn& txn, OpContext&) { return CreateFsToken(txn, request, &response); })
             .ok());
   }
-  void Mount(const std::string& token) {
+  Code Mount(const std::string& token, const std::string& name) {
     proto::MountFsRequest request;
     request.set_fs_name("data");
     request.set_host("host");
-    request.set_mount_dir("/" + token);
-    request.set_client_uuid(token);
+    request.set_mount_dir("/" + name);
+    request.set_client_uuid(name);
     request.set_token(token);
     proto::MountFsResponse response;
-    ASSERT_TRUE(cluster_
-                    .Mutate([&](StateTxn& txn, OpContext& context) {
-                      return MountFs(txn, context, request, &response);
-                    })
-                    .ok());
-    sessions_[token] = response.session_id();
+    const Status s = cluster_.Mutate(
+        [&](StateTxn& txn, OpContext& context) { return MountFs(txn, context, request, &response); });
+    if (s.ok()) sessions_[token] = response.session_id();
+    return s.code();
+  }
+  void Revoke(const std::string& token) {
+    const auto revoke = [&](StateTxn& txn, OpContext&) {
+      RevokeToken(txn, *CheckToken(txn.state(), *FindFs(txn.state(), "data"), token, 0).value());
+      return Status();
+    };
+    ASSERT_TRUE(cluster_.Mutate(revoke).ok());
+    cluster_.loop_.Advance(std::chrono::seconds(10));
   }
   Code Refresh(const std::string& mount, const std::string& token) {
     auto result = std::make_shared<std::optional<Status>>();
@@ -62,14 +70,14 @@ class MountOwnerTest : public testing::Test {
     return cluster_.Mutate([&](StateTxn& txn, OpContext& context) { return UmountFs(txn, context, request); })
         .code();
   }
-  // Records the cache "disk" in `round`, or reports that its uploads are complete.
-  Code SetCache(const std::string& token, uint64_t round, bool done = false) {
+  // Records the cache `id` in `round`, or reports that its uploads are complete.
+  Code SetCache(const std::string& token, uint64_t round, bool done = false, const std::string& id = "disk") {
     proto::SetWritebackCachesRequest request;
     request.set_fs_id(fs_);
     request.set_session_id(sessions_.at(token));
     request.set_token(token);
     proto::WritebackCacheInfo* cache = done ? request.add_done() : request.add_cache();
-    cache->set_id("disk");
+    cache->set_id(id);
     cache->set_round(round);
     return cluster_
         .Mutate([&](StateTxn& txn, OpContext& context) { return SetWritebackCaches(txn, context, request); })
@@ -111,6 +119,50 @@ TEST_F(MountOwnerTest, SubtreeTokenCannotCaptureCacheIdWithHighRound) {
   ASSERT_EQ(SetCache("ann", 1000), Code::kOk);
   ASSERT_EQ(SetCache("admin", 5), Code::kOk);
   EXPECT_EQ(SetCache("ann", 1000, /*done=*/true), Code::kNotPermitted);
+}
+
+TEST_F(MountOwnerTest, TokenCannotOccupyMountPointOfAnother) {
+  ASSERT_EQ(Mount("ann", "next"), Code::kOk);
+  EXPECT_EQ(Mount("anna", "next"), Code::kOk);
+  EXPECT_NE(sessions_.at("ann"), sessions_.at("anna"));
+}
+
+TEST_F(MountOwnerTest, SubtreeTokenCannotUseUpMountsOrCaches) {
+  int mounts = 1, caches = 0;
+  while (Mount("ann", std::to_string(mounts)) == Code::kOk && mounts < 2000) ++mounts;
+  while (SetCache("ann", 1, /*done=*/false, std::to_string(caches)) == Code::kOk) ++caches;
+  EXPECT_EQ(mounts, 1000);
+  EXPECT_EQ(caches, 200);
+  EXPECT_EQ(Mount("anna", "next"), Code::kOk);
+  EXPECT_EQ(SetCache("anna", 1), Code::kOk);
+}
+
+TEST_F(MountOwnerTest, CacheRecordEndsWithLastTokenOfDirectory) {
+  ASSERT_EQ(SetCache("ann", 5), Code::kOk);
+  Revoke("ann");
+  ASSERT_EQ(Info(cluster_, "data").writeback_cache_size(), 1);
+  EXPECT_TRUE(Info(cluster_, "data").writeback_cache(0).of_subtree());
+  Revoke("ann renewed");
+  EXPECT_EQ(Info(cluster_, "data").writeback_cache_size(), 0);
+}
+
+TEST(ClientMethods, AreQueriesOrCarryToken) {
+  size_t found = 0;
+  for (const auto* message : {proto::FsInfo::descriptor(), proto::Pool::descriptor(),
+                              proto::HeartbeatRequest::descriptor(), proto::Event::descriptor()}) {
+    for (int s = 0; s < message->file()->service_count(); ++s) {
+      const auto* service = message->file()->service(s);
+      for (int m = 0; m < service->method_count(); ++m) {
+        const std::string name(service->method(m)->name());
+        if (!IsClientMethod(name)) continue;
+        ++found;
+        EXPECT_TRUE(name.starts_with("Get") || name.starts_with("List") ||
+                    service->method(m)->input_type()->FindFieldByName("token") != nullptr)
+            << name;
+      }
+    }
+  }
+  EXPECT_EQ(found, kClientMethods.size()) << "each entry must name exactly one method";
 }
 
 TEST_F(MountOwnerTest, IdAllocationNeedsWriteAccess) {

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "base/limits.h"
 #include "base/protowire.h"
 
 namespace curvefs::meta {
@@ -242,16 +243,16 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
         break;
     }
   }
-  bool ok = r.ok() && c.len > 0 && c.offset + c.len > c.offset;
-  if (c.in_object()) {
-    ok = ok && c.inline_data.empty() && c.object_offset <= c.object_size &&
-         c.len <= c.object_size - c.object_offset;
-    if (!c.object_inode) c.object_inode = inode;
-  } else {
-    ok = ok && (c.inline_data.empty() || c.inline_data.size() == c.len);
-  }
-  if (!ok) return Fail(Malformed("chunk"));
+  if (c.in_object() && !c.object_inode) c.object_inode = inode;
+  if (!r.ok() || !c.IsValid()) return Fail(Malformed("chunk"));
   return c;
+}
+
+bool ChunkRecord::IsValid() const {
+  if (end() <= offset || !location.IsValid()) return false;
+  if (!in_object()) return !is_inline() || inline_data.size() == len;
+  return !is_inline() && object_size <= kBlockSize && object_offset <= object_size &&
+         len <= object_size - object_offset;
 }
 
 uint64_t FingerprintOf(const std::vector<ChunkRecord>& records) {
@@ -431,6 +432,7 @@ std::string EncodeTombstone(const Tombstone& t) {
   w.Varint(7, t.quota.inodes);
   w.Fixed64(8, static_cast<uint64_t>(t.deletion.listed.ns));
   w.Varint(9, t.deletion.entries);
+  w.Varint(10, t.deletion.temporary);
   return out;
 }
 
@@ -447,6 +449,7 @@ Result<Tombstone> DecodeTombstone(InodeId inode, Timestamp time, std::string_vie
     if (r.field() == 7) t.quota.inodes = r.number();
     if (r.field() == 8) t.deletion.listed.ns = static_cast<int64_t>(r.number());
     if (r.field() == 9) t.deletion.entries = U32(r.number());
+    if (r.field() == 10) t.deletion.temporary = r.number() != 0;
   }
   if (!r.ok() || !t.parent || time.ns <= 0) return Fail(Malformed("tombstone"));
   return t;

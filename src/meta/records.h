@@ -100,6 +100,7 @@ struct ChunkRecord {
   bool in_object() const { return static_cast<bool>(object_id); }
   bool is_inline() const { return !inline_data.empty(); }
   bool is_zeros() const { return !in_object() && !is_inline(); }
+  bool IsValid() const;  // Whether the fields agree with each other. Every decoder requires that.
 };
 // `inode` is the file that owns the record. An object_inode equal to it is not stored.
 std::string EncodeChunk(InodeId inode, const ChunkRecord& record);
@@ -181,7 +182,8 @@ struct Deletion {
   uint32_t uid = 0;      // The user of that process.
   // When the process listed the parent. What it deleted there before belongs to another removal. May be 0.
   Timestamp listed;
-  uint32_t entries = 0;  // For a directory: the removal has deleted at least this many of its entries.
+  uint32_t entries = 0;    // For a directory: the removal has deleted at least this many of its entries.
+  bool temporary = false;  // The process has created the entry, and has not listed it since.
 };
 
 // A deleted name in the trash.

@@ -3,8 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/bytes.h"
-#include "meta/delegation.h"
+#include "base/limits.h"
 
 namespace curvefs::meta {
 namespace {
@@ -123,83 +122,6 @@ Status Subtree::CheckLookup(InodeId parent, std::string_view name) const {
   if (std::ranges::any_of(path_, [&](const Step& s) { return s.parent == parent && s.name == name; }))
     return {};
   return CheckDirectory(parent);
-}
-
-// ---- Transactions
-
-Status Subtree::CheckRead(std::string_view key) const {
-  if (key == DirectoryRenameKey(reader_.fs().fs)) return {};
-  ParsedKey parsed;
-  const bool whole = ParseKey(key, &parsed);  // Otherwise it starts a range.
-  const InodeId id = whole ? parsed.inode : OwnerOfKey(reader_.fs().fs, key);
-  if (!id || (whole && parsed.fs != reader_.fs().fs)) return DenyUnless(false);
-  if (whole && parsed.kind == KeyKind::kInode && IsAncestorOfTop(id)) return {};
-  const Status inside = CheckInode(id);
-  return inside.code() == Code::kNotFound ? Status() : inside;  // A missing inode has no records.
-}
-
-Status Subtree::CheckLinkTarget(InodeId id) const {
-  if (id == top_) return DenyUnless(false);
-  if (!IsRemote(id)) return CheckInode(id);
-  ASSIGN_OR_RETURN(const InodeId parent, remote_->Lookup(id, ""));
-  return DenyUnless(IsInside(parent));
-}
-
-Status Subtree::CheckInodeWrite(const Inode& before, const Inode& after) const {
-  if (((before.mode ^ after.mode) & S_IFMT) != 0 || before.bytes != after.bytes ||
-      (!before.is_dir() && before.length != after.length) || ((before.flags | after.flags) & kRetired) != 0 ||
-      (after.anchor && after.anchor != before.anchor) || after.tombstones - before.tombstones > 1)
-    return DenyUnless(false);
-  if (before.id == top_)
-    return DenyUnless(after.parent == before.parent && after.nlink > 0 &&
-                      after.former_parent == before.former_parent);
-  if (after.former_parent && after.former_parent != before.former_parent)
-    RETURN_IF_ERROR(DenyUnless(IsInside(after.former_parent)));
-  if (!after.parent) return DenyUnless(after.nlink == 0);
-  ASSIGN_OR_RETURN(const bool inside, IsInside(after.parent));
-  if (inside || after.parent == before.parent) return {};
-  // Another name of the file, which is outside the subtree, becomes the primary one.
-  bool linked = false;
-  const std::string links = LinkKey(reader_.fs().fs, before.id, after.parent, "");
-  RETURN_IF_ERROR(reader_.view().Scan(links, kv::PrefixEnd(links), [&](std::string_view, std::string_view) {
-    linked = true;
-    return false;
-  }));
-  return DenyUnless(linked);
-}
-
-Status Subtree::CheckWrite(std::string_view raw_key, const std::string_view* value) const {
-  ParsedKey key;
-  if (!ParseKey(raw_key, &key) || !key.inode) return DenyUnless(false);
-  RETURN_IF_ERROR(key.kind == KeyKind::kDentry ? CheckDirectory(key.inode) : CheckInode(key.inode));
-  switch (key.kind) {
-    case KeyKind::kInode: {
-      if (value == nullptr) return DenyUnless(false);
-      ASSIGN_OR_RETURN(const Inode before, Get(key.inode));
-      ASSIGN_OR_RETURN(const Inode after, DecodeInode(key.inode, *value));
-      return CheckInodeWrite(before, after);
-    }
-    case KeyKind::kDentry: {
-      if (value == nullptr) return {};
-      ASSIGN_OR_RETURN(const Dentry entry, DecodeDentry(*value));
-      return CheckLinkTarget(entry.inode);
-    }
-    case KeyKind::kLink:
-      return value == nullptr ? Status() : DenyUnless(IsInside(key.parent));
-    case KeyKind::kTombstone: {
-      if (value == nullptr) return DenyUnless(false);
-      ASSIGN_OR_RETURN(const Tombstone tombstone, DecodeTombstone(key.inode, key.time, *value));
-      return DenyUnless(IsInside(tombstone.parent));
-    }
-    case KeyKind::kQuota:
-      return DenyUnless(value == nullptr && key.inode != top_);
-    case KeyKind::kOrphan:
-      return DenyUnless(key.inode != top_);
-    case KeyKind::kXattr:
-      return {};
-    default:
-      return DenyUnless(false);
-  }
 }
 
 Status AnchorOrphans(Txn& txn, InodeId top) {

@@ -28,7 +28,6 @@ class RemoteTree {
   virtual bool IsRemote(InodeId inode) = 0;
   // These require a remote inode, and return 0 if there is no such directory.
   virtual Result<InodeId> ParentOf(InodeId dir) = 0;
-  // Returns the subdirectory `name`. For an empty name, returns NearestDirectoryOf the inode.
   virtual Result<InodeId> Lookup(InodeId inode, std::string_view name) = 0;
 };
 
@@ -52,11 +51,6 @@ class Subtree {
   // Like CheckDirectory(parent), but also allows looking up the components of the path.
   Status CheckLookup(InodeId parent, std::string_view name) const;
 
-  // These check the raw records of a cross-partition transaction. They let a client damage its own subtree,
-  // but neither modify nor link anything outside it. `value` is null for a deletion.
-  Status CheckRead(std::string_view key) const;
-  Status CheckWrite(std::string_view key, const std::string_view* value) const;
-
  private:
   struct Step {
     InodeId parent;
@@ -66,8 +60,6 @@ class Subtree {
   bool IsRemote(InodeId id) const { return remote_ != nullptr && remote_->IsRemote(id); }
   Result<InodeId> FindSubdirectory(InodeId parent, std::string_view name) const;
   Result<Inode> GetAncestor(InodeId dir) const;
-  Status CheckLinkTarget(InodeId id) const;
-  Status CheckInodeWrite(const Inode& before, const Inode& after) const;
   Result<Inode> Get(InodeId id) const;
   Result<bool> IsInside(InodeId dir) const;
   Result<bool> WasInside(Inode deleted) const;

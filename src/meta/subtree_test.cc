@@ -67,18 +67,6 @@ TEST_F(SubtreeTest, OrphansBelongToTheirFormerSubtree) {
   EXPECT_EQ(Where(his), kOutside);
 }
 
-TEST_F(SubtreeTest, TombstoneMustNameAnInodeAndAParentInside) {
-  const auto write = [&](InodeId inode, InodeId parent) {
-    const std::string record = EncodeTombstone({.parent = parent, .name = "name"});
-    const std::string_view value = record;
-    return Tree().CheckWrite(TombstoneKey(fs.fs, inode, kNow), &value).code();
-  };
-  EXPECT_EQ(write(hers, dir), kInside);
-  EXPECT_EQ(write(hers, bob), kOutside);
-  EXPECT_EQ(write(his, dir), kOutside);
-  EXPECT_EQ(Tree().CheckWrite(TombstoneKey(fs.fs, hers, kNow), nullptr).code(), kOutside);
-}
-
 TEST_F(SubtreeTest, BoundsTheWorkPerRequest) {
   InodeId deep = dir;
   for (int i = 0; i < 5'000; ++i) deep = Make(deep, "d");

@@ -254,7 +254,7 @@ class Runner {
     done_ = true;
     bool finished = true;
     for (PartitionId p : participants) finished = calls_.Finish(p, id_, true).ok() && finished;
-    if (finished) (void)calls_.Forget(coordinator_, id_);  // Otherwise a mount's maintenance does it.
+    if (finished) (void)calls_.Forget(coordinator_, id_);  // Otherwise the leader does it.
     return {};
   }
 

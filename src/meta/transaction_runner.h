@@ -40,7 +40,7 @@ class PartitionCalls {
                         const std::vector<PartitionId>& participants, LockedBy* by) = 0;
   virtual Status Finish(PartitionId partition, const TransactionId& id, bool committed) = 0;
   virtual Result<Decision> Resolve(PartitionId coordinator, const TransactionId& id) = 0;
-  // May be deferred or dropped, because a mount's maintenance also forgets old decisions.
+  // May be deferred or dropped, because the leader also forgets old decisions.
   virtual Status Forget(PartitionId coordinator, const TransactionId& id) = 0;
 
   virtual TransactionId NewId() = 0;

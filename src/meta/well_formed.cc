@@ -9,26 +9,33 @@
 
 namespace curvefs::meta {
 
+bool IsWellFormed(const Inode& inode) {
+  const uint32_t mode = inode.mode;
+  const bool special = S_ISCHR(mode) || S_ISBLK(mode) || S_ISFIFO(mode) || S_ISSOCK(mode);
+  return (inode.is_file() || inode.is_dir() || inode.is_symlink() || special) &&
+         inode.length <= kMaxFileSize && inode.symlink.size() <= kMaxSymlink;
+}
+
 bool IsWellFormed(const ParsedKey& key, std::string_view value) {
   if (value.size() > kMaxValue / 4) return false;  // Valid records are shorter. The margin lets them grow.
   switch (key.kind) {
     case KeyKind::kInode: {
       const auto inode = DecodeInode(key.inode, value);
-      return inode && inode->length <= kMaxFileSize && inode->symlink.size() <= kMaxSymlink;
+      return inode && IsWellFormed(*inode);
     }
     case KeyKind::kDentry:
-      return DecodeDentry(value).has_value();
+      return CheckName(key.name).ok() && DecodeDentry(value).has_value();
     case KeyKind::kChunk:
     case KeyKind::kLoan:
       return DecodeChunk(key.inode, key.sequence, value).has_value();
     case KeyKind::kXattr:
-      return value.size() <= kMaxXattrValue;
+      return value.size() <= kMaxXattrValue && key.name.size() <= kMaxXattrName && !key.name.contains('\0');
     case KeyKind::kOrphan:
       return value == "1";
     case KeyKind::kTombstone:
       return CheckName(DecodeTombstone(key.inode, key.time, value).value_or(Tombstone()).name).ok();
     case KeyKind::kLink:
-      return value.empty();
+      return CheckName(key.name).ok() && value.empty();
     case KeyKind::kQuota:
       return DecodeQuota(value).has_value();
     case KeyKind::kCatalog:

@@ -1,5 +1,4 @@
-// Validation of records that a client encodes itself, in a cross-partition transaction or under the repair
-// lock, and that the metaserver stores unchanged.
+// Validates single records. The metaserver, fsck and restore share these rules.
 #pragma once
 
 #include <string_view>
@@ -12,6 +11,7 @@ namespace curvefs::meta {
 // Returns whether the record can be decoded and rewritten safely. Consistency with other records is left to
 // fsck. Returns false for the kinds that clients never write.
 bool IsWellFormed(const ParsedKey& key, std::string_view value);
+bool IsWellFormed(const Inode& inode);
 
 // Returns kInvalid if `record` contains file data and the file system is encrypted. Such a record would let a
 // client without the key choose the contents of a file.

@@ -51,7 +51,18 @@ Status AddToBacklog(const meta::Reader& reader, PartitionId partition, Backlog* 
   ASSIGN_OR_RETURN(const auto owners, meta::ListSpaceOwners(reader, partition));
   for (const uint64_t owner : owners) backlog->unclaimed_accounts += !SessionExists(reader.view(), owner);
   ASSIGN_OR_RETURN(const meta::PartitionRecord counters, reader.GetPartition(partition));
-  backlog->fingerprint ^= Xxh3(freed + meta::EncodePartition(counters));
+  // Two changes need a pass although the counters stay the same: a new backup makes an old one expire, and an
+  // orphan that is retired makes the trash grow.
+  std::string other;
+  if (partition == PartitionId(0)) (void)reader.view().Get(meta::CatalogKey(reader.fs().fs), &other);
+  const std::string orphans = meta::KindPrefix(reader.fs().fs, partition, meta::KeyKind::kOrphan);
+  size_t orphans_left = 1'000;
+  RETURN_IF_ERROR(
+      reader.view().Scan(orphans, kv::PrefixEnd(orphans), [&](std::string_view key, std::string_view) {
+        other += key;
+        return --orphans_left > 0;
+      }));
+  backlog->fingerprint ^= Xxh3(freed + meta::EncodePartition(counters) + other);
   return {};
 }
 

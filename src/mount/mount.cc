@@ -140,6 +140,7 @@ struct Process {
       credentials;  // Read once, because ReadToken removes the token from the environment.
   std::optional<Resumption> resumption;  // Set until a restarted process serves.
   Reopening reopening;
+  std::atomic<uint64_t> device{0};  // The st_dev of the current session.
 };
 
 void NotifySupervisor(const Process& process, const Message& message) {
@@ -193,11 +194,11 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   return status;
 }
 
-// The kernel's flags are the only record of a `remount,ro`.
+// The flags of the superblock are the only record of a `remount,ro`. A bind mount does not change them.
 bool IsMountedReadOnly(uint64_t device) {
   const std::string name = fmt::format("{}:{}", major(device), minor(device));
   return std::ranges::any_of(fs::CurrentMounts(), [&](const fs::MountEntry& mount) {
-    return mount.device == name && mount.options.starts_with("ro,") && mount.options.contains(",ro,");
+    return mount.device == name && mount.options.contains(",ro,");
   });
 }
 
@@ -209,8 +210,7 @@ Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::F
   if (process.shared != nullptr) options.recovery = &process.shared->table();
   options.on_disconnect = [&process] { NotifySupervisor(process, {MessageType::kDisconnected}); };
   if (const auto& resumed = process.resumption) {
-    file_system.vfs().SetRemountedReadOnly(!r.config.read_only &&
-                                           IsMountedReadOnly(resumed->state.connection.device));
+    file_system.NoteRemount();
     return fuse::Session::Resume(file_system.vfs(), std::move(options), resumed->state.connection,
                                  resumed->crashed, resumed->handover.waiters);
   }
@@ -249,6 +249,7 @@ void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fus
            {"version", CURVEFS_VERSION}});
   process.resumption.reset();
   const fuse::Connection connection = session.connection();
+  process.device = connection.device;
   process.report.Mounted(fmt::format("{}:{}", major(connection.device), minor(connection.device)));
   NotifySupervisor(process, {MessageType::kServing,
                              EncodeMountState({given, *process.credentials, file_system.live_root(),
@@ -404,6 +405,9 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
   options.vfs.sync_interval =
       std::max<Duration>(r.config.commit_interval / (r.is_cluster() ? 4 : 1), std::chrono::milliseconds(100));
   options.restart = process.reopening.identity;
+  if (process.resumption) process.device = process.resumption->state.connection.device;
+  if (!r.config.read_only)
+    options.kernel_read_only = [&process] { return IsMountedReadOnly(process.device); };
   ConfigureRestarts(process, &options);
   if (r.is_cluster()) RETURN_IF_ERROR(OpenLog(r, process, early));
   ASSIGN_OR_RETURN(const auto file_system, fs::FileSystem::Open(r.source(), std::move(options)));

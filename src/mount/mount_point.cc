@@ -18,7 +18,7 @@ Status CheckNotMounted(const std::string& mount_point) {
   const auto mount = fs::FindMount(mount_point);
   if (!mount) return {};
   // Prefer the process table: statfs blocks while the process is stopped or its servers are unreachable.
-  if (const auto process = MountProcess::Find(mount->device)) {
+  if (const auto process = MountProcess::Find(*mount)) {
     constexpr auto kExitTime = std::chrono::seconds(1);  // for a process that has just been killed
     if (process->AwaitExit(kExitTime)) return {};
   } else if (struct statfs st{}; ::statfs(mount_point.c_str(), &st) != 0) {

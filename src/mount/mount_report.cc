@@ -1,11 +1,13 @@
 #include "mount/mount_report.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -52,12 +54,47 @@ bool WritePage(int fd, Page page, std::string text) {
   return ::pwrite(fd, text.data(), text.size(), page * off_t{kBytes}) > 0;
 }
 
-int64_t ParentOf(int64_t pid) {
+// Returns the first number of a line in proc_pid_status(5), or 0 if the process has exited.
+uint64_t StatusField(int64_t pid, std::string_view label, int base = 10) {
   std::ifstream status("/proc/" + std::to_string(pid) + "/status");
   for (std::string line; std::getline(status, line);) {
-    if (line.starts_with("PPid:")) return std::stoll(line.substr(5));
+    if (line.starts_with(label)) return std::strtoull(line.c_str() + label.size(), nullptr, base);
   }
   return 0;
+}
+
+// Root in a container has uid 0 as well, and can gain all capabilities in a user namespace of its own.
+bool IsAbleToMount(int64_t pid) {
+  std::error_code ignored;
+  return (StatusField(pid, "CapPrm:", 16) >> CAP_SYS_ADMIN & 1) != 0 &&
+         std::filesystem::read_symlink("/proc/" + std::to_string(pid) + "/ns/user", ignored) ==
+             std::filesystem::read_symlink("/proc/self/ns/user", ignored);
+}
+
+// Returns -1 unless `link` leads to a memfd that `uid` has created. A set-user-id program inherits the
+// descriptors of its caller, including files on which open(2) or stat(2) would block.
+int OpenMemfdOf(uint64_t uid, const std::string& link) {
+  const int path = ::open(link.c_str(), O_PATH | O_CLOEXEC), sample = ::memfd_create("sample", MFD_CLOEXEC);
+  struct statx file{};
+  struct stat memfd{};
+  const bool genuine = ::statx(path, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_UID, &file) == 0 &&
+                       ::fstat(sample, &memfd) == 0 && file.stx_uid == uid &&
+                       makedev(file.stx_dev_major, file.stx_dev_minor) == memfd.st_dev;
+  const int fd =
+      genuine ? ::open(("/proc/self/fd/" + std::to_string(path)).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+              : -1;
+  for (const int other : {path, sample}) {
+    if (other >= 0) ::close(other);
+  }
+  return fd;
+}
+
+uint32_t OwnerOfMount(const fs::MountEntry& mount) {
+  constexpr std::string_view kOption = ",user_id=";
+  const size_t at = mount.options.find(kOption);
+  return at == std::string::npos
+             ? 0
+             : static_cast<uint32_t>(std::strtoul(&mount.options[at + kOption.size()], nullptr, 10));
 }
 
 Text ReadText(int fd) {
@@ -112,10 +149,8 @@ void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
   for (const std::string& lock : resources.locks) own_locks.insert(Hash(lock));
   const auto is_own = [&](const std::string& lock) { return own_locks.contains(lock); };
   const SteadyTime start = Clock::System().Steady();
-  for (const MountProcess& process : MountProcess::List()) {
-    struct stat st{};
-    if (process.pid() == ::getpid() || ::fstat(process.report_, &st) != 0 || st.st_uid != ::geteuid())
-      continue;
+  for (const MountProcess& process : MountProcess::List(::geteuid())) {
+    if (process.pid() == ::getpid()) continue;
     std::istringstream hashes(ReadText(process.report_).resources);
     std::string mount_point;
     hashes >> mount_point;
@@ -206,9 +241,10 @@ void MountReport::Reopened(const Status& result) {
   Write();
 }
 
-std::optional<MountProcess> MountProcess::Find(const std::string& device) {
+std::optional<MountProcess> MountProcess::Find(const fs::MountEntry& mount) {
+  const std::string& device = mount.device;
   std::optional<MountProcess> detached;
-  for (MountProcess& process : List()) {
+  for (MountProcess& process : List(OwnerOfMount(mount))) {
     const Text text = ReadText(process.report_);
     if (text.device != "device " + device || text.state != "mounted") continue;
     // A process that has not yet noticed its unmount still reports a device number that may be reused.
@@ -219,7 +255,7 @@ std::optional<MountProcess> MountProcess::Find(const std::string& device) {
   return detached;
 }
 
-std::vector<MountProcess> MountProcess::List() {
+std::vector<MountProcess> MountProcess::List(uint32_t owner) {
   namespace fs = std::filesystem;
   std::vector<MountProcess> processes;
   std::error_code ignored;
@@ -230,6 +266,8 @@ std::vector<MountProcess> MountProcess::List() {
     const int handle = static_cast<int>(::syscall(SYS_pidfd_open, std::stoi(pid), 0));
     if (handle < 0) continue;
     MountProcess found(std::stoi(pid), handle, -1);
+    const uint64_t uid = StatusField(found.pid(), "Uid:");
+    if (uid == 0 ? !IsAbleToMount(found.pid()) : uid != owner) continue;
     std::error_code denied;
     for (fs::directory_iterator fd(process.path() / "fd", denied), end; !denied && fd != end;
          fd.increment(denied)) {
@@ -239,7 +277,7 @@ std::vector<MountProcess> MountProcess::List() {
       // directions.
       struct stat link{};
       if (::lstat(fd->path().c_str(), &link) != 0 || (link.st_mode & 0600) != 0600) continue;
-      found.report_ = ::open(fd->path().c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+      found.report_ = OpenMemfdOf(uid, fd->path());
       if (found.report_ < 0) continue;
       processes.push_back(std::move(found));
       break;
@@ -249,7 +287,8 @@ std::vector<MountProcess> MountProcess::List() {
   for (const MountProcess& process : processes) pids.insert(process.pid());
   std::vector<MountProcess> supervisors;
   for (MountProcess& process : processes) {
-    if (!pids.contains(ParentOf(process.pid()))) supervisors.push_back(std::move(process));
+    if (!pids.contains(static_cast<int64_t>(StatusField(process.pid(), "PPid:"))))
+      supervisors.push_back(std::move(process));
   }
   return supervisors;
 }

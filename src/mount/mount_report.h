@@ -6,6 +6,9 @@
 // killed process leaves nothing behind, and a reader that has opened the report can still read it after the
 // process has exited. The mount process shares the report with its supervisor, and readers deal only with
 // the supervisor. A reader needs permission to inspect the process and must be in the same pid namespace.
+//
+// Any process can create a file with that name and content. A reader therefore accepts only the report of the
+// user to whom the kernel attributes the mount, or of a root process that is able to mount.
 #pragma once
 
 #include <cstdint>
@@ -16,6 +19,7 @@
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "base/status.h"
+#include "fs/mount_table.h"
 
 namespace curvefs::mount {
 
@@ -75,8 +79,8 @@ class MountReport {
 // The reading side: a handle for a mount process and its report.
 class MountProcess {
  public:
-  // Returns the process that serves the mount with this device number, if the caller can see it.
-  static std::optional<MountProcess> Find(const std::string& device);
+  // Returns the process that serves `mount`, if the caller can see it.
+  static std::optional<MountProcess> Find(const fs::MountEntry& mount);
   MountProcess(MountProcess&& other) noexcept;
   ~MountProcess();
 
@@ -98,8 +102,8 @@ class MountProcess {
 
  private:
   friend void AwaitPreviousMounts(const MountResources& resources, bool uploads);
-  // Returns all mount processes that the caller may inspect.
-  static std::vector<MountProcess> List();
+  // Returns the mount processes of `owner` and of root that the caller may inspect.
+  static std::vector<MountProcess> List(uint32_t owner);
   MountProcess(int64_t pid, int handle, int report) : pid_(pid), handle_(handle), report_(report) {}
   int64_t pid_;
   int handle_, report_;

@@ -116,7 +116,7 @@ Status CheckSoleMount(const fs::MountEntry& mount) {
 // A process that started read-only has not recovered its journal or claimed its store for writing, so it has
 // to reopen the file system. See ADR 0035.
 Status ReopenWritable(const fs::MountEntry& mount) {
-  const auto process = MountProcess::Find(mount.device);
+  const auto process = MountProcess::Find(mount);
   if (!process) return {Code::kNotFound, "its process is not visible from this namespace"};
   RETURN_IF_ERROR(CheckSoleMount(mount));
   const uint64_t before = process->Read().reopens;
@@ -154,14 +154,15 @@ Status Remount(const std::string& mount_point, const std::vector<std::string>& o
   const std::string& path = mount.mount_point;
   if (::geteuid() != 0) return {Code::kNotPermitted, "only root can remount " + path};
   const uint64_t flags = CurrentFlags(mount);
-  // mount(8) passes every restriction that should remain, and omits exec, suid and dev. A cluster mount drops
-  // nosuid and nodev only on request, because they are its defaults.
-  uint64_t implied = fs::IsClusterSource(mount.source) ? uint64_t{MS_NOEXEC} : kChangeableFlags;
-  if (ParentMountCommand().empty()) implied = 0;
-  ASSIGN_OR_RETURN(const config::MountConfig requested, RequestedConfig(flags & ~implied, option_lists));
   ASSIGN_OR_RETURN(const fs::ControlClient control,
                    mount.root == "/" ? fs::ControlClient(path) : fs::ControlClient::For(path));
   ASSIGN_OR_RETURN(const auto running, RunningSettings(control.mount_point()));
+  // mount(8) passes every restriction that should remain, and omits exec, suid and dev. A mount of a cluster
+  // or a snapshot drops nosuid and nodev only on request, because they are its defaults.
+  const bool restricted = fs::IsClusterSource(mount.source) || !running.contains("mount.snapshot = \"\"");
+  uint64_t implied = restricted ? uint64_t{MS_NOEXEC} : kChangeableFlags;
+  if (ParentMountCommand().empty()) implied = 0;
+  ASSIGN_OR_RETURN(const config::MountConfig requested, RequestedConfig(flags & ~implied, option_lists));
   RETURN_IF_ERROR(CheckUnchanged(requested, flags, running));
   if (!requested.read_only) RETURN_IF_ERROR(MakeWritable(mount, control.mount_point(), running));
 
@@ -173,7 +174,7 @@ Status Remount(const std::string& mount_point, const std::vector<std::string>& o
     return {Code::kBusy,
             "cannot remount " + path + " read-only: files are open for writing; close them first"};
   }
-  const auto synced = control.Call({.command = "remount", .arguments = {{"read_only", requested.read_only}}});
+  const auto synced = control.Call({"remount", {}});
   if (synced) return {};
   return {synced.error().code(),
           path + " was remounted, but its data could not be synced: " + synced.error().ToString()};

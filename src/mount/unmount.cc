@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -49,6 +50,26 @@ Status DetachMountPoint(const std::string& mount_point, const UnmountOptions& op
   return {Code::kBusy,
           fmt::format("{} is in use{}{}; stop the processes that use it, or detach it with --lazy",
                       mount_point, users.empty() ? "" : " by ", fmt::join(users, ", "))};
+}
+
+// Identifies the superblock with this device number, even if the number is reused. Returns 0 if there is
+// none.
+uint64_t SuperblockId(const std::string& device) {
+  struct stat st{};
+  return ::stat(("/sys/class/bdi/" + device).c_str(), &st) == 0 ? st.st_ino : 0;
+}
+
+// Any user can retain a copy of the mount in a new mount namespace, and the process then never exits.
+Status AwaitSuperblock(uint64_t id, const fs::MountEntry& mount, const MountProcess& process) {
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(10);
+  while (id != 0 && SuperblockId(mount.device) == id && !process.AwaitExit(std::chrono::milliseconds(100))) {
+    if (Clock::System().Steady() < deadline) continue;
+    return {Code::kBusy,
+            fmt::format("{0} is unmounted, but process {1} still serves a copy of the mount, for example in "
+                        "another mount namespace; to disconnect its users, run 'kill {1}' twice",
+                        mount.mount_point, process.pid())};
+  }
+  return {};
 }
 
 // Waits until the process exits, and returns whether it stored all data.
@@ -118,7 +139,8 @@ Status AwaitDirectoryLock(const fs::MountEntry& mount, Duration timeout) {
 Status Unmount(const std::string& path, const UnmountOptions& options) {
   const std::string mount_point = fs::AbsolutePath(path);
   ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(mount_point));
-  const auto process = MountProcess::Find(mount.device);
+  const auto process = MountProcess::Find(mount);
+  const uint64_t superblock = SuperblockId(mount.device);
   RETURN_IF_ERROR(DetachMountPoint(mount_point, options));
   // The process ignores SIGUSR1 while it is mounted, so the signal must follow the detach. If it is lost, the
   // process only finishes its uploads.
@@ -127,6 +149,7 @@ Status Unmount(const std::string& path, const UnmountOptions& options) {
   // The process continues to run if it serves another mount point, such as a bind mount.
   const auto mounts = fs::CurrentMounts();
   if (std::ranges::any_of(mounts, [&](const auto& m) { return m.device == mount.device; })) return {};
+  if (process && options.timeout.count() == 0) RETURN_IF_ERROR(AwaitSuperblock(superblock, mount, *process));
   if (process) return AwaitMountProcess(*process, mount_point, options);
   return options.skip_uploads ? Status() : AwaitDirectoryLock(mount, options.timeout);
 }

@@ -16,7 +16,7 @@ Status Upgrade(const std::string& path) {
   const auto fail = [&](Code code, std::string_view why) {
     return Status(code, fmt::format("cannot upgrade {}: {}", mount.mount_point, why));
   };
-  const auto process = MountProcess::Find(mount.device);
+  const auto process = MountProcess::Find(mount);
   if (!process)
     return fail(Code::kNotFound, "its process has exited, or belongs to another user or container");
   std::error_code error;

@@ -23,6 +23,8 @@ class MeteredStore final : public ForwardingStore {
     return digest;
   }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
+    // A policy that denies reading a manifest is not a problem of the store.
+    if (IsBackupObject(name)) return inner_->Read(name, digest, offset, out, n);
     const SteadyTime began = meter_.Begin();
     Status s = inner_->Read(name, digest, offset, out, n);
     meter_.End(StoreMeter::kGet, began, s, n);

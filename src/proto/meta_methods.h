@@ -101,13 +101,18 @@ enum class MetaCall : uint16_t {
   kUndelete,
   kDropTombstones,
   kPeekInode,
+  kRunTransaction,
+  kConcludeTransaction,
 };
 
+// Added to a MetaCall that one metaserver sends to another. Such a call needs a server's certificate instead
+// of a token.
+inline constexpr uint16_t kPeerCall = 4096;
 // The frame type of LeaseRecall, which the server sends unsolicited.
 inline constexpr uint16_t kLeaseRecallFrame = 2048;
 
 // Maps an operation descriptor to its RPC. From a specialization, the client derives the call, and the
-// metaserver derives the handler and the token check. LookupOp and ReadDirOp have none: their replies can
+// metaserver derives the handler. LookupOp and ReadDirOp have none: their replies can
 // refer to inodes in other copysets, so both sides handle them by hand.
 template <typename Op>
 struct OpRpc {};
@@ -185,9 +190,10 @@ void EncodeDeletion(const meta::Deletion& deletion, Request* out) {
   out->mutable_trash()->set_uid(deletion.uid);
   out->mutable_trash()->set_listed_ns(deletion.listed.ns);
   out->mutable_trash()->set_entries(deletion.entries);
+  out->mutable_trash()->set_temporary(deletion.temporary);
 }
 inline meta::Deletion DecodeDeletion(const Deletion& in) {
-  return {{in.time_ns()}, in.process(), in.uid(), {in.listed_ns()}, in.entries()};
+  return {{in.time_ns()}, in.process(), in.uid(), {in.listed_ns()}, in.entries(), in.temporary()};
 }
 
 template <>

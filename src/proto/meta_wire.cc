@@ -232,15 +232,8 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   record.inline_crc = in.inline_crc();
   if (record.object_id && in.has_location())
     record.location = {in.location().owner(), in.location().data_bytes(), FromWire(in.location().extents())};
-  // A record that meta::DecodeChunk would reject must never be stored.
-  bool ok = record.len > 0 && record.offset + record.len > record.offset && record.location.IsValid();
-  if (record.in_object()) {
-    ok = ok && !record.is_inline() && record.object_offset <= record.object_size &&
-         record.len <= record.object_size - record.object_offset;
-  } else {
-    ok = ok && (!record.is_inline() || record.inline_data.size() == record.len);
-  }
-  if (!ok) return Fail(Code::kInvalid, "invalid chunk record: its range is empty or does not match its data");
+  if (!record.IsValid())
+    return Fail(Code::kInvalid, "invalid chunk record: its range is empty or does not match its data");
   return record;
 }
 

@@ -68,7 +68,7 @@ Result<std::unique_ptr<ExclusiveState>> ExclusiveState::Acquire(Copysets copyset
 }
 
 Status ExclusiveState::AcquireLocks() {
-  if (copysets_.size() > 1) RETURN_IF_ERROR(FinishTransactions());
+  RETURN_IF_ERROR(FinishTransactions());
   proto::LockForRepairRequest take;
   for (client::CopysetClient* copyset : all_) {
     const auto acquired = copyset->Mutate<proto::LockForRepairResponse>(MetaCall::kLockForRepair, take);
@@ -81,14 +81,12 @@ Status ExclusiveState::FinishTransactions() {
   client::ClusterCalls calls([this](PartitionId partition) -> Result<std::shared_ptr<client::CopysetClient>> {
     const auto found = copysets_.find(partition);
     if (found == copysets_.end())
-      return Fail(Code::kNotFound, fmt::format("partition {} does not exist", partition));
+      return Fail(Code::kWrongPartition, fmt::format("partition {} does not exist", partition));
     return std::shared_ptr<client::CopysetClient>(std::shared_ptr<void>(),
                                                   found->second);  // A non-owning pointer.
   });
-  for (const auto& [partition, copyset] : copysets_) {
-    ASSIGN_OR_RETURN(const size_t finished, calls.FinishAbandoned(partition, kAbandonedAfter));
-    (void)finished;
-  }
+  for (const auto& [partition, copyset] : copysets_)
+    RETURN_IF_ERROR(calls.FinishAbandoned(partition, kAbandonedAfter));
   return {};
 }
 

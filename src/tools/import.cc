@@ -8,10 +8,13 @@
 
 #include "base/bytes.h"
 #include "base/format.h"
+#include "base/log.h"
 #include "base/uuid.h"
 #include "fs/cluster_data.h"
+#include "fs/token_file.h"
 #include "meta/delegation.h"
 #include "meta/snapshots.h"
+#include "meta/well_formed.h"
 #include "tools/offline.h"
 
 namespace curvefs::tools {
@@ -45,13 +48,15 @@ Result<fs::FsDescription> DescriptionOfImage(const proto::FsImage& image) {
 Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOptions& options,
                           OpenedBackup* backup) {
   ASSIGN_OR_RETURN(backup->manifest, listed.manifest);
+  backup->keys.recovery = options.recovery_key;
+  RETURN_IF_ERROR(fs::AuthenticateBackup(backup->manifest, options.recovery_key));
   if (!backup->image.ParseFromString(backup->manifest.image()))
     return {Code::kCorrupt, "its manifest is malformed"};
   ASSIGN_OR_RETURN(const fs::FsDescription description, DescriptionOfImage(backup->image));
-  ASSIGN_OR_RETURN(backup->key,
+  ASSIGN_OR_RETURN(backup->keys.data,
                    fs::UnwrapDataKey({description, *options.store.data}, options.secret, /*needed=*/true));
   ASSIGN_OR_RETURN(backup->missing_extents,
-                   fs::VerifyBackup(*backup->store, backup->manifest, backup->key, options.progress));
+                   fs::VerifyBackup(*backup->store, backup->manifest, backup->keys, options.progress));
   if (backup->missing_extents == 0 || options.allow_missing_objects) return {};
   return {Code::kCorrupt,
           fmt::format("the objects of {} extents are missing (--allow-missing-objects restores the rest)",
@@ -59,6 +64,29 @@ Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOption
 }
 
 }  // namespace
+
+Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink) {
+  constexpr uint64_t kMaxListed = 10;
+  uint64_t skipped = 0;
+  RETURN_IF_ERROR(records([&](std::string_view key, std::string_view value) -> Status {
+    meta::ParsedKey parsed;
+    if (meta::ParseKey(key, &parsed)) {
+      const bool super = parsed.kind == meta::KeyKind::kSuperBlock;
+      if (super ? meta::DecodeSuperBlock(value).has_value() : meta::IsWellFormed(parsed, value))
+        return sink(key, value);
+      if (super || parsed.kind == meta::KeyKind::kPartition)
+        return {Code::kCorrupt, fmt::format("the {} of partition {} is malformed; use another backup or dump",
+                                            super ? "super block" : "counter record", parsed.partition)};
+    }
+    if (++skipped <= kMaxListed)
+      LogWarning("skipping a malformed record", {{"inode", parsed.inode}, {"key", HexEncode(key)}});
+    return {};
+  }));
+  if (skipped > 0)
+    LogWarning("skipped malformed records; run 'curvefs fsck --repair' on the new file system",
+               {{"records", skipped}});
+  return {};
+}
 
 Status ImportRecords(const RecordSource& records, FsId fs,
                      const std::function<Status(const kv::WriteBatch&)>& commit) {
@@ -74,8 +102,7 @@ Status ImportRecords(const RecordSource& records, FsId fs,
   };
   // Markers come last, because later records would be treated as changes since the snapshot.
   std::vector<std::pair<std::string, std::string>> markers;
-  RETURN_IF_ERROR(records([&](std::string_view original, std::string_view value) -> Status {
-    if (original.size() < meta::kKeyHeader) return {Code::kCorrupt, "a record has a malformed key"};
+  RETURN_IF_ERROR(ReadValidRecords(records, [&](std::string_view original, std::string_view value) -> Status {
     if (meta::KindOfKey(original) == meta::KeyKind::kSuperBlock) return {};
     if (meta::KindOfKey(original) != meta::KeyKind::kMarker) return add(original, value);
     markers.emplace_back(original, value);
@@ -86,7 +113,8 @@ Status ImportRecords(const RecordSource& records, FsId fs,
 }
 
 Status ImportStandalone(Disk& disk, const std::string& path, const proto::FsImage& image, fs::StoreUrl url,
-                        metaserver::MetaEngine engine, const RecordSource& records) {
+                        metaserver::MetaEngine engine, const std::string& recovery_key,
+                        const RecordSource& records) {
   ASSIGN_OR_RETURN(fs::FsDescription description, DescriptionOfImage(image));
   const bool own_objects = url.data.starts_with(fs::kDirectoryData);
   if (!own_objects) description.url = url;
@@ -114,6 +142,8 @@ Status ImportStandalone(Disk& disk, const std::string& path, const proto::FsImag
   RETURN_IF_ERROR(store->Finish());
   if (own_objects)
     RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));
+  if (!recovery_key.empty())
+    RETURN_IF_ERROR(fs::WriteSecret(dir->path() + fs::kRecoveryKeyFile, recovery_key));
   RETURN_IF_ERROR(dir->MarkReady());
   return dir->MarkClean();
 }
@@ -123,7 +153,7 @@ Status OpenedBackup::ReadRecords(const fs::RecordSink& sink) const {
   const FsId fs(1);  // The import replaces it.
   ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
   RETURN_IF_ERROR(fs::ReadBackup(
-      *store, manifest, key, [&](std::string_view record_key, std::string_view value) -> Status {
+      *store, manifest, keys, [&](std::string_view record_key, std::string_view value) -> Status {
         RETURN_IF_ERROR(sink(record_key, value));
         if (meta::KindOfKey(record_key) != meta::KeyKind::kPartition) return {};
         const PartitionId partition = meta::PartitionOfKey(record_key);
@@ -144,6 +174,7 @@ Status OpenedBackup::ReadRecords(const fs::RecordSink& sink) const {
   snapshot.set_created_ns(manifest.created_ns());
   snapshot.set_backup_id(manifest.id());
   snapshot.set_uploaded(true);
+  snapshot.set_recovery_key_id(manifest.recovery_key_id());
   return sink(meta::CatalogKey(fs), catalog.SerializeAsString());
 }
 
@@ -165,15 +196,27 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
                 ids.empty() ? fmt::format("{} has no complete backup; check the location", source)
                             : fmt::format("{} has no backup {}; it has:{}", source, options.id, ids));
   }
+  // Otherwise a forged backup without a key could pass as the newest one.
+  if (options.recovery_key.empty() && std::ranges::any_of(all, [&](const fs::ListedBackup& listed) {
+        return listed.id <= chosen->id && listed.manifest && listed.manifest->recovery_key_id() != 0;
+      }))
+    return Fail(
+        Code::kAccessDenied,
+        fmt::format("the backups in {} need the file system's recovery key; give it with --recovery-key-file "
+                    "FILE. If the cluster still runs, 'curvefs fs recovery-key show' prints it",
+                    source));
   const Status s = VerifyChosenBackup(*chosen, options, &backup);
   if (s.ok()) return backup;
-  if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound) return Fail(s);
-  const auto previous = std::find_if(std::next(chosen), newest_first.end(),
-                                     [](const auto& listed) { return listed.manifest.has_value(); });
-  return Fail(Code::kCorrupt,
+  if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound && s.code() != Code::kUnsupportedVersion)
+    return Fail(s);
+  const auto previous = std::find_if(std::next(chosen), newest_first.end(), [&](const auto& listed) {
+    return listed.manifest && fs::AuthenticateBackup(*listed.manifest, options.recovery_key).ok();
+  });
+  return Fail(s.code() == Code::kNotFound ? Code::kCorrupt : s.code(),
               fmt::format("backup {} cannot be restored: {}; {}", chosen->id, s.message(),
                           previous == newest_first.end()
-                              ? "there is no earlier backup"
+                              ? fmt::format("there is no earlier backup{}",
+                                            options.recovery_key.empty() ? "" : " with this key")
                               : fmt::format("the previous one is available with --backup {}", previous->id)));
 }
 

@@ -16,21 +16,27 @@ namespace curvefs::tools {
 // Passes all records of the original to the sink, and returns its first error.
 using RecordSource = std::function<Status(const fs::RecordSink&)>;
 
-// Passes the records to `commit` in batches, with the file system id `fs`. The super block is omitted.
+// Passes the records that meta::IsWellFormed accepts, and the super block, to `sink`. Logs a warning about
+// the others. Returns kCorrupt if one of them is indispensable.
+Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink);
+
+// Passes the valid records to `commit` in batches, with the file system id `fs`. The super block is omitted.
 Status ImportRecords(const RecordSource& records, FsId fs,
                      const std::function<Status(const kv::WriteBatch&)>& commit);
 
 // Creates a standalone file system in the missing or empty directory `dir`. If `url.data` is dir:PATH, the
 // objects in PATH/objects are linked or else copied into `dir`. After a failure, `dir` cannot be mounted.
+// `recovery_key`, which may be empty, protects its backups.
 Status ImportStandalone(Disk& disk, const std::string& dir, const proto::FsImage& image, fs::StoreUrl url,
-                        metaserver::MetaEngine engine, const RecordSource& records);
+                        metaserver::MetaEngine engine, const std::string& recovery_key,
+                        const RecordSource& records);
 
 // A backup that has been verified.
 struct OpenedBackup {
   std::unique_ptr<object::ObjectStore> store;
   proto::BackupManifest manifest;
   proto::FsImage image;
-  std::optional<DataKey> key;
+  fs::BackupKeys keys;
   uint64_t missing_extents = 0;
 
   // The records, followed by a snapshot that continues to protect the objects of the backup.
@@ -41,6 +47,7 @@ struct OpenBackupOptions {
   fs::ObjectsOptions store;  // `data` is s3://BUCKET/PREFIX or dir:PATH.
   uint64_t id = 0;           // 0 means the newest one that was completed.
   fs::Secret secret;
+  std::string recovery_key;  // If not empty, only a backup that was created with it is accepted.
   bool allow_missing_objects = false;
   fs::BackupProgress progress;
 };

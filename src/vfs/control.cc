@@ -12,7 +12,8 @@ namespace curvefs::vfs {
 
 class ControlFiles::Exchange final : public ControlReply {
  public:
-  explicit Exchange(std::optional<ControlUser> user) : user_(user) {}
+  Exchange(std::optional<ControlUser> user, bool for_writing) : user_(user), for_writing_(for_writing) {}
+  bool opened_for_writing() const override { return for_writing_; }
   std::optional<ControlUser> user() const override { return user_; }
   void AllowInterruption() override { interruptible_ = true; }
   bool interruptible() const { return interruptible_; }
@@ -81,6 +82,7 @@ class ControlFiles::Exchange final : public ControlReply {
 
  private:
   const std::optional<ControlUser> user_;
+  const bool for_writing_;
   std::atomic<bool> interruptible_ = false;
   mutable Mutex mu_;
   CondVar lines_, drained_;
@@ -89,7 +91,7 @@ class ControlFiles::Exchange final : public ControlReply {
               cancelled_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
-Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user) {
+Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user, bool for_writing) {
   Reap();
   MutexLock lock(mu_);
   if (stopped_) return {Code::kBusy, "the mount is shutting down"};
@@ -97,7 +99,7 @@ Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user) {
   if (open_.size() >= limit || running_.size() >= limit)
     return {Code::kBusy,
             fmt::format("{} commands are running on this mount; retry when one has finished", limit)};
-  open_.emplace(handle, std::make_shared<Exchange>(user));
+  open_.emplace(handle, std::make_shared<Exchange>(user, for_writing));
   return {};
 }
 

@@ -4,7 +4,7 @@
 // A tool opens the file for reading and writing, writes one request, and reads lines until end of file. Each
 // open is a separate exchange, and offsets are ignored. The request ends at its first newline or at the first
 // read. A read-only mount cannot be opened for writing, so there the tool sends the request with ioctl(2), in
-// ControlParts.
+// ControlParts. Such a request cannot change the file system.
 //
 // While the command runs, reads periodically return an empty line, so that the tool can handle signals.
 // Closing the file cancels the command. The ControlService defines the format of requests and replies (see
@@ -53,8 +53,11 @@ class ControlReply {
   virtual bool Send(std::string_view line) = 0;
   // Returns true once the tool has closed the file or the mount is stopping. The command should then return.
   virtual bool cancelled() const = 0;
-  // Returns nullopt if the sender may run all commands.
+  // Returns nullopt for root and for the user who mounted the file system.
   virtual std::optional<ControlUser> user() const { return std::nullopt; }
+  // Returns whether the kernel let the sender open the file for writing, which a read-only bind mount
+  // refuses.
+  virtual bool opened_for_writing() const { return false; }
   // Declares that an upgrade of the mount may end the command instead of waiting for it.
   virtual void AllowInterruption() {}
 };
@@ -75,7 +78,7 @@ class ControlFiles {
 
   bool enabled() const { return static_cast<bool>(service_); }
   // Returns kBusy if too many are open. Unprivileged users can take only half of them.
-  Status Open(uint64_t handle, std::optional<ControlUser> user = std::nullopt);
+  Status Open(uint64_t handle, std::optional<ControlUser> user = std::nullopt, bool for_writing = false);
   Status Write(uint64_t handle, std::string_view part);
   Result<std::string> Read(uint64_t handle, size_t n);  // An empty result means end of file.
   void Close(uint64_t handle);

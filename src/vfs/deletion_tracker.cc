@@ -79,7 +79,7 @@ meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std:
   const Activity activity = ActivityOf(process, dir);
   const bool temporary = activity.created.ns != 0 &&
                          ActivityOf(process, InodeId(Xxh3(name, dir.value))).created > activity.listed;
-  return {NextTime(), process, caller.uid, temporary ? kNotListedSinceCreation : activity.listed};
+  return {NextTime(), process, caller.uid, activity.listed, /*entries=*/0, temporary};
 }
 
 void DeletionTracker::NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted) {

@@ -11,9 +11,6 @@
 
 namespace curvefs::vfs {
 
-// The value of Deletion::listed for a temporary file: its process has created it, and not listed it since.
-inline constexpr Timestamp kNotListedSinceCreation{-1};
-
 class DeletionTracker {
  public:
   // A retention of zero disables the trash. `clock` must outlive this object.

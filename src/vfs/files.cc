@@ -75,7 +75,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
       return Fail(Code::kInvalid,
                   ".curvefs.control cannot be opened write-only; open it for reading and writing");
     Opened opened = c.AddHandle(*node, {.flags = flags});
-    if (Status s = c.control.Open(opened.handle, user); !s.ok()) {
+    if (Status s = c.control.Open(opened.handle, user, (flags & O_ACCMODE) == O_RDWR); !s.ok()) {
       Release(id, opened.handle);
       return Fail(s);
     }

@@ -393,6 +393,8 @@ Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
     ASSIGN_OR_RETURN(auto listed, c.meta.Execute(meta::ReadDirOp{id, cookie, page, attributes,
                                                                  /*skip_delegated_inodes=*/true}));
     for (auto& l : listed) {
+      cookie = l.cookie;
+      if (!meta::CheckName(l.name).ok()) continue;  // It could redirect a path. fsck reports it.
       DirEntry e{l.name, l.dentry.inode, l.dentry.type, l.cookie, nullptr};
       Entry entry;
       if (l.inode.id && attributes) {
@@ -405,7 +407,6 @@ Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
         if (e.entry != nullptr) Forget(l.dentry.inode, 1);
         return Status();
       }
-      cookie = l.cookie;
     }
     if (listed.size() < page) return Status();
   }

@@ -29,24 +29,24 @@ def request(address, method, path, **headers):
     return response.status, response.read()
 
 
-def test_changes_need_the_token_and_the_same_origin(cluster, cluster_fs):
+def test_requests_need_the_token_and_the_same_origin(cluster, cluster_fs):
     mount = cluster_fs.mount()
     address, token = console_of(cluster)
     evict = "/api/evict?client=" + next(client["id"] for client in cluster.json("client", "list")
                                         if client["path"] == str(mount))
     bearer = f"Bearer {token}"
-    assert request(address, "GET", "/api/cluster")[0] == 200
-    assert request(address, "GET", "/api/cluster", Host="rebound.example")[0] == 401
+    assert request(address, "GET", "/api/cluster", Authorization=bearer)[0] == 200
+    assert request(address, "GET", "/api/cluster", Host="localhost")[0] == 401
     assert request(address, "GET", evict, Authorization=bearer)[0] == 404
     assert request(address, "POST", evict)[0] == 401
     assert request(address, "POST", evict, Authorization="Bearer wrong", Cookie=f"token={token}")[0] == 401
     assert request(address, "POST", evict, Authorization=bearer, Origin="http://attacker.example")[0] == 403
     assert request(address, "GET", "/../../etc/passwd")[0] == 404
-    assert request(address, "GET", "/api/directory?fs=x")[0] == 400
+    assert request(address, "GET", "/api/directory?fs=x", Authorization=bearer)[0] == 400
     write_synced(mount / "not-evicted", b"data")
 
 
-def test_other_addresses_need_the_token_for_everything(box, cluster):
+def test_printed_address_contains_the_token(box, cluster):
     process = box.spawn(box.program("curvefs"), "console", "--mds", cluster.mds, "--listen", "0.0.0.0:0", "--json",
                         stdout=subprocess.PIPE)
     url = urllib.parse.urlsplit(json.loads(process.stdout.readline())["url"])
@@ -97,7 +97,7 @@ class Browser:
 def test_pages_follow_the_cluster(box, private_cluster):
     cluster, browser = private_cluster, Browser(box)
     address, token = console_of(cluster)
-    browser.driver.get(f"http://{address}/")
+    browser.driver.get(f"http://{address}/#token={token}")
     browser.wait_for("#capacity", "There is no file system yet")
     browser.check_page("empty")
 
@@ -141,13 +141,18 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.check_page("clients")
     browser.click("[data-evict]")
     browser.click("#dialog-ok", "Evict")
-    browser.wait_for("#dialog-title", "Enter the token")
-    browser.run("document.getElementById('dialog-input').value = arguments[0]", token)
-    browser.click("#dialog-ok")
     browser.click("nav a", "Events")
     browser.wait_for("#event-list", "evicted a client")
     browser.check_page("events")
     mount.kill()
+
+    browser.run("sessionStorage.clear()")
+    browser.driver.refresh()
+    browser.click("#error button", "Enter the token")
+    browser.wait_for("#dialog-title", "Enter the token")
+    browser.run("document.getElementById('dialog-input').value = arguments[0]", token)
+    browser.click("#dialog-ok")
+    browser.wait_for("#event-list", "evicted a client")
 
     cluster.kill("console")
     browser.wait_for("#error", "does not reply")

@@ -9,7 +9,7 @@ import pytest
 from harness import disks, system
 from harness.s3 import FaultProxy
 from harness.util import (DEADLINE, KIB, MIB, disk_usage, files_below, full, has_data, wait_until,
-                          write_in_synced_pieces)
+                          write_in_synced_pieces, write_synced)
 
 PIECE = 16 * KIB
 
@@ -84,17 +84,35 @@ def test_trash_expires_and_packs_shrink_without_a_mount(box, cluster):
     fs.update("--trash", 0)
 
 
-def test_mounts_maintain_an_encrypted_file_system(box, cluster):
+def test_encrypted_space_is_freed_while_only_a_tenant_is_mounted(box, cluster):
     key = ["--encrypt-passphrase-file", box.write("passphrase", "secret")]
-    fs = cluster.create_fs(box, *key)
-    wait_until(lambda: "encrypted" in fs.info()["maintenance"].get("obstacle", ""), "a service declines")
-    assert fs.info()["maintenance"]["by"] == "mounts"
-    mount = fs.mount(*key)
-    (mount / "file").write_bytes(bytes(MIB))
-    os.sync()
-    wait_until(lambda: files_below(fs.store / "objects"), "the file is stored")
+    fs = cluster.create_fs(box, *key, "--trash", "1s")
+    with fs.mount(*key) as mount:
+        (mount / "tenant").mkdir()
+    mount = fs.mount(*key, "--token-file", fs.create_token("tenant", "--subdir", "/tenant")[1])
+    write_synced(mount / "file", bytes(MIB))
+    assert fs.object_count() == 1
     (mount / "file").unlink()
-    wait_until(lambda: not files_below(fs.store / "objects"), "the mount deletes the object")
+    wait_until(lambda: fs.object_count() == 0, "the service expires the trash and deletes the object")
+    assert "failed" not in mount.log()
+    fs.update("--trash", 0)
+
+
+@pytest.mark.full
+def test_damaged_files_do_not_stop_the_service(box, cluster):
+    fs = cluster.create_fs(box)
+    leave_work(fs, "abcd")
+    pieces = sorted(path for path in files_below(fs.store / "objects") if path.stat().st_size < 2 * PIECE)
+    missing, garbage, *unreadable = {path.name.split("_")[-1]: path for path in pieces}.values()
+    missing.unlink()
+    garbage.write_bytes(os.urandom(PIECE))
+    for path in unreadable:
+        path.unlink()
+        path.mkdir()
+    errors = metric(cluster, "errors_total")
+    leave_work(fs, "e")
+    wait_until(lambda: disk_usage(fs.store) < 5 * MIB and fs.object_count() < 170, "the other files are compacted")
+    assert fs.info()["maintenance"]["by"] == "server" and metric(cluster, "errors_total") == errors
 
 
 def test_mounts_take_over_if_servers_cannot_reach_the_store(box, cluster):
@@ -109,7 +127,7 @@ def test_mounts_take_over_if_servers_cannot_reach_the_store(box, cluster):
         mount.umount()
 
 
-STEPS = {"read": "^GET .*/objects/", "write": "^PUT .*/objects/", "delete": "^(POST .*delete|DELETE .*/objects/)"}
+STEPS = {"read": "^GET .*/objects/", "write": "^PUT .*/objects/", "delete": "^(POST .*delete|DELETE .*/objects/0)"}
 
 
 @pytest.mark.timeout(300)
@@ -129,3 +147,17 @@ def test_worker_may_be_killed_at_any_step(box, private_cluster, s3, step):
     wait_until(is_done, "another worker finishes the work", 2 * DEADLINE, interval=1)
     assert_files_intact(fs, files, *direct)
     assert fs.fsck()["leaked_objects"] <= (2 if step == "write" else 0)
+
+
+@pytest.mark.full
+def test_trash_that_is_turned_off_is_trimmed_to_the_quota(box, cluster):
+    fs = cluster.create_fs(box, "--trash", "1h")
+    with fs.mount() as mount:
+        (mount / "dir").mkdir()
+        for i in range(4):
+            write_synced(mount / f"dir/{i}", os.urandom(2 * MIB))
+            (mount / f"dir/{i}").unlink()
+        fs.update("--trash", 0)
+        box.curvefs("quota", "set", mount / "dir", "--bytes", "5M")
+        (mount / "dir/new").touch()
+    wait_until(lambda: fs.object_count() == 2, "only the entries beyond the quota are removed")

@@ -158,7 +158,7 @@ def test_gc_killed_after_the_store_has_deleted_objects(box, fs):
     data = os.urandom(9_000_000)
     with fs.create() as mount:
         write_synced(mount / "f", data)
-    proxy = FaultProxy(box, fs.server.endpoint, hold="^(POST .*delete|DELETE .*/objects/)")
+    proxy = FaultProxy(box, fs.server.endpoint, hold="^(POST .*delete|DELETE .*/objects/0)")
     fs.mount("--s3-endpoint", proxy.endpoint).umount()
     fs.write_unreferenced_objects(fs.dir)
     gc = fs.start_gc()

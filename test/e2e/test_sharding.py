@@ -4,6 +4,7 @@ import errno
 import itertools
 import os
 import shutil
+import time
 
 import pytest
 
@@ -237,6 +238,8 @@ def test_subtree_token_works_across_partitions(box, cluster):
         (team / "work" / source / "f").rename(team / "work" / target / "g")
         os.link(team / "work" / target / "g", team / "work" / source / "h")
         assert (whole / "teams/a/work" / source / "h").read_bytes() == data
+        clone(team / "work" / source / "h", team / "work" / target / f"copy-{source}")
+        assert (whole / "teams/a/work" / target / f"copy-{source}").read_bytes() == data
         (team / "work" / target / "g").unlink()
         (team / "work" / source / "h").unlink()
     (team / "work" / names[1]).rename(team / "work" / names[2] / "moved")
@@ -261,14 +264,47 @@ def test_subtree_token_works_across_partitions(box, cluster):
     fs.fsck("--token-file", box / "whole.token")
 
 
-def test_subtree_token_resolves_the_transaction_of_a_crashed_one(box, cluster):
+def test_operations_of_a_subtree_token_run_once_despite_failovers(box, private_cluster):
+    fs = private_cluster.create_fs(box, "--partitions", 3)
+    whole = fs.mount("--token-file", fs.create_token("whole")[1])
+    names = spread(whole / "team")
+    team = fs.mount("--token-file", fs.create_token("team", "--subdir", "/team")[1])
+
+    def work(source, target):
+        while not (box / "stop").exists():
+            (source / "new").mkdir()
+            (source / "new/file").touch()
+            os.link(source / "new/file", target / "link")
+            (source / "new").rename(target / "moved")
+            assert (target / "moved/file").stat().st_nlink == 2 and not (source / "new").exists()
+            shutil.rmtree(target / "moved")
+            (target / "link").unlink()
+
+    def wait_for_progress():
+        before = team.counter("meta_transactions")
+        wait_until(lambda: team.counter("meta_transactions") > before + 30, "the tenant makes progress")
+
+    workers = [box.fork(work, team / names[i - 1], team / names[i]) for i in range(3)]
+    for copyset in fs.copysets()[:2]:
+        leader = fs.leader_process(copyset)
+        wait_for_progress()
+        private_cluster.kill(leader)
+        wait_for_progress()
+        private_cluster.start(leader)
+    (box / "stop").touch()
+    for worker in workers:
+        worker.join()
+    assert [os.listdir(whole / "team" / name) for name in names] == [[]] * 3
+    fs.fsck("--token-file", box / "whole.token")
+
+
+def test_leader_resolves_the_transaction_of_a_stopped_mount(box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3)
     whole = fs.create_token("whole")[1]
     with fs.mount("--token-file", whole) as mount:
         names = {team: spread(mount / team) for team in "ab"}
         for team in "ab":
             (mount / team / names[team][1] / "dir").mkdir()
-    tokens = {team: fs.create_token(team, "--subdir", f"/{team}")[1] for team in "ab"}
 
     # Moving a directory takes a lock that all tokens share.
     def move(mount, team):
@@ -280,15 +316,17 @@ def test_subtree_token_resolves_the_transaction_of_a_crashed_one(box, cluster):
             while True:
                 move(mount, "a")
 
-    survivor, victim = fs.mount("--token-file", tokens["b"]), fs.mount("--token-file", tokens["a"], "--sync-metadata")
+    survivor = fs.mount("--token-file", fs.create_token("b", "--subdir", "/b")[1])
+    victim = fs.mount("--token-file", whole, "--subdir", "/a", "--sync-metadata")
     mover = box.fork(move_forever, victim)
 
     def is_resolved_while_frozen():
         before = victim.counter("meta_transactions")
         wait_until(lambda: victim.counter("meta_transactions") > before + 1, "the other mount makes progress")
         with system.frozen(victim.pid):
+            began = time.monotonic()
             move(survivor, "b")
-        return survivor.counter("meta_transactions_settled") > 0
+        return time.monotonic() - began > 0.5
 
     wait_until(is_resolved_while_frozen, "the mount is stopped while it holds the lock")
     victim.kill_processes()

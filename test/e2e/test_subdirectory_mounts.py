@@ -4,7 +4,8 @@ import os
 
 import pytest
 
-from harness.util import MOUNT_FAILED, raises_errno, write_synced
+from harness.control import send_command
+from harness.util import MOUNT_FAILED, OPERATION_FAILED, raises_errno, write_synced
 
 
 @pytest.fixture(params=["standalone", "cluster"])
@@ -18,6 +19,8 @@ def fs(request, box):
         write_synced(mount / "users/alice/file", b"inside")
         write_synced(mount / "users/outside", b"outside")
         (mount / "link").symlink_to("users")
+        os.link(mount / "users/outside", mount / "users/alice/work/linked")
+        box.curvefs("snapshot", "create", mount, "s")
     return fs
 
 
@@ -26,7 +29,6 @@ def test_mount_shows_only_the_directory(box, fs):
         assert sorted(os.listdir(mount)) == ["file", "work"]
         assert (mount / "file").read_bytes() == b"inside"
         write_synced(mount / "work/new", b"new")
-        box.curvefs("snapshot", "create", mount, "s")
         (mount / "file").unlink()
         assert sorted(os.listdir(mount / ".snapshots/s")) == ["file", "work"]
     with fs.mount("--subdir", "users/alice", "--snapshot", "s") as mount:
@@ -34,6 +36,22 @@ def test_mount_shows_only_the_directory(box, fs):
     with fs.mount() as mount:
         assert (mount / "users/alice/work/new").read_bytes() == b"new"
     fs.fsck()
+
+
+def test_commands_stay_inside_the_directory(box, fs):
+    with fs.mount() as mount:
+        write_synced(mount / "secret", b"secret")
+        os.link(mount / "secret", mount / "users/secret")
+        users, secret = (os.stat(mount / name).st_ino for name in ("users", "secret"))
+    with fs.mount("--subdir", "/users/alice") as mount:
+        top, old_top = os.stat(mount).st_ino, os.stat(mount / ".snapshots/s").st_ino
+        for source, parent in (users, top), (secret, top), (old_top - top + users, top), (top, users):
+            assert "error" in send_command(mount, "clone", source=source, parent=parent, name="loot")
+        for command in ("snapshot", "delete", mount, "s"), ("quota", "remove", mount), ("backup", "list", mount):
+            box.curvefs(*command, code=OPERATION_FAILED, says="whole file system")
+        box.curvefs("quota", "set", mount / "work", "--inodes", 9)
+        for i, source in enumerate(["file", "work/linked", ".snapshots/s/file", ".snapshots/s/work/linked"]):
+            box.curvefs("clone", mount / source, mount / f"copy{i}")
 
 
 def test_quota_of_the_directory_applies(box, fs):

@@ -270,3 +270,16 @@ def test_hard_links_cannot_carry_files_into_a_full_directory(box, pair):
         with raises_errno(errno.EDQUOT):
             change()
     box.shell("rm q/2 free/2", cwd=a)
+
+
+def test_tenant_cannot_outrun_the_trimming_of_its_trash(box, cluster):
+    fs = cluster.create_fs(box, "--trash", "1d")
+    whole = fs.mount("--token-file", fs.create_token("whole")[1])
+    box.shell("mkdir team; touch other; rm other", cwd=whole)
+    box.curvefs("quota", "set", whole / "team", "--bytes", "2M")
+    team = fs.mount("--token-file", fs.create_token("team", "--subdir", "/team")[1])
+    for name in "1234":
+        write_synced(team / name, os.urandom(MIB))
+        (team / name).unlink()
+    names = {os.path.basename(row["path"]) for row in box.json("trash", "list", whole)}
+    assert {"other", "4"} <= names and "1" not in names

@@ -34,8 +34,8 @@ class FuzzRun {
     for (const char* field : {"size", "known_id", "failure", "hash_seed"}) random_.Numbers(field, {0});
     random_.Numbers("id", {1, 2, 3, 4, 5, 6});
     AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWritebackCaches,
-           &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &SetS3Keys, &CreatePool,
-           &DeletePool, &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster,
+           &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &SetS3Keys, &UpdateRecoveryKey,
+           &CreatePool, &DeletePool, &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster,
            &RetireMetaserver, &DeleteMetaserver, &CreatePartition, &ListPartition);
   }
 

@@ -236,6 +236,14 @@ class FuzzRun final : public HandlersTest {
     random_.Fill(request.get());
     if (method.name == "ApplyOperations")
       MakePlausible(static_cast<proto::ApplyOperationsRequest*>(request.get()));
+    if (method.name == "RunTransaction") {
+      static constexpr std::string_view kMethods[] = {"Create", "Link", "Unlink", "Rename", "CloneRange"};
+      const MetaMethod& nested = *FindMetaMethod(random_.OneOf(kMethods));
+      const auto operation = NewMessage(nested.name, "Request");
+      random_.Fill(operation.get());
+      static_cast<proto::RunTransactionRequest&>(*request).set_method(nested.number);
+      static_cast<proto::RunTransactionRequest&>(*request).set_request(operation->SerializeAsString());
+    }
     if (method.name == "ReadDelegated")
       MakePlausible(static_cast<proto::ReadDelegatedRequest*>(request.get()));
     if (method.name == "ResumeChanges" && random_.OneIn(2))

@@ -6,6 +6,7 @@
 
 #include "base/format.h"
 #include "base/log.h"
+#include "net/recovery_key.h"
 #include "proto/meta_wire.h"
 
 namespace curvefs::client {
@@ -107,6 +108,11 @@ Result<proto::S3Keys> MdsSession::s3_keys() const {
   return s3_keys_;
 }
 
+std::string MdsSession::recovery_key() const {
+  const MutexLock lock(mu_);
+  return recovery_key_;
+}
+
 // Returns the version of the keys that this mount may use, or 0 if there are none.
 uint64_t MdsSession::KeysVersion(const proto::FsInfo& fs) const {
   return (read_only_ ? fs.s3_read_keys() : fs.s3_keys()).version();
@@ -173,6 +179,7 @@ Status MdsSession::Mount() {
   }
   const MutexLock lock(mu_);
   if (std::exchange(id_, mounted->session_id()) != mounted->session_id()) ++begun_;
+  recovery_key_ = mounted->recovery_key();
   if (mounted->has_s3_keys()) {
     s3_keys_ = mounted->s3_keys();
     keys_version_ = KeysVersion(mounted->fs());
@@ -199,6 +206,9 @@ Status MdsSession::Refresh(const std::optional<proto::MountReport>& report, bool
       ASSIGN_OR_RETURN(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
       options_.on_refresh(info.fs());
       // Repeating MountFs keeps the session, and returns the current keys.
+      const bool backs_up = !read_only_ && !confined_ && !squash_.enabled();
+      if (backs_up && info.fs().recovery_key().id() != net::RecoveryKeyId(recovery_key()))
+        RETURN_IF_ERROR(Mount());
       const uint64_t version = KeysVersion(info.fs());
       if (version == 0 || version == keys_version_) return {};
       RETURN_IF_ERROR(Mount());

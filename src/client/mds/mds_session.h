@@ -60,6 +60,8 @@ class MdsSession {
   const meta::Squash& squash() const { return squash_; }  // The users that the token squashes.
   // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
   Result<proto::S3Keys> s3_keys() const;
+  // Returns the latest recovery key from the MDS, or an empty string. Never blocks.
+  std::string recovery_key() const;
   // Asks the MDS whether it still accepts this client and its token. Blocks, and fails like Begin().
   Status CheckAdmission();
   uint64_t id() const;
@@ -88,6 +90,7 @@ class MdsSession {
   uint64_t begun_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The session timeout.
   Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
+  std::string recovery_key_ CURVEFS_GUARDED_BY(mu_);
   std::thread thread_;
 };
 

@@ -179,7 +179,8 @@ std::string WritebackRegistry::DescribeOtherCaches() {
 Result<CacheRounds> WritebackRegistry::OtherCacheRounds() {
   ASSIGN_OR_RETURN(const auto others, FetchOtherCaches());
   CacheRounds rounds;
-  for (const proto::WritebackCacheInfo& cache : others) rounds[cache.id()] = cache.round();
+  for (const proto::WritebackCacheInfo& cache : others)
+    rounds[cache.id()] = {cache.round(), cache.of_subtree()};
   return rounds;
 }
 

@@ -63,7 +63,7 @@ class WritebackRegistryTest : public testing::Test {
   uint64_t Round() {
     auto rounds = other_->OtherCacheRounds();
     EXPECT_TRUE(rounds && rounds->size() == 1);
-    return rounds && !rounds->empty() ? rounds->begin()->second : 0;
+    return rounds && !rounds->empty() ? rounds->begin()->second.round : 0;
   }
 
   InMemoryMds mds_;

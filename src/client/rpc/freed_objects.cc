@@ -20,16 +20,21 @@ constexpr Duration kRetryDelay =
 }  // namespace
 
 std::vector<proto::FreedObject> DeletionDelay::Admit(std::vector<proto::FreedObject> listed,
-                                                     const CacheRounds& now) {
+                                                     const CacheRounds& now, SteadyTime time) {
   if (held_.empty()) {
     if (now.empty()) return listed;
     held_ = std::move(listed);
     since_ = now;
+    held_at_ = time;
     return {};
   }
-  for (const auto& [cache, round] : since_) {
+  std::erase_if(stalled_,
+                [&](const auto& c) { return !now.contains(c.first) || now.at(c.first) != c.second; });
+  for (const auto& [cache, first] : since_) {
     const auto it = now.find(cache);
-    if (it != now.end() && it->second < round + kRounds) return {};
+    if (it == now.end() || it->second.round >= first.round + kRounds || stalled_.contains(cache)) continue;
+    if (!it->second.of_subtree || time - held_at_ < kMaxSubtreeDelay) return {};
+    stalled_.insert(*it);
   }
   return std::exchange(held_, {});
 }
@@ -68,7 +73,7 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
   std::vector<proto::FreedObject> freed(listed.object().begin(), listed.object().end());
   if (rounds_) {
     ASSIGN_OR_RETURN(const CacheRounds now, rounds_());
-    freed = held_[copyset.copyset()].Admit(std::move(freed), now);
+    freed = held_[copyset.copyset()].Admit(std::move(freed), now, Clock::System().Steady());
     if (freed.empty()) return size_t{0};
   }
   for (size_t at = 0; at < freed.size(); at += kDeleteBatch) {

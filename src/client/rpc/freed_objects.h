@@ -23,15 +23,25 @@
 
 namespace curvefs::client {
 
+struct CacheRound {
+  uint64_t round = 0;
+  bool of_subtree = false;  // See WritebackCacheInfo.
+  friend bool operator==(const CacheRound&, const CacheRound&) = default;
+};
 // The current upload round of each other mount's write-back cache, by cache id.
-using CacheRounds = std::map<std::string, uint64_t>;
+using CacheRounds = std::map<std::string, CacheRound>;
 
 // Delays freed objects until no write-back cache can still upload them. Does no I/O. Not thread-safe.
 class DeletionDelay {
  public:
+  // The cache of a subtree token delays objects at most this long, because they may belong to other tenants.
+  // An object that it uploads later remains until the next gc.
+  static constexpr Duration kMaxSubtreeDelay = std::chrono::minutes(5);
+
   // Returns the objects that are now safe to delete. `listed` is the metaserver's list of freed objects, and
   // `now` must have been fetched after it.
-  std::vector<proto::FreedObject> Admit(std::vector<proto::FreedObject> listed, const CacheRounds& now);
+  std::vector<proto::FreedObject> Admit(std::vector<proto::FreedObject> listed, const CacheRounds& now,
+                                        SteadyTime time = {});
 
  private:
   // A cache ends a round once it has uploaded everything that was pending at the end of the previous one, and
@@ -41,6 +51,8 @@ class DeletionDelay {
 
   std::vector<proto::FreedObject> held_;  // First listed when the caches were in the rounds `since_`.
   CacheRounds since_;
+  SteadyTime held_at_{};
+  CacheRounds stalled_;  // The caches that have exceeded kMaxSubtreeDelay, and their rounds at that time.
 };
 
 // Not thread-safe.

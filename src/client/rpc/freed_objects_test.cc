@@ -25,13 +25,25 @@ TEST(DeletionDelay, PassesEverythingWithoutCaches) {
 
 TEST(DeletionDelay, HoldsObjectsUntilEveryCacheHasAdvanced) {
   DeletionDelay held;
-  EXPECT_TRUE(held.Admit(Objects({1, 2}), {{"a", 5}, {"b", 1}}).empty());
-  EXPECT_TRUE(held.Admit(Objects({1, 2, 3}), {{"a", 7}, {"b", 4}}).empty()) << "a may still upload them";
-  EXPECT_TRUE(held.Admit(Objects({1, 2, 3}), {{"a", 7}}).empty()) << "b has drained, but a has not";
-  EXPECT_EQ(Chunks(held.Admit(Objects({1, 2, 3}), {{"a", 8}, {"c", 0}})), (std::vector<uint64_t>{1, 2}))
+  EXPECT_TRUE(held.Admit(Objects({1, 2}), {{"a", {5}}, {"b", {1}}}).empty());
+  EXPECT_TRUE(held.Admit(Objects({1, 2, 3}), {{"a", {7}}, {"b", {4}}}).empty()) << "a may still upload them";
+  EXPECT_TRUE(held.Admit(Objects({1, 2, 3}), {{"a", {7}}}).empty()) << "b has drained, but a has not";
+  EXPECT_EQ(Chunks(held.Admit(Objects({1, 2, 3}), {{"a", {8}}, {"c", {0}}})), (std::vector<uint64_t>{1, 2}))
       << "c appeared after the objects were freed";
-  EXPECT_TRUE(held.Admit(Objects({3}), {{"a", 8}}).empty());
+  EXPECT_TRUE(held.Admit(Objects({3}), {{"a", {8}}}).empty());
   EXPECT_EQ(Chunks(held.Admit(Objects({3}), {})), (std::vector<uint64_t>{3}));
+}
+
+TEST(DeletionDelay, WaitsOnceForStalledCacheOfSubtree) {
+  const SteadyTime later = SteadyTime() + DeletionDelay::kMaxSubtreeDelay;
+  for (const bool of_subtree : {false, true}) {
+    DeletionDelay held;
+    const CacheRounds rounds{{"a", {5, of_subtree}}};
+    for (int i = 0; i < 2; ++i) EXPECT_TRUE(held.Admit(Objects({1}), rounds).empty());
+    EXPECT_EQ(held.Admit(Objects({1}), rounds, later).empty(), !of_subtree);
+    EXPECT_TRUE(held.Admit(Objects({2}), rounds, later).empty());
+    EXPECT_EQ(held.Admit(Objects({2}), rounds, later).empty(), !of_subtree);
+  }
 }
 
 }  // namespace

@@ -1,7 +1,5 @@
 #include "client/rpc/remote_meta.h"
 
-#include <sys/random.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -9,7 +7,6 @@
 #include "base/log.h"
 #include "client/request_context.h"
 #include "meta/extents.h"
-#include "meta/ops/loans.h"
 
 namespace curvefs::client {
 
@@ -465,6 +462,7 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, u
   ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::ListChunksResponse>(
                                             MetaCall::kListChunks, request, describe));
   if (response.header().lease_epoch() == 0) result = FromWire(inode, response.chunk());
+  if (!result) return Fail(Code::kIo, result.error().message());
   return result;
 }
 
@@ -574,33 +572,6 @@ Result<std::vector<meta::SharedObject>> RemoteMeta::ListUnderusedPacks(Partition
     objects.push_back(std::move(object));
   }
   return objects;
-}
-
-Result<proto::SharedRange> RemoteMeta::LendRange(const meta::CloneRangeOp& op) {
-  RETURN_IF_ERROR(delegations_.Flush());
-  auto request = RequestFor<proto::LendRangeRequest>(op.from);
-  request.set_offset(op.from_offset);
-  request.set_len(op.len);
-  request.set_snapshot_id(op.from_snapshot.value);
-  std::array<uint64_t, meta::kMaxLoansPerCall> ids;
-  if (::getrandom(ids.data(), sizeof ids, 0) != sizeof ids)
-    return Fail(Code::kIo, "failed to get random numbers");
-  for (const uint64_t id : ids) request.add_loan_id(id | meta::kLoanBit);
-  ASSIGN_OR_RETURN(auto response,
-                   copyset_.Mutate<proto::LendRangeResponse>(MetaCall::kLendRange, std::move(request)));
-  return std::move(*response.mutable_range());
-}
-
-Result<meta::Inode> RemoteMeta::BorrowRange(const meta::CloneRangeOp& op, const proto::SharedRange& range) {
-  ASSIGN_OR_RETURN(const uint64_t session, SessionFor(op.to));
-  RETURN_IF_ERROR(delegations_.Flush());
-  const LeaseCache::MutationGuard bypass_cache(leases(), {op.to});
-  auto request = RequestFor<proto::BorrowRangeRequest>(op.to);
-  request.set_offset(op.to_offset);
-  request.set_kill_suid_gid(op.kill_suid_gid);
-  *request.mutable_range() = range;
-  return InodeOf(copyset_.Mutate<proto::BorrowRangeResponse>(MetaCall::kBorrowRange, std::move(request),
-                                                             Duration(), nullptr, session));
 }
 
 Status RemoteMeta::ReturnLoans(PartitionId lender, std::span<const ObjectId> loans) {

@@ -60,9 +60,6 @@ class RemoteMeta final {
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests);
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests);
-  // See meta/ops/loans.h. BorrowRange writes to op.to at op.to_offset.
-  Result<proto::SharedRange> LendRange(const meta::CloneRangeOp& op);
-  Result<meta::Inode> BorrowRange(const meta::CloneRangeOp& op, const proto::SharedRange& range);
   Status ReturnLoans(PartitionId lender, std::span<const ObjectId> loans);
   Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n);
   // Returns the next few underused packs after `*cursor` and advances it. An empty cursor means the start on

@@ -116,8 +116,6 @@ Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret) {
     (void)ForAllMembers(members, kMaxCutPause, &UnpinMember);
     if (meta_.router().stopped() || s.code() == Code::kNotPermitted || s.code() == Code::kAccessDenied)
       return s;
-    const MetadataTimeLimit limit(kDrainTime);
-    meta_.FinishAbandonedTransactions();
     return {Code::kStale, s.message()};
   }
   // The snapshot may have dentries that point into a partition that was added in the meantime.

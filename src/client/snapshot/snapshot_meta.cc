@@ -13,6 +13,18 @@ void SnapshotMeta::RestoreParts(std::span<const Part> parts, std::function<void(
   on_new_part_ = std::move(on_new_part);
 }
 
+std::unique_ptr<SnapshotMeta> SnapshotMeta::CopyWithPrivileges() {
+  std::vector<Part> parts;
+  {
+    const MutexLock lock(mu_);
+    parts = parts_;
+  }
+  auto copy = std::make_unique<SnapshotMeta>(live_, client_);
+  copy->RestoreParts(parts, nullptr);
+  copy->drops_privileges_ = false;
+  return copy;
+}
+
 InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
   if (!inode) return inode;
   if (snapshot == mounted_) return InodeId(inode.value + kMirrorOffset);
@@ -26,6 +38,7 @@ InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
 }
 
 meta::Inode SnapshotMeta::Present(SnapshotId snapshot, meta::Inode inode) {
+  if (drops_privileges_) DropPrivileges(&inode);
   const bool is_top = inode.id == live_.root();
   inode.id = Present(snapshot, inode.id);
   inode.parent = !is_top                  ? Present(snapshot, inode.parent)
@@ -63,6 +76,7 @@ Status SnapshotMeta::MountSnapshot(std::string_view name) {
     first = OriginOf(root.id);
   }
   mounted_ = first->snapshot;
+  drops_privileges_ = false;
   root_ = Present(mounted_, live_.root());
   return {};
 }
@@ -128,6 +142,10 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
           reader_.Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
       if constexpr (std::is_same_v<typename Op::Reply, meta::Inode>) {
         if (reply) return Present(origin.snapshot, *std::move(reply));
+      } else if constexpr (std::is_same_v<Op, meta::GetXattrOp>) {
+        if (drops_privileges_ && op.name.view() == kCapabilityXattr) return Fail(Code::kNoAttribute);
+      } else if constexpr (std::is_same_v<Op, meta::ListXattrsOp>) {
+        if (drops_privileges_ && reply) return WithoutCapability(*std::move(reply));
       }
       return reply;
     }

@@ -30,6 +30,11 @@ class SnapshotMeta final : public MetaClient {
   // the root is the snapshot of that object, even if it has been deleted.
   Status MountSnapshot(std::string_view name);
 
+  // Files in /.snapshots appear without their privileges (see DropPrivileges), unlike those of a mounted
+  // snapshot. Returns an object that shows them unchanged, and accepts the ids that this one has returned for
+  // them.
+  std::unique_ptr<SnapshotMeta> CopyWithPrivileges();
+
   struct Origin {
     SnapshotId snapshot;  // 0 for a live inode.
     InodeId inode;
@@ -169,6 +174,7 @@ class SnapshotMeta final : public MetaClient {
   SnapshotReader reader_;
   InodeId root_;
   SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (base/inode_number.h).
+  bool drops_privileges_ = true;
   const Timestamp started_ = Clock::System().Wall();
   Mutex mu_;  // No other lock is acquired while this one is held.
   std::function<void(Part)> on_new_part_;

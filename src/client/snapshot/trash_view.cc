@@ -43,12 +43,23 @@ std::string NameInTrash(const meta::Tombstone& t) {
 
 }  // namespace
 
+void DropPrivileges(meta::Inode* inode) {
+  if (!inode->is_dir()) inode->mode &= ~uint32_t{S_ISUID | S_ISGID};
+  inode->rdev = 0;  // The kernel opens a device without asking the file system. No driver has this number.
+}
+
+std::string WithoutCapability(std::string xattr_names) {
+  const size_t at = ('\0' + xattr_names).find('\0' + std::string(kCapabilityXattr) + '\0');
+  if (at != std::string::npos) xattr_names.erase(at, kCapabilityXattr.size() + 1);
+  return xattr_names;
+}
+
 meta::Inode TrashView::Present(const meta::TrashEntry& entry) {
   const Source source{entry.id(), entry.inode.version};
   meta::Inode inode = entry.inode;
   inode.nlink = inode.is_dir() ? 2 : 1;
   inode.parent = DirectoryOfHour(source.id.time.ns / kHourNs);
-  inode.mode &= ~uint32_t{S_ISUID | S_ISGID};
+  DropPrivileges(&inode);
   const MutexLock lock(mu_);
   if (sources_.size() >= kMaxPresentedEntries) sources_.clear();
   // A hash gives the entry the same id again after that, and after a restart.
@@ -153,7 +164,7 @@ Result<std::vector<meta::DirEntry>> TrashView::Read(const meta::ReadDirOp& op) {
 }
 
 Result<std::string> TrashView::Read(meta::GetXattrOp op) {
-  if (!IsTrashEntry(op.inode) || op.name.view() == "security.capability") return Fail(Code::kNoAttribute);
+  if (!IsTrashEntry(op.inode) || op.name.view() == kCapabilityXattr) return Fail(Code::kNoAttribute);
   ASSIGN_OR_RETURN(const meta::TrashEntry entry, EntryOf(op.inode));
   op.inode = entry.inode.id;
   return live_.Execute(op);
@@ -163,7 +174,8 @@ Result<std::string> TrashView::Read(meta::ListXattrsOp op) {
   if (!IsTrashEntry(op.inode)) return std::string();
   ASSIGN_OR_RETURN(const meta::TrashEntry entry, EntryOf(op.inode));
   op.inode = entry.inode.id;
-  return live_.Execute(op);
+  ASSIGN_OR_RETURN(std::string names, live_.Execute(op));
+  return WithoutCapability(std::move(names));
 }
 
 Result<std::vector<meta::ChunkRecord>> TrashView::GetChunkRecords(InodeId id, uint64_t offset, uint64_t len) {

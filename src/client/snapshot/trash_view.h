@@ -12,6 +12,11 @@
 
 namespace curvefs::client {
 
+// An old copy of a file must not give privileges, because its owner can no longer fix or remove it.
+inline constexpr std::string_view kCapabilityXattr = "security.capability";
+void DropPrivileges(meta::Inode* inode);  // Clears the set-id bits of a file and the number of a device.
+std::string WithoutCapability(std::string xattr_names);  // Each name ends with a NUL.
+
 inline constexpr std::string_view kTrashName = ".trash";  // In the root of the file system.
 // The ids of the view satisfy IsSnapshotInode.
 inline constexpr InodeId kTrashDirectory =

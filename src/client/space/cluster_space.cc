@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "meta/transaction_runner.h"
 #include "proto/space.pb.h"
 
 namespace curvefs::client {
@@ -25,8 +24,7 @@ Result<VolumeExtents> CheckedExtents(const google::protobuf::RepeatedPtrField<pr
 
 }  // namespace
 
-ClusterSpace::ClusterSpace(ClusterMeta& meta)
-    : meta_(meta), calls_([this](PartitionId partition) { return ClientOf(partition); }) {}
+ClusterSpace::ClusterSpace(ClusterMeta& meta) : meta_(meta) {}
 
 Result<std::shared_ptr<CopysetClient>> ClusterSpace::ClientOf(PartitionId partition) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(partition));
@@ -102,24 +100,24 @@ Status ClusterSpace::Move(const meta::SpaceAccount& from, const meta::SpaceAccou
                           const VolumeExtents& extents) {
   ASSIGN_OR_RETURN(const auto source, ClientOf(from.partition));
   ASSIGN_OR_RETURN(const auto target, ClientOf(to.partition));
+  proto::MoveSpaceRequest request;
+  AccountToWire(from, request.mutable_from());
+  AccountToWire(to, request.mutable_to());
+  ToWire(extents, request.mutable_extents());
   if (source == target) {
-    proto::MoveSpaceRequest request;
-    AccountToWire(from, request.mutable_from());
-    AccountToWire(to, request.mutable_to());
-    ToWire(extents, request.mutable_extents());
     const auto response =
         source->Mutate<proto::MoveSpaceResponse>(proto::MetaCall::kMoveSpace, std::move(request));
     return response ? Status() : response.error();
   }
-  // TransactionClient would first flush the delegated operations, which may be waiting for this space. The
-  // runner retries after kStale, so a lack of space is reported with another code.
-  const meta::FsContext fs{.fs = meta_.fs()};
-  const Status s = meta::RunTransaction(calls_, fs, to.partition, [&](meta::Txn& txn) -> Result<bool> {
-    const Status moved = meta::MoveSpace(txn, from, to, extents);
-    if (moved.ok()) return false;
-    return Fail(moved.code() == Code::kStale ? Code::kNoSuchExtent : moved.code(), moved.message());
-  });
-  return s.code() == Code::kNoSuchExtent ? Status(Code::kStale, s.message()) : s;
+  // This must not flush the delegated operations, which may be waiting for the space.
+  proto::RunTransactionRequest transaction;
+  transaction.set_method(std::to_underlying(proto::MetaCall::kMoveSpace));
+  transaction.set_request(request.SerializeAsString());
+  const meta::Operand other{MakeInodeId(from.partition, 1)};
+  const auto moved = meta_.transactions().Submit(to.partition, std::move(transaction), {&other, 1});
+  if (moved) return {};
+  return moved.error().code() == Code::kNoSuchExtent ? Status(Code::kStale, moved.error().message())
+                                                     : moved.error();
 }
 
 }  // namespace curvefs::client

@@ -4,7 +4,6 @@
 
 #include <vector>
 
-#include "client/cluster_calls.h"
 #include "client/cluster_meta.h"
 #include "client/space/space_service.h"
 
@@ -28,7 +27,6 @@ class ClusterSpace final : public SpaceService {
   Result<std::shared_ptr<CopysetClient>> ClientOf(PartitionId partition);
 
   ClusterMeta& meta_;
-  ClusterCalls calls_;
 };
 
 }  // namespace curvefs::client

@@ -89,6 +89,7 @@ void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
     token->set_expires_s(t.expires_s());
     token->set_created_s(t.created_s());
     token->set_comment(t.comment());
+    token->set_volume(fs->has_volume());
     if (t.has_squash()) *token->mutable_squash() = t.squash();
     *(t.confined() ? token->mutable_subdir() : token->mutable_trusted_subdir()) = t.subdir();
   };

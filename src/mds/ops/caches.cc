@@ -9,15 +9,26 @@ namespace curvefs::mds {
 namespace {
 
 constexpr size_t kMaxCaches = 1000;  // Per file system.
+constexpr size_t kMaxCachesPerSubtree = kMaxCaches / 5;
 
 const proto::WritebackCacheInfo* FindWritebackCache(const State& state, uint32_t fs, const std::string& id) {
   return state.Find<proto::WritebackCacheInfo>(CacheKey(fs, id));
 }
 
-size_t CountWritebackCaches(const State& state, uint32_t fs) {
-  size_t count = 0;
-  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs, ""), [&](const auto&) { ++count; });
-  return count;
+Status CheckCacheLimits(const State& state, const proto::FsInfo& fs, const std::string& subdir) {
+  size_t all = 0, own = 0;
+  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), ""), [&](const auto& cache) {
+    ++all;
+    own += !subdir.empty() && cache.subdir() == subdir;
+  });
+  if (all > kMaxCaches)
+    return {Code::kTooBig,
+            fmt::format("file system '{}' already has {} write-back caches with pending uploads",
+                        fs.fs_name(), kMaxCaches)};
+  if (own > kMaxCachesPerSubtree)
+    return {Code::kTooBig, fmt::format("directory {} already has {} write-back caches with pending uploads",
+                                       subdir, kMaxCachesPerSubtree)};
+  return {};
 }
 
 // A cache record belongs to a directory instead of a token, so that a mount can restart with a new token.
@@ -36,6 +47,20 @@ bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id) {
   if (row == nullptr) return false;
   txn.Remove(proto::WritebackCacheInfo(*row));
   return true;
+}
+
+std::vector<proto::WritebackCacheInfo> RevokedWritebackCaches(const State& state) {
+  std::vector<proto::WritebackCacheInfo> revoked;
+  for (const auto& [key, cache] : state.All<proto::WritebackCacheInfo>()) {
+    const std::string& subdir = cache.subdir();
+    if (subdir.empty()) continue;
+    bool owned = false;
+    state.ForEach<proto::FsToken>(TokenPrefix(cache.fs_id()), [&](const proto::FsToken& token) {
+      owned |= !token.read_only() && token.subdir() == subdir;
+    });
+    if (!owned) revoked.push_back(cache);
+  }
+  return revoked;
 }
 
 Status SetWritebackCaches(StateTxn& txn, OpContext& context,
@@ -71,10 +96,7 @@ Status SetWritebackCaches(StateTxn& txn, OpContext& context,
     cache.set_subdir(subdir);
     txn.Put(std::move(cache));
   }
-  if (CountWritebackCaches(state, fs) > kMaxCaches)
-    return {Code::kTooBig,
-            fmt::format("file system '{}' already has {} write-back caches with pending uploads",
-                        found->fs_name(), kMaxCaches)};
+  RETURN_IF_ERROR(CheckCacheLimits(state, *found, subdir));
   // Removals are never rate-limited: a leftover record would block the deletion of freed objects, and a mount
   // cannot remove more records than were added.
   return request.cache_size() == 0 ? Status() : CheckRate(context, *mount, txn.size(), txn.bytes());

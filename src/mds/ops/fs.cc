@@ -13,6 +13,8 @@
 namespace curvefs::mds {
 namespace {
 
+constexpr size_t kMaxMountsPerSubtreeToken = kMaxSessions / 10;
+
 Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
     return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
@@ -37,11 +39,14 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   if (out->has_volume()) out->mutable_volume()->clear_password();
   if (out->has_s3_keys()) out->mutable_s3_keys()->clear_sealed();
   if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
+  if (out->has_s3_maintenance_keys()) out->mutable_s3_maintenance_keys()->clear_sealed();
+  if (out->has_recovery_key()) out->mutable_recovery_key()->clear_secret();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
   state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), ""), [&](const auto& cache) {
     proto::WritebackCacheInfo* shown = out->add_writeback_cache();
     *shown = cache;
+    shown->set_of_subtree(!cache.subdir().empty());
     shown->clear_subdir();
   });
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
@@ -294,9 +299,12 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   if (fs->has_s3()) FillS3Keys(context, *fs, response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* existing = nullptr;
-  size_t mounts = 0;
+  size_t mounts = 0, own_mounts = 0;
   txn.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
     ++mounts;
+    // A client can claim any host, path and uuid, so the record of another token is never a conflict.
+    if (m.token_id() != token_id) return;
+    ++own_mounts;
     if (m.host() != request.host() || m.mount_dir() != request.mount_dir()) return;
     // Containers may share a host name and a path, and a restarted container finds its old session here.
     const bool coexists = request.mount_point_verified() && !request.client_uuid().empty() &&
@@ -314,6 +322,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
     }
     response->set_session_id(existing->session_id());
     FillForMount(txn.state(), context, *fs, response->mutable_fs());
+    FillRecoveryKey(txn, context, response);
     return {};
   }
   if (mounts >= kMaxSessions)  // Each mount needs a session on the copysets.
@@ -321,6 +330,10 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
         Code::kNoSpace,
         fmt::format("file system '{0}' has reached the limit of {1} mounts; 'curvefs fs info {0}' lists them",
                     request.fs_name(), mounts)};
+  if (token != nullptr && !token->subdir().empty() && own_mounts >= kMaxMountsPerSubtreeToken)
+    return {Code::kNoSpace,
+            fmt::format("token {} of file system '{}' has reached the limit of {} mounts; use another token",
+                        token_id, request.fs_name(), own_mounts)};
   proto::Mountpoint mount;
   mount.set_fs_id(fs->fs_id());
   mount.set_session_id(txn.NextIds(kSessionIds));
@@ -333,6 +346,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   response->set_session_id(mount.session_id());
   txn.Put(std::move(mount));
   FillForMount(txn.state(), context, *fs, response->mutable_fs());
+  FillRecoveryKey(txn, context, response);
   return {};
 }
 

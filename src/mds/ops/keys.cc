@@ -1,17 +1,21 @@
-// S3 credentials, which are stored encrypted in the file system's record and decrypted for its mounts.
+// The secrets in a file system's record: its S3 credentials and its recovery key.
 #include <algorithm>
 #include <utility>
 
 #include "mds/ops/operations.h"
+#include "net/recovery_key.h"
+#include "net/token.h"
 
 namespace curvefs::mds {
 namespace {
 
 constexpr size_t kMaxKeyBytes = 16 << 10;  // Session tokens can have several KiB.
 
-std::string OwnerOf(const proto::FsInfo& fs, bool read_only) {
-  return (read_only ? "s3 read keys of " : "s3 keys of ") + fs.uuid();
-}
+// The purposes to which the master key binds a secret. The file system's uuid follows.
+constexpr const char* kS3KeysOf = "s3 keys of ";
+constexpr const char* kS3ReadKeysOf = "s3 read keys of ";
+constexpr const char* kS3MaintenanceKeysOf = "s3 maintenance keys of ";
+constexpr const char* kRecoveryKeyOf = "recovery key of ";
 
 // The credentials become part of HTTP headers, so control characters are rejected.
 Status CheckKeys(const proto::S3Keys& keys) {
@@ -30,16 +34,10 @@ Status NoMasterKey() {
       "the MDS leader cannot store or read secrets without --master-key-file; give every MDS the same key"};
 }
 
-}  // namespace
-
-Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only) {
-  const std::string& sealed = (read_only ? fs.s3_read_keys() : fs.s3_keys()).sealed();
-  if (sealed.empty())
-    return Fail(Code::kNotFound,
-                fmt::format("no credentials are stored; add them with 'curvefs fs keys set {}{}'",
-                            fs.fs_name(), read_only ? " --read-only" : ""));
+Result<proto::S3Keys> UnsealS3Keys(const OpContext& context, const std::string& owner,
+                                   const proto::SealedS3Keys& stored) {
   if (!context.master_key) return Fail(NoMasterKey());
-  ASSIGN_OR_RETURN(const std::string plain, context.master_key->Open(OwnerOf(fs, read_only), sealed));
+  ASSIGN_OR_RETURN(const std::string plain, context.master_key->Open(owner, stored.sealed()));
   proto::S3Keys keys;
   if (!keys.ParseFromString(plain))
     return Fail(Code::kCorrupt,
@@ -47,19 +45,59 @@ Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& 
   return keys;
 }
 
+Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only) {
+  const proto::SealedS3Keys& stored = read_only ? fs.s3_read_keys() : fs.s3_keys();
+  if (stored.sealed().empty())
+    return Fail(Code::kNotFound,
+                fmt::format("no credentials are stored; add them with 'curvefs fs keys set {}{}'",
+                            fs.fs_name(), read_only ? " --read-only" : ""));
+  return UnsealS3Keys(context, (read_only ? kS3ReadKeysOf : kS3KeysOf) + fs.uuid(), stored);
+}
+
+Status StoreRecoveryKey(const OpContext& context, const std::string& key, proto::FsInfo* fs) {
+  proto::RecoveryKey& stored = *fs->mutable_recovery_key();
+  stored.set_id(net::RecoveryKeyId(key));
+  stored.set_confirmed(false);
+  stored.set_sealed(context.master_key.has_value());
+  ASSIGN_OR_RETURN(*stored.mutable_secret(), stored.sealed()
+                                                 ? context.master_key->Seal(kRecoveryKeyOf + fs->uuid(), key)
+                                                 : Result<std::string>(key));
+  return {};
+}
+
+Result<std::string> OpenRecoveryKey(const OpContext& context, const proto::FsInfo& fs) {
+  if (!fs.recovery_key().sealed()) return fs.recovery_key().secret();
+  if (!context.master_key) return Fail(NoMasterKey());
+  return context.master_key->Open(kRecoveryKeyOf + fs.uuid(), fs.recovery_key().secret());
+}
+
+}  // namespace
+
+Result<proto::S3Keys> OpenMaintenanceKeys(const OpContext& context, const proto::FsInfo& fs) {
+  if (!fs.has_s3_maintenance_keys()) return OpenS3Keys(context, fs, /*read_only=*/false);
+  return UnsealS3Keys(context, kS3MaintenanceKeysOf + fs.uuid(), fs.s3_maintenance_keys());
+}
+
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*) {
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
   if (!found->has_s3())
     return {Code::kInvalid, "file system '" + request.fs_name() + "' does not store its data in S3"};
+  if (request.read_only() && request.maintenance())
+    return {Code::kInvalid, "--read-only and --maintenance exclude each other"};
   proto::FsInfo fs = *found;
   if (request.has_keys()) {
     RETURN_IF_ERROR(CheckKeys(request.keys()));
     if (!context.master_key) return NoMasterKey();
-    proto::SealedS3Keys* keys = request.read_only() ? fs.mutable_s3_read_keys() : fs.mutable_s3_keys();
-    ASSIGN_OR_RETURN(*keys->mutable_sealed(), context.master_key->Seal(OwnerOf(fs, request.read_only()),
-                                                                       request.keys().SerializeAsString()));
+    const auto [keys, purpose] = request.maintenance()
+                                     ? std::pair(fs.mutable_s3_maintenance_keys(), kS3MaintenanceKeysOf)
+                                 : request.read_only() ? std::pair(fs.mutable_s3_read_keys(), kS3ReadKeysOf)
+                                                       : std::pair(fs.mutable_s3_keys(), kS3KeysOf);
+    ASSIGN_OR_RETURN(*keys->mutable_sealed(),
+                     context.master_key->Seal(purpose + fs.uuid(), request.keys().SerializeAsString()));
     keys->set_version(context.random() | 1);
+  } else if (request.maintenance()) {
+    fs.clear_s3_maintenance_keys();
   } else if (request.read_only()) {
     fs.clear_s3_read_keys();
   } else {
@@ -73,6 +111,47 @@ void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountF
   auto keys = OpenS3Keys(context, fs, response->read_only());
   if (!keys) return response->set_no_s3_keys_reason(keys.error().message());
   *response->mutable_s3_keys() = *std::move(keys);
+}
+
+Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateRecoveryKeyRequest& request,
+                         proto::UpdateRecoveryKeyResponse* response) {
+  ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
+  if (!found->require_token() || found->has_volume())
+    return {Code::kNotSupported,
+            fmt::format("file system '{}' has no recovery key, because {}", request.fs_name(),
+                        found->has_volume() ? "a volume cannot store backups" : "it requires no token")};
+  proto::FsInfo fs = *found;
+  const bool replaces = !request.new_key().empty() || !fs.has_recovery_key();
+  if (replaces) {
+    ASSIGN_OR_RETURN(const std::string fresh, request.new_key().empty()
+                                                  ? net::NewRecoveryKey()
+                                                  : net::ParseRecoveryKey(request.new_key()));
+    RETURN_IF_ERROR(StoreRecoveryKey(context, fresh, &fs));
+  }
+  // A saved copy restores a key that was sealed with a former master key.
+  if (!OpenRecoveryKey(context, fs) && net::RecoveryKeyId(request.saved_key()) == fs.recovery_key().id())
+    RETURN_IF_ERROR(StoreRecoveryKey(context, request.saved_key(), &fs));
+  ASSIGN_OR_RETURN(const std::string key, OpenRecoveryKey(context, fs));
+  const bool confirms = !request.saved_key().empty();
+  if (confirms && net::TokenHash(request.saved_key()) != net::TokenHash(key))
+    return {
+        Code::kAccessDenied,
+        fmt::format(
+            "this is not the current recovery key of '{0}'; get that with 'curvefs fs recovery-key show {0}'",
+            request.fs_name())};
+  if (confirms) fs.mutable_recovery_key()->set_confirmed(true);
+  if (replaces || confirms) txn.Put(std::move(fs));
+  response->set_key(key);
+  return {};
+}
+
+void FillRecoveryKey(StateTxn& txn, OpContext& context, proto::MountFsResponse* response) {
+  if (response->read_only() || response->confined() || response->has_squash()) return;
+  proto::UpdateRecoveryKeyRequest request;
+  request.set_fs_name(response->fs().fs_name());
+  proto::UpdateRecoveryKeyResponse current;
+  // A mount works without the key, and refuses to create a backup that needs it.
+  if (UpdateRecoveryKey(txn, context, request, &current).ok()) response->set_recovery_key(current.key());
 }
 
 }  // namespace curvefs::mds

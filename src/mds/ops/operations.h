@@ -104,7 +104,7 @@ Status CheckComplete(const proto::FsInfo& fs);
 // rejects all writes once its database reaches 2 GiB.
 Status CheckRate(OpContext& context, const proto::Mountpoint& mount, size_t rows, size_t bytes);
 
-// ---- S3 credentials (keys.cc)
+// ---- S3 credentials and recovery keys (keys.cc)
 
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*);
@@ -112,8 +112,14 @@ Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysReques
 // are none.
 void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountFsResponse* response);
 
-// Returns the read-write or read-only credentials of the file system, or the reason why there are none.
-Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only);
+// Returns the credentials for a maintenance service, or the reason why there are none.
+Result<proto::S3Keys> OpenMaintenanceKeys(const OpContext& context, const proto::FsInfo& fs);
+
+// These two create the recovery key if it is missing, which invalidates pointers to the file system's record.
+Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateRecoveryKeyRequest& request,
+                         proto::UpdateRecoveryKeyResponse* response);
+// Adds the key to the otherwise complete response for an admitted mount, if that may create backups.
+void FillRecoveryKey(StateTxn& txn, OpContext& context, proto::MountFsResponse* response);
 
 // ---- Maintenance services (service_claims.cc)
 
@@ -167,6 +173,8 @@ bool RestoreAccessRule(StateTxn& txn, const proto::AccessRules& reported);
 Status SetWritebackCaches(StateTxn& txn, OpContext& context, const proto::SetWritebackCachesRequest& request);
 // Removes the record of a cache. Returns false if there is none.
 bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id);
+// Returns the records of subdirectories whose read-write tokens have all been revoked.
+std::vector<proto::WritebackCacheInfo> RevokedWritebackCaches(const State& state);
 
 // ---- Topology (topology.cc, register.cc)
 

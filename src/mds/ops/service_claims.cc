@@ -60,8 +60,7 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
       claim != nullptr && claim->claimant != request.claimant() && !claim->status.worker().empty())
     return {Code::kBusy, fmt::format("{} maintains '{}'", claim->status.worker(), fs->fs_name())};
   if (!request.status().worker().empty()) {
-    if (auto keys = OpenS3Keys(context, *fs, /*read_only=*/false))
-      *response->mutable_s3_keys() = *std::move(keys);
+    if (auto keys = OpenMaintenanceKeys(context, *fs)) *response->mutable_s3_keys() = *std::move(keys);
     if (fs->require_token() && !request.token_hash().empty())
       RETURN_IF_ERROR(InstallServiceToken(txn, context, id, request.token_hash()));
   }

@@ -171,7 +171,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
 }
 
 // A token may act for its own mounts, also after it has expired, so that they can unmount. A valid read-write
-// token without restrictions may act for any mount, such as one that died at the same mount point.
+// token without restrictions may act for any mount.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& text, int64_t now_s) {
   if (!fs.require_token()) return {};

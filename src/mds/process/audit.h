@@ -96,7 +96,12 @@ inline Audit DescribeRequest(const State&, const proto::RevokeFsTokenRequest& q)
 }
 inline Audit DescribeRequest(const State&, const proto::SetS3KeysRequest& q) {
   return MakeAudit("token", q.has_keys() ? "set S3 credentials" : "removed S3 credentials",
-                   {{"fs", q.fs_name()}, {"read_only", q.read_only()}});
+                   {{"fs", q.fs_name()}, {"read_only", q.read_only()}, {"maintenance", q.maintenance()}});
+}
+inline Audit DescribeRequest(const State&, const proto::UpdateRecoveryKeyRequest& q) {
+  if (q.new_key().empty() && q.saved_key().empty()) return std::nullopt;
+  return MakeAudit("token", q.new_key().empty() ? "confirmed the recovery key" : "replaced the recovery key",
+                   {{"fs", q.fs_name()}});
 }
 inline Audit DescribeRequest(const State&, const proto::RegisterMetaserverRequest& q) {
   if (q.address().empty()) return std::nullopt;  // It only asks for its id.

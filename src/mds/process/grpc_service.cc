@@ -7,9 +7,9 @@
 
 #include <atomic>
 #include <list>
-#include <set>
 #include <utility>
 
+#include "mds/client_methods.h"
 #include "mds/log_positions.h"
 #include "mds/process/audit.h"
 #include "net/grpc/credentials.h"
@@ -28,16 +28,6 @@ constexpr Duration kShutdownTimeout =
     std::chrono::seconds(2);  // The time for requests in progress at shutdown.
 
 using Done = std::function<void(Status)>;
-
-// Returns true for the methods that any client may call. The others are for administrators and metaservers.
-bool IsPublicMethod(const std::string& method) {
-  static const std::set<std::string> methods{"MountFs",         "UmountFs",        "RefreshSession",
-                                             "GetFsInfo",       "ListFsInfo",      "SetWritebackCaches",
-                                             "ListTopology",    "ListPartition",   "AllocateS3Chunk",
-                                             "ListMetaservers", "ListCopyset",     "GetOperators",
-                                             "GetMdsReport",    "ListMountReports"};
-  return methods.contains(method);
-}
 
 template <typename Response>
 void Finish(net::LimitedCall* call, const Status& status, Response* response) {
@@ -121,7 +111,7 @@ class GrpcServiceImpl final : public GrpcService {
       MarkMethodCallback(
           static_cast<int>(names_.size()) - 1,
           new grpc::internal::CallbackUnaryHandler<Request, Response>(
-              [owner = &owner_, work = std::move(work), is_public = IsPublicMethod(method)](
+              [owner = &owner_, work = std::move(work), is_public = IsClientMethod(method)](
                   grpc::CallbackServerContext* context, const Request* request, Response* response) {
                 auto* call = new net::LimitedCall(owner->limits_, *context);
                 const Status admitted = is_public || net::PeerMayServe(*context)
@@ -310,6 +300,8 @@ void GrpcServiceImpl::MdsService::RegisterMethods() {
   Mutate<proto::SetS3KeysRequest, proto::SetS3KeysResponse>("SetS3Keys", &SetS3Keys);
   Mutate<proto::ClaimMaintenanceRequest, proto::ClaimMaintenanceResponse>("ClaimMaintenance",
                                                                           &ClaimMaintenance);
+  Mutate<proto::UpdateRecoveryKeyRequest, proto::UpdateRecoveryKeyResponse>("UpdateRecoveryKey",
+                                                                            &UpdateRecoveryKey);
 }
 
 // In the order of topology.proto.
@@ -405,8 +397,17 @@ void GrpcServiceImpl::MonitorService::RegisterMethods() {
         owner.reporter_(r.get(), [done = std::move(done)] { done({}); });
       });
   Add<proto::ListMountReportsRequest, proto::ListMountReportsResponse>(
-      "ListMountReports", [](Mds& mds, const net::Caller&, const auto&, const auto& r, Done done) {
-        mds.Read([&](const State&) { return mds.ListMountReports(r.get()), Status(); }, std::move(done));
+      "ListMountReports", [](Mds& mds, const net::Caller& caller, const auto&, const auto& r, Done done) {
+        const auto list = [&](const State&) -> Status {
+          mds.ListMountReports(r.get());
+          for (auto& mount : *r->mutable_mount()) {
+            if (caller.administrator || !mount.has_report()) continue;
+            mount.mutable_report()->clear_lost_path();
+            mount.mutable_report()->clear_sampled_inode_id();
+          }
+          return {};
+        };
+        mds.Read(list, std::move(done));
       });
   Read<proto::ListEventsRequest, proto::ListEventsResponse>("ListEvents", &ListEvents);
   Add<proto::EvictClientRequest, proto::EvictClientResponse>(

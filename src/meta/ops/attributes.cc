@@ -41,6 +41,7 @@ Status SetMode(Txn& txn, Inode* inode, uint32_t mode) {
 Status CheckXattrRequest(const SetXattrOp& request) {
   if (request.name.empty() || request.name.size() > kMaxXattrName)
     return Code::kBufferTooSmall;  // ERANGE, as in Linux.
+  if (request.name.view().contains('\0')) return Code::kInvalid;
   if (request.value.size() > kMaxXattrValue) return Code::kTooBig;
   return Status();
 }
@@ -96,6 +97,7 @@ Result<Inode> SetAttributes(Txn& txn, const SetAttrOp& request) {
     inode.flags = (inode.flags & ~kProtectionFlags) | *request.protection;
   }
   if (request.uid || request.gid) {
+    if (request.uid == UINT32_MAX || request.gid == UINT32_MAX) return Fail(Code::kInvalid);
     if (request.uid) inode.uid = *request.uid;
     if (request.gid) inode.gid = *request.gid;
     DropPrivileges(txn, &inode, request.caller_in_group);

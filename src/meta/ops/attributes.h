@@ -19,7 +19,7 @@ struct GetInodeOp {
   using Reply = Inode;
   OpFlags flags() const { return {}; }
   InodeId routing_inode() const { return inode; }
-  Operands<1> operands() const { return {{{inode, Role::kInodeOrAncestor}}}; }
+  Operands<1> operands() const { return {{{inode}}}; }
   Result<Reply> Evaluate(const Reader& reader) const { return reader.GetInode(inode); }
 };
 

@@ -62,6 +62,8 @@ Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateOp& request) 
 }
 
 Status CheckRequest(const CreateOp& request) {
+  // Linux lets not even root modify or delete a file whose owner is -1.
+  if (request.uid == UINT32_MAX || request.gid == UINT32_MAX) return Code::kInvalid;
   if ((request.mode & ~uint32_t{S_IFMT | 07777}) != 0) return Code::kInvalid;
   switch (request.mode & S_IFMT) {
     case S_IFREG:

@@ -1,7 +1,7 @@
 // The vocabulary of operation descriptors (ADR 0040).
 //
 // A descriptor is a copyable struct that holds the arguments of one metadata operation and states everything
-// that generic code needs to route, authorize and execute it:
+// that generic code needs to route and execute it:
 //
 //   struct RemoveXattrOp {
 //     InodeId inode;
@@ -68,17 +68,14 @@ struct OpFlags {
   bool may_span_partitions = false;
 };
 
-// How an operation uses an inode. This decides what a token for a subdirectory requires of the inode.
+// How an operation uses an inode.
 enum class Role {
-  kInode,            // It is inside the subtree, was deleted there, or is open in the session.
-  kInodeOrAncestor,  // Like kInode, but the directories on the path to the subtree are allowed too.
-  kLinkSource,       // It gets another name, so it must be inside the subtree or have been deleted there.
-  kDirectory,        // Its entries are read or modified, so it must be inside the subtree now.
-  kTrash,            // The trash of its partition is accessed, which such a token cannot do.
+  kInode,
+  kDirectory,  // Its entries are read or modified.
+  kTrash,      // The trash of its partition is accessed.
 };
 
-// An inode that an operation names. The metaserver checks each operand against the client's token. During a
-// mutation, the client bypasses its cache for each operand.
+// An inode that an operation names. During a mutation, the client bypasses its cache for each operand.
 struct Operand {
   InodeId inode;
   Role role = Role::kInode;

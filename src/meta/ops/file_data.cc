@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <tuple>
 #include <utility>
 
 #include "base/bytes.h"
@@ -129,16 +130,22 @@ Result<std::optional<uint32_t>> NextUsedChunk(const Txn& txn, InodeId inode, uin
 // Collects the references to new objects, to register each object once.
 class NewObjects {
  public:
-  void Add(const Txn& txn, InodeId inode, const std::vector<ChunkRecord>& records) {
+  Status Add(const Txn& txn, InodeId inode, const std::vector<ChunkRecord>& records) {
     for (const auto& r : records) {
       if (!r.in_object()) continue;
       Use& use = objects_[r.object_id];
+      const auto object = [](const ChunkRecord& of) {
+        return std::tie(of.block, of.compaction, of.object_inode, of.object_size, of.digest, of.location);
+      };
+      if (use.record != nullptr && object(*use.record) != object(r))
+        return {Code::kInvalid, "two chunk records disagree about their object"};
       use.record = &r;
       ++use.count;
       use.bytes += r.len;
       const SharedObject::User user{inode, ChunkOf(txn, r.offset)};
       if (use.users.empty() || use.users.back() != user) use.users.push_back(user);
     }
+    return {};
   }
   void Put(Txn& txn) {
     for (auto& [chunk, use] : objects_) {
@@ -228,7 +235,7 @@ Result<std::vector<Result<AppendReply>>> AppendChunks(Txn& txn, const std::vecto
     } else if (!s.ok()) {
       return Fail(s);
     } else if (inode) {
-      objects.Add(txn, request.inode, request.records);
+      RETURN_IF_ERROR(objects.Add(txn, request.inode, request.records));
       replies.push_back(AppendReply{.inode = *std::move(inode)});
     } else if (inode.error().code() == Code::kNotFound) {
       replies.push_back(Fail(inode.error()));
@@ -258,7 +265,7 @@ namespace {
 Result<Replacement> PlanRequest(const Txn& txn, const ReplaceRequest& request) {
   const auto& [id, before, after] = request;
   if (before.empty()) return Fail(Code::kInvalid);
-  if (auto file = GetFile(txn, id); !file) return Fail(file.error());
+  ASSIGN_OR_RETURN(const Inode file, GetFile(txn, id));
   const uint32_t index = ChunkOf(txn, before.front().offset);
   for (const auto* records : {&before, &after}) {
     for (const auto& r : *records) {
@@ -267,7 +274,11 @@ Result<Replacement> PlanRequest(const Txn& txn, const ReplaceRequest& request) {
     }
   }
   ASSIGN_OR_RETURN(const auto existing, txn.ChunkRecords(id, index));
-  return PlanReplacement(existing, before, after);
+  ASSIGN_OR_RETURN(Replacement plan, PlanReplacement(existing, before, after));
+  for (const auto& [record, from, to] : plan.added) {
+    if (from < to && to > file.length) return Fail(Code::kBusy);  // No quota would count that data.
+  }
+  return plan;
 }
 
 // Adds each new record in full and then shrinks it, so that an object that is no longer needed gets freed.
@@ -301,7 +312,7 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
     statuses.push_back(plan ? Status() : plan.error());
     if (plan) {
       plans[i] = *std::move(plan);
-      objects.Add(txn, inode, after);
+      RETURN_IF_ERROR(objects.Add(txn, inode, after));
     } else if (plan.error().code() != Code::kBusy && plan.error().code() != Code::kNotFound) {
       return Fail(plan.error());
     }
@@ -433,6 +444,7 @@ Result<CloneReply> CloneRange(Txn& txn, const CloneRangeOp& request) {
   ASSIGN_OR_RETURN(Inode from, GetFile(txn, request.from));
   CloneReply reply;
   ASSIGN_OR_RETURN(reply.to, GetFile(txn, request.to));
+  if (PartitionOf(request.from) != PartitionOf(request.to)) return Fail(Code::kCrossDevice);  // Needs loans.
   if (request.len == 0) return reply;
   if (request.len > from.length || request.from_offset > from.length - request.len)
     return Fail(Code::kInvalid);

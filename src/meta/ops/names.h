@@ -81,7 +81,7 @@ struct LinkOp {
   using Reply = Inode;
   OpFlags flags() const { return {.may_span_partitions = true}; }
   InodeId routing_inode() const { return parent; }
-  Operands<2> operands() const { return {{{inode, Role::kLinkSource}, {parent, Role::kDirectory}}}; }
+  Operands<2> operands() const { return {{{inode}, {parent, Role::kDirectory}}}; }
   Result<Reply> Evaluate(Txn& txn) const { return Link(txn, inode, parent, name); }
 };
 

@@ -19,6 +19,9 @@ constexpr uint64_t kAllowanceDivisor = 4;
 constexpr meta::Allowance kMinAllowance{.bytes = 256 << 10, .inodes = 16};
 constexpr meta::Allowance kMaxAllowance{.bytes = 1 << 30, .inodes = 2 * kReservedInodeIds};
 constexpr size_t kMaxQuotasPerAccount = 64;
+// Snapshots and some moves recall all delegations, so a tenant must not retain one by renewing its session.
+constexpr Duration kMaxTenantRecall = std::chrono::seconds(10),
+                   kBarredAfterIgnoredRecall = std::chrono::hours(1);
 
 meta::Allowance ShareOfSpace(const meta::Allowance& space) {
   return {std::min(space.bytes / kAllowanceDivisor, kMaxAllowance.bytes),
@@ -35,12 +38,21 @@ Status NotDelegated(std::string_view why) {
 
 void DelegationManager::Tick() {
   table_.Tick();
+  std::erase_if(barred_until_, [this](const auto& barred) { return barred.second < clock_.Steady(); });
   if (table_.size() == 0) return;
   // The margin allows for the drift of both clocks.
   const bool early = table_.bug().Is(DelegationTable::Bug::kFenceEarly);
   const SteadyTime silent_since = clock_.Steady() - validity() * (early ? 2 : 7) / 5;
   std::vector<uint64_t> silent;
   for (const auto& [session, holder] : table_.holders()) {
+    const auto overdue = [limit = clock_.Steady() - kMaxTenantRecall](const auto& recall) {
+      return recall.second < limit;
+    };
+    for (const auto& [partition, account] : holder.accounts) {
+      if (!account.subtree || std::ranges::none_of(holder.recalled, overdue)) continue;
+      session_table_.SetEnding(session, true);  // It can no longer renew, and so becomes silent.
+      barred_until_[{partition.first, account.subtree}] = clock_.Steady() + kBarredAfterIgnoredRecall;
+    }
     if (!holder.recalled.empty() && session_table_.LastContact(session) < silent_since &&
         fencing_.insert(session).second)
       silent.push_back(session);
@@ -151,6 +163,8 @@ void DelegationTxn::Put(InodeId inode, const meta::Delegation& delegation) {
 }
 
 Result<meta::Delegation> DelegationTxn::Grant(const meta::Inode& inode, InodeId subtree) {
+  if (manager_.barred_until_.contains({fs_, subtree}))
+    return Fail(NotDelegated("the token has recently ignored a recall"));
   ASSIGN_OR_RETURN(meta::DelegationAccount * account, AccountOf(PartitionOf(inode.id)));
   account->subtree = subtree;
   ASSIGN_OR_RETURN(const auto existing, Find(inode.id));

@@ -21,7 +21,7 @@ class DelegationManager {
  public:
   // All arguments must outlive the manager.
   DelegationManager(DelegationTable& table, const ProposalQueue& proposals, FileSystemTable& file_systems,
-                    UsageExchange& exchange, SessionManager& sessions, const SessionTable& session_table,
+                    UsageExchange& exchange, SessionManager& sessions, SessionTable& session_table,
                     const Clock& clock)
       : table_(table),
         proposals_(proposals),
@@ -63,10 +63,11 @@ class DelegationManager {
   FileSystemTable& file_systems_;
   UsageExchange& exchange_;
   SessionManager& sessions_;
-  const SessionTable& session_table_;
+  SessionTable& session_table_;
   const Clock& clock_;
   size_t quota_changes_ = 0;
-  std::set<uint64_t> fencing_;  // Sessions whose end is being committed.
+  std::set<uint64_t> fencing_;                   // Sessions whose end is being committed.
+  std::map<InodeRef, SteadyTime> barred_until_;  // The subtrees whose tokens have ignored a recall.
 };
 
 // After an error from any method, the caller must discard the transaction.

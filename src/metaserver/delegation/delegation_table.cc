@@ -69,6 +69,12 @@ Status DelegationTable::Put(std::string_view key, std::string_view value) {
   if (delegation.parent) ++delegated_files_[{inode.fs, delegation.parent}];
   holder.inodes.insert(inode);
   holder.under_quota += delegation.under_quota;
+  // Otherwise a tenant could evade the time limit of a recall by creating a new directory each time.
+  const auto confined = [](const auto& account) { return static_cast<bool>(account.second.subtree); };
+  if (holder.all_recalled && std::ranges::any_of(holder.accounts, confined)) {
+    holder.recalled.emplace(inode, holder.recalled.begin()->second);
+    ++outstanding_recalls_;
+  }
   return {};
 }
 

@@ -273,15 +273,16 @@ TEST_F(HandleOwnerTest, UsageRepairNeedsWriteAccess) {
   EXPECT_EQ(Try(admin, "CheckUsage", check), Code::kOk);
 }
 
-TEST_F(HandleOwnerTest, SubtreeTokenCannotDropFreedObjectsOfAnotherSession) {
+TEST_F(HandleOwnerTest, SubtreeTokenCannotDropFreedObjects) {
   const uint64_t id = NewIds(bob);
   ASSERT_EQ(Append(bob, {bob_file}, Object(id)), Code::kOk);
   Truncate(bob, bob_file);
   proto::DropFreedRequest drop;
-  *drop.mutable_object() = As<proto::ListFreedResponse>(bob, "ListFreed", proto::ListFreedRequest()).object();
-  EXPECT_EQ(Try(ann, "DropFreed", drop), Code::kBusy);
+  *drop.mutable_object() =
+      As<proto::ListFreedResponse>(admin, "ListFreed", proto::ListFreedRequest()).object();
+  EXPECT_EQ(Try(ann, "DropFreed", drop), Code::kAccessDenied);
   EXPECT_EQ(Freed(), Ids{id});
-  EXPECT_EQ(Try(bob, "DropFreed", drop), Code::kOk);
+  EXPECT_EQ(Try(admin, "DropFreed", drop), Code::kOk);
   EXPECT_EQ(Freed(), Ids{});
 }
 
@@ -421,22 +422,25 @@ TEST_F(SquashTest, CannotChangeOwnerAlongWithData) {
   EXPECT_EQ(InodeOf(ann_file).uid, 10u);
 }
 
-TEST_F(SquashTest, CannotForgeInodeInTransaction) {
-  const auto commit = [&](const meta::Inode& inode) {
-    meta::TransactionPart part;
-    part.writes.Set(meta::InodeKey(target.fs, inode.id), meta::EncodeInode(inode));
-    proto::CommitTransactionRequest request;
-    request.set_transaction(ToWire(meta::TransactionId{1, static_cast<uint64_t>(++names)}));
-    ToWire(part, request.mutable_part());
-    return Try(root_squashed, "CommitTransaction", request);
-  };
-  meta::Inode forged = InodeOf(ann_file);
-  forged.uid = 0;
-  EXPECT_EQ(commit(forged), Code::kAccessDenied);
-  forged = InodeOf(ann_file);
-  forged.flags |= meta::kImmutable;
-  EXPECT_EQ(commit(forged), Code::kAccessDenied);
-  EXPECT_EQ(commit(InodeOf(ann_file)), Code::kOk);
+TEST_F(SquashTest, RestrictedTokensSendNeitherRecordsNorLoans) {
+  for (Client* client : {&root_squashed, &ann}) {
+    for (const char* method : {"GetRecords", "PrepareTransaction", "CommitTransaction", "FinishTransaction",
+                               "ConcludeTransaction", "LendRange", "BorrowRange"})
+      EXPECT_EQ(Try(*client, method, proto::CloseSessionRequest()), Code::kAccessDenied) << method;
+  }
+}
+
+TEST_F(AccessTest, RefusesExtentsThatFsckWouldReport) {
+  proto::S3ChunkInfo extent = Object(NewIds(ann));
+  extent.set_size(kBlockSize + 1);
+  EXPECT_EQ(Append(ann, {ann_file}, extent), Code::kInvalid);
+  extent.set_size(kSize);
+  EXPECT_EQ(Append(ann, {ann_file, ann_other}, extent), Code::kInvalid) << "the object would have two names";
+  ASSERT_EQ(Append(ann, {ann_file}, extent), Code::kOk);
+  proto::S3ChunkInfo past_the_end = Plaintext();
+  past_the_end.set_offset(1);
+  ASSERT_EQ(Replace(ann, ann_file, past_the_end), Code::kOk);
+  EXPECT_EQ(Chunks(ann_file).chunk(0).chunk_id(), extent.chunk_id());
 }
 
 TEST_F(SquashTest, CannotAdministerFileSystem) {

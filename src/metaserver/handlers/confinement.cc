@@ -1,283 +1,371 @@
 #include "metaserver/handlers/confinement.h"
 
-#include <functional>
+#include <algorithm>
 #include <map>
+#include <set>
 
-#include "meta/delegation.h"
 #include "meta/owner_subject.h"
 #include "meta/subtree.h"
-#include "meta/transaction.h"
 #include "metaserver/handlers/squashing.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
 #include "proto/metaserver.pb.h"
 #include "proto/space.pb.h"
 
 namespace curvefs::metaserver {
 namespace {
+namespace rules {
 
 using google::protobuf::Descriptor;
+using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
-using namespace proto;  // NOLINT: the table names most of its messages
+
+// ---- The table
+
+// The tokens that may call a method.
+enum Callers {
+  kUnrestricted,  // Those that neither are confined nor squash.
+  kWholeFs,       // Those that are not confined.
+  kVolumeUsers,  // Also confined ones if the data is on a volume, all of which their mounts can write anyway.
+  kUnsquashed,
+  kAll,
+};
+
+// What a confined token needs for a field.
+enum Rule {
+  kMissing,  // The request is refused.
+  kValue,    // The field refers to nothing.
+  kMessage,  // The fields of the message have rules of their own.
+  kUnset,    // The field must not be set.
+
+  kInode,            // The inode is inside the subtree, was deleted there, or is open in the session.
+  kInodeOrAncestor,  // Also allows the directories on the path to the subtree.
+  kOwnInode,         // Like kInode, but being open is not enough.
+  kDirectory,        // The directory is inside the subtree now.
+  kLookupParent,     // Also allows the next `name` on the path to the subtree.
+  kNewInodeParent,   // Like kDirectory, except that a reserved inode has no parent.
+  kQuotaSubject,     // A directory strictly below the top of the subtree.
+  kLockedInode,      // Like kInode, but anything may be unlocked.
+  // Like kInode, but the id of any other inode is replaced by 0, so that the rest of a batch succeeds. That
+  // includes a missing inode, whose id may later belong to another tenant.
+  kListedInode,
+  kWrittenInode,    // Like kListedInode, but retains the id of a missing inode.
+  kDeletionTime,    // Is moved back if it is in the future, so that the tombstone expires.
+  kSnapshotRanges,  // Only the catalog is read live. ReadSnapshot confines the rest by the snapshot's own
+                    // tree.
+
+  // These are enforced where the value is used.
+  kName,         // meta::CheckName, or meta::SetXattr.
+  kExtent,       // ChunkRecord::IsValid. A new object must come from a grant to the token (ADR 0039).
+  kOwnSession,   // The value is looked up only within the sessions of the token, or is a session's secret id.
+  kOperation,    // A part of a nested request, which passes through this table.
+  kSameFile,     // meta::AppendChunks requires the inode of the enclosing message.
+  kVolumeSpace,  // Any space; see kVolumeUsers.
+};
+
+struct Row {
+  std::vector<std::string_view> messages;  // Without the suffix "Request".
+  Callers callers = kUnrestricted;
+  std::map<std::string_view, Rule> fields;
+};
+
+std::vector<Row> Table() {
+  return {
+      {{"GetRecords", "PrepareTransaction", "CommitTransaction", "FinishTransaction", "ResolveTransaction",
+        "ForgetTransaction", "ConcludeTransaction", "ListTransactions", "LendRange", "BorrowRange",
+        "LockForRepair", "WriteRecords", "ReadRecords", "PinState", "ResumeChanges", "ReadState",
+        "UnpinState", "UpdateSnapshots", "UnInitSpace"},
+       kUnrestricted},
+      {{"ListFreed", "DropFreed", "ReturnLoans", "ListUnderusedPacks", "ListFragmentedChunks", "CheckUsage",
+        "ListTrash", "Undelete", "DropTombstones", "PeekInode"},
+       kWholeFs},
+      {{"InitSpace", "AllocateSpace", "DeallocateSpace", "StatSpace", "MoveSpace", "ListSpace"},
+       kVolumeUsers,
+       {{"owner", kVolumeSpace},
+        {"hint", kVolumeSpace},
+        {"extents", kVolumeSpace},
+        {"from", kVolumeSpace},
+        {"to", kVolumeSpace}}},
+
+      {{"Lookup", "GetDentry"}, kAll, {{"parent_inode_id", kLookupParent}, {"name", kName}}},
+      {{"ReadDir", "ListDentry"}, kAll, {{"dir_inode_id", kDirectory}, {"last", kValue}}},
+      {{"Create", "Unlink", "RemoveDirectory", "DeleteDentry"},
+       kAll,
+       {{"parent_inode_id", kDirectory}, {"name", kName}}},
+      {{"Link", "CreateDentry", "UpdateDentry", "Dentry"},
+       kAll,
+       {{"inode_id", kOwnInode}, {"parent_inode_id", kDirectory}, {"name", kName}, {"fs_id", kValue}}},
+      {{"Rename"},
+       kAll,
+       {{"parent_inode_id", kDirectory},
+        {"name", kName},
+        {"new_parent_inode_id", kDirectory},
+        {"new_name", kName}}},
+      {{"Deletion"}, kAll, {{"time_ns", kDeletionTime}}},
+
+      {{"CreateInode"}, kAll, {{"parent_inode_id", kNewInodeParent}}},
+      {{"GetInode"}, kAll, {{"inode_id", kInodeOrAncestor}}},
+      {{"UpdateInode", "DeleteInode", "ListChunks", "ZeroRange", "Allocate", "GetLock", "GetDirUsage"},
+       kAll,
+       {{"inode_id", kInode}, {"end", kValue}}},
+      {{"SetXattr", "RemoveXattr", "GetXattr", "ListXattr"},
+       kAll,
+       {{"inode_id", kInode}, {"name", kName}, {"value", kValue}}},
+      {{"GetInodes", "OpenInode", "TouchInodes"}, kAll, {{"inode_id", kListedInode}}},
+      {{"AppendChunks"}, kAll, {{"inode_id", kWrittenInode}, {"chunk", kExtent}, {"attributes", kSameFile}}},
+      {{"ReplaceChunks"}, kAll, {{"inode_id", kWrittenInode}, {"before", kExtent}, {"after", kExtent}}},
+      {{"CloneRange"}, kAll, {{"from_inode_id", kInode}, {"to_inode_id", kInode}}},
+      {{"CloneEntries"},
+       kUnsquashed,
+       {{"parent_inode_id", kDirectory},
+        {"snapshot_id", kUnset},
+        {"name", kName},
+        {"inode_id", kListedInode}}},
+      {{"ReadSnapshot"},
+       kAll,
+       {{"snapshot_id", kValue}, {"range", kSnapshotRanges}, {"proof", kSnapshotRanges}}},
+      {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
+      {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
+      {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration"}, kAll},
+
+      {{"OpenSession", "RenewSession", "CloseSession"}, kAll, {{"owner", kValue}}},
+      {{"CloseInode"}, kAll, {{"inode_id", kOwnSession}}},
+      {{"DropLeases"}, kAll, {{"number", kOwnSession}, {"open_inode_id", kListedInode}}},
+      {{"SetLock"}, kAll, {{"inode_id", kLockedInode}}},
+      {{"ReplayLocks"}, kAll, {{"inode_id", kListedInode}, {"predecessor_session_id", kOwnSession}}},
+      {{"FileLock"}, kAll, {{"owner", kOwnSession}, {"begin", kValue}, {"last", kValue}}},
+      {{"AcquireDelegation"}, kAll, {{"inode_id", kOwnInode}}},
+      {{"ReadDelegated"}, kAll, {{"begin", kOwnSession}, {"end", kOwnSession}}},
+      {{"ApplyOperations"},
+       kAll,
+       {{"method", kOperation},
+        {"request", kOperation},
+        {"new_inode_id", kOwnSession},
+        {"charge", kOwnSession},
+        {"returned_inode_id", kOwnSession}}},
+      {{"RunTransaction"},
+       kAll,
+       {{"method", kOperation},
+        {"request", kOperation},
+        {"reserved_inode_id", kOperation},
+        {"snapshot_id", kUnset},
+        {"session", kOwnSession}}},
+  };
+}
+
+// Returns the rule for a field that its row does not list.
+Rule DefaultRuleOf(const FieldDescriptor* field) {
+  static const std::set<std::string_view> values = {"base_fingerprint",
+                                                    "bytes",
+                                                    "cookie",
+                                                    "count",
+                                                    "entries",
+                                                    "gid",
+                                                    "inodes",
+                                                    "len",
+                                                    "length",
+                                                    "max_pairs",
+                                                    "max_records",
+                                                    "mode",
+                                                    "pid",
+                                                    "process",
+                                                    "protection",
+                                                    "rdev",
+                                                    "step",
+                                                    "store_generation",
+                                                    "symlink",
+                                                    "type",
+                                                    "uid",
+                                                    "umask",
+                                                    "version"};
+  const std::string& name = field->name();
+  if (name == "header") return kOwnSession;
+  if (field->message_type() != nullptr) return kMessage;
+  const bool is_value = field->type() == FieldDescriptor::TYPE_BOOL || field->enum_type() != nullptr ||
+                        name.ends_with("_ns") || name.ends_with("offset") || name.ends_with("order") ||
+                        name.ends_with("size") || values.contains(name);
+  return is_value ? kValue : kMissing;
+}
+
+struct MessageRules {
+  Callers callers = kUnrestricted;
+  std::vector<std::pair<const FieldDescriptor*, Rule>> fields;
+};
+using RulesByType = std::map<const Descriptor*, MessageRules>;
+
+// A row also covers the message types that are declared inside its own.
+void AddRow(const Row& row, const Descriptor* type, RulesByType* all) {
+  CURVEFS_CHECK(type != nullptr && !all->contains(type));
+  MessageRules& added = (*all)[type] = {row.callers};
+  if (row.callers <= kWholeFs) return;
+  for (int i = 0; i < type->field_count(); ++i) {
+    const auto listed = row.fields.find(type->field(i)->name());
+    const Rule rule = listed != row.fields.end() ? listed->second : DefaultRuleOf(type->field(i));
+    if (rule != kValue && rule < kName) added.fields.emplace_back(type->field(i), rule);
+  }
+  for (int i = 0; i < type->nested_type_count(); ++i) AddRow(row, type->nested_type(i), all);
+}
+
+const MessageRules* RulesOf(const Descriptor* type) {
+  static const RulesByType all = [] {
+    RulesByType built;
+    const auto* pool = proto::InitSpaceRequest::descriptor()->file()->pool();
+    for (const Row& row : Table()) {
+      for (const std::string_view message : row.messages) {
+        const std::string name = "curvefs.proto." + std::string(message);
+        const Descriptor* request = pool->FindMessageTypeByName(name + "Request");
+        AddRow(row, request != nullptr ? request : pool->FindMessageTypeByName(name), &built);
+      }
+    }
+    return built;
+  }();
+  const auto found = all.find(type);
+  return found != all.end() ? &found->second : nullptr;
+}
+
+// ---- Its enforcement
 
 Status NeedsFullTokenError() {
   return {Code::kAccessDenied,
           "the token is confined to a directory; this operation needs a token for the whole file system"};
 }
 
-struct Scope {
+struct Checker {
   const meta::Subtree& tree;
-  const meta::Reader& reader;
   const MetaTarget& target;
   uint64_t session;
+  std::vector<InodeId>* remote;
 
-  // A session retains access to its open files wherever they move.
-  Status Has(uint64_t inode) const {
-    const Status s = tree.CheckInode(InodeId(inode));
-    return s.code() == Code::kAccessDenied &&
-                   target.copyset->session_table().HasOpen(session, {target.fs, InodeId(inode)})
-               ? Status()
-               : s;
-  }
-  Status HasDirectory(uint64_t dir) const { return tree.CheckDirectory(InodeId(dir)); }
-
-  // A transaction's id names the token that runs it. See ADR 0046.
-  Status OwnsTransaction(const std::string& transaction) const {
-    ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(transaction));
-    return id.high == target.principal
-               ? Status()
-               : Status(Code::kNotPermitted, "the transaction belongs to another token");
+  Status Check(Message* message) const {
+    const MessageRules* rules = RulesOf(message->GetDescriptor());
+    if (rules == nullptr) return NeedsFullTokenError();
+    for (const auto& [field, rule] : rules->fields) RETURN_IF_ERROR(CheckField(message, field, rule));
+    return {};
   }
 
-  // The owner of a transaction may have crashed, so any token can apply the decision of its coordinator.
-  Status MayFinish(const proto::FinishTransactionRequest& in) const {
-    ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.transaction()));
-    if (id.high == target.principal) return {};
-    const FsId fs = reader.fs().fs;
-    std::string value;
-    const Status found =
-        reader.view().Get(meta::IntentKey(fs, PartitionId(in.header().partition_id()), id), &value);
-    if (!found.ok()) return found.code() == Code::kNotFound ? Status() : found;
-    ASSIGN_OR_RETURN(const meta::Intent intent, meta::DecodeIntent(value));
-    ASSIGN_OR_RETURN(const auto committed,
-                     target.copyset->exchange().FindOutcome(fs, intent.coordinator, id));
-    if (!committed) return {Code::kUnavailable, "the transaction has not been decided yet"};
-    return *committed == in.committed() ? Status()
-                                        : Status(Code::kNotPermitted, "the transaction has another outcome");
-  }
-
-  Status Check(const proto::TransactionPart& encoded) const {
-    ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(encoded));
-    for (const std::string& key : part.locked) RETURN_IF_ERROR(tree.CheckRead(key));
-    for (const std::string& prefix : part.empty) RETURN_IF_ERROR(tree.CheckRead(prefix));
-    // The writes are judged by the current records, so an outdated transaction must start over instead.
-    for (const meta::Expectation& expected : part.expected) {
-      RETURN_IF_ERROR(tree.CheckRead(expected.key));
-      std::string value;
-      const Status found = reader.view().Get(expected.key, &value);
-      if (!found.ok() && found.code() != Code::kNotFound) return found;
-      if ((found.ok() ? std::optional(value) : std::nullopt) != expected.value) return Code::kStale;
-    }
-    Status first;
-    RETURN_IF_ERROR(kv::WriteBatch::ForEach(
-        part.writes.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
-          if (first.ok()) first = tree.CheckWrite(key, type == kv::RecordType::kSet ? &value : nullptr);
-        }));
-    return first;
-  }
-
-  Status Check(const meta::Operand& operand) const {
-    switch (operand.role) {
-      case meta::Role::kInode:
-        return Has(operand.inode.value);
-      case meta::Role::kInodeOrAncestor:
-        return tree.IsAncestorOfTop(operand.inode) ? Status() : Has(operand.inode.value);
-      case meta::Role::kLinkSource:
-        return tree.CheckInode(operand.inode);
-      case meta::Role::kDirectory:
-        return tree.CheckDirectory(operand.inode);
-      case meta::Role::kTrash:
+  Status CheckField(Message* message, const FieldDescriptor* field, Rule rule) const {
+    constexpr Duration kMaxClockSkew = std::chrono::minutes(10);
+    const auto& fields = *message->GetReflection();
+    const bool repeated = field->is_repeated();
+    const int count = repeated ? fields.FieldSize(*message, field) : fields.HasField(*message, field);
+    switch (rule) {
+      case kMissing:
         return NeedsFullTokenError();
+      case kUnset:
+        return count > 0 ? NeedsFullTokenError() : Status();
+      case kMessage:
+        for (int i = 0; i < count; ++i) {
+          RETURN_IF_ERROR(Check(repeated ? fields.MutableRepeatedMessage(message, field, i)
+                                         : fields.MutableMessage(message, field)));
+        }
+        return {};
+      case kDeletionTime:
+        fields.SetInt64(
+            message, field,
+            std::min(fields.GetInt64(*message, field), target.copyset->now().ns + kMaxClockSkew.count()));
+        return {};
+      case kSnapshotRanges:
+        for (const auto& in = static_cast<proto::ReadSnapshotRequest&>(*message);
+             const auto& range : in.range()) {
+          if (in.snapshot_id() == 0 && meta::KindOfKey(range.begin()) != meta::KeyKind::kCatalog)
+            return NeedsFullTokenError();
+        }
+        return {};
+      default:
+        break;
     }
-    return Code::kAccessDenied;
+    for (int i = 0; i < (repeated ? count : 1); ++i) {
+      const InodeId inode(repeated ? fields.GetRepeatedUInt64(*message, field, i)
+                                   : fields.GetUInt64(*message, field));
+      const Status s = CheckInode(*message, inode, rule);
+      const Code code = s.code();
+      if (code == Code::kWrongPartition && remote != nullptr) {
+        remote->push_back(inode);
+      } else if ((rule == kWrittenInode && code == Code::kAccessDenied) ||
+                 (rule == kListedInode && (code == Code::kAccessDenied || code == Code::kNotFound ||
+                                           code == Code::kWrongPartition))) {
+        repeated ? fields.SetRepeatedUInt64(message, field, i, 0) : fields.SetUInt64(message, field, 0);
+      } else if (rule != kWrittenInode || code != Code::kNotFound) {
+        RETURN_IF_ERROR(s);
+      }
+    }
+    return {};
   }
 
-  // What to do with the id of an inode that does not exist. The id may later belong to an inode outside the
-  // subtree, so it must be hidden from requests whose effect outlasts them.
-  enum class Missing { kHide, kPass };
-  Result<uint64_t> Hide(uint64_t inode, Missing missing) const {
-    const Status s = Has(inode);
-    if (s.ok() || (s.code() == Code::kNotFound && missing == Missing::kPass)) return inode;
-    if (s.code() == Code::kAccessDenied || s.code() == Code::kNotFound) return 0;
-    return Fail(s);
-  }
-  Status HideEach(google::protobuf::RepeatedField<uint64_t>* inodes) const {
-    for (uint64_t& inode : *inodes) {
-      ASSIGN_OR_RETURN(inode, Hide(inode, Missing::kHide));
+  Status CheckInode(const Message& message, InodeId inode, Rule rule) const {
+    switch (rule) {
+      case kOwnInode:
+        return tree.CheckInode(inode);
+      case kDirectory:
+        return tree.CheckDirectory(inode);
+      case kLookupParent:
+        return tree.CheckLookup(inode, message.GetReflection()->GetString(
+                                           message, message.GetDescriptor()->FindFieldByName("name")));
+      case kNewInodeParent:
+        return static_cast<const proto::CreateInodeRequest&>(message).reserve() && tree.top()
+                   ? Status()
+                   : tree.CheckDirectory(inode);
+      case kQuotaSubject:
+        return inode == tree.top() || meta::IsOwnerSubject(inode) ? NeedsFullTokenError()
+                                                                  : tree.CheckDirectory(inode);
+      default:
+        break;
     }
-    return {};
-  }
-  template <typename Item>
-  Status HideEach(google::protobuf::RepeatedPtrField<Item>* items, Missing missing = Missing::kHide) const {
-    for (Item& item : *items) {
-      ASSIGN_OR_RETURN(const uint64_t inode, Hide(item.inode_id(), missing));
-      item.set_inode_id(inode);
-    }
-    return {};
+    if (rule == kInodeOrAncestor && tree.IsAncestorOfTop(inode)) return {};
+    if (rule == kLockedInode &&
+        static_cast<const proto::SetLockRequest&>(message).lock().type() == proto::UNLOCK)
+      return {};
+    const Status s = tree.CheckInode(inode);
+    const bool open = s.code() == Code::kAccessDenied &&
+                      target.copyset->session_table().HasOpen(session, {target.fs, inode});
+    return open ? Status() : s;
   }
 };
 
-using Rules = std::map<const Descriptor*, std::function<Status(const Scope&, Message&)>>;
-
-// Adds a rule for the request types that do not have one yet.
-template <typename... Request, typename Rule>
-void Allow(Rules& rules, Rule rule) {
-  (rules.emplace(Request::descriptor(),
-                 [rule](const Scope& s, Message& m) -> Status { return rule(s, static_cast<Request&>(m)); }),
-   ...);
-}
-
-void AllowNames(Rules& rules) {
-  Allow<LookupRequest, GetDentryRequest>(rules, [](const Scope& s, auto& in) {
-    return s.tree.CheckLookup(InodeId(in.parent_inode_id()), in.name());
-  });
-  Allow<ReadDirRequest, ListDentryRequest>(
-      rules, [](const Scope& s, auto& in) { return s.HasDirectory(in.dir_inode_id()); });
-  Allow<DeleteDentryRequest>(rules,
-                             [](const Scope& s, auto& in) { return s.HasDirectory(in.parent_inode_id()); });
-  // A reserved inode belongs to the subtree, like any other orphan that the token creates.
-  Allow<CreateInodeRequest>(rules, [](const Scope& s, auto& in) {
-    return in.reserve() && s.tree.top() ? Status() : s.HasDirectory(in.parent_inode_id());
-  });
-  const auto link = [](const Scope& s, const auto& in) -> Status {
-    RETURN_IF_ERROR(s.tree.CheckInode(InodeId(in.inode_id())));
-    return s.HasDirectory(in.parent_inode_id());
-  };
-  Allow<CreateDentryRequest, UpdateDentryRequest>(
-      rules, [link](const Scope& s, auto& in) { return link(s, in.dentry()); });
-}
-
-void AllowInodes(Rules& rules) {
-  Allow<DeleteInodeRequest, ListChunksRequest, GetLockRequest, GetDirUsageRequest, BorrowRangeRequest>(
-      rules, [](const Scope& s, auto& in) { return s.Has(in.inode_id()); });
-  Allow<AppendChunksRequest, ReplaceChunksRequest>(
-      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_file(), Scope::Missing::kPass); });
-  Allow<SetLockRequest>(rules, [](const Scope& s, auto& in) {
-    return in.lock().type() == UNLOCK ? Status() : s.Has(in.inode_id());
-  });
-  Allow<AcquireDelegationRequest>(rules, [](const Scope& s, auto& in) {
-    return in.regular_file() ? s.tree.CheckInode(InodeId(in.inode_id())) : s.HasDirectory(in.inode_id());
-  });
-  // ReadDelegated needs a delegation, and ApplyOperations checks each of its operations.
-  Allow<ReadDelegatedRequest, ApplyOperationsRequest>(rules, [](const Scope&, auto&) { return Status(); });
-  Allow<SetQuotaRequest>(rules, [](const Scope& s, auto& in) {
-    return InodeId(in.inode_id()) == s.tree.top() || meta::IsOwnerSubject(InodeId(in.inode_id()))
-               ? NeedsFullTokenError()
-               : s.HasDirectory(in.inode_id());
-  });
-  Allow<GetInodesRequest, OpenInodeRequest>(
-      rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_inode_id()); });
-  Allow<DropLeasesRequest>(rules,
-                           [](const Scope& s, auto& in) { return s.HideEach(in.mutable_open_inode_id()); });
-  Allow<TouchInodesRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_touched()); });
-  Allow<ReplayLocksRequest>(rules, [](const Scope& s, auto& in) { return s.HideEach(in.mutable_held()); });
-}
-
-void AllowTransactions(Rules& rules) {
-  Allow<GetRecordsRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    RETURN_IF_ERROR(s.OwnsTransaction(in.transaction()));
-    for (const std::string& key : in.key()) RETURN_IF_ERROR(s.tree.CheckRead(key));
-    return in.begin().empty() ? Status() : s.tree.CheckRead(in.begin().substr(0, meta::kInodePrefix));
-  });
-  Allow<PrepareTransactionRequest, CommitTransactionRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    RETURN_IF_ERROR(s.OwnsTransaction(in.transaction()));
-    return s.Check(in.part());
-  });
-  Allow<ResolveTransactionRequest>(rules, [](const Scope&, auto&) { return Status(); });
-  Allow<FinishTransactionRequest>(rules, [](const Scope& s, auto& in) { return s.MayFinish(in); });
-  Allow<ForgetTransactionRequest>(
-      rules, [](const Scope& s, auto& in) { return s.OwnsTransaction(in.transaction()); });
-}
-
-void AllowCopies(Rules& rules) {
-  Allow<LendRangeRequest>(rules, [](const Scope& s, auto& in) {
-    return in.snapshot_id() != 0 ? NeedsFullTokenError() : s.Has(in.inode_id());
-  });
-  Allow<CloneEntriesRequest>(rules, [](const Scope& s, auto& in) -> Status {
-    if (in.snapshot_id() != 0) return NeedsFullTokenError();
-    RETURN_IF_ERROR(s.HasDirectory(in.parent_inode_id()));
-    for (auto& entry : *in.mutable_entry()) {
-      if (PartitionOf(InodeId(entry.inode_id())) != PartitionOf(InodeId(in.parent_inode_id()))) continue;
-      ASSIGN_OR_RETURN(const uint64_t inode, s.Hide(entry.inode_id(), Scope::Missing::kHide));
-      entry.set_inode_id(inode);
-    }
-    return {};
-  });
-  // The handler checks the records of a snapshot.
-  Allow<ReadSnapshotRequest>(rules, [](const Scope&, auto& in) {
-    const auto is_catalog = [](const auto& range) {
-      return meta::KindOfKey(range.begin()) == meta::KeyKind::kCatalog;
-    };
-    return in.snapshot_id() != 0 || std::all_of(in.range().begin(), in.range().end(), is_catalog)
-               ? Status()
-               : NeedsFullTokenError();
-  });
-}
-
-void AllowDescribedOps(Rules& rules) {
-  meta::ForEachOpType([&rules]<typename Op>() {
-    if constexpr (HasRpc<Op>) {
-      Allow<typename OpRpc<Op>::Request>(rules, [](const Scope& s, auto& in) -> Status {
-        const Op op = OpRpc<Op>::DecodeRequest(in);
-        for (const meta::Operand& operand : op.operands()) RETURN_IF_ERROR(s.Check(operand));
-        return {};
-      });
-    }
-  });
-}
-
-const Rules& AllRules() {
-  static const Rules all = [] {
-    Rules rules;
-    AllowNames(rules);
-    AllowInodes(rules);
-    AllowTransactions(rules);
-    AllowCopies(rules);
-    AllowDescribedOps(rules);  // After the hand-written rules, which take precedence.
-    // These neither reveal nor modify a file. ListQuotas filters its own result.
-    Allow<OpenSessionRequest, RenewSessionRequest, CloseSessionRequest, CloseInodeRequest,
-          AllocateObjectIdsRequest, GetUsageRequest, ListFreedRequest, DropFreedRequest, ReturnLoansRequest,
-          ListQuotasRequest, AdvanceStoreGenerationRequest, InitSpaceRequest, AllocateSpaceRequest,
-          DeallocateSpaceRequest, StatSpaceRequest, MoveSpaceRequest, ListSpaceRequest>(
-        rules, [](const Scope&, auto&) { return Status(); });
-    return rules;
-  }();
-  return all;
-}
-
+}  // namespace rules
 }  // namespace
 
-Status CheckConfinedCall(const Message& request) {
-  return AllRules().contains(request.GetDescriptor()) ? Status() : NeedsFullTokenError();
+Status CheckMayCall(const MetaTarget& target, const google::protobuf::Message& request) {
+  if (!target.subdir && !target.squash.enabled()) return {};
+  const rules::MessageRules* found = rules::RulesOf(request.GetDescriptor());
+  const rules::Callers callers = found != nullptr ? found->callers : rules::kUnrestricted;
+  if (target.subdir && callers <= (target.volume ? rules::kWholeFs : rules::kVolumeUsers))
+    return rules::NeedsFullTokenError();
+  if (target.squash.enabled() && (callers == rules::kUnrestricted || callers == rules::kUnsquashed))
+    return {Code::kAccessDenied, "the token squashes root; this operation needs a token without squashing"};
+  return {};
+}
+
+std::vector<std::string> FindMissingRules(const google::protobuf::Descriptor* request) {
+  const rules::MessageRules* found = rules::RulesOf(request);
+  if (found == nullptr) return {request->full_name()};
+  std::vector<std::string> missing;
+  for (const auto& [field, rule] : found->fields) {
+    if (rule == rules::kMissing) missing.push_back(field->full_name());
+    if (rule == rules::kMessage)
+      std::ranges::move(FindMissingRules(field->message_type()), std::back_inserter(missing));
+  }
+  return missing;
 }
 
 Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
-                        Message* request, std::optional<meta::Subtree>* tree) {
-  if (target.squash.enabled()) RETURN_IF_ERROR(CheckSquashedRequest(target, reader, request));
-  if (!target.subdir) return {};
-  RETURN_IF_ERROR(CheckConfinedCall(*request));
-  const DelegationTable::Unguarded unguarded(target.copyset->delegations().table());
-  if (!*tree) {
-    ASSIGN_OR_RETURN(
-        meta::Subtree created,
-        meta::Subtree::At(reader, *target.subdir, target.copyset->exchange().remote_tree(reader.fs().fs)));
-    tree->emplace(std::move(created));
+                        google::protobuf::Message* request, std::optional<meta::Subtree>* tree,
+                        std::vector<InodeId>* remote) {
+  RETURN_IF_ERROR(CheckMayCall(target, *request));
+  if (target.subdir) {
+    const DelegationTable::Unguarded unguarded(target.copyset->delegations().table());
+    if (!*tree) {
+      ASSIGN_OR_RETURN(
+          meta::Subtree created,
+          meta::Subtree::At(reader, *target.subdir, target.copyset->exchange().remote_tree(reader.fs().fs)));
+      tree->emplace(std::move(created));
+    }
+    const rules::Checker checker{**tree, target, session, remote};
+    RETURN_IF_ERROR(checker.Check(request));
   }
-  return AllRules().at(request->GetDescriptor())({**tree, reader, target, session}, *request);
+  return target.squash.enabled() ? CheckSquashedRequest(target, reader, request) : Status();
 }
 
 Result<InodeId> Confine(const MetaTarget& target, const meta::Reader& reader, uint64_t session,
-                        Message* request) {
+                        google::protobuf::Message* request) {
   std::optional<meta::Subtree> tree;
   RETURN_IF_ERROR(ConfineOperation(target, reader, session, request, &tree));
   return tree ? tree->top() : InodeId();

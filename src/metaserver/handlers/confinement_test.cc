@@ -1,6 +1,9 @@
 // Tests the access of a token for /ann to inodes that have left that directory. test/fuzz tries every method
 // on inodes that were never inside.
+#include "metaserver/handlers/confinement.h"
+
 #include "metaserver/handlers/handlers_fixture_test.h"
+#include "proto/space.pb.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -31,6 +34,29 @@ class ConfinementTest : public HandlersTest {
 
   uint64_t ann = 0, hers = 0, his = 0, session = 0, sequence = 0;
 };
+
+TEST(AccessRules, CoverEveryMethodAndField) {
+  size_t methods = 0;
+  for (const auto* type : {proto::CreateRequest::descriptor(), proto::InitSpaceRequest::descriptor()}) {
+    for (int s = 0; s < type->file()->service_count(); ++s) {
+      const auto* service = type->file()->service(s);
+      for (int i = 0; i < service->method_count(); ++i, ++methods)
+        EXPECT_EQ(FindMissingRules(service->method(i)->input_type()), std::vector<std::string>());
+    }
+  }
+  EXPECT_EQ(methods, MetaMethods().size());
+  EXPECT_FALSE(FindMissingRules(proto::ApplyOperationsRequest::Charge::descriptor()).empty());
+}
+
+TEST_F(ConfinementTest, TombstoneCannotBeInTheDistantFuture) {
+  proto::UnlinkRequest unlink;
+  unlink.set_parent_inode_id(ann);
+  unlink.set_name("hers");
+  unlink.mutable_trash()->set_time_ns(INT64_MAX);
+  ASSERT_EQ(CodeOf(AsAnn<proto::UnlinkResponse>("Unlink", unlink)), Code::kOk);
+  const auto trash = meta::ListTrashOp{}.Evaluate(copyset->AppliedState(fs.fs));
+  EXPECT_LT(trash.value().at(0).id().time.sec(), copyset->now().sec() + 3'600);
+}
 
 TEST_F(ConfinementTest, SessionRetainsAccessOnlyToFilesOpenedInside) {
   proto::DropLeasesRequest opened;

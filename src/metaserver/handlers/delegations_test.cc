@@ -714,6 +714,17 @@ class ConfinedHolderTest : public DelegationTest {
   const uint64_t outside = MakeDir(1, "outside"), secret = MakeFile(outside, "secret");
 };
 
+TEST_F(ConfinedHolderTest, CannotIgnoreARecallByRenewingItsSession) {
+  for (int second = 0; second < 20 && table().size() > 0; ++second) {
+    (void)Try(holder, "RenewSession", proto::RenewSessionRequest());
+    (void)Try(other, "Lookup", LookupOf(dir, "file"));
+  }
+  EXPECT_EQ(table().counters().fenced_holders, 1u);
+  holder = {.subdir = "/top"};
+  Connect(holder);
+  EXPECT_EQ(Acquire(holder, sibling), Code::kBusy);
+}
+
 TEST_F(ConfinedHolderTest, CannotAcquireOrProbeInodesOutside) {
   ASSERT_EQ(Acquire(other, outside), Code::kOk);
   EXPECT_EQ(Acquire(holder, 1), Code::kAccessDenied);

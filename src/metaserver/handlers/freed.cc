@@ -88,15 +88,8 @@ void ListFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback r
 }
 
 void DropFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto drop = [target](meta::Txn& txn, const proto::DropFreedRequest& in,
-                       proto::DropFreedResponse*) -> Status {
+  auto drop = [](meta::Txn& txn, const proto::DropFreedRequest& in, proto::DropFreedResponse*) -> Status {
     if (in.object_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("objects", kMaxListedFreed);
-    // The list covers the whole file system. A subtree token must not remove entries that another session
-    // is still deleting.
-    const uint64_t session = in.header().session_id();
-    if (target.subdir && (session == 0 || !target.copyset->object_jobs().Claim(session, txn.fs().fs,
-                                                                               ObjectJobs::Job::kDelete)))
-      return {Code::kBusy, "the freed objects are not assigned to this session; call ListFreed again"};
     std::vector<meta::ObjectRef> objects;
     for (const proto::FreedObject& object : in.object())
       objects.push_back({.object_id = ObjectId(object.chunk_id()), .inode = InodeId(object.inode_id())});

@@ -22,7 +22,6 @@
 #include "metaserver/handlers/confinement.h"
 #include "metaserver/handlers/handlers.h"
 #include "metaserver/handlers/leases.h"
-#include "metaserver/handlers/squashing.h"
 #include "proto/meta_wire.h"
 #include "proto/request_size.h"
 
@@ -53,8 +52,7 @@ std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, cons
   if (s.ok()) s = CheckHeader(target, request->header());
   target.principal = PrincipalOf(request->header());
   if (s.ok()) s = CheckSessionOwner(target, request->header());
-  if (s.ok() && target.subdir) s = CheckConfinedCall(*request);
-  if (s.ok() && target.squash.enabled()) s = CheckSquashedCall(*request);
+  if (s.ok()) s = CheckMayCall(target, *request);
   if (!s.ok()) {
     reply(FailureOf(target, s));
     return nullptr;
@@ -197,7 +195,8 @@ void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f,
     return response.SerializeAsString();
   };
   const proto::RequestHeader& header = request->header();
-  if (header.session_id() == 0) {
+  if (header.session_id() == 0 || (target.peer && header.sequence() == 0)) {
+    mode.on_behalf_of = header.session_id();
     if constexpr (requires { request->open_order(); }) {
       if (request->open_order() != 0)
         return reply(FailureOf(target, {Code::kInvalid, "open_order requires a session"}));

@@ -102,6 +102,8 @@ constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kUpdateSnapshots), "UpdateSnapshots", true, &calls::UpdateSnapshots},
     {to_underlying(MetaCall::kCaptureSnapshot), "CaptureSnapshot", true, &calls::CaptureSnapshot},
     {to_underlying(MetaCall::kCloneEntries), "CloneEntries", true, &calls::CloneEntries},
+    {to_underlying(MetaCall::kRunTransaction), "RunTransaction", true, &calls::RunTransaction},
+    {to_underlying(MetaCall::kConcludeTransaction), "ConcludeTransaction", true, &calls::ConcludeTransaction},
 });
 
 // The handler of an operation that has a descriptor.
@@ -123,7 +125,7 @@ void ListTrash(const MetaTarget& at, std::string_view bytes, ReplyCallback reply
   };
   DelegationTable& delegations = target.copyset->delegations().table();
   const DelegationConflict holders{.sessions = delegations.HoldersIn(target.fs)};
-  if (!request->recall() || target.subdir || holders.empty()) return list({});
+  if (!request->recall() || holders.empty()) return list({});
   delegations.Recall(holders, 0, std::move(list));
 }
 
@@ -181,7 +183,8 @@ uint64_t PrincipalOf(const proto::RequestHeader& header) {
 }
 
 Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header) {
-  if (!target.copyset->session_table().BelongsToOther(header.session_id(), target.principal)) return {};
+  if (target.peer || !target.copyset->session_table().BelongsToOther(header.session_id(), target.principal))
+    return {};
   return {Code::kNotPermitted,
           fmt::format("session {} was opened with another token; open a session with this token",
                       header.session_id())};
@@ -199,6 +202,8 @@ Status TooManyItems(std::string_view items, size_t limit) {
 
 Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header) {
   const FsId fs(header.fs_id());
+  if (const PartitionId partition(header.partition_id()); PartitionOf(MakeInodeId(partition, 0)) != partition)
+    return {Code::kInvalid, "the partition id is out of range"};
   if (target.authorized_fs && *target.authorized_fs != fs)
     return {Code::kInvalid, "malformed request: it has more than one header"};
   // A follower's state may lag, so only the leader checks this. A follower redirects the client later.

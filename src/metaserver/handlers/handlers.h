@@ -23,6 +23,11 @@
 
 namespace curvefs::metaserver {
 
+// Receives the encoded response. Called exactly once, possibly before the handler returns.
+using ReplyCallback = std::function<void(std::string)>;
+
+struct TransactionJob;
+
 // The copyset that a request is addressed to, and what its sender may do there. Cheap to copy. The copyset
 // and the group outlive every request.
 struct MetaTarget {
@@ -43,10 +48,11 @@ struct MetaTarget {
   // principal. Set when the request is decoded.
   uint64_t principal = 0;
   meta::Squash squash;  // The users that the token squashes (see squashing.h).
+  bool volume = false;  // The token is for a file system on a volume.
+  bool peer = false;    // Another metaserver has sent the request, so it has no token.
+  // Continues a RunTransaction that needs other copysets. May be null.
+  std::function<void(TransactionJob, ReplyCallback)> drive;
 };
-
-// Receives the encoded response. Called exactly once, possibly before the handler returns.
-using ReplyCallback = std::function<void(std::string)>;
 
 struct MetaMethod {
   uint16_t number;        // A proto::MetaCall.

@@ -178,22 +178,24 @@ Status ReplaceChunks(Txn& txn, const proto::ReplaceChunksRequest& in, proto::Rep
   return {};
 }
 
+Status EvaluateLendRange(ReplicatedCopyset* copyset, Txn& txn, const proto::LendRangeRequest& in,
+                         proto::LendRangeResponse* out) {
+  const InodeId file(in.inode_id());
+  CloneSource source(txn, copyset->state_machine().view());
+  RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(file), SnapshotId(in.snapshot_id())));
+  std::vector<ObjectId> ids;
+  for (const uint64_t id : in.loan_id()) ids.emplace_back(id);
+  ASSIGN_OR_RETURN(const meta::SharedRange range,
+                   meta::LendRange(txn, source.reader(), file, in.offset(), in.len(), ids));
+  out->mutable_range()->set_len(range.len);
+  for (const meta::ChunkRecord& record : range.records)
+    out->mutable_range()->add_record(meta::EncodeChunk(InodeId(), record));
+  return {};
+}
+
 void LendRange(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  const auto lend = [copyset = target.copyset](Txn& txn, const proto::LendRangeRequest& in,
-                                               proto::LendRangeResponse* out) -> Status {
-    const InodeId file(in.inode_id());
-    CloneSource source(txn, copyset->state_machine().view());
-    RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(file), SnapshotId(in.snapshot_id())));
-    std::vector<ObjectId> ids;
-    for (const uint64_t id : in.loan_id()) ids.emplace_back(id);
-    ASSIGN_OR_RETURN(const meta::SharedRange range,
-                     meta::LendRange(txn, source.reader(), file, in.offset(), in.len(), ids));
-    out->mutable_range()->set_len(range.len);
-    for (const meta::ChunkRecord& record : range.records)
-      out->mutable_range()->add_record(meta::EncodeChunk(InodeId(), record));
-    return {};
-  };
-  RunMutation<proto::LendRangeRequest, proto::LendRangeResponse>(lend, target, bytes, std::move(reply));
+  RunMutation<proto::LendRangeRequest, proto::LendRangeResponse>(
+      std::bind_front(&EvaluateLendRange, target.copyset), target, bytes, std::move(reply));
 }
 
 Status BorrowRange(Txn& txn, const proto::BorrowRangeRequest& in, proto::BorrowRangeResponse* out) {

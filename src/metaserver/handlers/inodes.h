@@ -18,6 +18,7 @@ Status ListChunks(const Reader&, const proto::ListChunksRequest&, proto::ListChu
 Status AppendChunks(Txn&, const proto::AppendChunksRequest&, proto::AppendChunksResponse*);
 Status ReplaceChunks(Txn&, const proto::ReplaceChunksRequest&, proto::ReplaceChunksResponse*);
 void AllocateObjectIds(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+Status EvaluateLendRange(ReplicatedCopyset*, Txn&, const proto::LendRangeRequest&, proto::LendRangeResponse*);
 void LendRange(const MetaTarget& target, std::string_view bytes, ReplyCallback reply);
 Status BorrowRange(meta::Txn& txn, const proto::BorrowRangeRequest& in, proto::BorrowRangeResponse* out);
 Status ReturnLoans(meta::Txn& txn, const proto::ReturnLoansRequest& in, proto::ReturnLoansResponse* out);

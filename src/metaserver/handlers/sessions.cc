@@ -84,6 +84,15 @@ void OpenSession(const MetaTarget& at, std::string_view bytes, ReplyCallback rep
   if (!request) return;
   if (target.copyset->options().is_evicted(request->owner()))
     return reply(FailureOf(target, {Code::kNotPermitted, proto::kEvictedError}));
+  // Tenants can share a machine, so one must not reach the limit of the machine.
+  constexpr size_t kMaxTenantSessions = kMaxMachineSessions / 2;
+  if (target.subdir && target.copyset->session_table().CountOfPrincipal(target.principal) +
+                               target.copyset->sessions().opening() >=
+                           kMaxTenantSessions) {
+    return reply(FailureOf(
+        target, {Code::kUnavailable,
+                 "the token has too many sessions; unmount unused clients, or use several tokens"}));
+  }
   target.copyset->sessions().OpenSession(request->owner(), target.link ? target.link->machine() : "",
                                          target.principal,
                                          [target, reply = std::move(reply)](Result<uint64_t> session) {

@@ -1,9 +1,6 @@
 #include "metaserver/handlers/squashing.h"
 
-#include "meta/acl.h"
 #include "meta/squash.h"
-#include "meta/transaction.h"
-#include "metaserver/handlers/confinement.h"
 #include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 #include "proto/metaserver.pb.h"
@@ -97,70 +94,11 @@ class SquashRules {
     return in.repair() ? Code::kNotPermitted : Code::kOk;
   }
 
-  // The client computes the records that a transaction writes. They may name a reserved inode, and otherwise
-  // only move names.
-  bool MayWrite(std::string_view raw_key, std::string_view value, bool deletes) const {
-    using enum meta::KeyKind;
-    meta::ParsedKey key;
-    if (!meta::ParseKey(raw_key, &key)) return false;
-    if (key.kind == kDentry || key.kind == kLink || key.kind == kOrphan || key.kind == kTombstone)
-      return true;
-    if (key.kind == kQuota) return deletes;
-    if (deletes || (key.kind != kInode && key.kind != kXattr)) return false;
-    const auto before = reader_.GetInode(key.inode);
-    if (!before) return false;
-    const bool reserved = before->nlink == 0 && !before->former_parent && before->uid == 0 &&
-                          (before->mode & 07777) == 0 && (before->is_dir() || S_ISCHR(before->mode));
-    if (key.kind == kXattr)
-      return reserved && (key.name == meta::kAclAccess || key.name == meta::kAclDefault);
-    const auto after = meta::DecodeInode(key.inode, value);
-    if (!after || ((before->mode ^ after->mode) & S_IFMT) != 0 || (before->flags & meta::kImmutable) != 0 ||
-        ((before->flags ^ after->flags) & meta::kProtectionFlags) != 0)
-      return false;
-    if (!reserved) {
-      return std::tie(before->mode, before->uid, before->gid, before->rdev) ==
-             std::tie(after->mode, after->uid, after->gid, after->rdev);
-    }
-    // The group may come from a set-group-id parent, which is in another partition.
-    return meta::CheckSquashedCreate(squash_, after->mode, after->uid, squash_.gid, after->rdev).ok();
-  }
-
-  Status Check(const proto::TransactionPart& encoded) const {
-    ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(encoded));
-    bool permitted = true;
-    RETURN_IF_ERROR(kv::WriteBatch::ForEach(
-        part.writes.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
-          permitted = permitted && MayWrite(key, value, type != kv::RecordType::kSet);
-        }));
-    if (permitted) return {};
-    // The writes were judged by the current records, so an outdated transaction must start over instead.
-    for (const meta::Expectation& expected : part.expected) {
-      std::string value;
-      const Status found = reader_.view().Get(expected.key, &value);
-      if (!found.ok() && found.code() != Code::kNotFound) return found;
-      if ((found.ok() ? std::optional(value) : std::nullopt) != expected.value) return Code::kStale;
-    }
-    return Code::kNotPermitted;
-  }
-  Status Check(const proto::PrepareTransactionRequest& in) const { return Check(in.part()); }
-  Status Check(const proto::CommitTransactionRequest& in) const { return Check(in.part()); }
-
   const meta::Squash& squash_;
   const meta::Reader& reader_;
 };
 
 }  // namespace
-
-// The methods that a subdirectory token may call are those of ordinary mounts. Any other is refused unless it
-// is listed here, so a new one is safe by default.
-Status CheckSquashedCall(const google::protobuf::Message& request) {
-  using namespace proto;  // NOLINT
-  if (IsAnyOf<ListTransactionsRequest, ListUnderusedPacksRequest, ListFragmentedChunksRequest,
-              CheckUsageRequest>(request) ||
-      (CheckConfinedCall(request).ok() && !IsAnyOf<SetQuotaRequest, CloneEntriesRequest>(request)))
-    return {};
-  return {Code::kAccessDenied, "the token squashes root; this operation needs a token without squashing"};
-}
 
 Status CheckSquashedRequest(const MetaTarget& target, const meta::Reader& reader,
                             google::protobuf::Message* request) {
@@ -169,8 +107,7 @@ Status CheckSquashedRequest(const MetaTarget& target, const meta::Reader& reader
       SquashRules(target.squash, reader)
           .CheckAnyOf<CreateRequest, CreateInodeRequest, LinkRequest, CreateDentryRequest,
                       UpdateDentryRequest, RenameRequest, UpdateInodeRequest, AppendChunksRequest,
-                      SetXattrRequest, RemoveXattrRequest, CheckUsageRequest, PrepareTransactionRequest,
-                      CommitTransactionRequest>(*request);
+                      SetXattrRequest, RemoveXattrRequest, CheckUsageRequest>(*request);
   if (s.code() != Code::kNotPermitted) return s;
   return {Code::kAccessDenied,
           "the token squashes root, and the request needs the rights of a squashed user"};

@@ -9,9 +9,6 @@
 
 namespace curvefs::metaserver {
 
-// Returns kAccessDenied if a squashing token may never call this method. Needs no state.
-Status CheckSquashedCall(const google::protobuf::Message& request);
-
 // Returns kAccessDenied if `request` breaks a rule of meta/squash.h in the state `reader`. Attributes that
 // accompany file data are removed from `request` instead, because the data must still be stored.
 Status CheckSquashedRequest(const MetaTarget& target, const meta::Reader& reader,

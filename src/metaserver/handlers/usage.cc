@@ -52,8 +52,6 @@ Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
 Status ServeListQuotas(const MetaTarget& target, const meta::Reader& reader,
                        const proto::ListQuotasRequest& in, proto::ListQuotasResponse* out) {
   ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
-  if (target.subdir && in.owners())
-    return {Code::kAccessDenied, "the usage of users and groups needs a token for the whole file system"};
   ASSIGN_OR_RETURN(const meta::Subtree tree,
                    meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/",
                                      target.copyset->exchange().remote_tree(reader.fs().fs)));

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/bytes.h"
 #include "base/format.h"
 #include "net/token.h"
 #include "proto/meta_wire.h"
@@ -54,20 +55,30 @@ bool Access::Merge(const proto::AccessRules& from, Rules* into) {
 
 void Access::Enforce() {
   auto table = std::make_shared<Table>();
+  std::set<uint64_t> revoked, valid;
   for (const auto& [uuid, fs] : rules_) {
     Rights& rights = (*table)[uuid];
     for (const auto& [hash, token] : fs.tokens) {
+      if (hash.size() >= 8) (token.revoked() ? revoked : valid).insert(GetBe(hash.data(), 8));
       if (token.revoked()) continue;
       rights[hash] = {
           .read_only = token.read_only(),
           .until = token.expires_s(),
           .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir()),
-          .squash = token.has_squash() ? FromWire(token.squash()) : meta::Squash()};
+          .squash = token.has_squash() ? FromWire(token.squash()) : meta::Squash(),
+          .volume = token.volume()};
     }
   }
+  for (const uint64_t principal : valid) revoked.erase(principal);
   any_ = !table->empty();
   const MutexLock lock(mu_);
   table_ = std::move(table);
+  revoked_ = std::move(revoked);
+}
+
+bool Access::IsRevoked(uint64_t principal) const {
+  const MutexLock lock(mu_);
+  return revoked_.contains(principal);
 }
 
 Status Access::Store() {

@@ -8,6 +8,7 @@
 #include <atomic>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -46,10 +47,13 @@ class Access {
     // Confines requests to a directory, such as "/a/b". May be null.
     std::shared_ptr<const std::string> subdir;
     meta::Squash squash;
+    bool volume = false;  // See AccessRules.
   };
   // Returns what the request's token grants, or kNotPermitted if it does not allow the request. Fails with
   // kUnavailable if the request needs rules that have not arrived yet.
   Result<Right> Check(const Request& request, Timestamp now) const;
+  // Returns true if the token with this MetaTarget::principal has been revoked, and is valid nowhere.
+  bool IsRevoked(uint64_t principal) const;
 
  private:
   using Rights = std::map<std::string, Right, std::less<>>;  // By the hash of the token.
@@ -72,6 +76,7 @@ class Access {
   bool dirty_ CURVEFS_GUARDED_BY(rules_mu_) = false;  // rules_ differs from the file
   std::atomic<bool> any_{false};
   mutable Mutex mu_;
+  std::set<uint64_t> revoked_ CURVEFS_GUARDED_BY(mu_);
   std::shared_ptr<const Table> table_ CURVEFS_GUARDED_BY(mu_) = std::make_shared<const Table>();
 };
 

@@ -19,6 +19,7 @@
 #include "metaserver/process/server.h"
 #include "metaserver/space.h"
 #include "proto/copyset.pb.h"
+#include "proto/meta_methods.h"
 #include "proto/meta_wire.h"
 #include "proto/request_size.h"
 
@@ -223,7 +224,10 @@ void FillReport(MetaServer& server, const HostedCopyset& hosted, proto::CopysetS
   scrub->set_interval_ms(static_cast<uint64_t>(scrubber.interval() / std::chrono::milliseconds(1)));
   scrub->set_diverged(scrubber.diverged());
   DescribeLoad(hosted, out->mutable_load());
-  for (proto::FsUsage& usage : *out->mutable_file_system()) DescribeQuotas(hosted, &usage);
+  for (proto::FsUsage& usage : *out->mutable_file_system()) {
+    DescribeQuotas(hosted, &usage);
+    DescribeHoldings(hosted, &usage);
+  }
   for (const proto::CopysetPeer& peer : out->peer()) {
     if (peer.replica_id() != out->replica_id() &&
         !server.IsPeerAlive(hosted.description.id, raft::ReplicaId(peer.replica_id())))
@@ -540,7 +544,7 @@ const AdminMethod* FindAdminMethod(uint16_t number) {
 
 bool IsForAdministrators(uint16_t number) {
   const AdminMethod* method = FindAdminMethod(number);
-  return method != nullptr && method->admin_only;
+  return (number & proto::kPeerCall) != 0 || (method != nullptr && method->admin_only);
 }
 
 }  // namespace curvefs::metaserver

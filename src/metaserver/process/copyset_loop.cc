@@ -167,6 +167,7 @@ void CopysetLoop::RunMaintenance() {
   for (auto& [id, hosted] : copysets_) {
     if (late > kMaintenanceInterval) hosted->copyset->sessions().ExtendDeadlines(late);
     hosted->copyset->RunMaintenance();
+    if (parts_.driver != nullptr && hosted->group->leads()) parts_.driver->FinishAbandoned(*hosted);
   }
   if (loop_.clock().Steady() >= next_space_check_) ReopenAfterDiskFull();
   if (number_ == 0 && now >= next_purge_) PurgeRetained();

@@ -18,6 +18,7 @@
 #include "metaserver/process/rollback_guard.h"
 #include "metaserver/process/server_dir.h"
 #include "metaserver/process/sync_thread.h"
+#include "metaserver/process/transaction_driver.h"
 #include "net/asio_loop.h"
 #include "raft/host.h"
 
@@ -62,8 +63,9 @@ class CopysetLoop {
     BackgroundThread* background = nullptr;
     RollbackGuard* rollback_guard = nullptr;
     ReplicatedOptions copyset;
-    PeerRoutes* routes = nullptr;  // Null in a cluster without an MDS.
-    net::DialerOptions dialer;     // For connections to other metaservers.
+    PeerRoutes* routes = nullptr;         // Null in a cluster without an MDS.
+    TransactionDriver* driver = nullptr;  // Likewise.
+    net::DialerOptions dialer;            // For connections to other metaservers.
     // `route` registers a replica with the Raft transport. `address_of` returns its HOST:PORT, or an empty
     // string.
     std::function<void(raft::GroupId, raft::ReplicaId)> route;
@@ -88,6 +90,7 @@ class CopysetLoop {
 
   // The remaining methods must run on the loop.
   raft::Host& host() { return *host_; }
+  PeerConnections* peers() { return peers_.get(); }  // Null without routes.
   HostedCopyset* Find(raft::GroupId id);
   // Also finds broken replicas. Returns null if there is no replica with this id.
   const CopysetDescription* FindDescription(raft::GroupId id) const;

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "meta/ops/names.h"
+#include "meta/transaction.h"
 #include "metaserver/snapshot_calls.h"
 #include "metaserver/space.h"
 
@@ -40,6 +41,8 @@ void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::FsUsage* 
   Timestamp last = meta::DecodeSuperBlock(encoded).value_or(meta::SuperBlock()).created;
   for (const proto::Snapshot& snapshot : catalog->snapshot()) {
     if (snapshot.uploaded()) last = std::max(last, Timestamp{snapshot.created_ns()});
+    if (snapshot.uploaded() && std::ranges::count(out->backup_key_id(), snapshot.recovery_key_id()) == 0)
+      out->add_backup_key_id(snapshot.recovery_key_id());
   }
   out->set_backup_age_s(static_cast<uint64_t>(std::max<int64_t>(now.sec() - last.sec(), 0)));
   if (catalog->schedule().has_backup_interval_s())
@@ -95,6 +98,30 @@ void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out) {
     limit->set_inodes(q.quota.inodes);
     UsageToWire(q.total(), limit->mutable_used());
   }
+}
+
+void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {
+  if (!hosted.group->leads()) return;
+  ReplicatedCopyset& copyset = *hosted.copyset;
+  const FsId fs(out->fs_id());
+  const SteadyTime now = Clock::System().Steady();
+  Duration transaction{}, recall{};
+  const auto visit = [&](const meta::TransactionId&, const meta::Intent& intent) {
+    transaction = std::max(transaction, meta::AgeOf(intent.since, copyset.now()));
+    return true;
+  };
+  (void)ForEachPartition(copyset.store(), [&](FsId owner, PartitionId partition) {  // Best effort.
+    return owner != fs || meta::ForEachIntent(copyset.AppliedState(fs), partition, visit).ok();
+  });
+  for (const auto& [session, holder] : copyset.delegations().table().holders()) {
+    for (const auto& [inode, since] : holder.recalled) {
+      if (inode.fs == fs) recall = std::max<Duration>(recall, now - since);
+    }
+  }
+  const auto in_ms = [](Duration age) { return static_cast<uint64_t>(age / std::chrono::milliseconds(1)); };
+  out->set_oldest_transaction_ms(in_ms(transaction));
+  out->set_oldest_recall_ms(in_ms(recall));
+  out->set_oldest_pin_ms(in_ms(copyset.pins().AgeOfOldestPin(fs, now)));
 }
 
 void DescribeSessions(const HostedCopyset& hosted,

@@ -14,6 +14,8 @@ void DescribeFileSystems(const HostedCopyset& hosted,
                          google::protobuf::RepeatedPtrField<proto::FsUsage>* out);
 // Adds the directory quotas of which the most is used. Does nothing on a follower.
 void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out);
+// Adds the ages of the oldest transaction, recall and pin. Does nothing on a follower.
+void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out);
 // Appends nothing on a follower.
 void DescribeSessions(const HostedCopyset& hosted,
                       google::protobuf::RepeatedPtrField<proto::SessionInfo>* out);

@@ -11,8 +11,13 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr Duration kMinRouteUpdateInterval = std::chrono::milliseconds(300);
-constexpr Duration kPeerCallTimeout = std::chrono::seconds(1);
-constexpr int kPeerCallAttempts = 3;
+
+template <typename Response>
+Status ParsePeerReply(const Result<std::string>& reply, Response* response) {
+  if (!reply) return reply.error();
+  return response->ParseFromString(*reply) ? StatusOf(response->header())
+                                           : Status(Code::kIo, "the reply is malformed");
+}
 
 }  // namespace
 
@@ -91,8 +96,12 @@ class PeerConnections::Peers final : public PeerCopysets {
     request.mutable_header()->set_copyset_id(copyset);
     request.mutable_header()->set_fs_id(request.fs_id());
     request.mutable_header()->set_fs_uuid(uuid_of_(FsId(request.fs_id())));
-    connections_.Call(request.header().fs_uuid(), copyset, request.SerializeAsString(), kPeerCallAttempts,
-                      std::move(done));
+    connections_.Call({request.header().fs_uuid(), copyset, kSyncUsageMethod, request.SerializeAsString()},
+                      [done = std::move(done)](const Result<std::string>& reply) {
+                        proto::SyncUsageResponse response;
+                        const Status s = ParsePeerReply(reply, &response);
+                        s.ok() ? done(std::move(response)) : done(Fail(s));
+                      });
   }
 
  private:
@@ -106,9 +115,10 @@ std::shared_ptr<PeerCopysets> PeerConnections::PeersOf(uint64_t copyset,
   return std::make_shared<Peers>(*this, copyset, std::move(uuid_of));
 }
 
-void PeerConnections::Call(const std::string& fs_uuid, uint64_t copyset, std::string bytes, int attempts_left,
-                           SyncDone done) {
-  const auto fs = routes_.Find(fs_uuid);
+void PeerConnections::Call(Request request, net::Client::Done done) {
+  const uint64_t copyset = request.copyset;
+  --request.attempts;
+  const auto fs = routes_.Find(request.fs_uuid);
   const auto known = fs->addresses.find(copyset);
   const std::vector<std::string> replicas =
       known != fs->addresses.end() ? known->second : std::vector<std::string>();
@@ -127,17 +137,13 @@ void PeerConnections::Call(const std::string& fs_uuid, uint64_t copyset, std::st
     options.dialer.address = *address;
     client = std::make_unique<net::Client>(loop_, std::move(options));
   }
-  client->Call(kSyncUsageMethod, bytes, kPeerCallTimeout,
+  client->Call(request.method, request.bytes, request.timeout,
                [=, this, tried = leader, alive = std::weak_ptr(alive_)](const Result<std::string>& reply) {
                  if (alive.expired()) return;
-                 proto::SyncUsageResponse response;
-                 const Status s = !reply ? reply.error()
-                                  : response.ParseFromString(*reply)
-                                      ? StatusOf(response.header())
-                                      : Status(Code::kIo, "the reply is malformed");
-                 if (s.ok()) return done(std::move(response));
-                 if (reply && s.code() != Code::kNotLeader && s.code() != Code::kNotFound)
-                   return done(Fail(s));
+                 proto::CloseSessionResponse response;  // Every response starts with the header.
+                 const Status s = ParsePeerReply(reply, &response);
+                 const bool moved = s.code() == Code::kNotFound && request.method == kSyncUsageMethod;
+                 if (reply && s.code() != Code::kNotLeader && !moved) return done(reply);
                  std::string next = response.header().leader().address();
                  if ((next.empty() || next == tried) && !replicas.empty()) {
                    const auto at = std::ranges::find(replicas, tried);
@@ -145,8 +151,8 @@ void PeerConnections::Call(const std::string& fs_uuid, uint64_t copyset, std::st
                  }
                  leaders_[copyset] = next;
                  // A request that has timed out may have been executed.
-                 if (attempts_left == 1 || s.code() == Code::kTimedOut) return done(Fail(s));
-                 Call(fs_uuid, copyset, bytes, attempts_left - 1, done);
+                 if (request.attempts == 0 || s.code() == Code::kTimedOut) return done(Fail(s));
+                 Call(request, done);
                });
 }
 

@@ -57,10 +57,20 @@ class PeerConnections {
   // loop.
   std::shared_ptr<PeerCopysets> PeersOf(uint64_t copyset, std::function<std::string(FsId)> uuid_of);
 
+  struct Request {
+    std::string fs_uuid;
+    uint64_t copyset = 0;
+    uint16_t method = 0;
+    std::string bytes;
+    Duration timeout = std::chrono::seconds(1);  // Of one attempt.
+    int attempts = 3;
+  };
+  // Sends the request to the leader of the copyset, which executes it at most once. `done` runs at most once,
+  // and never from within this call.
+  void Call(Request request, net::Client::Done done);
+
  private:
   class Peers;
-  void Call(const std::string& fs_uuid, uint64_t copyset, std::string bytes, int attempts_left,
-            SyncDone done);
 
   net::AsioLoop& loop_;
   PeerRoutes& routes_;

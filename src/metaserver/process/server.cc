@@ -128,6 +128,7 @@ Status MetaServer::Open() {
     const MutexLock lock(evicted_mu_);
     return !evicted_.empty() && evicted_.contains(proto::ClientIdOf(owner));
   };
+  options_.copyset.is_revoked = std::bind_front(&Access::IsRevoked, access_.get());
   if (dir_->engine() == MetaEngine::kRocksdb)
     options_.copyset.rocks.memory = kv::MakeRocksMemory(options_.meta_memory);
   {
@@ -156,6 +157,7 @@ Status MetaServer::Open() {
 Status MetaServer::Listen() {
   if (options_.has_mds)
     routes_ = std::make_unique<PeerRoutes>(Disk::Posix(), options_.dir, [this] { RequestHeartbeat(); });
+  if (routes_) driver_ = std::make_unique<TransactionDriver>(*this, *routes_);
   CopysetLoop::Parts parts{
       .disk = &Disk::Posix(),
       .dir = dir_.get(),
@@ -165,6 +167,7 @@ Status MetaServer::Listen() {
       .rollback_guard = rollback_guard_.get(),
       .copyset = options_.copyset,
       .routes = routes_.get(),
+      .driver = driver_.get(),
       .dialer = {.connection = {.tls = options_.tls}, .hello = {.cluster = options_.cluster}},
       .route = [this](
                    raft::GroupId group,
@@ -268,6 +271,7 @@ Status MetaServer::StartLoops() {
 void MetaServer::StopLoops() {
   if (stopped_) return;
   stopped_ = true;
+  if (driver_) driver_->Stop();
   if (rollback_guard_) rollback_guard_->Stop();  // A quarantine in progress needs the loops.
   for (auto& loop : loops_) loop->Stop();
   {
@@ -339,7 +343,8 @@ void MetaServer::OnEveryLoop(const std::function<void(CopysetLoop&)>& f) {
 
 void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback reply,
                         std::shared_ptr<ClientLink> link) {
-  const MetaMethod* method = FindMetaMethod(number);
+  const bool peer = (number & proto::kPeerCall) != 0;
+  const MetaMethod* method = FindMetaMethod(static_cast<uint16_t>(number & ~proto::kPeerCall));
   if (method == nullptr) {
     if (const AdminMethod* admin = FindAdminMethod(number))
       return admin->run(*this, request, std::move(reply));
@@ -354,21 +359,21 @@ void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
-    return HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.session, header.token, request,
-                      std::move(reply), std::move(link), arrived);
-  loop.loop().Post([this, method, &loop, header, token = std::string(header.token),
+    return HandleMeta(*method, peer, loop, header.copyset, FsId(header.fs), header.session, header.token,
+                      request, std::move(reply), std::move(link), arrived);
+  loop.loop().Post([this, method, peer, &loop, header, token = std::string(header.token),
                     bytes = std::string(request), reply = std::move(reply), link = std::move(link),
                     arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
       return reply(EncodeFailure(
           {Code::kUnavailable, "the request timed out in the metaserver's queue; it was not executed"}, 0,
           ""));
-    HandleMeta(*method, loop, header.copyset, FsId(header.fs), header.session, token, bytes, std::move(reply),
-               std::move(link), arrived);
+    HandleMeta(*method, peer, loop, header.copyset, FsId(header.fs), header.session, token, bytes,
+               std::move(reply), std::move(link), arrived);
   });
 }
 
-void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs,
+void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& loop, raft::GroupId id, FsId fs,
                             uint64_t session, std::string_view token, std::string_view request,
                             ReplyCallback reply, std::shared_ptr<ClientLink> link, SteadyTime arrived) {
   HostedCopyset* hosted = loop.Find(id);
@@ -381,31 +386,38 @@ void MetaServer::HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::G
   Result<meta::Tenant> tenant = hosted->shared() ? hosted->Identify(fs) : meta::Tenant();
   if (!tenant)  // A follower's state may lag.
     return reply(FailureOf(hosted->target, hosted->group->leads() ? tenant.error() : Code::kNotLeader));
-  auto checked = access_->Check({.fs = fs.value,
-                                 .fs_uuid = hosted->shared() ? tenant->uuid : hosted->description.fs_uuid,
-                                 .token = token,
-                                 .mutates = NeedsWriteAccess(method),
-                                 .needs_rules = tenant->requires_token},
-                                Clock::System().Wall());
+  const std::string& fs_uuid = hosted->shared() ? tenant->uuid : hosted->description.fs_uuid;
+  auto checked = peer ? Access::Right()
+                      : access_->Check({.fs = fs.value,
+                                        .fs_uuid = fs_uuid,
+                                        .token = token,
+                                        .mutates = NeedsWriteAccess(method),
+                                        .needs_rules = tenant->requires_token},
+                                       Clock::System().Wall());
   if (!checked) return reply(EncodeFailure(checked.error(), 0, ""));
   Access::Right& right = *checked;
-  // These references stay valid, because every reply is sent before the copyset is destroyed.
-  TimeHistogram& copyset_latency = method.mutates ? hosted->meters->mutations : hosted->meters->reads;
+  const std::shared_ptr<TimeHistogram> copyset_latency(
+      hosted->meters, method.mutates ? &hosted->meters->mutations : &hosted->meters->reads);
   TimeHistogram& method_latency = method_times_[static_cast<size_t>(&method - MetaMethods().data())];
   MetaTarget target = hosted->target;
   target.authorized_fs = fs;
   target.subdir = std::move(right.subdir);
   target.read_only = right.read_only;
   target.squash = right.squash;
+  target.volume = right.volume;
+  target.peer = peer;
+  if (driver_ && method.number == std::to_underlying(proto::MetaCall::kRunTransaction))
+    target.drive =
+        std::bind_front(&TransactionDriver::Run, driver_.get(), TransactionDriver::Origin{id, fs, fs_uuid});
   target.link = std::move(link);
   hosted->copyset->session_table().CountRequest(session, fs);
   if (hosted->shared() && method.mutates) ++hosted->tenant_mutations[fs];
   const auto wait = std::make_shared<RecallWait>();
   const RecallWait::Scope scope(wait);
   method.run(target, request,
-             [&copyset_latency, &method_latency, arrived, wait, reply = std::move(reply)](std::string bytes) {
+             [copyset_latency, &method_latency, arrived, wait, reply = std::move(reply)](std::string bytes) {
                const Duration took = Clock::System().Steady() - arrived;
-               copyset_latency.Record(took);
+               copyset_latency->Record(took);
                method_latency.Record(took);
                if (wait->total > Duration()) AppendRecallWait(wait->total, &bytes);
                reply(std::move(bytes));

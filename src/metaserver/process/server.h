@@ -137,14 +137,15 @@ class MetaServer final : public raft::NetTransport::Receiver {
   Status Listen();
   void StopLoops();
   Status Quarantine(bool all);
-  void HandleMeta(const MetaMethod& method, CopysetLoop& loop, raft::GroupId id, FsId fs, uint64_t session,
-                  std::string_view token, std::string_view request, ReplyCallback reply,
+  void HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& loop, raft::GroupId id, FsId fs,
+                  uint64_t session, std::string_view token, std::string_view request, ReplyCallback reply,
                   std::shared_ptr<ClientLink> link, SteadyTime arrived);
 
   ServerOptions options_;
   std::unique_ptr<ServerDir> dir_;
   std::unique_ptr<Access> access_;
-  std::unique_ptr<PeerRoutes> routes_;  // Null without an MDS.
+  std::unique_ptr<PeerRoutes> routes_;         // Null without an MDS.
+  std::unique_ptr<TransactionDriver> driver_;  // Likewise.
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<RollbackGuard> rollback_guard_;
   std::unique_ptr<SyncThread> sync_;

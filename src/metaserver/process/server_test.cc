@@ -138,6 +138,8 @@ TEST_F(ServerTest, EveryCopysetServiceMethodHasAHandler) {
       proto::CreateCopysetRequest::descriptor()->file()->FindServiceByName("CopysetService");
   EXPECT_EQ(AdminMethods().size(), static_cast<size_t>(service->method_count()));
   for (const AdminMethod& m : AdminMethods()) {
+    EXPECT_EQ(IsForAdministrators(m.number), m.name != "GetCopysetStatus" && m.name != "ListCopysets")
+        << m.name;
     EXPECT_NE(service->FindMethodByName(std::string(m.name)), nullptr) << m.name;
     EXPECT_EQ(FindAdminMethod(m.number), &m);
     EXPECT_EQ(FindMetaMethod(m.number), nullptr) << "the two services must not share a method id";

@@ -96,7 +96,9 @@ ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& ba
   WriteSet writes;
   if (!tracking_after_) return writes;
   // The holder of a delegation has the new values already.
-  writes.update_writer = mode.on_delegation != OnDelegation::kHolder && !mode.access_times;
+  writes.update_writer =
+      mode.on_delegation != OnDelegation::kHolder && !mode.access_times && mode.on_behalf_of == 0;
+  writes.reset_writer = mode.on_behalf_of != 0;
   kv::WriteBatch::ForEachTrusted(
       batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
         meta::ParsedKey parsed;
@@ -140,6 +142,7 @@ void ReadLeaseManager::BeginMutation(const WriteSet& writes, uint64_t session) {
 void ReadLeaseManager::EndMutation(const WriteSet& writes, uint64_t session, bool committed) {
   table_.EndMutation(writes.changes.parts);
   if (!committed) return;
+  if (writes.reset_writer) return SendRecall(session, 0, {.all = true});
   if (writes.update_writer && table_.HasSession(session)) SendUpdate(session, writes);
   for (const auto& [item, parts] : writes.changes.parts) {
     // The holder of a delegation drops its own cached copies of the inodes that it has modified.

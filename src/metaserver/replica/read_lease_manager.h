@@ -56,6 +56,7 @@ class ReadLeaseManager {
     std::vector<LeaseTable::Item> adopted;   // See LeaseTable::Adopt.
     std::vector<std::pair<LeaseTable::Item, Timestamp>> accessed;
     bool update_writer = false;  // The mutating session receives the new values.
+    bool reset_writer = false;   // It must drop its cache instead; see RequestMode::on_behalf_of.
   };
 
   // All arguments must outlive the manager.

@@ -37,6 +37,7 @@ Result<uint64_t> ReadViews::Pause(PinOwner owner, Duration time, SteadyTime now,
   while (id == 0 || pins_.contains(id)) id = salt + next_++;
   pins_[id] = {.owner = owner,
                .pauses = true,
+               .created = now,
                .pause_until = std::min(now + time, paused_since_ + kMaxPause),
                .idle_until = now + kIdleTimeout,
                .before = nullptr};
@@ -73,6 +74,14 @@ void ReadViews::Drop(uint64_t id, PinOwner owner) {
   if (FindPin(id, owner) == nullptr) return;
   pins_.erase(id);
   ResumeIfUnpaused();
+}
+
+Duration ReadViews::AgeOfOldestPin(FsId fs, SteadyTime now) const {
+  SteadyTime oldest = now;
+  for (const auto& [id, pin] : pins_) {
+    if (pin.owner.fs == fs) oldest = std::min(oldest, pin.created);
+  }
+  return now - oldest;
 }
 
 // A resumed callback may start a new pause.

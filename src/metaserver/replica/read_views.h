@@ -78,6 +78,8 @@ class ReadViews {
   }
 
   bool empty() const { return pins_.empty(); }
+  // Returns zero if the file system has no pin.
+  Duration AgeOfOldestPin(FsId fs, SteadyTime now) const;
   // Must be called before each batch is applied to the state.
   void BeforeApply(std::string_view encoded);
   // Expires pauses and idle pins.
@@ -87,7 +89,7 @@ class ReadViews {
   struct Pin {
     PinOwner owner;
     bool pauses = false;
-    SteadyTime pause_until{}, idle_until{};
+    SteadyTime created{}, pause_until{}, idle_until{};
     std::unique_ptr<kv::Overlay> before;  // The old values. Null before Capture, or if the view is lost.
     std::set<std::string, std::less<>> changed;  // The keys in `before`.
     size_t saved_bytes = 0;

@@ -56,8 +56,9 @@ ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_
       file_systems_(default_fs, proposals_, repair_lock_table_, clock),
       read_leases_(proposals_, file_systems_, repair_lock_table_, delegation_table_, session_table_, clock),
       exchange_(options_.peers, proposals_, file_systems_, delegation_table_, clock),
+      trash_(proposals_, file_systems_, clock),
       pipeline_(proposals_, file_systems_, repair_lock_table_, delegation_table_, read_leases_, pins_,
-                exchange_, clock, [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
+                exchange_, trash_, clock, [this](InodeRef orphan) { orphans_.AddOrphan(orphan); }),
       sessions_(session_table_, pipeline_, proposals_, file_systems_, repair_lock_table_, delegation_table_,
                 read_leases_, pins_, clock, options_.session_timeout,
                 [this] { return options_.handle_salt(); }),
@@ -96,6 +97,7 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
   if (!leads) {
     CURVEFS_CHECK(proposals_.empty());  // The group has failed all proposals by now.
     exchange_.StepDown();
+    trash_.StepDown();
     sessions_.StepDown();
     file_systems_.StepDown();
     object_jobs_.Clear();
@@ -136,6 +138,10 @@ void ReplicatedCopyset::RunMaintenance() {
   FenceEvictedClients();
   exchange_.Activate();
   file_systems_.ContinueCounting();
+  if (!pins_.paused()) {
+    for (const auto& drop : trash_.TakeExcess())  // The background pass makes up for a failure.
+      Mutate(drop.first, [op = drop.second](meta::Txn& txn) { return op.Evaluate(txn); }, [](const auto&) {});
+  }
   if (!sessions_.in_grace_period()) orphans_.Scan();
   if (!file_systems_.default_fs()) PurgeDroppedTenants();
 }
@@ -173,11 +179,11 @@ void ReplicatedCopyset::PurgeDroppedTenants() {
 
 void ReplicatedCopyset::FenceEvictedClients() {
   for (const SessionTable::Info& info : session_table_.List(clock_.Steady())) {
-    if (!options_.is_evicted(info.owner)) continue;
+    if (!options_.is_evicted(info.owner) && !options_.is_revoked(info.principal)) continue;
     sessions_.EndSession(info.session, [this, owner = info.owner](const Status& s) {
       if (!s.ok()) return;
       repair_locks_.Refresh();
-      LogInfo("fenced the session of an evicted client", {{"client", owner}});
+      LogInfo("fenced the session of an evicted client or a revoked token", {{"client", owner}});
     });
   }
 }

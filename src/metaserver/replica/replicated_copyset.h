@@ -14,6 +14,7 @@
 //   RepairLockManager     the exclusive lock of fsck --repair
 //   FileSystemTable       super blocks, directory usage and quotas
 //   UsageExchange         usage, quotas and subtree tokens across copysets
+//   TrashLimiter          the rate at which a tenant fills the trash
 //   OrphanCollector       purging of deleted files
 //   ObjectJobs            which client deletes and repacks objects
 //   ReadViews             point-in-time views for fsck, gc and dump
@@ -71,6 +72,8 @@ struct ReplicatedOptions {
   Duration scrub_interval = std::chrono::hours(6);
   // Returns true if the client with this session description must not have sessions.
   std::function<bool(std::string_view owner)> is_evicted = [](std::string_view) { return false; };
+  // Likewise for the token with this MetaTarget::principal.
+  std::function<bool(uint64_t principal)> is_revoked = [](uint64_t) { return false; };
   std::shared_ptr<PeerCopysets> peers;  // Null in a cluster without an MDS.
 };
 
@@ -96,7 +99,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // Fences expired sessions, trims the reply cache, counts usage and purges orphans. Call it about once a
   // second. It does nothing on a follower.
   void RunMaintenance();
-  // Ends the sessions for which ReplicatedOptions::is_evicted is true. RunMaintenance does that too.
+  // Ends the sessions for which ReplicatedOptions::is_evicted or is_revoked is true. RunMaintenance does that
+  // too.
   void FenceEvictedClients();
 
   // See RequestPipeline::Mutate, SessionManager::MutateOnce and RequestPipeline::Read. The overloads without
@@ -205,6 +209,7 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   FileSystemTable file_systems_;
   ReadLeaseManager read_leases_;
   UsageExchange exchange_;
+  TrashLimiter trash_;
   RequestPipeline pipeline_;
   SessionManager sessions_;
   DelegationManager delegations_;

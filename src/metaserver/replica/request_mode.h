@@ -38,6 +38,9 @@ struct RequestMode {
   InodeId directory{};  // For OnDelegation::kHide.
   // The mutation only raises access times. Holders of read leases are notified instead of recalled.
   bool access_times = false;
+  // The session for whose client another metaserver sends the mutation, or 0. The kernel of that client may
+  // be unable to return read leases until the operation has ended, so they are dropped without waiting.
+  uint64_t on_behalf_of = 0;
 };
 
 // The combinations that are in use.

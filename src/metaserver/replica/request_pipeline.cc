@@ -18,7 +18,8 @@ RequestPipeline::Evaluation::Evaluation(RequestPipeline& pipeline, FsId fs, Dele
 
 RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation, meta::Txn* txn) {
   const uint64_t session = evaluation.request_.session;
-  if (exchange_.MustWait(evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn)) {
+  const meta::Txn* may_wait = evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn;
+  if (exchange_.MustWait(may_wait) || (may_wait != nullptr && trash_.MustWait(*may_wait))) {
     return [this, wait = RecallWait::Current()](std::function<void(Status)> then) {
       exchange_.Wait([wait, then = std::move(then)](Status s) {
         const RecallWait::Scope scope(wait);
@@ -94,6 +95,7 @@ Status RequestPipeline::Commit(meta::Txn& txn, const Evaluation& evaluation, Pro
   effects->delegations = delegations_.OnProposed(batch);
   // The counters follow the proposed state, against which the next mutation is evaluated.
   if (usage != nullptr) {
+    if (!txn.new_orphans().empty()) trash_.NoteDeletions(fs, batch);
     exchange_.BeforeApply(fs, changes);
     usage->Apply(changes);
   }

@@ -33,6 +33,7 @@
 #include "metaserver/replica/recall_wait.h"
 #include "metaserver/replica/repair_lock_table.h"
 #include "metaserver/replica/request_mode.h"
+#include "metaserver/replica/trash_limiter.h"
 #include "metaserver/sharing/usage_exchange.h"
 
 namespace curvefs::metaserver {
@@ -43,7 +44,8 @@ class RequestPipeline {
   // mutation turns into an orphan.
   RequestPipeline(ProposalQueue& proposals, FileSystemTable& file_systems, RepairLockTable& repair_locks,
                   DelegationTable& delegations, ReadLeaseManager& read_leases, ReadViews& pins,
-                  UsageExchange& exchange, const Clock& clock, std::function<void(InodeRef)> on_new_orphan)
+                  UsageExchange& exchange, TrashLimiter& trash, const Clock& clock,
+                  std::function<void(InodeRef)> on_new_orphan)
       : proposals_(proposals),
         file_systems_(file_systems),
         repair_locks_(repair_locks),
@@ -51,6 +53,7 @@ class RequestPipeline {
         read_leases_(read_leases),
         pins_(pins),
         exchange_(exchange),
+        trash_(trash),
         clock_(clock),
         on_new_orphan_(std::move(on_new_orphan)) {}
 
@@ -65,7 +68,7 @@ class RequestPipeline {
     using R = decltype(f(std::declval<meta::Txn&>()));
     if (!proposals_.leads()) return done(ErrorAs<R>(Code::kNotLeader));
     if (Status s = repair_locks_.Admit(fs, 0, mode.repair_lock); !s.ok()) return done(ErrorAs<R>(s));
-    Evaluation evaluation(*this, fs, {.mutation = true, .mode = mode});
+    Evaluation evaluation(*this, fs, {.session = mode.on_behalf_of, .mutation = true, .mode = mode});
     meta::Txn txn(evaluation.view(), file_systems_.ContextOf(fs), clock_.Wall());
     R result = f(txn);
     const Status* error = ErrorOf(result);
@@ -191,6 +194,7 @@ class RequestPipeline {
   ReadLeaseManager& read_leases_;
   ReadViews& pins_;
   UsageExchange& exchange_;
+  TrashLimiter& trash_;
   const Clock& clock_;
   const std::function<void(InodeRef)> on_new_orphan_;
   meta::LockedBy locked_by_;

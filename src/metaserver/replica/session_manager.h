@@ -101,6 +101,8 @@ class SessionManager {
   LockTable& locks() { return locks_; }
   const LockTable& locks() const { return locks_; }
 
+  size_t opening() const { return opening_; }  // The calls of OpenSession that are in flight.
+
  private:
   void EvaluateAndCommit(FsId fs, const RequestId& id, const Evaluate& evaluate, Done done, RequestMode mode);
   Result<std::string> ReadCachedReply(const RequestId& id) const;

@@ -155,6 +155,11 @@ size_t SessionTable::CountFromMachine(const std::string& machine) const {
       std::ranges::count_if(sessions_, [&](const auto& s) { return s.second.machine == machine; }));
 }
 
+size_t SessionTable::CountOfPrincipal(uint64_t principal) const {
+  return static_cast<size_t>(
+      std::ranges::count_if(sessions_, [&](const auto& s) { return s.second.principal == principal; }));
+}
+
 void SessionTable::SetEnding(uint64_t session, bool ending) {
   if (auto found = sessions_.find(session); found != sessions_.end()) found->second.ending = ending;
 }
@@ -182,7 +187,8 @@ void SessionTable::ExtendDeadlines(Duration time, SteadyTime now) {
 std::vector<uint64_t> SessionTable::Expired(SteadyTime now, Duration timeout) const {
   std::vector<uint64_t> idle;
   for (const auto& [id, entry] : sessions_) {
-    if (!entry.ending && now - entry.last_contact > timeout) idle.push_back(id);
+    // DelegationManager can mark a session whose last delegation is then returned by a request in flight.
+    if (now - entry.last_contact > (entry.ending ? 4 * timeout : timeout)) idle.push_back(id);
   }
   return idle;
 }
@@ -283,7 +289,8 @@ std::vector<SessionTable::Info> SessionTable::List(SteadyTime now) const {
                     .idle = now - e.last_contact,
                     .machine = e.machine.value_or(""),
                     .requests = e.requests,
-                    .fs = e.fs});
+                    .fs = e.fs,
+                    .principal = e.principal});
   }
   return list;
 }

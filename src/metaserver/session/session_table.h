@@ -74,6 +74,7 @@ class SessionTable {
   // Returns true if the session exists and was opened by a principal other than `principal`.
   bool BelongsToOther(uint64_t session, uint64_t principal) const;
   size_t CountFromMachine(const std::string& machine) const;  // Ignores sessions from earlier terms.
+  size_t CountOfPrincipal(uint64_t principal) const;
   // While `ending` is set, all requests of the session are rejected.
   void SetEnding(uint64_t session, bool ending);
   void Remove(uint64_t session);
@@ -115,6 +116,7 @@ class SessionTable {
     std::string machine;
     uint64_t requests = 0;
     FsId fs{};  // Of the last counted request.
+    uint64_t principal = 0;
   };
   std::vector<Info> List(SteadyTime now) const;
 

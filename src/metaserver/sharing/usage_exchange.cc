@@ -22,9 +22,6 @@ constexpr int kIncarnationBitsPerTerm = 24;
 // ancestors.
 constexpr Duration kMoveReportTime = std::chrono::seconds(1);
 
-// A lookup in inode 0 of a partition asks for the outcome of the transaction with that name.
-constexpr InodeId kAbortedOutcome(1), kCommittedOutcome(2);
-
 Status WaitingForPeerError() {
   return {Code::kUnavailable, "the metaserver is waiting for another copyset; retry"};
 }
@@ -78,13 +75,6 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
 
   InodeId ParentOf(InodeId dir) override { return state().GetDirectory(dir).value_or(meta::Inode()).parent; }
   InodeId Lookup(InodeId id, std::string_view name) override {
-    if (id == MakeInodeId(PartitionOf(id), 0)) {
-      const auto transaction = TransactionIdOf(name);
-      const auto committed =
-          transaction ? exchange_.LocalOutcome(fs_, PartitionOf(id), *transaction) : std::nullopt;
-      return !committed ? InodeId() : *committed ? kCommittedOutcome : kAbortedOutcome;
-    }
-    if (name.empty()) return meta::NearestDirectoryOf(state().GetInode(id).value_or(meta::Inode()));
     const meta::Dentry entry = state().GetDentry(id, name).value_or(meta::Dentry());
     return S_ISDIR(entry.type << 12) ? entry.inode : InodeId();
   }
@@ -309,23 +299,13 @@ Result<std::optional<ObjectId>> UsageExchange::AllocateObjectIds(FsId fs, uint32
   return Fail(Block());
 }
 
-// A decision that is only proposed could still be lost.
-std::optional<bool> UsageExchange::LocalOutcome(FsId fs, PartitionId coordinator,
-                                                const meta::TransactionId& id) const {
-  std::string value;
-  if (!proposals_.applied_state().Get(meta::DecisionKey(fs, coordinator, id), &value).ok())
-    return std::nullopt;
-  const auto decision = meta::DecodeDecision(value);
-  return decision ? std::optional(decision->committed) : std::nullopt;
-}
-
-Result<std::optional<bool>> UsageExchange::FindOutcome(FsId fs, PartitionId coordinator,
-                                                       const meta::TransactionId& id) {
-  const InodeId decisions = MakeInodeId(coordinator, 0);
-  meta::RemoteTree* remote = remote_tree(fs);
-  if (remote == nullptr || !remote->IsRemote(decisions)) return LocalOutcome(fs, coordinator, id);
-  ASSIGN_OR_RETURN(const InodeId outcome, remote->Lookup(decisions, ToWire(id)));
-  return outcome ? std::optional(outcome == kCommittedOutcome) : std::nullopt;
+Status UsageExchange::CheckPartitionKnown(FsId fs, PartitionId partition) {
+  if (PartitionOf(MakeInodeId(partition, 0)) != partition)
+    return {Code::kInvalid, "the partition id is out of range"};
+  if (peers_ == nullptr || meta::CheckPartitionPresent(proposals_.proposed_state(), fs, partition).ok() ||
+      peers_->CopysetOf(fs, partition) != 0)
+    return {};
+  return {Code::kUnavailable, "the request names a partition that the metaserver does not know"};
 }
 
 Status UsageExchange::ReserveQuotas(const meta::Txn& finished, std::span<const meta::UsageChange> changes,

@@ -51,8 +51,8 @@ class UsageExchange {
   // the record `intent_key` exists. `finished` is the state after the transaction.
   Status ReserveQuotas(const meta::Txn& finished, std::span<const meta::UsageChange> changes,
                        const std::string& intent_key);
-  // Returns whether a transaction has committed, or nullopt if its coordinator has no decision.
-  Result<std::optional<bool>> FindOutcome(FsId fs, PartitionId coordinator, const meta::TransactionId& id);
+  // Returns kUnavailable if the cluster has an MDS, and no copyset is known to hold the partition.
+  Status CheckPartitionKnown(FsId fs, PartitionId partition);
   // Returns true if the request must call Wait and start over. `txn` is null unless it is a successful
   // mutation that is not covered by the allowance of a delegation.
   bool MustWait(const meta::Txn* txn);
@@ -74,7 +74,6 @@ class UsageExchange {
   Incarnation* Current(FsId fs);  // Returns null if the exchange is not active for the file system.
   void PumpAll();
   bool Admit(const meta::Txn& txn, std::span<const meta::UsageChange> changes);
-  std::optional<bool> LocalOutcome(FsId fs, PartitionId coordinator, const meta::TransactionId& id) const;
   Status Block();
   void Advance();
   void AwaitRounds(FsId fs, std::vector<InodeId> subjects, std::function<void(Status)> done);

@@ -45,7 +45,7 @@ std::optional<InodeId> UsageSubscriber::Lookup(InodeId inode, std::string_view n
   const auto entry = names_.try_emplace({inode, std::string(name)}).first;
   Found& found = entry->second;
   const SteadyTime now = host_.now();
-  const bool lasting = found.inode && !name.empty();
+  const bool lasting = static_cast<bool>(found.inode);
   const bool valid =
       found.as_of != SteadyTime() && now - found.as_of < (lasting ? kNameLifetime : kShortLookupLifetime);
   const bool asked = found.asked_at > found.as_of && now - found.asked_at < kNameLifetime;
@@ -216,7 +216,7 @@ void UsageSubscriber::OnReply(uint64_t authority, const std::vector<Name>& looku
   for (size_t i = 0; i < lookups.size(); ++i) {
     Found& found = names_[lookups[i]];
     const InodeId inode(reply->found_inode_id(static_cast<int>(i)));
-    const bool renamed = found.inode && found.inode != inode && !lookups[i].second.empty();
+    const bool renamed = found.inode && found.inode != inode;
     found.as_of = host_.now();
     found.next = renamed ? std::optional(inode) : std::nullopt;
     if (!renamed) found.inode = inode;

@@ -71,6 +71,7 @@ Caller CallerOf(const grpc::ServerContextBase& context) {
   const std::string host(HostOf(context.peer()));
   Caller caller{.address = absl::StrReplaceAll(
                     host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
+  caller.administrator = PeerMayServe(context);
   const auto user = context.client_metadata().find(kUserMetadataKey);
   if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
   caller.description += caller.address;

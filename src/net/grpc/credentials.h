@@ -26,8 +26,9 @@ Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const Tls
 bool PeerMayServe(const grpc::ServerContextBase& context);
 
 struct Caller {
-  std::string address;      // The IP address.
-  std::string description;  // For example, "alice@host1 from 10.0.0.7 with certificate admin".
+  std::string address;         // The IP address.
+  std::string description;     // For example, "alice@host1 from 10.0.0.7 with certificate admin".
+  bool administrator = false;  // See PeerMayServe.
 };
 Caller CallerOf(const grpc::ServerContextBase& context);
 

@@ -403,6 +403,15 @@ Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
   }
   const auto size = Head(key);
   if (size) return {Code::kExists, Context("PUT", key).what + ": the key exists"};
+  if (size.error().code() ==
+      Code::kAccessDenied) {  // A policy may let a mount write backups but not read them.
+    bool listed = false;
+    RETURN_IF_ERROR(List(key, "", [&](const ListedObject& object) {
+      listed = object.key == key;
+      return false;
+    }));
+    if (!listed) return Put(key, body);
+  }
   return size.error().code() == Code::kNotFound ? Put(key, body) : size.error();
 }
 

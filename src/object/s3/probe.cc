@@ -4,6 +4,7 @@
 #include <random>
 
 #include "base/format.h"
+#include "base/hash.h"
 #include "base/log.h"
 #include "object/s3/encoding.h"
 #include "object/s3/store.h"
@@ -14,6 +15,8 @@ namespace {
 using Json = nlohmann::ordered_json;
 
 constexpr std::string_view kMarker = "curvefs.json";
+// All clients that cannot delete probe with this one object, and write the same data to it.
+constexpr std::string_view kSharedProbe = "probe";
 constexpr int kMarkerVersion = 1;
 constexpr size_t kProbeBytes = 20'000;
 
@@ -64,7 +67,7 @@ BufferList MarkerText(const Owner& owner) {
 }
 
 Status ProbeWrites(Client& client, const Location& location, const std::string& key) {
-  std::mt19937_64 random(std::random_device{}());
+  std::mt19937_64 random(Xxh3(key));
   BufferList body{{Buffer::Make(kProbeBytes), 0, kProbeBytes}};
   for (size_t i = 0; i < kProbeBytes; ++i) body[0].buffer->data()[i] = static_cast<char>(random());
   const std::string_view sent = body[0].view();
@@ -103,7 +106,7 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
 
 }  // namespace
 
-Status Probe(Client& client, const Location& location, bool read_only) {
+Status Probe(Client& client, const Location& location, bool read_only, bool* may_delete) {
   if (read_only) {
     Status s = client.List(location.Key("objects/"), "", [](const ListedObject&) { return false; });
     return s.ok() ? s : ProbeError("listing", location, s);
@@ -111,6 +114,13 @@ Status Probe(Client& client, const Location& location, bool read_only) {
   std::random_device device;
   std::string name;
   for (int i = 0; i < 4; ++i) name += std::to_string(device());
+  if (may_delete != nullptr) {
+    // A store checks the permission even if the object does not exist.
+    const Status permitted = client.Delete(location.Key("objects/probe"));
+    if (permitted.code() == Code::kUnavailable) return ProbeError("deleting", location, permitted);
+    *may_delete = permitted.code() != Code::kAccessDenied;
+    if (!*may_delete) return ProbeWrites(client, location, location.Key(kSharedProbe));
+  }
   const std::string key = location.Key("probe-" + name);
   Status s = ProbeWrites(client, location, key);
   if (s.code() == Code::kUnavailable) return s;  // The deletion would only wait for another timeout.
@@ -158,6 +168,7 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
 
 Status Unclaim(Client& client, const Location& location, const std::string& uuid) {
   RETURN_IF_ERROR(CheckClaim(client, location, uuid));
+  RETURN_IF_ERROR(client.Delete(location.Key(kSharedProbe)));
   return client.Delete(location.Key(kMarker));
 }
 

@@ -30,8 +30,9 @@ std::string ObjectKey(const Location& location, const ObjectName& name);
 
 // Checks that the store supports what a file system needs, and returns the first failure with its remedy. If
 // `read_only`, it only lists. Otherwise it writes, reads, lists and deletes a temporary object, and records
-// in `client` whether the store supports conditional writes, which are optional.
-Status Probe(Client& client, const Location& location, bool read_only);
+// in `client` whether the store supports conditional writes, which are optional. If `may_delete` is not null,
+// the permission to delete is optional too, and a probe that writes stores there whether it is granted.
+Status Probe(Client& client, const Location& location, bool read_only, bool* may_delete = nullptr);
 
 // The contents of the marker. ADR 0038 explains the last two fields.
 struct Owner {

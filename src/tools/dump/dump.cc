@@ -7,11 +7,13 @@
 #include "base/printable.h"
 #include "base/uuid.h"
 #include "fs/data_stack.h"
+#include "fs/token_file.h"
 #include "meta/delegation.h"
 #include "meta/keys.h"
 #include "meta/records.h"
 #include "meta/volume_space.h"
 #include "metaserver/space.h"
+#include "tools/import.h"
 #include "tools/offline.h"
 
 namespace curvefs::tools {
@@ -647,6 +649,8 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
   }
   DumpHeader described{.url = d.url};
   fs::DescribeImage(d, &described.image);
+  ASSIGN_OR_RETURN(const bool has_recovery_key, disk.Exists(path + fs::kRecoveryKeyFile));
+  described.image.set_require_token(has_recovery_key);
   ASSIGN_OR_RETURN(const uint64_t pairs,
                    WriteLines(store->view(), FsId(1), std::move(described), std::move(header), line));
   RETURN_IF_ERROR(dir->MarkClean());
@@ -694,12 +698,16 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   kv::WriteBatch batch;
   kv::WriteBatch
       markers;  // These come last, because later records would be treated as changes since a snapshot.
-  ASSIGN_OR_RETURN(const uint64_t pairs,
-                   ReadDumpRecords(next, [&](std::string_view key, std::string_view value) -> Status {
-                     (meta::KindOfKey(key) == KeyKind::kMarker ? markers : batch).Set(key, value);
-                     if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) return {};
-                     return store->Commit(std::exchange(batch, {}));
-                   }));
+  uint64_t pairs = 0;
+  const auto records = [&](const fs::RecordSink& sink) -> Status {
+    ASSIGN_OR_RETURN(pairs, ReadDumpRecords(next, sink));
+    return {};
+  };
+  RETURN_IF_ERROR(ReadValidRecords(records, [&](std::string_view key, std::string_view value) -> Status {
+    (meta::KindOfKey(key) == KeyKind::kMarker ? markers : batch).Set(key, value);
+    if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) return {};
+    return store->Commit(std::exchange(batch, {}));
+  }));
   RETURN_IF_ERROR(store->Commit(batch));
   RETURN_IF_ERROR(store->Commit(markers));
   RETURN_IF_ERROR(store->Finish());

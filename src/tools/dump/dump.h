@@ -2,7 +2,7 @@
 // line, one line for each key-value pair, and an end line.
 //
 // A pair is written as decoded fields if those encode back to exactly the same bytes. Otherwise it is written
-// with the kind "raw", in base64, so even damaged metadata survives a round trip. A field that is not
+// with the kind "raw", in base64, so even damaged metadata can be examined. A field that is not
 // printable UTF-8 is written in base64, and its name gets the suffix "_base64".
 #pragma once
 

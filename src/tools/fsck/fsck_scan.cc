@@ -63,7 +63,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
   switch (key.kind) {
     case KeyKind::kInode: {
       auto inode = meta::DecodeInode(key.inode, value);
-      if (!inode) return malformed("inode");
+      if (!inode || !meta::IsWellFormed(*inode)) return malformed("inode");
       InodeFacts& facts = inodes_[key.inode.value];
       facts.mode = inode->mode;
       facts.nlink = inode->nlink;
@@ -84,7 +84,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kChunk:
       return ScanExtent(key, raw_key, value);
     case KeyKind::kXattr:
-      if (value.size() > kMaxXattrValue || key.name.size() > kMaxXattrName) malformed("xattr");
+      if (!meta::IsWellFormed(key, value)) malformed("xattr");
       return;
     case KeyKind::kTombstone:
       if (!meta::IsWellFormed(key, value)) malformed("tombstone");
@@ -252,8 +252,6 @@ void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& r
                            (record.end() - 1) / chunk_size_ != key.chunk_index)) {
     return bad(Level::kRepairable, "the extent is not within its chunk");
   }
-  if (record.in_object() && record.object_size > kBlockSize)
-    bad(Level::kLost, "the object is larger than a block");
   if (record.is_inline()) {
     if (encrypted_) bad(Level::kLost, "unencrypted inline data in an encrypted file system");
     if (record.len > kMaxInlineRecord) bad(Level::kLost, "the inline data exceeds the size limit");

@@ -89,6 +89,7 @@ class FaultProxy(_Proxy):
 
     With `every`, each n-th request gets the next of `faults`. With `hold`, the first request whose request
     line matches that pattern is executed, but its response is withheld. `injected` lists the faults so far.
+    Requests that match `deny` fail as if a policy forbade them.
     """
 
     ERRORS = {"InternalError": 500, "SlowDown": 503, "TooManyRequests": 429}
@@ -127,8 +128,8 @@ class FaultProxy(_Proxy):
                 return self.reset()
             if fault == "delay":
                 time.sleep(0.3)
-            if fault in FaultProxy.ERRORS:
-                status, headers = FaultProxy.ERRORS[fault], {}
+            if fault in FaultProxy.ERRORS or fault == "AccessDenied":
+                status, headers = FaultProxy.ERRORS.get(fault, 403), {}
                 content = f"<Error><Code>{fault}</Code></Error>".encode()
             else:
                 status, headers, content = self.forward(body)
@@ -143,9 +144,9 @@ class FaultProxy(_Proxy):
 
         do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
-    def __init__(self, box, upstream, every=0, faults=(), hold=None):
+    def __init__(self, box, upstream, every=0, faults=(), hold=None, deny=None):
         self.injected = []
-        self._every, self._hold = every, hold
+        self._every, self._hold, self._deny = every, hold, deny
         # Only the first cycle can include the black hole, because a client needs many seconds to give up.
         self._faults = itertools.chain(faults, itertools.cycle(self.QUICK_FAULTS))
         self._requests = itertools.count(1)
@@ -153,6 +154,8 @@ class FaultProxy(_Proxy):
         super().__init__(box, upstream, self.Handler)
 
     def next_fault(self, request_line):
+        if self._deny and re.search(self._deny, request_line):
+            return "AccessDenied"
         with self._lock:
             if self._hold and re.search(self._hold, request_line):
                 self._hold = None

@@ -133,6 +133,16 @@ def _start_minio(box):
         env=env))
 
 
+def minio_client(box, server):
+    """Returns a function that runs MinIO's `mc`, in which the alias "s3" is the server."""
+    program = _conda_program(box, "mc", "minio-client")
+
+    def run(*args, user=(ACCESS_KEY, SECRET_KEY), **options):
+        host = server.endpoint.replace("//", f"//{':'.join(user)}@")
+        return box.run(program, "--config-dir", box / "mc-config", *args, env={"MC_HOST_s3": host}, **options)
+    return run
+
+
 def _start_seaweedfs(box):
     port, master, volume, filer, iceberg = ports = system.free_ports(5)
     identity = {"name": "test", "actions": ["Admin"],

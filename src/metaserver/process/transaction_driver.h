@@ -1,0 +1,62 @@
+// TransactionDriver runs the operations that need several copysets on behalf of clients, and finishes the
+// transactions that were abandoned. See ADR 0061.
+//
+// Each job has a thread, which blocks while the event loops execute its steps. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <map>
+#include <string>
+#include <tuple>
+#include <vector>
+
+#include "base/mutex.h"
+#include "base/scheduler.h"
+#include "metaserver/handlers/transactions.h"
+#include "metaserver/process/peer_routes.h"
+
+namespace curvefs::metaserver {
+
+class MetaServer;
+struct HostedCopyset;
+
+class TransactionDriver {
+ public:
+  // The copyset whose leader has started a job, and the file system of the job.
+  struct Origin {
+    raft::GroupId copyset;
+    FsId fs;
+    std::string fs_uuid;
+  };
+
+  // The references must outlive this object.
+  TransactionDriver(MetaServer& server, PeerRoutes& routes) : server_(server), routes_(routes) {}
+
+  // Replies with kUnavailable if the token or the process has too many jobs. `reply` may run on any thread.
+  void Run(Origin origin, TransactionJob job, ReplyCallback reply);
+  // Call it about once a second, on the loop of a copyset that this server leads.
+  void FinishAbandoned(const HostedCopyset& hosted);
+  // Abandons the jobs, and waits for their threads. Call it before the loops stop.
+  void Stop();
+
+ private:
+  class Calls;
+  using Key = std::tuple<raft::GroupId, uint64_t /*session*/, uint64_t /*sequence*/>;
+  struct Running {
+    std::pair<FsId, uint64_t> token;
+    ReplyCallback reply;
+    Thread thread;
+  };
+  void Start(const Key& key, Running running, std::function<void()> body);
+  void Reply(const Key& key, std::string response);
+
+  MetaServer& server_;
+  PeerRoutes& routes_;
+  std::atomic<bool> stopped_{false};
+  Mutex mu_;
+  CondVar ended_;
+  std::map<Key, Running> running_ CURVEFS_GUARDED_BY(mu_);
+  Thread last_ended_ CURVEFS_GUARDED_BY(mu_);  // The next thread that ends joins it.
+};
+
+}  // namespace curvefs::metaserver

@@ -1,0 +1,21 @@
+// Recovery keys: secrets that protect the backups of a file system that requires tokens. See ADR 0062.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/status.h"
+
+namespace curvefs::net {
+
+// Returns "recovery_" followed by 64 hexadecimal digits, or kIo if the random number generator fails.
+Result<std::string> NewRecoveryKey();
+
+// Returns the key in `text` without surrounding white space, or kInvalid.
+Result<std::string> ParseRecoveryKey(std::string_view text);
+
+// Returns a hash that identifies the key and need not be secret. It is 0 only if `key` is empty.
+uint64_t RecoveryKeyId(std::string_view key);
+
+}  // namespace curvefs::net
