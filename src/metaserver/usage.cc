@@ -239,7 +239,10 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
       auto it = std::ranges::find(deltas, at, [](const auto& d) { return d.first; });
       if (it == deltas.end()) it = deltas.insert(it, {at, {}});
       it->second.entries += sign * static_cast<int64_t>(weight.entries());
-      it->second.bytes += sign * static_cast<int64_t>(weight.bytes);
+      // The lengths of a few dozen sparse files can overflow the sum.
+      const int64_t bytes = sign * static_cast<int64_t>(std::min<uint64_t>(weight.bytes, INT64_MAX));
+      if (__builtin_add_overflow(it->second.bytes, bytes, &it->second.bytes))
+        it->second.bytes = sign * INT64_MAX;
     }
   };
   for (const auto& change : changes) {

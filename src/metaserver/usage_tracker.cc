@@ -135,7 +135,14 @@ void UsageTracker::ChargeOrphan(const meta::Reader& state, InodeId file) {
     if (ancestor.nlink > 0) break;
     dir = ancestor.former_parent;
   }
-  tree_->ChargeOrphan(file, meta::ShareIn(dir ? dir : orphan.anchor ? orphan.anchor : kRootInode, orphan));
+  meta::UsageShare share = meta::ShareIn(dir ? dir : orphan.anchor ? orphan.anchor : kRootInode, orphan);
+  // The orphan may have grown, or its space may have been reused, while it was not charged. Charging more
+  // than fits would take the space of other tenants, and a link would retain it without a check.
+  for (const QuotaUsage& limit : tree_->QuotasAbove(orphan.anchor ? orphan.anchor : share.primary_parent)) {
+    if (limit.Headroom().inodes == 0) return;
+    share.bytes = std::min(share.bytes, limit.Headroom().bytes);
+  }
+  tree_->ChargeOrphan(file, share);
 }
 
 Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock& super) {

@@ -117,6 +117,8 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     slowest = worker.join()
     print(f"the slowest round of the other tenant took {slowest:.1f} s")
     assert slowest < 30
+    quota = box.json("quota", "get", admin / "hostile")
+    assert quota["used_bytes"] < 1.1 * quota["bytes"] and quota["used_inodes"] < 1.1 * quota["inodes"]
 
     # Reading the other tenant's files below shows that none of the missing objects is theirs.
     report = fs.json("fsck", "--deep", fs.url, "--token-file", full_token, code=None, timeout=900)

@@ -717,6 +717,7 @@ class ConfinedHolderTest : public DelegationTest {
 TEST_F(ConfinedHolderTest, CannotIgnoreARecallByRenewingItsSession) {
   for (int second = 0; second < 20 && table().size() > 0; ++second) {
     (void)Try(holder, "RenewSession", proto::RenewSessionRequest());
+    (void)Try(holder, "ApplyOperations", proto::ApplyOperationsRequest());
     (void)Try(other, "Lookup", LookupOf(dir, "file"));
   }
   EXPECT_EQ(table().counters().fenced_holders, 1u);

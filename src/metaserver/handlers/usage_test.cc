@@ -111,5 +111,39 @@ TEST_F(UsageCallsTest, CheckRecountsWithoutLosingQuotas) {
   ASSERT_EQ(found.limit_size(), 1) << "the quota survives the repair";
 }
 
+TEST_F(UsageCallsTest, OrphanThatGrewWithoutAChargeCannotExceedTheQuota) {
+  const uint64_t dir = MkDir(1, "d");
+  (void)Below(dir);
+  ASSERT_EQ(SetQuota(dir, 100, 0), Code::kOk);
+  proto::CreateInodeRequest create;
+  create.set_parent_inode_id(dir);
+  create.set_mode(S_IFREG);
+  const uint64_t file = Call<proto::CreateInodeResponse>("CreateInode", create).inode().inode_id();
+  ASSERT_EQ(Append(file, 1'000), Code::kOk);
+  copyset->RunMaintenance();
+  EXPECT_EQ(Below(1).usage().bytes(), 100u);
+  proto::LinkRequest link;
+  link.set_inode_id(file);
+  link.set_parent_inode_id(dir);
+  link.set_name("f");
+  EXPECT_EQ(CodeOf(Call<proto::LinkResponse>("Link", link)), Code::kQuotaExceeded);
+}
+
+TEST_F(UsageCallsTest, GrowthOfManyFilesCannotOverflow) {
+  const uint64_t dir = MkDir(1, "d");
+  (void)Below(dir);
+  ASSERT_EQ(SetQuota(dir, 100, 0), Code::kOk);
+  proto::AppendChunksRequest request;
+  for (int i = 0; i < 40; ++i) {
+    auto* file = request.add_file();
+    file->set_inode_id(Make(dir, std::to_string(i)).inode().inode_id());
+    file->add_chunk()->set_len(1);
+    file->mutable_chunk(0)->set_offset(kMaxFileSize - 1);
+  }
+  EXPECT_EQ(CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", request)), Code::kQuotaExceeded);
+  request.set_acknowledged(true);
+  EXPECT_EQ(CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", request)), Code::kQuotaExceeded);
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

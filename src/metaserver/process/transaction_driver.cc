@@ -17,7 +17,7 @@ constexpr Duration kStepTimeout = std::chrono::seconds(3);  // Longer than a rec
 
 }  // namespace
 
-// The steps of one job. They use no session, so a step whose outcome is unknown is never sent again.
+// The steps of one job. They use no session, so a step whose outcome is unknown is never retried.
 class TransactionDriver::Calls final : public proto::TransactionCalls<Calls> {
  public:
   Calls(TransactionDriver& driver, Origin origin, TransactionJob job = {})

@@ -253,8 +253,10 @@ void ReplicatedCopyset::SyncUsage(const proto::SyncUsageRequest& request, SyncDo
 
 Status ReplicatedCopyset::Drain(FsId fs) {
   if (!proposals_.leads()) return Code::kNotLeader;
+  RETURN_IF_ERROR(
+      delegation_table_.RecallAll(fs));  // A slow holder must not stop the transactions of others.
   delegation_table_.BeginDraining();
-  Status s = delegation_table_.RecallAll(fs);
+  Status s;
   RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {
     bool prepared = false;
     if (s.ok() && owner == fs)

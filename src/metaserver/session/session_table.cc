@@ -73,8 +73,8 @@ SessionTable::Verdict SessionTable::Admit(const RequestId& id, SteadyTime now, D
   auto found = sessions_.find(id.session);
   if (found == sessions_.end()) return Verdict::kUnknownSession;
   Entry& entry = found->second;
-  entry.last_contact = now;
   if (entry.ending) return reject(Code::kUnavailable, "the session is being closed");
+  entry.last_contact = now;
   entry.acknowledged = std::max(entry.acknowledged, id.acknowledged);
   if (id.sequence < entry.acknowledged)
     return reject(Code::kInvalid, "the client has already acknowledged it");
