@@ -236,6 +236,7 @@ bool OpenInodes::IsOpen(InodeId inode) {
 }
 
 void OpenInodes::ReportNow(InodeId inode) {
+  if (!IsOpen(inode)) return ReportClosed();  // This also waits for a report that is in flight.
   {
     MutexLock lock(mu_);
     const auto it = open_.find(inode);

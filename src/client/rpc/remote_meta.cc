@@ -691,9 +691,9 @@ Result<int64_t> RemoteMeta::HeadroomBytes(InodeId file) {
 }
 
 void RemoteMeta::ReportOpenOrphan(InodeId file) {
-  if (!copyset_.has_quotas() || !open_.IsOpen(file)) return;
+  if (!copyset_.has_quotas()) return;
   // After a failure, the regular report follows.
-  if (delegations_.Flush().ok()) open_.ReportNow(file);
+  if (!open_.IsOpen(file) || delegations_.Flush().ok()) open_.ReportNow(file);
 }
 
 Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
