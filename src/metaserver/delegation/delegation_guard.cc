@@ -132,10 +132,11 @@ void DelegationGuard::CheckQuotas(const meta::Txn& txn, const UsageTree* usage) 
     if (const auto own =
             by_holder ? reservations.extract(request_.session) : decltype(reservations)::node_type();
         own && own.mapped().Contains(growth)) {
-      // A hostile holder may never report what it has used, so the excess has a bound of its own.
-      const meta::Allowance excess =
-          quota.used.amount() + growth - meta::Allowance{quota.quota.bytes, quota.quota.inodes};
-      within_allowance_ &= usage->orphaned().Contains(LimitedPart(excess, quota.quota));
+      // A hostile holder may never report what it has used, and can enlarge an orphan. The excess therefore
+      // needs a bound that no holder can raise: all allowances together are smaller than the quota.
+      const meta::Allowance limit{quota.quota.bytes, quota.quota.inodes};
+      const meta::Allowance excess = LimitedPart(quota.used.amount() + growth - limit, quota.quota);
+      within_allowance_ &= usage->orphaned().Contains(excess) && limit.Contains(excess);
       continue;
     }
     within_allowance_ &= growth == meta::Allowance();

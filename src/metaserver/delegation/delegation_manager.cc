@@ -1,6 +1,7 @@
 #include "metaserver/delegation/delegation_manager.h"
 
 #include <algorithm>
+#include <ranges>
 
 #include "base/limits.h"
 #include "base/log.h"
@@ -22,6 +23,13 @@ constexpr size_t kMaxQuotasPerAccount = 64;
 // Snapshots and some moves recall all delegations, so a tenant must not retain one by renewing its session.
 constexpr Duration kMaxTenantRecall = std::chrono::seconds(10),
                    kBarredAfterIgnoredRecall = std::chrono::hours(1);
+
+// Returns how long a tenant gets no delegations after a recall has taken `time`. Otherwise it could always
+// have another one to return slowly. The square makes this negligible for a prompt return.
+Duration BarAfterRecall(Duration time) {
+  const double part = std::min(1.0, 1.0 * time / kMaxTenantRecall);
+  return std::chrono::duration_cast<Duration>(kBarredAfterIgnoredRecall * part * part);
+}
 
 meta::Allowance ShareOfSpace(const meta::Allowance& space) {
   return {std::min(space.bytes / kAllowanceDivisor, kMaxAllowance.bytes),
@@ -45,13 +53,13 @@ void DelegationManager::Tick() {
   const SteadyTime silent_since = clock_.Steady() - validity() * (early ? 2 : 7) / 5;
   std::vector<uint64_t> silent;
   for (const auto& [session, holder] : table_.holders()) {
-    const auto overdue = [limit = clock_.Steady() - kMaxTenantRecall](const auto& recall) {
-      return recall.second < limit;
-    };
     for (const auto& [partition, account] : holder.accounts) {
-      if (!account.subtree || std::ranges::none_of(holder.recalled, overdue)) continue;
-      session_table_.SetEnding(session, true);  // It can no longer renew, and so becomes silent.
-      barred_until_[{partition.first, account.subtree}] = clock_.Steady() + kBarredAfterIgnoredRecall;
+      if (!account.subtree || holder.recalled.empty()) continue;
+      const Duration time = clock_.Steady() - std::ranges::min(std::views::values(holder.recalled));
+      // The session can then no longer renew, and so becomes silent.
+      if (time > kMaxTenantRecall) session_table_.SetEnding(session, true);
+      SteadyTime& barred = barred_until_[{partition.first, account.subtree}];
+      barred = std::max(barred, clock_.Steady() + BarAfterRecall(time));
     }
     if (!holder.recalled.empty() && session_table_.LastContact(session) < silent_since &&
         fencing_.insert(session).second)
@@ -164,7 +172,9 @@ void DelegationTxn::Put(InodeId inode, const meta::Delegation& delegation) {
 
 Result<meta::Delegation> DelegationTxn::Grant(const meta::Inode& inode, InodeId subtree) {
   if (manager_.barred_until_.contains({fs_, subtree}))
-    return Fail(NotDelegated("the token has recently ignored a recall"));
+    return Fail(NotDelegated("the token has recently been slow to return a delegation"));
+  if (subtree && manager_.table_.excludes_tenants())
+    return Fail(NotDelegated("all delegations have been recalled"));
   ASSIGN_OR_RETURN(meta::DelegationAccount * account, AccountOf(PartitionOf(inode.id)));
   account->subtree = subtree;
   ASSIGN_OR_RETURN(const auto existing, Find(inode.id));

@@ -67,7 +67,7 @@ class DelegationManager {
   const Clock& clock_;
   size_t quota_changes_ = 0;
   std::set<uint64_t> fencing_;                   // Sessions whose end is being committed.
-  std::map<InodeRef, SteadyTime> barred_until_;  // The subtrees whose tokens have ignored a recall.
+  std::map<InodeRef, SteadyTime> barred_until_;  // The subtrees whose tokens have delayed a recall.
 };
 
 // After an error from any method, the caller must discard the transaction.

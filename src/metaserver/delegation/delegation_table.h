@@ -110,10 +110,14 @@ class DelegationTable {
   void Recall(const DelegationConflict& conflict, uint64_t requester, std::function<void(Status)> then);
   // Returns OK if nothing in `fs` is delegated. Otherwise recalls everything and returns kUnavailable.
   Status RecallAll(FsId fs);
+  // Grants nothing to subtree tokens until EndDraining, or until the other copysets have had the time to
+  // fence a holder. A tenant could otherwise delay a consistent cut at each copyset in turn.
+  void ExcludeTenants() { no_tenants_until_ = clock_.Steady() + std::chrono::seconds(20); }
+  bool excludes_tenants() const { return clock_.Steady() < no_tenants_until_; }
 
   // While the copyset is draining for a snapshot, it grants no delegations and prepares no transactions.
   void BeginDraining() { draining_until_ = clock_.Steady() + std::chrono::seconds(1); }
-  void EndDraining() { draining_until_ = no_grants_until_ = {}; }
+  void EndDraining() { draining_until_ = no_grants_until_ = no_tenants_until_ = {}; }
   bool draining() const { return clock_.Steady() < draining_until_; }
 
   // Records that a request of `session` has used the inode.
@@ -160,7 +164,7 @@ class DelegationTable {
   std::list<Waiter> waiters_;
   ContentionTracker contention_;
   SteadyTime no_grants_until_{};  // Keeps a recall of all delegations from being undone by new grants.
-  SteadyTime draining_until_{};
+  SteadyTime draining_until_{}, no_tenants_until_{};
   int unguarded_ = 0;
   Counters counters_;
   InjectedBug<Bug> bug_;

@@ -726,6 +726,26 @@ TEST_F(ConfinedHolderTest, CannotIgnoreARecallByRenewingItsSession) {
   EXPECT_EQ(Acquire(holder, sibling), Code::kBusy);
 }
 
+TEST_F(ConfinedHolderTest, GetsNoDelegationDuringOrAfterASlowRecall) {
+  TestMount second{.subdir = "/top"};
+  Connect(second);
+  const uint64_t unused =
+      As<proto::CreateResponse>(second, "Create", CreateOf(sibling, "d", S_IFDIR)).inode().inode_id();
+  for (int i = 0; i < 3; ++i) ASSERT_EQ(Try(other, "Lookup", LookupOf(dir, "file")), Code::kUnavailable);
+  EXPECT_EQ(Acquire(second, unused), Code::kBusy);
+  ASSERT_EQ(Apply(holder, OperationBatch().ReturnAll()), Code::kOk);
+  EXPECT_EQ(Acquire(second, unused), Code::kBusy);
+  EXPECT_EQ(Acquire(other, outside), Code::kOk);
+}
+
+TEST_F(ConfinedHolderTest, GetsNoDelegationWhileASnapshotWaitsForOtherCopysets) {
+  ASSERT_EQ(Apply(holder, OperationBatch().ReturnAll()), Code::kOk);
+  table().ExcludeTenants();
+  EXPECT_EQ(Acquire(holder, dir), Code::kBusy);
+  table().EndDraining();
+  EXPECT_EQ(Acquire(holder, dir), Code::kOk);
+}
+
 TEST_F(ConfinedHolderTest, CannotAcquireOrProbeInodesOutside) {
   ASSERT_EQ(Acquire(other, outside), Code::kOk);
   EXPECT_EQ(Acquire(holder, 1), Code::kAccessDenied);
@@ -840,6 +860,21 @@ TEST_F(DelegatedQuotaTest, MutationThatNeedsReservedSpaceRecallsTheAllowanceAlso
   ExpectRecallOfAll(create);
   while (created < 80) ASSERT_EQ(CodeOf(Await(CreateInSibling(created++))), Code::kOk);
   EXPECT_EQ(CodeOf(Await(CreateInSibling(created))), Code::kQuotaExceeded);
+}
+
+TEST_F(DelegatedQuotaTest, OrphanThatGrowsWithoutAReportedChargeIsBounded) {
+  proto::OpenInodeRequest open;
+  open.add_inode_id(file);
+  ASSERT_EQ(Apply(holder, OperationBatch().Add(MetaCall::kUnlink, RemovalOf(dir, "file"))), Code::kOk);
+  ASSERT_EQ(Try(holder, "OpenInode", open), Code::kOk);
+  constexpr uint64_t kStep = kQuotaBytes / 8;
+  uint64_t length = 0;
+  while (length < 4 * kQuotaBytes &&
+         Apply(holder, OperationBatch().Add(MetaCall::kAppendChunks, AppendOf(file, length + kStep))) ==
+             Code::kOk)
+    length += kStep;
+  EXPECT_GE(length, kQuotaBytes);
+  EXPECT_LE(length, 2 * kQuotaBytes);
 }
 
 TEST_F(DelegatedQuotaTest, GrowthOfAFileRecallsTheAllowance) {

@@ -253,8 +253,9 @@ void ReplicatedCopyset::SyncUsage(const proto::SyncUsageRequest& request, SyncDo
 
 Status ReplicatedCopyset::Drain(FsId fs) {
   if (!proposals_.leads()) return Code::kNotLeader;
-  RETURN_IF_ERROR(
-      delegation_table_.RecallAll(fs));  // A slow holder must not stop the transactions of others.
+  delegation_table_.ExcludeTenants();
+  // Draining begins only afterward, because a slow holder must not stop the transactions of others.
+  RETURN_IF_ERROR(delegation_table_.RecallAll(fs));
   delegation_table_.BeginDraining();
   Status s;
   RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {
@@ -271,6 +272,7 @@ void ReplicatedCopyset::PinState(PinOwner owner, Duration max_pause,
                                  std::function<void(Result<uint64_t>)> done) {
   if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
   if (Status s = repair_lock_table_.Admit(owner.fs, 0); !s.ok()) return done(Fail(s));
+  delegation_table_.ExcludeTenants();
   if (Status s = delegation_table_.RecallAll(owner.fs); !s.ok()) return done(Fail(s));
   const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());
   if (!pin) return done(pin);
