@@ -8,7 +8,7 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
 set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread")
 option(CURVEFS_TESTS "Build the tests and benchmarks" ON)
-option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/base/injected_bug.h)" OFF)
+option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/common/base/injected_bug.h)" OFF)
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 
 find_program(CCACHE ccache)
@@ -18,7 +18,7 @@ if(CCACHE)
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
 
-add_compile_definitions(CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
+add_compile_definitions(CURVEFS_VERSION="${PROJECT_VERSION}" CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
 # Makes __FILE__ relative, so that ccache can share objects between clones.
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
@@ -27,7 +27,7 @@ add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 add_compile_options(-fno-semantic-interposition)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  # Checks the annotations of src/base/thread_annotations.h. The beta checks cover the lock order.
+  # Checks the annotations of src/common/base/thread_annotations.h. The beta checks cover the lock order.
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
 else()
   # Delays GCC's garbage collection until it uses this many KiB, which saves about 10% of the compile time.
@@ -75,8 +75,13 @@ if(CURVEFS_CLIENT_ONLY)
   set(CURVEFS_RAFT OFF)
 else()
   set(CURVEFS_RAFT ON)
-  include(src/raft/shim/find_go.cmake)
+  include(src/server/raft/shim/find_go.cmake)
 endif()
+
+# Shortens the compile time of the targets that follow in this directory. It is for code that serves no file operations.
+macro(curvefs_optimize_lightly)
+  add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
+endmacro()
 
 # Sets `result` to the .cc files in the given directories, which are relative to the current one.
 function(curvefs_sources result)
@@ -88,7 +93,7 @@ function(curvefs_sources result)
 endfunction()
 
 # Defines the static library curvefs_NAME from the sources in DIRS (default: the current directory), without the tests.
-# It links the libraries in USES; docs/architecture.md lists the allowed dependencies.
+# It links the libraries in USES.
 function(curvefs_library name)
   cmake_parse_arguments(ARG "" "" "DIRS;USES" ${ARGN})
   if(NOT ARG_DIRS)
@@ -102,7 +107,7 @@ function(curvefs_library name)
 endfunction()
 
 # Defines the program NAME_test from the *_test.cc files in DIRS (default: the current directory), and registers it with
-# CTest as NAME. PROTO names a file in src/proto whose generated classes only this test needs.
+# CTest as NAME. PROTO names a file below src whose generated classes only this test needs.
 function(curvefs_test name)
   cmake_parse_arguments(ARG "" "PROTO" "DIRS;USES" ${ARGN})
   if(NOT CURVEFS_TESTS)
@@ -114,7 +119,7 @@ function(curvefs_test name)
   curvefs_sources(sources ${ARG_DIRS})
   list(FILTER sources INCLUDE REGEX "_test\\.cc$")
   if(ARG_PROTO)
-    protobuf_generate_cpp(generated generated_header ${CMAKE_SOURCE_DIR}/src/proto/${ARG_PROTO})
+    protobuf_generate_cpp(generated generated_header ${CMAKE_SOURCE_DIR}/src/${ARG_PROTO})
     list(APPEND sources ${generated})
     list(APPEND ARG_USES protobuf::libprotobuf)
   endif()

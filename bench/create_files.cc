@@ -7,9 +7,9 @@
 #include <cstdio>
 #include <string>
 
-#include "base/format.h"
-#include "client/cluster_meta.h"
-#include "client/mds/mds_client.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 namespace {

@@ -1,4 +1,4 @@
-// Compares the latency and throughput of small requests over src/net, plain TCP and gRPC.
+// Compares the latency and throughput of small requests over src/common/net, plain TCP and gRPC.
 //
 //   cmake --build --preset release --target net_bench && build/release/bench/net_bench [seconds per row]
 //
@@ -22,9 +22,9 @@
 #include <vector>
 
 #include "bench/echo.grpc.pb.h"
-#include "net/blocking_client.h"
-#include "net/listener.h"
-#include "net/server.h"
+#include "common/net/blocking_client.h"
+#include "common/net/listener.h"
+#include "common/net/server.h"
 #include "test/support/certificates.h"
 
 namespace {
@@ -138,7 +138,7 @@ void BenchTcp() {
   close(listener);
 }
 
-// ---- src/net
+// ---- src/common/net
 
 struct NetServer {
   explicit NetServer(std::shared_ptr<net::TlsContext> tls)
@@ -296,13 +296,13 @@ void BenchGrpc() {
 int main(int argc, char** argv) {
   if (argc > 1) seconds = std::atof(argv[1]);
   BenchTcp();
-  BenchNet("src/net", nullptr);
+  BenchNet("src/common/net", nullptr);
   char directory[] = "/tmp/net-bench-XXXXXX";
   Require(mkdtemp(directory) != nullptr, "cannot create a directory for the certificates");
   test::Authority authority(directory, "bench");
   auto tls = net::TlsContext::Load(authority.Issue("127.0.0.1"));
   Require(tls.has_value(), "cannot load the TLS certificate");
-  BenchNet("src/net, TLS", *tls);
+  BenchNet("src/common/net, TLS", *tls);
   BenchGrpc();
   return 0;
 }

@@ -8,10 +8,10 @@
 #include <thread>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/limits.h"
-#include "object/s3/client.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/limits.h"
+#include "store/s3/client.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and checks the CSI driver in csi/. It installs Go if necessary.
+# Builds and checks the CSI driver in deploy/csi/. It installs Go if necessary.
 #
 #   scripts/build_csi.sh OUTPUT STEP...
 #
@@ -12,12 +12,12 @@ output=$(realpath "$1")
 shift
 cd "$(dirname "$0")/.."
 
-scripts/setup_go.sh csi
+scripts/setup_go.sh deploy/csi
 unset GOROOT
 # All steps use the same flags, so that they share compiled packages.
 export PATH=$PWD/build/go/bin:$PATH GOTOOLCHAIN=local GOWORK=off CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -buildvcs=false"
 version=$(sed -n 's/^project(curvefs VERSION \([^ ]*\).*/\1/p' CMakeLists.txt)
-cd csi
+cd deploy/csi
 
 for step in "$@"; do
   case $step in

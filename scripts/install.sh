@@ -17,12 +17,12 @@ for helper in mount.curvefs mount.fuse.curvefs umount.fuse.curvefs; do
   ln -sfn "$prefix/bin/curvefs" "$root/sbin/$helper"
 done
 
-for unit in dist/*.service; do sed "s#/usr/local/#$prefix/#" "$unit" >"$units/${unit#dist/}"; done
+for unit in deploy/systemd/*.service; do sed "s#/usr/local/#$prefix/#" "$unit" >"$units/${unit##*/}"; done
 for server in mds metaserver; do
   [ ! -x "$build/curvefs-$server" ] || install "$build/curvefs-$server" "$root$prefix/bin"
-  install -m 644 "dist/$server.toml" "$doc/examples"
+  install -m 644 "deploy/systemd/$server.toml" "$doc/examples"
 done
-install -D -m 644 dist/sysusers.conf "$root$prefix/lib/sysusers.d/curvefs.conf"
+install -D -m 644 deploy/systemd/sysusers.conf "$root$prefix/lib/sysusers.d/curvefs.conf"
 if [ -z "$root" ] && command -v systemd-sysusers >/dev/null; then
   systemd-sysusers "$prefix/lib/sysusers.d/curvefs.conf"
 fi
@@ -39,6 +39,6 @@ install -m 644 "$pages"/* "$share/man/man1"
 "$build/curvefs" completion zsh | install -D -m 644 /dev/stdin "$share/zsh/site-functions/_curvefs"
 "$build/curvefs" completion fish | install -D -m 644 /dev/stdin "$share/fish/vendor_completions.d/curvefs.fish"
 
-cp -r --no-preserve=mode dist/monitoring "$doc/examples"
+cp -r --no-preserve=mode deploy/monitoring "$doc/examples"
 cp -r --no-preserve=mode docs/. "$doc"
 echo "installed CurveFS in $root$prefix"

@@ -32,7 +32,7 @@ quietly() {
 make_deb() {
   local source=$work/deb/curvefs maintainer="${DEBFULLNAME:-CurveFS developers} <${DEBEMAIL:-packages@curvefs.invalid}>"
   mkdir -p "$source"
-  cp -r --no-preserve=mode dist/debian "$source"
+  cp -r --no-preserve=mode deploy/debian "$source"
   chmod +x "$source/debian/rules"
   quietly scripts/install.sh "$build" "$source/stage" /usr /lib/systemd/system
   cp CHANGELOG.md "$source"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Prepares the build of the Raft engine (src/raft/shim), which is written in Go. See ADR 0005.
+# Prepares the build of the Raft engine (src/server/raft/shim), which is written in Go. See ADR 0005.
 #
 #   scripts/setup_go.sh [MODULE [PACKAGES]]
 #
-# MODULE is the directory of another Go module to prepare, such as csi. PACKAGES is the pattern of the packages that
+# MODULE is the directory of another Go module to prepare, such as deploy/csi. PACKAGES is the pattern of the packages that
 # will be built; the default is the module's top directory.
 #
 # If the Go on PATH is missing or older than go.mod requires, this script installs a pinned Go release in build/go, where
@@ -19,7 +19,7 @@ declare -A sha256=(
   [amd64]=30c2b1bf7dcc88d3eb0a1364e47ddd9128edb3110a30e8a0ef61cd5856b31de7
   [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
 )
-module=${1:-src/raft/shim}
+module=${1:-src/server/raft/shim}
 destination=$PWD/build/go
 required=$(sed -n 's/^go //p' "$module/go.mod")
 

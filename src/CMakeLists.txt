@@ -1,9 +1,16 @@
-foreach(folder base net kv raft meta proto object data metaserver mds client vfs fuse fs library tools)
-  add_subdirectory(${folder})
-endforeach()
+# Fails the build if production code in `folder` includes a folder other than itself and the remaining arguments.
+add_custom_target(curvefs-layers)
+function(curvefs_may_include folder)
+  add_custom_command(TARGET curvefs-layers POST_BUILD COMMAND scripts/lint/includes.sh ${folder} ${ARGN}
+                     WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+endfunction()
+curvefs_may_include(common)
+curvefs_may_include(store common)
+curvefs_may_include(meta common store)
+curvefs_may_include(client common store meta)
+curvefs_may_include(server common store meta)
+curvefs_may_include(tools common store meta client)
 
-# The remaining folders only start programs and run commands. Light optimization shortens their compile time.
-add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
-foreach(folder config setup mount admin maintenance console devcluster cli cmd)
+foreach(folder common store meta client server tools cmd)
   add_subdirectory(${folder})
 endforeach()

@@ -4,7 +4,7 @@
 Usage: lock_analysis.py BUILD_DIR
 
 The compiler arguments come from BUILD_DIR/compile_commands.json, so the programs must have been built there, with any
-compiler. Exits with status 1 if a lock annotation (src/base/thread_annotations.h) is violated.
+compiler. Exits with status 1 if a lock annotation (src/common/base/thread_annotations.h) is violated.
 """
 import concurrent.futures
 import json

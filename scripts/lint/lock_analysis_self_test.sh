@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks that clang's lock analysis accepts correct use of src/base/mutex.h and rejects each kind of misuse.
+# Checks that clang's lock analysis accepts correct use of src/common/base/mutex.h and rejects each kind of misuse.
 #
 #   lock_analysis_self_test.sh ROOT
 set -eu
@@ -13,8 +13,8 @@ failed=0
 # Prints the class that all cases share, with $1 as an additional member function.
 source_of() {
   cat <<END
-#include "base/loop.h"
-#include "base/mutex.h"
+#include "common/base/loop.h"
+#include "common/base/mutex.h"
 using namespace curvefs;
 class Account {
  public:

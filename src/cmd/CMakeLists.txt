@@ -1,10 +1,11 @@
 # The three programs. The servers link neither FUSE nor the client, and only curvefs-metaserver has the Go runtime.
 add_custom_target(curvefs-programs)
+curvefs_optimize_lightly()
 function(curvefs_program name)
   cmake_parse_arguments(ARG "" "" "SOURCES;USES" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
   target_link_libraries(${name} PRIVATE ${ARG_USES})
-  target_compile_definitions(${name} PRIVATE CURVEFS_VERSION="${PROJECT_VERSION}")
+  add_dependencies(${name} curvefs-layers)
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
   install(TARGETS ${name} RUNTIME DESTINATION bin)
   add_dependencies(curvefs-programs ${name})

@@ -1,4 +1,4 @@
-#include "cli/commands.h"
+#include "tools/cli/commands.h"
 
 int main(int argc, char** argv) {
   return curvefs::cli::CurvefsMain(argc, argv);

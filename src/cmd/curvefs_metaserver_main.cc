@@ -1,6 +1,6 @@
 // The only program that contains the Go runtime, which must not fork. See ADR 0005.
 #include "cmd/metaserver_program.h"
-#include "raft/etcd/etcd_engine.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 int main(int argc, char** argv) {
   return curvefs::cmd::MetaserverMain(

@@ -14,9 +14,9 @@
 #include <optional>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::cmd {
 namespace {

@@ -12,8 +12,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::cmd {
 

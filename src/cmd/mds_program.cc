@@ -6,19 +6,19 @@
 #include <utility>
 #include <vector>
 
-#include "base/daemon.h"
-#include "base/disk.h"
-#include "base/log.h"
-#include "base/private_path.h"
 #include "cmd/shutdown_signals.h"
-#include "config/command_line.h"
-#include "config/config.h"
-#include "config/exit_code.h"
-#include "config/log.h"
-#include "config/server_commands.h"
-#include "config/values.h"
-#include "mds/process/server.h"
-#include "net/hello.h"
+#include "common/base/daemon.h"
+#include "common/base/disk.h"
+#include "common/base/log.h"
+#include "common/base/private_path.h"
+#include "common/config/command_line.h"
+#include "common/config/config.h"
+#include "common/config/exit_code.h"
+#include "common/config/log.h"
+#include "common/config/server_commands.h"
+#include "common/config/values.h"
+#include "common/net/hello.h"
+#include "server/mds/process/server.h"
 
 namespace curvefs::cmd {
 namespace {

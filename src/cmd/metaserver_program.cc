@@ -10,24 +10,24 @@
 #include <utility>
 #include <vector>
 
-#include "base/daemon.h"
-#include "base/log.h"
-#include "base/private_path.h"
 #include "cmd/helper_process.h"
 #include "cmd/recover.h"
 #include "cmd/shutdown_signals.h"
 #include "cmd/state_dump.h"
-#include "config/command_line.h"
-#include "config/config.h"
-#include "config/exit_code.h"
-#include "config/log.h"
-#include "config/server_commands.h"
-#include "config/values.h"
-#include "metaserver/process/grpc_service.h"
-#include "metaserver/process/heartbeats.h"
-#include "metaserver/process/mds_witness.h"
-#include "metaserver/process/server.h"
-#include "net/http/http_service.h"
+#include "common/base/daemon.h"
+#include "common/base/log.h"
+#include "common/base/private_path.h"
+#include "common/config/command_line.h"
+#include "common/config/config.h"
+#include "common/config/exit_code.h"
+#include "common/config/log.h"
+#include "common/config/server_commands.h"
+#include "common/config/values.h"
+#include "common/net/http/http_service.h"
+#include "server/metaserver/process/grpc_service.h"
+#include "server/metaserver/process/heartbeats.h"
+#include "server/metaserver/process/mds_witness.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::cmd {
 namespace {

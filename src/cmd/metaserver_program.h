@@ -4,7 +4,7 @@
 #include <functional>
 #include <memory>
 
-#include "raft/engine.h"
+#include "server/raft/engine.h"
 
 namespace curvefs::cmd {
 

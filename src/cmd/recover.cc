@@ -3,11 +3,11 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "config/values.h"
-#include "metaserver/process/retained_replicas.h"
-#include "metaserver/process/unsafe_recovery.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/config/values.h"
+#include "server/metaserver/process/retained_replicas.h"
+#include "server/metaserver/process/unsafe_recovery.h"
 
 namespace curvefs::cmd {
 namespace {

@@ -1,10 +1,10 @@
 // The offline operations `curvefs copyset recover` and `curvefs copyset restore`. See
-// metaserver/process/unsafe_recovery.h.
+// server/metaserver/process/unsafe_recovery.h.
 #pragma once
 
 #include <string>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::cmd {
 

@@ -6,8 +6,8 @@
 #include <atomic>
 #include <cerrno>
 
-#include "base/status.h"
-#include "config/log.h"
+#include "common/base/status.h"
+#include "common/config/log.h"
 
 namespace curvefs::cmd {
 

@@ -2,11 +2,11 @@
 
 #include <cstdio>
 
-#include "base/format.h"
-#include "config/values.h"
-#include "metaserver/process/server_dir.h"
-#include "metaserver/replica/state_machine.h"
-#include "raft/log_store.h"
+#include "common/base/format.h"
+#include "common/config/values.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/metaserver/replica/state_machine.h"
+#include "server/raft/log_store.h"
 
 namespace curvefs::cmd {
 namespace {

@@ -7,12 +7,12 @@
 #include <set>
 #include <utility>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/mutex.h"
-#include "object/object_format.h"
-#include "object/object_store.h"
-#include "object/open_objects.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/mutex.h"
+#include "store/object_format.h"
+#include "store/object_store.h"
+#include "store/open_objects.h"
 
 namespace curvefs::object {
 namespace {

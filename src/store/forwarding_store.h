@@ -5,7 +5,7 @@
 #include <memory>
 #include <utility>
 
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,13 +1,13 @@
-#include "object/lazy_store.h"
+#include "store/lazy_store.h"
 
 #include <pthread.h>
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/log.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/log.h"
 
 namespace curvefs::object {
 

@@ -10,9 +10,9 @@
 #include <memory>
 #include <thread>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "object/object_store.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,11 +1,11 @@
 #include <map>
 #include <memory>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/mutex.h"
-#include "object/object_format.h"
-#include "object/object_store.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/mutex.h"
+#include "store/object_format.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 namespace {

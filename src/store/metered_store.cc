@@ -1,9 +1,9 @@
-#include "object/metered_store.h"
+#include "store/metered_store.h"
 
 #include <utility>
 
-#include "base/format.h"
-#include "object/forwarding_store.h"
+#include "common/base/format.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::object {
 namespace {

@@ -7,9 +7,9 @@
 #include <memory>
 #include <string>
 
-#include "base/metrics.h"
-#include "base/mutex.h"
-#include "object/object_store.h"
+#include "common/base/metrics.h"
+#include "common/base/mutex.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,10 +1,10 @@
-#include "object/object_format.h"
+#include "store/object_format.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "base/crc32c.h"
-#include "base/format.h"
+#include "common/base/bytes.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
 
 namespace curvefs::object {
 namespace {

@@ -9,9 +9,9 @@
 #include <string_view>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/limits.h"
-#include "base/status.h"
+#include "common/base/buffer.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
 
 namespace curvefs::object {
 

@@ -1,7 +1,7 @@
 #include <array>
 #include <charconv>
 
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

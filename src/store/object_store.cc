@@ -1,8 +1,8 @@
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 #include <random>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::object {
 

@@ -19,12 +19,12 @@
 #include <tuple>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "base/volume_extent.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/base/volume_extent.h"
 
 namespace curvefs::object {
 
@@ -45,7 +45,8 @@ struct ObjectName {
   friend bool operator==(const ObjectName& a, const ObjectName& b) { return a.identity() == b.identity(); }
 };
 
-// The objects of metadata backups have ids from this value upward (fs/backup.h). No file refers to them.
+// The objects of metadata backups have ids from this value upward (client/tree/backup.h). No file refers to
+// them.
 inline constexpr uint64_t kFirstBackupObjectId = uint64_t{1} << 63;
 inline bool IsBackupObject(const ObjectName& name) {
   return name.object_id.value >= kFirstBackupObjectId;

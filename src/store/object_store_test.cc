@@ -1,5 +1,5 @@
 // Tests the ObjectStore contract for every implementation, and then the specifics of the directory store.
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 #include <gtest/gtest.h>
 
@@ -7,11 +7,11 @@
 #include <filesystem>
 #include <random>
 
-#include "base/limits.h"
-#include "object/cache/disk_cache_store.h"
-#include "object/codec/codec_store.h"
-#include "object/object_format.h"
-#include "object/s3/store.h"
+#include "common/base/limits.h"
+#include "store/cache/disk_cache_store.h"
+#include "store/codec/codec_store.h"
+#include "store/object_format.h"
+#include "store/s3/store.h"
 #include "test/support/fake_allocator.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_device.h"

@@ -1,4 +1,4 @@
-#include "object/open_objects.h"
+#include "store/open_objects.h"
 
 namespace curvefs::object {
 

@@ -8,12 +8,12 @@
 #include <unordered_map>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/deferred_task.h"
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "object/object_format.h"
-#include "object/object_store.h"
+#include "common/base/clock.h"
+#include "common/base/deferred_task.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "store/object_format.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,4 +1,4 @@
-#include "object/table_cache.h"
+#include "store/table_cache.h"
 
 #include <utility>
 

@@ -9,8 +9,8 @@
 #include <string>
 #include <unordered_map>
 
-#include "base/mutex.h"
-#include "object/object_format.h"
+#include "common/base/mutex.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 

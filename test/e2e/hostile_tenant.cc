@@ -13,13 +13,13 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/format.h"
-#include "meta/delegation.h"
-#include "meta/owner_subject.h"
-#include "metaserver/handlers/handlers.h"
-#include "net/asio_loop.h"
-#include "net/client.h"
-#include "proto/meta_methods.h"
+#include "common/base/format.h"
+#include "common/net/asio_loop.h"
+#include "common/net/client.h"
+#include "meta/model/delegation.h"
+#include "meta/model/owner_subject.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/handlers.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::test {

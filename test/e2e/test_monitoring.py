@@ -20,7 +20,7 @@ from harness.s3 import SECRET_KEY
 from harness.util import (DEADLINE, GUEST, MIB, OPERATION_FAILED, fsync, opened, raises_errno,
                           require_programs, wait_until, write_synced)
 
-MONITORING = Path(__file__).resolve().parents[2] / "dist/monitoring"
+MONITORING = Path(__file__).resolve().parents[2] / "deploy/monitoring"
 
 
 @contextlib.contextmanager

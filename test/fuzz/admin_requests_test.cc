@@ -4,7 +4,7 @@
 #include <map>
 #include <set>
 
-#include "metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::metaserver {

@@ -4,8 +4,8 @@
 #include <cstring>
 #include <string>
 
-#include "base/hash.h"
-#include "object/cache/cache_order.h"
+#include "common/base/hash.h"
+#include "store/cache/cache_order.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;

@@ -4,9 +4,9 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "data/extents.h"
-#include "meta/records.h"
+#include "client/data/extents.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 using namespace curvefs;
 

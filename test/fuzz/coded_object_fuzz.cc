@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-#include "object/codec/coded_format.h"
+#include "store/codec/coded_format.h"
 
 using namespace curvefs;
 using namespace curvefs::object;

@@ -2,8 +2,8 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "fs/control_server.h"
+#include "client/control/control_server.h"
+#include "common/base/status.h"
 
 using namespace curvefs;
 

@@ -3,7 +3,7 @@
 // gets past it.
 #include <cstring>
 
-#include "fuse/decode.h"
+#include "client/fuse/decode.h"
 
 namespace {
 

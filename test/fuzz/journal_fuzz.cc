@@ -5,12 +5,12 @@
 #include <cstring>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "base/limits.h"
-#include "kv/journal.h"
-#include "kv/journal_format.h"
-#include "kv/write_batch.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/journal_format.h"
+#include "meta/kv/write_batch.h"
 #include "test/support/sim_disk.h"
 
 namespace {

@@ -2,8 +2,8 @@
 // must remain the leader, and its successor must load the same state from the store.
 #include <map>
 
-#include "base/log.h"
-#include "mds/mds_fixture_test.h"
+#include "common/base/log.h"
+#include "server/mds/mds_fixture_test.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::mds {

@@ -2,10 +2,10 @@
 // but the client must not crash or hang, including at shutdown.
 #include <fcntl.h>
 
-#include "object/object_store.h"
+#include "client/vfs/vfs_impl.h"
+#include "store/object_store.h"
 #include "test/fuzz/random_messages.h"
 #include "test/integration/cluster/meta_of_three.h"
-#include "vfs/vfs_impl.h"
 
 namespace curvefs::client {
 namespace {

@@ -4,8 +4,8 @@
 #include <map>
 #include <set>
 
-#include "metaserver/handlers/handlers_fixture_test.h"
-#include "proto/space.pb.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 #include "test/fuzz/random_messages.h"
 
 namespace curvefs::metaserver {

@@ -4,8 +4,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "object/object_format.h"
+#include "common/base/status.h"
+#include "store/object_format.h"
 
 using namespace curvefs;
 using namespace curvefs::object;

@@ -2,8 +2,8 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "object/object_store.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
 
 using namespace curvefs;
 

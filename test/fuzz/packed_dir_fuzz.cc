@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <string>
 
-#include "base/bytes.h"
-#include "base/crc32c.h"
-#include "kv/packed_dir.h"
+#include "common/base/bytes.h"
+#include "common/base/crc32c.h"
+#include "meta/kv/packed_dir.h"
 #include "test/support/sim_disk.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -3,10 +3,10 @@
 // are wrapped in valid journal frames.
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "kv/journal_format.h"
-#include "raft/log_record.h"
-#include "raft/log_store.h"
+#include "common/base/bytes.h"
+#include "meta/kv/journal_format.h"
+#include "server/raft/log_record.h"
+#include "server/raft/log_store.h"
 #include "test/support/sim_disk.h"
 
 namespace {

@@ -1,6 +1,6 @@
 // Fuzzes the decoders of Raft peer messages; the first byte selects one. The input must be rejected or
 // survive a round trip.
-#include "raft/message.h"
+#include "server/raft/message.h"
 
 namespace {
 

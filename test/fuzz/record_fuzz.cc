@@ -3,11 +3,11 @@
 #include <cstdint>
 #include <string_view>
 
-#include "meta/acl.h"
-#include "meta/delegation.h"
-#include "meta/session.h"
-#include "meta/transaction.h"
-#include "meta/well_formed.h"
+#include "meta/model/acl.h"
+#include "meta/model/delegation.h"
+#include "meta/model/session.h"
+#include "meta/model/transaction.h"
+#include "meta/model/well_formed.h"
 
 namespace {
 

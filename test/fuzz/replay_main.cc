@@ -3,7 +3,7 @@
 #include <cstdint>
 #include <cstdio>
 
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size);
 

@@ -3,8 +3,8 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "object/s3/credentials.h"
+#include "common/base/status.h"
+#include "store/s3/credentials.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;

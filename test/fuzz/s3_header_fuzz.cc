@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "object/s3/http.h"
+#include "common/base/status.h"
+#include "store/s3/http.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs::object::s3;

@@ -4,8 +4,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "object/s3/location.h"
+#include "common/base/status.h"
+#include "store/s3/location.h"
 
 namespace {
 

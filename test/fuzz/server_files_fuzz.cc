@@ -3,9 +3,9 @@
 #include <cstdint>
 #include <string>
 
-#include "metaserver/process/access.h"
-#include "metaserver/process/registration.h"
-#include "metaserver/process/server_dir.h"
+#include "server/metaserver/process/access.h"
+#include "server/metaserver/process/registration.h"
+#include "server/metaserver/process/server_dir.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

@@ -3,8 +3,8 @@
 #include <cstring>
 #include <vector>
 
-#include "base/hash.h"
-#include "kv/snapshot.h"
+#include "common/base/hash.h"
+#include "meta/kv/snapshot.h"
 #include "test/support/sim_disk.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -3,14 +3,14 @@
 #include <cstdint>
 #include <string_view>
 
-#include "config/config_file.h"
-#include "config/values.h"
-#include "devcluster/plan.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "kv/write_batch.h"
-#include "net/token.h"
-#include "tools/dump/dump.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "common/config/config_file.h"
+#include "common/config/values.h"
+#include "common/net/token.h"
+#include "meta/kv/write_batch.h"
+#include "tools/backup/dump.h"
+#include "tools/devcluster/plan.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;

@@ -3,9 +3,9 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "meta/transaction.h"
-#include "proto/meta_wire.h"
+#include "common/base/status.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/meta_wire.h"
 
 using namespace curvefs;
 

@@ -1,8 +1,8 @@
 // Fuzzes the decoders of the RPC transport; the first byte selects one. The input must be rejected or survive
 // a round trip.
-#include "net/frame.h"
-#include "net/hello.h"
-#include "raft/peer_queue.h"
+#include "common/net/frame.h"
+#include "common/net/hello.h"
+#include "server/raft/peer_queue.h"
 
 namespace {
 

@@ -3,7 +3,7 @@
 #include <cstdint>
 #include <string_view>
 
-#include "object/codec/data_key.h"
+#include "store/codec/data_key.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;

@@ -2,9 +2,9 @@
 // is 1, the checksums are corrected first, so that the fuzzer gets past them.
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "kv/write_batch.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "meta/kv/write_batch.h"
 
 namespace {
 

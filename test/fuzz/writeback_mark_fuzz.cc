@@ -3,7 +3,7 @@
 #include <cstdint>
 #include <string_view>
 
-#include "fs/data_stack.h"
+#include "client/fs/data_stack.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace curvefs;

@@ -3,8 +3,8 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "base/error_numbers.h"
-#include "library/client_registry.h"
+#include "client/library/client_registry.h"
+#include "common/base/error_numbers.h"
 
 namespace curvefs::test {
 namespace {

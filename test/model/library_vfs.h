@@ -8,9 +8,9 @@
 #include <map>
 #include <string>
 
+#include "client/fs/file_system.h"
+#include "client/fuse/fake_vfs.h"
 #include "curvefs/curvefs.h"
-#include "fs/file_system.h"
-#include "fuse/fake_vfs.h"
 
 namespace curvefs::test {
 

@@ -5,8 +5,8 @@
 
 #include <array>
 
-#include "base/limits.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/limits.h"
 
 namespace curvefs::test {
 namespace {

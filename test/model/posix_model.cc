@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::test {
 

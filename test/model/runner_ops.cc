@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 #include "test/model/compare.h"
 #include "test/model/runner.h"
 

@@ -7,9 +7,9 @@
 #include <map>
 #include <string>
 
-#include "base/format.h"
-#include "metaserver/handlers/handlers.h"
-#include "proto/meta_wire.h"
+#include "common/base/format.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/handlers/handlers.h"
 #include "test/sim/cluster.h"
 #include "test/support/fiber.h"
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::sim {
 namespace {

@@ -8,8 +8,8 @@
 #include <memory>
 #include <string>
 
-#include "mds/etcd/memory_store.h"
-#include "mds/mds.h"
+#include "server/mds/etcd/memory_store.h"
+#include "server/mds/mds.h"
 #include "test/sim/metaserver.h"
 
 namespace curvefs::sim {

@@ -2,14 +2,14 @@
 
 #include <sys/stat.h>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "meta/snapshots.h"
-#include "metaserver/replica/replicated_copyset.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/snapshots.h"
+#include "server/metaserver/replica/replicated_copyset.h"
 
 namespace curvefs::sim {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "metaserver/replica/replicated_copyset.h"
+#include "server/metaserver/replica/replicated_copyset.h"
 #include "test/sim/machine.h"
 
 namespace curvefs::sim {

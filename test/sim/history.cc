@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <map>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::sim {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "base/hash.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
 
 namespace curvefs::sim {
 namespace {

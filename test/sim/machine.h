@@ -7,10 +7,10 @@
 #include <memory>
 #include <string>
 
-#include "base/disk.h"
-#include "metaserver/replica/replicated_copyset.h"
-#include "raft/group.h"
-#include "raft/seams.h"
+#include "common/base/disk.h"
+#include "server/metaserver/replica/replicated_copyset.h"
+#include "server/raft/group.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::sim {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "test/sim/copyset_machine.h"
 
 namespace curvefs::sim {

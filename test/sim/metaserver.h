@@ -7,7 +7,7 @@
 #include <map>
 #include <string>
 
-#include "proto/heartbeat.pb.h"
+#include "meta/proto/heartbeat.pb.h"
 #include "test/sim/cluster.h"
 
 namespace curvefs::sim {

@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string>
 
-#include "raft/group.h"
+#include "server/raft/group.h"
 #include "test/sim/world.h"
 
 namespace curvefs::sim {

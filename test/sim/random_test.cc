@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "test/sim/random_run.h"
 #include "test/sim/seeds.h"
 

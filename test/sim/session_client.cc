@@ -2,9 +2,9 @@
 
 #include <sys/stat.h>
 
-#include "base/format.h"
-#include "meta/ops/create.h"
-#include "meta/ops/names.h"
+#include "common/base/format.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/names.h"
 #include "test/sim/copyset_machine.h"
 
 namespace curvefs::sim {

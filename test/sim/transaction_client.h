@@ -5,7 +5,7 @@
 #include <functional>
 #include <map>
 
-#include "meta/tree_load_test.h"
+#include "meta/model/tree_load_test.h"
 #include "test/sim/caller.h"
 
 namespace curvefs::sim {

@@ -1,10 +1,10 @@
 // Tests unsafe recovery: after a majority is permanently lost, the survivor continues alone and new replicas
 // join it.
-#include "metaserver/process/unsafe_recovery.h"
+#include "server/metaserver/process/unsafe_recovery.h"
 
 #include <gtest/gtest.h>
 
-#include "metaserver/process/server_dir.h"
+#include "server/metaserver/process/server_dir.h"
 #include "test/sim/copyset_machine.h"
 #include "test/sim/world.h"
 

@@ -3,11 +3,11 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "raft/etcd/etcd_engine.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 namespace curvefs::sim {
 namespace {

@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "raft/host.h"
+#include "server/raft/host.h"
 #include "test/sim/history.h"
 #include "test/sim/machine.h"
 #include "test/support/sim_disk.h"

@@ -4,7 +4,7 @@
 #include <memory>
 #include <string>
 
-#include "net/authority.h"
+#include "common/net/authority.h"
 
 namespace curvefs::test {
 

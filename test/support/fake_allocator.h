@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "object/volume/volume_store.h"
+#include "store/volume/volume_store.h"
 
 namespace curvefs::test {
 

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
-#include "base/crc32c.h"
-#include "base/limits.h"
-#include "meta/extents.h"
-#include "meta/replacement.h"
+#include "common/base/crc32c.h"
+#include "common/base/limits.h"
+#include "meta/model/extents.h"
+#include "meta/model/replacement.h"
 
 namespace curvefs::test {
 

@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/layout.h"
-#include "data/chunk_index.h"
-#include "object/object_store.h"
+#include "client/data/chunk_index.h"
+#include "common/base/layout.h"
+#include "store/object_store.h"
 
 namespace curvefs::test {
 

@@ -10,7 +10,7 @@
 #include <set>
 #include <thread>
 
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 namespace curvefs::test {
 

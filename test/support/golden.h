@@ -12,7 +12,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 #ifndef CURVEFS_GOLDEN_DIR
 #error "the test program needs the compile definition CURVEFS_GOLDEN_DIR"

@@ -16,7 +16,7 @@
 #include <charconv>
 #include <chrono>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::test {
 namespace {

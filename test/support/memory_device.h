@@ -8,8 +8,8 @@
 #include <string>
 #include <utility>
 
-#include "base/mutex.h"
-#include "object/volume/block_device.h"
+#include "common/base/mutex.h"
+#include "store/volume/block_device.h"
 
 namespace curvefs::test {
 

@@ -6,7 +6,7 @@
 #include <map>
 #include <utility>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 namespace curvefs::test {
 

@@ -10,7 +10,7 @@
 
 #include <memory>
 
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 namespace curvefs::test {
 

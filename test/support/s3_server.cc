@@ -11,8 +11,8 @@
 #include <pugixml.hpp>
 #include <sstream>
 
-#include "base/scheduler.h"
-#include "base/status.h"
+#include "common/base/scheduler.h"
+#include "common/base/status.h"
 
 namespace curvefs::test {
 namespace {

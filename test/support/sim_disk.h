@@ -27,7 +27,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 namespace curvefs::test {
 

@@ -1,6 +1,6 @@
-#include "client/cluster_calls.h"
+#include "client/cluster/cluster_calls.h"
 
-#include "client/rpc/pause.h"
+#include "client/cluster/rpc/pause.h"
 
 namespace curvefs::client {
 

@@ -5,8 +5,8 @@
 #include <functional>
 #include <memory>
 
-#include "client/rpc/copyset_client.h"
-#include "proto/transaction_calls.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "meta/proto/transaction_calls.h"
 
 namespace curvefs::client {
 

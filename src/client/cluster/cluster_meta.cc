@@ -1,14 +1,14 @@
-#include "client/cluster_meta.h"
+#include "client/cluster/cluster_meta.h"
 
 #include <algorithm>
 #include <map>
 #include <utility>
 #include <variant>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "client/request_context.h"
-#include "meta/keys.h"
+#include "client/cluster/request_context.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::client {
 namespace {

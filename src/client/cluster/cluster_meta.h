@@ -17,9 +17,9 @@
 #include <string>
 #include <vector>
 
-#include "client/meta_client.h"
-#include "client/partition_router.h"
-#include "client/transaction_client.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/partition_router.h"
+#include "client/cluster/transaction_client.h"
 
 namespace curvefs::client {
 

@@ -1,4 +1,4 @@
-#include "client/directory_placer.h"
+#include "client/cluster/directory_placer.h"
 
 #include <algorithm>
 #include <utility>

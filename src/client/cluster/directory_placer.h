@@ -11,8 +11,8 @@
 #include <unordered_set>
 #include <vector>
 
-#include "base/ids.h"
-#include "client/mds/mds_routes.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "common/base/ids.h"
 
 namespace curvefs::client {
 

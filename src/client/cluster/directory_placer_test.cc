@@ -1,6 +1,6 @@
 // Tests DirectoryPlacer, and simulates it together with the MDS's PlanGrowth and ChoosePlacement.
 // CURVEFS_SIM_METASERVERS sets the size of the simulated cluster, which gets 10 million files per metaserver.
-#include "client/directory_placer.h"
+#include "client/cluster/directory_placer.h"
 
 #include <gtest/gtest.h>
 
@@ -9,10 +9,10 @@
 #include <random>
 #include <set>
 
-#include "base/format.h"
-#include "mds/ops/operations.h"
-#include "mds/schedule/growth.h"
-#include "mds/schedule/placement.h"
+#include "common/base/format.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/growth.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,11 +1,11 @@
-#include "client/meta_chunk_index.h"
+#include "client/cluster/meta_chunk_index.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "client/request_context.h"
+#include "client/cluster/request_context.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
 
 namespace curvefs::client {
 namespace {

@@ -4,9 +4,9 @@
 
 #include <map>
 
-#include "base/mutex.h"
-#include "client/meta_client.h"
-#include "data/chunk_index.h"
+#include "client/cluster/meta_client.h"
+#include "client/data/chunk_index.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::client {
 

@@ -15,16 +15,16 @@
 #include <variant>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/file_locks.h"
-#include "meta/ops/operations.h"
-#include "meta/records.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/file_locks.h"
+#include "meta/model/ops/operations.h"
+#include "meta/model/records.h"
 
 namespace curvefs::client {
 
-// Executes the operations that have a descriptor (meta/ops/operations.h) and tracks open inodes.
+// Executes the operations that have a descriptor (meta/model/ops/operations.h) and tracks open inodes.
 class NamespaceClient {
  public:
   virtual ~NamespaceClient() = default;
@@ -75,7 +75,8 @@ class NamespaceClient {
   virtual void ReleaseOrphan(InodeId inode) = 0;
 };
 
-// Reads and commits the chunk records that map file data to objects. See meta/ops/file_data.h for the rules.
+// Reads and commits the chunk records that map file data to objects. See meta/model/ops/file_data.h for the
+// rules.
 class ExtentClient {
  public:
   virtual ~ExtentClient() = default;
@@ -94,7 +95,7 @@ class ExtentClient {
 
 struct ListedLock {
   meta::FileLock lock;
-  std::string client;              // The description of its session; see proto/client_id.h.
+  std::string client;              // The description of its session; see meta/proto/client_id.h.
   std::optional<Duration> waited;  // Set if the lock is only requested.
 };
 
@@ -173,7 +174,7 @@ class QuotaClient {
   // the implementation allows it, this sets the capacity of the file system.
   virtual Status SetQuota(InodeId dir, const meta::Quota& quota) = 0;
   virtual Result<std::vector<Limit>> ListQuotas() = 0;
-  // Returns the users and groups that own inodes or have a quota. See meta/owner_subject.h.
+  // Returns the users and groups that own inodes or have a quota. See meta/model/owner_subject.h.
   virtual Result<std::vector<Limit>> ListOwners() = 0;
   // Recounts the usage of all directories and returns those whose counters were wrong; a long list is
   // truncated. With `repair`, corrects the counters.

@@ -1,4 +1,4 @@
-#include "client/partition_router.h"
+#include "client/cluster/partition_router.h"
 
 #include <algorithm>
 #include <optional>
@@ -6,12 +6,12 @@
 #include <set>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "client/request_context.h"
-#include "client/rpc/pause.h"
+#include "client/cluster/request_context.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 namespace {

@@ -11,16 +11,16 @@
 #include <memory>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/directory_placer.h"
-#include "client/mds/mds_routes.h"
-#include "client/meta_client.h"
-#include "client/predecessor.h"
-#include "client/rpc/copyset_client.h"
-#include "client/rpc/remote_meta.h"
+#include "client/cluster/directory_placer.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/predecessor.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "client/cluster/rpc/remote_meta.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::client {
 

@@ -6,9 +6,9 @@
 #include <map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "meta/file_locks.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "meta/model/file_locks.h"
 
 namespace curvefs::client {
 

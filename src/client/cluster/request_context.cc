@@ -1,4 +1,4 @@
-#include "client/request_context.h"
+#include "client/cluster/request_context.h"
 
 #include <signal.h>
 #include <sys/wait.h>

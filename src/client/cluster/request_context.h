@@ -2,7 +2,7 @@
 //
 // A killed process cannot exit before its file system request has returned, so code that waits checks whether
 // the caller still needs the result. Waits for metaservers use CallerWasKilled. Other waits use
-// base/cancellation.h, for which RequestContext installs the check.
+// common/base/cancellation.h, for which RequestContext installs the check.
 #pragma once
 
 #include <atomic>
@@ -10,9 +10,9 @@
 #include <functional>
 #include <optional>
 
-#include "base/cancellation.h"
-#include "base/clock.h"
-#include "base/status.h"
+#include "common/base/cancellation.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
 
 namespace curvefs::client {
 

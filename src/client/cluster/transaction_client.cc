@@ -1,9 +1,9 @@
-#include "client/transaction_client.h"
+#include "client/cluster/transaction_client.h"
 
 #include <map>
 #include <memory>
 
-#include "client/request_context.h"
+#include "client/cluster/request_context.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,5 +1,5 @@
 // TransactionClient runs cross-partition transactions on the copysets of a cluster, with the two-phase commit
-// of meta/transaction_runner.h (see ADR 0011). If the token does not allow that, it leaves them
+// of meta/model/transaction_runner.h (see ADR 0011). If the token does not allow that, it leaves them
 // to a metaserver (ADR 0061). Thread-safe.
 #pragma once
 
@@ -9,11 +9,11 @@
 #include <optional>
 #include <utility>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "client/cluster_calls.h"
-#include "client/partition_router.h"
-#include "meta/transaction_runner.h"
+#include "client/cluster/cluster_calls.h"
+#include "client/cluster/partition_router.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/transaction_runner.h"
 
 namespace curvefs::client {
 

@@ -1,4 +1,4 @@
-#include "client/trash_cursor.h"
+#include "client/cluster/trash_cursor.h"
 
 #include <algorithm>
 #include <map>

@@ -5,7 +5,7 @@
 #include <optional>
 #include <vector>
 
-#include "client/meta_client.h"
+#include "client/cluster/meta_client.h"
 
 namespace curvefs::client {
 

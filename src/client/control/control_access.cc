@@ -1,16 +1,16 @@
-#include "fs/control_access.h"
+#include "client/control/control_access.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "base/printable.h"
-#include "client/snapshot/snapshot_meta.h"
-#include "client/snapshot/snapshots.h"
-#include "fs/file_system.h"
-#include "fs/walk_tree.h"
+#include "client/cluster/snapshot/snapshot_meta.h"
+#include "client/cluster/snapshot/snapshots.h"
+#include "client/fs/file_system.h"
+#include "client/tree/walk_tree.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
+#include "common/base/printable.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,4 +1,4 @@
-#include "fs/control_client.h"
+#include "client/control/control_client.h"
 
 #include <fcntl.h>
 #include <sys/ioctl.h>
@@ -11,10 +11,10 @@
 #include <fstream>
 #include <utility>
 
-#include "base/format.h"
-#include "fs/mount_table.h"
-#include "vfs/control.h"
-#include "vfs/virtual_names.h"
+#include "client/host/mount_table.h"
+#include "client/vfs/control.h"
+#include "client/vfs/virtual_names.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,13 +1,13 @@
-// Lets a tool send commands to a mount process through the control file of the mount. See vfs/control.h for
-// the transport and fs/control_server.h for the protocol.
+// Lets a tool send commands to a mount process through the control file of the mount. See
+// client/vfs/control.h for the transport and client/control/control_server.h for the protocol.
 #pragma once
 
 #include <functional>
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "fs/control_server.h"
+#include "client/control/control_server.h"
+#include "common/base/status.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "fs/control_commands.h"
+#include "client/control/control_commands.h"
 
 #include <functional>
 #include <optional>
@@ -6,17 +6,17 @@
 #include <utility>
 #include <vector>
 
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "client/request_context.h"
-#include "fs/file_system.h"
-#include "fs/snapshot_commands.h"
-#include "fs/trace.h"
-#include "fs/trash_commands.h"
-#include "fs/walk_tree.h"
-#include "fs/warmup.h"
-#include "meta/owner_subject.h"
+#include "client/cluster/request_context.h"
+#include "client/control/snapshot_commands.h"
+#include "client/control/trace.h"
+#include "client/control/trash_commands.h"
+#include "client/control/warmup.h"
+#include "client/fs/file_system.h"
+#include "client/tree/walk_tree.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,11 +1,11 @@
-#include "fs/control_server.h"
+#include "client/control/control_server.h"
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
 #include <type_traits>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

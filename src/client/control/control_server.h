@@ -1,10 +1,11 @@
-// The protocol for commands that tools send to a mount process. vfs/control.h is the
-// transport, fs/control_commands.h has the commands, and fs/control_client.h is the client.
+// The protocol for commands that tools send to a mount process. client/vfs/control.h is the
+// transport, client/control/control_commands.h has the commands, and client/control/control_client.h is the
+// client.
 //
 // A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
 // string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines
 // {"progress": {...}}, followed by {"result": {...}} or {"error": {"code": N, "message": TEXT}}, where N is a
-// Code from base/status.h. Empty lines are keepalives.
+// Code from common/base/status.h. Empty lines are keepalives.
 #pragma once
 
 #include <cstdint>
@@ -15,8 +16,8 @@
 #include <variant>
 #include <vector>
 
-#include "base/status.h"
-#include "vfs/control.h"
+#include "client/vfs/control.h"
+#include "common/base/status.h"
 
 namespace curvefs::fs {
 

@@ -5,9 +5,9 @@
 #include <random>
 #include <thread>
 
-#include "fs/control_commands.h"
-#include "fs/file_system.h"
-#include "fs/support_test.h"
+#include "client/control/control_commands.h"
+#include "client/fs/file_system.h"
+#include "client/fs/support_test.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {

@@ -1,14 +1,14 @@
-#include "fs/snapshot_commands.h"
+#include "client/control/snapshot_commands.h"
 
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "fs/clone_tree.h"
-#include "fs/file_system.h"
-#include "fs/snapshot_service.h"
+#include "client/fs/file_system.h"
+#include "client/tree/clone_tree.h"
+#include "client/tree/snapshot_service.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
 
 namespace curvefs::fs {
 namespace {

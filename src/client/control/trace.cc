@@ -1,15 +1,15 @@
-#include "fs/trace.h"
+#include "client/control/trace.h"
 
 #include <fstream>
 #include <map>
 #include <set>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "client/request_context.h"
-#include "client/rpc/pause.h"
-#include "vfs/path_finder.h"
+#include "client/cluster/request_context.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/vfs/path_finder.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,9 +1,9 @@
 // The control command "trace", which streams a mount's operations with their paths and processes.
 #pragma once
 
-#include "client/meta_client.h"
-#include "fs/control_server.h"
-#include "vfs/operation_monitor.h"
+#include "client/cluster/meta_client.h"
+#include "client/control/control_server.h"
+#include "client/vfs/operation_monitor.h"
 
 namespace curvefs::fs {
 

@@ -1,13 +1,13 @@
-#include "fs/trash_commands.h"
+#include "client/control/trash_commands.h"
 
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "client/trash_cursor.h"
-#include "fs/file_system.h"
-#include "fs/trash_index.h"
+#include "client/cluster/trash_cursor.h"
+#include "client/fs/file_system.h"
+#include "client/tree/trash_index.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,4 +1,4 @@
-#include "fs/warmup.h"
+#include "client/control/warmup.h"
 
 #include <algorithm>
 #include <deque>
@@ -8,11 +8,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "base/mutex.h"
-#include "fs/walk_tree.h"
-#include "meta/extents.h"
+#include "client/tree/walk_tree.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
+#include "common/base/mutex.h"
+#include "meta/model/extents.h"
 
 namespace curvefs::fs {
 namespace {

@@ -2,10 +2,10 @@
 // cached, or evicts them.
 #pragma once
 
-#include "base/status.h"
-#include "client/meta_client.h"
-#include "fs/control_server.h"
-#include "object/cache/disk_cache_store.h"
+#include "client/cluster/meta_client.h"
+#include "client/control/control_server.h"
+#include "common/base/status.h"
+#include "store/cache/disk_cache_store.h"
 
 namespace curvefs::fs {
 

@@ -1,9 +1,9 @@
-#include "data/budget.h"
+#include "client/data/budget.h"
 
 #include <algorithm>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
 
 namespace curvefs::data {
 namespace {

@@ -4,9 +4,9 @@
 
 #include <cstdint>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::data {
 

@@ -13,10 +13,10 @@
 #include <functional>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/ops/file_data.h"
-#include "meta/records.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/records.h"
 
 namespace curvefs::data {
 
@@ -63,8 +63,8 @@ class ChunkIndex {
     std::vector<meta::ChunkRecord> before, after;
   };
   // Commits a compaction of several distinct chunks. In each, replaces the records `before`, which the caller
-  // read earlier, by `after`, which hold the same data (see meta/replacement.h). The new records may share
-  // objects.
+  // read earlier, by `after`, which hold the same data (see meta/model/replacement.h). The new records may
+  // share objects.
   //
   // The result has one entry per chunk. kNotFound and kBusy mean that the chunk was not changed. An error of
   // the whole call means that nothing changed, unless MayHaveHappened() is true for it.

@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::data {
 

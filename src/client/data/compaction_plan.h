@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/layout.h"
-#include "data/extents.h"
-#include "data/object_plan.h"
+#include "client/data/extents.h"
+#include "client/data/object_plan.h"
+#include "common/base/layout.h"
 
 namespace curvefs::data {
 

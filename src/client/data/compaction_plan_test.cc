@@ -1,4 +1,4 @@
-#include "data/compaction_plan.h"
+#include "client/data/compaction_plan.h"
 
 #include <gtest/gtest.h>
 

@@ -1,11 +1,11 @@
-#include "data/compactor.h"
+#include "client/data/compactor.h"
 
 #include <algorithm>
 #include <optional>
 #include <utility>
 
-#include "base/format.h"
-#include "data/extents.h"
+#include "client/data/extents.h"
+#include "common/base/format.h"
 
 namespace curvefs::data {
 namespace {

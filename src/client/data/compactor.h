@@ -7,15 +7,15 @@
 #include <map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "data/chunk_index.h"
-#include "data/compaction_plan.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/file_table.h"
-#include "data/object_io.h"
-#include "data/repacker.h"
+#include "client/data/chunk_index.h"
+#include "client/data/compaction_plan.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/file_table.h"
+#include "client/data/object_io.h"
+#include "client/data/repacker.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

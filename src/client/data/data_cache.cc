@@ -1,15 +1,15 @@
-#include "data/data_cache.h"
+#include "client/data/data_cache.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "data/budget.h"
-#include "data/compactor.h"
-#include "data/data_counters.h"
-#include "data/file_table.h"
-#include "data/object_io.h"
-#include "data/reader.h"
-#include "data/write_back.h"
+#include "client/data/budget.h"
+#include "client/data/compactor.h"
+#include "client/data/data_counters.h"
+#include "client/data/file_table.h"
+#include "client/data/object_io.h"
+#include "client/data/reader.h"
+#include "client/data/write_back.h"
 
 namespace curvefs::data {
 namespace {

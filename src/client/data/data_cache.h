@@ -21,16 +21,16 @@
 #include <span>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "data/chunk_index.h"
-#include "data/compaction_plan.h"
-#include "data/data_options.h"
-#include "data/dirty_file.h"
-#include "data/read_stream.h"
-#include "object/object_store.h"
+#include "client/data/chunk_index.h"
+#include "client/data/compaction_plan.h"
+#include "client/data/data_options.h"
+#include "client/data/dirty_file.h"
+#include "client/data/read_stream.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
 
 namespace curvefs::data {
 

@@ -9,8 +9,8 @@
 #include <string>
 #include <thread>
 
-#include "base/limits.h"
-#include "data/data_cache.h"
+#include "client/data/data_cache.h"
+#include "common/base/limits.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"
 

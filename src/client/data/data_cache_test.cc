@@ -1,12 +1,12 @@
-#include "data/data_cache.h"
+#include "client/data/data_cache.h"
 
 #include <gtest/gtest.h>
 
 #include <string>
 #include <thread>
 
-#include "base/cancellation.h"
-#include "data/extents.h"
+#include "client/data/extents.h"
+#include "common/base/cancellation.h"
 #include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"

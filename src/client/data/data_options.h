@@ -6,10 +6,10 @@
 #include <memory>
 #include <string>
 
-#include "base/clock.h"
-#include "base/layout.h"
-#include "base/limits.h"
-#include "object/volume/write_reservation.h"
+#include "common/base/clock.h"
+#include "common/base/layout.h"
+#include "common/base/limits.h"
+#include "store/volume/write_reservation.h"
 
 namespace curvefs::data {
 

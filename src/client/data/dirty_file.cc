@@ -1,4 +1,4 @@
-#include "data/dirty_file.h"
+#include "client/data/dirty_file.h"
 
 #include <algorithm>
 #include <utility>

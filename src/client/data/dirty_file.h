@@ -14,15 +14,15 @@
 #include <memory>
 #include <optional>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "data/budget.h"
-#include "data/chunk_index.h"
-#include "data/dirty_map.h"
-#include "data/flush_lock.h"
-#include "meta/ops/attributes.h"
+#include "client/data/budget.h"
+#include "client/data/chunk_index.h"
+#include "client/data/dirty_map.h"
+#include "client/data/flush_lock.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/ops/attributes.h"
 
 namespace curvefs::data {
 

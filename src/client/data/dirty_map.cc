@@ -1,10 +1,10 @@
-#include "data/dirty_map.h"
+#include "client/data/dirty_map.h"
 
 #include <algorithm>
 #include <cstring>
 #include <utility>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::data {
 

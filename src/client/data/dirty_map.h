@@ -15,8 +15,8 @@
 #include <memory>
 #include <vector>
 
-#include "base/buffer.h"
-#include "data/budget.h"
+#include "client/data/budget.h"
+#include "common/base/buffer.h"
 
 namespace curvefs::data {
 

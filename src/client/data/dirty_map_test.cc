@@ -1,10 +1,10 @@
-#include "data/dirty_map.h"
+#include "client/data/dirty_map.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::data {
 namespace {

@@ -1,4 +1,4 @@
-#include "data/extents.h"
+#include "client/data/extents.h"
 
 #include <algorithm>
 

@@ -3,8 +3,8 @@
 
 #include <cstdint>
 
-#include "data/chunk_index.h"
-#include "meta/extents.h"
+#include "client/data/chunk_index.h"
+#include "meta/model/extents.h"
 
 namespace curvefs::data {
 

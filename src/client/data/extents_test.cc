@@ -1,11 +1,11 @@
-#include "data/extents.h"
+#include "client/data/extents.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "base/limits.h"
-#include "data/object_plan.h"
+#include "client/data/object_plan.h"
+#include "common/base/limits.h"
 
 namespace curvefs::data {
 namespace {

@@ -1,4 +1,4 @@
-#include "data/file_flusher.h"
+#include "client/data/file_flusher.h"
 
 #include <algorithm>
 #include <atomic>
@@ -6,9 +6,9 @@
 #include <set>
 #include <utility>
 
-#include "base/cancellation.h"
-#include "base/crc32c.h"
-#include "data/extents.h"
+#include "client/data/extents.h"
+#include "common/base/cancellation.h"
+#include "common/base/crc32c.h"
 
 namespace curvefs::data {
 namespace {

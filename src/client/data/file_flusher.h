@@ -10,16 +10,16 @@
 #include <span>
 #include <vector>
 
-#include "data/budget.h"
-#include "data/chunk_index.h"
-#include "data/compactor.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/file_table.h"
-#include "data/flush_queue.h"
-#include "data/object_io.h"
-#include "data/object_plan.h"
-#include "data/workers.h"
+#include "client/data/budget.h"
+#include "client/data/chunk_index.h"
+#include "client/data/compactor.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/file_table.h"
+#include "client/data/flush_queue.h"
+#include "client/data/object_io.h"
+#include "client/data/object_plan.h"
+#include "client/data/workers.h"
 
 namespace curvefs::data {
 

@@ -1,4 +1,4 @@
-#include "data/file_table.h"
+#include "client/data/file_table.h"
 
 #include <utility>
 

@@ -5,10 +5,10 @@
 #include <unordered_map>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "data/budget.h"
-#include "data/dirty_file.h"
+#include "client/data/budget.h"
+#include "client/data/dirty_file.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

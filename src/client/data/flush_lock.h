@@ -6,10 +6,10 @@
 #include <list>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::data {
 

@@ -1,9 +1,9 @@
-#include "data/flush_queue.h"
+#include "client/data/flush_queue.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "data/object_plan.h"
+#include "client/data/object_plan.h"
 
 namespace curvefs::data {
 namespace {

@@ -6,11 +6,11 @@
 #include <map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "data/budget.h"
-#include "data/data_options.h"
-#include "data/file_table.h"
+#include "client/data/budget.h"
+#include "client/data/data_options.h"
+#include "client/data/file_table.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

@@ -1,13 +1,13 @@
-#include "data/object_io.h"
+#include "client/data/object_io.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/crc32c.h"
-#include "base/format.h"
-#include "base/wait_times.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
+#include "common/base/wait_times.h"
 
 namespace curvefs::data {
 namespace {

@@ -7,16 +7,16 @@
 #include <span>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "data/chunk_index.h"
-#include "data/circuit_breaker.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/object_plan.h"
-#include "data/read_cache.h"
-#include "object/object_store.h"
+#include "client/data/chunk_index.h"
+#include "client/data/circuit_breaker.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/object_plan.h"
+#include "client/data/read_cache.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "store/object_store.h"
 
 namespace curvefs::data {
 

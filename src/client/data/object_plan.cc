@@ -1,4 +1,4 @@
-#include "data/object_plan.h"
+#include "client/data/object_plan.h"
 
 #include <algorithm>
 

@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/layout.h"
-#include "data/dirty_map.h"
+#include "client/data/dirty_map.h"
+#include "common/base/layout.h"
 
 namespace curvefs::data {
 

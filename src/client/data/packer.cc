@@ -1,9 +1,9 @@
-#include "data/packer.h"
+#include "client/data/packer.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "data/object_plan.h"
+#include "client/data/object_plan.h"
 
 namespace curvefs::data {
 namespace {

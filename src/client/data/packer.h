@@ -4,12 +4,12 @@
 
 #include <vector>
 
-#include "data/chunk_index.h"
-#include "data/circuit_breaker.h"
-#include "data/data_options.h"
-#include "data/file_flusher.h"
-#include "data/file_table.h"
-#include "data/object_io.h"
+#include "client/data/chunk_index.h"
+#include "client/data/circuit_breaker.h"
+#include "client/data/data_options.h"
+#include "client/data/file_flusher.h"
+#include "client/data/file_table.h"
+#include "client/data/object_io.h"
 
 namespace curvefs::data {
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <thread>
 
-#include "data/data_cache.h"
+#include "client/data/data_cache.h"
 #include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"

@@ -1,4 +1,4 @@
-#include "data/read_ahead_window.h"
+#include "client/data/read_ahead_window.h"
 
 #include <algorithm>
 

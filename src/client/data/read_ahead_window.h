@@ -10,7 +10,7 @@
 #include <atomic>
 #include <cstdint>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs::data {
 

@@ -1,9 +1,9 @@
-#include "data/read_cache.h"
+#include "client/data/read_cache.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/cancellation.h"
+#include "common/base/cancellation.h"
 
 namespace curvefs::data {
 namespace {

@@ -14,10 +14,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/mutex.h"
-#include "data/read_ahead_window.h"
-#include "object/object_store.h"
+#include "client/data/read_ahead_window.h"
+#include "common/base/buffer.h"
+#include "common/base/mutex.h"
+#include "store/object_store.h"
 
 namespace curvefs::data {
 

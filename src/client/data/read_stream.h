@@ -12,8 +12,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/mutex.h"
-#include "data/dirty_map.h"
+#include "client/data/dirty_map.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

@@ -1,4 +1,4 @@
-#include "data/read_stream.h"
+#include "client/data/read_stream.h"
 
 #include <gtest/gtest.h>
 

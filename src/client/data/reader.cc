@@ -1,12 +1,12 @@
-#include "data/reader.h"
+#include "client/data/reader.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "data/extents.h"
+#include "client/data/extents.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
 
 namespace curvefs::data {
 namespace {

@@ -6,16 +6,16 @@
 #include <map>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "data/chunk_index.h"
-#include "data/compactor.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/file_table.h"
-#include "data/object_io.h"
-#include "data/read_stream.h"
+#include "client/data/chunk_index.h"
+#include "client/data/compactor.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/file_table.h"
+#include "client/data/object_io.h"
+#include "client/data/read_stream.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

@@ -1,11 +1,11 @@
-#include "data/repacker.h"
+#include "client/data/repacker.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::data {
 namespace {

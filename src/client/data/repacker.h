@@ -7,12 +7,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/buffer.h"
-#include "data/chunk_index.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/file_table.h"
-#include "data/object_io.h"
+#include "client/data/chunk_index.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/file_table.h"
+#include "client/data/object_io.h"
+#include "common/base/buffer.h"
 
 namespace curvefs::data {
 

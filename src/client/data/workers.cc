@@ -1,8 +1,8 @@
-#include "data/workers.h"
+#include "client/data/workers.h"
 
 #include <algorithm>
 
-#include "base/cancellation.h"
+#include "common/base/cancellation.h"
 
 namespace curvefs::data {
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::data {
 

@@ -1,4 +1,4 @@
-#include "data/workers.h"
+#include "client/data/workers.h"
 
 #include <gtest/gtest.h>
 

@@ -1,12 +1,12 @@
-#include "data/write_back.h"
+#include "client/data/write_back.h"
 
 #include <algorithm>
 #include <optional>
 #include <utility>
 
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/wait_times.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/wait_times.h"
 
 namespace curvefs::data {
 namespace {

@@ -6,19 +6,19 @@
 #include <functional>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/scheduler.h"
-#include "data/budget.h"
-#include "data/chunk_index.h"
-#include "data/compactor.h"
-#include "data/data_counters.h"
-#include "data/data_options.h"
-#include "data/file_flusher.h"
-#include "data/file_table.h"
-#include "data/flush_queue.h"
-#include "data/object_io.h"
-#include "data/packer.h"
+#include "client/data/budget.h"
+#include "client/data/chunk_index.h"
+#include "client/data/compactor.h"
+#include "client/data/data_counters.h"
+#include "client/data/data_options.h"
+#include "client/data/file_flusher.h"
+#include "client/data/file_table.h"
+#include "client/data/flush_queue.h"
+#include "client/data/object_io.h"
+#include "client/data/packer.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::data {
 

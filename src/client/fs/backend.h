@@ -1,14 +1,14 @@
 // The part of a FileSystem that differs between standalone and cluster mode: where the metadata is, and how
-// the data store is located. Private to src/fs.
+// the data store is located. Private to src/client/fs.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <string>
 
-#include "client/snapshot/snapshot_client.h"
-#include "fs/file_system.h"
-#include "proto/backup.pb.h"
+#include "client/cluster/snapshot/snapshot_client.h"
+#include "client/fs/file_system.h"
+#include "meta/proto/backup.pb.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "fs/cluster_data.h"
+#include "client/fs/cluster_data.h"
 
 #include <algorithm>
 #include <filesystem>
@@ -6,13 +6,13 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "base/private_path.h"
-#include "fs/backup.h"
-#include "fs/fs_info.h"
-#include "fs/mount_table.h"
-#include "object/codec/data_key.h"
-#include "object/s3/location.h"
+#include "client/fs/fs_info.h"
+#include "client/host/mount_table.h"
+#include "client/tree/backup.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
+#include "store/codec/data_key.h"
+#include "store/s3/location.h"
 
 namespace curvefs::fs {
 namespace {

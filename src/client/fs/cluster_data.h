@@ -8,12 +8,12 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "fs/data_stack.h"
-#include "fs/objects.h"
-#include "proto/backup.pb.h"
-#include "proto/mds.pb.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/objects.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "meta/proto/backup.pb.h"
+#include "meta/proto/mds.pb.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "fs/cluster_data.h"
+#include "client/fs/cluster_data.h"
 
 #include <gtest/gtest.h>
 

@@ -1,12 +1,12 @@
-#include "fs/cluster_generation.h"
+#include "client/fs/cluster_generation.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "client/mds/mds_routes.h"
-#include "client/rpc/admin_client.h"
-#include "client/rpc/pause.h"
-#include "proto/meta_methods.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/cluster/rpc/admin_client.h"
+#include "client/cluster/rpc/pause.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,5 +1,5 @@
 // Access to the store generation of a cluster file system, which is stored in the copyset that holds the root
-// directory. See fs/store_ownership.h.
+// directory. See client/fs/store_ownership.h.
 #pragma once
 
 #include <cstdint>
@@ -7,11 +7,11 @@
 #include <string>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "fs/store_ownership.h"
-#include "net/hello.h"
-#include "net/tls.h"
+#include "client/fs/store_ownership.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
+#include "common/net/tls.h"
 
 namespace curvefs::fs {
 

@@ -11,8 +11,8 @@
 #include <utility>
 #include <vector>
 
-#include "fs/file_system.h"
-#include "fs/support_test.h"
+#include "client/fs/file_system.h"
+#include "client/fs/support_test.h"
 #include "test/support/sim_disk.h"
 #include "tools/fsck/fsck.h"
 

@@ -1,13 +1,13 @@
-#include "fs/data_stack.h"
+#include "client/fs/data_stack.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/fork_guard.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "object/cache/borrowed_cache.h"
-#include "object/codec/data_key.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "store/cache/borrowed_cache.h"
+#include "store/codec/data_key.h"
 
 namespace curvefs::fs {
 namespace {

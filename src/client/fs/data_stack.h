@@ -5,7 +5,7 @@
 // mount chooses its own cache, but the pending uploads in a write-back cache are part of the file system. A
 // standalone file system therefore lists the cache directories in DIR/writeback, the write-back mark, from
 // before the first pending upload until after the last. In a cluster the MDS has that list
-// (client/mds/writeback_registry.h). See docs/reference/formats.md.
+// (client/cluster/mds/writeback_registry.h). See docs/reference/formats.md.
 #pragma once
 
 #include <functional>
@@ -14,12 +14,12 @@
 #include <string>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "fs/fs_dir.h"
-#include "object/cache/disk_cache_store.h"
-#include "object/codec/codec_store.h"
-#include "object/object_store.h"
+#include "client/host/fs_dir.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "store/cache/disk_cache_store.h"
+#include "store/codec/codec_store.h"
+#include "store/object_store.h"
 
 namespace curvefs::fs {
 

@@ -1,17 +1,17 @@
 // Tests of codecs and the write-back cache in a complete file system, across restarts and crashes.
-#include "fs/data_stack.h"
+#include "client/fs/data_stack.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
 #include <thread>
 
-#include "fs/file_system.h"
-#include "fs/support_test.h"
+#include "client/fs/file_system.h"
+#include "client/fs/support_test.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
-#include "tools/dump/dump.h"
+#include "tools/backup/dump.h"
 #include "tools/fsck/fsck.h"
 
 namespace curvefs::fs {

@@ -1,19 +1,19 @@
-#include "fs/file_system.h"
+#include "client/fs/file_system.h"
 
 #include <unistd.h>
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "client/snapshot/snapshot_meta.h"
-#include "fs/backend.h"
-#include "fs/control_commands.h"
-#include "fs/mount_source.h"
-#include "fs/snapshot_service.h"
-#include "fs/trash_expiry.h"
-#include "fs/walk_tree.h"
-#include "vfs/vfs_impl.h"
+#include "client/cluster/snapshot/snapshot_meta.h"
+#include "client/control/control_commands.h"
+#include "client/fs/backend.h"
+#include "client/host/mount_source.h"
+#include "client/tree/snapshot_service.h"
+#include "client/tree/trash_expiry.h"
+#include "client/tree/walk_tree.h"
+#include "client/vfs/vfs_impl.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,6 +1,6 @@
 // FileSystem opens a standalone or a cluster file system and assembles the layers of a client: the metadata
-// backend, the data stack (fs/data_stack.h) and the vfs on top. It does not depend on FUSE; src/mount
-// connects its vfs to the kernel. See docs/architecture.md.
+// backend, the data stack (client/fs/data_stack.h) and the vfs on top. It does not depend on FUSE;
+// src/client/mount connects its vfs to the kernel. See docs/architecture.md.
 #pragma once
 
 #include <atomic>
@@ -11,22 +11,22 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/status.h"
-#include "client/meta_client.h"
-#include "client/predecessor.h"
-#include "data/data_cache.h"
-#include "fs/control_server.h"
-#include "fs/data_stack.h"
-#include "fs/fs_dir.h"
-#include "fs/mount_meters.h"
-#include "fs/objects.h"
-#include "meta/squash.h"
-#include "metaserver/local/copyset.h"
-#include "net/tls.h"
-#include "object/object_store.h"
-#include "vfs/vfs.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/predecessor.h"
+#include "client/control/control_server.h"
+#include "client/data/data_cache.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/mount_meters.h"
+#include "client/fs/objects.h"
+#include "client/host/fs_dir.h"
+#include "client/vfs/vfs.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "meta/copyset/copyset.h"
+#include "meta/model/squash.h"
+#include "store/object_store.h"
 
 namespace curvefs::client {
 class SnapshotMeta;
@@ -59,7 +59,7 @@ struct FileSystemOptions {
     std::string token;          // The access token, if the file system requires one.
     std::string session_owner;  // A description of this client, shown to operators.
     std::string location;       // The mount point, or the program that uses the library. Printable.
-    std::string client_id;      // The first word of `session_owner`, or empty. See proto/client_id.h.
+    std::string client_id;      // The first word of `session_owner`, or empty. See meta/proto/client_id.h.
     std::string version;        // The program version, for operators.
     Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
     // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
@@ -102,8 +102,8 @@ struct FileSystemOptions {
 // The accessors and GiveUp are thread-safe. Shutdown must not run concurrently with vfs operations.
 class FileSystem {
  public:
-  // Opens `source`, which is a cluster source (fs/mount_source.h) or the directory of a standalone file
-  // system.
+  // Opens `source`, which is a cluster source (client/host/mount_source.h) or the directory of a standalone
+  // file system.
   //
   // A missing or empty directory becomes a new file system, and an existing one is recovered if it was not
   // shut down cleanly. Returns kBusy if another process has it open, kExists if the directory contains

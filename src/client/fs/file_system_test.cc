@@ -1,4 +1,4 @@
-#include "fs/file_system.h"
+#include "client/fs/file_system.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -11,9 +11,9 @@
 #include <thread>
 #include <vector>
 
-#include "base/log.h"
-#include "base/mutex.h"
-#include "fs/support_test.h"
+#include "client/fs/support_test.h"
+#include "common/base/log.h"
+#include "common/base/mutex.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {

@@ -1,12 +1,12 @@
-#include "fs/find_copyset.h"
+#include "client/fs/find_copyset.h"
 
 #include <utility>
 
-#include "base/format.h"
-#include "base/uuid.h"
-#include "client/rpc/admin_client.h"
-#include "fs/cluster_data.h"
-#include "fs/cluster_generation.h"
+#include "client/cluster/rpc/admin_client.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/cluster_generation.h"
+#include "common/base/format.h"
+#include "common/base/uuid.h"
 
 namespace curvefs::fs {
 namespace {

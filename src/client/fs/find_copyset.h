@@ -4,13 +4,13 @@
 
 #include <string>
 
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "client/mds/mds_routes.h"
-#include "fs/mount_source.h"
-#include "fs/objects.h"
-#include "net/tls.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/fs/objects.h"
+#include "client/host/mount_source.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::fs {
 

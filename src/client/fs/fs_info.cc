@@ -1,7 +1,7 @@
-#include "fs/fs_info.h"
+#include "client/fs/fs_info.h"
 
-#include "base/format.h"
-#include "base/printable.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
 
 namespace curvefs::fs {
 

@@ -3,9 +3,9 @@
 
 #include <string>
 
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/status.h"
+#include "meta/proto/mds.pb.h"
 
 namespace curvefs::fs {
 

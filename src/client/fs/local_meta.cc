@@ -1,14 +1,14 @@
-#include "fs/local_meta.h"
+#include "client/fs/local_meta.h"
 
 #include <initializer_list>
 #include <random>
 #include <utility>
 #include <variant>
 
-#include "base/format.h"
-#include "base/wait_times.h"
-#include "meta/ops/loans.h"
-#include "metaserver/snapshot_calls.h"
+#include "common/base/format.h"
+#include "common/base/wait_times.h"
+#include "meta/copyset/snapshot_calls.h"
+#include "meta/model/ops/loans.h"
 
 namespace curvefs::fs {
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <utility>
 
-#include "client/meta_client.h"
-#include "client/snapshot/snapshot_client.h"
-#include "metaserver/local/copyset.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/snapshot/snapshot_client.h"
+#include "meta/copyset/copyset.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "fs/mount_meters.h"
+#include "client/fs/mount_meters.h"
 
 #include <sys/resource.h>
 #include <unistd.h>
@@ -7,8 +7,8 @@
 #include <sstream>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
 
 namespace curvefs::fs {
 namespace {

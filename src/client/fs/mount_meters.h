@@ -5,10 +5,10 @@
 #include <string>
 #include <string_view>
 
-#include "object/metered_store.h"
-#include "proto/monitor.pb.h"
-#include "vfs/operation_monitor.h"
-#include "vfs/vfs.h"
+#include "client/vfs/operation_monitor.h"
+#include "client/vfs/vfs.h"
+#include "meta/proto/monitor.pb.h"
+#include "store/metered_store.h"
 
 namespace curvefs::fs {
 

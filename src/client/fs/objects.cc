@@ -1,4 +1,4 @@
-#include "fs/objects.h"
+#include "client/fs/objects.h"
 
 #include <fcntl.h>
 #include <pwd.h>
@@ -13,17 +13,17 @@
 #include <random>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "base/mutex.h"
-#include "fs/mount_table.h"
-#include "meta/store_generation.h"
-#include "object/forwarding_store.h"
-#include "object/lazy_store.h"
-#include "object/s3/client.h"
-#include "object/s3/credentials.h"
-#include "object/s3/location.h"
-#include "object/s3/store.h"
+#include "client/host/mount_table.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/mutex.h"
+#include "meta/model/store_generation.h"
+#include "store/forwarding_store.h"
+#include "store/lazy_store.h"
+#include "store/s3/client.h"
+#include "store/s3/credentials.h"
+#include "store/s3/location.h"
+#include "store/s3/store.h"
 
 namespace curvefs::fs {
 namespace {

@@ -8,15 +8,15 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/status.h"
-#include "data/data_cache.h"
-#include "fs/fs_dir.h"
-#include "fs/store_ownership.h"
-#include "object/object_store.h"
-#include "object/s3/credentials.h"
-#include "object/volume/volume_store.h"
+#include "client/data/data_cache.h"
+#include "client/fs/store_ownership.h"
+#include "client/host/fs_dir.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
+#include "store/s3/credentials.h"
+#include "store/volume/volume_store.h"
 
 namespace curvefs::fs {
 
@@ -105,7 +105,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
 Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options);
 
 // Like OpenS3Objects, for a volume. Also returns the errors of OpenBlockDevice, Volume::Claim and
-// Volume::ReadSuperblock. The store cannot write until it has an allocator (fs/volume_space.h).
+// Volume::ReadSuperblock. The store cannot write until it has an allocator (client/fs/volume_space.h).
 Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const std::string& url,
                                         const ObjectsOptions& options, ObjectsUse use,
                                         std::shared_ptr<MetadataGeneration> metadata = nullptr);

@@ -1,5 +1,5 @@
 // Tests of a standalone file system whose data is in S3.
-#include "fs/objects.h"
+#include "client/fs/objects.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -7,12 +7,12 @@
 #include <cstdlib>
 #include <thread>
 
-#include "fs/file_system.h"
-#include "fs/support_test.h"
-#include "object/s3/store.h"
+#include "client/fs/file_system.h"
+#include "client/fs/support_test.h"
+#include "store/s3/store.h"
 #include "test/support/s3_server.h"
 #include "test/support/sim_disk.h"
-#include "tools/dump/dump.h"
+#include "tools/backup/dump.h"
 #include "tools/fsck/fsck.h"
 #include "tools/gc/gc.h"
 

@@ -4,14 +4,14 @@
 #include <random>
 #include <utility>
 
-#include "base/format.h"
-#include "base/uuid.h"
-#include "fs/backend.h"
-#include "fs/backup.h"
-#include "fs/local_meta.h"
-#include "fs/token_file.h"
-#include "fs/volume_space.h"
-#include "meta/store_generation.h"
+#include "client/fs/backend.h"
+#include "client/fs/local_meta.h"
+#include "client/fs/volume_space.h"
+#include "client/host/token_file.h"
+#include "client/tree/backup.h"
+#include "common/base/format.h"
+#include "common/base/uuid.h"
+#include "meta/model/store_generation.h"
 
 namespace curvefs::fs {
 namespace {

@@ -1,12 +1,12 @@
-#include "fs/store_ownership.h"
+#include "client/fs/store_ownership.h"
 
 #include <algorithm>
 #include <random>
 #include <utility>
 
-#include "base/log.h"
-#include "client/rpc/pause.h"
-#include "meta/store_generation.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/log.h"
+#include "meta/model/store_generation.h"
 
 namespace curvefs::fs {
 namespace {

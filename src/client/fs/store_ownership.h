@@ -2,9 +2,9 @@
 // (ADR 0038).
 //
 // The metadata owns the store unless one of the following holds:
-//   - The store's marker records a higher generation than the metadata (meta/store_generation.h).
+//   - The store's marker records a higher generation than the metadata (meta/model/store_generation.h).
 //     Another copy has then used the store or taken it over.
-//   - Most of the metadata directories are copies (base/directory_id.h) that the marker does not list.
+//   - Most of the metadata directories are copies (common/base/directory_id.h) that the marker does not list.
 #pragma once
 
 #include <cstdint>
@@ -15,10 +15,10 @@
 #include <thread>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "object/object_store.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
 
 namespace curvefs::fs {
 

@@ -1,11 +1,11 @@
-#include "fs/store_ownership.h"
+#include "client/fs/store_ownership.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
 #include <mutex>
 
-#include "meta/store_generation.h"
+#include "meta/model/store_generation.h"
 #include "test/support/eventually.h"
 
 namespace curvefs::fs {

@@ -5,8 +5,8 @@
 
 #include <string>
 
-#include "base/buffer.h"
-#include "fs/file_system.h"
+#include "client/fs/file_system.h"
+#include "common/base/buffer.h"
 
 namespace curvefs::fs {
 

@@ -1,12 +1,12 @@
-#include "fs/volume_space.h"
+#include "client/fs/volume_space.h"
 
 #include <algorithm>
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "client/space/cluster_space.h"
-#include "meta/snapshots.h"
+#include "client/cluster/space/cluster_space.h"
+#include "common/base/format.h"
+#include "meta/model/snapshots.h"
 
 namespace curvefs::fs {
 namespace {

@@ -3,12 +3,12 @@
 
 #include <memory>
 
-#include "base/status.h"
-#include "client/cluster_meta.h"
-#include "client/space/space_manager.h"
-#include "fs/objects.h"
-#include "metaserver/local/copyset.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/space/space_manager.h"
+#include "client/fs/objects.h"
+#include "common/base/status.h"
+#include "meta/copyset/copyset.h"
+#include "meta/proto/mds.pb.h"
 
 namespace curvefs::fs {
 

@@ -1,5 +1,5 @@
 // The kernel's FUSE protocol: <linux/fuse.h>, plus what kernels have added since version 7.38, which Debian
-// 12 ships. The values come from include/uapi/linux/fuse.h and are a stable ABI. Private to src/fuse.
+// 12 ships. The values come from include/uapi/linux/fuse.h and are a stable ABI. Private to src/client/fuse.
 #pragma once
 
 #include <linux/fuse.h>

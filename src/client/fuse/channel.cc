@@ -1,4 +1,4 @@
-#include "fuse/channel.h"
+#include "client/fuse/channel.h"
 
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -21,8 +21,8 @@
 #include <cstring>
 #include <vector>
 
-#include "base/format.h"
-#include "fuse/abi.h"
+#include "client/fuse/abi.h"
+#include "common/base/format.h"
 
 namespace curvefs::fuse {
 namespace {

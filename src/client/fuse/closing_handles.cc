@@ -1,8 +1,8 @@
-#include "fuse/closing_handles.h"
+#include "client/fuse/closing_handles.h"
 
 #include <algorithm>
 
-#include "base/blocking.h"
+#include "common/base/blocking.h"
 
 namespace curvefs::fuse {
 

@@ -13,10 +13,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

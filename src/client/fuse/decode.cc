@@ -1,4 +1,4 @@
-#include "fuse/decode.h"
+#include "client/fuse/decode.h"
 
 #include <fcntl.h>
 #include <sys/xattr.h>
@@ -7,9 +7,9 @@
 #include <cerrno>
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "fuse/inode_flags.h"
+#include "client/fuse/inode_flags.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
 
 // From <linux/fs.h>, which conflicts with <sys/mount.h>.
 #ifndef RENAME_NOREPLACE

@@ -1,5 +1,5 @@
 // Tests that need no session: decoding, INIT, the request buffer, error numbers and mount options.
-#include "fuse/decode.h"
+#include "client/fuse/decode.h"
 
 #include <gtest/gtest.h>
 #include <sys/mount.h>
@@ -9,10 +9,10 @@
 #include <cstring>
 #include <random>
 
-#include "fuse/channel.h"
-#include "fuse/errno.h"
-#include "fuse/init.h"
-#include "fuse/request_buffer.h"
+#include "client/fuse/channel.h"
+#include "client/fuse/errno.h"
+#include "client/fuse/init.h"
+#include "client/fuse/request_buffer.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -8,9 +8,9 @@
 #include <cerrno>
 #include <map>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

@@ -1,4 +1,4 @@
-#include "fuse/deleted_inodes.h"
+#include "client/fuse/deleted_inodes.h"
 
 #include <gtest/gtest.h>
 

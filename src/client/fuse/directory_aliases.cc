@@ -1,9 +1,9 @@
-#include "fuse/directory_aliases.h"
+#include "client/fuse/directory_aliases.h"
 
 #include <algorithm>
 
-#include "base/clock.h"
-#include "fuse/reply.h"
+#include "client/fuse/reply.h"
+#include "common/base/clock.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -20,8 +20,8 @@
 #include <thread>
 #include <utility>
 
-#include "base/ids.h"
-#include "base/mutex.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

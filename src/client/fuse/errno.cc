@@ -1,4 +1,4 @@
-#include "fuse/errno.h"
+#include "client/fuse/errno.h"
 
 #include <cerrno>
 

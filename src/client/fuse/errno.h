@@ -1,8 +1,8 @@
 // Classifies the errors of FUSE requests.
 #pragma once
 
-#include "base/error_numbers.h"
-#include "base/status.h"
+#include "common/base/error_numbers.h"
+#include "common/base/status.h"
 
 namespace curvefs::fuse {
 

@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "base/mutex.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

@@ -3,20 +3,20 @@
 
 #include <string>
 
-#include "fuse/closing_handles.h"
-#include "fuse/decode.h"
-#include "fuse/deleted_inodes.h"
-#include "fuse/directory_aliases.h"
-#include "fuse/kernel_attributes.h"
-#include "fuse/kernel_names.h"
-#include "fuse/lock_queue.h"
-#include "fuse/page_dropper.h"
-#include "fuse/recovery.h"
-#include "fuse/reply.h"
-#include "fuse/request_buffer.h"
-#include "fuse/squasher.h"
-#include "vfs/operation_monitor.h"
-#include "vfs/vfs.h"
+#include "client/fuse/closing_handles.h"
+#include "client/fuse/decode.h"
+#include "client/fuse/deleted_inodes.h"
+#include "client/fuse/directory_aliases.h"
+#include "client/fuse/kernel_attributes.h"
+#include "client/fuse/kernel_names.h"
+#include "client/fuse/lock_queue.h"
+#include "client/fuse/page_dropper.h"
+#include "client/fuse/recovery.h"
+#include "client/fuse/reply.h"
+#include "client/fuse/request_buffer.h"
+#include "client/fuse/squasher.h"
+#include "client/vfs/operation_monitor.h"
+#include "client/vfs/vfs.h"
 
 namespace curvefs::fuse {
 

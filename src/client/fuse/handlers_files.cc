@@ -5,13 +5,13 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "base/limits.h"
-#include "base/log.h"
-#include "client/request_context.h"
-#include "fuse/errno.h"
-#include "fuse/handlers.h"
-#include "fuse/inode_flags.h"
-#include "fuse/observe.h"
+#include "client/cluster/request_context.h"
+#include "client/fuse/errno.h"
+#include "client/fuse/handlers.h"
+#include "client/fuse/inode_flags.h"
+#include "client/fuse/observe.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
 
 namespace curvefs::fuse {
 namespace {

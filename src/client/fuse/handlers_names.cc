@@ -4,8 +4,8 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "fuse/errno.h"
-#include "fuse/handlers.h"
+#include "client/fuse/errno.h"
+#include "client/fuse/handlers.h"
 
 namespace curvefs::fuse {
 

@@ -1,8 +1,8 @@
-#include "fuse/init.h"
+#include "client/fuse/init.h"
 
 #include <algorithm>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::fuse {
 namespace {

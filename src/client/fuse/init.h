@@ -1,9 +1,9 @@
 // Negotiates the protocol version and features in the INIT request.
 #pragma once
 
-#include "base/status.h"
-#include "fuse/abi.h"
-#include "fuse/decode.h"
+#include "client/fuse/abi.h"
+#include "client/fuse/decode.h"
+#include "common/base/status.h"
 
 namespace curvefs::fuse {
 

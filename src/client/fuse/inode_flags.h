@@ -1,5 +1,6 @@
 // The ioctls of chattr(1) and lsattr(1); see ioctl_iflags(2). Since Linux 5.13 the kernel sends both forms on
-// its own behalf. The values come from <linux/fs.h>, which conflicts with <sys/mount.h>. Private to src/fuse.
+// its own behalf. The values come from <linux/fs.h>, which conflicts with <sys/mount.h>. Private to
+// src/client/fuse.
 #pragma once
 
 #include <sys/ioctl.h>

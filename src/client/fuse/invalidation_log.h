@@ -10,7 +10,7 @@
 #include <atomic>
 #include <cstdint>
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs::fuse {
 

@@ -1,4 +1,4 @@
-#include "fuse/kernel_attributes.h"
+#include "client/fuse/kernel_attributes.h"
 
 #include <algorithm>
 #include <thread>

@@ -12,10 +12,10 @@
 #include <unordered_map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "fuse/invalidation_log.h"
+#include "client/fuse/invalidation_log.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

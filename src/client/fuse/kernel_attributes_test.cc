@@ -1,10 +1,10 @@
-#include "fuse/kernel_attributes.h"
+#include "client/fuse/kernel_attributes.h"
 
 #include <gtest/gtest.h>
 
 #include <set>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -1,8 +1,8 @@
-#include "fuse/kernel_names.h"
+#include "client/fuse/kernel_names.h"
 
 #include <algorithm>
 
-#include "fuse/kernel_attributes.h"
+#include "client/fuse/kernel_attributes.h"
 
 namespace curvefs::fuse {
 namespace {

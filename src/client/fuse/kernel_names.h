@@ -16,11 +16,11 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "client/meta_client.h"
-#include "fuse/invalidation_log.h"
+#include "client/cluster/meta_client.h"
+#include "client/fuse/invalidation_log.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

@@ -1,10 +1,10 @@
-#include "fuse/kernel_names.h"
+#include "client/fuse/kernel_names.h"
 
 #include <gtest/gtest.h>
 
 #include <semaphore>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "test/support/eventually.h"
 
 namespace curvefs::fuse {

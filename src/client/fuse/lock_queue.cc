@@ -1,10 +1,10 @@
-#include "fuse/lock_queue.h"
+#include "client/fuse/lock_queue.h"
 
 #include <algorithm>
 #include <cerrno>
 
-#include "client/request_context.h"
-#include "fuse/errno.h"
+#include "client/cluster/request_context.h"
+#include "client/fuse/errno.h"
 
 namespace curvefs::fuse {
 namespace {

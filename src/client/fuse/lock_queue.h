@@ -12,13 +12,13 @@
 #include <thread>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "fuse/closing_handles.h"
-#include "fuse/decode.h"
-#include "fuse/page_dropper.h"
-#include "fuse/reply.h"
-#include "vfs/vfs.h"
+#include "client/fuse/closing_handles.h"
+#include "client/fuse/decode.h"
+#include "client/fuse/page_dropper.h"
+#include "client/fuse/reply.h"
+#include "client/vfs/vfs.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

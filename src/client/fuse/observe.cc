@@ -1,10 +1,10 @@
-#include "fuse/observe.h"
+#include "client/fuse/observe.h"
 
 #include <cerrno>
 #include <optional>
 
-#include "fuse/reply.h"
-#include "vfs/virtual_names.h"
+#include "client/fuse/reply.h"
+#include "client/vfs/virtual_names.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -1,9 +1,9 @@
 // Passes the FUSE requests that have been served to an OperationMonitor.
 #pragma once
 
-#include "base/wait_times.h"
-#include "fuse/decode.h"
-#include "vfs/operation_monitor.h"
+#include "client/fuse/decode.h"
+#include "client/vfs/operation_monitor.h"
+#include "common/base/wait_times.h"
 
 namespace curvefs::fuse {
 

@@ -1,6 +1,6 @@
-#include "fuse/page_dropper.h"
+#include "client/fuse/page_dropper.h"
 
-#include "fuse/reply.h"
+#include "client/fuse/reply.h"
 
 namespace curvefs::fuse {
 

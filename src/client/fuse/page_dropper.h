@@ -10,9 +10,9 @@
 #include <thread>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

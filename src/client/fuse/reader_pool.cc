@@ -1,4 +1,4 @@
-#include "fuse/reader_pool.h"
+#include "client/fuse/reader_pool.h"
 
 namespace curvefs::fuse {
 

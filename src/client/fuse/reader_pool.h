@@ -11,7 +11,7 @@
 #include <chrono>
 #include <vector>
 
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 

@@ -1,4 +1,4 @@
-#include "fuse/recovery.h"
+#include "client/fuse/recovery.h"
 
 #include <fcntl.h>
 
@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "fuse/abi.h"
-#include "fuse/reply.h"
+#include "client/fuse/abi.h"
+#include "client/fuse/reply.h"
 
 namespace curvefs::fuse {
 namespace {

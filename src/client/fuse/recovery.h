@@ -7,9 +7,9 @@
 
 #include <atomic>
 
-#include "fuse/decode.h"
-#include "fuse/page_dropper.h"
-#include "vfs/vfs.h"
+#include "client/fuse/decode.h"
+#include "client/fuse/page_dropper.h"
+#include "client/vfs/vfs.h"
 
 namespace curvefs::fuse {
 

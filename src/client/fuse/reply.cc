@@ -1,4 +1,4 @@
-#include "fuse/reply.h"
+#include "client/fuse/reply.h"
 
 #include <limits.h>
 #include <sched.h>
@@ -13,8 +13,8 @@
 #include <cstring>
 #include <vector>
 
-#include "base/inode_number.h"
-#include "base/limits.h"
+#include "common/base/inode_number.h"
+#include "common/base/limits.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -11,10 +11,10 @@
 #include <string>
 #include <string_view>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "fuse/abi.h"
-#include "vfs/vfs.h"
+#include "client/fuse/abi.h"
+#include "client/vfs/vfs.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
 
 namespace curvefs::fuse {
 

@@ -1,10 +1,10 @@
-#include "fuse/request_buffer.h"
+#include "client/fuse/request_buffer.h"
 
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "fuse/abi.h"
+#include "client/fuse/abi.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -6,7 +6,7 @@
 #include <memory>
 #include <string_view>
 
-#include "base/buffer.h"
+#include "common/base/buffer.h"
 
 namespace curvefs::fuse {
 

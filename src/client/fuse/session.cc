@@ -1,4 +1,4 @@
-#include "fuse/session.h"
+#include "client/fuse/session.h"
 
 #include <fcntl.h>
 #include <pthread.h>
@@ -11,10 +11,10 @@
 #include <system_error>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/log.h"
-#include "client/request_context.h"
-#include "fuse/reply.h"
+#include "client/cluster/request_context.h"
+#include "client/fuse/reply.h"
+#include "common/base/blocking.h"
+#include "common/base/log.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -15,15 +15,15 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/status.h"
-#include "fuse/channel.h"
-#include "fuse/handlers.h"
-#include "fuse/init.h"
-#include "fuse/reader_pool.h"
-#include "fuse/request_buffer.h"
-#include "meta/squash.h"
-#include "vfs/vfs.h"
+#include "client/fuse/channel.h"
+#include "client/fuse/handlers.h"
+#include "client/fuse/init.h"
+#include "client/fuse/reader_pool.h"
+#include "client/fuse/request_buffer.h"
+#include "client/vfs/vfs.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/squash.h"
 
 namespace curvefs::fuse {
 

@@ -1,5 +1,5 @@
 // Tests a Session with a socket in place of the kernel and a FakeVfs, from request bytes to reply bytes.
-#include "fuse/session.h"
+#include "client/fuse/session.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -13,9 +13,9 @@
 #include <cstring>
 #include <future>
 
-#include "base/log.h"
-#include "fuse/fake_vfs.h"
-#include "fuse/kernel_attributes.h"
+#include "client/fuse/fake_vfs.h"
+#include "client/fuse/kernel_attributes.h"
+#include "common/base/log.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -1,10 +1,10 @@
-#include "fuse/squasher.h"
+#include "client/fuse/squasher.h"
 
 #include <fcntl.h>
 
-#include "meta/ops/protection.h"
-#include "vfs/permissions.h"
-#include "vfs/virtual_names.h"
+#include "client/vfs/permissions.h"
+#include "client/vfs/virtual_names.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::fuse {
 namespace {
@@ -128,7 +128,7 @@ class PermissionCheck {
   const InodeId inode_;
 };
 
-// Applies the rules of meta/squash.h, which hold for every caller, even for one that has capabilities.
+// Applies the rules of meta/model/squash.h, which hold for every caller, even for one that has capabilities.
 class MountRules {
  public:
   MountRules(vfs::Vfs& vfs, const meta::Squash& squash, const Request& request)

@@ -4,10 +4,10 @@
 // again for the anonymous user. As on a local file system, a handle needs no check once it is open.
 #pragma once
 
-#include "base/status.h"
-#include "fuse/decode.h"
-#include "meta/squash.h"
-#include "vfs/vfs.h"
+#include "client/fuse/decode.h"
+#include "client/vfs/vfs.h"
+#include "common/base/status.h"
+#include "meta/model/squash.h"
 
 namespace curvefs::fuse {
 

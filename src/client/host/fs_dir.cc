@@ -1,4 +1,4 @@
-#include "fs/fs_dir.h"
+#include "client/host/fs_dir.h"
 
 #include <unistd.h>
 
@@ -7,14 +7,14 @@
 #include <string>
 #include <vector>
 
-#include "base/directory_id.h"
-#include "base/format.h"
-#include "base/private_path.h"
-#include "base/toml.h"
-#include "base/uuid.h"
-#include "object/codec/data_key.h"
-#include "object/s3/location.h"
-#include "object/volume/block_device.h"
+#include "common/base/directory_id.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
+#include "common/base/toml.h"
+#include "common/base/uuid.h"
+#include "store/codec/data_key.h"
+#include "store/s3/location.h"
+#include "store/volume/block_device.h"
 
 namespace curvefs::fs {
 namespace {

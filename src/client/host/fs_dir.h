@@ -2,8 +2,8 @@
 //
 //   DIR/curvefs.toml  The description: format version, UUID, name, engine and data store.
 //   DIR/LOCK          Locked by the process that uses DIR, and names it. Empty after a clean exit.
-//   DIR/meta          The metadata (metaserver/local/copyset.h).
-//   DIR/objects       The data (object/object_store.h), unless it is in S3 or on a volume.
+//   DIR/meta          The metadata (meta/copyset/copyset.h).
+//   DIR/objects       The data (store/object_store.h), unless it is in S3 or on a volume.
 #pragma once
 
 #include <cstdint>
@@ -11,12 +11,12 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "metaserver/engine.h"
-#include "metaserver/local/copyset.h"
-#include "object/codec/coded_format.h"
+#include "common/base/disk.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "meta/copyset/copyset.h"
+#include "meta/copyset/engine.h"
+#include "store/codec/coded_format.h"
 
 namespace curvefs::fs {
 
@@ -38,15 +38,15 @@ struct StoreUrl {
 // The contents of curvefs.toml.
 struct FsDescription {
   uint32_t format = kDirFormat;
-  std::string uuid;  // In text form (base/uuid.h).
+  std::string uuid;  // In text form (common/base/uuid.h).
   std::string name;
   metaserver::MetaEngine engine = metaserver::MetaEngine::kMemory;
   uint64_t chunk_size = kChunkSize;
   uint64_t block_size = kBlockSize;
   StoreUrl url;
   object::Compression compress = object::Compression::kNone;
-  std::string wrapped_key;        // Empty if the file system is not encrypted (object/codec/data_key.h).
-  uint64_t store_generation = 0;  // See fs/store_ownership.h.
+  std::string wrapped_key;        // Empty if the file system is not encrypted (store/codec/data_key.h).
+  uint64_t store_generation = 0;  // See client/fs/store_ownership.h.
   std::string directory_id;       // The DirectoryId of the original directory, to detect copies.
   // kCreating: the initial metadata is not durable yet, and the next mount creates it again. kLoading:
   // `curvefs load` has not finished.

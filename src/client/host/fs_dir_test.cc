@@ -1,4 +1,4 @@
-#include "fs/fs_dir.h"
+#include "client/host/fs_dir.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "fs/mount_identity.h"
+#include "client/host/mount_identity.h"
 
 #include <unistd.h>
 

@@ -3,7 +3,7 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "fs/mount_table.h"
+#include "client/host/mount_table.h"
 
 namespace curvefs::fs {
 namespace {

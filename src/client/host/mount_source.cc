@@ -1,10 +1,10 @@
-#include "fs/mount_source.h"
+#include "client/host/mount_source.h"
 
 #include <algorithm>
 #include <charconv>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

@@ -10,8 +10,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "net/hello.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "fs/mount_source.h"
+#include "client/host/mount_source.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "fs/mount_table.h"
+#include "client/host/mount_table.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -16,8 +16,8 @@
 #include <memory>
 #include <sstream>
 
-#include "base/format.h"
-#include "base/private_path.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
 
 namespace curvefs::fs {
 namespace {

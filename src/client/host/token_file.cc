@@ -1,4 +1,4 @@
-#include "fs/token_file.h"
+#include "client/host/token_file.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -7,10 +7,10 @@
 #include <cerrno>
 #include <cstdlib>
 
-#include "base/disk.h"
-#include "base/log.h"
-#include "net/recovery_key.h"
-#include "net/token.h"
+#include "common/base/disk.h"
+#include "common/base/log.h"
+#include "common/net/recovery_key.h"
+#include "common/net/token.h"
 
 namespace curvefs::fs {
 

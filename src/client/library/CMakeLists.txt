@@ -1,7 +1,6 @@
 # The tests link the static library, so that they can reach behind the C API.
 curvefs_folder(library USES curvefs_setup)
 target_include_directories(curvefs_library PUBLIC ${CMAKE_SOURCE_DIR}/include)
-target_compile_definitions(curvefs_library PRIVATE CURVEFS_VERSION="${PROJECT_VERSION}")
 
 # libcurvefs.so. It cannot be unloaded, because it installs handlers for fork and exit.
 add_library(libcurvefs SHARED $<TARGET_OBJECTS:curvefs_library>)

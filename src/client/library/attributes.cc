@@ -1,8 +1,8 @@
-#include "library/attributes.h"
+#include "client/library/attributes.h"
 
 #include <sys/xattr.h>
 
-#include "base/inode_number.h"
+#include "common/base/inode_number.h"
 
 namespace curvefs::library {
 namespace {

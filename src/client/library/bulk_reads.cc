@@ -1,13 +1,13 @@
-#include "library/bulk_reads.h"
+#include "client/library/bulk_reads.h"
 
 #include <algorithm>
 #include <cstdlib>
 #include <thread>
 
-#include "base/blocking.h"
-#include "base/format.h"
-#include "fs/warmup.h"
-#include "library/open_file.h"
+#include "client/control/warmup.h"
+#include "client/library/open_file.h"
+#include "common/base/blocking.h"
+#include "common/base/format.h"
 
 namespace curvefs::library {
 namespace {

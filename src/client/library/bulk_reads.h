@@ -4,8 +4,8 @@
 #include <span>
 #include <vector>
 
+#include "client/library/context.h"
 #include "curvefs/curvefs.h"
-#include "library/context.h"
 
 namespace curvefs::library {
 

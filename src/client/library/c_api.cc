@@ -7,16 +7,16 @@
 #include <cerrno>
 #include <variant>
 
-#include "base/error_numbers.h"
-#include "base/fork_guard.h"
-#include "base/format.h"
-#include "config/log.h"
+#include "client/library/attributes.h"
+#include "client/library/bulk_reads.h"
+#include "client/library/client_registry.h"
+#include "client/library/names.h"
+#include "client/library/path_resolver.h"
+#include "common/base/error_numbers.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
+#include "common/config/log.h"
 #include "curvefs/curvefs.h"
-#include "library/attributes.h"
-#include "library/bulk_reads.h"
-#include "library/client_registry.h"
-#include "library/names.h"
-#include "library/path_resolver.h"
 
 static_assert(sizeof(long) == 8, "the API passes off_t and struct stat, whose sizes vary on 32-bit systems");
 

@@ -11,7 +11,7 @@
 #include <set>
 #include <thread>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "curvefs/curvefs.h"
 
 namespace {

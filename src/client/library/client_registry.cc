@@ -1,4 +1,4 @@
-#include "library/client_registry.h"
+#include "client/library/client_registry.h"
 
 #include <pthread.h>
 
@@ -7,8 +7,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/fork_guard.h"
-#include "base/log.h"
+#include "common/base/fork_guard.h"
+#include "common/base/log.h"
 
 namespace curvefs::library {
 namespace {

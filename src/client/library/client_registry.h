@@ -8,9 +8,9 @@
 #include <atomic>
 #include <memory>
 
-#include "base/mutex.h"
+#include "client/library/session.h"
+#include "common/base/mutex.h"
 #include "curvefs/curvefs.h"
-#include "library/session.h"
 
 namespace curvefs::library {
 

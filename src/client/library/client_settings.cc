@@ -1,4 +1,4 @@
-#include "library/client_settings.h"
+#include "client/library/client_settings.h"
 
 #include <limits.h>
 #include <unistd.h>
@@ -7,10 +7,10 @@
 #include <array>
 #include <fstream>
 
-#include "base/format.h"
-#include "config/option_table.h"
-#include "fs/mount_source.h"
-#include "setup/mount_environment.h"
+#include "client/host/mount_source.h"
+#include "client/setup/mount_environment.h"
+#include "common/base/format.h"
+#include "common/config/option_table.h"
 
 namespace curvefs::library {
 namespace {

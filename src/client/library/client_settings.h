@@ -4,9 +4,9 @@
 #include <string>
 #include <vector>
 
+#include "client/library/context.h"
+#include "client/setup/mount_request.h"
 #include "curvefs/curvefs.h"
-#include "library/context.h"
-#include "setup/mount_request.h"
 
 namespace curvefs::library {
 

@@ -1,8 +1,8 @@
-#include "library/context.h"
+#include "client/library/context.h"
 
 #include <fstream>
 
-#include "meta/ops/protection.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::library {
 namespace {

@@ -7,11 +7,11 @@
 #include <array>
 #include <atomic>
 
-#include "base/mutex.h"
-#include "fs/file_system.h"
-#include "library/directory_cache.h"
-#include "library/file_locker.h"
-#include "vfs/permissions.h"
+#include "client/fs/file_system.h"
+#include "client/library/directory_cache.h"
+#include "client/library/file_locker.h"
+#include "client/vfs/permissions.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::library {
 

@@ -1,8 +1,8 @@
-#include "library/descriptor_table.h"
+#include "client/library/descriptor_table.h"
 
 #include <limits.h>
 
-#include "base/fork_guard.h"
+#include "common/base/fork_guard.h"
 
 namespace curvefs::library {
 

@@ -8,8 +8,8 @@
 
 #include <memory>
 
-#include "base/mutex.h"
-#include "library/open_file.h"
+#include "client/library/open_file.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::library {
 

@@ -1,4 +1,4 @@
-#include "library/directory_cache.h"
+#include "client/library/directory_cache.h"
 
 #include <algorithm>
 

@@ -16,8 +16,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/mutex.h"
-#include "client/meta_client.h"
+#include "client/cluster/meta_client.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::library {
 

@@ -1,4 +1,4 @@
-#include "library/file_locker.h"
+#include "client/library/file_locker.h"
 
 #include <poll.h>
 #include <unistd.h>

@@ -6,9 +6,9 @@
 #include <map>
 #include <optional>
 
-#include "base/mutex.h"
-#include "meta/file_locks.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/mutex.h"
+#include "meta/model/file_locks.h"
 
 namespace curvefs::library {
 

@@ -10,8 +10,8 @@
 #include <random>
 #include <thread>
 
-#include "base/format.h"
-#include "library/client_registry.h"
+#include "client/library/client_registry.h"
+#include "common/base/format.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::library {

@@ -1,8 +1,8 @@
-#include "library/names.h"
+#include "client/library/names.h"
 
 #include <stdio.h>
 
-#include "library/path_resolver.h"
+#include "client/library/path_resolver.h"
 
 namespace curvefs::library {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "library/context.h"
+#include "client/library/context.h"
 
 namespace curvefs::library {
 

@@ -1,13 +1,13 @@
-#include "library/open_file.h"
+#include "client/library/open_file.h"
 
 #include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "library/attributes.h"
-#include "library/names.h"
-#include "library/path_resolver.h"
+#include "client/library/attributes.h"
+#include "client/library/names.h"
+#include "client/library/path_resolver.h"
 
 namespace curvefs::library {
 namespace {

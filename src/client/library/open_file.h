@@ -7,8 +7,8 @@
 #include <span>
 #include <string_view>
 
+#include "client/library/context.h"
 #include "curvefs/curvefs.h"
-#include "library/context.h"
 
 namespace curvefs::library {
 

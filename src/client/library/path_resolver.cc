@@ -1,4 +1,4 @@
-#include "library/path_resolver.h"
+#include "client/library/path_resolver.h"
 
 #include <limits.h>
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "library/context.h"
+#include "client/library/context.h"
 
 namespace curvefs::library {
 

@@ -1,4 +1,4 @@
-#include "library/session.h"
+#include "client/library/session.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -6,10 +6,10 @@
 
 #include <atomic>
 
-#include "base/daemon.h"
-#include "base/fork_guard.h"
-#include "base/log.h"
-#include "setup/mount_environment.h"
+#include "client/setup/mount_environment.h"
+#include "common/base/daemon.h"
+#include "common/base/fork_guard.h"
+#include "common/base/log.h"
 
 namespace curvefs::library {
 namespace {

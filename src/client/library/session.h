@@ -5,9 +5,9 @@
 #include <optional>
 #include <vector>
 
-#include "library/client_settings.h"
-#include "library/context.h"
-#include "library/descriptor_table.h"
+#include "client/library/client_settings.h"
+#include "client/library/context.h"
+#include "client/library/descriptor_table.h"
 
 namespace curvefs::library {
 

@@ -1,4 +1,4 @@
-#include "mount/helper_options.h"
+#include "client/mount/helper_options.h"
 
 #include <mntent.h>
 #include <unistd.h>

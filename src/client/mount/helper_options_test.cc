@@ -1,4 +1,4 @@
-#include "mount/helper_options.h"
+#include "client/mount/helper_options.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-#include "mount/mount.h"
+#include "client/mount/mount.h"
 
 #include <fcntl.h>
 #include <sys/mount.h>
@@ -18,24 +18,24 @@
 #include <thread>
 #include <vector>
 
-#include "base/daemon.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "base/memory.h"
-#include "config/log.h"
-#include "config/values.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "fs/token_file.h"
-#include "fuse/init.h"
-#include "fuse/session.h"
-#include "mount/mount_point.h"
-#include "mount/mount_report.h"
-#include "mount/restart_state.h"
-#include "mount/signals.h"
-#include "mount/supervisor.h"
-#include "net/http/http_service.h"
-#include "vfs/virtual_names.h"
+#include "client/fuse/init.h"
+#include "client/fuse/session.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "client/host/token_file.h"
+#include "client/mount/mount_point.h"
+#include "client/mount/mount_report.h"
+#include "client/mount/restart_state.h"
+#include "client/mount/signals.h"
+#include "client/mount/supervisor.h"
+#include "client/vfs/virtual_names.h"
+#include "common/base/daemon.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/memory.h"
+#include "common/config/log.h"
+#include "common/config/values.h"
+#include "common/net/http/http_service.h"
 
 namespace curvefs::mount {
 namespace {
@@ -116,7 +116,7 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   return o;
 }
 
-// State of a `remount,rw` of a mount that was started read-only (mount/remount.h).
+// State of a `remount,rw` of a mount that was started read-only (client/mount/remount.h).
 struct Reopening {
   std::atomic<bool> requested{false};  // The session is ending, and a writable one should follow.
   std::optional<Status> result;        // Reported once the file system is mounted again.
@@ -364,7 +364,8 @@ Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_syste
 
 // Makes the file system record its state for the next process, and take over that of the previous one.
 void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
-  // The kernel caches attributes and names under a lease for at most 350 ms; see fuse/kernel_attributes.h.
+  // The kernel caches attributes and names under a lease for at most 350 ms; see
+  // client/fuse/kernel_attributes.h.
   constexpr Duration kKernelCacheTime = std::chrono::milliseconds(400);
   SharedState* shared = process.shared;
   if (shared == nullptr) return;

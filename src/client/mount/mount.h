@@ -3,8 +3,8 @@
 
 #include <optional>
 
-#include "base/status.h"
-#include "setup/mount_request.h"
+#include "client/setup/mount_request.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

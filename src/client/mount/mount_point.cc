@@ -1,4 +1,4 @@
-#include "mount/mount_point.h"
+#include "client/mount/mount_point.h"
 
 #include <fcntl.h>
 #include <sys/file.h>
@@ -8,9 +8,9 @@
 #include <cerrno>
 #include <thread>
 
-#include "base/format.h"
-#include "fs/mount_table.h"
-#include "mount/mount_report.h"
+#include "client/host/mount_table.h"
+#include "client/mount/mount_report.h"
+#include "common/base/format.h"
 
 namespace curvefs::mount {
 

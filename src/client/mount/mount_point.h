@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

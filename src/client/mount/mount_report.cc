@@ -1,4 +1,4 @@
-#include "mount/mount_report.h"
+#include "client/mount/mount_report.h"
 
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -19,8 +19,8 @@
 #include <sstream>
 #include <utility>
 
-#include "base/hash.h"
-#include "fs/mount_table.h"
+#include "client/host/mount_table.h"
+#include "common/base/hash.h"
 
 namespace curvefs::mount {
 namespace {

@@ -16,10 +16,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "fs/mount_table.h"
+#include "client/host/mount_table.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

@@ -1,4 +1,4 @@
-#include "mount/remount.h"
+#include "client/mount/remount.h"
 
 #include <signal.h>
 #include <sys/mount.h>
@@ -12,14 +12,14 @@
 #include <set>
 #include <sstream>
 
-#include "fs/control_client.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "fuse/channel.h"
-#include "mount/helper_options.h"
-#include "mount/mount.h"
-#include "mount/mount_report.h"
-#include "vfs/virtual_names.h"
+#include "client/control/control_client.h"
+#include "client/fuse/channel.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "client/mount/helper_options.h"
+#include "client/mount/mount.h"
+#include "client/mount/mount_report.h"
+#include "client/vfs/virtual_names.h"
 
 namespace curvefs::mount {
 namespace {

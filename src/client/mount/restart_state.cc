@@ -1,4 +1,4 @@
-#include "mount/restart_state.h"
+#include "client/mount/restart_state.h"
 
 #include <sys/shm.h>
 
@@ -8,8 +8,8 @@
 #include <cerrno>
 #include <type_traits>
 
-#include "base/format.h"
-#include "proto/mount.pb.h"
+#include "common/base/format.h"
+#include "meta/proto/mount.pb.h"
 
 namespace curvefs::mount {
 namespace {

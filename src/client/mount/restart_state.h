@@ -7,13 +7,13 @@
 #include <string>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/predecessor.h"
-#include "fs/file_system.h"
-#include "fuse/session.h"
-#include "mount/mount.h"
-#include "vfs/recovery_table.h"
+#include "client/cluster/predecessor.h"
+#include "client/fs/file_system.h"
+#include "client/fuse/session.h"
+#include "client/mount/mount.h"
+#include "client/vfs/recovery_table.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

@@ -1,4 +1,4 @@
-#include "mount/signals.h"
+#include "client/mount/signals.h"
 
 #include <pthread.h>
 #include <unistd.h>
@@ -6,8 +6,8 @@
 #include <cstring>
 #include <initializer_list>
 
-#include "base/log.h"
-#include "config/log.h"
+#include "common/base/log.h"
+#include "common/config/log.h"
 
 namespace curvefs::mount {
 namespace {

@@ -1,4 +1,4 @@
-#include "mount/supervisor.h"
+#include "client/mount/supervisor.h"
 
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
@@ -21,14 +21,14 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "config/log.h"
-#include "fs/mount_table.h"
-#include "fuse/reply.h"
-#include "mount/mount_report.h"
-#include "mount/signals.h"
+#include "client/fuse/reply.h"
+#include "client/host/mount_table.h"
+#include "client/mount/mount_report.h"
+#include "client/mount/signals.h"
+#include "common/base/clock.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/config/log.h"
 
 namespace curvefs::mount {
 namespace {

@@ -7,9 +7,9 @@
 
 #include <string>
 
-#include "base/daemon.h"
-#include "base/status.h"
-#include "mount/supervisor_link.h"
+#include "client/mount/supervisor_link.h"
+#include "common/base/daemon.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

@@ -1,4 +1,4 @@
-#include "mount/supervisor_link.h"
+#include "client/mount/supervisor_link.h"
 
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -10,7 +10,7 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::mount {
 namespace {

@@ -4,8 +4,8 @@
 #include <optional>
 #include <string>
 
-#include "base/status.h"
-#include "fuse/channel.h"
+#include "client/fuse/channel.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

@@ -1,4 +1,4 @@
-#include "mount/unmount.h"
+#include "client/mount/unmount.h"
 
 #include <poll.h>
 #include <signal.h>
@@ -13,10 +13,10 @@
 #include <optional>
 #include <thread>
 
-#include "base/format.h"
-#include "fs/fs_dir.h"
-#include "fs/mount_table.h"
-#include "mount/mount_report.h"
+#include "client/host/fs_dir.h"
+#include "client/host/mount_table.h"
+#include "client/mount/mount_report.h"
+#include "common/base/format.h"
 
 namespace curvefs::mount {
 namespace {

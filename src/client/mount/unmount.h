@@ -5,8 +5,8 @@
 #include <functional>
 #include <string>
 
-#include "base/clock.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
 
 namespace curvefs::mount {
 

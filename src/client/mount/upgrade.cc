@@ -1,12 +1,12 @@
-#include "mount/upgrade.h"
+#include "client/mount/upgrade.h"
 
 #include <filesystem>
 #include <random>
 
-#include "base/format.h"
-#include "fs/mount_table.h"
-#include "mount/mount_report.h"
-#include "mount/signals.h"
+#include "client/host/mount_table.h"
+#include "client/mount/mount_report.h"
+#include "client/mount/signals.h"
+#include "common/base/format.h"
 
 namespace curvefs::mount {
 

@@ -1,10 +1,10 @@
-#include "setup/mount_environment.h"
+#include "client/setup/mount_environment.h"
 
 #include <optional>
 #include <set>
 #include <span>
 
-#include "fs/fs_dir.h"
+#include "client/host/fs_dir.h"
 
 namespace curvefs::setup {
 namespace {

@@ -13,10 +13,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "config/config.h"
-#include "fs/fs_dir.h"
+#include "client/host/fs_dir.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "common/config/config.h"
 
 namespace curvefs::setup {
 

@@ -1,10 +1,10 @@
-#include "setup/mount_environment.h"
+#include "client/setup/mount_environment.h"
 
 #include <gtest/gtest.h>
 
 #include <map>
 
-#include "fs/fs_dir.h"
+#include "client/host/fs_dir.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::setup {

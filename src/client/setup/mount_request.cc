@@ -1,4 +1,4 @@
-#include "setup/mount_request.h"
+#include "client/setup/mount_request.h"
 
 #include <sys/mount.h>
 #include <unistd.h>
@@ -9,16 +9,16 @@
 #include <filesystem>
 #include <random>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "base/private_path.h"
-#include "base/uuid.h"
-#include "fs/cluster_data.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "proto/client_id.h"
-#include "proto/shared_numbers.h"
-#include "setup/mount_environment.h"
+#include "client/fs/cluster_data.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "client/setup/mount_environment.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/base/private_path.h"
+#include "common/base/uuid.h"
+#include "meta/proto/client_id.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::setup {
 namespace {
@@ -150,7 +150,7 @@ Status CheckFilesOutsideMount(const MountRequest& r) {
   return {};
 }
 
-// See proto/client_id.h.
+// See meta/proto/client_id.h.
 std::string NewClientId() {
   std::random_device random;
   return proto::MakeClientId(uint64_t{random()} << 32 | random());

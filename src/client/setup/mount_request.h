@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "config/config.h"
-#include "fs/file_system.h"
-#include "fs/token_file.h"
+#include "client/fs/file_system.h"
+#include "client/host/token_file.h"
+#include "common/base/status.h"
+#include "common/config/config.h"
 
 namespace curvefs::setup {
 
@@ -16,7 +16,7 @@ namespace curvefs::setup {
 // absolute before use, because the working directory can change.
 struct MountRequest {
   std::string dir;          // The directory of a standalone file system.
-  std::string cluster;      // The source of a cluster file system; see fs/mount_source.h.
+  std::string cluster;      // The source of a cluster file system; see client/host/mount_source.h.
   std::string mount_point;  // An existing directory. Empty for a client of the library.
   config::MountConfig config;
   bool foreground = false;
@@ -45,7 +45,7 @@ std::vector<std::string> CacheDirs(const config::MountConfig& config);
 struct Credentials {
   std::string token;
   fs::Secret secret;
-  std::string client_id;  // See proto/client_id.h. Empty for a standalone file system.
+  std::string client_id;  // See meta/proto/client_id.h. Empty for a standalone file system.
 };
 Result<Credentials> ReadCredentials(const MountRequest& request, fs::TokenVariable variable);
 

@@ -1,4 +1,4 @@
-#include "setup/mount_request.h"
+#include "client/setup/mount_request.h"
 
 #include <gtest/gtest.h>
 

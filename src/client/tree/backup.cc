@@ -1,4 +1,4 @@
-#include "fs/backup.h"
+#include "client/tree/backup.h"
 
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
@@ -9,13 +9,13 @@
 #include <map>
 #include <unordered_set>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "kv/scratch_memory.h"
-#include "meta/delegation.h"
-#include "meta/snapshots.h"
-#include "net/recovery_key.h"
-#include "net/token.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/net/recovery_key.h"
+#include "common/net/token.h"
+#include "meta/kv/scratch_memory.h"
+#include "meta/model/delegation.h"
+#include "meta/model/snapshots.h"
 
 namespace curvefs::fs {
 namespace {

@@ -8,11 +8,11 @@
 #include <optional>
 #include <vector>
 
-#include "base/gcm.h"
-#include "client/snapshot/snapshots.h"
-#include "fs/fs_dir.h"
-#include "object/object_store.h"
-#include "proto/backup.pb.h"
+#include "client/cluster/snapshot/snapshots.h"
+#include "client/host/fs_dir.h"
+#include "common/base/gcm.h"
+#include "meta/proto/backup.pb.h"
+#include "store/object_store.h"
 
 namespace curvefs::fs {
 

@@ -1,13 +1,13 @@
-#include "fs/clone_tree.h"
+#include "client/tree/clone_tree.h"
 
 #include <map>
 #include <ranges>
 #include <thread>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "base/printable.h"
-#include "meta/acl.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/printable.h"
+#include "meta/model/acl.h"
 
 namespace curvefs::fs {
 namespace {

@@ -4,8 +4,8 @@
 #include <functional>
 #include <string>
 
-#include "client/snapshot/snapshot_meta.h"
-#include "vfs/vfs.h"
+#include "client/cluster/snapshot/snapshot_meta.h"
+#include "client/vfs/vfs.h"
 
 namespace curvefs::fs {
 

@@ -1,12 +1,12 @@
-#include "fs/snapshot_service.h"
+#include "client/tree/snapshot_service.h"
 
 #include <algorithm>
 #include <ctime>
 #include <set>
 
-#include "base/log.h"
-#include "net/recovery_key.h"
-#include "proto/shared_numbers.h"
+#include "common/base/log.h"
+#include "common/net/recovery_key.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::fs {
 namespace {

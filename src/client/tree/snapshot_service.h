@@ -6,9 +6,9 @@
 #include <atomic>
 #include <memory>
 
-#include "base/deferred_task.h"
-#include "fs/backup.h"
-#include "vfs/vfs.h"
+#include "client/tree/backup.h"
+#include "client/vfs/vfs.h"
+#include "common/base/deferred_task.h"
 
 namespace curvefs::fs {
 

@@ -1,11 +1,11 @@
-#include "fs/trash_expiry.h"
+#include "client/tree/trash_expiry.h"
 
 #include <algorithm>
 #include <ranges>
 #include <set>
 
-#include "base/log.h"
-#include "meta/owner_subject.h"
+#include "common/base/log.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::fs {
 

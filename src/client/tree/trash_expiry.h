@@ -6,8 +6,8 @@
 #include <optional>
 #include <vector>
 
-#include "base/loop.h"
-#include "client/trash_cursor.h"
+#include "client/cluster/trash_cursor.h"
+#include "common/base/loop.h"
 
 namespace curvefs::fs {
 

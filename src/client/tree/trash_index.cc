@@ -1,4 +1,4 @@
-#include "fs/trash_index.h"
+#include "client/tree/trash_index.h"
 
 #include <unistd.h>
 
@@ -6,12 +6,12 @@
 #include <ranges>
 #include <set>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "client/trash_cursor.h"
-#include "meta/acl.h"
-#include "meta/squash.h"
-#include "vfs/permissions.h"
+#include "client/cluster/trash_cursor.h"
+#include "client/vfs/permissions.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "meta/model/acl.h"
+#include "meta/model/squash.h"
 
 namespace curvefs::fs {
 namespace {

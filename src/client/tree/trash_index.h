@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "client/meta_client.h"
-#include "vfs/control.h"
+#include "client/cluster/meta_client.h"
+#include "client/vfs/control.h"
 
 namespace curvefs::fs {
 

@@ -5,11 +5,11 @@
 #include <set>
 #include <string>
 
-#include "fs/file_system.h"
-#include "fs/support_test.h"
-#include "fs/trash_expiry.h"
-#include "fs/trash_index.h"
-#include "meta/owner_subject.h"
+#include "client/fs/file_system.h"
+#include "client/fs/support_test.h"
+#include "client/tree/trash_expiry.h"
+#include "client/tree/trash_index.h"
+#include "meta/model/owner_subject.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {

@@ -1,11 +1,11 @@
-#include "fs/walk_tree.h"
+#include "client/tree/walk_tree.h"
 
 #include <cstdint>
 #include <ranges>
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::fs {
 namespace {

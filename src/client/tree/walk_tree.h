@@ -5,9 +5,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "client/meta_client.h"
-#include "meta/records.h"
+#include "client/cluster/meta_client.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 namespace curvefs::fs {
 

@@ -1,9 +1,9 @@
-#include "vfs/appender.h"
+#include "client/vfs/appender.h"
 
 #include <algorithm>
 
-#include "base/blocking.h"
-#include "client/request_context.h"
+#include "client/cluster/request_context.h"
+#include "common/base/blocking.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -13,10 +13,10 @@
 #include <map>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/deferred_task.h"
-#include "base/limits.h"
-#include "vfs/node_table.h"
+#include "client/vfs/node_table.h"
+#include "common/base/buffer.h"
+#include "common/base/deferred_task.h"
+#include "common/base/limits.h"
 
 namespace curvefs::vfs {
 

@@ -1,13 +1,13 @@
-#include "vfs/appender.h"
+#include "client/vfs/appender.h"
 
 #include <gtest/gtest.h>
 
 #include <thread>
 #include <utility>
 
-#include "base/limits.h"
+#include "client/vfs/node_fixture_test.h"
+#include "common/base/limits.h"
 #include "test/support/eventually.h"
-#include "vfs/node_fixture_test.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -1,11 +1,11 @@
 // VfsImpl: construction, attributes, extended attributes and statistics.
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "meta/acl.h"
-#include "meta/ops/protection.h"
-#include "vfs/vfs_core.h"
+#include "client/vfs/vfs_core.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
 namespace {

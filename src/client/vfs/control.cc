@@ -1,4 +1,4 @@
-#include "vfs/control.h"
+#include "client/vfs/control.h"
 
 #include <algorithm>
 #include <atomic>
@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::vfs {
 

@@ -8,7 +8,7 @@
 //
 // While the command runs, reads periodically return an empty line, so that the tool can handle signals.
 // Closing the file cancels the command. The ControlService defines the format of requests and replies (see
-// fs/control_server.h).
+// client/control/control_server.h).
 #pragma once
 
 #include <sys/ioctl.h>
@@ -26,8 +26,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::vfs {
 

@@ -1,4 +1,4 @@
-#include "vfs/deletion_tracker.h"
+#include "client/vfs/deletion_tracker.h"
 
 #include <unistd.h>
 
@@ -6,9 +6,9 @@
 #include <array>
 #include <fstream>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "vfs/process_info.h"
+#include "client/vfs/process_info.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -5,9 +5,9 @@
 #include <atomic>
 #include <unordered_map>
 
-#include "base/mutex.h"
-#include "meta/records.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/mutex.h"
+#include "meta/model/records.h"
 
 namespace curvefs::vfs {
 

@@ -1,9 +1,9 @@
 // VfsImpl: storing and syncing changes, the causes of their loss, and restarts of the mount process.
 #include <algorithm>
 
-#include "base/log.h"
-#include "client/request_context.h"
-#include "vfs/vfs_core.h"
+#include "client/cluster/request_context.h"
+#include "client/vfs/vfs_core.h"
+#include "common/base/log.h"
 
 namespace curvefs::vfs {
 namespace {

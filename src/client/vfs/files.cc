@@ -6,9 +6,9 @@
 #include <functional>
 #include <optional>
 
-#include "base/blocking.h"
-#include "meta/ops/protection.h"
-#include "vfs/vfs_core.h"
+#include "client/vfs/vfs_core.h"
+#include "common/base/blocking.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -1,4 +1,4 @@
-#include "vfs/kernel_pages.h"
+#include "client/vfs/kernel_pages.h"
 
 #include <algorithm>
 #include <utility>

@@ -12,8 +12,8 @@
 #include <optional>
 #include <vector>
 
-#include "data/dirty_file.h"
-#include "vfs/vfs.h"
+#include "client/data/dirty_file.h"
+#include "client/vfs/vfs.h"
 
 namespace curvefs::vfs {
 

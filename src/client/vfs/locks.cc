@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <functional>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "vfs/vfs_core.h"
+#include "client/vfs/vfs_core.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
 
 namespace curvefs::vfs {
 

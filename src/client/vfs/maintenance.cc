@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <set>
 
-#include "meta/extents.h"
-#include "vfs/vfs_core.h"
+#include "client/vfs/vfs_core.h"
+#include "meta/model/extents.h"
 
 namespace curvefs::vfs {
 

@@ -4,8 +4,8 @@
 #include <algorithm>
 #include <map>
 
-#include "client/request_context.h"
-#include "vfs/vfs_core.h"
+#include "client/cluster/request_context.h"
+#include "client/vfs/vfs_core.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -1,9 +1,9 @@
-#include "vfs/node.h"
+#include "client/vfs/node.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "vfs/process_info.h"
+#include "client/vfs/process_info.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -45,11 +45,11 @@
 #include <string_view>
 #include <vector>
 
-#include "base/mutex.h"
-#include "data/data_cache.h"
-#include "vfs/kernel_pages.h"
-#include "vfs/recovery_table.h"
-#include "vfs/vfs.h"
+#include "client/data/data_cache.h"
+#include "client/vfs/kernel_pages.h"
+#include "client/vfs/recovery_table.h"
+#include "client/vfs/vfs.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 

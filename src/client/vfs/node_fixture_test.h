@@ -7,8 +7,8 @@
 #include <memory>
 #include <optional>
 
+#include "client/vfs/node_table.h"
 #include "test/support/fake_chunk_index.h"
-#include "vfs/node_table.h"
 
 namespace curvefs::vfs {
 

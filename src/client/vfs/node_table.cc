@@ -1,4 +1,4 @@
-#include "vfs/node_table.h"
+#include "client/vfs/node_table.h"
 
 #include <algorithm>
 

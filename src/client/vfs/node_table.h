@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-#include "vfs/node.h"
+#include "client/vfs/node.h"
 
 namespace curvefs::vfs {
 

@@ -1,12 +1,12 @@
 // Tests the transitions that node.h lists, also across restarts.
-#include "vfs/node.h"
+#include "client/vfs/node.h"
 
 #include <gtest/gtest.h>
 
 #include <algorithm>
 #include <thread>
 
-#include "vfs/node_fixture_test.h"
+#include "client/vfs/node_fixture_test.h"
 
 namespace curvefs::vfs {
 namespace {

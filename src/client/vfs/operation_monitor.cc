@@ -1,10 +1,10 @@
-#include "vfs/operation_monitor.h"
+#include "client/vfs/operation_monitor.h"
 
 #include <algorithm>
 #include <system_error>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::vfs {
 namespace {

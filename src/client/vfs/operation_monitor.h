@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/metrics.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/metrics.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 
@@ -71,7 +71,7 @@ struct OperationRecord {
   int error = 0;                   // An errno value.
   bool queued = false;             // Another thread sends the reply later, so the result is unknown.
   Timestamp ended;
-  Duration total{}, metadata{}, store{}, recall{};  // See base/wait_times.h.
+  Duration total{}, metadata{}, store{}, recall{};  // See common/base/wait_times.h.
 };
 
 // Thread-safe.

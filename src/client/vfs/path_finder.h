@@ -8,11 +8,11 @@
 #include <unordered_map>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "client/meta_client.h"
-#include "client/request_context.h"
-#include "vfs/operation_monitor.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/request_context.h"
+#include "client/vfs/operation_monitor.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
 
 namespace curvefs::vfs {
 

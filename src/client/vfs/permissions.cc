@@ -1,10 +1,10 @@
-#include "vfs/permissions.h"
+#include "client/vfs/permissions.h"
 
 #include <fcntl.h>
 
 #include <algorithm>
 
-#include "meta/ops/attributes.h"
+#include "meta/model/ops/attributes.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -11,11 +11,11 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "meta/acl.h"
-#include "meta/records.h"
-#include "meta/squash.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "common/base/status.h"
+#include "meta/model/acl.h"
+#include "meta/model/records.h"
+#include "meta/model/squash.h"
 
 namespace curvefs::vfs {
 

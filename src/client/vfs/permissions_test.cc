@@ -1,4 +1,4 @@
-#include "vfs/permissions.h"
+#include "client/vfs/permissions.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "vfs/process_info.h"
+#include "client/vfs/process_info.h"
 
 #include <time.h>
 #include <unistd.h>

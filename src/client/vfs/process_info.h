@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <optional>
 
-#include "meta/records.h"
-#include "vfs/vfs.h"
+#include "client/vfs/vfs.h"
+#include "meta/model/records.h"
 
 namespace curvefs::vfs {
 

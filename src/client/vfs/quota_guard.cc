@@ -1,8 +1,8 @@
-#include "vfs/quota_guard.h"
+#include "client/vfs/quota_guard.h"
 
 #include <algorithm>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -12,10 +12,10 @@
 #include <deque>
 #include <vector>
 
-#include "base/mutex.h"
-#include "client/meta_client.h"
-#include "data/data_cache.h"
-#include "vfs/node.h"
+#include "client/cluster/meta_client.h"
+#include "client/data/data_cache.h"
+#include "client/vfs/node.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 

@@ -1,4 +1,4 @@
-#include "vfs/recovery_table.h"
+#include "client/vfs/recovery_table.h"
 
 #include <algorithm>
 #include <cstring>

@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/mutex.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 

@@ -1,7 +1,7 @@
-#include "vfs/root_cache.h"
+#include "client/vfs/root_cache.h"
 
-#include "client/request_context.h"
-#include "meta/acl.h"
+#include "client/cluster/request_context.h"
+#include "meta/model/acl.h"
 
 namespace curvefs::vfs {
 namespace {

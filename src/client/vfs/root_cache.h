@@ -10,9 +10,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "client/meta_client.h"
+#include "client/cluster/meta_client.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 

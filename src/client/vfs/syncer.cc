@@ -1,11 +1,11 @@
-#include "vfs/syncer.h"
+#include "client/vfs/syncer.h"
 
 #include <algorithm>
 #include <map>
 
-#include "base/log.h"
-#include "client/request_context.h"
-#include "vfs/path_finder.h"
+#include "client/cluster/request_context.h"
+#include "client/vfs/path_finder.h"
+#include "common/base/log.h"
 
 namespace curvefs::vfs {
 namespace {

@@ -7,9 +7,9 @@
 #include <span>
 #include <vector>
 
-#include "base/deferred_task.h"
-#include "client/meta_client.h"
-#include "vfs/node_table.h"
+#include "client/cluster/meta_client.h"
+#include "client/vfs/node_table.h"
+#include "common/base/deferred_task.h"
 
 namespace curvefs::vfs {
 

@@ -1,6 +1,6 @@
 // Vfs is the POSIX file system interface of a mount, as plain blocking functions. VfsImpl (vfs_impl.h)
-// implements it on top of the metadata client and the data cache. src/fuse translates kernel requests into
-// these calls, and tests call them directly.
+// implements it on top of the metadata client and the data cache. src/client/fuse translates kernel requests
+// into these calls, and tests call them directly.
 //
 // The Vfs does not check file permissions; the kernel does, or its caller with permissions.h. It does not
 // rely on the kernel's inode locks, so any thread may call any function at any time.
@@ -22,17 +22,17 @@
 #include <string_view>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "client/meta_client.h"
-#include "data/data_cache.h"
-#include "meta/file_locks.h"
-#include "meta/records.h"
-#include "vfs/control.h"
-#include "vfs/recovery_table.h"
+#include "client/cluster/meta_client.h"
+#include "client/data/data_cache.h"
+#include "client/vfs/control.h"
+#include "client/vfs/recovery_table.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "meta/model/file_locks.h"
+#include "meta/model/records.h"
 
 namespace curvefs::vfs {
 

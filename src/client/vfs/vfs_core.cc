@@ -1,11 +1,11 @@
-#include "vfs/vfs_core.h"
+#include "client/vfs/vfs_core.h"
 
 #include <fcntl.h>
 
 #include <algorithm>
 
-#include "meta/acl.h"
-#include "meta/ops/protection.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
 

@@ -1,4 +1,4 @@
-// The internal state of VfsImpl, and the steps that its operations share. Private to src/vfs.
+// The internal state of VfsImpl, and the steps that its operations share. Private to src/client/vfs.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -10,18 +10,18 @@
 #include <string>
 #include <string_view>
 
-#include "base/mutex.h"
-#include "client/meta_chunk_index.h"
-#include "client/snapshot/trash_view.h"
-#include "vfs/appender.h"
-#include "vfs/deletion_tracker.h"
-#include "vfs/node_table.h"
-#include "vfs/process_info.h"
-#include "vfs/quota_guard.h"
-#include "vfs/root_cache.h"
-#include "vfs/syncer.h"
-#include "vfs/vfs_impl.h"
-#include "vfs/virtual_names.h"
+#include "client/cluster/meta_chunk_index.h"
+#include "client/cluster/snapshot/trash_view.h"
+#include "client/vfs/appender.h"
+#include "client/vfs/deletion_tracker.h"
+#include "client/vfs/node_table.h"
+#include "client/vfs/process_info.h"
+#include "client/vfs/quota_guard.h"
+#include "client/vfs/root_cache.h"
+#include "client/vfs/syncer.h"
+#include "client/vfs/vfs_impl.h"
+#include "client/vfs/virtual_names.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::vfs {
 

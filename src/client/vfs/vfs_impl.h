@@ -7,11 +7,11 @@
 #include <memory>
 #include <string_view>
 
-#include "base/clock.h"
-#include "client/meta_client.h"
-#include "data/data_cache.h"
-#include "object/object_store.h"
-#include "vfs/vfs.h"
+#include "client/cluster/meta_client.h"
+#include "client/data/data_cache.h"
+#include "client/vfs/vfs.h"
+#include "common/base/clock.h"
+#include "store/object_store.h"
 
 namespace curvefs::vfs {
 

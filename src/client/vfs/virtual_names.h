@@ -6,7 +6,7 @@
 #include <optional>
 #include <string_view>
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs::vfs {
 

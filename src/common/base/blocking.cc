@@ -1,4 +1,4 @@
-#include "base/blocking.h"
+#include "common/base/blocking.h"
 
 #include <utility>
 

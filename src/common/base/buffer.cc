@@ -1,4 +1,4 @@
-#include "base/buffer.h"
+#include "common/base/buffer.h"
 
 #include <sys/mman.h>
 
@@ -11,8 +11,8 @@
 #include <new>
 #include <vector>
 
-#include "base/fork_guard.h"
-#include "base/mutex.h"
+#include "common/base/fork_guard.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 namespace {

@@ -1,8 +1,8 @@
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 #include <gtest/gtest.h>
 
-#include "base/hash.h"
+#include "common/base/hash.h"
 
 namespace curvefs {
 namespace {

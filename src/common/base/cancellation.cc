@@ -1,9 +1,9 @@
-#include "base/cancellation.h"
+#include "common/base/cancellation.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
+#include "common/base/blocking.h"
 
 namespace curvefs {
 namespace {

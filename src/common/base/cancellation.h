@@ -7,9 +7,9 @@
 
 #include <functional>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

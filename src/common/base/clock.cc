@@ -1,11 +1,11 @@
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 #include <time.h>
 
 #include <atomic>
 #include <limits>
 
-#include "base/scheduler.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs {
 namespace {

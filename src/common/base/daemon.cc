@@ -1,4 +1,4 @@
-#include "base/daemon.h"
+#include "common/base/daemon.h"
 
 #include <fcntl.h>
 #include <sys/resource.h>
@@ -11,7 +11,7 @@
 #include <filesystem>
 #include <string>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 namespace {

@@ -1,4 +1,4 @@
-#include "base/deferred_task.h"
+#include "common/base/deferred_task.h"
 
 #include <utility>
 

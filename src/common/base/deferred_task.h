@@ -3,8 +3,8 @@
 
 #include <functional>
 
-#include "base/clock.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 

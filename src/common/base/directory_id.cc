@@ -1,9 +1,9 @@
-#include "base/directory_id.h"
+#include "common/base/directory_id.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
 
-#include "base/hash.h"
+#include "common/base/hash.h"
 
 namespace curvefs {
 

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 namespace curvefs {
 

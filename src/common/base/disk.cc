@@ -1,4 +1,4 @@
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -19,8 +19,8 @@
 #include <string_view>
 #include <thread>
 
-#include "base/fork_guard.h"
-#include "base/format.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 namespace {

@@ -13,8 +13,8 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

@@ -1,5 +1,5 @@
 // Tests the contract of Disk and File on the real and the simulated disk, then the simulated disk's faults.
-#include "base/disk.h"
+#include "common/base/disk.h"
 
 #include <gtest/gtest.h>
 #include <signal.h>

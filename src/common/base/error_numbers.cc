@@ -1,4 +1,4 @@
-#include "base/error_numbers.h"
+#include "common/base/error_numbers.h"
 
 #include <cerrno>
 

@@ -1,7 +1,7 @@
 // Maps status codes to the error numbers that applications see.
 #pragma once
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/fork_guard.h"
+#include "common/base/fork_guard.h"
 
 #include <pthread.h>
 #include <unistd.h>

@@ -5,7 +5,7 @@
 // libcurl, must therefore hold a ForkGuard. All functions are thread-safe.
 #pragma once
 
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 

@@ -6,9 +6,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/gcm.h"
+#include "common/base/gcm.h"
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -7,7 +7,7 @@
 #include <cstring>
 #include <memory>
 
-#include "base/fork_guard.h"
+#include "common/base/fork_guard.h"
 
 namespace curvefs {
 namespace {

@@ -1,4 +1,4 @@
-#include "base/hash.h"
+#include "common/base/hash.h"
 
 #define XXH_INLINE_ALL  // Inputs on the hot path are so short that a call would cost more than the hash.
 #include <xxhash.h>

@@ -1,4 +1,4 @@
-// XXH3-64, the checksum of all stored data except objects, which use CRC-32C (base/crc32c.h).
+// XXH3-64, the checksum of all stored data except objects, which use CRC-32C (common/base/crc32c.h).
 #pragma once
 
 #include <cstdint>

@@ -5,7 +5,7 @@
 // The numbers in one mount are distinct.
 #pragma once
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/inode_number.h"
+#include "common/base/inode_number.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
-#include "base/layout.h"
+#include "common/base/layout.h"
 
 #include <bit>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 namespace {

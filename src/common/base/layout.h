@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "base/limits.h"
-#include "base/status.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/layout.h"
+#include "common/base/layout.h"
 
 #include <gtest/gtest.h>
 

@@ -14,13 +14,13 @@ inline constexpr size_t kMaxXattrValue = 64 << 10;           // Bytes; the same 
 inline constexpr size_t kMaxXattrList = 64 << 10;            // Bytes that listxattr returns for one inode.
 inline constexpr uint64_t kMaxFileSize = uint64_t{1} << 58;  // 2^32 chunks of the default size.
 
-inline constexpr uint64_t kChunkSize = 64 << 20;         // The default chunk size; see base/layout.h.
+inline constexpr uint64_t kChunkSize = 64 << 20;         // The default chunk size; see common/base/layout.h.
 inline constexpr uint64_t kBlockSize = 4 << 20;          // The default and maximum block size.
 inline constexpr uint64_t kMaxCodecOverhead = 64 << 10;  // Bytes that compression and encryption may add.
 inline constexpr uint64_t kMaxObjectData = kBlockSize + kMaxCodecOverhead;
 inline constexpr size_t kChecksumUnit = 4 << 10;  // Bytes of an object that one CRC-32C covers.
 
-// Block volumes; see meta/volume_space.h.
+// Block volumes; see meta/model/volume_space.h.
 inline constexpr uint64_t kVolumeBlockBytes = 4 << 10;   // The unit of allocation and of I/O.
 inline constexpr uint64_t kVolumeHeaderBytes = 1 << 20;  // The start of a volume, which is never allocated.
 inline constexpr uint64_t kMinVolumeBytes = 64 << 20;
@@ -43,7 +43,7 @@ inline constexpr size_t kMaxInlineRecord = 128 << 10;  // Bytes of file data in 
 
 inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // The longest trash retention.
 
-// Limits on client sessions and their reply cache; see metaserver/session/session_table.h.
+// Limits on client sessions and their reply cache; see server/metaserver/session/session_table.h.
 inline constexpr size_t kMaxSessions = 10'000;                   // Per copyset.
 inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // Per client machine and leader.
 inline constexpr size_t kMaxSessionOwner = 255;  // Bytes in the description of a session's owner.
@@ -55,7 +55,7 @@ inline constexpr size_t kMaxSessionLocks = 100'000;  // Locks that a session can
 inline constexpr size_t kMaxReply = 64 << 10;        // Bytes in one cached reply.
 inline constexpr size_t kMaxSessionBytes = 1 << 20;  // Bytes of cached replies per session.
 
-// Limits on delegations; see metaserver/delegation/delegation_manager.h.
+// Limits on delegations; see server/metaserver/delegation/delegation_manager.h.
 inline constexpr size_t kMaxSessionDelegations = 20'000;
 inline constexpr size_t kMaxDelegatedOperations = 8'192;  // Per ApplyOperations request.
 

@@ -1,4 +1,4 @@
-#include "base/log.h"
+#include "common/base/log.h"
 
 #include <absl/strings/escaping.h>
 
@@ -6,8 +6,8 @@
 #include <cstdio>
 #include <utility>
 
-#include "base/fork_guard.h"
-#include "base/mutex.h"
+#include "common/base/fork_guard.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 namespace {

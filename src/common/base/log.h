@@ -15,8 +15,8 @@
 #include <string_view>
 #include <type_traits>
 
-#include "base/clock.h"
-#include "base/format.h"
+#include "common/base/clock.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 

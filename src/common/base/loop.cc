@@ -1,4 +1,4 @@
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 #include <pthread.h>
 

@@ -17,8 +17,8 @@
 #include <thread>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/memory.h"
+#include "common/base/memory.h"
 
 #include <malloc.h>
 

@@ -1,4 +1,4 @@
-#include "base/metrics.h"
+#include "common/base/metrics.h"
 
 #include <prometheus/counter.h>
 #include <prometheus/gauge.h>
@@ -11,7 +11,7 @@
 #include <variant>
 #include <vector>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 namespace {

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <utility>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/metrics.h"
+#include "common/base/metrics.h"
 
 #include <gtest/gtest.h>
 

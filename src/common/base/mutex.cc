@@ -1,4 +1,4 @@
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs {
 

@@ -1,6 +1,7 @@
 // Wrappers around the standard mutexes with annotations for clang's lock analysis
-// (base/thread_annotations.h). They also let a simulator schedule the threads (base/scheduler.h). Code in
-// src/ must use these instead of the standard types, which have no annotations.
+// (common/base/thread_annotations.h). They also let a simulator schedule the threads
+// (common/base/scheduler.h). Code in src/ must use these instead of the standard types, which have no
+// annotations.
 //
 //   class Counter {
 //    public:
@@ -32,8 +33,8 @@
 #include <mutex>
 #include <shared_mutex>
 
-#include "base/scheduler.h"
-#include "base/thread_annotations.h"
+#include "common/base/scheduler.h"
+#include "common/base/thread_annotations.h"
 
 namespace curvefs {
 

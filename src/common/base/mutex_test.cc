@@ -1,4 +1,4 @@
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 #include <gtest/gtest.h>
 
@@ -8,7 +8,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/blocking.h"
+#include "common/base/blocking.h"
 
 namespace curvefs {
 namespace {

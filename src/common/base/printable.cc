@@ -1,8 +1,8 @@
-#include "base/printable.h"
+#include "common/base/printable.h"
 
 #include <cstdint>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 

@@ -1,10 +1,10 @@
-#include "base/printable.h"
+#include "common/base/printable.h"
 
 #include <gtest/gtest.h>
 
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 namespace {

@@ -1,4 +1,4 @@
-#include "base/private_path.h"
+#include "common/base/private_path.h"
 
 #include <grp.h>
 #include <pwd.h>

@@ -15,8 +15,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/status.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

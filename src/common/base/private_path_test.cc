@@ -1,4 +1,4 @@
-#include "base/private_path.h"
+#include "common/base/private_path.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>

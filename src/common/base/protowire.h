@@ -1,15 +1,15 @@
 // A minimal protobuf codec for varints, fixed-width integers and byte strings.
 //
-// Records in the KVStore are protobuf messages (src/proto/records.proto). Every metadata operation encodes
-// and decodes them, so this codec avoids the allocations of the generated classes. A test checks that the two
-// are compatible in both directions. Format: https://protobuf.dev/programming-guides/encoding/
+// Records in the KVStore are protobuf messages (src/meta/proto/records.proto). Every metadata operation
+// encodes and decodes them, so this codec avoids the allocations of the generated classes. A test checks that
+// the two are compatible in both directions. Format: https://protobuf.dev/programming-guides/encoding/
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/protowire.h"
+#include "common/base/protowire.h"
 
 #include <gtest/gtest.h>
 

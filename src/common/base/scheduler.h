@@ -9,7 +9,7 @@
 #include <thread>
 #include <utility>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs {
 

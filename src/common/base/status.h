@@ -115,7 +115,7 @@ inline std::unexpected<Status> Fail(Status status) {
 }
 
 // Converts the errno of a failed system call to a Status with the message "WHAT: STRERROR". The reverse
-// conversion is in base/error_numbers.h.
+// conversion is in common/base/error_numbers.h.
 Status FromErrno(int error, std::string_view what);
 
 // Prints the failed condition and aborts. Use CURVEFS_CHECK instead of calling this directly.

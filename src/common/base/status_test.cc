@@ -1,4 +1,4 @@
-#include "base/status.h"
+#include "common/base/status.h"
 
 #include <gtest/gtest.h>
 

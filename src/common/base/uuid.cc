@@ -1,11 +1,11 @@
-#include "base/uuid.h"
+#include "common/base/uuid.h"
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/escaping.h>
 #include <openssl/rand.h>
 
-#include "base/fork_guard.h"
-#include "base/format.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
 
 namespace curvefs {
 

@@ -1,4 +1,4 @@
-#include "base/uuid.h"
+#include "common/base/uuid.h"
 
 #include <gtest/gtest.h>
 

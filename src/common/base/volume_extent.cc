@@ -1,9 +1,9 @@
-#include "base/volume_extent.h"
+#include "common/base/volume_extent.h"
 
 #include <algorithm>
 #include <functional>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs {
 

@@ -7,7 +7,7 @@
 #include <span>
 #include <vector>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs {
 

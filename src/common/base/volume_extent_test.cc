@@ -1,4 +1,4 @@
-#include "base/volume_extent.h"
+#include "common/base/volume_extent.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "base/wait_times.h"
+#include "common/base/wait_times.h"
 
 #include <algorithm>
 #include <utility>

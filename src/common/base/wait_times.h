@@ -10,7 +10,7 @@
 #include <array>
 #include <optional>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs {
 

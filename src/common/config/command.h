@@ -6,7 +6,7 @@
 //   greet.AddExample("curvefs greet world");
 //   greet.SetAction([args] { return Greet(*args); });
 //
-// config/command_line.h parses a command line against these declarations. Not thread-safe.
+// common/config/command_line.h parses a command line against these declarations. Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -20,9 +20,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "config/config.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/config/config.h"
 
 namespace curvefs::config {
 

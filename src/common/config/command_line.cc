@@ -1,4 +1,4 @@
-#include "config/command_line.h"
+#include "common/config/command_line.h"
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -6,10 +6,10 @@
 #include <cstdlib>
 #include <list>
 
-#include "base/format.h"
-#include "config/exit_code.h"
-#include "config/text.h"
-#include "config/values.h"
+#include "common/base/format.h"
+#include "common/config/exit_code.h"
+#include "common/config/text.h"
+#include "common/config/values.h"
 
 namespace curvefs::config {
 namespace {

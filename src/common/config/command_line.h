@@ -1,4 +1,4 @@
-// Parses a command line against the declarations of config/command.h, and runs the selected command.
+// Parses a command line against the declarations of common/config/command.h, and runs the selected command.
 //
 // command_line.cc is the only file that includes CLI11, which is slow to compile.
 #pragma once
@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "config/command.h"
+#include "common/base/status.h"
+#include "common/config/command.h"
 
 namespace curvefs::config {
 

@@ -1,11 +1,11 @@
-#include "config/command_line.h"
+#include "common/config/command_line.h"
 
 #include <gtest/gtest.h>
 
 #include <cstdlib>
 
-#include "config/server_commands.h"
-#include "config/text.h"
+#include "common/config/server_commands.h"
+#include "common/config/text.h"
 
 namespace curvefs::config {
 namespace {

@@ -16,10 +16,10 @@
 #include <variant>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/clock.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::config {
 

@@ -1,10 +1,10 @@
-#include "config/config_file.h"
+#include "common/config/config_file.h"
 
 #include <sstream>
 
-#include "base/disk.h"
-#include "base/format.h"
-#include "base/toml.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/base/toml.h"
 
 namespace curvefs::config {
 namespace {

@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "config/config.h"
+#include "common/base/status.h"
+#include "common/config/config.h"
 
 namespace curvefs::config {
 

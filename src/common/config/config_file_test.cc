@@ -1,4 +1,4 @@
-#include "config/config_file.h"
+#include "common/config/config_file.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "config/config.h"
+#include "common/config/config.h"
 
 namespace curvefs::config {
 namespace {
@@ -50,10 +50,11 @@ TEST(ConfigFileTest, FlagsAndEnvironmentOverrideFile) {
 }
 
 TEST(ConfigFileTest, ExampleFilesAreValid) {
-  auto mds = MakeMdsConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/dist/mds.toml"}});
+  auto mds = MakeMdsConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/deploy/systemd/mds.toml"}});
   ASSERT_TRUE(mds) << mds.error().ToString();
   EXPECT_EQ(mds->listen, "10.0.0.1:8300");
-  auto metaserver = MakeMetaserverConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/dist/metaserver.toml"}});
+  auto metaserver =
+      MakeMetaserverConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/deploy/systemd/metaserver.toml"}});
   ASSERT_TRUE(metaserver) << metaserver.error().ToString();
   EXPECT_EQ(metaserver->zone, "rack1");
   EXPECT_FALSE(metaserver->mds.empty()) << "the example must register with the MDS";

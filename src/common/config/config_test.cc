@@ -1,4 +1,4 @@
-#include "config/config.h"
+#include "common/config/config.h"
 
 #include <gtest/gtest.h>
 #include <sys/mount.h>

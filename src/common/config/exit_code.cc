@@ -1,8 +1,8 @@
-#include "config/exit_code.h"
+#include "common/config/exit_code.h"
 
 #include <cstdio>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::config {
 

@@ -1,4 +1,4 @@
-#include "config/log.h"
+#include "common/config/log.h"
 
 #include <fcntl.h>
 #include <spdlog/details/null_mutex.h>
@@ -16,9 +16,9 @@
 #include <optional>
 #include <utility>
 
-#include "base/log.h"
-#include "base/mutex.h"
-#include "base/private_path.h"
+#include "common/base/log.h"
+#include "common/base/mutex.h"
+#include "common/base/private_path.h"
 
 namespace curvefs::config {
 namespace {

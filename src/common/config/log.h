@@ -1,10 +1,11 @@
-// Directs the messages of base/log.h to a file, syslog or standard error. All functions are thread-safe.
+// Directs the messages of common/base/log.h to a file, syslog or standard error. All functions are
+// thread-safe.
 #pragma once
 
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::config {
 

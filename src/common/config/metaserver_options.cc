@@ -1,5 +1,5 @@
-#include "config/config.h"
-#include "config/option_table.h"
+#include "common/config/config.h"
+#include "common/config/option_table.h"
 
 namespace curvefs::config {
 namespace {

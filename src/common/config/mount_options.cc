@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <array>
 
-#include "base/format.h"
-#include "config/config.h"
-#include "config/option_table.h"
-#include "config/values.h"
+#include "common/base/format.h"
+#include "common/config/config.h"
+#include "common/config/option_table.h"
+#include "common/config/values.h"
 
 namespace curvefs::config {
 namespace {

@@ -1,15 +1,15 @@
-#include "config/option_table.h"
+#include "common/config/option_table.h"
 
 #include <algorithm>
 #include <cctype>
 #include <charconv>
 #include <type_traits>
 
-#include "base/format.h"
-#include "config/config_file.h"
-#include "config/text.h"
-#include "config/values.h"
-#include "net/hello.h"
+#include "common/base/format.h"
+#include "common/config/config_file.h"
+#include "common/config/text.h"
+#include "common/config/values.h"
+#include "common/net/hello.h"
 
 namespace curvefs::config {
 namespace {

@@ -8,8 +8,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "config/config.h"
+#include "common/base/status.h"
+#include "common/config/config.h"
 
 namespace curvefs::config {
 

@@ -1,4 +1,4 @@
-#include "config/server_commands.h"
+#include "common/config/server_commands.h"
 
 namespace curvefs::config {
 namespace {

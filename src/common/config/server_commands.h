@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "config/command.h"
-#include "config/config.h"
+#include "common/config/command.h"
+#include "common/config/config.h"
 
 namespace curvefs::config {
 

@@ -1,4 +1,4 @@
-#include "config/shell_completion.h"
+#include "common/config/shell_completion.h"
 
 #include <absl/strings/str_replace.h>
 #include <absl/strings/str_split.h>
@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::config {
 namespace {

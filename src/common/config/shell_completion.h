@@ -1,9 +1,9 @@
-// Generates shell completion scripts from the declarations of config/command.h.
+// Generates shell completion scripts from the declarations of common/config/command.h.
 #pragma once
 
 #include <string>
 
-#include "config/command.h"
+#include "common/config/command.h"
 
 namespace curvefs::config {
 

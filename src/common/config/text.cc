@@ -1,9 +1,9 @@
-#include "config/text.h"
+#include "common/config/text.h"
 
 #include <algorithm>
 #include <cstdint>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::config {
 namespace {

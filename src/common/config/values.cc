@@ -1,4 +1,4 @@
-#include "config/values.h"
+#include "common/config/values.h"
 
 #include <algorithm>
 #include <array>
@@ -6,7 +6,7 @@
 #include <charconv>
 #include <cmath>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::config {
 namespace {

@@ -1,4 +1,4 @@
-#include "config/values.h"
+#include "common/config/values.h"
 
 #include <gtest/gtest.h>
 

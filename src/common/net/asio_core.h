@@ -1,4 +1,5 @@
-// The internals of AsioLoop and socket helpers, for use within src/net. Public headers must not include asio.
+// The internals of AsioLoop and socket helpers, for use within src/common/net. Public headers must not
+// include asio.
 #pragma once
 
 #include <asio.hpp>
@@ -11,9 +12,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/status.h"
-#include "net/asio_loop.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "common/net/asio_loop.h"
 
 namespace curvefs::net {
 

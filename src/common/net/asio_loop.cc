@@ -1,9 +1,9 @@
-#include "net/asio_loop.h"
+#include "common/net/asio_loop.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "net/asio_core.h"
+#include "common/base/format.h"
+#include "common/net/asio_core.h"
 
 namespace curvefs::net {
 namespace {

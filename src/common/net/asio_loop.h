@@ -14,14 +14,14 @@
 // AtRoundEnd tasks. The loop then sleeps unless new work has arrived. Inputs that arrive together are thus
 // processed as a batch; for example, a connection writes all frames of a round at once.
 //
-// Throughout src/net, "on the loop" means on the loop thread, or on any one thread while the loop is not
-// running.
+// Throughout src/common/net, "on the loop" means on the loop thread, or on any one thread while the loop is
+// not running.
 #pragma once
 
 #include <functional>
 #include <memory>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 namespace curvefs::net {
 
@@ -53,7 +53,7 @@ class AsioLoop final : public Loop {
   // Runs `task` once, at the end of the current round, or of the next one if no round is in progress.
   void AtRoundEnd(Task task);
 
-  struct Core;  // Internal to src/net. See asio_core.h.
+  struct Core;  // Internal to src/common/net. See asio_core.h.
   const std::shared_ptr<Core>& core() { return core_; }
 
  private:

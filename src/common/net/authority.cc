@@ -1,4 +1,4 @@
-#include "net/authority.h"
+#include "common/net/authority.h"
 
 #include <openssl/err.h>
 #include <openssl/evp.h>
@@ -9,8 +9,8 @@
 
 #include <utility>
 
-#include "base/disk.h"
-#include "base/format.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
 
 namespace curvefs::net {
 namespace {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 

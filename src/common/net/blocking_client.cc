@@ -1,4 +1,4 @@
-#include "net/blocking_client.h"
+#include "common/net/blocking_client.h"
 
 #include <pthread.h>
 
@@ -7,8 +7,8 @@
 #include <thread>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/mutex.h"
+#include "common/base/blocking.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::net {
 namespace {

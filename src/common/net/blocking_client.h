@@ -11,7 +11,7 @@
 #include <memory>
 #include <string>
 
-#include "net/client.h"
+#include "common/net/client.h"
 
 namespace curvefs::net {
 

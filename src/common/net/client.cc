@@ -1,4 +1,4 @@
-#include "net/client.h"
+#include "common/net/client.h"
 
 #include <atomic>
 #include <deque>
@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::net {
 

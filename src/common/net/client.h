@@ -7,7 +7,7 @@
 #include <memory>
 #include <string>
 
-#include "net/dialer.h"
+#include "common/net/dialer.h"
 
 namespace curvefs::net {
 

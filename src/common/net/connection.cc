@@ -1,12 +1,12 @@
-#include "net/connection.h"
+#include "common/net/connection.h"
 
 #include <netinet/tcp.h>
 
 #include <algorithm>
 #include <array>
 
-#include "base/format.h"
-#include "net/connection_rep.h"
+#include "common/base/format.h"
+#include "common/net/connection_rep.h"
 
 namespace curvefs::net {
 namespace {

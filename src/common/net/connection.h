@@ -14,11 +14,11 @@
 #include <optional>
 #include <string>
 
-#include "net/asio_loop.h"
-#include "net/frame.h"
-#include "net/hello.h"
-#include "net/host_limit.h"
-#include "net/tls.h"
+#include "common/net/asio_loop.h"
+#include "common/net/frame.h"
+#include "common/net/hello.h"
+#include "common/net/host_limit.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 
@@ -96,7 +96,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   AsioLoop& loop() const;
   const ConnectionCounters& counters() const;
 
-  struct Rep;  // Internal to src/net. See connection_rep.h.
+  struct Rep;  // Internal to src/common/net. See connection_rep.h.
   explicit Connection(std::unique_ptr<Rep> rep);
   Rep& rep() { return *rep_; }
 

@@ -7,8 +7,8 @@
 #include <string>
 #include <utility>
 
-#include "net/asio_core.h"
-#include "net/connection.h"
+#include "common/net/asio_core.h"
+#include "common/net/connection.h"
 
 namespace curvefs::net {
 

@@ -1,5 +1,5 @@
 // Tests of frame delivery, flow control, TLS and misbehaving peers.
-#include "net/connection.h"
+#include "common/net/connection.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -12,8 +12,8 @@
 #include <filesystem>
 #include <random>
 
-#include "net/dialer.h"
-#include "net/listener.h"
+#include "common/net/dialer.h"
+#include "common/net/listener.h"
 #include "test/support/certificates.h"
 
 namespace curvefs::net {

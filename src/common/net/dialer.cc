@@ -1,11 +1,11 @@
-#include "net/dialer.h"
+#include "common/net/dialer.h"
 
 #include <algorithm>
 #include <random>
 #include <utility>
 
-#include "base/format.h"
-#include "net/connection_rep.h"
+#include "common/base/format.h"
+#include "common/net/connection_rep.h"
 
 namespace curvefs::net {
 namespace {

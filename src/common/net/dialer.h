@@ -5,7 +5,7 @@
 #include <functional>
 #include <memory>
 
-#include "net/connection.h"
+#include "common/net/connection.h"
 
 namespace curvefs::net {
 

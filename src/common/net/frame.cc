@@ -1,8 +1,8 @@
-#include "net/frame.h"
+#include "common/net/frame.h"
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
 
 namespace curvefs::net {
 namespace {

@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/limits.h"
-#include "base/status.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
 
 namespace curvefs::net {
 

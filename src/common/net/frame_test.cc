@@ -1,8 +1,8 @@
-#include "net/frame.h"
+#include "common/net/frame.h"
 
 #include <gtest/gtest.h>
 
-#include "net/hello.h"
+#include "common/net/hello.h"
 #include "test/support/golden.h"
 
 namespace curvefs::net {

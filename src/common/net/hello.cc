@@ -1,10 +1,10 @@
-#include "net/hello.h"
+#include "common/net/hello.h"
 
 #include <algorithm>
 #include <charconv>
 
-#include "base/format.h"
-#include "base/protowire.h"
+#include "common/base/format.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::net {
 

@@ -1,4 +1,4 @@
-// The handshake message that each side of a connection sends first (see src/proto/net.proto), the wire
+// The handshake message that each side of a connection sends first (see src/meta/proto/net.proto), the wire
 // encoding of Status, and network addresses.
 #pragma once
 
@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::net {
 

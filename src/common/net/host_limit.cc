@@ -1,4 +1,4 @@
-#include "net/host_limit.h"
+#include "common/net/host_limit.h"
 
 #include <sys/resource.h>
 
@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::net {
 

@@ -1,4 +1,4 @@
-#include "net/host_limit.h"
+#include "common/net/host_limit.h"
 
 #include <gtest/gtest.h>
 

@@ -1,11 +1,11 @@
-#include "net/listener.h"
+#include "common/net/listener.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "net/connection_rep.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/net/connection_rep.h"
 
 namespace curvefs::net {
 namespace {

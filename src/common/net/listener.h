@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "net/connection.h"
+#include "common/net/connection.h"
 
 namespace curvefs::net {
 

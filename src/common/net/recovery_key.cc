@@ -1,9 +1,9 @@
-#include "net/recovery_key.h"
+#include "common/net/recovery_key.h"
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/gcm.h"
-#include "net/token.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/gcm.h"
+#include "common/net/token.h"
 
 namespace curvefs::net {
 namespace {

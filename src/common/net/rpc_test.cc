@@ -6,9 +6,9 @@
 #include <thread>
 #include <vector>
 
-#include "net/blocking_client.h"
-#include "net/listener.h"
-#include "net/server.h"
+#include "common/net/blocking_client.h"
+#include "common/net/listener.h"
+#include "common/net/server.h"
 
 namespace curvefs::net {
 namespace {

@@ -1,11 +1,11 @@
-#include "net/server.h"
+#include "common/net/server.h"
 
 #include <algorithm>
 #include <unordered_map>
 #include <utility>
 #include <vector>
 
-#include "base/mutex.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::net {
 namespace {

@@ -16,7 +16,7 @@
 #include <string>
 #include <string_view>
 
-#include "net/connection.h"
+#include "common/net/connection.h"
 
 namespace curvefs::net {
 

@@ -1,4 +1,4 @@
-#include "net/tls.h"
+#include "common/net/tls.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -7,8 +7,8 @@
 
 #include <algorithm>
 
-#include "base/fork_guard.h"
-#include "base/format.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
 
 namespace curvefs::net {
 namespace {

@@ -1,9 +1,9 @@
-#include "net/token.h"
+#include "common/net/token.h"
 
 #include <openssl/rand.h>
 #include <openssl/sha.h>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::net {
 namespace {

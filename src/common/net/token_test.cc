@@ -1,4 +1,4 @@
-#include "net/token.h"
+#include "common/net/token.h"
 
 #include <gtest/gtest.h>
 

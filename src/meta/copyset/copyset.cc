@@ -1,17 +1,17 @@
-#include "metaserver/local/copyset.h"
+#include "meta/copyset/copyset.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/cancellation.h"
-#include "base/log.h"
-#include "meta/ops/create.h"
-#include "meta/ops/loans.h"
-#include "meta/volume_space.h"
-#include "metaserver/space.h"
+#include "common/base/bytes.h"
+#include "common/base/cancellation.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/loans.h"
+#include "meta/model/volume_space.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -20,19 +20,19 @@
 #include <utility>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/loop.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "kv/journal.h"
-#include "kv/store.h"
-#include "meta/snapshots.h"
-#include "meta/txn.h"
-#include "metaserver/engine.h"
-#include "metaserver/orphan_purger.h"
-#include "metaserver/usage.h"
-#include "metaserver/usage_tracker.h"
-#include "object/object_store.h"
+#include "common/base/disk.h"
+#include "common/base/loop.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/copyset/engine.h"
+#include "meta/copyset/orphan_purger.h"
+#include "meta/copyset/usage.h"
+#include "meta/copyset/usage_tracker.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/store.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/txn.h"
+#include "store/object_store.h"
 
 namespace curvefs::metaserver {
 

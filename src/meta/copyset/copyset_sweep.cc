@@ -4,10 +4,10 @@
 #include <map>
 #include <set>
 
-#include "base/log.h"
-#include "meta/ops/file_data.h"
-#include "metaserver/local/copyset.h"
-#include "metaserver/space.h"
+#include "common/base/log.h"
+#include "meta/copyset/copyset.h"
+#include "meta/copyset/space.h"
+#include "meta/model/ops/file_data.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,16 +1,16 @@
 // Tests the standalone copyset on a simulated disk: recovery, the order of data and metadata, deletion, and
 // full disks.
-#include "metaserver/local/copyset.h"
+#include "meta/copyset/copyset.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "base/crc32c.h"
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
+#include "common/base/crc32c.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
 #include "test/support/rocks_disk.h"
 #include "test/support/sim_disk.h"
 

@@ -1,7 +1,7 @@
 // Directory usage and quotas of the standalone copyset: runs a UsageTracker on the strand.
 #include <vector>
 
-#include "metaserver/local/copyset.h"
+#include "meta/copyset/copyset.h"
 
 namespace curvefs::metaserver {
 

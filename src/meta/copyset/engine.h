@@ -1,11 +1,11 @@
-// The storage engines for metadata (see kv/store.h), and their names on the command line.
+// The storage engines for metadata (see meta/kv/store.h), and their names on the command line.
 #pragma once
 
 #include <string>
 #include <string_view>
 
-#include "base/format.h"
-#include "base/status.h"
+#include "common/base/format.h"
+#include "common/base/status.h"
 
 namespace curvefs::metaserver {
 

@@ -4,7 +4,7 @@
 #include <compare>
 #include <utility>
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs::metaserver {
 

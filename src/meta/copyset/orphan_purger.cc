@@ -1,12 +1,12 @@
-#include "metaserver/orphan_purger.h"
+#include "meta/copyset/orphan_purger.h"
 
 #include <algorithm>
 #include <string>
 #include <string_view>
 
-#include "base/log.h"
-#include "meta/keys.h"
-#include "meta/ops/file_data.h"
+#include "common/base/log.h"
+#include "meta/model/keys.h"
+#include "meta/model/ops/file_data.h"
 
 namespace curvefs::metaserver {
 

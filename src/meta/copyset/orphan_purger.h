@@ -20,11 +20,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "meta/txn.h"
-#include "metaserver/inode_ref.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/copyset/inode_ref.h"
+#include "meta/kv/view.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/orphan_purger.h"
+#include "meta/copyset/orphan_purger.h"
 
 #include <gtest/gtest.h>
 

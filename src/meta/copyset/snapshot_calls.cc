@@ -1,7 +1,7 @@
-#include "metaserver/snapshot_calls.h"
+#include "meta/copyset/snapshot_calls.h"
 
-#include "meta/delegation.h"
-#include "meta/ops/clone.h"
+#include "meta/model/delegation.h"
+#include "meta/model/ops/clone.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <optional>
 
-#include "meta/snapshots.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/snapshots.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::metaserver {
 

@@ -1,22 +1,22 @@
-#include "metaserver/space.h"
+#include "meta/copyset/space.h"
 
 #include <algorithm>
 #include <map>
 #include <string>
 #include <string_view>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "meta/keys.h"
-#include "meta/volume_space.h"
-#include "proto/shared_numbers.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "meta/model/keys.h"
+#include "meta/model/volume_space.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::metaserver {
 namespace {
 
 constexpr size_t kChunkScanSlice = 2'000;  // Records per scan. The scan always completes a chunk.
 
-// The thresholds are the lowest that data/extents.h and data/compaction_plan.h apply.
+// The thresholds are the lowest that client/data/extents.h and client/data/compaction_plan.h apply.
 bool MayNeedCompaction(const meta::Reader& reader, std::vector<meta::ChunkRecord> records) {
   constexpr size_t kFewRecords = 20;
   constexpr uint64_t kMinUnusedBytes = 64 << 10;

@@ -7,12 +7,12 @@
 #include <string>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "meta/records.h"
-#include "meta/txn.h"
-#include "object/object_store.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/view.h"
+#include "meta/model/records.h"
+#include "meta/model/txn.h"
+#include "store/object_store.h"
 
 namespace curvefs::metaserver {
 

@@ -1,11 +1,11 @@
-#include "metaserver/usage.h"
+#include "meta/copyset/usage.h"
 
 #include <algorithm>
 #include <string>
 #include <utility>
 
-#include "base/format.h"
-#include "meta/owner_subject.h"
+#include "common/base/format.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -9,7 +9,7 @@
 // inode that has not been added yet, because Add will see its result.
 //
 // An inode is also charged to its user and its group, which are nodes without a parent
-// (meta/owner_subject.h).
+// (meta/model/owner_subject.h).
 //
 // If the file system spans several copysets, the tree counts only this copyset's inodes. A subject that
 // belongs to another copyset appears as a *proxy*, whose parent and quota UsageSubscriber supplies. See ADR
@@ -27,12 +27,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "meta/delegation.h"
-#include "meta/records.h"
-#include "meta/txn.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "meta/model/delegation.h"
+#include "meta/model/records.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::metaserver {
 

@@ -9,12 +9,12 @@
 #include <string>
 #include <vector>
 
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "metaserver/local/copyset.h"
+#include "meta/copyset/copyset.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

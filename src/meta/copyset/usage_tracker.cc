@@ -1,13 +1,13 @@
-#include "metaserver/usage_tracker.h"
+#include "meta/copyset/usage_tracker.h"
 
 #include <string>
 #include <string_view>
 #include <utility>
 
-#include "meta/keys.h"
-#include "meta/lock_guard.h"
-#include "meta/owner_subject.h"
-#include "metaserver/space.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -15,12 +15,12 @@
 #include <span>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "meta/records.h"
-#include "meta/txn.h"
-#include "metaserver/usage.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/copyset/usage.h"
+#include "meta/kv/view.h"
+#include "meta/model/records.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "kv/journal.h"
+#include "meta/kv/journal.h"
 
 #include <algorithm>
 #include <iterator>
@@ -6,13 +6,13 @@
 #include <random>
 #include <vector>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/loop.h"
-#include "base/mutex.h"
-#include "kv/journal_format.h"
-#include "kv/journal_recovery.h"
-#include "kv/write_batch.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/loop.h"
+#include "common/base/mutex.h"
+#include "meta/kv/journal_format.h"
+#include "meta/kv/journal_recovery.h"
+#include "meta/kv/write_batch.h"
 
 namespace curvefs::kv {
 namespace {

@@ -29,9 +29,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/status.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
 
 namespace curvefs::kv {
 

@@ -7,8 +7,8 @@
 #include <map>
 #include <random>
 
-#include "kv/journal_test_support.h"
-#include "kv/store.h"
+#include "meta/kv/journal_test_support.h"
+#include "meta/kv/store.h"
 
 namespace curvefs::kv {
 namespace {

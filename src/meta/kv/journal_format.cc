@@ -1,11 +1,11 @@
-#include "kv/journal_format.h"
+#include "meta/kv/journal_format.h"
 
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

@@ -10,8 +10,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/ids.h"
-#include "base/status.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
 
 namespace curvefs::kv {
 

@@ -1,8 +1,8 @@
-#include "kv/journal_recovery.h"
+#include "meta/kv/journal_recovery.h"
 
 #include <algorithm>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::kv {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "kv/journal.h"
-#include "kv/journal_format.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/journal_format.h"
 
 namespace curvefs::kv {
 

@@ -1,13 +1,13 @@
 // Recovery from damaged journals: truncation and bit flips at every offset, and missing or unrelated files.
-#include "kv/journal_recovery.h"
+#include "meta/kv/journal_recovery.h"
 
 #include <gtest/gtest.h>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "kv/journal.h"
-#include "kv/journal_format.h"
-#include "kv/journal_test_support.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/journal_format.h"
+#include "meta/kv/journal_test_support.h"
 #include "test/support/golden.h"
 
 namespace curvefs::kv {

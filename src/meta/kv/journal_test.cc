@@ -1,6 +1,6 @@
 // Tests of group commit, the barrier, I/O failures and trimming. See journal_recovery_test.cc for damaged
 // files and journal_crash_test.cc for random crashes.
-#include "kv/journal.h"
+#include "meta/kv/journal.h"
 
 #include <gtest/gtest.h>
 
@@ -8,10 +8,10 @@
 #include <future>
 #include <thread>
 
-#include "base/limits.h"
-#include "kv/journal_format.h"
-#include "kv/journal_recovery.h"
-#include "kv/journal_test_support.h"
+#include "common/base/limits.h"
+#include "meta/kv/journal_format.h"
+#include "meta/kv/journal_recovery.h"
+#include "meta/kv/journal_test_support.h"
 
 namespace curvefs::kv {
 namespace {

@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
-#include "kv/journal.h"
-#include "kv/write_batch.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/write_batch.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::kv {

@@ -5,12 +5,12 @@
 #include <optional>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/mutex.h"
-#include "kv/pair_map.h"
-#include "kv/scratch_memory.h"
-#include "kv/snapshot.h"
-#include "kv/store.h"
+#include "common/base/bytes.h"
+#include "common/base/mutex.h"
+#include "meta/kv/pair_map.h"
+#include "meta/kv/scratch_memory.h"
+#include "meta/kv/snapshot.h"
+#include "meta/kv/store.h"
 
 namespace curvefs::kv {
 namespace {

@@ -1,10 +1,10 @@
-#include "kv/overlay.h"
+#include "meta/kv/overlay.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/limits.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 

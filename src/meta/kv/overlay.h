@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
-#include "kv/view.h"
-#include "kv/write_batch.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
 
 namespace curvefs::kv {
 
@@ -39,7 +39,7 @@ class Overlay final : public View {
 
   bool empty() const { return entries_.empty(); }
   // Returns the writes as a batch with one record per key, in key order. Returns kTooBig if the batch would
-  // exceed a limit in base/limits.h.
+  // exceed a limit in common/base/limits.h.
   Result<WriteBatch> ToBatch() const;
 
  private:

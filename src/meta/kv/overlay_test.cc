@@ -1,11 +1,11 @@
-#include "kv/overlay.h"
+#include "meta/kv/overlay.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 #include <vector>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

@@ -1,11 +1,11 @@
-#include "kv/packed_dir.h"
+#include "meta/kv/packed_dir.h"
 
 #include <algorithm>
 #include <set>
 
-#include "base/bytes.h"
-#include "base/crc32c.h"
-#include "base/format.h"
+#include "common/base/bytes.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
 
 namespace curvefs::kv {
 namespace {

@@ -1,9 +1,9 @@
-#include "kv/packed_dir.h"
+#include "meta/kv/packed_dir.h"
 
 #include <gtest/gtest.h>
 
-#include "base/bytes.h"
-#include "base/crc32c.h"
+#include "common/base/bytes.h"
+#include "common/base/crc32c.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::kv {

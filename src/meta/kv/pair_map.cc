@@ -1,10 +1,10 @@
-#include "kv/pair_map.h"
+#include "meta/kv/pair_map.h"
 
 #include <algorithm>
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

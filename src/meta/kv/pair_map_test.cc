@@ -1,12 +1,12 @@
-#include "kv/pair_map.h"
+#include "meta/kv/pair_map.h"
 
 #include <gtest/gtest.h>
 
 #include <map>
 #include <random>
 
-#include "base/bytes.h"
-#include "kv/scratch_memory.h"
+#include "common/base/bytes.h"
+#include "meta/kv/scratch_memory.h"
 
 namespace curvefs::kv {
 namespace {

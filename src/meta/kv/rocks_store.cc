@@ -17,13 +17,13 @@
 #include <atomic>
 #include <chrono>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/mutex.h"
-#include "kv/journal.h"
-#include "kv/overlay.h"
-#include "kv/snapshot.h"
-#include "kv/store.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/overlay.h"
+#include "meta/kv/snapshot.h"
+#include "meta/kv/store.h"
 
 namespace curvefs::kv {
 namespace {

@@ -1,4 +1,4 @@
-#include "kv/scratch_memory.h"
+#include "meta/kv/scratch_memory.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -11,7 +11,7 @@
 #include <fstream>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::kv {
 

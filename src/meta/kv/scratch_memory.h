@@ -7,9 +7,9 @@
 #include <span>
 #include <vector>
 
-#include "base/deferred_task.h"
-#include "base/mutex.h"
-#include "kv/store.h"
+#include "common/base/deferred_task.h"
+#include "common/base/mutex.h"
+#include "meta/kv/store.h"
 
 namespace curvefs::kv {
 

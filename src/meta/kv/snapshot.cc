@@ -1,12 +1,12 @@
-#include "kv/snapshot.h"
+#include "meta/kv/snapshot.h"
 
 #include <algorithm>
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

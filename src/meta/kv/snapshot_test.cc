@@ -1,12 +1,12 @@
-#include "kv/snapshot.h"
+#include "meta/kv/snapshot.h"
 
 #include <gtest/gtest.h>
 
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 #include "test/support/golden.h"
 #include "test/support/sim_disk.h"
 

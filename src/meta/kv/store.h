@@ -19,11 +19,11 @@
 #include <string_view>
 #include <utility>
 
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "kv/write_batch.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
 
 namespace rocksdb {
 class Env;

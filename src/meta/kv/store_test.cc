@@ -1,5 +1,5 @@
 // Tests that run against every KVStore engine, followed by engine-specific tests.
-#include "kv/store.h"
+#include "meta/kv/store.h"
 
 #include <gtest/gtest.h>
 
@@ -11,8 +11,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/limits.h"
-#include "kv/snapshot.h"
+#include "common/base/limits.h"
+#include "meta/kv/snapshot.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::kv {

@@ -1,4 +1,4 @@
-#include "kv/view.h"
+#include "meta/kv/view.h"
 
 namespace curvefs::kv {
 

@@ -1,11 +1,12 @@
-// View: read access to ordered key/value pairs. The metadata operations in src/meta read only through a View.
+// View: read access to ordered key/value pairs. The metadata operations in src/meta/model read only through a
+// View.
 #pragma once
 
 #include <functional>
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::kv {
 

@@ -1,11 +1,11 @@
-#include "kv/write_batch.h"
+#include "meta/kv/write_batch.h"
 
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

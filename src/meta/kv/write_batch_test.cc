@@ -1,12 +1,12 @@
-#include "kv/write_batch.h"
+#include "meta/kv/write_batch.h"
 
 #include <gtest/gtest.h>
 
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 namespace curvefs::kv {
 namespace {

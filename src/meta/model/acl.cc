@@ -1,6 +1,6 @@
-#include "meta/acl.h"
+#include "meta/model/acl.h"
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs::meta {
 namespace {

@@ -1,9 +1,9 @@
-#include "meta/delegation.h"
+#include "meta/model/delegation.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "base/protowire.h"
+#include "common/base/bytes.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::meta {
 

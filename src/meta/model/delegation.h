@@ -14,10 +14,10 @@
 #include <string_view>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/keys.h"
-#include "meta/records.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

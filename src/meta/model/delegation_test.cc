@@ -1,4 +1,4 @@
-#include "meta/delegation.h"
+#include "meta/model/delegation.h"
 
 #include <gtest/gtest.h>
 

@@ -1,11 +1,11 @@
-#include "meta/extents.h"
+#include "meta/model/extents.h"
 
 #include <algorithm>
 #include <map>
 #include <numeric>
 #include <queue>
 
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 
 namespace curvefs::meta {
 namespace {

@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "meta/records.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

@@ -1,4 +1,4 @@
-#include "meta/file_locks.h"
+#include "meta/model/file_locks.h"
 
 #include <gtest/gtest.h>
 

@@ -1,9 +1,9 @@
-#include "meta/keys.h"
+#include "meta/model/keys.h"
 
 #include <xxhash.h>
 
-#include "base/bytes.h"
-#include "base/limits.h"
+#include "common/base/bytes.h"
+#include "common/base/limits.h"
 
 namespace curvefs::meta {
 

@@ -13,22 +13,21 @@
 //   'F' freed        object id (8)           The object is waiting to be deleted.
 //   'R' refs         object id (8)           The object's reference count.
 //   'U' pack         object id (8)           The files that were packed into the object.
-//   'H' loan         loan id (8)             An extent that another partition uses. See meta/ops/loans.h.
-//   'L' link         inode counter (5), parent's inode id (8), name       An additional hard link.
-//   'Q' quota        inode counter (5)
-//   'B' space        owner (8), group (4)    The owner's blocks in one group of the volume.
-//   'N' volume                               The volume's totals. Only in partition 0.
-//   'P' partition                            The partition's counters.
-//   'S' super block                          Only in partition 0.
+//   'H' loan         loan id (8)             An extent that another partition uses. See
+//   meta/model/ops/loans.h. 'L' link         inode counter (5), parent's inode id (8), name       An
+//   additional hard link. 'Q' quota        inode counter (5) 'B' space        owner (8), group (4)    The
+//   owner's blocks in one group of the volume. 'N' volume                               The volume's totals.
+//   Only in partition 0. 'P' partition                            The partition's counters. 'S' super block
+//   Only in partition 0.
 //
-// Cross-partition transactions (meta/transaction.h) add:
+// Cross-partition transactions (meta/model/transaction.h) add:
 //
 //   'K' lock         the locked key, starting at its kind
 //   'T' intent       transaction id (16)
 //   'V' decision     transaction id (16)     In the coordinator's partition.
 //   'M' mutex                                Only in partition 0. It is locked but never stored.
 //
-// Snapshots (meta/snapshots.h) add:
+// Snapshots (meta/model/snapshots.h) add:
 //
 //   'c' catalog                              The list of snapshots. Only in partition 0.
 //   's' marker       snapshot id (4)
@@ -40,10 +39,10 @@
 //
 //   'E' session      session id (8)          Session 0 holds the last allocated id.
 //   'Y' reply cache  session id (8), sequence (8)
-//   'G' grant        file system id (4), last object id (8)               See meta/object_grants.h.
-//   'W' delegation   session id (8), file system id (4), inode id (8)     See meta/delegation.h.
+//   'G' grant        file system id (4), last object id (8)               See meta/model/object_grants.h.
+//   'W' delegation   session id (8), file system id (4), inode id (8)     See meta/model/delegation.h.
 //   'A' account      session id (8), file system id (4), partition id (4)
-//   'Z' tenant       file system id (4)      See meta/tenants.h.
+//   'Z' tenant       file system id (4)      See meta/model/tenants.h.
 //
 // An inode id consists of the partition id and a 40-bit inode counter. A dentry is stored in the partition of
 // its parent, and all other records of an inode in the inode's own partition.
@@ -53,8 +52,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/ids.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
 
 namespace curvefs::meta {
 

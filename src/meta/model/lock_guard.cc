@@ -1,6 +1,6 @@
-#include "meta/lock_guard.h"
+#include "meta/model/lock_guard.h"
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs::meta {
 

@@ -1,5 +1,5 @@
 // LockGuard: a view that makes an operation respect the locks of cross-partition transactions
-// (meta/transaction.h).
+// (meta/model/transaction.h).
 //
 // Reading a key that a transaction will write, or writing a key that it has locked, fails with kLocked, and
 // by() then describes the lock. No operation can therefore see half a transaction or invalidate its reads.
@@ -18,9 +18,9 @@
 #include <string>
 #include <vector>
 
-#include "kv/view.h"
-#include "kv/write_batch.h"
-#include "meta/transaction.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::meta {
 

@@ -11,10 +11,10 @@
 #include <chrono>
 #include <cstdint>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/txn.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

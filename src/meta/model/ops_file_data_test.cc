@@ -1,7 +1,7 @@
 // Tests the operations on file data.
 #include <set>
 
-#include "meta/ops_fixture_test.h"
+#include "meta/model/ops_fixture_test.h"
 
 namespace curvefs::meta::ops_test {
 namespace {

@@ -6,16 +6,16 @@
 #include <map>
 #include <random>
 
-#include "base/crc32c.h"
-#include "meta/acl.h"
-#include "meta/extents.h"
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
-#include "meta/ops/operations.h"
-#include "meta/ops/rename.h"
-#include "meta/ops/truncate.h"
+#include "common/base/crc32c.h"
+#include "meta/model/acl.h"
+#include "meta/model/extents.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/operations.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/ops/truncate.h"
 
 namespace curvefs::meta::ops_test {
 

@@ -1,5 +1,5 @@
 // Tests the namespace and attribute operations, and their descriptors.
-#include "meta/ops_fixture_test.h"
+#include "meta/model/ops_fixture_test.h"
 
 namespace curvefs::meta::ops_test {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <cstdint>
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs::meta {
 

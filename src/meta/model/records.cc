@@ -1,9 +1,9 @@
-#include "meta/records.h"
+#include "meta/model/records.h"
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "base/limits.h"
-#include "base/protowire.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::meta {
 namespace {

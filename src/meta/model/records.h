@@ -1,4 +1,4 @@
-// The values of the metadata: plain structs and their protobuf encoding (src/proto/records.proto).
+// The values of the metadata: plain structs and their protobuf encoding (src/meta/proto/records.proto).
 //
 // The Decode functions return kCorrupt for malformed bytes and ignore unknown fields.
 #pragma once
@@ -10,10 +10,10 @@
 #include <string_view>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "base/volume_extent.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/base/volume_extent.h"
 
 namespace curvefs::meta {
 
@@ -32,11 +32,11 @@ struct Inode {
   InodeId parent;
   // For an inode without a name: the directory in which it was deleted or, as with O_TMPFILE, created.
   InodeId former_parent;
-  InodeId anchor;        // Likewise: the directory of the subtree token that did so, if any (meta/subtree.h).
-  std::string symlink;   // The target of a symbolic link.
-  uint64_t version = 0;  // Incremented whenever the file data or the directory's entries change.
-  uint32_t flags = 0;    // A mask of InodeFlag.
-  uint64_t bytes = 0;    // The total length of the chunk records that hold data.
+  InodeId anchor;  // Likewise: the directory of the subtree token that did so, if any (meta/model/subtree.h).
+  std::string symlink;       // The target of a symbolic link.
+  uint64_t version = 0;      // Incremented whenever the file data or the directory's entries change.
+  uint32_t flags = 0;        // A mask of InodeFlag.
+  uint64_t bytes = 0;        // The total length of the chunk records that hold data.
   uint32_t tombstones = 0;   // The number of its former names that are in the trash.
   uint32_t generation = 0;   // How often the directory has been restored from the trash.
   Timestamp restored_since;  // When the removal began that the last of those restores has undone, or 0.
@@ -52,9 +52,9 @@ enum InodeFlag : uint32_t {
   kHasAccessAcl = 4,   // The inode has an access ACL that the mode bits cannot express.
   kHasQuota = 8,       // The directory may have a quota record.
   kHasLinks = 16,      // The file may have link records.
-  kImmutable = 32,     // As after `chattr +i`; see meta/ops/protection.h.
+  kImmutable = 32,     // As after `chattr +i`; see meta/model/ops/protection.h.
   kAppendOnly = 64,    // As after `chattr +a`.
-  kRetired = 128,      // The inode would have been purged, but tombstones retain it; see meta/ops/trash.h.
+  kRetired = 128,  // The inode would have been purged, but tombstones retain it; see meta/model/ops/trash.h.
 };
 // The flags that chattr(1) sets. The operations maintain all others.
 inline constexpr uint32_t kProtectionFlags = kImmutable | kAppendOnly;
@@ -69,7 +69,7 @@ struct Dentry {
 std::string EncodeDentry(const Dentry& dentry);
 Result<Dentry> DecodeDentry(std::string_view value);
 
-// The ids of loans (meta/ops/loans.h) have the highest bit set, and those of objects do not.
+// The ids of loans (meta/model/ops/loans.h) have the highest bit set, and those of objects do not.
 inline constexpr uint64_t kLoanBit = uint64_t{1} << 63;
 inline bool IsLoan(ObjectId id) {
   return (id.value & kLoanBit) != 0;

@@ -1,11 +1,11 @@
 // Checks the hand-written codecs against the generated protobuf classes, in both directions.
-#include "meta/records.h"
+#include "meta/model/records.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "meta/keys.h"
+#include "meta/model/keys.h"
 #include "records.pb.h"
 
 namespace curvefs::meta {

@@ -1,9 +1,9 @@
-#include "meta/replacement.h"
+#include "meta/model/replacement.h"
 
 #include <algorithm>
 #include <tuple>
 
-#include "meta/extents.h"
+#include "meta/model/extents.h"
 
 namespace curvefs::meta {
 namespace {

@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/status.h"
-#include "meta/records.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

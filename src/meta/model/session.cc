@@ -1,11 +1,11 @@
-#include "meta/session.h"
+#include "meta/model/session.h"
 
 #include <algorithm>
 #include <vector>
 
-#include "base/format.h"
-#include "base/protowire.h"
-#include "meta/keys.h"
+#include "common/base/format.h"
+#include "common/base/protowire.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::meta {
 

@@ -5,17 +5,17 @@
 // leader. Every request carries `acknowledged`, the sequence below which the client has all replies. Entries
 // below it are deleted, and late retries of them are rejected.
 //
-// The functions here only read and write through the transaction. metaserver/session/session_table.h decides
-// when to call them.
+// The functions here only read and write through the transaction. server/metaserver/session/session_table.h
+// decides when to call them.
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "meta/txn.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,10 +1,10 @@
-#include "meta/session.h"
+#include "meta/model/session.h"
 
 #include <gtest/gtest.h>
 
-#include "base/disk.h"
-#include "kv/store.h"
-#include "meta/keys.h"
+#include "common/base/disk.h"
+#include "meta/kv/store.h"
+#include "meta/model/keys.h"
 #include "records.pb.h"
 
 namespace curvefs::meta {

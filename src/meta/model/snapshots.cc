@@ -1,11 +1,11 @@
-#include "meta/snapshots.h"
+#include "meta/model/snapshots.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/protowire.h"
-#include "meta/delegation.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/protowire.h"
+#include "meta/model/delegation.h"
 
 namespace curvefs::meta {
 namespace {

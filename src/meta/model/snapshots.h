@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "meta/txn.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,8 +1,8 @@
 // Compares snapshots with full copies of the records, under random operations.
-#include "meta/snapshots.h"
+#include "meta/model/snapshots.h"
 
-#include "meta/ops/clone.h"
-#include "meta/ops_fixture_test.h"
+#include "meta/model/ops/clone.h"
+#include "meta/model/ops_fixture_test.h"
 
 namespace curvefs::meta::ops_test {
 namespace {

@@ -1,7 +1,7 @@
-#include "meta/squash.h"
+#include "meta/model/squash.h"
 
-#include "meta/acl.h"
-#include "meta/ops/attributes.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/attributes.h"
 
 namespace curvefs::meta {
 namespace {

@@ -9,8 +9,8 @@
 #include <cstdint>
 #include <string_view>
 
-#include "base/status.h"
-#include "meta/records.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

@@ -1,12 +1,12 @@
-#include "meta/store_generation.h"
+#include "meta/model/store_generation.h"
 
 #include <algorithm>
 #include <string>
 
-#include "base/format.h"
-#include "meta/keys.h"
-#include "meta/lock_guard.h"
-#include "meta/records.h"
+#include "common/base/format.h"
+#include "meta/model/keys.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 namespace {

@@ -7,8 +7,8 @@
 
 #include <cstdint>
 
-#include "base/status.h"
-#include "meta/txn.h"
+#include "common/base/status.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,9 +1,9 @@
-#include "meta/subtree.h"
+#include "meta/model/subtree.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::meta {
 namespace {

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "meta/txn.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

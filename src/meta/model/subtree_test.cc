@@ -1,12 +1,12 @@
-#include "meta/subtree.h"
+#include "meta/model/subtree.h"
 
 #include <gtest/gtest.h>
 
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "meta/ops/trash.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {

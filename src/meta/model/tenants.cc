@@ -1,9 +1,9 @@
-#include "meta/tenants.h"
+#include "meta/model/tenants.h"
 
 #include <utility>
 
-#include "base/format.h"
-#include "meta/keys.h"
+#include "common/base/format.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::meta {
 namespace {

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "kv/write_batch.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
 
 namespace curvefs::meta {
 

@@ -1,13 +1,13 @@
-#include "meta/transaction.h"
+#include "meta/model/transaction.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 
-#include "base/bytes.h"
-#include "base/protowire.h"
-#include "meta/lock_guard.h"
-#include "meta/well_formed.h"
+#include "common/base/bytes.h"
+#include "common/base/protowire.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/well_formed.h"
 
 namespace curvefs::meta {
 namespace {

@@ -16,7 +16,7 @@
 // Adding or removing an entry does not lock its directory's inode, so transactions in one directory run
 // concurrently. The changes to the directory's counters and times are merged when the writes are applied.
 //
-// meta/lock_guard.h makes ordinary operations respect the locks.
+// meta/model/lock_guard.h makes ordinary operations respect the locks.
 #pragma once
 
 #include <functional>
@@ -25,10 +25,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "kv/write_batch.h"
-#include "meta/keys.h"
-#include "meta/txn.h"
+#include "common/base/clock.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/keys.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,7 +1,7 @@
-// The codecs of the records of cross-partition transactions (src/proto/records.proto).
-#include "base/bytes.h"
-#include "base/protowire.h"
-#include "meta/transaction.h"
+// The codecs of the records of cross-partition transactions (src/meta/proto/records.proto).
+#include "common/base/bytes.h"
+#include "common/base/protowire.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::meta {
 namespace {

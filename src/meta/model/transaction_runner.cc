@@ -1,4 +1,4 @@
-#include "meta/transaction_runner.h"
+#include "meta/model/transaction_runner.h"
 
 #include <algorithm>
 #include <map>

@@ -1,4 +1,4 @@
-// The client side of a cross-partition transaction (meta/transaction.h). It evaluates an operation over
+// The client side of a cross-partition transaction (meta/model/transaction.h). It evaluates an operation over
 // records that it fetches, and commits the result.
 //
 //   Status s = RunTransaction(calls, fs, PartitionOf(parent), [&](Txn& txn) -> Result<bool> {
@@ -16,7 +16,7 @@
 #include <string>
 #include <utility>
 
-#include "meta/transaction.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::meta {
 

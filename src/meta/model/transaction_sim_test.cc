@@ -10,10 +10,10 @@
 #include <memory>
 #include <random>
 
-#include "meta/ops/names.h"
-#include "meta/transaction_runner.h"
-#include "meta/transaction_support_test.h"
-#include "meta/tree_load_test.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/transaction_runner.h"
+#include "meta/model/transaction_support_test.h"
+#include "meta/model/tree_load_test.h"
 #include "test/support/fiber.h"
 
 namespace curvefs::meta {

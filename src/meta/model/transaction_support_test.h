@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
-#include "base/bytes.h"
-#include "meta/lock_guard.h"
-#include "meta/ops/create.h"
-#include "meta/transaction.h"
+#include "common/base/bytes.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::meta {
 

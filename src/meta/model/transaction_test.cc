@@ -1,10 +1,10 @@
 // Tests the rules of cross-partition transactions one at a time.
-#include "meta/transaction.h"
+#include "meta/model/transaction.h"
 
 #include <gtest/gtest.h>
 
-#include "meta/ops/names.h"
-#include "meta/transaction_support_test.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/transaction_support_test.h"
 #include "records.pb.h"
 
 namespace curvefs::meta {

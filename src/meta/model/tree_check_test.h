@@ -8,9 +8,9 @@
 #include <set>
 #include <string>
 
-#include "kv/view.h"
-#include "meta/keys.h"
-#include "meta/records.h"
+#include "meta/kv/view.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

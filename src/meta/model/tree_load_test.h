@@ -9,11 +9,11 @@
 #include <set>
 #include <string>
 
-#include "meta/ops/create.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "meta/transaction_runner.h"
-#include "meta/tree_check_test.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/transaction_runner.h"
+#include "meta/model/tree_check_test.h"
 
 namespace curvefs::meta {
 

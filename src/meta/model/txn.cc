@@ -1,10 +1,10 @@
-#include "meta/txn.h"
+#include "meta/model/txn.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "meta/extents.h"
-#include "meta/owner_subject.h"
+#include "common/base/bytes.h"
+#include "meta/model/extents.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::meta {
 

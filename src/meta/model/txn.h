@@ -1,9 +1,10 @@
 // Txn: the context in which one metadata operation is evaluated. The leader evaluates an operation first and
 // then replicates the resulting writes.
 //
-// An operation (src/meta/ops) reads through the transaction, which overlays its own writes on the copyset's
-// state. If it succeeds, the writes become one batch in the log. If it fails, the transaction is discarded.
-// Evaluation is deterministic: it reads only the view and gets the time as an argument. Not thread-safe.
+// An operation (src/meta/model/ops) reads through the transaction, which overlays its own writes on the
+// copyset's state. If it succeeds, the writes become one batch in the log. If it fails, the transaction is
+// discarded. Evaluation is deterministic: it reads only the view and gets the time as an argument. Not
+// thread-safe.
 #pragma once
 
 #include <functional>
@@ -14,15 +15,15 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/layout.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "kv/overlay.h"
-#include "kv/view.h"
-#include "meta/keys.h"
-#include "meta/records.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/layout.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "meta/kv/overlay.h"
+#include "meta/kv/view.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 
@@ -167,7 +168,7 @@ class Txn : public Reader {
   bool bypasses_quotas() const { return bypass_quotas_; }
 
   // Records that a directory moves to another parent. Such moves must be serialized to prevent cycles
-  // (meta/lock_guard.h).
+  // (meta/model/lock_guard.h).
   void NoteDirectoryMove() { moves_directory_ = true; }
   bool moves_directory() const { return moves_directory_; }
 

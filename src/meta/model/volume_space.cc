@@ -1,11 +1,11 @@
-#include "meta/volume_space.h"
+#include "meta/model/volume_space.h"
 
 #include <algorithm>
 #include <map>
 #include <utility>
 
-#include "base/format.h"
-#include "base/protowire.h"
+#include "common/base/format.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::meta {
 namespace {

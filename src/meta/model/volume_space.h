@@ -22,10 +22,10 @@
 #include <string_view>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "base/volume_extent.h"
-#include "meta/txn.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/base/volume_extent.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,10 +1,10 @@
-#include "meta/volume_space.h"
+#include "meta/model/volume_space.h"
 
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "meta/ops_fixture_test.h"
+#include "meta/model/ops_fixture_test.h"
 
 namespace curvefs::meta::ops_test {
 namespace {

@@ -1,11 +1,11 @@
-#include "meta/well_formed.h"
+#include "meta/model/well_formed.h"
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "meta/ops/create.h"
-#include "meta/records.h"
-#include "meta/snapshots.h"
-#include "meta/volume_space.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/records.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/volume_space.h"
 
 namespace curvefs::meta {
 

@@ -3,8 +3,8 @@
 
 #include <string_view>
 
-#include "meta/keys.h"
-#include "meta/txn.h"
+#include "meta/model/keys.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/format.h"
-#include "base/hash.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
 
 namespace curvefs::proto {
 

@@ -2,7 +2,7 @@
 // See ADR 0037.
 #pragma once
 
-#include "proto/topology.pb.h"
+#include "meta/proto/topology.pb.h"
 
 namespace curvefs::proto {
 

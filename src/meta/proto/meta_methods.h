@@ -8,9 +8,9 @@
 #include <string_view>
 #include <utility>
 
-#include "meta/ops/operations.h"
-#include "proto/meta_wire.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/ops/operations.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::proto {
 

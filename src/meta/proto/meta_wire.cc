@@ -1,8 +1,8 @@
-#include "proto/meta_wire.h"
+#include "meta/proto/meta_wire.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs {
 

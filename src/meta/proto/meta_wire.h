@@ -1,15 +1,15 @@
-// Conversions between the structs of src/meta and the messages of metaserver.proto.
+// Conversions between the structs of src/meta/model and the messages of metaserver.proto.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "meta/ops/attributes.h"
-#include "meta/records.h"
-#include "meta/squash.h"
-#include "meta/transaction.h"
-#include "proto/metaserver.pb.h"
+#include "common/base/status.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/records.h"
+#include "meta/model/squash.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs {
 

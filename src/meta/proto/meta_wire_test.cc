@@ -1,9 +1,9 @@
-#include "proto/meta_wire.h"
+#include "meta/proto/meta_wire.h"
 
 #include <gtest/gtest.h>
 
-#include "proto/copyset.pb.h"
-#include "proto/meta_methods.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs {
 namespace {

@@ -1,7 +1,7 @@
-#include "proto/request_size.h"
+#include "meta/proto/request_size.h"
 
-#include "base/limits.h"
-#include "base/protowire.h"
+#include "common/base/limits.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::proto {
 namespace {

@@ -6,7 +6,7 @@
 
 #include <string_view>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::proto {
 

@@ -1,9 +1,9 @@
-#include "proto/request_size.h"
+#include "meta/proto/request_size.h"
 
 #include <gtest/gtest.h>
 
-#include "base/limits.h"
-#include "proto/metaserver.pb.h"
+#include "common/base/limits.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::proto {
 namespace {

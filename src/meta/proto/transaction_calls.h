@@ -1,5 +1,5 @@
-// TransactionCalls implements the steps of a cross-partition transaction (meta/transaction_runner.h) as RPCs.
-// Clients and metaservers derive from it, and supply the transport:
+// TransactionCalls implements the steps of a cross-partition transaction (meta/model/transaction_runner.h) as
+// RPCs. Clients and metaservers derive from it, and supply the transport:
 //
 //   // Sends the request to the partition that its header names. kLocked sets `*by`, unless that is null.
 //   template <typename Response, typename Request>
@@ -9,9 +9,9 @@
 #include <algorithm>
 #include <random>
 
-#include "meta/transaction_runner.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
+#include "meta/model/transaction_runner.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::proto {
 

@@ -6,12 +6,12 @@
 #include <map>
 #include <utility>
 
-#include "base/format.h"
-#include "mds/etcd/etcd_channels.h"
-#include "mds/metaservers.h"
-#include "net/grpc/credentials.h"
-#include "net/grpc/unary_client.h"
-#include "proto/meta_wire.h"
+#include "common/base/format.h"
+#include "common/net/grpc/credentials.h"
+#include "common/net/grpc/unary_client.h"
+#include "meta/proto/meta_wire.h"
+#include "server/mds/etcd/etcd_channels.h"
+#include "server/mds/metaservers.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,9 +1,9 @@
-#include "mds/log_positions.h"
+#include "server/mds/log_positions.h"
 
 #include <string>
 #include <utility>
 
-#include "proto/log_position.h"
+#include "meta/proto/log_position.h"
 
 namespace curvefs::mds {
 

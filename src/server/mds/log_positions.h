@@ -1,9 +1,9 @@
 // Records the metaservers' log positions, so that a rolled-back metaserver can be detected. See ADR 0037.
 #pragma once
 
-#include "base/status.h"
-#include "mds/state/state.h"
-#include "proto/heartbeat.pb.h"
+#include "common/base/status.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

@@ -1,10 +1,10 @@
-#include "mds/log_positions.h"
+#include "server/mds/log_positions.h"
 
 #include <gtest/gtest.h>
 
 #include <utility>
 
-#include "mds/mds_fixture_test.h"
+#include "server/mds/mds_fixture_test.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,11 +1,11 @@
-#include "mds/mds.h"
+#include "server/mds/mds.h"
 
 #include <algorithm>
 #include <vector>
 
-#include "base/log.h"
-#include "mds/state/state_copy.h"
-#include "net/hello.h"
+#include "common/base/log.h"
+#include "common/net/hello.h"
+#include "server/mds/state/state_copy.h"
 
 namespace curvefs::mds {
 namespace {

@@ -18,13 +18,13 @@
 #include <string>
 #include <utility>
 
-#include "base/loop.h"
-#include "mds/election/election.h"
-#include "mds/ops/operations.h"
-#include "mds/schedule/copyset_provisioner.h"
-#include "mds/schedule/heartbeat_handler.h"
-#include "mds/state/fenced_state_writer.h"
-#include "mds/state/state.h"
+#include "common/base/loop.h"
+#include "server/mds/election/election.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/copyset_provisioner.h"
+#include "server/mds/schedule/heartbeat_handler.h"
+#include "server/mds/state/fenced_state_writer.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

@@ -11,9 +11,9 @@
 #include <string>
 #include <vector>
 
-#include "mds/etcd/memory_store.h"
-#include "mds/mds.h"
-#include "proto/shared_numbers.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/mds/etcd/memory_store.h"
+#include "server/mds/mds.h"
 
 namespace curvefs::mds {
 

@@ -1,5 +1,5 @@
 // Tests the MDS on the in-memory store: its operations, failures of every transaction, and failover.
-#include "mds/mds.h"
+#include "server/mds/mds.h"
 
 #include <gtest/gtest.h>
 
@@ -8,9 +8,9 @@
 #include <random>
 #include <set>
 
-#include "base/limits.h"
-#include "mds/mds_fixture_test.h"
-#include "mds/schedule/placement.h"
+#include "common/base/limits.h"
+#include "server/mds/mds_fixture_test.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {

@@ -6,10 +6,10 @@
 #include <memory>
 #include <string>
 
-#include "base/loop.h"
-#include "base/status.h"
-#include "net/tls.h"
-#include "proto/copyset.pb.h"
+#include "common/base/loop.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "meta/proto/copyset.pb.h"
 
 namespace curvefs::mds {
 

@@ -1,7 +1,7 @@
 // Mount records and cache records are listed publicly, so only the token may decide who can change them.
-#include "mds/client_methods.h"
-#include "mds/mds_fixture_test.h"
-#include "net/token.h"
+#include "common/net/token.h"
+#include "server/mds/client_methods.h"
+#include "server/mds/mds_fixture_test.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,9 +1,9 @@
 // The MDS on a store that was restored from a backup, and the confirmation of access rules.
 #include <gtest/gtest.h>
 
-#include "mds/mds_fixture_test.h"
-#include "mds/schedule/copyset_provisioner.h"
-#include "net/token.h"
+#include "common/net/token.h"
+#include "server/mds/mds_fixture_test.h"
+#include "server/mds/schedule/copyset_provisioner.h"
 
 namespace curvefs::mds {
 namespace {

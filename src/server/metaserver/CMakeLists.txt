@@ -1,7 +1,7 @@
 # Copysets and their request handlers. This library depends on no transport and no concrete Raft engine.
-set(directories . delegation lease local replica session sharing)
+set(directories delegation lease replica session sharing)
 curvefs_library(metaserver DIRS ${directories} handlers
-                USES curvefs_object curvefs_proto curvefs_raft absl::flat_hash_map absl::flat_hash_set absl::inlined_vector)
+                USES curvefs_copyset curvefs_raft absl::flat_hash_map absl::flat_hash_set absl::inlined_vector)
 curvefs_test(metaserver DIRS ${directories} USES curvefs_metaserver)
 
 if(NOT CURVEFS_RAFT)
@@ -10,7 +10,6 @@ endif()
 # The handler tests run a real Raft group, so they need the engine.
 curvefs_test(metaserver_calls DIRS handlers USES curvefs_metaserver curvefs_raft_etcd)
 
-# The metaserver process, without its command line and the Raft engine. It is a separate library so that the client
-# and the tools, which use copysets, do not link the gRPC and HTTP servers.
+# The metaserver process, without its command line and the Raft engine.
 curvefs_folder(metaserver_process DIRS process USES curvefs_metaserver curvefs_http curvefs_grpc_port
                TEST_USES curvefs_raft_etcd PkgConfig::CURVEFS_HTTPLIB)

@@ -1,8 +1,8 @@
-# curvefs_raft holds the log store, the driver and the transport. It uses the engine only through raft/engine.h.
+# curvefs_raft holds the log store, the driver and the transport. It uses the engine only through server/raft/engine.h.
 #
 # curvefs_raft_etcd implements that interface with etcd's Raft library and contains a Go runtime. Only curvefs-metaserver
 # and tests link it. scripts/setup_go.sh provides the Go compiler and modules.
-curvefs_folder(raft USES curvefs_kv curvefs_net PROTO raft.proto)
+curvefs_folder(raft USES curvefs_kv curvefs_net PROTO meta/proto/raft.proto)
 
 if(NOT CURVEFS_RAFT)
   return()

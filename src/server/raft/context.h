@@ -1,4 +1,4 @@
-// State that the components of the Raft driver share. Internal to src/raft. Not thread-safe.
+// State that the components of the Raft driver share. Internal to src/server/raft. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -6,10 +6,10 @@
 #include <utility>
 #include <vector>
 
-#include "raft/engine.h"
-#include "raft/group.h"
-#include "raft/log_store.h"
-#include "raft/seams.h"
+#include "server/raft/engine.h"
+#include "server/raft/group.h"
+#include "server/raft/log_store.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::raft {
 

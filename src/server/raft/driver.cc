@@ -1,11 +1,11 @@
-#include "raft/driver.h"
+#include "server/raft/driver.h"
 
 #include <algorithm>
 #include <span>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::raft {
 namespace {

@@ -15,16 +15,16 @@
 #include <string>
 #include <vector>
 
-#include "raft/context.h"
-#include "raft/group.h"
-#include "raft/leader_lease.h"
-#include "raft/outgoing_snapshots.h"
-#include "raft/preferred_followers.h"
-#include "raft/proposal_tracker.h"
-#include "raft/quiescence.h"
-#include "raft/read_queue.h"
-#include "raft/snapshot_policy.h"
-#include "raft/snapshot_transfer.h"
+#include "server/raft/context.h"
+#include "server/raft/group.h"
+#include "server/raft/leader_lease.h"
+#include "server/raft/outgoing_snapshots.h"
+#include "server/raft/preferred_followers.h"
+#include "server/raft/proposal_tracker.h"
+#include "server/raft/quiescence.h"
+#include "server/raft/read_queue.h"
+#include "server/raft/snapshot_policy.h"
+#include "server/raft/snapshot_transfer.h"
 
 namespace curvefs::raft {
 

@@ -25,7 +25,7 @@
 #include <utility>
 #include <vector>
 
-#include "raft/types.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

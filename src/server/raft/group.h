@@ -8,10 +8,10 @@
 #include <cstdint>
 #include <functional>
 
-#include "base/clock.h"
-#include "base/injected_bug.h"
-#include "base/status.h"
-#include "raft/types.h"
+#include "common/base/clock.h"
+#include "common/base/injected_bug.h"
+#include "common/base/status.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

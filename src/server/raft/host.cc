@@ -1,10 +1,10 @@
-#include "raft/host.h"
+#include "server/raft/host.h"
 
 #include <utility>
 
-#include "base/format.h"
-#include "raft/driver.h"
-#include "raft/recovery.h"
+#include "common/base/format.h"
+#include "server/raft/driver.h"
+#include "server/raft/recovery.h"
 
 namespace curvefs::raft {
 

@@ -13,12 +13,12 @@
 #include <map>
 #include <memory>
 
-#include "base/status.h"
-#include "raft/context.h"
-#include "raft/engine.h"
-#include "raft/group.h"
-#include "raft/log_store.h"
-#include "raft/seams.h"
+#include "common/base/status.h"
+#include "server/raft/context.h"
+#include "server/raft/engine.h"
+#include "server/raft/group.h"
+#include "server/raft/log_store.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::raft {
 

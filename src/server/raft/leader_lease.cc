@@ -1,4 +1,4 @@
-#include "raft/leader_lease.h"
+#include "server/raft/leader_lease.h"
 
 namespace curvefs::raft {
 

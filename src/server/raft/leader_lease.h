@@ -7,8 +7,8 @@
 
 #include <algorithm>
 
-#include "base/clock.h"
-#include "raft/context.h"
+#include "common/base/clock.h"
+#include "server/raft/context.h"
 
 namespace curvefs::raft {
 

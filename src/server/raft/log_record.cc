@@ -1,8 +1,8 @@
-#include "raft/log_record.h"
+#include "server/raft/log_record.h"
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "raft/message.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "server/raft/message.h"
 
 namespace curvefs::raft {
 namespace {

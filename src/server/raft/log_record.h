@@ -8,9 +8,9 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "kv/journal.h"
-#include "raft/types.h"
+#include "common/base/status.h"
+#include "meta/kv/journal.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

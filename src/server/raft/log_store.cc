@@ -1,9 +1,9 @@
-#include "raft/log_store.h"
+#include "server/raft/log_store.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "raft/log_record.h"
+#include "common/base/format.h"
+#include "server/raft/log_record.h"
 
 namespace curvefs::raft {
 namespace {

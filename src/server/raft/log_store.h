@@ -24,11 +24,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "kv/journal.h"
-#include "raft/types.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/kv/journal.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

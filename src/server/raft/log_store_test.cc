@@ -1,4 +1,4 @@
-#include "raft/log_store.h"
+#include "server/raft/log_store.h"
 
 #include <gtest/gtest.h>
 
@@ -6,9 +6,9 @@
 #include <random>
 #include <thread>
 
-#include "kv/journal_format.h"
-#include "kv/write_batch.h"
-#include "raft/log_record.h"
+#include "meta/kv/journal_format.h"
+#include "meta/kv/write_batch.h"
+#include "server/raft/log_record.h"
 #include "test/support/golden.h"
 #include "test/support/sim_disk.h"
 

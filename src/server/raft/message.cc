@@ -1,11 +1,11 @@
-#include "raft/message.h"
+#include "server/raft/message.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/protowire.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/protowire.h"
 
 namespace curvefs::raft {
 namespace {

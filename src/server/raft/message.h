@@ -1,5 +1,5 @@
-// The wire format of messages between Raft peers. It is defined by src/proto/raft.proto and implemented by
-// hand with base/protowire.h. A test checks the implementation against the generated classes.
+// The wire format of messages between Raft peers. It is defined by src/meta/proto/raft.proto and implemented
+// by hand with common/base/protowire.h. A test checks the implementation against the generated classes.
 //
 // The Encode functions append to `out`. The Decode functions return kCorrupt for malformed input.
 #pragma once
@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "raft/types.h"
+#include "common/base/status.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

@@ -1,4 +1,4 @@
-#include "raft/message.h"
+#include "server/raft/message.h"
 
 #include <gtest/gtest.h>
 

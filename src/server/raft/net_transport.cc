@@ -1,4 +1,4 @@
-#include "raft/net_transport.h"
+#include "server/raft/net_transport.h"
 
 #include <algorithm>
 #include <atomic>
@@ -8,9 +8,9 @@
 #include <unordered_map>
 #include <variant>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "raft/peer_queue.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "server/raft/peer_queue.h"
 
 namespace curvefs::raft {
 namespace {

@@ -1,4 +1,4 @@
-// NetTransport carries Raft messages between metaserver processes over src/net.
+// NetTransport carries Raft messages between metaserver processes over src/common/net.
 //
 // One connection between each pair of processes serves all their groups. The messages that are sent to a peer
 // in one round of the event loop form one frame, called a pack, so the heartbeats of hundreds of groups cost
@@ -22,8 +22,8 @@
 #include <utility>
 #include <vector>
 
-#include "net/dialer.h"
-#include "raft/seams.h"
+#include "common/net/dialer.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::raft {
 

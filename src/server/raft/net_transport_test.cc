@@ -1,5 +1,5 @@
 // Tests NetTransport over real sockets, with several simulated processes in one program.
-#include "raft/net_transport.h"
+#include "server/raft/net_transport.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -8,9 +8,9 @@
 #include <filesystem>
 #include <thread>
 
-#include "base/bytes.h"
-#include "net/listener.h"
-#include "raft/peer_queue.h"
+#include "common/base/bytes.h"
+#include "common/net/listener.h"
+#include "server/raft/peer_queue.h"
 #include "test/support/certificates.h"
 
 namespace curvefs::raft {

@@ -1,9 +1,9 @@
-#include "raft/outgoing_snapshots.h"
+#include "server/raft/outgoing_snapshots.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::raft {
 

@@ -6,9 +6,9 @@
 #include <cstdint>
 #include <map>
 
-#include "raft/context.h"
-#include "raft/snapshot_policy.h"
-#include "raft/snapshot_transfer.h"
+#include "server/raft/context.h"
+#include "server/raft/snapshot_policy.h"
+#include "server/raft/snapshot_transfer.h"
 
 namespace curvefs::raft {
 

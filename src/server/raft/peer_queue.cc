@@ -1,8 +1,8 @@
-#include "raft/peer_queue.h"
+#include "server/raft/peer_queue.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs::raft {
 

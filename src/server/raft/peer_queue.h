@@ -15,9 +15,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.h"
-#include "net/frame.h"
-#include "raft/message.h"
+#include "common/base/mutex.h"
+#include "common/net/frame.h"
+#include "server/raft/message.h"
 
 namespace curvefs::raft {
 

@@ -11,7 +11,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "raft/context.h"
+#include "server/raft/context.h"
 
 namespace curvefs::raft {
 

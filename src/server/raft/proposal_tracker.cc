@@ -1,4 +1,4 @@
-#include "raft/proposal_tracker.h"
+#include "server/raft/proposal_tracker.h"
 
 #include <utility>
 

@@ -6,8 +6,8 @@
 #include <span>
 #include <vector>
 
-#include "raft/engine.h"
-#include "raft/group.h"
+#include "server/raft/engine.h"
+#include "server/raft/group.h"
 
 namespace curvefs::raft {
 

@@ -1,4 +1,4 @@
-#include "raft/quiescence.h"
+#include "server/raft/quiescence.h"
 
 #include <algorithm>
 #include <utility>

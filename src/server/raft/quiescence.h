@@ -22,7 +22,7 @@
 #include <cstdint>
 #include <span>
 
-#include "raft/context.h"
+#include "server/raft/context.h"
 
 namespace curvefs::raft {
 

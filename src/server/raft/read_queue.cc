@@ -1,4 +1,4 @@
-#include "raft/read_queue.h"
+#include "server/raft/read_queue.h"
 
 #include <utility>
 

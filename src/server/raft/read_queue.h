@@ -14,9 +14,9 @@
 #include <string>
 #include <vector>
 
-#include "raft/context.h"
-#include "raft/leader_lease.h"
-#include "raft/quiescence.h"
+#include "server/raft/context.h"
+#include "server/raft/leader_lease.h"
+#include "server/raft/quiescence.h"
 
 namespace curvefs::raft {
 

@@ -1,9 +1,9 @@
-#include "raft/recovery.h"
+#include "server/raft/recovery.h"
 
 #include <algorithm>
 #include <optional>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::raft {
 namespace {

@@ -1,8 +1,8 @@
 // Reconciles a replica's Raft log with its state machine when the group is opened.
 #pragma once
 
-#include "base/status.h"
-#include "raft/context.h"
+#include "common/base/status.h"
+#include "server/raft/context.h"
 
 namespace curvefs::raft {
 

@@ -8,9 +8,9 @@
 #include <span>
 #include <string>
 
-#include "base/status.h"
-#include "raft/message.h"
-#include "raft/types.h"
+#include "common/base/status.h"
+#include "server/raft/message.h"
+#include "server/raft/types.h"
 
 namespace curvefs::raft {
 

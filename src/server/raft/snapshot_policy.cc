@@ -1,4 +1,4 @@
-#include "raft/snapshot_policy.h"
+#include "server/raft/snapshot_policy.h"
 
 #include <utility>
 

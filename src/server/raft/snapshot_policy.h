@@ -4,7 +4,7 @@
 
 #include <cstdint>
 
-#include "raft/context.h"
+#include "server/raft/context.h"
 
 namespace curvefs::raft {
 

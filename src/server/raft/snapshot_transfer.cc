@@ -1,9 +1,9 @@
-#include "raft/snapshot_transfer.h"
+#include "server/raft/snapshot_transfer.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::raft {
 

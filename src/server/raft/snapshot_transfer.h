@@ -11,9 +11,9 @@
 #include <optional>
 #include <string>
 
-#include "raft/group.h"
-#include "raft/message.h"
-#include "raft/seams.h"
+#include "server/raft/group.h"
+#include "server/raft/message.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::raft {
 

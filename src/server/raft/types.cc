@@ -1,8 +1,8 @@
-#include "raft/types.h"
+#include "server/raft/types.h"
 
 #include <algorithm>
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace curvefs::raft {
 namespace {

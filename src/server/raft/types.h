@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/limits.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
 
 namespace curvefs::raft {
 

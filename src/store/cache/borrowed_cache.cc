@@ -1,7 +1,7 @@
-#include "object/cache/borrowed_cache.h"
+#include "store/cache/borrowed_cache.h"
 
-#include "base/private_path.h"
-#include "object/forwarding_store.h"
+#include "common/base/private_path.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::object {
 namespace {

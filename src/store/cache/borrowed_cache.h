@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "object/object_store.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,15 +1,15 @@
-#include "object/cache/cache_disk.h"
+#include "store/cache/cache_disk.h"
 
 #include <sys/stat.h>
 
 #include <algorithm>
 #include <map>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "base/private_path.h"
-#include "object/object_format.h"
-#include "object/open_objects.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/private_path.h"
+#include "store/object_format.h"
+#include "store/open_objects.h"
 
 namespace curvefs::object {
 namespace {

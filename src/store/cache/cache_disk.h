@@ -18,11 +18,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "object/cache/cache_order.h"
-#include "object/object_store.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "store/cache/cache_order.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -12,8 +12,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "object/object_store.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

@@ -1,8 +1,8 @@
 // Detects and repairs changes that other processes make to the cache directories, such as a cleaner of /tmp.
 #include <utility>
 
-#include "base/log.h"
-#include "object/cache/disk_cache_store.h"
+#include "common/base/log.h"
+#include "store/cache/disk_cache_store.h"
 
 namespace curvefs::object {
 namespace {

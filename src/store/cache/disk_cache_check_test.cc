@@ -5,8 +5,8 @@
 
 #include <filesystem>
 
-#include "base/log.h"
-#include "object/cache/disk_cache_store.h"
+#include "common/base/log.h"
+#include "store/cache/disk_cache_store.h"
 #include "test/support/fault_object_store.h"
 
 namespace curvefs::object {

@@ -1,4 +1,4 @@
-#include "object/cache/disk_cache_store.h"
+#include "store/cache/disk_cache_store.h"
 
 #include <pthread.h>
 
@@ -7,11 +7,11 @@
 #include <map>
 #include <utility>
 
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/log.h"
-#include "object/object_format.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 namespace {

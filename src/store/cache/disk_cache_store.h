@@ -31,12 +31,12 @@
 #include <unordered_map>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "object/cache/cache_disk.h"
-#include "object/object_store.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "store/cache/cache_disk.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

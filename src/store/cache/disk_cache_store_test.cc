@@ -1,6 +1,6 @@
 // Tests of the disk cache: caching and eviction, failing and full disks, and write-back across crashes.
 // object_store_test.cc tests the ObjectStore contract.
-#include "object/cache/disk_cache_store.h"
+#include "store/cache/disk_cache_store.h"
 
 #include <gtest/gtest.h>
 
@@ -8,8 +8,8 @@
 #include <random>
 #include <thread>
 
-#include "base/log.h"
-#include "object/object_format.h"
+#include "common/base/log.h"
+#include "store/object_format.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"

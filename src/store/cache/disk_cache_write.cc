@@ -4,11 +4,11 @@
 #include <optional>
 #include <utility>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/log.h"
-#include "object/cache/disk_cache_store.h"
-#include "object/object_format.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "store/cache/disk_cache_store.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 

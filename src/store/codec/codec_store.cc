@@ -1,4 +1,4 @@
-#include "object/codec/codec_store.h"
+#include "store/codec/codec_store.h"
 
 #include <algorithm>
 #include <cstring>
@@ -6,9 +6,9 @@
 #include <unordered_map>
 #include <utility>
 
-#include "base/format.h"
-#include "base/mutex.h"
-#include "object/forwarding_store.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::object {
 namespace {

@@ -8,8 +8,8 @@
 #include <memory>
 #include <optional>
 
-#include "object/codec/coded_format.h"
-#include "object/object_store.h"
+#include "store/codec/coded_format.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

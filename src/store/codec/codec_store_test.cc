@@ -1,6 +1,6 @@
 // Tests of compression, of resistance to tampering, and of key wrapping. object_store_test.cc tests the
 // ObjectStore contract.
-#include "object/codec/codec_store.h"
+#include "store/codec/codec_store.h"
 
 #include <gtest/gtest.h>
 #include <openssl/bio.h>

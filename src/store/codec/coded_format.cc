@@ -1,4 +1,4 @@
-#include "object/codec/coded_format.h"
+#include "store/codec/coded_format.h"
 
 #include <lz4.h>
 #include <openssl/evp.h>
@@ -10,9 +10,9 @@
 #include <array>
 #include <cstring>
 
-#include "base/bytes.h"
-#include "base/fork_guard.h"
-#include "base/format.h"
+#include "common/base/bytes.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
 
 namespace curvefs::object {
 namespace {

@@ -20,12 +20,12 @@
 #include <string_view>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/gcm.h"
-#include "base/limits.h"
-#include "base/status.h"
-#include "object/codec/data_key.h"
-#include "object/object_store.h"
+#include "common/base/buffer.h"
+#include "common/base/gcm.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
+#include "store/codec/data_key.h"
+#include "store/object_store.h"
 
 namespace curvefs::object {
 

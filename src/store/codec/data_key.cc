@@ -1,4 +1,4 @@
-#include "object/codec/data_key.h"
+#include "store/codec/data_key.h"
 
 #include <openssl/bio.h>
 #include <openssl/crypto.h>
@@ -11,8 +11,8 @@
 #include <memory>
 #include <vector>
 
-#include "base/format.h"
-#include "base/gcm.h"
+#include "common/base/format.h"
+#include "common/base/gcm.h"
 
 namespace curvefs::object {
 namespace {

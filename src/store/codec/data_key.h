@@ -9,8 +9,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/gcm.h"
-#include "base/status.h"
+#include "common/base/gcm.h"
+#include "common/base/status.h"
 
 namespace curvefs::object {
 

@@ -7,9 +7,9 @@
 #include <optional>
 #include <vector>
 
-#include "object/s3/client.h"
-#include "object/s3/s3_fixture_test.h"
-#include "object/s3/store.h"
+#include "store/s3/client.h"
+#include "store/s3/s3_fixture_test.h"
+#include "store/s3/store.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -1,15 +1,15 @@
-#include "object/s3/client.h"
+#include "store/s3/client.h"
 
 #include <algorithm>
 #include <charconv>
 #include <optional>
 
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "object/s3/encoding.h"
-#include "object/s3/http.h"
-#include "object/s3/signer.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "store/s3/encoding.h"
+#include "store/s3/http.h"
+#include "store/s3/signer.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -23,17 +23,17 @@
 #include <utility>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "object/s3/client_stats.h"
-#include "object/s3/credentials.h"
-#include "object/s3/errors.h"
-#include "object/s3/location.h"
-#include "object/s3/transport.h"
-#include "object/s3/upload_headers.h"
-#include "object/s3/xml.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "store/s3/client_stats.h"
+#include "store/s3/credentials.h"
+#include "store/s3/errors.h"
+#include "store/s3/location.h"
+#include "store/s3/transport.h"
+#include "store/s3/upload_headers.h"
+#include "store/s3/xml.h"
 
 namespace curvefs::object::s3 {
 

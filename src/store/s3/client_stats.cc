@@ -1,4 +1,4 @@
-#include "object/s3/client_stats.h"
+#include "store/s3/client_stats.h"
 
 namespace curvefs::object::s3 {
 namespace {

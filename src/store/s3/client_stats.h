@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "object/s3/errors.h"
-#include "object/s3/transport.h"
+#include "store/s3/errors.h"
+#include "store/s3/transport.h"
 
 namespace curvefs::object::s3 {
 

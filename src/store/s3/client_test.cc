@@ -1,5 +1,5 @@
 // Tests the client against the test server: requests, retries and error messages.
-#include "object/s3/client.h"
+#include "store/s3/client.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -11,11 +11,11 @@
 #include <thread>
 #include <vector>
 
-#include "base/cancellation.h"
-#include "object/s3/encoding.h"
-#include "object/s3/errors.h"
-#include "object/s3/s3_fixture_test.h"
-#include "object/s3/signer.h"
+#include "common/base/cancellation.h"
+#include "store/s3/encoding.h"
+#include "store/s3/errors.h"
+#include "store/s3/s3_fixture_test.h"
+#include "store/s3/signer.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -1,4 +1,4 @@
-#include "object/s3/credential_providers.h"
+#include "store/s3/credential_providers.h"
 
 #include <absl/time/time.h>
 #include <arpa/inet.h>
@@ -18,12 +18,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/fork_guard.h"
-#include "base/format.h"
-#include "base/printable.h"
-#include "object/s3/encoding.h"
-#include "object/s3/location.h"
-#include "object/s3/signer.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "store/s3/encoding.h"
+#include "store/s3/location.h"
+#include "store/s3/signer.h"
 
 namespace curvefs::object::s3 {
 namespace {

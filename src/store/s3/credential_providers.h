@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "object/s3/credentials.h"
+#include "store/s3/credentials.h"
 
 namespace curvefs::object::s3 {
 

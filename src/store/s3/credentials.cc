@@ -1,4 +1,4 @@
-#include "object/s3/credentials.h"
+#include "store/s3/credentials.h"
 
 #include <absl/strings/match.h>
 
@@ -6,8 +6,8 @@
 #include <initializer_list>
 #include <optional>
 
-#include "base/format.h"
-#include "object/s3/credential_providers.h"
+#include "common/base/format.h"
+#include "store/s3/credential_providers.h"
 
 namespace curvefs::object::s3 {
 namespace {

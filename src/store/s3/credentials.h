@@ -8,9 +8,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
 
 namespace curvefs::object::s3 {
 

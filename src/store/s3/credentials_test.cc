@@ -1,4 +1,4 @@
-#include "object/s3/credentials.h"
+#include "store/s3/credentials.h"
 
 #include <gtest/gtest.h>
 

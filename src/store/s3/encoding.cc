@@ -1,4 +1,4 @@
-#include "object/s3/encoding.h"
+#include "store/s3/encoding.h"
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
@@ -9,11 +9,11 @@
 #include <iterator>
 #include <memory>
 
-#include "base/bytes.h"
-#include "base/crc32c.h"
-#include "base/fork_guard.h"
-#include "base/format.h"
-#include "base/status.h"
+#include "common/base/bytes.h"
+#include "common/base/crc32c.h"
+#include "common/base/fork_guard.h"
+#include "common/base/format.h"
+#include "common/base/status.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -4,8 +4,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/buffer.h"
-#include "base/clock.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
 
 namespace curvefs::object::s3 {
 

@@ -1,12 +1,12 @@
-#include "object/s3/errors.h"
+#include "store/s3/errors.h"
 
 #include <algorithm>
 #include <array>
 #include <charconv>
 #include <string_view>
 
-#include "base/format.h"
-#include "object/s3/xml.h"
+#include "common/base/format.h"
+#include "store/s3/xml.h"
 
 namespace curvefs::object::s3 {
 namespace {

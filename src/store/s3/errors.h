@@ -6,9 +6,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "object/s3/transport.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "store/s3/transport.h"
 
 namespace curvefs::object::s3 {
 

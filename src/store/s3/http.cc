@@ -1,4 +1,4 @@
-#include "object/s3/http.h"
+#include "store/s3/http.h"
 
 #include <algorithm>
 #include <cctype>

@@ -1,10 +1,10 @@
-#include "object/s3/location.h"
+#include "store/s3/location.h"
 
 #include <algorithm>
 #include <cctype>
 
-#include "base/format.h"
-#include "object/s3/encoding.h"
+#include "common/base/format.h"
+#include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -3,11 +3,11 @@
 #include <nlohmann/json.hpp>
 #include <random>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "object/s3/encoding.h"
-#include "object/s3/store.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "store/s3/encoding.h"
+#include "store/s3/store.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -7,7 +7,7 @@
 #include <random>
 #include <string>
 
-#include "object/s3/client.h"
+#include "store/s3/client.h"
 #include "test/support/s3_server.h"
 
 namespace curvefs::object::s3 {

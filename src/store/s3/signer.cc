@@ -1,11 +1,11 @@
-#include "object/s3/signer.h"
+#include "store/s3/signer.h"
 
 #include <algorithm>
 #include <cctype>
 #include <map>
 
-#include "base/format.h"
-#include "object/s3/encoding.h"
+#include "common/base/format.h"
+#include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "object/s3/credentials.h"
+#include "common/base/clock.h"
+#include "store/s3/credentials.h"
 
 namespace curvefs::object::s3 {
 

@@ -1,10 +1,10 @@
 // Tests the signer against the cases that AWS publishes: the Signature Version 4 test suite, whose service
 // name is "service", and the examples in the S3 API Reference.
-#include "object/s3/signer.h"
+#include "store/s3/signer.h"
 
 #include <gtest/gtest.h>
 
-#include "object/s3/encoding.h"
+#include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -1,14 +1,14 @@
-#include "object/s3/store.h"
+#include "store/s3/store.h"
 
 #include <algorithm>
 #include <array>
 #include <cstring>
 
-#include "base/crc32c.h"
-#include "base/format.h"
-#include "base/limits.h"
-#include "object/object_format.h"
-#include "object/table_cache.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "store/object_format.h"
+#include "store/table_cache.h"
 
 namespace curvefs::object::s3 {
 namespace {

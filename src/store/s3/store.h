@@ -12,10 +12,10 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "object/object_store.h"
-#include "object/s3/client.h"
-#include "object/s3/location.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
+#include "store/s3/client.h"
+#include "store/s3/location.h"
 
 namespace curvefs::object::s3 {
 

@@ -1,13 +1,13 @@
 // Tests the specifics of the S3 store: request counts, keys, damage, the probe and the marker.
-// object/object_store_test.cc tests the ObjectStore contract.
-#include "object/s3/store.h"
+// store/object_store_test.cc tests the ObjectStore contract.
+#include "store/s3/store.h"
 
 #include <gtest/gtest.h>
 
-#include "base/limits.h"
-#include "object/object_format.h"
-#include "object/s3/s3_fixture_test.h"
-#include "object/table_cache.h"
+#include "common/base/limits.h"
+#include "store/object_format.h"
+#include "store/s3/s3_fixture_test.h"
+#include "store/table_cache.h"
 
 namespace curvefs::object::s3 {
 namespace {

@@ -1,4 +1,4 @@
-#include "object/s3/transport.h"
+#include "store/s3/transport.h"
 
 #include <curl/curl.h>
 #include <pthread.h>
@@ -11,12 +11,12 @@
 #include <list>
 #include <thread>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/fork_guard.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "object/s3/http.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/fork_guard.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "store/s3/http.h"
 
 namespace curvefs::object::s3 {
 namespace {

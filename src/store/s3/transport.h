@@ -14,8 +14,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/buffer.h"
-#include "base/clock.h"
+#include "common/base/buffer.h"
+#include "common/base/clock.h"
 
 namespace curvefs::object::s3 {
 
@@ -86,7 +86,7 @@ class Transport {
   Transport& operator=(const Transport&) = delete;
 
   // Runs the exchanges concurrently and returns when all have finished. No other thread may access them
-  // meanwhile. If the calling thread is cancelled (base/cancellation.h), the remaining ones end with
+  // meanwhile. If the calling thread is cancelled (common/base/cancellation.h), the remaining ones end with
   // kTimedOut.
   void Run(std::span<Exchange* const> exchanges);
   // Until `until`, an exchange of this lane times out after kFailFastTimeout without progress.

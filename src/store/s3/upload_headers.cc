@@ -1,4 +1,4 @@
-#include "object/s3/upload_headers.h"
+#include "store/s3/upload_headers.h"
 
 #include <algorithm>
 

@@ -12,8 +12,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/status.h"
-#include "object/s3/errors.h"
+#include "common/base/status.h"
+#include "store/s3/errors.h"
 
 namespace curvefs::object::s3 {
 

@@ -1,4 +1,4 @@
-#include "object/s3/xml.h"
+#include "store/s3/xml.h"
 
 #include <time.h>
 
@@ -6,8 +6,8 @@
 #include <pugixml.hpp>
 #include <sstream>
 
-#include "base/format.h"
-#include "object/s3/encoding.h"
+#include "common/base/format.h"
+#include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {
 namespace {

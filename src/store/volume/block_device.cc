@@ -1,4 +1,4 @@
-#include "object/volume/block_device.h"
+#include "store/volume/block_device.h"
 
 #include <fcntl.h>
 #include <linux/fs.h>
@@ -11,7 +11,7 @@
 #include <cstring>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::object {
 namespace {

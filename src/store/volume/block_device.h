@@ -9,9 +9,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "base/volume_extent.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/base/volume_extent.h"
 
 namespace curvefs::object {
 

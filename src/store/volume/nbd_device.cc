@@ -9,11 +9,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/mutex.h"
-#include "object/volume/block_device.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "store/volume/block_device.h"
 
 namespace curvefs::object {
 namespace {

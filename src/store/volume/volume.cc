@@ -1,4 +1,4 @@
-#include "object/volume/volume.h"
+#include "store/volume/volume.h"
 
 #include <blkid/blkid.h>
 #include <sys/mman.h>
@@ -9,14 +9,14 @@
 #include <cstring>
 #include <nlohmann/json.hpp>
 
-#include "base/blocking.h"
-#include "base/buffer.h"
-#include "base/bytes.h"
-#include "base/cancellation.h"
-#include "base/crc32c.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "base/scheduler.h"
+#include "common/base/blocking.h"
+#include "common/base/buffer.h"
+#include "common/base/bytes.h"
+#include "common/base/cancellation.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::object {
 namespace {

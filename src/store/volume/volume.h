@@ -10,16 +10,16 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "object/volume/block_device.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "store/volume/block_device.h"
 
 namespace curvefs::object {
 
 struct VolumeSuperblock {
   std::string uuid;  // Of the file system, in text form.
   std::string name;
-  // The owner among the copies of the metadata; see fs/store_ownership.h.
+  // The owner among the copies of the metadata; see client/fs/store_ownership.h.
   uint64_t generation = 0;
   std::vector<std::string> directories;
 };

@@ -1,12 +1,12 @@
-#include "object/volume/volume_store.h"
+#include "store/volume/volume_store.h"
 
 #include <algorithm>
 #include <cstring>
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "object/object_format.h"
+#include "common/base/format.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 namespace {

@@ -10,10 +10,10 @@
 #include <map>
 #include <memory>
 
-#include "base/mutex.h"
-#include "object/object_store.h"
-#include "object/table_cache.h"
-#include "object/volume/volume.h"
+#include "common/base/mutex.h"
+#include "store/object_store.h"
+#include "store/table_cache.h"
+#include "store/volume/volume.h"
 
 namespace curvefs::object {
 

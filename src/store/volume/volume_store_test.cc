@@ -1,5 +1,5 @@
 // The specifics of the volume store. object_store_test.cc runs the ObjectStore contract on it.
-#include "object/volume/volume_store.h"
+#include "store/volume/volume_store.h"
 
 #include <gtest/gtest.h>
 

@@ -7,10 +7,10 @@
 #include <cstdint>
 #include <functional>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "base/volume_extent.h"
-#include "object/object_format.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/base/volume_extent.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 

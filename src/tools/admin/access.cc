@@ -1,17 +1,17 @@
-#include "admin/access.h"
+#include "tools/admin/access.h"
 
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "client/rpc/pause.h"
-#include "fs/cluster_data.h"
-#include "fs/fs_info.h"
-#include "fs/token_file.h"
-#include "meta/squash.h"
-#include "net/token.h"
-#include "proto/heartbeat.pb.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/fs_info.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "common/net/token.h"
+#include "meta/model/squash.h"
+#include "meta/proto/heartbeat.pb.h"
 
 namespace curvefs::admin {
 namespace {

@@ -6,9 +6,9 @@
 #include <optional>
 #include <string>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "proto/mds.pb.h"
+#include "common/base/status.h"
+#include "meta/proto/mds.pb.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 

@@ -1,4 +1,4 @@
-#include "admin/activity.h"
+#include "tools/admin/activity.h"
 
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_split.h>
@@ -8,10 +8,10 @@
 #include <tuple>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "client/rpc/pause.h"
-#include "proto/client_id.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "meta/proto/client_id.h"
 
 namespace curvefs::admin {
 namespace {

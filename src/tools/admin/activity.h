@@ -7,12 +7,12 @@
 #include <string>
 #include <vector>
 
-#include "admin/report.h"
+#include "tools/admin/report.h"
 
 namespace curvefs::admin {
 
 struct ClientInfo {
-  std::string id;  // See proto/client_id.h.
+  std::string id;  // See meta/proto/client_id.h.
   uint32_t fs_id = 0;
   std::string fs;
   std::string host, path;  // For a client that is not a mount, `path` is its description.

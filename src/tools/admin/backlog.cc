@@ -1,10 +1,10 @@
-#include "admin/backlog.h"
+#include "tools/admin/backlog.h"
 
 #include <algorithm>
 #include <utility>
 #include <vector>
 
-#include "proto/shared_numbers.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::admin {
 

@@ -5,13 +5,13 @@
 #include <map>
 #include <string>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "client/mds/mds_routes.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "common/base/status.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 
-// The sum over the copysets of a file system; see GetBacklogResponse in proto/copyset.proto.
+// The sum over the copysets of a file system; see GetBacklogResponse in meta/proto/copyset.proto.
 struct Backlog {
   uint64_t freed_objects = 0;
   bool truncated = false;  // There are more freed objects than were counted.

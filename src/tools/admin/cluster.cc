@@ -1,9 +1,9 @@
-#include "admin/cluster.h"
+#include "tools/admin/cluster.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "fs/token_file.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
 
 namespace curvefs::admin {
 

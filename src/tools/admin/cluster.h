@@ -11,11 +11,11 @@
 #include <string>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "client/rpc/admin_client.h"
-#include "net/tls.h"
+#include "client/cluster/mds/mds_client.h"
+#include "client/cluster/rpc/admin_client.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::admin {
 

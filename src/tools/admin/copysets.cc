@@ -1,11 +1,11 @@
-#include "admin/copysets.h"
+#include "tools/admin/copysets.h"
 
 #include <vector>
 
-#include "admin/cluster.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "config/values.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/config/values.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 namespace {

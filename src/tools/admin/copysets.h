@@ -6,11 +6,11 @@
 #include <string>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "client/rpc/admin_client.h"
-#include "net/tls.h"
-#include "proto/copyset.pb.h"
+#include "client/cluster/rpc/admin_client.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "meta/proto/copyset.pb.h"
 
 namespace curvefs::admin {
 

@@ -1,4 +1,4 @@
-#include "admin/deployment.h"
+#include "tools/admin/deployment.h"
 
 #include <algorithm>
 #include <cctype>
@@ -7,11 +7,11 @@
 #include <span>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/format.h"
-#include "fs/token_file.h"
-#include "net/authority.h"
-#include "net/token.h"
+#include "client/host/token_file.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/net/authority.h"
+#include "common/net/token.h"
 
 namespace curvefs::admin {
 namespace {

@@ -1,4 +1,4 @@
-#include "admin/doctor.h"
+#include "tools/admin/doctor.h"
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/str_replace.h>
@@ -19,13 +19,13 @@
 #include <sstream>
 #include <thread>
 
-#include "admin/json.h"
-#include "base/format.h"
-#include "fs/control_client.h"
-#include "fs/mount_meters.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "vfs/virtual_names.h"
+#include "client/control/control_client.h"
+#include "client/fs/mount_meters.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "client/vfs/virtual_names.h"
+#include "common/base/format.h"
+#include "tools/admin/json.h"
 
 namespace curvefs::admin {
 namespace {

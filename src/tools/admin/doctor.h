@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "admin/health.h"
+#include "tools/admin/health.h"
 
 namespace curvefs::admin {
 

@@ -1,20 +1,20 @@
-#include "admin/file_systems.h"
+#include "tools/admin/file_systems.h"
 
 #include <algorithm>
 #include <memory>
 #include <random>
 
-#include "base/format.h"
-#include "base/layout.h"
-#include "base/uuid.h"
-#include "client/cluster_meta.h"
-#include "client/mds/mds_routes.h"
-#include "client/rpc/pause.h"
-#include "client/space/cluster_space.h"
-#include "fs/cluster_data.h"
-#include "fs/cluster_generation.h"
-#include "fs/fs_info.h"
-#include "object/codec/data_key.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/cluster/space/cluster_space.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/cluster_generation.h"
+#include "client/fs/fs_info.h"
+#include "common/base/format.h"
+#include "common/base/layout.h"
+#include "common/base/uuid.h"
+#include "store/codec/data_key.h"
 
 namespace curvefs::admin {
 namespace {

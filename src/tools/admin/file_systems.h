@@ -7,13 +7,13 @@
 #include <string>
 #include <vector>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "fs/data_stack.h"
-#include "fs/objects.h"
-#include "proto/backup.pb.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/objects.h"
+#include "common/base/status.h"
+#include "meta/proto/backup.pb.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 

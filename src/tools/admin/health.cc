@@ -1,13 +1,13 @@
-#include "admin/health.h"
+#include "tools/admin/health.h"
 
 #include <algorithm>
 #include <set>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "config/values.h"
-#include "proto/shared_numbers.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/config/values.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::admin {
 namespace {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "admin/report.h"
+#include "tools/admin/report.h"
 
 namespace curvefs::admin {
 

@@ -1,8 +1,8 @@
-#include "admin/health.h"
+#include "tools/admin/health.h"
 
 #include <gtest/gtest.h>
 
-#include "admin/doctor.h"
+#include "tools/admin/doctor.h"
 
 namespace curvefs::admin {
 namespace {

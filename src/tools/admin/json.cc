@@ -1,9 +1,9 @@
-#include "admin/json.h"
+#include "tools/admin/json.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "fs/cluster_data.h"
+#include "client/fs/cluster_data.h"
+#include "common/base/format.h"
 
 namespace curvefs::admin {
 namespace {

@@ -3,8 +3,8 @@
 
 #include <nlohmann/json.hpp>
 
-#include "admin/activity.h"
-#include "admin/health.h"
+#include "tools/admin/activity.h"
+#include "tools/admin/health.h"
 
 namespace curvefs::admin {
 

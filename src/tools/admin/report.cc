@@ -1,14 +1,14 @@
-#include "admin/report.h"
+#include "tools/admin/report.h"
 
 #include <algorithm>
 #include <atomic>
 #include <thread>
 #include <utility>
 
-#include "admin/file_systems.h"
-#include "admin/topology.h"
-#include "base/format.h"
-#include "client/rpc/pause.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/format.h"
+#include "tools/admin/file_systems.h"
+#include "tools/admin/topology.h"
 
 namespace curvefs::admin {
 namespace {

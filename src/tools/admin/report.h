@@ -7,13 +7,13 @@
 #include <string>
 #include <vector>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "proto/copyset.pb.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/status.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 

@@ -1,9 +1,9 @@
-#include "admin/topology.h"
+#include "tools/admin/topology.h"
 
 #include <map>
 #include <set>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::admin {
 namespace {

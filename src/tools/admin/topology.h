@@ -8,10 +8,10 @@
 #include <cstdint>
 #include <string>
 
-#include "admin/cluster.h"
-#include "base/status.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/topology.pb.h"
+#include "common/base/status.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/topology.pb.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
 

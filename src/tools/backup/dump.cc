@@ -1,20 +1,20 @@
-#include "tools/dump/dump.h"
+#include "tools/backup/dump.h"
 
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "base/uuid.h"
-#include "fs/data_stack.h"
-#include "fs/token_file.h"
-#include "meta/delegation.h"
-#include "meta/keys.h"
-#include "meta/records.h"
-#include "meta/volume_space.h"
-#include "metaserver/space.h"
-#include "tools/import.h"
-#include "tools/offline.h"
+#include "client/fs/data_stack.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/base/uuid.h"
+#include "meta/copyset/space.h"
+#include "meta/model/delegation.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
+#include "meta/model/volume_space.h"
+#include "tools/backup/import.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

@@ -11,11 +11,11 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "fs/backup.h"
-#include "fs/fs_dir.h"
-#include "kv/view.h"
+#include "client/host/fs_dir.h"
+#include "client/tree/backup.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "meta/kv/view.h"
 
 namespace curvefs::tools {
 
@@ -37,7 +37,8 @@ Result<uint64_t> Dump(Disk& disk, const std::string& dir,
 Result<uint64_t> Load(Disk& disk, const std::string& dir, const std::function<bool(std::string*)>& next,
                       std::string_view engine);
 
-// What a dump says about its file system, for moving it between a directory and a cluster (tools/import.h).
+// What a dump says about its file system, for moving it between a directory and a cluster
+// (tools/backup/import.h).
 struct DumpHeader {
   proto::FsImage image;
   fs::StoreUrl url;

@@ -1,12 +1,12 @@
-#include "tools/dump/dump.h"
+#include "tools/backup/dump.h"
 
 #include <gtest/gtest.h>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "fs/file_system.h"
-#include "meta/keys.h"
-#include "meta/records.h"
+#include "client/fs/file_system.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::tools {

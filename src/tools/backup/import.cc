@@ -1,4 +1,4 @@
-#include "tools/import.h"
+#include "tools/backup/import.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -6,16 +6,16 @@
 #include <filesystem>
 #include <ranges>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "base/uuid.h"
-#include "fs/cluster_data.h"
-#include "fs/token_file.h"
-#include "meta/delegation.h"
-#include "meta/snapshots.h"
-#include "meta/well_formed.h"
-#include "tools/offline.h"
+#include "client/fs/cluster_data.h"
+#include "client/host/token_file.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/uuid.h"
+#include "meta/model/delegation.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/well_formed.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

@@ -5,11 +5,11 @@
 #include <functional>
 #include <string>
 
-#include "base/disk.h"
-#include "fs/backup.h"
-#include "fs/data_stack.h"
-#include "fs/objects.h"
-#include "kv/write_batch.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/objects.h"
+#include "client/tree/backup.h"
+#include "common/base/disk.h"
+#include "meta/kv/write_batch.h"
 
 namespace curvefs::tools {
 

@@ -12,7 +12,7 @@
 #include <random>
 #include <thread>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::tools {
 namespace {

@@ -4,14 +4,14 @@
 #include <ctime>
 #include <memory>
 
-#include "admin/access.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/recovery_key_command.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/fs_info.h"
+#include "client/fs/fs_info.h"
+#include "common/config/values.h"
+#include "tools/admin/access.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/recovery_key_command.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

@@ -6,17 +6,17 @@
 #include <algorithm>
 #include <memory>
 
-#include "admin/json.h"
-#include "base/printable.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "client/rpc/pause.h"
-#include "config/log.h"
-#include "console/console.h"
-#include "fs/token_file.h"
-#include "net/token.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/host/token_file.h"
+#include "common/base/printable.h"
+#include "common/config/log.h"
+#include "common/net/token.h"
+#include "tools/admin/json.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
+#include "tools/console/console.h"
 
 namespace curvefs::cli {
 namespace {

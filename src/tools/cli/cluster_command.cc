@@ -5,18 +5,18 @@
 #include <cstdio>
 #include <memory>
 
-#include "admin/deployment.h"
-#include "base/disk.h"
-#include "base/private_path.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "devcluster/lifecycle.h"
-#include "devcluster/supervisor.h"
-#include "fs/mount_table.h"
-#include "fs/token_file.h"
+#include "client/host/mount_table.h"
+#include "client/host/token_file.h"
+#include "common/base/disk.h"
+#include "common/base/private_path.h"
+#include "common/config/values.h"
+#include "tools/admin/deployment.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
+#include "tools/devcluster/lifecycle.h"
+#include "tools/devcluster/supervisor.h"
 
 namespace curvefs::cli {
 namespace {

@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "config/command.h"
-#include "config/exit_code.h"
+#include "common/config/command.h"
+#include "common/config/exit_code.h"
 
 namespace curvefs::cli {
 

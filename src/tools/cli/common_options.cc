@@ -1,4 +1,4 @@
-#include "cli/common_options.h"
+#include "tools/cli/common_options.h"
 
 namespace curvefs::cli {
 

@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
-#include "admin/cluster.h"
-#include "cli/commands.h"
-#include "cli/output.h"
-#include "net/tls.h"
+#include "common/net/tls.h"
+#include "tools/admin/cluster.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 

@@ -1,9 +1,9 @@
 #include <memory>
 
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "fs/control_client.h"
+#include "client/control/control_client.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {

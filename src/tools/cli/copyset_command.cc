@@ -1,11 +1,11 @@
 #include <memory>
 
-#include "admin/copysets.h"
-#include "admin/topology.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
+#include "tools/admin/copysets.h"
+#include "tools/admin/topology.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

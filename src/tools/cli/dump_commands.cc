@@ -9,15 +9,15 @@
 #include <iostream>
 #include <memory>
 
-#include "base/private_path.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/import_target.h"
-#include "cli/output.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "tools/cluster_tools.h"
-#include "tools/dump/dump.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "common/base/private_path.h"
+#include "tools/backup/dump.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/import_target.h"
+#include "tools/cli/output.h"
+#include "tools/fsck/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

@@ -2,22 +2,22 @@
 #include <cstdlib>
 #include <memory>
 
-#include "admin/access.h"
-#include "admin/backlog.h"
-#include "admin/file_systems.h"
-#include "admin/json.h"
-#include "base/limits.h"
-#include "base/printable.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/recovery_key_command.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/cluster_data.h"
-#include "fs/fs_info.h"
-#include "fs/mount_table.h"
-#include "tools/cluster_tools.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/fs_info.h"
+#include "client/host/mount_table.h"
+#include "common/base/limits.h"
+#include "common/base/printable.h"
+#include "common/config/values.h"
+#include "tools/admin/access.h"
+#include "tools/admin/backlog.h"
+#include "tools/admin/file_systems.h"
+#include "tools/admin/json.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/recovery_key_command.h"
+#include "tools/cli/table.h"
+#include "tools/fsck/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

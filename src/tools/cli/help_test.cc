@@ -5,9 +5,9 @@
 #include <functional>
 #include <sstream>
 
-#include "cli/commands.h"
-#include "config/command_line.h"
-#include "config/text.h"
+#include "common/config/command_line.h"
+#include "common/config/text.h"
+#include "tools/cli/commands.h"
 
 namespace curvefs::cli {
 namespace {

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "admin/cluster.h"
-#include "tools/import.h"
+#include "tools/admin/cluster.h"
+#include "tools/backup/import.h"
 
 namespace curvefs::cli {
 

@@ -7,18 +7,18 @@
 #include <optional>
 #include <sstream>
 
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/limits.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/control_client.h"
-#include "fs/fs_dir.h"
-#include "object/codec/data_key.h"
-#include "vfs/virtual_names.h"
+#include "client/control/control_client.h"
+#include "client/host/fs_dir.h"
+#include "client/vfs/virtual_names.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
+#include "common/config/values.h"
+#include "store/codec/data_key.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

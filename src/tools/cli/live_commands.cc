@@ -12,19 +12,19 @@
 #include <memory>
 #include <sstream>
 
-#include "admin/activity.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "client/rpc/pause.h"
-#include "config/values.h"
-#include "fs/control_client.h"
-#include "fs/mount_meters.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/control/control_client.h"
+#include "client/fs/mount_meters.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "client/vfs/virtual_names.h"
+#include "common/config/values.h"
+#include "tools/admin/activity.h"
 #include "tools/bench/bench.h"
-#include "vfs/virtual_names.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {
@@ -145,7 +145,7 @@ Status RunStats(const LiveArgs& args) {
 
 // ---- trace and profile
 
-// See fs/trace.h.
+// See client/control/trace.h.
 Status FollowOperations(const std::string& path, Duration duration,
                         const std::function<void(const fs::ControlFields&)>& on_line) {
   ASSIGN_OR_RETURN(const std::string mount_point, FindMountPoint(path));

@@ -5,13 +5,13 @@
 #include <string>
 #include <system_error>
 
-#include "base/daemon.h"
-#include "base/log.h"
-#include "base/private_path.h"
-#include "cli/commands.h"
-#include "config/command_line.h"
-#include "mount/mount.h"
-#include "mount/remount.h"
+#include "client/mount/mount.h"
+#include "client/mount/remount.h"
+#include "common/base/daemon.h"
+#include "common/base/log.h"
+#include "common/base/private_path.h"
+#include "common/config/command_line.h"
+#include "tools/cli/commands.h"
 
 namespace curvefs::cli {
 namespace {

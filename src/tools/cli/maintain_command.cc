@@ -8,13 +8,13 @@
 #include <cstdio>
 #include <memory>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "config/log.h"
-#include "fs/mount_table.h"
-#include "maintenance/service.h"
+#include "client/host/mount_table.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/config/log.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/maintenance/service.h"
 
 namespace curvefs::cli {
 namespace {

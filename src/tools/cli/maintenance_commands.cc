@@ -4,15 +4,15 @@
 #include <cstdlib>
 #include <memory>
 
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/mount_source.h"
-#include "fs/mount_table.h"
-#include "fs/objects.h"
-#include "tools/cluster_tools.h"
+#include "client/fs/objects.h"
+#include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
+#include "common/config/values.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
+#include "tools/fsck/cluster_tools.h"
 #include "tools/fsck/fsck.h"
 #include "tools/gc/gc.h"
 

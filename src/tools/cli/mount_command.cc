@@ -5,16 +5,16 @@
 #include <cstring>
 #include <memory>
 
-#include "base/format.h"
-#include "base/memory.h"
-#include "cli/commands.h"
-#include "config/config.h"
-#include "fs/mount_source.h"
-#include "mount/helper_options.h"
-#include "mount/mount.h"
-#include "mount/remount.h"
-#include "mount/upgrade.h"
-#include "setup/mount_environment.h"
+#include "client/host/mount_source.h"
+#include "client/mount/helper_options.h"
+#include "client/mount/mount.h"
+#include "client/mount/remount.h"
+#include "client/mount/upgrade.h"
+#include "client/setup/mount_environment.h"
+#include "common/base/format.h"
+#include "common/base/memory.h"
+#include "common/config/config.h"
+#include "tools/cli/commands.h"
 
 namespace curvefs::cli {
 namespace {

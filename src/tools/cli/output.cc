@@ -1,11 +1,11 @@
-#include "cli/output.h"
+#include "tools/cli/output.h"
 
 #include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <ctime>
 
-#include "config/values.h"
+#include "common/config/values.h"
 
 namespace curvefs::cli {
 

@@ -10,9 +10,9 @@
 #include <thread>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/format.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::cli {
 

@@ -4,12 +4,12 @@
 #include <memory>
 #include <optional>
 
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/control_client.h"
+#include "client/control/control_client.h"
+#include "common/config/values.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

@@ -1,14 +1,14 @@
-#include "cli/recovery_key_command.h"
+#include "tools/cli/recovery_key_command.h"
 
 #include <cstdio>
 #include <memory>
 
-#include "admin/access.h"
-#include "base/format.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "fs/token_file.h"
-#include "net/recovery_key.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "common/net/recovery_key.h"
+#include "tools/admin/access.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {

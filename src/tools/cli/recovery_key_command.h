@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "admin/cluster.h"
-#include "cli/commands.h"
+#include "tools/admin/cluster.h"
+#include "tools/cli/commands.h"
 
 namespace curvefs::cli {
 

@@ -3,14 +3,14 @@
 #include <fstream>
 #include <memory>
 
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "config/config.h"
-#include "config/shell_completion.h"
-#include "config/text.h"
-#include "fs/fs_dir.h"
-#include "kv/snapshot.h"
+#include "client/host/fs_dir.h"
+#include "common/config/config.h"
+#include "common/config/shell_completion.h"
+#include "common/config/text.h"
+#include "meta/kv/snapshot.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {

@@ -1,22 +1,22 @@
 // `curvefs restore` and `curvefs restore-mds`.
 #include <thread>
 
-#include "admin/access.h"
-#include "admin/file_systems.h"
-#include "base/format.h"
-#include "base/printable.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/import_target.h"
-#include "cli/output.h"
-#include "cli/recovery_key_command.h"
-#include "fs/cluster_data.h"
-#include "fs/mount_source.h"
-#include "fs/token_file.h"
-#include "net/recovery_key.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/shared_numbers.h"
-#include "tools/cluster_tools.h"
+#include "client/fs/cluster_data.h"
+#include "client/host/mount_source.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/net/recovery_key.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/shared_numbers.h"
+#include "tools/admin/access.h"
+#include "tools/admin/file_systems.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/import_target.h"
+#include "tools/cli/output.h"
+#include "tools/cli/recovery_key_command.h"
+#include "tools/fsck/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

@@ -1,6 +1,6 @@
 // `curvefs mds` and `curvefs metaserver`, which pass their arguments to the server programs. Their options
 // are declared here only for `curvefs help`.
-#include "config/server_commands.h"
+#include "common/config/server_commands.h"
 
 #include <unistd.h>
 
@@ -8,8 +8,8 @@
 #include <filesystem>
 #include <memory>
 
-#include "base/format.h"
-#include "cli/commands.h"
+#include "common/base/format.h"
+#include "tools/cli/commands.h"
 
 namespace curvefs::cli {
 

@@ -5,16 +5,16 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "base/uuid.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/control_client.h"
-#include "fs/mount_table.h"
+#include "client/control/control_client.h"
+#include "client/host/mount_table.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/base/uuid.h"
+#include "common/config/values.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

@@ -2,16 +2,16 @@
 #include <algorithm>
 #include <memory>
 
-#include "admin/doctor.h"
-#include "admin/json.h"
-#include "admin/topology.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
-#include "fs/cluster_data.h"
-#include "fs/control_client.h"
+#include "client/control/control_client.h"
+#include "client/fs/cluster_data.h"
+#include "common/config/values.h"
+#include "tools/admin/doctor.h"
+#include "tools/admin/json.h"
+#include "tools/admin/topology.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

@@ -1,9 +1,9 @@
-#include "cli/table.h"
+#include "tools/cli/table.h"
 
 #include <algorithm>
 
-#include "cli/output.h"
-#include "config/text.h"
+#include "common/config/text.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 

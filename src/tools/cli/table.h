@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::cli {
 

@@ -1,4 +1,4 @@
-#include "cli/table.h"
+#include "tools/cli/table.h"
 
 #include <gtest/gtest.h>
 

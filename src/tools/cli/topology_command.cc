@@ -1,11 +1,11 @@
 #include <memory>
 
-#include "admin/topology.h"
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "cli/table.h"
-#include "config/values.h"
+#include "common/config/values.h"
+#include "tools/admin/topology.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
 
 namespace curvefs::cli {
 namespace {

@@ -3,11 +3,11 @@
 #include <memory>
 #include <string>
 
-#include "base/format.h"
-#include "cli/commands.h"
-#include "cli/output.h"
-#include "config/values.h"
-#include "mount/unmount.h"
+#include "client/mount/unmount.h"
+#include "common/base/format.h"
+#include "common/config/values.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {

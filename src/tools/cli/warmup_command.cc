@@ -3,12 +3,12 @@
 #include <map>
 #include <memory>
 
-#include "cli/commands.h"
-#include "cli/common_options.h"
-#include "cli/output.h"
-#include "config/values.h"
-#include "fs/control_client.h"
-#include "fs/warmup.h"
+#include "client/control/control_client.h"
+#include "client/control/warmup.h"
+#include "common/config/values.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {

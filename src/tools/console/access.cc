@@ -1,6 +1,6 @@
-#include "console/access.h"
+#include "tools/console/access.h"
 
-#include "net/token.h"
+#include "common/net/token.h"
 
 namespace curvefs::console {
 

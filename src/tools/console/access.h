@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "base/status.h"
-#include "net/http/http_service.h"
+#include "common/base/status.h"
+#include "common/net/http/http_service.h"
 
 namespace curvefs::console {
 

@@ -1,4 +1,4 @@
-#include "console/access.h"
+#include "tools/console/access.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "console/assets.h"
+#include "tools/console/assets.h"
 
 // Defines `name` as the content of a text file, followed by a NUL.
 #define EMBED_FILE(name, path)                                                         \

@@ -1,12 +1,12 @@
-#include "console/console.h"
+#include "tools/console/console.h"
 
 #include <utility>
 
-#include "admin/topology.h"
-#include "base/log.h"
-#include "base/printable.h"
-#include "config/values.h"
-#include "console/assets.h"
+#include "common/base/log.h"
+#include "common/base/printable.h"
+#include "common/config/values.h"
+#include "tools/admin/topology.h"
+#include "tools/console/assets.h"
 
 namespace curvefs::console {
 namespace {

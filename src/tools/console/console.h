@@ -5,10 +5,10 @@
 #include <memory>
 #include <string>
 
-#include "admin/json.h"
-#include "base/mutex.h"
-#include "console/access.h"
-#include "net/http/http_service.h"
+#include "common/base/mutex.h"
+#include "common/net/http/http_service.h"
+#include "tools/admin/json.h"
+#include "tools/console/access.h"
 
 namespace curvefs::console {
 

@@ -1,4 +1,4 @@
-#include "devcluster/cluster_dir.h"
+#include "tools/devcluster/cluster_dir.h"
 
 #include <unistd.h>
 
@@ -6,13 +6,13 @@
 #include <filesystem>
 #include <random>
 
-#include "base/disk.h"
-#include "base/format.h"
-#include "base/private_path.h"
-#include "devcluster/ports.h"
-#include "fs/token_file.h"
-#include "net/authority.h"
-#include "net/token.h"
+#include "client/host/token_file.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
+#include "common/net/authority.h"
+#include "common/net/token.h"
+#include "tools/devcluster/ports.h"
 
 namespace curvefs::devcluster {
 namespace {

@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <string>
 
-#include "base/status.h"
-#include "devcluster/plan.h"
+#include "common/base/status.h"
+#include "tools/devcluster/plan.h"
 
 namespace curvefs::devcluster {
 

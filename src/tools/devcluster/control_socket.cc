@@ -1,4 +1,4 @@
-#include "devcluster/control_socket.h"
+#include "tools/devcluster/control_socket.h"
 
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -9,7 +9,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::devcluster {
 namespace {

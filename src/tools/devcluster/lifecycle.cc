@@ -1,4 +1,4 @@
-#include "devcluster/lifecycle.h"
+#include "tools/devcluster/lifecycle.h"
 
 #include <signal.h>
 #include <sys/wait.h>
@@ -8,17 +8,17 @@
 #include <cerrno>
 #include <filesystem>
 
-#include "base/daemon.h"
-#include "base/disk.h"
-#include "base/format.h"
-#include "client/mds/mds_client.h"
-#include "client/rpc/admin_client.h"
-#include "client/rpc/pause.h"
-#include "config/log.h"
-#include "devcluster/ports.h"
-#include "devcluster/supervisor.h"
-#include "fs/mount_table.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "client/cluster/rpc/admin_client.h"
+#include "client/cluster/rpc/pause.h"
+#include "client/host/mount_table.h"
+#include "common/base/daemon.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/config/log.h"
+#include "meta/proto/mds.pb.h"
+#include "tools/devcluster/ports.h"
+#include "tools/devcluster/supervisor.h"
 
 namespace curvefs::devcluster {
 namespace {

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "devcluster/cluster_dir.h"
-#include "devcluster/plan.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "tools/devcluster/cluster_dir.h"
+#include "tools/devcluster/plan.h"
 
 namespace curvefs::devcluster {
 

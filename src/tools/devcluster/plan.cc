@@ -1,9 +1,9 @@
-#include "devcluster/plan.h"
+#include "tools/devcluster/plan.h"
 
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::devcluster {
 namespace {

@@ -8,8 +8,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::devcluster {
 

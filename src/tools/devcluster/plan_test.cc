@@ -1,4 +1,4 @@
-#include "devcluster/plan.h"
+#include "tools/devcluster/plan.h"
 
 #include <gtest/gtest.h>
 

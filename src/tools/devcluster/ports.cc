@@ -1,4 +1,4 @@
-#include "devcluster/ports.h"
+#include "tools/devcluster/ports.h"
 
 #include <arpa/inet.h>
 #include <sys/socket.h>
@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <random>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::devcluster {
 namespace {

@@ -1,4 +1,4 @@
-#include "devcluster/supervisor.h"
+#include "tools/devcluster/supervisor.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -14,11 +14,11 @@
 #include <cstring>
 #include <optional>
 
-#include "base/disk.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "config/log.h"
-#include "devcluster/control_socket.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/config/log.h"
+#include "tools/devcluster/control_socket.h"
 
 extern char** environ;
 

@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "devcluster/plan.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "tools/devcluster/plan.h"
 
 namespace curvefs::devcluster {
 

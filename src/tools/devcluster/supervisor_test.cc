@@ -1,5 +1,5 @@
 // Tests the supervisor with shell commands as its children.
-#include "devcluster/supervisor.h"
+#include "tools/devcluster/supervisor.h"
 
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -11,7 +11,7 @@
 #include <fstream>
 #include <iterator>
 
-#include "client/rpc/pause.h"
+#include "client/cluster/rpc/pause.h"
 
 namespace curvefs::devcluster {
 namespace {

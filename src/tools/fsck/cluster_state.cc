@@ -1,19 +1,19 @@
-#include "tools/cluster_state.h"
+#include "tools/fsck/cluster_state.h"
 
 #include <algorithm>
 #include <set>
 #include <thread>
 #include <utility>
 
-#include "base/format.h"
-#include "base/mutex.h"
-#include "client/rpc/pause.h"
-#include "kv/scratch_memory.h"
-#include "meta/keys.h"
-#include "meta/records.h"
-#include "meta/snapshots.h"
-#include "meta/transaction.h"
-#include "proto/metaserver.pb.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "meta/kv/scratch_memory.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::tools {
 namespace {

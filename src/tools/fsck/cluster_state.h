@@ -13,11 +13,11 @@
 #include <unordered_set>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "client/mds/mds_routes.h"
-#include "client/rpc/copyset_client.h"
-#include "kv/store.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/store.h"
 #include "tools/fsck/fsck.h"
 
 namespace curvefs::tools {

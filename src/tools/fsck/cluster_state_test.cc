@@ -1,6 +1,6 @@
 // A client may crash at any step of a cross-partition transaction. After ResolveTransactions, the metadata
 // must be consistent.
-#include "tools/cluster_state.h"
+#include "tools/fsck/cluster_state.h"
 
 #include <gtest/gtest.h>
 
@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "meta/transaction_runner.h"
-#include "meta/transaction_support_test.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/transaction_runner.h"
+#include "meta/model/transaction_support_test.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

@@ -1,4 +1,4 @@
-#include "tools/cluster_tools.h"
+#include "tools/fsck/cluster_tools.h"
 
 #include <unistd.h>
 
@@ -6,20 +6,20 @@
 #include <optional>
 #include <utility>
 
-#include "base/format.h"
-#include "client/mds/mds_client.h"
-#include "client/mds/mds_session.h"
-#include "fs/cluster_data.h"
-#include "fs/cluster_generation.h"
-#include "fs/find_copyset.h"
-#include "fs/fs_info.h"
-#include "fs/mount_identity.h"
-#include "fs/mount_table.h"
-#include "fs/token_file.h"
-#include "object/codec/codec_store.h"
-#include "tools/cluster_state.h"
-#include "tools/dump/dump.h"
-#include "tools/exclusive_state.h"
+#include "client/cluster/mds/mds_client.h"
+#include "client/cluster/mds/mds_session.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/cluster_generation.h"
+#include "client/fs/find_copyset.h"
+#include "client/fs/fs_info.h"
+#include "client/host/mount_identity.h"
+#include "client/host/mount_table.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "store/codec/codec_store.h"
+#include "tools/backup/dump.h"
+#include "tools/fsck/cluster_state.h"
+#include "tools/fsck/exclusive_state.h"
 
 namespace curvefs::tools {
 namespace {

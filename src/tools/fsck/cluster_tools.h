@@ -1,17 +1,17 @@
 // Entry points of fsck, gc and takeover for a cluster file system. They connect to the cluster and open the
-// data store without mounting the file system. `source` is mds://... or meta://... (fs/mount_source.h). All
-// functions block, and return the errors of fs::OpenDataStore.
+// data store without mounting the file system. `source` is mds://... or meta://...
+// (client/host/mount_source.h). All functions block, and return the errors of fs::OpenDataStore.
 #pragma once
 
 #include <string>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "fs/data_stack.h"
-#include "net/tls.h"
+#include "client/fs/data_stack.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "tools/backup/import.h"
 #include "tools/fsck/fsck.h"
 #include "tools/gc/gc.h"
-#include "tools/import.h"
 
 namespace curvefs::tools {
 

@@ -1,15 +1,15 @@
-#include "tools/exclusive_state.h"
+#include "tools/fsck/exclusive_state.h"
 
 #include <chrono>
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "client/cluster_calls.h"
-#include "client/rpc/pause.h"
-#include "kv/scratch_memory.h"
-#include "meta/keys.h"
-#include "proto/metaserver.pb.h"
+#include "client/cluster/cluster_calls.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "meta/kv/scratch_memory.h"
+#include "meta/model/keys.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::tools {
 namespace {

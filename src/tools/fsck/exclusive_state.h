@@ -7,13 +7,13 @@
 #include <memory>
 #include <set>
 
-#include "base/deferred_task.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "client/rpc/copyset_client.h"
-#include "kv/store.h"
-#include "kv/write_batch.h"
-#include "meta/snapshots.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/deferred_task.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/store.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/snapshots.h"
 
 namespace curvefs::tools {
 

@@ -5,13 +5,13 @@
 #include <memory>
 #include <utility>
 
-#include "fs/objects.h"
-#include "meta/txn.h"
-#include "metaserver/local/copyset.h"
-#include "tools/cluster_state.h"
-#include "tools/exclusive_state.h"
+#include "client/fs/objects.h"
+#include "meta/copyset/copyset.h"
+#include "meta/model/txn.h"
+#include "tools/fsck/cluster_state.h"
+#include "tools/fsck/exclusive_state.h"
 #include "tools/fsck/fsck_checker.h"
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

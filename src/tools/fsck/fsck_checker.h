@@ -17,15 +17,15 @@
 #include <utility>
 #include <vector>
 
-#include "base/ids.h"
-#include "kv/scratch_memory.h"
-#include "kv/view.h"
-#include "meta/keys.h"
-#include "meta/records.h"
-#include "meta/txn.h"
-#include "meta/volume_space.h"
-#include "object/object_store.h"
-#include "proto/shared_numbers.h"
+#include "common/base/ids.h"
+#include "meta/kv/scratch_memory.h"
+#include "meta/kv/view.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
+#include "meta/model/txn.h"
+#include "meta/model/volume_space.h"
+#include "meta/proto/shared_numbers.h"
+#include "store/object_store.h"
 #include "tools/fsck/fsck.h"
 
 namespace curvefs::tools {

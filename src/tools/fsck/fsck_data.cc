@@ -8,9 +8,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "base/mutex.h"
-#include "meta/snapshots.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "meta/model/snapshots.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

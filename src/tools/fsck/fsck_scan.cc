@@ -2,11 +2,11 @@
 #include <algorithm>
 #include <string>
 
-#include "base/crc32c.h"
-#include "base/format.h"
-#include "meta/acl.h"
-#include "meta/snapshots.h"
-#include "meta/well_formed.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
+#include "meta/model/acl.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/well_formed.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

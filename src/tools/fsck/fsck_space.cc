@@ -4,7 +4,7 @@
 #include <set>
 #include <tuple>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

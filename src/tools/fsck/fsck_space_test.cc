@@ -2,12 +2,12 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
-#include "fs/file_system.h"
-#include "meta/volume_space.h"
+#include "client/fs/file_system.h"
+#include "meta/model/volume_space.h"
 #include "test/support/memory_device.h"
 #include "test/support/sim_disk.h"
 #include "tools/fsck/fsck.h"
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

@@ -8,12 +8,12 @@
 #include <algorithm>
 #include <functional>
 
-#include "fs/file_system.h"
-#include "meta/acl.h"
-#include "meta/ops/names.h"
+#include "client/fs/file_system.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/names.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

@@ -2,11 +2,11 @@
 #include <algorithm>
 #include <string>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "meta/acl.h"
-#include "meta/ops/create.h"
-#include "meta/owner_subject.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/owner_subject.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

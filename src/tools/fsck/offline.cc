@@ -1,4 +1,4 @@
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 

@@ -5,11 +5,11 @@
 #include <memory>
 #include <string>
 
-#include "base/disk.h"
-#include "fs/fs_dir.h"
-#include "kv/journal.h"
-#include "kv/store.h"
-#include "meta/snapshots.h"
+#include "client/host/fs_dir.h"
+#include "common/base/disk.h"
+#include "meta/kv/journal.h"
+#include "meta/kv/store.h"
+#include "meta/model/snapshots.h"
 
 namespace curvefs::tools {
 

@@ -5,12 +5,12 @@
 #include <span>
 #include <utility>
 
-#include "base/format.h"
-#include "fs/data_stack.h"
-#include "fs/objects.h"
-#include "tools/cluster_state.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/objects.h"
+#include "common/base/format.h"
+#include "tools/fsck/cluster_state.h"
 #include "tools/fsck/fsck_checker.h"
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/status.h"
-#include "object/object_store.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "store/object_store.h"
 
 namespace curvefs::tools {
 

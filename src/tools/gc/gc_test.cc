@@ -6,12 +6,12 @@
 #include <memory>
 #include <string>
 
-#include "fs/file_system.h"
-#include "fs/fs_dir.h"
-#include "meta/keys.h"
+#include "client/fs/file_system.h"
+#include "client/host/fs_dir.h"
+#include "meta/model/keys.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
-#include "tools/offline.h"
+#include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
 namespace {

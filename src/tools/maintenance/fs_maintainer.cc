@@ -1,4 +1,4 @@
-#include "maintenance/fs_maintainer.h"
+#include "tools/maintenance/fs_maintainer.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -6,14 +6,14 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "client/snapshot/cluster_snapshots.h"
-#include "fs/backup.h"
-#include "fs/cluster_data.h"
-#include "fs/cluster_generation.h"
-#include "fs/data_stack.h"
-#include "fs/volume_space.h"
+#include "client/cluster/snapshot/cluster_snapshots.h"
+#include "client/fs/cluster_data.h"
+#include "client/fs/cluster_generation.h"
+#include "client/fs/data_stack.h"
+#include "client/fs/volume_space.h"
+#include "client/tree/backup.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::maintenance {
 namespace {

@@ -14,14 +14,14 @@
 #include <string>
 #include <vector>
 
-#include "admin/cluster.h"
-#include "client/cluster_meta.h"
-#include "client/rpc/freed_objects.h"
-#include "client/space/space_manager.h"
-#include "data/data_cache.h"
-#include "fs/objects.h"
-#include "fs/trash_expiry.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/rpc/freed_objects.h"
+#include "client/cluster/space/space_manager.h"
+#include "client/data/data_cache.h"
+#include "client/fs/objects.h"
+#include "client/tree/trash_expiry.h"
+#include "meta/proto/mds.pb.h"
+#include "tools/admin/cluster.h"
 
 namespace curvefs::maintenance {
 

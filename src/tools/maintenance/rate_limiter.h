@@ -5,8 +5,8 @@
 #include <chrono>
 #include <cstdint>
 
-#include "base/clock.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::maintenance {
 

@@ -1,4 +1,4 @@
-#include "maintenance/rate_limiter.h"
+#include "tools/maintenance/rate_limiter.h"
 
 #include <gtest/gtest.h>
 

@@ -1,12 +1,12 @@
-#include "maintenance/service.h"
+#include "tools/maintenance/service.h"
 
 #include <algorithm>
 #include <random>
 #include <utility>
 
-#include "base/log.h"
-#include "base/metrics.h"
-#include "net/token.h"
+#include "common/base/log.h"
+#include "common/base/metrics.h"
+#include "common/net/token.h"
 
 namespace curvefs::maintenance {
 namespace {

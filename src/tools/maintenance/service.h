@@ -14,11 +14,11 @@
 #include <thread>
 #include <vector>
 
-#include "admin/backlog.h"
-#include "admin/cluster.h"
-#include "base/mutex.h"
-#include "maintenance/fs_maintainer.h"
-#include "maintenance/rate_limiter.h"
+#include "common/base/mutex.h"
+#include "tools/admin/backlog.h"
+#include "tools/admin/cluster.h"
+#include "tools/maintenance/fs_maintainer.h"
+#include "tools/maintenance/rate_limiter.h"
 
 namespace curvefs::maintenance {
 

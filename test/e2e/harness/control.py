@@ -1,4 +1,4 @@
-"""Sends commands to a mount without the curvefs program. See src/vfs/control.h."""
+"""Sends commands to a mount without the curvefs program. See src/client/vfs/control.h."""
 import fcntl
 import json
 import struct

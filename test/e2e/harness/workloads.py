@@ -308,7 +308,7 @@ class RenameStorm(Workload):
                     self._allowed_refusals -= 1
                     return
                 # The kernel returns ESTALE if it cannot apply another mount's rename because a local call is
-                # using the old name (src/fuse/directory_aliases.h). That must be rare.
+                # using the old name (src/client/fuse/directory_aliases.h). That must be rare.
                 self._stale_errors += error.errno == errno.ESTALE
                 tolerated = error.errno == errno.ESTALE and self._stale_errors <= 3 + self._shared_moves // 50
                 if error.errno not in self.RACE_ERRORS and not tolerated:

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "metaserver/handlers/handlers.h"
-#include "metaserver/process/admin_calls.h"
+#include "server/metaserver/handlers/handlers.h"
+#include "server/metaserver/process/admin_calls.h"
 
 namespace curvefs::cluster {
 namespace {

@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "net/client.h"
-#include "proto/meta_wire.h"
+#include "common/base/status.h"
+#include "common/net/client.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::cluster {
 

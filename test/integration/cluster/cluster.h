@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "proto/copyset.pb.h"
+#include "meta/proto/copyset.pb.h"
 #include "test/integration/cluster/client.h"
 #include "test/integration/cluster/servers.h"
 

@@ -11,12 +11,12 @@
 #include <memory>
 #include <optional>
 
-#include "kv/write_batch.h"
-#include "meta/keys.h"
-#include "meta/records.h"
-#include "object/object_store.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/keys.h"
+#include "meta/model/records.h"
+#include "store/object_store.h"
 #include "test/integration/cluster/cluster.h"
-#include "tools/exclusive_state.h"
+#include "tools/fsck/exclusive_state.h"
 
 namespace curvefs::cluster {
 namespace {

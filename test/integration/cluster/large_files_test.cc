@@ -2,10 +2,10 @@
 // loop.
 #include <gtest/gtest.h>
 
-#include "base/crc32c.h"
-#include "object/object_store.h"
+#include "client/vfs/vfs_impl.h"
+#include "common/base/crc32c.h"
+#include "store/object_store.h"
 #include "test/integration/cluster/meta_of_three.h"
-#include "vfs/vfs_impl.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,8 +1,8 @@
 // A metadata client for a single-partition file system in copyset 1 of three in-process metaservers.
 #pragma once
 
-#include "client/cluster_meta.h"
-#include "metaserver/process/servers_fixture_test.h"
+#include "client/cluster/cluster_meta.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::client {
 

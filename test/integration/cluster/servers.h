@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
-#include "net/hello.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
 
 namespace curvefs::cluster {
 

@@ -6,7 +6,7 @@
 #include <fstream>
 #include <thread>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 #include "test/integration/cluster/servers.h"
 #include "test/support/certificates.h"
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs::test {
 

@@ -10,11 +10,11 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
 #include "test/integration/mds/processes.h"
 #include "test/integration/mds/rpc.h"
 #include "test/support/etcd/etcd_cluster.h"

@@ -9,7 +9,7 @@
 #include <cstring>
 #include <utility>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::test {
 namespace {

@@ -16,8 +16,8 @@
 #include <iterator>
 #include <map>
 
-#include "proto/etcd.pb.h"
-#include "proto/topology.pb.h"
+#include "meta/proto/etcd.pb.h"
+#include "meta/proto/topology.pb.h"
 #include "test/integration/mds/history.h"
 #include "test/integration/mds/network.h"
 #include "test/integration/mds/processes.h"

@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
 #include "test/integration/mds/rpc.h"
 
 namespace curvefs::test {

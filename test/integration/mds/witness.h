@@ -9,8 +9,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
 #include "test/integration/mds/history.h"
 
 namespace curvefs::test {

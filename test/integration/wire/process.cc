@@ -3,7 +3,7 @@
 #include <future>
 #include <utility>
 
-#include "raft/etcd/etcd_engine.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 namespace curvefs::test {
 

@@ -9,9 +9,9 @@
 #include <string>
 #include <thread>
 
-#include "net/listener.h"
-#include "raft/host.h"
-#include "raft/net_transport.h"
+#include "common/net/listener.h"
+#include "server/raft/host.h"
+#include "server/raft/net_transport.h"
 #include "test/sim/machine.h"
 #include "test/support/sim_disk.h"
 

@@ -5,7 +5,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/log.h"
+#include "common/base/log.h"
 #include "test/integration/wire/process.h"
 #include "test/support/certificates.h"
 

@@ -6,7 +6,7 @@
 #include <charconv>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::sim {
 namespace {

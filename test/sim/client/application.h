@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
+#include "client/vfs/vfs.h"
 #include "test/sim/client/call_history.h"
 #include "test/sim/world.h"
-#include "vfs/vfs.h"
 
 namespace curvefs::sim {
 

@@ -6,7 +6,7 @@
 #include <unordered_set>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "test/sim/world.h"
 
 namespace curvefs::sim {

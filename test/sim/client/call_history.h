@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "base/status.h"
+#include "common/base/status.h"
 
 namespace curvefs::sim {
 

@@ -4,9 +4,9 @@
 #include <map>
 #include <utility>
 
-#include "base/format.h"
+#include "client/vfs/vfs_impl.h"
+#include "common/base/format.h"
 #include "test/sim/copyset_machine.h"
-#include "vfs/vfs_impl.h"
 
 namespace curvefs::sim {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "client/cluster_meta.h"
-#include "object/object_store.h"
+#include "client/cluster/cluster_meta.h"
+#include "store/object_store.h"
 #include "test/sim/client/application.h"
 #include "test/sim/client/network.h"
 #include "test/sim/client/process.h"

@@ -5,8 +5,8 @@
 #include <list>
 #include <optional>
 
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 #include "test/sim/client/mount.h"
 #include "test/sim/copyset_machine.h"
 

@@ -5,8 +5,8 @@
 #include <map>
 #include <string>
 
-#include "client/delegation/delegations.h"
-#include "metaserver/delegation/delegation_table.h"
+#include "client/cluster/delegation/delegations.h"
+#include "server/metaserver/delegation/delegation_table.h"
 #include "test/sim/world.h"
 
 namespace curvefs::sim {

@@ -1,7 +1,7 @@
 // Real mounts under random faults, and the bugs that these runs must detect.
 #include <gtest/gtest.h>
 
-#include "base/format.h"
+#include "common/base/format.h"
 #include "test/sim/client/mount_run.h"
 #include "test/sim/seeds.h"
 

@@ -6,8 +6,8 @@
 #include <optional>
 #include <utility>
 
-#include "metaserver/handlers/handlers.h"
-#include "proto/meta_methods.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/handlers.h"
 #include "test/sim/copyset_machine.h"
 
 namespace curvefs::sim {

@@ -8,7 +8,7 @@
 #include <set>
 #include <vector>
 
-#include "client/rpc/server_connection.h"
+#include "client/cluster/rpc/server_connection.h"
 #include "test/sim/client/process.h"
 #include "test/sim/world.h"
 

@@ -12,7 +12,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/scheduler.h"
+#include "common/base/scheduler.h"
 #include "test/sim/world.h"
 
 namespace curvefs::sim {

@@ -16,7 +16,7 @@
 #include <future>
 #include <iterator>
 
-#include "proto/etcd.pb.h"
+#include "meta/proto/etcd.pb.h"
 
 extern char** environ;
 

@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::test {
 

@@ -1,10 +1,10 @@
-#include "client/cache/access_times.h"
+#include "client/cluster/cache/access_times.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/cancellation.h"
-#include "base/log.h"
+#include "common/base/cancellation.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 namespace {

@@ -6,12 +6,12 @@
 #include <atomic>
 #include <unordered_map>
 
-#include "base/clock.h"
-#include "base/deferred_task.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "client/rpc/copyset_client.h"
-#include "meta/records.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/clock.h"
+#include "common/base/deferred_task.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "meta/model/records.h"
 
 namespace curvefs::client {
 

@@ -1,10 +1,10 @@
-#include "client/cache/access_times.h"
+#include "client/cluster/cache/access_times.h"
 
 #include <gtest/gtest.h>
 
 #include <algorithm>
 
-#include "client/rpc/fake_metaserver_test.h"
+#include "client/cluster/rpc/fake_metaserver_test.h"
 
 namespace curvefs::client {
 namespace {

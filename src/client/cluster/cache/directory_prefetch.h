@@ -7,9 +7,9 @@
 #include <chrono>
 #include <optional>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::client {
 

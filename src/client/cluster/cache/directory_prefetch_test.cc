@@ -1,4 +1,4 @@
-#include "client/cache/directory_prefetch.h"
+#include "client/cluster/cache/directory_prefetch.h"
 
 #include <gtest/gtest.h>
 

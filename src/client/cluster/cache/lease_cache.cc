@@ -1,10 +1,10 @@
-#include "client/cache/lease_cache.h"
+#include "client/cluster/cache/lease_cache.h"
 
 #include <algorithm>
 #include <tuple>
 #include <unordered_set>
 
-#include "proto/meta_wire.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,6 +1,6 @@
 // LeaseCache caches one copyset's metadata under a read lease from its leader: attributes, positive and
-// negative dentries, directory listings and extent records. See ADR 0013, and metaserver/lease/lease_table.h
-// for the server side.
+// negative dentries, directory listings and extent records. See ADR 0013, and
+// server/metaserver/lease/lease_table.h for the server side.
 //
 // A reply is cached only if nothing that could invalidate it has happened since its request began: a lease
 // recall, a lost connection or a leader change. While this mount is mutating an inode, the cache does not
@@ -21,12 +21,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "client/meta_client.h"
-#include "meta/records.h"
-#include "proto/metaserver.pb.h"
+#include "client/cluster/meta_client.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "meta/model/records.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::client {
 

@@ -1,8 +1,8 @@
-#include "client/cache/lease_cache.h"
+#include "client/cluster/cache/lease_cache.h"
 
 #include <gtest/gtest.h>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 namespace curvefs::client {
 namespace {

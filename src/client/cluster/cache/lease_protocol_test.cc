@@ -1,8 +1,8 @@
 // A simulation of both sides of the read lease protocol (LeaseTable and LeaseCache). It has ordered links
 // with delays, drifting client clocks, slow threads, broken connections and leader changes. It checks that
-// every cache hit, in a client or in its kernel (see fuse/kernel_attributes.h and fuse/kernel_names.h),
-// matches the leader's state at that moment. A second test omits one protocol rule at a time, and expects the
-// check to fail.
+// every cache hit, in a client or in its kernel (see client/fuse/kernel_attributes.h and
+// client/fuse/kernel_names.h), matches the leader's state at that moment. A second test omits one protocol
+// rule at a time, and expects the check to fail.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -14,9 +14,9 @@
 #include <set>
 #include <string>
 
-#include "base/format.h"
-#include "client/cache/lease_cache.h"
-#include "metaserver/lease/lease_table.h"
+#include "client/cluster/cache/lease_cache.h"
+#include "common/base/format.h"
+#include "server/metaserver/lease/lease_table.h"
 
 namespace curvefs::client {
 namespace {

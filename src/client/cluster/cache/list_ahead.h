@@ -8,9 +8,9 @@
 #include <array>
 #include <cstdint>
 
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "meta/ops/names.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "meta/model/ops/names.h"
 
 namespace curvefs::client {
 

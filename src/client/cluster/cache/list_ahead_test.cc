@@ -1,4 +1,4 @@
-#include "client/cache/list_ahead.h"
+#include "client/cluster/cache/list_ahead.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
-#include "client/delegation/delegated_records.h"
+#include "client/cluster/delegation/delegated_records.h"
 
 #include <algorithm>
 
-#include "meta/keys.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::client {
 namespace {

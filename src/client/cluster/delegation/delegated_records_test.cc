@@ -1,4 +1,4 @@
-#include "client/delegation/delegated_records.h"
+#include "client/cluster/delegation/delegated_records.h"
 
 #include <gtest/gtest.h>
 

@@ -8,8 +8,8 @@
 
 #include <chrono>
 
-#include "base/clock.h"
-#include "base/ids.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
 
 namespace curvefs::client {
 

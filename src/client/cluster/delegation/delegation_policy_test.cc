@@ -1,4 +1,4 @@
-#include "client/delegation/delegation_policy.h"
+#include "client/cluster/delegation/delegation_policy.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
-#include "client/delegation/delegation_state.h"
+#include "client/cluster/delegation/delegation_state.h"
 
 #include <algorithm>
 
-#include "meta/keys.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::client {
 namespace {

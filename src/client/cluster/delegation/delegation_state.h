@@ -22,12 +22,12 @@
 #include <string>
 #include <vector>
 
-#include "client/delegation/delegated_records.h"
-#include "client/delegation/operation_queue.h"
-#include "client/meta_client.h"
-#include "meta/ops/descriptor.h"
-#include "meta/txn.h"
-#include "proto/meta_methods.h"
+#include "client/cluster/delegation/delegated_records.h"
+#include "client/cluster/delegation/operation_queue.h"
+#include "client/cluster/meta_client.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/txn.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs::client {
 

@@ -1,11 +1,11 @@
-#include "client/delegation/delegation_state.h"
+#include "client/cluster/delegation/delegation_state.h"
 
 #include <gtest/gtest.h>
 
 #include <set>
 
-#include "kv/write_batch.h"
-#include "meta/ops/operations.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/ops/operations.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,8 +1,8 @@
 // Delegations: the thread that sends batches, and the thread that has deferred data stored.
 #include <algorithm>
 
-#include "base/log.h"
-#include "client/delegation/delegations.h"
+#include "client/cluster/delegation/delegations.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,12 +1,12 @@
 // Delegations: the methods that callers use. delegation_threads.cc has the background threads.
-#include "client/delegation/delegations.h"
+#include "client/cluster/delegation/delegations.h"
 
 #include <algorithm>
 
-#include "base/blocking.h"
-#include "base/wait_times.h"
-#include "client/request_context.h"
-#include "meta/keys.h"
+#include "client/cluster/request_context.h"
+#include "common/base/blocking.h"
+#include "common/base/wait_times.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::client {
 namespace {

@@ -7,7 +7,7 @@
 // One thread sends the batches, one at a time. Another has the data of deferred files stored.
 //
 // Thread-safe. A call that waits for the leader fails with kUnavailable after Options::timeout, after Stop(),
-// or if its caller is killed (client/request_context.h).
+// or if its caller is killed (client/cluster/request_context.h).
 #pragma once
 
 #include <atomic>
@@ -15,12 +15,12 @@
 #include <optional>
 #include <vector>
 
-#include "base/injected_bug.h"
-#include "base/mutex.h"
-#include "client/delegation/delegation_policy.h"
-#include "client/delegation/delegation_state.h"
-#include "client/meta_client.h"
-#include "client/rpc/copyset_client.h"
+#include "client/cluster/delegation/delegation_policy.h"
+#include "client/cluster/delegation/delegation_state.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/injected_bug.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::client {
 

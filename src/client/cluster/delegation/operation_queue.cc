@@ -1,9 +1,9 @@
-#include "client/delegation/operation_queue.h"
+#include "client/cluster/delegation/operation_queue.h"
 
 #include <algorithm>
 
-#include "base/limits.h"
-#include "base/status.h"
+#include "common/base/limits.h"
+#include "common/base/status.h"
 
 namespace curvefs::client {
 namespace {

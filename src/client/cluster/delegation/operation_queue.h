@@ -21,9 +21,9 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "meta/delegation.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "meta/model/delegation.h"
 
 namespace curvefs::client {
 

@@ -1,4 +1,4 @@
-#include "client/delegation/operation_queue.h"
+#include "client/cluster/delegation/operation_queue.h"
 
 #include <gtest/gtest.h>
 
@@ -6,7 +6,7 @@
 #include <random>
 #include <set>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,4 +1,4 @@
-#include "client/mds/mds_client.h"
+#include "client/cluster/mds/mds_client.h"
 
 #include <pwd.h>
 #include <unistd.h>
@@ -8,10 +8,10 @@
 #include <optional>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "net/grpc/unary_client.h"
-#include "proto/mds.pb.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/net/grpc/unary_client.h"
+#include "meta/proto/mds.pb.h"
 
 namespace curvefs::client {
 namespace {

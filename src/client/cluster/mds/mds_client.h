@@ -15,12 +15,12 @@
 #include <string_view>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "net/hello.h"
-#include "net/tls.h"
-#include "proto/meta_wire.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
+#include "common/net/tls.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 

@@ -1,15 +1,15 @@
 // Tests MdsClient, MdsSession and routing against in-process MDS instances.
-#include "client/mds/mds_client.h"
+#include "client/cluster/mds/mds_client.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
 #include <thread>
 
-#include "client/mds/mds_fixture_test.h"
-#include "client/mds/mds_routes.h"
-#include "client/mds/mds_session.h"
-#include "client/rpc/pause.h"
+#include "client/cluster/mds/mds_fixture_test.h"
+#include "client/cluster/mds/mds_routes.h"
+#include "client/cluster/mds/mds_session.h"
+#include "client/cluster/rpc/pause.h"
 
 namespace curvefs::client {
 namespace {

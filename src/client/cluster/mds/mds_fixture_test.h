@@ -7,12 +7,12 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
-#include "client/mds/mds_client.h"
-#include "mds/etcd/memory_store.h"
-#include "mds/process/grpc_service.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/loop.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
+#include "server/mds/etcd/memory_store.h"
+#include "server/mds/process/grpc_service.h"
 
 namespace curvefs::client {
 

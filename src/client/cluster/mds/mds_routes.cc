@@ -1,11 +1,11 @@
-#include "client/mds/mds_routes.h"
+#include "client/cluster/mds/mds_routes.h"
 
 #include <algorithm>
 #include <map>
 #include <string>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::client {
 

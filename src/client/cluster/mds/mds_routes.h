@@ -5,11 +5,11 @@
 #include <map>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "net/hello.h"
-#include "proto/topology.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
+#include "meta/proto/topology.pb.h"
 
 namespace curvefs::client {
 

@@ -1,13 +1,13 @@
-#include "client/mds/mds_session.h"
+#include "client/cluster/mds/mds_session.h"
 
 #include <algorithm>
 #include <thread>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "net/recovery_key.h"
-#include "proto/meta_wire.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/net/recovery_key.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 namespace {

@@ -8,11 +8,11 @@
 #include <string>
 #include <thread>
 
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "meta/squash.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/squash.h"
+#include "meta/proto/mds.pb.h"
 
 namespace curvefs::client {
 
@@ -25,7 +25,7 @@ struct MdsSessionOptions {
   std::string host;
   std::string mount_dir;
   std::string client;     // A unique, non-empty id of this mount process.
-  std::string client_id;  // See proto/client_id.h. May be empty.
+  std::string client_id;  // See meta/proto/client_id.h. May be empty.
   // Returns whether `client`, which is registered for the same host and mount point, is known to be dead. If
   // so, its session is ended. May be null.
   std::function<bool(const std::string& client)> is_gone;

@@ -5,9 +5,9 @@
 
 #include <filesystem>
 
-#include "client/mds/mds_client.h"
-#include "client/mds/mds_fixture_test.h"
-#include "client/mds/mds_session.h"
+#include "client/cluster/mds/mds_client.h"
+#include "client/cluster/mds/mds_fixture_test.h"
+#include "client/cluster/mds/mds_session.h"
 #include "test/support/certificates.h"
 
 namespace curvefs::client {

@@ -1,12 +1,12 @@
-#include "client/mds/writeback_registry.h"
+#include "client/cluster/mds/writeback_registry.h"
 
 #include <algorithm>
 #include <random>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "proto/shared_numbers.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::client {
 namespace {

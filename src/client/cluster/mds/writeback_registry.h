@@ -15,14 +15,14 @@
 #include <string>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/loop.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/mds/mds_client.h"
-#include "client/rpc/freed_objects.h"
-#include "object/cache/disk_cache_store.h"
-#include "proto/mds.pb.h"
+#include "client/cluster/mds/mds_client.h"
+#include "client/cluster/rpc/freed_objects.h"
+#include "common/base/disk.h"
+#include "common/base/loop.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/proto/mds.pb.h"
+#include "store/cache/disk_cache_store.h"
 
 namespace curvefs::client {
 

@@ -1,9 +1,9 @@
-#include "client/mds/writeback_registry.h"
+#include "client/cluster/mds/writeback_registry.h"
 
 #include <gtest/gtest.h>
 
-#include "client/mds/mds_fixture_test.h"
-#include "client/mds/mds_session.h"
+#include "client/cluster/mds/mds_fixture_test.h"
+#include "client/cluster/mds/mds_session.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/sim_disk.h"
 

@@ -1,4 +1,4 @@
-#include "client/rpc/admin_client.h"
+#include "client/cluster/rpc/admin_client.h"
 
 namespace curvefs::client {
 

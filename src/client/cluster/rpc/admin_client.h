@@ -5,16 +5,16 @@
 #include <memory>
 #include <string>
 
-#include "base/format.h"
-#include "base/status.h"
-#include "net/blocking_client.h"
-#include "net/tls.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_wire.h"
+#include "common/base/format.h"
+#include "common/base/status.h"
+#include "common/net/blocking_client.h"
+#include "common/net/tls.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 
-// The frame types of the administrative RPCs. They must match metaserver/process/admin_calls.cc.
+// The frame types of the administrative RPCs. They must match server/metaserver/process/admin_calls.cc.
 enum class AdminCall : uint16_t {
   kCreate = 1024,
   kStatus = 1025,

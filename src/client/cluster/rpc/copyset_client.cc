@@ -1,14 +1,14 @@
-#include "client/rpc/copyset_client.h"
+#include "client/cluster/rpc/copyset_client.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "base/wait_times.h"
-#include "client/request_context.h"
-#include "net/blocking_client.h"
+#include "client/cluster/request_context.h"
+#include "common/base/blocking.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/wait_times.h"
+#include "common/net/blocking_client.h"
 
 namespace curvefs::client {
 namespace {

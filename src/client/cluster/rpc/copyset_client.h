@@ -1,7 +1,7 @@
 // CopysetClient makes blocking calls to one copyset (a Raft group of metaservers). It finds the leader,
 // retries failed attempts, and keeps a session alive. Every mutation carries a sequence number within that
 // session, so the server applies it exactly once despite lost messages and leader changes (see
-// meta/session.h).
+// meta/model/session.h).
 //
 // While no leader is reachable, a call retries until its timeout expires. Thread-safe.
 #pragma once
@@ -16,15 +16,15 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/cache/lease_cache.h"
-#include "client/rpc/server_connection.h"
-#include "meta/transaction.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
+#include "client/cluster/cache/lease_cache.h"
+#include "client/cluster/rpc/server_connection.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 

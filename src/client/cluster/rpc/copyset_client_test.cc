@@ -1,5 +1,5 @@
 // Tests CopysetClient against servers with scripted replies.
-#include "client/rpc/copyset_client.h"
+#include "client/cluster/rpc/copyset_client.h"
 
 #include <gtest/gtest.h>
 
@@ -8,9 +8,9 @@
 #include <map>
 #include <thread>
 
-#include "base/blocking.h"
-#include "client/request_context.h"
-#include "client/rpc/fake_metaserver_test.h"
+#include "client/cluster/request_context.h"
+#include "client/cluster/rpc/fake_metaserver_test.h"
+#include "common/base/blocking.h"
 
 namespace curvefs::client {
 namespace {

@@ -12,13 +12,13 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "client/rpc/copyset_client.h"
-#include "net/listener.h"
-#include "net/server.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/net/listener.h"
+#include "common/net/server.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::client {
 

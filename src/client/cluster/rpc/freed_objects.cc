@@ -1,11 +1,11 @@
-#include "client/rpc/freed_objects.h"
+#include "client/cluster/rpc/freed_objects.h"
 
 #include <algorithm>
 #include <span>
 #include <utility>
 #include <vector>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 

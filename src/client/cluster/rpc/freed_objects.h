@@ -14,12 +14,12 @@
 #include <thread>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/cluster_meta.h"
-#include "object/object_store.h"
-#include "proto/metaserver.pb.h"
+#include "client/cluster/cluster_meta.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/proto/metaserver.pb.h"
+#include "store/object_store.h"
 
 namespace curvefs::client {
 

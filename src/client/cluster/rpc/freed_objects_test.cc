@@ -1,4 +1,4 @@
-#include "client/rpc/freed_objects.h"
+#include "client/cluster/rpc/freed_objects.h"
 
 #include <gtest/gtest.h>
 

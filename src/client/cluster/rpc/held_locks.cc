@@ -1,12 +1,12 @@
-#include "client/rpc/held_locks.h"
+#include "client/cluster/rpc/held_locks.h"
 
 #include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "base/cancellation.h"
-#include "base/log.h"
+#include "common/base/cancellation.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 

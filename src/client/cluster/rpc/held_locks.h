@@ -9,13 +9,13 @@
 #include <span>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/meta_client.h"
-#include "client/predecessor.h"
-#include "client/rpc/copyset_client.h"
-#include "meta/file_locks.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/predecessor.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/file_locks.h"
 
 namespace curvefs::client {
 

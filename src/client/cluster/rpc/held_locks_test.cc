@@ -1,4 +1,4 @@
-#include "client/rpc/held_locks.h"
+#include "client/cluster/rpc/held_locks.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <thread>
 #include <vector>
 
-#include "client/rpc/fake_metaserver_test.h"
+#include "client/cluster/rpc/fake_metaserver_test.h"
 #include "test/support/eventually.h"
 
 namespace curvefs::client {

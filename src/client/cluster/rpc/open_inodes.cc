@@ -1,10 +1,10 @@
-#include "client/rpc/open_inodes.h"
+#include "client/cluster/rpc/open_inodes.h"
 
 #include <algorithm>
 #include <utility>
 #include <vector>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 namespace {

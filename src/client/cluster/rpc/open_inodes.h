@@ -14,13 +14,13 @@
 #include <span>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/deferred_task.h"
-#include "base/ids.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "client/rpc/copyset_client.h"
-#include "meta/records.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "common/base/clock.h"
+#include "common/base/deferred_task.h"
+#include "common/base/ids.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 namespace curvefs::client {
 

@@ -1,4 +1,4 @@
-#include "client/rpc/open_inodes.h"
+#include "client/cluster/rpc/open_inodes.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <future>
 #include <thread>
 
-#include "client/rpc/fake_metaserver_test.h"
+#include "client/cluster/rpc/fake_metaserver_test.h"
 #include "test/support/eventually.h"
 
 namespace curvefs::client {

@@ -1,9 +1,9 @@
 // Helpers for retrying remote calls.
 #pragma once
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::client {
 

@@ -1,12 +1,12 @@
-#include "client/rpc/remote_meta.h"
+#include "client/cluster/rpc/remote_meta.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/limits.h"
-#include "base/log.h"
-#include "client/request_context.h"
-#include "meta/extents.h"
+#include "client/cluster/request_context.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "meta/model/extents.h"
 
 namespace curvefs::client {
 

@@ -3,7 +3,7 @@
 // An operation that needs another copyset fails with kWrongPartition; ClusterMeta combines the copysets.
 //
 // Thread-safe. A mutation is durable on a majority of the replicas after Delegations::Sync. Methods without a
-// comment behave like their counterparts in client/meta_client.h.
+// comment behave like their counterparts in client/cluster/meta_client.h.
 #pragma once
 
 #include <functional>
@@ -14,15 +14,15 @@
 #include <utility>
 #include <vector>
 
-#include "client/cache/access_times.h"
-#include "client/cache/directory_prefetch.h"
-#include "client/cache/list_ahead.h"
-#include "client/delegation/delegations.h"
-#include "client/meta_client.h"
-#include "client/rpc/copyset_client.h"
-#include "client/rpc/held_locks.h"
-#include "client/rpc/open_inodes.h"
-#include "proto/meta_methods.h"
+#include "client/cluster/cache/access_times.h"
+#include "client/cluster/cache/directory_prefetch.h"
+#include "client/cluster/cache/list_ahead.h"
+#include "client/cluster/delegation/delegations.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/rpc/copyset_client.h"
+#include "client/cluster/rpc/held_locks.h"
+#include "client/cluster/rpc/open_inodes.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs::client {
 
@@ -103,7 +103,7 @@ class RemoteMeta final {
   Delegations& delegations() { return delegations_; }
   LeaseCache& leases() { return copyset_.leases(); }
   std::vector<HeldLock> AllLocks() { return locks_.All(); }
-  // Takes open inodes and locks over from the session `predecessor`; see client/predecessor.h.
+  // Takes open inodes and locks over from the session `predecessor`; see client/cluster/predecessor.h.
   Status Inherit(uint64_t predecessor, std::span<const InodeId> open, std::span<const HeldLock> locks) {
     RETURN_IF_ERROR(open_.Inherit(open));
     return locks_.Inherit(predecessor, locks);

@@ -5,9 +5,9 @@
 #include <memory>
 #include <string>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "net/client.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/client.h"
 
 namespace curvefs::client {
 

@@ -1,9 +1,9 @@
-#include "client/snapshot/cluster_snapshots.h"
+#include "client/cluster/snapshot/cluster_snapshots.h"
 
 #include <thread>
 
-#include "base/format.h"
-#include "client/request_context.h"
+#include "client/cluster/request_context.h"
+#include "common/base/format.h"
 
 namespace curvefs::client {
 namespace {

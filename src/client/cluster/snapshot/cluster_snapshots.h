@@ -1,8 +1,8 @@
 // The SnapshotClient of a cluster file system.
 #pragma once
 
-#include "client/cluster_meta.h"
-#include "client/snapshot/snapshot_client.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/snapshot/snapshot_client.h"
 
 namespace curvefs::client {
 

@@ -4,8 +4,8 @@
 
 #include <vector>
 
-#include "meta/txn.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/txn.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::client {
 

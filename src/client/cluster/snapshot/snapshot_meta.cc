@@ -1,10 +1,10 @@
-#include "client/snapshot/snapshot_meta.h"
+#include "client/cluster/snapshot/snapshot_meta.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "client/snapshot/snapshots.h"
+#include "client/cluster/snapshot/snapshots.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
 
 namespace curvefs::client {
 

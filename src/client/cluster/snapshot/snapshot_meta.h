@@ -5,9 +5,9 @@
 // partition therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
 #pragma once
 
-#include "client/meta_client.h"
-#include "client/snapshot/snapshot_reader.h"
-#include "client/snapshot/trash_view.h"
+#include "client/cluster/meta_client.h"
+#include "client/cluster/snapshot/snapshot_reader.h"
+#include "client/cluster/snapshot/trash_view.h"
 
 namespace curvefs::client {
 
@@ -173,7 +173,7 @@ class SnapshotMeta final : public MetaClient {
   TrashView trash_{live_};
   SnapshotReader reader_;
   InodeId root_;
-  SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (base/inode_number.h).
+  SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (common/base/inode_number.h).
   bool drops_privileges_ = true;
   const Timestamp started_ = Clock::System().Wall();
   Mutex mu_;  // No other lock is acquired while this one is held.

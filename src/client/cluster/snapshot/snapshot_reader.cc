@@ -1,4 +1,4 @@
-#include "client/snapshot/snapshot_reader.h"
+#include "client/cluster/snapshot/snapshot_reader.h"
 
 #include <map>
 

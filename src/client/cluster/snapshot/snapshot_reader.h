@@ -6,9 +6,9 @@
 #include <functional>
 #include <memory>
 
-#include "base/mutex.h"
-#include "client/snapshot/snapshot_client.h"
-#include "meta/ops/operations.h"
+#include "client/cluster/snapshot/snapshot_client.h"
+#include "common/base/mutex.h"
+#include "meta/model/ops/operations.h"
 
 namespace curvefs::client {
 

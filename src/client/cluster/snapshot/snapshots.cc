@@ -1,14 +1,14 @@
-#include "client/snapshot/snapshots.h"
+#include "client/cluster/snapshot/snapshots.h"
 
 #include <algorithm>
 #include <set>
 
-#include "base/format.h"
-#include "base/gcm.h"
-#include "base/printable.h"
-#include "client/rpc/pause.h"
-#include "meta/delegation.h"
-#include "meta/snapshots.h"
+#include "client/cluster/rpc/pause.h"
+#include "common/base/format.h"
+#include "common/base/gcm.h"
+#include "common/base/printable.h"
+#include "meta/model/delegation.h"
+#include "meta/model/snapshots.h"
 
 namespace curvefs::client {
 namespace {

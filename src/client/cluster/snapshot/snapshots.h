@@ -8,7 +8,7 @@
 #include <map>
 #include <string>
 
-#include "client/snapshot/snapshot_reader.h"
+#include "client/cluster/snapshot/snapshot_reader.h"
 
 namespace curvefs::client {
 

@@ -1,4 +1,4 @@
-#include "client/snapshot/trash_view.h"
+#include "client/cluster/snapshot/trash_view.h"
 
 #include <time.h>
 #include <unistd.h>
@@ -6,9 +6,9 @@
 #include <cinttypes>
 #include <cstdio>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "client/trash_cursor.h"
+#include "client/cluster/trash_cursor.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
 
 namespace curvefs::client {
 namespace {

@@ -7,8 +7,8 @@
 
 #include <absl/container/flat_hash_map.h>
 
-#include "base/mutex.h"
-#include "client/meta_client.h"
+#include "client/cluster/meta_client.h"
+#include "common/base/mutex.h"
 
 namespace curvefs::client {
 

@@ -1,9 +1,9 @@
-#include "client/space/cluster_space.h"
+#include "client/cluster/space/cluster_space.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "proto/space.pb.h"
+#include "meta/proto/space.pb.h"
 
 namespace curvefs::client {
 namespace {

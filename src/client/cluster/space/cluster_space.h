@@ -4,8 +4,8 @@
 
 #include <vector>
 
-#include "client/cluster_meta.h"
-#include "client/space/space_service.h"
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/space/space_service.h"
 
 namespace curvefs::client {
 

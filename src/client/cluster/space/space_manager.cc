@@ -1,13 +1,13 @@
-#include "client/space/space_manager.h"
+#include "client/cluster/space/space_manager.h"
 
 #include <algorithm>
 #include <tuple>
 #include <utility>
 
-#include "base/blocking.h"
-#include "base/cancellation.h"
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::client {
 namespace {

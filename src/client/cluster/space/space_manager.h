@@ -18,11 +18,11 @@
 #include <optional>
 #include <vector>
 
-#include "base/deferred_task.h"
-#include "base/mutex.h"
-#include "client/space/space_service.h"
-#include "object/volume/volume_store.h"
-#include "object/volume/write_reservation.h"
+#include "client/cluster/space/space_service.h"
+#include "common/base/deferred_task.h"
+#include "common/base/mutex.h"
+#include "store/volume/volume_store.h"
+#include "store/volume/write_reservation.h"
 
 namespace curvefs::client {
 

@@ -1,11 +1,11 @@
-#include "client/space/space_manager.h"
+#include "client/cluster/space/space_manager.h"
 
 #include <gtest/gtest.h>
 
 #include <future>
 #include <set>
 
-#include "kv/store.h"
+#include "meta/kv/store.h"
 
 namespace curvefs::client {
 namespace {

@@ -1,14 +1,14 @@
-// SpaceService is the space allocator of a volume as a client sees it. meta/volume_space.h has the rules.
-// ClusterSpace implements it with RPCs, and a standalone file system on its own copyset.
+// SpaceService is the space allocator of a volume as a client sees it. meta/model/volume_space.h has the
+// rules. ClusterSpace implements it with RPCs, and a standalone file system on its own copyset.
 #pragma once
 
 #include <cstdint>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/volume_space.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/volume_space.h"
 
 namespace curvefs::client {
 
@@ -25,7 +25,7 @@ class SpaceService {
   virtual Result<Lease> CurrentLease(PartitionId partition) = 0;
   virtual std::vector<PartitionId> Partitions() = 0;
 
-  // See ListSpaceRequest in proto/space.proto.
+  // See ListSpaceRequest in meta/proto/space.proto.
   struct Listing {
     uint64_t object_bytes = 0;
     bool purging = false;
@@ -35,8 +35,8 @@ class SpaceService {
   };
   virtual Result<Listing> List(PartitionId partition, bool reclaimable, uint64_t owner) = 0;
 
-  // These correspond to the functions of meta/volume_space.h. After an error that is MayHaveHappened, the
-  // extents are in either account.
+  // These correspond to the functions of meta/model/volume_space.h. After an error that is MayHaveHappened,
+  // the extents are in either account.
   virtual Result<uint64_t> Init(uint64_t size) = 0;
   struct Allocation {
     VolumeExtents extents;

@@ -1,4 +1,4 @@
-#include "net/grpc/credentials.h"
+#include "common/net/grpc/credentials.h"
 
 #include <absl/strings/str_replace.h>
 #include <grpcpp/security/credentials.h>
@@ -7,10 +7,10 @@
 #include <fstream>
 #include <iterator>
 
-#include "base/format.h"
-#include "base/printable.h"
-#include "net/grpc/unary_client.h"
-#include "net/host_limit.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
+#include "common/net/grpc/unary_client.h"
+#include "common/net/host_limit.h"
 
 namespace curvefs::net {
 namespace {

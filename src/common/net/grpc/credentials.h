@@ -1,5 +1,5 @@
-// TLS credentials for gRPC, with the same files and rules as the RPC transport (see net/tls.h). This header
-// exposes gRPC, so include it only from .cc files.
+// TLS credentials for gRPC, with the same files and rules as the RPC transport (see common/net/tls.h). This
+// header exposes gRPC, so include it only from .cc files.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -7,8 +7,8 @@
 #include <memory>
 #include <string>
 
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 

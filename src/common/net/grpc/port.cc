@@ -1,4 +1,4 @@
-#include "net/grpc/port.h"
+#include "common/net/grpc/port.h"
 
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/resource_quota.h>
@@ -7,10 +7,10 @@
 
 #include <thread>
 
-#include "base/format.h"
-#include "net/asio_core.h"
-#include "net/grpc/credentials.h"
-#include "net/hello.h"
+#include "common/base/format.h"
+#include "common/net/asio_core.h"
+#include "common/net/grpc/credentials.h"
+#include "common/net/hello.h"
 
 namespace curvefs::net {
 namespace {

@@ -9,10 +9,10 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "net/host_limit.h"
-#include "net/tls.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/host_limit.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 

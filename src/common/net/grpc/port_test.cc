@@ -1,4 +1,4 @@
-#include "net/grpc/port.h"
+#include "common/net/grpc/port.h"
 
 #include <gtest/gtest.h>
 #include <sys/resource.h>

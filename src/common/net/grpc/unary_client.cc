@@ -1,4 +1,4 @@
-#include "net/grpc/unary_client.h"
+#include "common/net/grpc/unary_client.h"
 
 #include <netdb.h>
 #include <netinet/in.h>
@@ -14,9 +14,9 @@
 #include <optional>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/printable.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/printable.h"
 
 namespace curvefs::net {
 namespace {

@@ -12,11 +12,11 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "net/hello.h"
-#include "net/tls.h"
+#include "common/base/clock.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 

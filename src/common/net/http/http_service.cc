@@ -1,4 +1,4 @@
-#include "net/http/http_service.h"
+#include "common/net/http/http_service.h"
 
 #include <absl/strings/ascii.h>
 #include <gnutls/gnutls.h>
@@ -7,10 +7,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/format.h"
-#include "base/mutex.h"
-#include "net/asio_core.h"
+#include "common/base/disk.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "common/net/asio_core.h"
 
 namespace curvefs::net {
 namespace {

@@ -9,9 +9,9 @@
 #include <memory>
 #include <string>
 
-#include "base/status.h"
-#include "net/hello.h"
-#include "net/tls.h"
+#include "common/base/status.h"
+#include "common/net/hello.h"
+#include "common/net/tls.h"
 
 namespace curvefs::net {
 

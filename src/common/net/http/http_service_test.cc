@@ -1,4 +1,4 @@
-#include "net/http/http_service.h"
+#include "common/net/http/http_service.h"
 
 #include <gtest/gtest.h>
 #include <httplib.h>

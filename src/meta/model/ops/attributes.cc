@@ -1,9 +1,9 @@
-#include "meta/ops/attributes.h"
+#include "meta/model/ops/attributes.h"
 
-#include "meta/acl.h"
-#include "meta/ops/privileges.h"
-#include "meta/ops/protection.h"
-#include "meta/ops/truncate.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/privileges.h"
+#include "meta/model/ops/protection.h"
+#include "meta/model/ops/truncate.h"
 
 namespace curvefs::meta {
 namespace {

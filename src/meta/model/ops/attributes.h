@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "meta/ops/descriptor.h"
-#include "meta/txn.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,8 +1,8 @@
-#include "meta/ops/clone.h"
+#include "meta/model/ops/clone.h"
 
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/protection.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::meta {
 namespace {

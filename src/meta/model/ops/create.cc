@@ -1,7 +1,7 @@
-#include "meta/ops/create.h"
+#include "meta/model/ops/create.h"
 
-#include "meta/acl.h"
-#include "meta/ops/protection.h"
+#include "meta/model/acl.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::meta {
 namespace {

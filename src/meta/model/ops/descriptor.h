@@ -23,9 +23,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/ids.h"
-#include "base/limits.h"
-#include "meta/txn.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

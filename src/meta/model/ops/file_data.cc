@@ -1,4 +1,4 @@
-#include "meta/ops/file_data.h"
+#include "meta/model/ops/file_data.h"
 
 #include <algorithm>
 #include <map>
@@ -6,13 +6,13 @@
 #include <tuple>
 #include <utility>
 
-#include "base/bytes.h"
-#include "meta/extents.h"
-#include "meta/ops/privileges.h"
-#include "meta/ops/protection.h"
-#include "meta/ops/truncate.h"
-#include "meta/replacement.h"
-#include "meta/well_formed.h"
+#include "common/base/bytes.h"
+#include "meta/model/extents.h"
+#include "meta/model/ops/privileges.h"
+#include "meta/model/ops/protection.h"
+#include "meta/model/ops/truncate.h"
+#include "meta/model/replacement.h"
+#include "meta/model/well_formed.h"
 
 namespace curvefs::meta {
 namespace {

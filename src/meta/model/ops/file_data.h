@@ -7,9 +7,9 @@
 #include <optional>
 #include <vector>
 
-#include "meta/ops/attributes.h"
-#include "meta/ops/descriptor.h"
-#include "meta/txn.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 
@@ -53,8 +53,8 @@ struct ReplaceRequest {
   std::vector<ChunkRecord> before, after;  // All lie in the same chunk.
 };
 // Commits a compaction: replaces the records `before` by `after`, which hold the same data (see
-// meta/replacement.h). Returns one status per request: kNotFound, or kBusy if the chunk has changed in a
-// conflicting way or appears in an earlier request. Any other error fails the whole call.
+// meta/model/replacement.h). Returns one status per request: kNotFound, or kBusy if the chunk has changed in
+// a conflicting way or appears in an earlier request. Any other error fails the whole call.
 Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceRequest>& requests);
 
 // Makes [offset, offset + len) read as zeros without changing the file's length. Sets mtime and ctime.

@@ -1,8 +1,8 @@
-#include "meta/ops/loans.h"
+#include "meta/model/ops/loans.h"
 
 #include <algorithm>
 
-#include "meta/well_formed.h"
+#include "meta/model/well_formed.h"
 
 namespace curvefs::meta {
 

@@ -8,7 +8,7 @@
 
 #include <span>
 
-#include "meta/ops/file_data.h"
+#include "meta/model/ops/file_data.h"
 
 namespace curvefs::meta {
 

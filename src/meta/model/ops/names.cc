@@ -1,9 +1,9 @@
-#include "meta/ops/names.h"
+#include "meta/model/ops/names.h"
 
-#include "base/bytes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/protection.h"
-#include "meta/ops/trash.h"
+#include "common/base/bytes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/protection.h"
+#include "meta/model/ops/trash.h"
 
 namespace curvefs::meta {
 namespace {

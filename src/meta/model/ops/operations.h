@@ -6,13 +6,13 @@
 #include <variant>
 #include <vector>
 
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/descriptor.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
-#include "meta/ops/rename.h"
-#include "meta/ops/trash.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/rename.h"
+#include "meta/model/ops/trash.h"
 
 namespace curvefs::meta {
 

@@ -1,7 +1,7 @@
 // Clears set-id bits and file capabilities when a file's data or owner changes.
 #pragma once
 
-#include "meta/txn.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -5,8 +5,8 @@
 // renamed, and neither can get another owner, mode or extended attribute. See ADR 0054.
 #pragma once
 
-#include "base/status.h"
-#include "meta/records.h"
+#include "common/base/status.h"
+#include "meta/model/records.h"
 
 namespace curvefs::meta {
 

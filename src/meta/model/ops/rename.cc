@@ -1,11 +1,11 @@
-#include "meta/ops/rename.h"
+#include "meta/model/ops/rename.h"
 
 #include <utility>
 
-#include "base/format.h"
-#include "meta/ops/create.h"
-#include "meta/ops/names.h"
-#include "meta/ops/protection.h"
+#include "common/base/format.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::meta {
 namespace {

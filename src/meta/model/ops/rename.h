@@ -3,8 +3,8 @@
 
 #include <optional>
 
-#include "meta/ops/descriptor.h"
-#include "meta/txn.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,8 +1,8 @@
-#include "meta/ops/trash.h"
+#include "meta/model/ops/trash.h"
 
 #include <algorithm>
 
-#include "meta/ops/names.h"
+#include "meta/model/ops/names.h"
 
 namespace curvefs::meta {
 namespace {

@@ -8,8 +8,8 @@
 
 #include <vector>
 
-#include "meta/ops/descriptor.h"
-#include "meta/txn.h"
+#include "meta/model/ops/descriptor.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

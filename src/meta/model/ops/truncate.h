@@ -1,7 +1,7 @@
 // Helpers that remove ranges of file data. For use by the operations in this directory.
 #pragma once
 
-#include "meta/txn.h"
+#include "meta/model/txn.h"
 
 namespace curvefs::meta {
 

@@ -1,8 +1,8 @@
-#include "mds/election/election.h"
+#include "server/mds/election/election.h"
 
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::mds {
 namespace {

@@ -14,9 +14,9 @@
 #include <optional>
 #include <string>
 
-#include "base/loop.h"
-#include "mds/election/election_rules.h"
-#include "mds/etcd/coordinator.h"
+#include "common/base/loop.h"
+#include "server/mds/election/election_rules.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

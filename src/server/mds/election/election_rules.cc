@@ -1,9 +1,9 @@
-#include "mds/election/election_rules.h"
+#include "server/mds/election/election_rules.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::mds {
 namespace {

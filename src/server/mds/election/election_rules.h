@@ -19,9 +19,9 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/injected_bug.h"
-#include "mds/etcd/coordinator.h"
+#include "common/base/clock.h"
+#include "common/base/injected_bug.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

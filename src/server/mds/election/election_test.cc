@@ -1,6 +1,6 @@
 // Tests the election scenarios S1 to S10 (docs/testing.md) on the in-memory store, with simulated time and
 // faults, and the main ones on a real etcd.
-#include "mds/election/election.h"
+#include "server/mds/election/election.h"
 
 #include <gtest/gtest.h>
 
@@ -9,8 +9,8 @@
 #include <random>
 #include <set>
 
-#include "mds/etcd/etcd_coordinator.h"
-#include "mds/etcd/memory_store.h"
+#include "server/mds/etcd/etcd_coordinator.h"
+#include "server/mds/etcd/memory_store.h"
 #include "test/support/etcd/etcd_cluster.h"
 #include "test/support/pumped_loop.h"
 

@@ -1,4 +1,4 @@
-#include "mds/etcd/coordinator.h"
+#include "server/mds/etcd/coordinator.h"
 
 #include <utility>
 

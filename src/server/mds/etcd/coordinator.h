@@ -23,9 +23,9 @@
 #include <variant>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
 
 namespace curvefs::mds {
 

@@ -1,5 +1,5 @@
 // Tests the Coordinator contract on the in-memory store and on real etcd servers.
-#include "mds/etcd/coordinator.h"
+#include "server/mds/etcd/coordinator.h"
 
 #include <gtest/gtest.h>
 
@@ -7,8 +7,8 @@
 #include <filesystem>
 #include <optional>
 
-#include "mds/etcd/etcd_coordinator.h"
-#include "mds/etcd/memory_store.h"
+#include "server/mds/etcd/etcd_coordinator.h"
+#include "server/mds/etcd/memory_store.h"
 #include "test/support/certificates.h"
 #include "test/support/etcd/etcd_cluster.h"
 #include "test/support/pumped_loop.h"

@@ -1,4 +1,4 @@
-#include "mds/etcd/etcd_channels.h"
+#include "server/mds/etcd/etcd_channels.h"
 
 #include <chrono>
 

@@ -13,10 +13,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/loop.h"
-#include "base/mutex.h"
-#include "mds/etcd/coordinator.h"
-#include "mds/etcd/etcd_coordinator.h"
+#include "common/base/loop.h"
+#include "common/base/mutex.h"
+#include "server/mds/etcd/coordinator.h"
+#include "server/mds/etcd/etcd_coordinator.h"
 
 namespace curvefs::mds {
 

@@ -1,12 +1,12 @@
-#include "mds/etcd/etcd_coordinator.h"
+#include "server/mds/etcd/etcd_coordinator.h"
 
 #include <algorithm>
 #include <iterator>
 #include <utility>
 
-#include "mds/etcd/etcd_channels.h"
-#include "net/grpc/credentials.h"
-#include "proto/etcd.pb.h"
+#include "common/net/grpc/credentials.h"
+#include "meta/proto/etcd.pb.h"
+#include "server/mds/etcd/etcd_channels.h"
 
 namespace curvefs::mds {
 namespace {

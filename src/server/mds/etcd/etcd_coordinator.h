@@ -1,4 +1,4 @@
-// A Coordinator on etcd 3.4 or later, using its gRPC API (src/proto/etcd.proto).
+// A Coordinator on etcd 3.4 or later, using its gRPC API (src/meta/proto/etcd.proto).
 //
 // It uses one endpoint at a time. If that does not reply, reads, lease renewals and watches fail over to the
 // next endpoint and retry until their timeout. A commit that may have been sent is not retried: it fails with
@@ -9,9 +9,9 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
-#include "mds/etcd/coordinator.h"
-#include "net/tls.h"
+#include "common/base/loop.h"
+#include "common/net/tls.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

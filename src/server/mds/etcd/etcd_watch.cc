@@ -1,9 +1,9 @@
 // An etcd watch. When its stream breaks, a new stream resumes after the last delivered revision.
 #include <utility>
 
-#include "base/format.h"
-#include "mds/etcd/etcd_channels.h"
-#include "proto/etcd.pb.h"
+#include "common/base/format.h"
+#include "meta/proto/etcd.pb.h"
+#include "server/mds/etcd/etcd_channels.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,4 +1,4 @@
-#include "mds/etcd/memory_store.h"
+#include "server/mds/etcd/memory_store.h"
 
 #include <algorithm>
 #include <utility>

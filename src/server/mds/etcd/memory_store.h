@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
-#include "mds/etcd/coordinator.h"
+#include "common/base/loop.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

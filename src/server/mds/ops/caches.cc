@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "mds/ops/operations.h"
-#include "proto/shared_numbers.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

@@ -3,12 +3,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/layout.h"
-#include "base/limits.h"
-#include "base/uuid.h"
-#include "mds/ops/operations.h"
-#include "proto/client_id.h"
-#include "proto/shared_numbers.h"
+#include "common/base/layout.h"
+#include "common/base/limits.h"
+#include "common/base/uuid.h"
+#include "meta/proto/client_id.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

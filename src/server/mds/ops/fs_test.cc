@@ -1,8 +1,8 @@
 // Tests the MDS records of file systems and their mounts.
 #include <gtest/gtest.h>
 
-#include "base/limits.h"
-#include "mds/mds_fixture_test.h"
+#include "common/base/limits.h"
+#include "server/mds/mds_fixture_test.h"
 
 namespace curvefs::mds {
 namespace {

@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "mds/ops/operations.h"
-#include "net/recovery_key.h"
-#include "net/token.h"
+#include "common/net/recovery_key.h"
+#include "common/net/token.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

@@ -4,9 +4,9 @@
 #include <optional>
 #include <utility>
 
-#include "mds/ops/operations.h"
-#include "mds/schedule/placement.h"
-#include "proto/shared_numbers.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {

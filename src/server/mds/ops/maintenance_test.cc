@@ -1,8 +1,8 @@
 // Tests spare partitions, the removal of deleted file systems, and recovery after an etcd restore.
 #include <gtest/gtest.h>
 
-#include "mds/ops/operations.h"
-#include "mds/schedule/heartbeat_tracker.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/heartbeat_tracker.h"
 
 namespace curvefs::mds {
 namespace {

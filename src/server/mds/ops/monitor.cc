@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/printable.h"
-#include "mds/ops/operations.h"
-#include "proto/client_id.h"
+#include "common/base/printable.h"
+#include "meta/proto/client_id.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

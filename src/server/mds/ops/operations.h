@@ -14,12 +14,12 @@
 #include <utility>
 #include <vector>
 
-#include "base/format.h"
-#include "base/inode_number.h"
-#include "base/status.h"
-#include "mds/state/master_key.h"
-#include "mds/state/state.h"
-#include "proto/heartbeat.pb.h"
+#include "common/base/format.h"
+#include "common/base/inode_number.h"
+#include "common/base/status.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "server/mds/state/master_key.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/ids.h"
-#include "mds/ops/operations.h"
-#include "mds/schedule/placement.h"
+#include "common/base/ids.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {

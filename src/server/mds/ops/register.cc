@@ -1,8 +1,8 @@
 // Self-registration of metaservers, and membership updates that copyset leaders report.
 #include <utility>
 
-#include "mds/ops/operations.h"
-#include "mds/schedule/placement.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {

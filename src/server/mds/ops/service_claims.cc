@@ -2,8 +2,8 @@
 #include <optional>
 #include <utility>
 
-#include "mds/ops/operations.h"
-#include "net/token.h"
+#include "common/net/token.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,10 +1,10 @@
 // Tokens that authorize mounts of a file system.
-#include "net/token.h"
+#include "common/net/token.h"
 
 #include <utility>
 #include <vector>
 
-#include "mds/ops/operations.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,9 +1,9 @@
 // Tests mount tokens, the access rules that metaservers receive, revocation, and stored S3 credentials.
-#include "net/token.h"
+#include "common/net/token.h"
 
 #include <gtest/gtest.h>
 
-#include "mds/ops/operations.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

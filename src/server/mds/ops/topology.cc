@@ -1,7 +1,7 @@
 // The topology: a pool contains zones, a zone contains servers, and a server runs metaservers.
 #include <utility>
 
-#include "mds/ops/operations.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

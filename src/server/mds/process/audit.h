@@ -5,8 +5,8 @@
 #include <optional>
 #include <string>
 
-#include "base/log.h"
-#include "mds/ops/operations.h"
+#include "common/base/log.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 

@@ -1,4 +1,4 @@
-#include "mds/process/grpc_service.h"
+#include "server/mds/process/grpc_service.h"
 
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/impl/codegen/proto_utils.h>
@@ -9,15 +9,15 @@
 #include <list>
 #include <utility>
 
-#include "mds/client_methods.h"
-#include "mds/log_positions.h"
-#include "mds/process/audit.h"
-#include "net/grpc/credentials.h"
-#include "net/grpc/port.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/mds.pb.h"
-#include "proto/meta_wire.h"
-#include "proto/topology.pb.h"
+#include "common/net/grpc/credentials.h"
+#include "common/net/grpc/port.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/topology.pb.h"
+#include "server/mds/client_methods.h"
+#include "server/mds/log_positions.h"
+#include "server/mds/process/audit.h"
 
 namespace curvefs::mds {
 namespace {

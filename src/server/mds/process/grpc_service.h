@@ -7,10 +7,10 @@
 #include <memory>
 #include <string>
 
-#include "base/loop.h"
-#include "base/status.h"
-#include "mds/mds.h"
-#include "net/tls.h"
+#include "common/base/loop.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "server/mds/mds.h"
 
 namespace curvefs::mds {
 

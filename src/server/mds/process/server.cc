@@ -1,12 +1,12 @@
-#include "mds/process/server.h"
+#include "server/mds/process/server.h"
 
 #include <algorithm>
 #include <future>
 #include <random>
 #include <utility>
 
-#include "base/metrics.h"
-#include "net/hello.h"
+#include "common/base/metrics.h"
+#include "common/net/hello.h"
 
 namespace curvefs::mds {
 

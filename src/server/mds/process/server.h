@@ -6,11 +6,11 @@
 #include <memory>
 #include <string>
 
-#include "base/loop.h"
-#include "mds/etcd/etcd_coordinator.h"
-#include "mds/mds.h"
-#include "mds/process/grpc_service.h"
-#include "net/http/http_service.h"
+#include "common/base/loop.h"
+#include "common/net/http/http_service.h"
+#include "server/mds/etcd/etcd_coordinator.h"
+#include "server/mds/mds.h"
+#include "server/mds/process/grpc_service.h"
 
 namespace curvefs::mds {
 

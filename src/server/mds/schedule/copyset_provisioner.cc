@@ -1,10 +1,10 @@
-#include "mds/schedule/copyset_provisioner.h"
+#include "server/mds/schedule/copyset_provisioner.h"
 
 #include <algorithm>
 #include <map>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::mds {
 namespace {

@@ -13,9 +13,9 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
-#include "mds/metaservers.h"
-#include "mds/ops/operations.h"
+#include "common/base/loop.h"
+#include "server/mds/metaservers.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 

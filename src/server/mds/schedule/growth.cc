@@ -1,4 +1,4 @@
-#include "mds/schedule/growth.h"
+#include "server/mds/schedule/growth.h"
 
 #include <algorithm>
 

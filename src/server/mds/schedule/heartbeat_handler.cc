@@ -1,12 +1,12 @@
-#include "mds/schedule/heartbeat_handler.h"
+#include "server/mds/schedule/heartbeat_handler.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "mds/state/state_copy.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "server/mds/state/state_copy.h"
 
 namespace curvefs::mds {
 namespace {

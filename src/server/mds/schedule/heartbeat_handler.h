@@ -10,11 +10,11 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
-#include "mds/metaservers.h"
-#include "mds/ops/operations.h"
-#include "mds/schedule/heartbeat_tracker.h"
-#include "mds/schedule/schedule.h"
+#include "common/base/loop.h"
+#include "server/mds/metaservers.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/heartbeat_tracker.h"
+#include "server/mds/schedule/schedule.h"
 
 namespace curvefs::mds {
 

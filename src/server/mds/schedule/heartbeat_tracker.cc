@@ -1,10 +1,10 @@
-#include "mds/schedule/heartbeat_tracker.h"
+#include "server/mds/schedule/heartbeat_tracker.h"
 
 #include <algorithm>
 
-#include "base/log.h"
-#include "mds/ops/operations.h"
-#include "mds/schedule/placement.h"
+#include "common/base/log.h"
+#include "server/mds/ops/operations.h"
+#include "server/mds/schedule/placement.h"
 
 namespace curvefs::mds {
 namespace {

@@ -13,10 +13,10 @@
 #include <utility>
 #include <vector>
 
-#include "mds/schedule/growth.h"
-#include "mds/schedule/schedule.h"
-#include "mds/state/state.h"
-#include "proto/heartbeat.pb.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "server/mds/schedule/growth.h"
+#include "server/mds/schedule/schedule.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

@@ -1,9 +1,9 @@
 // Tests registration, heartbeats and the commands in their replies, on a state without etcd.
-#include "mds/schedule/heartbeat_tracker.h"
+#include "server/mds/schedule/heartbeat_tracker.h"
 
 #include <gtest/gtest.h>
 
-#include "mds/ops/operations.h"
+#include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,10 +1,10 @@
-#include "mds/schedule/placement.h"
+#include "server/mds/schedule/placement.h"
 
 #include <algorithm>
 #include <map>
 #include <tuple>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::mds {
 namespace {

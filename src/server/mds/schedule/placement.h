@@ -5,7 +5,7 @@
 #include <set>
 #include <vector>
 
-#include "mds/state/state.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

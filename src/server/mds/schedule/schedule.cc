@@ -1,10 +1,10 @@
 // The steps of operators, and the conditions under which they end.
-#include "mds/schedule/schedule.h"
+#include "server/mds/schedule/schedule.h"
 
 #include <algorithm>
 
-#include "base/log.h"
-#include "mds/schedule/schedule_round.h"
+#include "common/base/log.h"
+#include "server/mds/schedule/schedule_round.h"
 
 namespace curvefs::mds {
 namespace {

@@ -24,8 +24,8 @@
 #include <unordered_map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/injected_bug.h"
+#include "common/base/clock.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::mds {
 

@@ -1,11 +1,11 @@
 // The four schedulers.
-#include "mds/schedule/schedule_round.h"
+#include "server/mds/schedule/schedule_round.h"
 
 #include <algorithm>
 #include <array>
 #include <tuple>
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::mds {
 namespace {

@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "mds/schedule/schedule.h"
+#include "server/mds/schedule/schedule.h"
 
 namespace curvefs::mds {
 

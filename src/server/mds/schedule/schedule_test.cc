@@ -1,6 +1,6 @@
 // Runs the schedulers on simulated clusters of up to 1,000 metaservers and 10,000 copysets. They must
 // converge, move no more than necessary, and respect their limits and the zones at every step.
-#include "mds/schedule/schedule.h"
+#include "server/mds/schedule/schedule.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
-#include "mds/state/fenced_state_writer.h"
+#include "server/mds/state/fenced_state_writer.h"
 
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::mds {
 namespace {

@@ -17,9 +17,9 @@
 #include <string>
 #include <vector>
 
-#include "base/injected_bug.h"
-#include "base/loop.h"
-#include "mds/etcd/coordinator.h"
+#include "common/base/injected_bug.h"
+#include "common/base/loop.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

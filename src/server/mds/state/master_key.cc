@@ -1,10 +1,10 @@
-#include "mds/state/master_key.h"
+#include "server/mds/state/master_key.h"
 
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
-#include "base/format.h"
-#include "net/token.h"
+#include "common/base/format.h"
+#include "common/net/token.h"
 
 namespace curvefs::mds {
 namespace {

@@ -1,6 +1,6 @@
-#include "mds/state/state.h"
+#include "server/mds/state/state.h"
 
-#include "base/format.h"
+#include "common/base/format.h"
 
 namespace curvefs::mds {
 namespace {

@@ -14,11 +14,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "mds/etcd/coordinator.h"
-#include "proto/mds.pb.h"
-#include "proto/topology.pb.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
+#include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 

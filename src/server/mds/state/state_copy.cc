@@ -1,8 +1,8 @@
-#include "mds/state/state_copy.h"
+#include "server/mds/state/state_copy.h"
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "proto/heartbeat.pb.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "meta/proto/heartbeat.pb.h"
 
 namespace curvefs::mds {
 namespace {

@@ -5,9 +5,9 @@
 #include <string>
 #include <vector>
 
-#include "mds/etcd/coordinator.h"
-#include "mds/state/state.h"
-#include "proto/heartbeat.pb.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "server/mds/etcd/coordinator.h"
+#include "server/mds/state/state.h"
 
 namespace curvefs::mds {
 

@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <chrono>
 
-#include "base/clock.h"
-#include "metaserver/inode_ref.h"
+#include "common/base/clock.h"
+#include "meta/copyset/inode_ref.h"
 
 namespace curvefs::metaserver {
 

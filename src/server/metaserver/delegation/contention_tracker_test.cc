@@ -1,4 +1,4 @@
-#include "metaserver/delegation/contention_tracker.h"
+#include "server/metaserver/delegation/contention_tracker.h"
 
 #include <gtest/gtest.h>
 

@@ -1,9 +1,9 @@
-#include "metaserver/delegation/delegation_guard.h"
+#include "server/metaserver/delegation/delegation_guard.h"
 
 #include <algorithm>
 
-#include "meta/keys.h"
-#include "metaserver/sharing/usage_host.h"
+#include "meta/model/keys.h"
+#include "server/metaserver/sharing/usage_host.h"
 
 namespace curvefs::metaserver {
 

@@ -7,11 +7,11 @@
 // An instance serves a single evaluation. Not thread-safe.
 #pragma once
 
-#include "kv/view.h"
-#include "meta/txn.h"
-#include "metaserver/delegation/delegation_table.h"
-#include "metaserver/replica/request_mode.h"
-#include "metaserver/usage_tracker.h"
+#include "meta/copyset/usage_tracker.h"
+#include "meta/kv/view.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/delegation/delegation_table.h"
+#include "server/metaserver/replica/request_mode.h"
 
 namespace curvefs::metaserver {
 

@@ -1,13 +1,13 @@
-#include "metaserver/delegation/delegation_manager.h"
+#include "server/metaserver/delegation/delegation_manager.h"
 
 #include <algorithm>
 #include <ranges>
 
-#include "base/limits.h"
-#include "base/log.h"
-#include "meta/keys.h"
-#include "meta/lock_guard.h"
-#include "meta/owner_subject.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "meta/model/keys.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -7,13 +7,13 @@
 #include <map>
 #include <set>
 
-#include "meta/delegation.h"
-#include "meta/txn.h"
-#include "metaserver/delegation/delegation_table.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/session_manager.h"
-#include "metaserver/session/session_table.h"
+#include "meta/model/delegation.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/delegation/delegation_table.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/session_manager.h"
+#include "server/metaserver/session/session_table.h"
 
 namespace curvefs::metaserver {
 

@@ -1,9 +1,9 @@
-#include "metaserver/delegation/delegation_table.h"
+#include "server/metaserver/delegation/delegation_table.h"
 
 #include <algorithm>
 
-#include "meta/keys.h"
-#include "proto/meta_methods.h"
+#include "meta/model/keys.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs::metaserver {
 namespace {

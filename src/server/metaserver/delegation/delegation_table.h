@@ -1,7 +1,7 @@
 // DelegationTable is the leader's index of the delegations in a copyset (ADR 0042). It also recalls them, and
 // holds the requests that wait for a recall.
 //
-// The records in meta/delegation.h are authoritative. A delegation enters the table when its grant is
+// The records in meta/model/delegation.h are authoritative. A delegation enters the table when its grant is
 // proposed, and leaves when its return is committed. No other session can therefore observe the holder's
 // operations before they are durable.
 //
@@ -17,15 +17,15 @@
 #include <set>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/injected_bug.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "kv/write_batch.h"
-#include "meta/delegation.h"
-#include "metaserver/delegation/contention_tracker.h"
-#include "metaserver/inode_ref.h"
-#include "metaserver/lease/client_link.h"
+#include "common/base/clock.h"
+#include "common/base/injected_bug.h"
+#include "common/base/status.h"
+#include "meta/copyset/inode_ref.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/delegation.h"
+#include "server/metaserver/delegation/contention_tracker.h"
+#include "server/metaserver/lease/client_link.h"
 
 namespace curvefs::metaserver {
 

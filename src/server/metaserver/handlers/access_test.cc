@@ -1,9 +1,9 @@
 // Attacks with a valid but limited token, sent through the request handlers: naming foreign objects, using
 // foreign handles, storing plaintext in an encrypted file system and acting as a squashed user.
-#include "meta/keys.h"
-#include "meta/object_grants.h"
-#include "metaserver/handlers/handlers_fixture_test.h"
-#include "proto/meta_methods.h"
+#include "meta/model/keys.h"
+#include "meta/model/object_grants.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

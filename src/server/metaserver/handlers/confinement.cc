@@ -1,14 +1,14 @@
-#include "metaserver/handlers/confinement.h"
+#include "server/metaserver/handlers/confinement.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 
-#include "meta/owner_subject.h"
-#include "meta/subtree.h"
-#include "metaserver/handlers/squashing.h"
-#include "proto/metaserver.pb.h"
-#include "proto/space.pb.h"
+#include "meta/model/owner_subject.h"
+#include "meta/model/subtree.h"
+#include "meta/proto/metaserver.pb.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/squashing.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -4,9 +4,9 @@
 
 #include <google/protobuf/message.h>
 
-#include "meta/subtree.h"
-#include "meta/txn.h"
-#include "metaserver/handlers/handlers.h"
+#include "meta/model/subtree.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver {
 

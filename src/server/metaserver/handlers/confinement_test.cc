@@ -1,9 +1,9 @@
 // Tests the access of a token for /ann to inodes that have left that directory. test/fuzz tries every method
 // on inodes that were never inside.
-#include "metaserver/handlers/confinement.h"
+#include "server/metaserver/handlers/confinement.h"
 
-#include "metaserver/handlers/handlers_fixture_test.h"
-#include "proto/space.pb.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,11 +1,11 @@
-#include "metaserver/handlers/delegations.h"
+#include "server/metaserver/handlers/delegations.h"
 
-#include "base/limits.h"
-#include "meta/keys.h"
-#include "meta/ops/operations.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/handlers/inodes.h"
-#include "proto/meta_methods.h"
+#include "common/base/limits.h"
+#include "meta/model/keys.h"
+#include "meta/model/ops/operations.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/handler_call.h"
+#include "server/metaserver/handlers/inodes.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

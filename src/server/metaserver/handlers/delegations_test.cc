@@ -3,8 +3,8 @@
 #include <map>
 #include <set>
 
-#include "meta/keys.h"
-#include "metaserver/handlers/mounts_fixture_test.h"
+#include "meta/model/keys.h"
+#include "server/metaserver/handlers/mounts_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,9 +1,9 @@
-#include "metaserver/handlers/freed.h"
+#include "server/metaserver/handlers/freed.h"
 
-#include "meta/keys.h"
-#include "meta/store_generation.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/space.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
+#include "meta/model/store_generation.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,7 +1,7 @@
 // Handlers that let clients delete freed objects and repack underused packs.
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

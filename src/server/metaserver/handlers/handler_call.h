@@ -16,14 +16,14 @@
 #include <type_traits>
 #include <utility>
 
-#include "meta/object_grants.h"
-#include "meta/subtree.h"
-#include "meta/volume_space.h"
-#include "metaserver/handlers/confinement.h"
-#include "metaserver/handlers/handlers.h"
-#include "metaserver/handlers/leases.h"
-#include "proto/meta_wire.h"
-#include "proto/request_size.h"
+#include "meta/model/object_grants.h"
+#include "meta/model/subtree.h"
+#include "meta/model/volume_space.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/request_size.h"
+#include "server/metaserver/handlers/confinement.h"
+#include "server/metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/leases.h"
 
 namespace curvefs::metaserver {
 

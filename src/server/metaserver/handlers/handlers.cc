@@ -1,4 +1,4 @@
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 #include <algorithm>
 #include <array>
@@ -6,24 +6,24 @@
 #include <utility>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "metaserver/handlers/delegations.h"
-#include "metaserver/handlers/freed.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/handlers/inodes.h"
-#include "metaserver/handlers/leases.h"
-#include "metaserver/handlers/locks.h"
-#include "metaserver/handlers/names.h"
-#include "metaserver/handlers/repair.h"
-#include "metaserver/handlers/sessions.h"
-#include "metaserver/handlers/snapshots.h"
-#include "metaserver/handlers/state.h"
-#include "metaserver/handlers/transactions.h"
-#include "metaserver/handlers/usage.h"
-#include "metaserver/handlers/volume_space.h"
-#include "net/token.h"
-#include "proto/meta_methods.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/net/token.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/delegations.h"
+#include "server/metaserver/handlers/freed.h"
+#include "server/metaserver/handlers/handler_call.h"
+#include "server/metaserver/handlers/inodes.h"
+#include "server/metaserver/handlers/leases.h"
+#include "server/metaserver/handlers/locks.h"
+#include "server/metaserver/handlers/names.h"
+#include "server/metaserver/handlers/repair.h"
+#include "server/metaserver/handlers/sessions.h"
+#include "server/metaserver/handlers/snapshots.h"
+#include "server/metaserver/handlers/state.h"
+#include "server/metaserver/handlers/transactions.h"
+#include "server/metaserver/handlers/usage.h"
+#include "server/metaserver/handlers/volume_space.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -16,10 +16,10 @@
 #include <string>
 #include <string_view>
 
-#include "base/status.h"
-#include "meta/squash.h"
-#include "metaserver/replica/replicated_copyset.h"
-#include "raft/types.h"
+#include "common/base/status.h"
+#include "meta/model/squash.h"
+#include "server/metaserver/replica/replicated_copyset.h"
+#include "server/raft/types.h"
 
 namespace curvefs::metaserver {
 

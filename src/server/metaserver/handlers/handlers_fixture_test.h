@@ -8,13 +8,13 @@
 #include <string>
 #include <vector>
 
-#include "base/log.h"
-#include "base/loop.h"
-#include "meta/ops/create.h"
-#include "metaserver/handlers/handlers.h"
-#include "proto/meta_wire.h"
-#include "raft/etcd/etcd_engine.h"
-#include "raft/host.h"
+#include "common/base/log.h"
+#include "common/base/loop.h"
+#include "meta/model/ops/create.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/handlers/handlers.h"
+#include "server/raft/etcd/etcd_engine.h"
+#include "server/raft/host.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

@@ -1,15 +1,15 @@
 // Tests the methods of MetaServerService against a single-replica copyset and against a follower.
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 #include <gtest/gtest.h>
 
 #include <deque>
 #include <set>
 
-#include "meta/ops/file_data.h"
-#include "metaserver/handlers/mounts_fixture_test.h"
-#include "metaserver/space.h"
-#include "proto/space.pb.h"
+#include "meta/copyset/space.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/mounts_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

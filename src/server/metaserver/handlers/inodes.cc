@@ -1,18 +1,18 @@
-#include "metaserver/handlers/inodes.h"
+#include "server/metaserver/handlers/inodes.h"
 
 #include <algorithm>
 
-#include "base/crc32c.h"
-#include "base/format.h"
-#include "meta/lock_guard.h"
-#include "meta/ops/attributes.h"
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/loans.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/snapshot_calls.h"
-#include "metaserver/space.h"
-#include "proto/meta_wire.h"
+#include "common/base/crc32c.h"
+#include "common/base/format.h"
+#include "meta/copyset/snapshot_calls.h"
+#include "meta/copyset/space.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/ops/attributes.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/loans.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,9 +1,9 @@
 // Hand-written handlers for inodes and chunk records. metaserver.proto documents each method.
 #pragma once
 
-#include "meta/txn.h"
-#include "metaserver/handlers/handlers.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/txn.h"
+#include "meta/proto/metaserver.pb.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

@@ -1,10 +1,10 @@
-#include "metaserver/handlers/leases.h"
+#include "server/metaserver/handlers/leases.h"
 
 #include <chrono>
 #include <map>
 #include <optional>
 
-#include "metaserver/handlers/handler_call.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -6,8 +6,8 @@
 #include <utility>
 #include <vector>
 
-#include "metaserver/handlers/handlers.h"
-#include "proto/metaserver.pb.h"
+#include "meta/proto/metaserver.pb.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

@@ -1,7 +1,7 @@
-#include "metaserver/handlers/locks.h"
+#include "server/metaserver/handlers/locks.h"
 
-#include "base/limits.h"
-#include "metaserver/handlers/handler_call.h"
+#include "common/base/limits.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

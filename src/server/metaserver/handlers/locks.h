@@ -1,7 +1,7 @@
 // Handlers for advisory file locks. metaserver.proto documents each method.
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

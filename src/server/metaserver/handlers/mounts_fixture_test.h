@@ -1,8 +1,8 @@
 // A fixture for requests that wait: several sessions, each with a connection that records its recalls.
 #pragma once
 
-#include "metaserver/handlers/handlers_fixture_test.h"
-#include "proto/meta_methods.h"
+#include "meta/proto/meta_methods.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 

@@ -1,13 +1,13 @@
-#include "metaserver/handlers/names.h"
+#include "server/metaserver/handlers/names.h"
 
 #include <algorithm>
 
-#include "meta/ops/create.h"
-#include "meta/ops/file_data.h"
-#include "meta/ops/names.h"
-#include "metaserver/handlers/handlers.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/model/ops/names.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,8 +1,8 @@
 // Hand-written handlers for namespace methods. metaserver.proto documents each method.
 #pragma once
 
-#include "meta/txn.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/txn.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::metaserver::calls {
 

@@ -1,13 +1,13 @@
-#include "metaserver/handlers/repair.h"
+#include "server/metaserver/handlers/repair.h"
 
 #include <algorithm>
 #include <chrono>
 
-#include "base/bytes.h"
-#include "base/limits.h"
-#include "meta/keys.h"
-#include "meta/well_formed.h"
-#include "metaserver/handlers/handler_call.h"
+#include "common/base/bytes.h"
+#include "common/base/limits.h"
+#include "meta/model/keys.h"
+#include "meta/model/well_formed.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,6 +1,6 @@
 // Tests the repair lock, and the access to raw records that it gives.
-#include "meta/keys.h"
-#include "metaserver/handlers/mounts_fixture_test.h"
+#include "meta/model/keys.h"
+#include "server/metaserver/handlers/mounts_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

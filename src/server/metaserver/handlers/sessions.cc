@@ -1,10 +1,10 @@
-#include "metaserver/handlers/sessions.h"
+#include "server/metaserver/handlers/sessions.h"
 
 #include <algorithm>
 
-#include "meta/ops/file_data.h"
-#include "metaserver/handlers/handler_call.h"
-#include "proto/client_id.h"
+#include "meta/model/ops/file_data.h"
+#include "meta/proto/client_id.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,7 +1,7 @@
 // Handlers for sessions and their open inodes. metaserver.proto documents each method.
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

@@ -1,10 +1,10 @@
-#include "metaserver/handlers/snapshots.h"
+#include "server/metaserver/handlers/snapshots.h"
 
-#include "base/bytes.h"
-#include "meta/delegation.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/snapshot_calls.h"
-#include "net/token.h"
+#include "common/base/bytes.h"
+#include "common/net/token.h"
+#include "meta/copyset/snapshot_calls.h"
+#include "meta/model/delegation.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

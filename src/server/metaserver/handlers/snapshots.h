@@ -1,7 +1,7 @@
 // The handlers for snapshots and for cloning trees (ADR 0049).
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

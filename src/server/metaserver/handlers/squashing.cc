@@ -1,9 +1,9 @@
-#include "metaserver/handlers/squashing.h"
+#include "server/metaserver/handlers/squashing.h"
 
-#include "meta/squash.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
-#include "proto/metaserver.pb.h"
+#include "meta/model/squash.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,16 +1,16 @@
 // Restricts a client whose token squashes users (ADR 0054). Requests do not name their caller, so the
-// metaserver enforces only the rules of meta/squash.h, and the client checks the permissions of files.
+// metaserver enforces only the rules of meta/model/squash.h, and the client checks the permissions of files.
 #pragma once
 
 #include <google/protobuf/message.h>
 
-#include "meta/txn.h"
-#include "metaserver/handlers/handlers.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver {
 
-// Returns kAccessDenied if `request` breaks a rule of meta/squash.h in the state `reader`. Attributes that
-// accompany file data are removed from `request` instead, because the data must still be stored.
+// Returns kAccessDenied if `request` breaks a rule of meta/model/squash.h in the state `reader`. Attributes
+// that accompany file data are removed from `request` instead, because the data must still be stored.
 Status CheckSquashedRequest(const MetaTarget& target, const meta::Reader& reader,
                             google::protobuf::Message* request);
 

@@ -1,7 +1,7 @@
-#include "metaserver/handlers/state.h"
+#include "server/metaserver/handlers/state.h"
 
-#include "meta/keys.h"
-#include "metaserver/handlers/handler_call.h"
+#include "meta/model/keys.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

@@ -1,7 +1,7 @@
 // Handlers that let tools such as fsck read a consistent view of a whole file system. See ADR 0016.
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

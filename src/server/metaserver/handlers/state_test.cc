@@ -1,9 +1,9 @@
 // Tests reading a pinned view of a file system while it is being modified.
 #include <set>
 
-#include "kv/write_batch.h"
-#include "meta/keys.h"
-#include "metaserver/handlers/handlers_fixture_test.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/keys.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

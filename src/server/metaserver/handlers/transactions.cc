@@ -1,15 +1,15 @@
-#include "metaserver/handlers/transactions.h"
+#include "server/metaserver/handlers/transactions.h"
 
 #include <algorithm>
 #include <random>
 
-#include "meta/lock_guard.h"
-#include "meta/ops/loans.h"
-#include "meta/transaction.h"
-#include "metaserver/handlers/handler_call.h"
-#include "metaserver/handlers/inodes.h"
-#include "proto/meta_methods.h"
-#include "proto/space.pb.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/ops/loans.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/handler_call.h"
+#include "server/metaserver/handlers/inodes.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

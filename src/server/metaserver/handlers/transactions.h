@@ -1,8 +1,8 @@
-// Handlers for cross-partition transactions. See meta/transaction.h for the protocol.
+// Handlers for cross-partition transactions. See meta/model/transaction.h for the protocol.
 #pragma once
 
-#include "metaserver/handlers/handlers.h"
-#include "proto/metaserver.pb.h"
+#include "meta/proto/metaserver.pb.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver {
 

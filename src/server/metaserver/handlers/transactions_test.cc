@@ -1,7 +1,7 @@
 // Tests the methods of cross-partition transactions and their effect on ordinary requests.
-#include "meta/keys.h"
-#include "meta/transaction.h"
-#include "metaserver/handlers/handlers_fixture_test.h"
+#include "meta/model/keys.h"
+#include "meta/model/transaction.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,6 +1,6 @@
-#include "metaserver/handlers/usage.h"
+#include "server/metaserver/handlers/usage.h"
 
-#include "metaserver/handlers/handler_call.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

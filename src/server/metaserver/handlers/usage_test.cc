@@ -1,5 +1,5 @@
 // Tests the methods for directory usage and quotas.
-#include "metaserver/handlers/handlers_fixture_test.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

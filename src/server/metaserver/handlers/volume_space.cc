@@ -1,9 +1,9 @@
-#include "metaserver/handlers/volume_space.h"
+#include "server/metaserver/handlers/volume_space.h"
 
-#include "meta/snapshots.h"
-#include "meta/volume_space.h"
-#include "metaserver/handlers/handler_call.h"
-#include "proto/space.pb.h"
+#include "meta/model/snapshots.h"
+#include "meta/model/volume_space.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
 namespace {

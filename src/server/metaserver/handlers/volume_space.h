@@ -1,9 +1,9 @@
-// The handlers of SpaceAllocService (proto/space.proto).
+// The handlers of SpaceAllocService (meta/proto/space.proto).
 #pragma once
 
 #include <string_view>
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
 

@@ -1,11 +1,11 @@
 // Tests SpaceAllocService and the scan for fragmented chunks against a single-replica copyset.
-#include "meta/volume_space.h"
+#include "meta/model/volume_space.h"
 
 #include <gtest/gtest.h>
 
-#include "metaserver/handlers/handlers_fixture_test.h"
-#include "proto/meta_wire.h"
-#include "proto/space.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/handlers/handlers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,4 +1,4 @@
-#include "metaserver/lease/lease_table.h"
+#include "server/metaserver/lease/lease_table.h"
 
 #include <algorithm>
 #include <utility>

@@ -28,15 +28,15 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
 
 namespace curvefs::metaserver {
 
 class LeaseTable {
  public:
   // Bit flags. kCovered is never granted. In a recall, it stands for every item that a delegation on the
-  // directory covers (meta/delegation.h).
+  // directory covers (meta/model/delegation.h).
   enum Part : uint8_t { kAttributes = 1, kNames = 2, kCovered = 4 };
   struct Item {
     FsId fs;

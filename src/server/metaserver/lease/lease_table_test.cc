@@ -1,5 +1,6 @@
-// Tests the leader's side of read leases. client/cache/lease_protocol_test.cc tests both sides together.
-#include "metaserver/lease/lease_table.h"
+// Tests the leader's side of read leases. client/cluster/cache/lease_protocol_test.cc tests both sides
+// together.
+#include "server/metaserver/lease/lease_table.h"
 
 #include <gtest/gtest.h>
 

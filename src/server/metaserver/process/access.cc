@@ -1,11 +1,11 @@
-#include "metaserver/process/access.h"
+#include "server/metaserver/process/access.h"
 
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "net/token.h"
-#include "proto/meta_wire.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/net/token.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,5 +1,5 @@
 // Access: decides which requests a metaserver accepts for file systems that require a token (AccessRules in
-// proto/copyset.proto). The rules are stored in DIR/access, which contains only hashes of tokens.
+// meta/proto/copyset.proto). The rules are stored in DIR/access, which contains only hashes of tokens.
 //
 // Rules only accumulate, so an MDS that runs on a restored etcd cannot lift a restriction. A file system
 // without rules requires no token. Thread-safe.
@@ -12,12 +12,12 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "base/status.h"
-#include "meta/squash.h"
-#include "proto/heartbeat.pb.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "common/base/status.h"
+#include "meta/model/squash.h"
+#include "meta/proto/heartbeat.pb.h"
 
 namespace curvefs::metaserver {
 

@@ -1,8 +1,8 @@
-#include "metaserver/process/access.h"
+#include "server/metaserver/process/access.h"
 
 #include <gtest/gtest.h>
 
-#include "net/token.h"
+#include "common/net/token.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

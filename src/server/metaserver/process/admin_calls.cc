@@ -1,4 +1,4 @@
-#include "metaserver/process/admin_calls.h"
+#include "server/metaserver/process/admin_calls.h"
 
 #include <algorithm>
 #include <array>
@@ -7,21 +7,21 @@
 #include <utility>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "base/uuid.h"
-#include "meta/keys.h"
-#include "meta/ops/create.h"
-#include "meta/store_generation.h"
-#include "metaserver/process/inspection.h"
-#include "metaserver/process/server.h"
-#include "metaserver/space.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
-#include "proto/request_size.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "common/base/uuid.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/store_generation.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/request_size.h"
+#include "server/metaserver/process/inspection.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::metaserver {
 namespace {

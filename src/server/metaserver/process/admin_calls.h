@@ -6,7 +6,7 @@
 #include <span>
 #include <string_view>
 
-#include "metaserver/handlers/handlers.h"
+#include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver {
 

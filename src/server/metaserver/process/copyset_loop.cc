@@ -1,11 +1,11 @@
-#include "metaserver/process/copyset_loop.h"
+#include "server/metaserver/process/copyset_loop.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "metaserver/process/retained_replicas.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "server/metaserver/process/retained_replicas.h"
 
 namespace curvefs::metaserver {
 namespace {

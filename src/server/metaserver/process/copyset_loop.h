@@ -11,16 +11,16 @@
 #include <string>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/metrics.h"
-#include "metaserver/handlers/handlers.h"
-#include "metaserver/process/peer_routes.h"
-#include "metaserver/process/rollback_guard.h"
-#include "metaserver/process/server_dir.h"
-#include "metaserver/process/sync_thread.h"
-#include "metaserver/process/transaction_driver.h"
-#include "net/asio_loop.h"
-#include "raft/host.h"
+#include "common/base/disk.h"
+#include "common/base/metrics.h"
+#include "common/net/asio_loop.h"
+#include "server/metaserver/handlers/handlers.h"
+#include "server/metaserver/process/peer_routes.h"
+#include "server/metaserver/process/rollback_guard.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/metaserver/process/sync_thread.h"
+#include "server/metaserver/process/transaction_driver.h"
+#include "server/raft/host.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/process/grpc_service.h"
+#include "server/metaserver/process/grpc_service.h"
 
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/impl/codegen/server_callback_handlers.h>
@@ -7,14 +7,14 @@
 
 #include <vector>
 
-#include "metaserver/process/admin_calls.h"
-#include "metaserver/process/server.h"
-#include "net/grpc/credentials.h"
-#include "net/grpc/port.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_wire.h"
-#include "proto/metaserver.pb.h"
-#include "proto/space.pb.h"
+#include "common/net/grpc/credentials.h"
+#include "common/net/grpc/port.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/metaserver.pb.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/process/admin_calls.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 
-#include "base/status.h"
-#include "net/tls.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
 
 namespace curvefs::metaserver {
 

@@ -1,15 +1,15 @@
-#include "metaserver/process/heartbeats.h"
+#include "server/metaserver/process/heartbeats.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "metaserver/process/admin_calls.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_wire.h"
-#include "proto/shared_numbers.h"
+#include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/metaserver/process/admin_calls.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -11,11 +11,11 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.h"
-#include "metaserver/process/last_ids.h"
-#include "metaserver/process/mds_link.h"
-#include "metaserver/process/registration.h"
-#include "metaserver/process/server.h"
+#include "common/base/mutex.h"
+#include "server/metaserver/process/last_ids.h"
+#include "server/metaserver/process/mds_link.h"
+#include "server/metaserver/process/registration.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::metaserver {
 

@@ -1,12 +1,12 @@
-#include "metaserver/process/inspection.h"
+#include "server/metaserver/process/inspection.h"
 
 #include <algorithm>
 #include <vector>
 
-#include "meta/ops/names.h"
-#include "meta/transaction.h"
-#include "metaserver/snapshot_calls.h"
-#include "metaserver/space.h"
+#include "meta/copyset/snapshot_calls.h"
+#include "meta/copyset/space.h"
+#include "meta/model/ops/names.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::metaserver {
 namespace {

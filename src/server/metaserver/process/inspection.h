@@ -2,9 +2,9 @@
 // event loop. They read the applied state without recalling delegations, so recent changes may be missing.
 #pragma once
 
-#include "base/status.h"
-#include "metaserver/process/copyset_loop.h"
-#include "proto/copyset.pb.h"
+#include "common/base/status.h"
+#include "meta/proto/copyset.pb.h"
+#include "server/metaserver/process/copyset_loop.h"
 
 namespace curvefs::metaserver {
 

@@ -1,6 +1,6 @@
 #include <gtest/gtest.h>
 
-#include "metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,4 +1,4 @@
-#include "metaserver/process/last_ids.h"
+#include "server/metaserver/process/last_ids.h"
 
 #include <algorithm>
 #include <sstream>

@@ -7,8 +7,8 @@
 #include <map>
 #include <string>
 
-#include "base/disk.h"
-#include "proto/heartbeat.pb.h"
+#include "common/base/disk.h"
+#include "meta/proto/heartbeat.pb.h"
 
 namespace curvefs::metaserver {
 

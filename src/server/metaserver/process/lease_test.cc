@@ -1,7 +1,7 @@
 // Tests that a metaserver serves reads under the Raft leader lease.
 #include <gtest/gtest.h>
 
-#include "metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 
-#include "metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,4 +1,4 @@
-#include "metaserver/process/mds_link.h"
+#include "server/metaserver/process/mds_link.h"
 
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
@@ -9,11 +9,11 @@
 #include <map>
 #include <utility>
 
-#include "base/format.h"
-#include "base/mutex.h"
-#include "net/grpc/credentials.h"
-#include "net/grpc/unary_client.h"
-#include "proto/meta_wire.h"
+#include "common/base/format.h"
+#include "common/base/mutex.h"
+#include "common/net/grpc/credentials.h"
+#include "common/net/grpc/unary_client.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -5,11 +5,11 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/status.h"
-#include "net/tls.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/topology.pb.h"
+#include "common/base/clock.h"
+#include "common/base/status.h"
+#include "common/net/tls.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/topology.pb.h"
 
 namespace curvefs::metaserver {
 

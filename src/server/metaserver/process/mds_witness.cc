@@ -1,4 +1,4 @@
-#include "metaserver/process/mds_witness.h"
+#include "server/metaserver/process/mds_witness.h"
 
 #include <utility>
 

@@ -3,9 +3,9 @@
 
 #include <memory>
 
-#include "base/status.h"
-#include "metaserver/process/heartbeats.h"
-#include "metaserver/process/rollback_guard.h"
+#include "common/base/status.h"
+#include "server/metaserver/process/heartbeats.h"
+#include "server/metaserver/process/rollback_guard.h"
 
 namespace curvefs::metaserver {
 

@@ -1,7 +1,7 @@
 // Tests that open files survive a change of leader.
 #include <gtest/gtest.h>
 
-#include "metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,11 +1,11 @@
-#include "metaserver/process/peer_routes.h"
+#include "server/metaserver/process/peer_routes.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
-#include "metaserver/process/admin_calls.h"
-#include "proto/meta_wire.h"
+#include "common/base/log.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/process/admin_calls.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "metaserver/sharing/peer_copysets.h"
-#include "net/client.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "common/net/client.h"
+#include "server/metaserver/sharing/peer_copysets.h"
 
 namespace curvefs::metaserver {
 

@@ -1,10 +1,10 @@
-#include "metaserver/process/registration.h"
+#include "server/metaserver/process/registration.h"
 
 #include <random>
 
-#include "base/format.h"
-#include "base/private_path.h"
-#include "base/toml.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
+#include "common/base/toml.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -6,8 +6,8 @@
 #include <cstdint>
 #include <string>
 
-#include "base/disk.h"
-#include "base/status.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
 
 namespace curvefs::metaserver {
 

@@ -1,11 +1,11 @@
-#include "metaserver/process/retained_replicas.h"
+#include "server/metaserver/process/retained_replicas.h"
 
 #include <algorithm>
 #include <memory>
 #include <set>
 
-#include "base/format.h"
-#include "base/log.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
 
 namespace curvefs::metaserver {
 namespace {

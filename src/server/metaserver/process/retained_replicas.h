@@ -8,9 +8,9 @@
 #include <chrono>
 #include <string>
 
-#include "base/disk.h"
-#include "metaserver/process/server_dir.h"
-#include "raft/log_store.h"
+#include "common/base/disk.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/raft/log_store.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/process/rollback_guard.h"
+#include "server/metaserver/process/rollback_guard.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -6,9 +6,9 @@
 #include <sstream>
 #include <utility>
 
-#include "base/log.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/log_position.h"
+#include "common/base/log.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/log_position.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -17,13 +17,13 @@
 #include <string_view>
 #include <thread>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "metaserver/process/run_history.h"
-#include "metaserver/process/server_dir.h"
-#include "proto/topology.pb.h"
-#include "raft/types.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "meta/proto/topology.pb.h"
+#include "server/metaserver/process/run_history.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/raft/types.h"
 
 namespace curvefs::metaserver {
 

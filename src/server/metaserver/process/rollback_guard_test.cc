@@ -1,14 +1,14 @@
-#include "metaserver/process/rollback_guard.h"
+#include "server/metaserver/process/rollback_guard.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
 #include <filesystem>
 
-#include "metaserver/process/servers_fixture_test.h"
-#include "metaserver/process/unsafe_recovery.h"
-#include "proto/heartbeat.pb.h"
-#include "proto/log_position.h"
+#include "meta/proto/heartbeat.pb.h"
+#include "meta/proto/log_position.h"
+#include "server/metaserver/process/servers_fixture_test.h"
+#include "server/metaserver/process/unsafe_recovery.h"
 
 namespace curvefs::metaserver {
 namespace {

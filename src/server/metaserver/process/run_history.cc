@@ -1,4 +1,4 @@
-#include "metaserver/process/run_history.h"
+#include "server/metaserver/process/run_history.h"
 
 #include <algorithm>
 #include <sstream>

@@ -1,18 +1,18 @@
-#include "metaserver/process/server.h"
+#include "server/metaserver/process/server.h"
 
 #include <algorithm>
 #include <random>
 #include <utility>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "base/protowire.h"
-#include "metaserver/process/admin_calls.h"
-#include "metaserver/process/retained_replicas.h"
-#include "proto/client_id.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
-#include "proto/shared_numbers.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "common/base/protowire.h"
+#include "meta/proto/client_id.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/shared_numbers.h"
+#include "server/metaserver/process/admin_calls.h"
+#include "server/metaserver/process/retained_replicas.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -19,18 +19,18 @@
 #include <string_view>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/mutex.h"
-#include "metaserver/handlers/handlers.h"
-#include "metaserver/process/access.h"
-#include "metaserver/process/copyset_loop.h"
-#include "metaserver/process/rollback_guard.h"
-#include "metaserver/process/server_dir.h"
-#include "metaserver/process/sync_thread.h"
-#include "net/listener.h"
-#include "net/server.h"
-#include "proto/monitor.pb.h"
-#include "raft/net_transport.h"
+#include "common/base/disk.h"
+#include "common/base/mutex.h"
+#include "common/net/listener.h"
+#include "common/net/server.h"
+#include "meta/proto/monitor.pb.h"
+#include "server/metaserver/handlers/handlers.h"
+#include "server/metaserver/process/access.h"
+#include "server/metaserver/process/copyset_loop.h"
+#include "server/metaserver/process/rollback_guard.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/metaserver/process/sync_thread.h"
+#include "server/raft/net_transport.h"
 
 namespace curvefs::metaserver {
 
@@ -58,8 +58,8 @@ struct ServerOptions {
   uint64_t client_rate = 0;                       // Requests per second and connection. 0 means unlimited.
   Duration handover_limit = std::chrono::seconds(3);  // How long HandOver waits.
   proto::ServerReport report;  // The settings and the certificate expiry to report to health checks.
-  // Create the Raft engine and the threads that run it (see raft/etcd/etcd_engine.h). They are injected so
-  // that this library does not link the Go code.
+  // Create the Raft engine and the threads that run it (see server/raft/etcd/etcd_engine.h). They are
+  // injected so that this library does not link the Go code.
   std::function<std::unique_ptr<raft::Engine>()> make_engine;
   std::function<void(std::function<void()>)> start_thread;
 };

@@ -1,4 +1,4 @@
-#include "metaserver/process/server_dir.h"
+#include "server/metaserver/process/server_dir.h"
 
 #include <unistd.h>
 
@@ -7,10 +7,10 @@
 #include <optional>
 #include <sstream>
 
-#include "base/directory_id.h"
-#include "base/format.h"
-#include "base/private_path.h"
-#include "base/toml.h"
+#include "common/base/directory_id.h"
+#include "common/base/format.h"
+#include "common/base/private_path.h"
+#include "common/base/toml.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -6,7 +6,7 @@
 //   DIR/LOCK                      locked by the process that uses DIR, and contains its pid
 //   DIR/mds-epoch                 the highest MDS leadership epoch seen in a command
 //   DIR/peers                     the id and HOST:PORT of each other metaserver
-//   DIR/log/                      the Raft logs of all groups (raft/log_store.h)
+//   DIR/log/                      the Raft logs of all groups (server/raft/log_store.h)
 //   DIR/copysets/ID/              a replica: copyset.toml and its state (state_files.h); ID is hexadecimal
 //   DIR/copysets/ID.gone/         a replica that is being destroyed ("withdrawn")
 //   DIR/copysets/ID.destroyed-T/  a replica that was destroyed at Unix time T (retained_replicas.h)
@@ -19,11 +19,11 @@
 #include <string>
 #include <vector>
 
-#include "base/disk.h"
-#include "base/ids.h"
-#include "base/limits.h"
-#include "metaserver/engine.h"
-#include "raft/types.h"
+#include "common/base/disk.h"
+#include "common/base/ids.h"
+#include "common/base/limits.h"
+#include "meta/copyset/engine.h"
+#include "server/raft/types.h"
 
 namespace curvefs::metaserver {
 

@@ -3,9 +3,9 @@
 #include <string>
 #include <vector>
 
-#include "metaserver/process/inspection.h"
-#include "metaserver/process/server.h"
-#include "proto/client_id.h"
+#include "meta/proto/client_id.h"
+#include "server/metaserver/process/inspection.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::metaserver {
 

@@ -1,5 +1,5 @@
 // Tests a single in-process metaserver: its directory, its services, restarts, and rejected commands.
-#include "metaserver/process/server.h"
+#include "server/metaserver/process/server.h"
 
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
@@ -13,16 +13,16 @@
 #include <mutex>
 #include <thread>
 
-#include "base/log.h"
-#include "metaserver/process/admin_calls.h"
-#include "metaserver/process/grpc_service.h"
-#include "metaserver/process/last_ids.h"
-#include "metaserver/process/retained_replicas.h"
-#include "net/http/http_service.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_wire.h"
-#include "proto/space.pb.h"
-#include "raft/etcd/etcd_engine.h"
+#include "common/base/log.h"
+#include "common/net/http/http_service.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "meta/proto/space.pb.h"
+#include "server/metaserver/process/admin_calls.h"
+#include "server/metaserver/process/grpc_service.h"
+#include "server/metaserver/process/last_ids.h"
+#include "server/metaserver/process/retained_replicas.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 namespace curvefs::metaserver {
 namespace {

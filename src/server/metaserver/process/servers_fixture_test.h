@@ -17,12 +17,12 @@
 #include <thread>
 #include <utility>
 
-#include "base/log.h"
-#include "metaserver/process/admin_calls.h"
-#include "metaserver/process/server.h"
-#include "proto/copyset.pb.h"
-#include "proto/meta_wire.h"
-#include "raft/etcd/etcd_engine.h"
+#include "common/base/log.h"
+#include "meta/proto/copyset.pb.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/process/admin_calls.h"
+#include "server/metaserver/process/server.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 namespace curvefs::metaserver {
 

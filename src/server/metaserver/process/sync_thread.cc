@@ -1,11 +1,11 @@
-#include "metaserver/process/sync_thread.h"
+#include "server/metaserver/process/sync_thread.h"
 
 #include <pthread.h>
 
 #include <cstdlib>
 #include <utility>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -7,12 +7,12 @@
 #include <thread>
 #include <vector>
 
-#include "base/loop.h"
-#include "base/metrics.h"
-#include "base/mutex.h"
-#include "metaserver/replica/background.h"
-#include "raft/log_store.h"
-#include "raft/seams.h"
+#include "common/base/loop.h"
+#include "common/base/metrics.h"
+#include "common/base/mutex.h"
+#include "server/metaserver/replica/background.h"
+#include "server/raft/log_store.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::metaserver {
 

@@ -1,12 +1,12 @@
-#include "metaserver/process/transaction_driver.h"
+#include "server/metaserver/process/transaction_driver.h"
 
 #include <algorithm>
 #include <future>
 
-#include "base/log.h"
-#include "metaserver/process/server.h"
-#include "metaserver/space.h"
-#include "proto/transaction_calls.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/proto/transaction_calls.h"
+#include "server/metaserver/process/server.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -10,10 +10,10 @@
 #include <tuple>
 #include <vector>
 
-#include "base/mutex.h"
-#include "base/scheduler.h"
-#include "metaserver/handlers/transactions.h"
-#include "metaserver/process/peer_routes.h"
+#include "common/base/mutex.h"
+#include "common/base/scheduler.h"
+#include "server/metaserver/handlers/transactions.h"
+#include "server/metaserver/process/peer_routes.h"
 
 namespace curvefs::metaserver {
 

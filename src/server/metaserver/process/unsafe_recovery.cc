@@ -1,11 +1,11 @@
-#include "metaserver/process/unsafe_recovery.h"
+#include "server/metaserver/process/unsafe_recovery.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "metaserver/process/server_dir.h"
-#include "metaserver/replica/state_machine.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "server/metaserver/process/server_dir.h"
+#include "server/metaserver/replica/state_machine.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -10,11 +10,11 @@
 #include <string>
 #include <string_view>
 
-#include "base/disk.h"
-#include "base/status.h"
-#include "metaserver/engine.h"
-#include "raft/log_store.h"
-#include "raft/types.h"
+#include "common/base/disk.h"
+#include "common/base/status.h"
+#include "meta/copyset/engine.h"
+#include "server/raft/log_store.h"
+#include "server/raft/types.h"
 
 namespace curvefs::metaserver {
 

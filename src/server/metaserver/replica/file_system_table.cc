@@ -1,12 +1,12 @@
-#include "metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/file_system_table.h"
 
 #include <chrono>
 #include <string>
 #include <utility>
 
-#include "base/log.h"
-#include "meta/keys.h"
-#include "metaserver/space.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::metaserver {
 

@@ -12,15 +12,15 @@
 #include <map>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/records.h"
-#include "meta/txn.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/repair_lock_table.h"
-#include "metaserver/usage.h"
-#include "metaserver/usage_tracker.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/copyset/usage.h"
+#include "meta/copyset/usage_tracker.h"
+#include "meta/model/records.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/repair_lock_table.h"
 
 namespace curvefs::metaserver {
 

@@ -1,7 +1,7 @@
-#include "metaserver/replica/object_jobs.h"
+#include "server/metaserver/replica/object_jobs.h"
 
-#include "meta/volume_space.h"
-#include "metaserver/space.h"
+#include "meta/copyset/space.h"
+#include "meta/model/volume_space.h"
 
 namespace curvefs::metaserver {
 

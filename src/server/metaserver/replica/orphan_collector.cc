@@ -1,10 +1,10 @@
-#include "metaserver/replica/orphan_collector.h"
+#include "server/metaserver/replica/orphan_collector.h"
 
 #include <iterator>
 #include <vector>
 
-#include "base/log.h"
-#include "metaserver/space.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
 
 namespace curvefs::metaserver {
 

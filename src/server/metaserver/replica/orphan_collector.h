@@ -11,15 +11,15 @@
 #include <cstdint>
 #include <map>
 
-#include "base/ids.h"
-#include "metaserver/inode_ref.h"
-#include "metaserver/orphan_purger.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/read_views.h"
-#include "metaserver/replica/repair_lock_table.h"
-#include "metaserver/replica/request_pipeline.h"
-#include "metaserver/session/session_table.h"
+#include "common/base/ids.h"
+#include "meta/copyset/inode_ref.h"
+#include "meta/copyset/orphan_purger.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/read_views.h"
+#include "server/metaserver/replica/repair_lock_table.h"
+#include "server/metaserver/replica/request_pipeline.h"
+#include "server/metaserver/session/session_table.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/proposal_queue.h"
 
 #include <utility>
 

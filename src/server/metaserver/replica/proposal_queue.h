@@ -12,11 +12,11 @@
 #include <map>
 #include <vector>
 
-#include "base/status.h"
-#include "kv/overlay.h"
-#include "kv/view.h"
-#include "kv/write_batch.h"
-#include "raft/group.h"
+#include "common/base/status.h"
+#include "meta/kv/overlay.h"
+#include "meta/kv/view.h"
+#include "meta/kv/write_batch.h"
+#include "server/raft/group.h"
 
 namespace curvefs::metaserver {
 

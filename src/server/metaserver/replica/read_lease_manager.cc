@@ -1,13 +1,13 @@
-#include "metaserver/replica/read_lease_manager.h"
+#include "server/metaserver/replica/read_lease_manager.h"
 
 #include <set>
 #include <string_view>
 
-#include "base/bytes.h"
-#include "meta/keys.h"
-#include "meta/transaction.h"
-#include "proto/meta_methods.h"
-#include "proto/meta_wire.h"
+#include "common/base/bytes.h"
+#include "meta/model/keys.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/meta_methods.h"
+#include "meta/proto/meta_wire.h"
 
 namespace curvefs::metaserver {
 namespace {

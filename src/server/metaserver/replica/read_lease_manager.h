@@ -15,18 +15,18 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "kv/write_batch.h"
-#include "meta/txn.h"
-#include "metaserver/delegation/delegation_table.h"
-#include "metaserver/lease/client_link.h"
-#include "metaserver/lease/lease_table.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/repair_lock_table.h"
-#include "metaserver/replica/request_mode.h"
-#include "metaserver/session/session_table.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "meta/kv/write_batch.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/delegation/delegation_table.h"
+#include "server/metaserver/lease/client_link.h"
+#include "server/metaserver/lease/lease_table.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/repair_lock_table.h"
+#include "server/metaserver/replica/request_mode.h"
+#include "server/metaserver/session/session_table.h"
 
 namespace curvefs::proto {
 class LeaseRecall;

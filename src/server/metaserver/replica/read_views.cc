@@ -1,12 +1,12 @@
-#include "metaserver/replica/read_views.h"
+#include "server/metaserver/replica/read_views.h"
 
 #include <algorithm>
 #include <string>
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "meta/keys.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::metaserver {
 namespace {

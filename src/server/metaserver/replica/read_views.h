@@ -22,11 +22,11 @@
 #include <string_view>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/overlay.h"
-#include "kv/view.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/kv/overlay.h"
+#include "meta/kv/view.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/replica/read_views.h"
+#include "server/metaserver/replica/read_views.h"
 
 #include <gtest/gtest.h>
 
@@ -7,8 +7,8 @@
 #include <random>
 #include <string>
 
-#include "kv/store.h"
-#include "meta/keys.h"
+#include "meta/kv/store.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -10,7 +10,7 @@
 #include <memory>
 #include <utility>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "metaserver/replica/repair_lock_manager.h"
+#include "server/metaserver/replica/repair_lock_manager.h"
 
 #include <algorithm>
 #include <map>
@@ -6,10 +6,10 @@
 #include <string_view>
 #include <vector>
 
-#include "base/log.h"
-#include "meta/keys.h"
-#include "meta/session.h"
-#include "metaserver/space.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
+#include "meta/model/session.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -4,12 +4,12 @@
 // Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
-#include "metaserver/delegation/delegation_table.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/read_lease_manager.h"
-#include "metaserver/replica/repair_lock_table.h"
-#include "metaserver/replica/session_manager.h"
+#include "server/metaserver/delegation/delegation_table.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/read_lease_manager.h"
+#include "server/metaserver/replica/repair_lock_table.h"
+#include "server/metaserver/replica/session_manager.h"
 
 namespace curvefs::metaserver {
 

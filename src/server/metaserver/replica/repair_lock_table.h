@@ -7,9 +7,9 @@
 
 #include <map>
 
-#include "base/ids.h"
-#include "base/status.h"
-#include "metaserver/replica/request_mode.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "server/metaserver/replica/request_mode.h"
 
 namespace curvefs::metaserver {
 

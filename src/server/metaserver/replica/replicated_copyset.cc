@@ -1,15 +1,15 @@
-#include "metaserver/replica/replicated_copyset.h"
+#include "server/metaserver/replica/replicated_copyset.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/log.h"
-#include "meta/keys.h"
-#include "meta/ops/create.h"
-#include "meta/transaction.h"
-#include "metaserver/sharing/usage_subscriber.h"
-#include "metaserver/space.h"
-#include "metaserver/usage_tracker.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/copyset/usage_tracker.h"
+#include "meta/model/keys.h"
+#include "meta/model/ops/create.h"
+#include "meta/model/transaction.h"
+#include "server/metaserver/sharing/usage_subscriber.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,7 +1,7 @@
 // Selects the checks that the RequestPipeline applies to a read or a mutation.
 #pragma once
 
-#include "base/ids.h"
+#include "common/base/ids.h"
 
 namespace curvefs::metaserver {
 

@@ -1,8 +1,8 @@
-#include "metaserver/replica/request_pipeline.h"
+#include "server/metaserver/replica/request_pipeline.h"
 
 #include <vector>
 
-#include "kv/write_batch.h"
+#include "meta/kv/write_batch.h"
 
 namespace curvefs::metaserver {
 

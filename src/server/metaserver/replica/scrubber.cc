@@ -1,12 +1,12 @@
-#include "metaserver/replica/scrubber.h"
+#include "server/metaserver/replica/scrubber.h"
 
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "base/log.h"
-#include "base/protowire.h"
-#include "metaserver/replica/state_machine.h"
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/log.h"
+#include "common/base/protowire.h"
+#include "server/metaserver/replica/state_machine.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -12,8 +12,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/clock.h"
-#include "metaserver/replica/proposal_queue.h"
+#include "common/base/clock.h"
+#include "server/metaserver/replica/proposal_queue.h"
 
 namespace curvefs::metaserver {
 

@@ -1,15 +1,15 @@
-#include "metaserver/replica/session_manager.h"
+#include "server/metaserver/replica/session_manager.h"
 
 #include <memory>
 #include <optional>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "base/log.h"
-#include "meta/keys.h"
-#include "meta/lock_guard.h"
-#include "meta/session.h"
-#include "metaserver/space.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/model/keys.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/session.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -1,10 +1,10 @@
 // SessionManager opens, renews and fences client sessions, and runs their mutations exactly once.
 //
 // The result of a mutation is written to the reply cache in the same batch as the mutation itself (see
-// meta/session.h), so a retry gets the first result from any leader. Errors are cached too: the retry of a
-// create that failed with kExists must not succeed because the name was removed in between. The exceptions
-// are the errors after which the client retries the same request: kNotLeader, kUnavailable, kTimedOut, kIo,
-// kCorrupt, kNoMemory, kInterrupted, kWrongPartition and kLocked.
+// meta/model/session.h), so a retry gets the first result from any leader. Errors are cached too: the retry
+// of a create that failed with kExists must not succeed because the name was removed in between. The
+// exceptions are the errors after which the client retries the same request: kNotLeader, kUnavailable,
+// kTimedOut, kIo, kCorrupt, kNoMemory, kInterrupted, kWrongPartition and kLocked.
 //
 // Open files and advisory locks exist only in the leader's memory. After a failover, clients have a grace
 // period of one session timeout to replay them.
@@ -18,20 +18,20 @@
 #include <string>
 #include <utility>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "meta/file_locks.h"
-#include "meta/txn.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
-#include "metaserver/replica/read_lease_manager.h"
-#include "metaserver/replica/read_views.h"
-#include "metaserver/replica/repair_lock_table.h"
-#include "metaserver/replica/request_mode.h"
-#include "metaserver/replica/request_pipeline.h"
-#include "metaserver/session/lock_table.h"
-#include "metaserver/session/session_table.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/model/file_locks.h"
+#include "meta/model/txn.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
+#include "server/metaserver/replica/read_lease_manager.h"
+#include "server/metaserver/replica/read_views.h"
+#include "server/metaserver/replica/repair_lock_table.h"
+#include "server/metaserver/replica/request_mode.h"
+#include "server/metaserver/replica/request_pipeline.h"
+#include "server/metaserver/session/lock_table.h"
+#include "server/metaserver/session/session_table.h"
 
 namespace curvefs::metaserver {
 

@@ -1,17 +1,17 @@
-#include "metaserver/replica/state_files.h"
+#include "server/metaserver/replica/state_files.h"
 
 #include <charconv>
 #include <optional>
 #include <utility>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/format.h"
-#include "base/log.h"
-#include "kv/packed_dir.h"
-#include "kv/snapshot.h"
-#include "metaserver/replica/state_machine.h"
-#include "raft/message.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
+#include "common/base/log.h"
+#include "meta/kv/packed_dir.h"
+#include "meta/kv/snapshot.h"
+#include "server/metaserver/replica/state_machine.h"
+#include "server/raft/message.h"
 
 namespace curvefs::metaserver {
 

@@ -8,16 +8,16 @@
 // RocksDB engine:
 //   db                  the name of the current database
 //   db-N/               that database; a higher N is a Raft snapshot that is being received
-//   copy-N/             a checkpoint for lagging replicas, sent as in kv/packed_dir.h
+//   copy-N/             a checkpoint for lagging replicas, sent as in meta/kv/packed_dir.h
 #pragma once
 
 #include <memory>
 #include <string>
 
-#include "base/disk.h"
-#include "kv/store.h"
-#include "metaserver/engine.h"
-#include "raft/seams.h"
+#include "common/base/disk.h"
+#include "meta/copyset/engine.h"
+#include "meta/kv/store.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::metaserver {
 

@@ -1,11 +1,11 @@
-#include "metaserver/replica/state_machine.h"
+#include "server/metaserver/replica/state_machine.h"
 
 #include <algorithm>
 
-#include "base/log.h"
-#include "kv/write_batch.h"
-#include "metaserver/space.h"
-#include "raft/message.h"
+#include "common/base/log.h"
+#include "meta/copyset/space.h"
+#include "meta/kv/write_batch.h"
+#include "server/raft/message.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -17,16 +17,16 @@
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/disk.h"
-#include "base/metrics.h"
-#include "base/status.h"
-#include "kv/store.h"
-#include "meta/snapshots.h"
-#include "metaserver/engine.h"
-#include "metaserver/replica/background.h"
-#include "metaserver/replica/state_files.h"
-#include "raft/seams.h"
+#include "common/base/clock.h"
+#include "common/base/disk.h"
+#include "common/base/metrics.h"
+#include "common/base/status.h"
+#include "meta/copyset/engine.h"
+#include "meta/kv/store.h"
+#include "meta/model/snapshots.h"
+#include "server/metaserver/replica/background.h"
+#include "server/metaserver/replica/state_files.h"
+#include "server/raft/seams.h"
 
 namespace curvefs::metaserver {
 

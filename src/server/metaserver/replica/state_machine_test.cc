@@ -1,5 +1,5 @@
 // Tests Raft snapshot transfer between state machines, without a Raft group. test/sim tests whole groups.
-#include "metaserver/replica/state_machine.h"
+#include "server/metaserver/replica/state_machine.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "base/log.h"
-#include "base/loop.h"
+#include "common/base/log.h"
+#include "common/base/loop.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

@@ -1,8 +1,8 @@
-#include "metaserver/replica/trash_limiter.h"
+#include "server/metaserver/replica/trash_limiter.h"
 
 #include <algorithm>
 
-#include "meta/keys.h"
+#include "meta/model/keys.h"
 
 namespace curvefs::metaserver {
 

@@ -10,10 +10,10 @@
 #include <map>
 #include <vector>
 
-#include "meta/ops/trash.h"
-#include "metaserver/inode_ref.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/replica/proposal_queue.h"
+#include "meta/copyset/inode_ref.h"
+#include "meta/model/ops/trash.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/replica/proposal_queue.h"
 
 namespace curvefs::metaserver {
 

@@ -1,9 +1,9 @@
-#include "metaserver/session/lock_table.h"
+#include "server/metaserver/session/lock_table.h"
 
 #include <algorithm>
 
-#include "base/format.h"
-#include "base/limits.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
 
 namespace curvefs::metaserver {
 

@@ -15,9 +15,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/status.h"
-#include "meta/file_locks.h"
-#include "metaserver/session/session_table.h"
+#include "common/base/status.h"
+#include "meta/model/file_locks.h"
+#include "server/metaserver/session/session_table.h"
 
 namespace curvefs::metaserver {
 

@@ -1,8 +1,8 @@
-#include "metaserver/session/lock_table.h"
+#include "server/metaserver/session/lock_table.h"
 
 #include <gtest/gtest.h>
 
-#include "base/limits.h"
+#include "common/base/limits.h"
 
 namespace curvefs::metaserver {
 namespace {

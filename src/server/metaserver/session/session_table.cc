@@ -1,12 +1,12 @@
-#include "metaserver/session/session_table.h"
+#include "server/metaserver/session/session_table.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "base/format.h"
-#include "base/limits.h"
-#include "meta/keys.h"
-#include "meta/session.h"
+#include "common/base/format.h"
+#include "common/base/limits.h"
+#include "meta/model/keys.h"
+#include "meta/model/session.h"
 
 namespace curvefs::metaserver {
 

@@ -1,10 +1,10 @@
 // SessionTable is the leader's in-memory index of sessions: the requests in flight, the cached replies, the
 // time of the last contact, and the open files.
 //
-// The session records (meta/session.h) are authoritative. A new leader builds the table from them and updates
-// it as proposals commit. Open files exist only here.
+// The session records (meta/model/session.h) are authoritative. A new leader builds the table from them and
+// updates it as proposals commit. Open files exist only here.
 //
-// Limits (base/limits.h): a request must be fewer than kMaxUnacknowledgedRequests past the first
+// Limits (common/base/limits.h): a request must be fewer than kMaxUnacknowledgedRequests past the first
 // unacknowledged one. Once a session has kMaxSessionBytes of cached replies, only its first unacknowledged
 // request is admitted, which still lets the client make progress.
 //
@@ -18,11 +18,11 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "base/ids.h"
-#include "base/status.h"
-#include "kv/view.h"
-#include "metaserver/inode_ref.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/base/status.h"
+#include "meta/copyset/inode_ref.h"
+#include "meta/kv/view.h"
 
 namespace curvefs::metaserver {
 

@@ -1,11 +1,11 @@
-#include "metaserver/session/session_table.h"
+#include "server/metaserver/session/session_table.h"
 
 #include <gtest/gtest.h>
 
-#include "base/limits.h"
-#include "kv/store.h"
-#include "meta/keys.h"
-#include "meta/session.h"
+#include "common/base/limits.h"
+#include "meta/kv/store.h"
+#include "meta/model/keys.h"
+#include "meta/model/session.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::metaserver {

@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "metaserver/sharing/usage_host.h"
+#include "server/metaserver/sharing/usage_host.h"
 
 namespace curvefs::metaserver {
 

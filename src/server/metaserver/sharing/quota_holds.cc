@@ -1,4 +1,4 @@
-#include "metaserver/sharing/quota_holds.h"
+#include "server/metaserver/sharing/quota_holds.h"
 
 #include <utility>
 

@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "base/clock.h"
-#include "kv/view.h"
-#include "metaserver/usage.h"
+#include "common/base/clock.h"
+#include "meta/copyset/usage.h"
+#include "meta/kv/view.h"
 
 namespace curvefs::metaserver {
 

@@ -1,9 +1,9 @@
-#include "metaserver/sharing/usage_authority.h"
+#include "server/metaserver/sharing/usage_authority.h"
 
 #include <algorithm>
 #include <utility>
 
-#include "meta/owner_subject.h"
+#include "meta/model/owner_subject.h"
 
 namespace curvefs::metaserver {
 namespace {

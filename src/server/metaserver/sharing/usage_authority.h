@@ -12,7 +12,7 @@
 #include <optional>
 #include <set>
 
-#include "metaserver/sharing/usage_host.h"
+#include "server/metaserver/sharing/usage_host.h"
 
 namespace curvefs::metaserver {
 

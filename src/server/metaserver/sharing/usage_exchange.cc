@@ -1,17 +1,17 @@
-#include "metaserver/sharing/usage_exchange.h"
+#include "server/metaserver/sharing/usage_exchange.h"
 
 #include <algorithm>
 #include <array>
 #include <utility>
 
-#include "meta/lock_guard.h"
-#include "meta/owner_subject.h"
-#include "meta/transaction.h"
-#include "metaserver/replica/recall_wait.h"
-#include "metaserver/sharing/quota_holds.h"
-#include "metaserver/sharing/usage_authority.h"
-#include "metaserver/sharing/usage_subscriber.h"
-#include "proto/meta_wire.h"
+#include "meta/model/lock_guard.h"
+#include "meta/model/owner_subject.h"
+#include "meta/model/transaction.h"
+#include "meta/proto/meta_wire.h"
+#include "server/metaserver/replica/recall_wait.h"
+#include "server/metaserver/sharing/quota_holds.h"
+#include "server/metaserver/sharing/usage_authority.h"
+#include "server/metaserver/sharing/usage_subscriber.h"
 
 namespace curvefs::metaserver {
 namespace {

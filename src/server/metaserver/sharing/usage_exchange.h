@@ -14,10 +14,10 @@
 #include <string>
 #include <vector>
 
-#include "meta/subtree.h"
-#include "metaserver/delegation/delegation_table.h"
-#include "metaserver/replica/file_system_table.h"
-#include "metaserver/sharing/peer_copysets.h"
+#include "meta/model/subtree.h"
+#include "server/metaserver/delegation/delegation_table.h"
+#include "server/metaserver/replica/file_system_table.h"
+#include "server/metaserver/sharing/peer_copysets.h"
 
 namespace curvefs::metaserver {
 

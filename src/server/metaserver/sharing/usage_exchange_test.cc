@@ -4,9 +4,9 @@
 #include <map>
 #include <random>
 
-#include "meta/owner_subject.h"
-#include "metaserver/sharing/usage_authority.h"
-#include "metaserver/sharing/usage_subscriber.h"
+#include "meta/model/owner_subject.h"
+#include "server/metaserver/sharing/usage_authority.h"
+#include "server/metaserver/sharing/usage_subscriber.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -6,9 +6,9 @@
 #include <string_view>
 #include <vector>
 
-#include "base/clock.h"
-#include "metaserver/usage.h"
-#include "proto/copyset.pb.h"
+#include "common/base/clock.h"
+#include "meta/copyset/usage.h"
+#include "meta/proto/copyset.pb.h"
 
 namespace curvefs::metaserver {
 

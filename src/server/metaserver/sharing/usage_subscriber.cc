@@ -1,4 +1,4 @@
-#include "metaserver/sharing/usage_subscriber.h"
+#include "server/metaserver/sharing/usage_subscriber.h"
 
 #include <algorithm>
 

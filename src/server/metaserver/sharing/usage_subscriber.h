@@ -11,7 +11,7 @@
 #include <string>
 #include <utility>
 
-#include "metaserver/sharing/usage_host.h"
+#include "server/metaserver/sharing/usage_host.h"
 
 namespace curvefs::metaserver {
 

@@ -1,5 +1,5 @@
-// Implements Engine with etcd's Raft library, go.etcd.io/raft/v3, through the Go shim in src/raft/shim. See
-// ADR 0005.
+// Implements Engine with etcd's Raft library, go.etcd.io/raft/v3, through the Go shim in
+// src/server/raft/shim. See ADR 0005.
 //
 // Using this header links a Go runtime, so only curvefs-metaserver and tests may do so. Such a process must
 // not fork, because the runtime does not survive it.
@@ -9,7 +9,7 @@
 #include <functional>
 #include <memory>
 
-#include "raft/engine.h"
+#include "server/raft/engine.h"
 
 namespace curvefs::raft {
 

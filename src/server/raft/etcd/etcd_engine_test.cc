@@ -1,4 +1,4 @@
-#include "raft/etcd/etcd_engine.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 #include <gtest/gtest.h>
 
@@ -6,7 +6,7 @@
 #include <map>
 #include <mutex>
 
-#include "raft/etcd/host_fixture_test.h"
+#include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {
 namespace {

@@ -8,9 +8,9 @@
 #include <map>
 #include <set>
 
-#include "base/log.h"
-#include "raft/etcd/etcd_engine.h"
-#include "raft/host.h"
+#include "common/base/log.h"
+#include "server/raft/etcd/etcd_engine.h"
+#include "server/raft/host.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::raft {

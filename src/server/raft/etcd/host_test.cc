@@ -1,4 +1,4 @@
-#include "raft/etcd/host_fixture_test.h"
+#include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {
 namespace {

@@ -2,7 +2,7 @@
 // could send. No message may terminate the process, and an evidently wrong one must not stop the group.
 #include <random>
 
-#include "raft/etcd/host_fixture_test.h"
+#include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {
 namespace {

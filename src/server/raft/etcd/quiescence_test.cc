@@ -1,5 +1,5 @@
 // Tests of quiescence (quiescence.h) on a single replica. Tests of entire groups are in test/sim.
-#include "raft/etcd/host_fixture_test.h"
+#include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {
 namespace {

@@ -7,7 +7,7 @@ import (
 )
 
 // The encoding between C++ and Go uses fixed-width little-endian integers and length-prefixed byte strings. The other
-// side is src/raft/etcd/etcd_engine.cc. Both sides are always built together, so the encoding has no version. Truncated
+// side is src/server/raft/etcd/etcd_engine.cc. Both sides are always built together, so the encoding has no version. Truncated
 // input causes a panic, which stops the group.
 
 type reader struct {

@@ -5,7 +5,7 @@
 // A call from C++ into Go costs microseconds, so CurvefsRaftRun takes the commands of all groups in one buffer and
 // returns the results in another. The caller owns both buffers, and neither side retains a pointer after a call.
 //
-// The other end is src/raft/etcd/etcd_engine.cc. See ADR 0005.
+// The other end is src/server/raft/etcd/etcd_engine.cc. See ADR 0005.
 package main
 
 /*

@@ -1,1 +1,0 @@
-curvefs_folder(data USES curvefs_meta curvefs_object)

@@ -1,1 +1,0 @@
-curvefs_folder(fs USES curvefs_vfs curvefs_client curvefs_metaserver TEST_USES curvefs_tools)

@@ -1,1 +1,0 @@
-curvefs_folder(fuse USES curvefs_vfs)

@@ -1,1 +1,0 @@
-curvefs_folder(vfs USES curvefs_client)

@@ -1,0 +1,5 @@
+curvefs_folder(kv DIRS kv USES curvefs_base absl::btree rocksdb)
+# The tests check the hand-written record codecs against the classes generated from records.proto.
+curvefs_folder(meta DIRS model model/ops USES curvefs_kv PROTO meta/proto/records.proto)
+add_subdirectory(proto)
+curvefs_folder(copyset DIRS copyset USES curvefs_object curvefs_proto absl::flat_hash_map absl::flat_hash_set)

@@ -1,1 +1,0 @@
-curvefs_folder(kv USES curvefs_base absl::btree rocksdb)

@@ -1,0 +1,3 @@
+add_subdirectory(raft)
+add_subdirectory(metaserver)
+add_subdirectory(mds)

@@ -1,1 +1,0 @@
-curvefs_folder(admin USES curvefs_fs curvefs_config TEST_USES curvefs_test_support)

@@ -1,1 +1,0 @@
-curvefs_folder(devcluster USES curvefs_admin)

@@ -1,1 +1,0 @@
-curvefs_folder(maintenance USES curvefs_admin)
