@@ -132,9 +132,9 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   options.meta_memory = config.meta_memory;
   options.lease_drift.reset();
   if (config.read_lease) options.lease_drift = static_cast<double>(config.clock_drift) / 1000;
-  options.group.snapshot_entries = config.snapshot_entries;
-  options.group.snapshot_bytes = options.log.eager_copy_bytes = config.snapshot_log;
-  options.snapshot_bytes_per_second = config.snapshot_rate;
+  options.group.checkpoint_entries = config.snapshot_entries;
+  options.group.checkpoint_bytes = options.log.eager_copy_bytes = config.snapshot_log;
+  options.checkpoint_bytes_per_second = config.snapshot_rate;
   options.log.journal.segment_bytes = config.log_segment;
   options.log.cache_bytes = config.log_cache;
   options.client_rate = config.client_rate;

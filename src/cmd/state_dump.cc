@@ -11,7 +11,7 @@
 namespace curvefs::cmd {
 namespace {
 
-// A dump never writes a Raft snapshot, so it has no background work.
+// A dump never writes a Raft checkpoint, so it has no background work.
 struct NoBackground final : metaserver::Background {
   void Run(std::function<void()>, std::function<void()>) override { CURVEFS_CHECK(false); }
 };

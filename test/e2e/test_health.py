@@ -82,7 +82,7 @@ def test_lost_quorum(box, private_cluster):
     cluster.wait_until_healthy()
 
 
-def replace_in_raft_snapshot(path, old, new):
+def replace_in_raft_checkpoint(path, old, new):
     """Changes the state of a stopped replica without breaking the checksum. See docs/reference/formats.md."""
     data = path.read_bytes()[:-8]
     assert old in data
@@ -103,10 +103,10 @@ def test_periodic_scrub_finds_diverged_replica(box, private_cluster):
     address = address_of(cluster, victim)
     assert cluster.json("status", "--scrub")["health"] == "healthy"
     cluster.curvefs("copyset", "snapshot", copyset, "--server", address)
-    snapshot = cluster.dir / victim / f"copysets/{copyset:016x}/store/snapshot"
-    wait_until(lambda: b"original value" in snapshot.read_bytes(), "the snapshot is written", retry_on=OSError)
+    checkpoint = cluster.dir / victim / f"copysets/{copyset:016x}/store/snapshot"
+    wait_until(lambda: b"original value" in checkpoint.read_bytes(), "the checkpoint is written", retry_on=OSError)
     cluster.kill(victim)
-    replace_in_raft_snapshot(snapshot, b"original value", b"tampered value")
+    replace_in_raft_checkpoint(checkpoint, b"original value", b"tampered value")
     cluster.start(victim)
     for name in METASERVERS:
         cluster.restart_with(name, {"--scrub-interval": "1s"})

@@ -21,7 +21,7 @@ function(curvefs_fuzz name)
 endfunction()
 
 curvefs_fuzz(write_batch USES curvefs_kv)
-curvefs_fuzz(snapshot USES curvefs_kv curvefs_test_support)
+curvefs_fuzz(checkpoint USES curvefs_kv curvefs_test_support)
 curvefs_fuzz(journal USES curvefs_kv curvefs_test_support)
 curvefs_fuzz(raft_log USES curvefs_raft curvefs_test_support)
 curvefs_fuzz(raft_message USES curvefs_raft)

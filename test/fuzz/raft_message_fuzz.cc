@@ -33,13 +33,13 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       Check<Message>(bytes, &DecodeMessage, &EncodeMessage);
       break;
     case 1:
-      Check<SnapshotChunk>(bytes, &DecodeChunk, &EncodeChunk);
+      Check<CheckpointChunk>(bytes, &DecodeChunk, &EncodeChunk);
       break;
     case 2:
-      Check<SnapshotReply>(bytes, &DecodeReply, &EncodeReply);
+      Check<CheckpointReply>(bytes, &DecodeReply, &EncodeReply);
       break;
     case 3:
-      Check<SnapshotMeta>(bytes, &DecodeMeta, &EncodeMeta);
+      Check<CheckpointMeta>(bytes, &DecodeMeta, &EncodeMeta);
       break;
     default: {
       MemberChange change;

@@ -16,7 +16,7 @@ constexpr const char* kNames[] = {
     "rmdir",     "rename",        "readlink",  "setattr",         "truncate",  "setxattr", "getxattr",
     "listxattr", "removexattr",   "open",      "tmpfile",         "link-slot", "close",    "read",
     "write",     "truncate-slot", "fallocate", "copy_file_range", "seek",      "fsync",    "syncfs",
-    "fsyncdir",  "opendir",       "readdir",   "snapshot",        "check-all", "remount",  "crash"};
+    "fsyncdir",  "opendir",       "readdir",   "checkpoint",      "check-all", "remount",  "crash"};
 static_assert(std::size(kNames) == static_cast<size_t>(Kind::kCount_));
 
 // The relative frequency of each Kind.

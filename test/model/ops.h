@@ -40,7 +40,7 @@ enum class Kind : uint8_t {
   kFsyncDir,
   kOpenDir,
   kReadDir,
-  kSnapshot,
+  kCheckpoint,
   kCheckAll,
   kRemount,
   kCrash,

@@ -118,8 +118,8 @@ std::string Runner::Apply(const Op& op) {
       Synced();
       return CompareStatus({}, s);
     }
-    case Kind::kSnapshot:
-      return CompareStatus({}, fs_->copyset()->SnapshotNow());
+    case Kind::kCheckpoint:
+      return CompareStatus({}, fs_->copyset()->CheckpointNow());
     case Kind::kCheckAll:
       return CheckAll();
     case Kind::kRemount:

@@ -46,7 +46,7 @@ class ClusterRun {
     }
     cluster_.counts["operations acknowledged"] = load_.acknowledged();
     cluster_.counts["crashes"] = world_.crashes();
-    cluster_.counts["snapshots installed"] = world_.snapshots_installed();
+    cluster_.counts["checkpoints installed"] = world_.checkpoints_installed();
     return {world_.failure(), world_.trace_hash(), cluster_.counts};
   }
 

@@ -104,7 +104,7 @@ class CopysetMachine final : public Machine, public metaserver::Background {
     });
   }
 
-  raft::SnapshotMeta snapshot() const override { return copyset_->state_machine().snapshot(); }
+  raft::CheckpointMeta checkpoint() const override { return copyset_->state_machine().checkpoint(); }
   raft::Index applied() const override { return copyset_->state_machine().applied(); }
   Status Apply(std::span<const raft::Entry> entries) override {
     for (const raft::Entry& e : entries) {
@@ -122,14 +122,17 @@ class CopysetMachine final : public Machine, public metaserver::Background {
     copyset_->state_machine().LeadershipChanged(leads, term);
     watcher_.leads(leads, term);
   }
-  void TakeSnapshot(SnapshotDone done) override { copyset_->state_machine().TakeSnapshot(std::move(done)); }
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override {
-    return copyset_->state_machine().OpenSnapshot();
+  void TakeCheckpoint(CheckpointDone done) override {
+    copyset_->state_machine().TakeCheckpoint(std::move(done));
   }
-  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override {
-    return copyset_->state_machine().ReceiveSnapshot(meta);
+  Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint() override {
+    return copyset_->state_machine().OpenCheckpoint();
   }
-  void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override {
+  Result<std::unique_ptr<raft::CheckpointSink>> ReceiveCheckpoint(const raft::CheckpointMeta& meta) override {
+    return copyset_->state_machine().ReceiveCheckpoint(meta);
+  }
+  void Restore(std::unique_ptr<raft::CheckpointSink> sink, const raft::CheckpointMeta& meta,
+               Done done) override {
     copyset_->state_machine().Restore(std::move(sink), meta, [this, done = std::move(done)](Status s) {
       if (s.ok()) watcher_.restored(applied(), 0);
       done(s);

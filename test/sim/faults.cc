@@ -41,7 +41,7 @@ void InjectFault(World& world, uint64_t kind, GroupId group, size_t machine, siz
       }
       return;
     default:
-      if (raft::Group* replica = world.replica(group, machine)) replica->SnapshotNow();
+      if (raft::Group* replica = world.replica(group, machine)) replica->CheckpointNow();
       return;
   }
 }

@@ -1,5 +1,5 @@
 // The faults of every random run: crashes, partitions, a lossy network, slow or failing disks, leadership
-// transfers and snapshots.
+// transfers and checkpoints.
 #pragma once
 
 #include "test/sim/world.h"

@@ -8,21 +8,21 @@
 namespace curvefs::sim {
 namespace {
 
-class StringReader final : public raft::SnapshotReader {
+class StringReader final : public raft::CheckpointReader {
  public:
-  StringReader(raft::SnapshotMeta meta, std::string bytes)
+  StringReader(raft::CheckpointMeta meta, std::string bytes)
       : meta_(std::move(meta)), bytes_(std::move(bytes)) {}
-  const raft::SnapshotMeta& meta() const override { return meta_; }
+  const raft::CheckpointMeta& meta() const override { return meta_; }
   Result<std::string> Read(uint64_t offset, size_t n) override {
     return offset >= bytes_.size() ? std::string() : bytes_.substr(offset, n);
   }
 
  private:
-  raft::SnapshotMeta meta_;
+  raft::CheckpointMeta meta_;
   std::string bytes_;
 };
 
-class StringSink final : public raft::SnapshotSink {
+class StringSink final : public raft::CheckpointSink {
  public:
   Status Append(std::string_view bytes) override {
     bytes_.append(bytes);
@@ -48,11 +48,11 @@ bool DecodeWrite(std::string_view bytes, uint64_t* key, uint64_t* value) {
   return in.ok();
 }
 
-RegisterMachine::RegisterMachine(Disk& disk, std::string path, raft::SnapshotMeta first, Watcher watcher)
-    : disk_(disk), path_(std::move(path)), watcher_(std::move(watcher)), snapshot_(std::move(first)) {
-  applied_ = snapshot_.index;
-  term_ = snapshot_.term;
-  members_ = snapshot_.members;
+RegisterMachine::RegisterMachine(Disk& disk, std::string path, raft::CheckpointMeta first, Watcher watcher)
+    : disk_(disk), path_(std::move(path)), watcher_(std::move(watcher)), checkpoint_(std::move(first)) {
+  applied_ = checkpoint_.index;
+  term_ = checkpoint_.term;
+  members_ = checkpoint_.members;
   auto bytes = disk_.ReadWholeFile(path_);
   if (!bytes) return;
   CURVEFS_CHECK(Decode(*bytes).ok());
@@ -94,7 +94,7 @@ void RegisterMachine::MembersChanged(const raft::Members& members, const raft::M
   watcher_.members(members);
 }
 
-std::string RegisterMachine::Encode(const raft::SnapshotMeta& meta) const {
+std::string RegisterMachine::Encode(const raft::CheckpointMeta& meta) const {
   std::string head, bytes;
   EncodeMeta(meta, &head);
   PutLe<uint32_t>(&bytes, static_cast<uint32_t>(head.size()));
@@ -109,44 +109,45 @@ std::string RegisterMachine::Encode(const raft::SnapshotMeta& meta) const {
 
 Status RegisterMachine::Decode(std::string_view bytes) {
   ByteReader in(bytes);
-  ASSIGN_OR_RETURN(snapshot_, raft::DecodeMeta(in.Bytes(in.Le<uint32_t>())));
+  ASSIGN_OR_RETURN(checkpoint_, raft::DecodeMeta(in.Bytes(in.Le<uint32_t>())));
   hash_ = in.Le<uint64_t>();
   registers_.clear();
   while (in.ok() && in.remaining() > 0) {
     auto key = in.Le<uint64_t>();
     registers_[key] = in.Le<uint64_t>();
   }
-  applied_ = snapshot_.index;
-  term_ = snapshot_.term;
-  members_ = snapshot_.members;
+  applied_ = checkpoint_.index;
+  term_ = checkpoint_.term;
+  members_ = checkpoint_.members;
   return in.ok() ? Status() : Status(Code::kCorrupt);
 }
 
-void RegisterMachine::TakeSnapshot(SnapshotDone done) {
-  raft::SnapshotMeta meta{.index = applied_, .term = term_, .members = members_};
+void RegisterMachine::TakeCheckpoint(CheckpointDone done) {
+  raft::CheckpointMeta meta{.index = applied_, .term = term_, .members = members_};
   watcher_.later([this, meta, bytes = Encode(meta), done = std::move(done)] {
     Status s = disk_.WriteFileAtomically(path_, bytes);
     if (!s.ok()) return done(Fail(s));
-    snapshot_ = meta;
+    checkpoint_ = meta;
     done(meta);
   });
 }
 
-Result<std::unique_ptr<raft::SnapshotReader>> RegisterMachine::OpenSnapshot() {
+Result<std::unique_ptr<raft::CheckpointReader>> RegisterMachine::OpenCheckpoint() {
   ASSIGN_OR_RETURN(std::string bytes, disk_.ReadWholeFile(path_));
-  return std::make_unique<StringReader>(snapshot_, std::move(bytes));
+  return std::make_unique<StringReader>(checkpoint_, std::move(bytes));
 }
 
-Result<std::unique_ptr<raft::SnapshotSink>> RegisterMachine::ReceiveSnapshot(const raft::SnapshotMeta&) {
+Result<std::unique_ptr<raft::CheckpointSink>> RegisterMachine::ReceiveCheckpoint(
+    const raft::CheckpointMeta&) {
   return std::make_unique<StringSink>();
 }
 
-void RegisterMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta,
+void RegisterMachine::Restore(std::unique_ptr<raft::CheckpointSink> sink, const raft::CheckpointMeta& meta,
                               Done done) {
   watcher_.later([this, meta, bytes = static_cast<StringSink&>(*sink).bytes_, done = std::move(done)] {
     Status s = disk_.WriteFileAtomically(path_, bytes);
     if (s.ok()) s = Decode(bytes);
-    if (s.ok() && snapshot_ != meta) s = {Code::kCorrupt, "the snapshot does not match its metadata"};
+    if (s.ok() && checkpoint_ != meta) s = {Code::kCorrupt, "the checkpoint does not match its metadata"};
     if (s.ok()) watcher_.restored(applied_, hash_);
     done(s);
   });

@@ -43,37 +43,38 @@ class Machine : public raft::StateMachine {
 };
 
 // The simplest Machine. It maintains a hash of all applied entries, so that replicas can be compared at every
-// index, and it stores its snapshot in one file.
+// index, and it stores its checkpoint in one file.
 class RegisterMachine final : public Machine {
  public:
-  // Loads the snapshot at `path`. If there is none, the initial state is `first`.
-  RegisterMachine(Disk& disk, std::string path, raft::SnapshotMeta first, Watcher watcher);
+  // Loads the checkpoint at `path`. If there is none, the initial state is `first`.
+  RegisterMachine(Disk& disk, std::string path, raft::CheckpointMeta first, Watcher watcher);
 
   void Write(uint64_t key, uint64_t value, size_t padding, Written done) override;
   void Read(uint64_t key, std::function<void(Result<uint64_t>)> done) override;
-  std::string Dump() const override { return Encode(snapshot_at_zero_); }
+  std::string Dump() const override { return Encode(checkpoint_at_zero_); }
   void Attach(raft::Group* group) override { group_ = group; }
 
-  raft::SnapshotMeta snapshot() const override { return snapshot_; }
+  raft::CheckpointMeta checkpoint() const override { return checkpoint_; }
   raft::Index applied() const override { return applied_; }
   Status Apply(std::span<const raft::Entry> entries) override;
   void MembersChanged(const raft::Members& members, const raft::MemberChange& change) override;
   void LeadershipChanged(bool leads, raft::Term term) override { watcher_.leads(leads, term); }
-  void TakeSnapshot(SnapshotDone done) override;
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override;
-  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override;
-  void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override;
+  void TakeCheckpoint(CheckpointDone done) override;
+  Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint() override;
+  Result<std::unique_ptr<raft::CheckpointSink>> ReceiveCheckpoint(const raft::CheckpointMeta& meta) override;
+  void Restore(std::unique_ptr<raft::CheckpointSink> sink, const raft::CheckpointMeta& meta,
+               Done done) override;
 
  private:
-  std::string Encode(const raft::SnapshotMeta& meta) const;
+  std::string Encode(const raft::CheckpointMeta& meta) const;
   Status Decode(std::string_view bytes);
 
   Disk& disk_;
   const std::string path_;
   Watcher watcher_;
   raft::Group* group_ = nullptr;
-  const raft::SnapshotMeta snapshot_at_zero_;
-  raft::SnapshotMeta snapshot_;
+  const raft::CheckpointMeta checkpoint_at_zero_;
+  raft::CheckpointMeta checkpoint_;
   raft::Term term_ = 0;  // The term of the entry at applied_.
   raft::Members members_;
   raft::Index applied_ = 0;

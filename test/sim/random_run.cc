@@ -39,7 +39,7 @@ class RandomRun {
     result_.crashes = world_.crashes();
     result_.events = world_.events();
     result_.acknowledged = world_.acknowledged();
-    result_.snapshots = world_.snapshots_installed();
+    result_.checkpoints = world_.checkpoints_installed();
     result_.end = world_.now();
     for (const auto& client : sessions_) {
       result_.repeated += client->repeated();

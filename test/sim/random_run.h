@@ -25,7 +25,7 @@ struct RunOptions {
 
 struct RunResult {
   std::string failure;  // Empty if all checks passed.
-  uint64_t trace_hash = 0, events = 0, acknowledged = 0, reads = 0, crashes = 0, snapshots = 0, changes = 0;
+  uint64_t trace_hash = 0, events = 0, acknowledged = 0, reads = 0, crashes = 0, checkpoints = 0, changes = 0;
   uint64_t repeated = 0, fenced = 0;  // Retried requests and fenced sessions.
   uint64_t quiescent = 0;             // Ticks that replicas skipped while faults were enabled.
   Time end = 0;

@@ -18,16 +18,17 @@ void RunMany(RunOptions options) {
     sum.acknowledged += result.acknowledged;
     sum.reads += result.reads;
     sum.crashes += result.crashes;
-    sum.snapshots += result.snapshots;
+    sum.checkpoints += result.checkpoints;
     sum.changes += result.changes;
     sum.repeated += result.repeated;
     sum.fenced += result.fenced;
     sum.quiescent += result.quiescent;
   });
   fmt::print(
-      "{} seeds: {} events, {} writes acknowledged, {} reads, {} crashes, {} snapshots installed, "
+      "{} seeds: {} events, {} writes acknowledged, {} reads, {} crashes, {} checkpoints installed, "
       "{} membership changes, {} quiescent ticks\n",
-      count, sum.events, sum.acknowledged, sum.reads, sum.crashes, sum.snapshots, sum.changes, sum.quiescent);
+      count, sum.events, sum.acknowledged, sum.reads, sum.crashes, sum.checkpoints, sum.changes,
+      sum.quiescent);
   if (options.sessions) fmt::print("{} requests retried, {} sessions fenced\n", sum.repeated, sum.fenced);
   // Check that the runs exercised what they are meant to.
   if (count < 10) return;
@@ -38,7 +39,7 @@ void RunMany(RunOptions options) {
   if (!options.cut_leaders) {
     EXPECT_GT(sum.crashes, 2 * count);
   }
-  EXPECT_GT(sum.snapshots, count / 10);
+  EXPECT_GT(sum.checkpoints, count / 10);
   EXPECT_GT(sum.quiescent, 10 * count);
   if (change_members) {
     EXPECT_GT(sum.changes, count);
@@ -82,8 +83,8 @@ TEST(Simulator, RegressionSeeds) {
       "");
 }
 
-// HostTest.AcceptsOlderSnapshotFromNewerLeader reproduces this bug directly.
-TEST(Simulator, RegressionSeedForOlderSnapshot) {
+// HostTest.AcceptsOlderCheckpointFromNewerLeader reproduces this bug directly.
+TEST(Simulator, RegressionSeedForOlderCheckpoint) {
   EXPECT_EQ(
       RunSeed(
           RunOptions{.seed = 806, .change_members = true, .copyset = true, .sessions = true, .lease = true})

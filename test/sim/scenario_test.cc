@@ -1,4 +1,4 @@
-// Scripted scenarios with entire Raft groups: elections, membership changes, snapshots, leases and
+// Scripted scenarios with entire Raft groups: elections, membership changes, checkpoints, leases and
 // quiescence.
 #include <gtest/gtest.h>
 
@@ -114,7 +114,7 @@ TEST_F(Scenario, FailoverTakesUnderTwoSeconds) {
 
 TEST_F(Scenario, StateSurvivesCrashOfAllReplicas) {
   Begin({});
-  WriteSome(100);  // Enough to trigger snapshots.
+  WriteSome(100);  // Enough to trigger checkpoints.
   for (size_t i = 0; i < 3; ++i) world->Crash(i);
   for (size_t i = 0; i < 3; ++i) world->Start(i);
   WriteSome(1);
@@ -122,19 +122,19 @@ TEST_F(Scenario, StateSurvivesCrashOfAllReplicas) {
   world->CheckConverged(group);
 }
 
-TEST_F(Scenario, LaggingReplicaGetsSnapshot) {
-  Begin({.raft = {.snapshot_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 16}}});
+TEST_F(Scenario, LaggingReplicaGetsCheckpoint) {
+  Begin({.raft = {.checkpoint_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 16}}});
   const size_t lagging = (Leader() + 1) % 3;
   world->Crash(lagging);
   WriteSome(100);
   world->Start(lagging);
   ASSERT_TRUE(AwaitConvergence());
-  EXPECT_GE(world->snapshots_installed(), 1u);
-  EXPECT_GE(world->snapshot_chunks(), 4u);
+  EXPECT_GE(world->checkpoints_installed(), 1u);
+  EXPECT_GE(world->checkpoint_chunks(), 4u);
   world->CheckConverged(group);
 }
 
-TEST_F(Scenario, SlowSnapshotIsSentUnderSteadyLoad) {
+TEST_F(Scenario, SlowCheckpointIsSentUnderSteadyLoad) {
   Begin({.tick = 200 * kMillisecond,
          .max_sync = kMillisecond,
          .min_background = 300 * kMillisecond,
@@ -149,13 +149,13 @@ TEST_F(Scenario, SlowSnapshotIsSentUnderSteadyLoad) {
   world->Run(2 * kSecond);
   world->Start(lagging);
   world->Run(4 * kSecond);
-  EXPECT_GE(world->snapshots_installed(), 1u);
+  EXPECT_GE(world->checkpoints_installed(), 1u);
 }
 
-// The leader retains the log after a snapshot until its receiver continues from there. Otherwise the receiver
-// would need one snapshot after another.
-TEST_F(Scenario, OneSnapshotIsEnoughUnderSteadyLoad) {
-  Begin({.raft = {.snapshot_entries = 10, .keep_entries = 25, .transfer = {.chunk_bytes = 64}}});
+// The leader retains the log after a checkpoint until its receiver continues from there. Otherwise the
+// receiver would need one checkpoint after another.
+TEST_F(Scenario, OneCheckpointIsEnoughUnderSteadyLoad) {
+  Begin({.raft = {.checkpoint_entries = 10, .keep_entries = 25, .transfer = {.chunk_bytes = 64}}});
   const size_t lagging = (Leader() + 1) % 3;
   world->Crash(lagging);
   WriteSome(100);
@@ -168,39 +168,39 @@ TEST_F(Scenario, OneSnapshotIsEnoughUnderSteadyLoad) {
   for (uint64_t key = 0; key < 16; ++key) write(key);
   world->Start(lagging);
   world->Run(10 * kSecond);
-  EXPECT_EQ(world->snapshots_installed(), 1u);
+  EXPECT_EQ(world->checkpoints_installed(), 1u);
   const raft::GroupStatus leads = LeaderGroup()->status();
   EXPECT_LT(leads.applied - world->replica(group, lagging)->status().applied, 200u);
   EXPECT_LT(leads.last - leads.first, 200u);  // Afterwards the log is compacted again.
 }
 
-TEST_F(Scenario, SnapshotArrivesOverLossyNetwork) {
+TEST_F(Scenario, CheckpointArrivesOverLossyNetwork) {
   Begin({.raft = {
-             .snapshot_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 8, .retry_ticks = 2}}});
+             .checkpoint_entries = 30, .keep_entries = 5, .transfer = {.chunk_bytes = 8, .retry_ticks = 2}}});
   const size_t lagging = (Leader() + 1) % 3;
   world->Crash(lagging);
   WriteSome(100);
   world->options().loss_percent = 20;
   world->options().duplicate_percent = 20;
   world->Start(lagging);
-  ASSERT_TRUE(world->RunUntil([&] { return world->snapshots_installed() > 0; }));
+  ASSERT_TRUE(world->RunUntil([&] { return world->checkpoints_installed() > 0; }));
   world->StopRandomFaults();
   ASSERT_TRUE(AwaitConvergence());
 }
 
-// The new replica joins as a learner and needs a new snapshot, because the old one does not list it.
+// The new replica joins as a learner and needs a new checkpoint, because the old one does not list it.
 TEST_F(Scenario, ReplicaIsReplaced) {
-  Begin({.machines = 4, .raft = {.snapshot_entries = 30, .keep_entries = 5, .promote_lag = 5}});
+  Begin({.machines = 4, .raft = {.checkpoint_entries = 30, .keep_entries = 5, .promote_lag = 5}});
   WriteSome(80);
-  const Index old_snapshot = LeaderGroup()->status().snapshot;
+  const Index old_checkpoint = LeaderGroup()->status().checkpoint;
   const size_t leaving = (Leader() + 1) % 3;
   ReplicaId fresh = world->Join(group, 3);
   EXPECT_EQ(Change(kPromote, fresh).error().code(), Code::kInvalid);  // It is not a learner yet.
   auto added = Change(kAddLearner, fresh);
   ASSERT_TRUE(added.has_value());
-  ASSERT_TRUE(world->RunUntil([&] { return world->snapshots_installed() == 1; }));
-  EXPECT_GE(world->replica(group, 3)->status().snapshot, *added);
-  EXPECT_GT(*added, old_snapshot);
+  ASSERT_TRUE(world->RunUntil([&] { return world->checkpoints_installed() == 1; }));
+  EXPECT_GE(world->replica(group, 3)->status().checkpoint, *added);
+  EXPECT_GT(*added, old_checkpoint);
   ChangeUntilDone(kPromote, fresh);
   ChangeUntilDone(kRemove, world->replica_on(group, leaving));
   ASSERT_TRUE(world->RunUntil([&] { return world->WasRemoved(group, leaving); }));

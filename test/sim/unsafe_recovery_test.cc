@@ -16,7 +16,7 @@ class UnsafeRecoveryTest : public testing::Test {
   void SetUp() override {
     world = std::make_unique<World>(
         WorldOptions{.machines = 5,
-                     .raft = {.snapshot_entries = 30, .keep_entries = 5, .promote_lag = 5},
+                     .raft = {.checkpoint_entries = 30, .keep_entries = 5, .promote_lag = 5},
                      .make = MakeCopysetMachine});
     group = world->group(0);
     ASSERT_TRUE(world->RunUntil([&] { return world->leader(group) >= 0; }));

@@ -15,7 +15,7 @@ namespace {
 constexpr int kMessage = 0, kChunk = 1, kReply = 2;
 constexpr Time kMaxBatchDelay = 5 * kMillisecond;  // See raft::Message::allow_batching.
 constexpr uint64_t kRefused = ~uint64_t{0};  // The key of a rejected write, whose value must never appear.
-const char* const kKinds[] = {"message", "snapshot", "snapshot reply"};
+const char* const kKinds[] = {"message", "checkpoint", "checkpoint reply"};
 
 }  // namespace
 
@@ -34,12 +34,12 @@ class World::Net final : public raft::Transport {
     EncodeMessage(m, &bytes);
     world_.Deliver(machine_, m.to, m.group, std::move(bytes), kMessage, m.allow_batching);
   }
-  void Send(raft::SnapshotChunk chunk) override {
+  void Send(raft::CheckpointChunk chunk) override {
     std::string bytes;
     EncodeChunk(chunk, &bytes);
     world_.Deliver(machine_, chunk.to, chunk.group, std::move(bytes), kChunk);
   }
-  void Send(raft::SnapshotReply reply) override {
+  void Send(raft::CheckpointReply reply) override {
     std::string bytes;
     EncodeReply(reply, &bytes);
     world_.Deliver(machine_, reply.to, reply.group, std::move(bytes), kReply);
@@ -267,7 +267,7 @@ void World::OpenReplica(size_t machine, GroupId group, bool create) {
   if (options_.make) {
     replica.machine = options_.make(*m.disk, *m.clock, Path(group, replica.id), first, std::move(watcher));
   } else {
-    raft::SnapshotMeta meta;
+    raft::CheckpointMeta meta;
     if (!replica.joined) meta = {.index = 1, .term = 1, .members = first};
     replica.machine =
         std::make_unique<RegisterMachine>(*m.disk, Path(group, replica.id), meta, std::move(watcher));
@@ -476,42 +476,43 @@ void World::Leave(GroupId group, size_t machine) {
 
 Watcher World::WatcherFor(size_t machine, GroupId group) {
   const ReplicaId id = machines_[machine].replicas.at(group).id;
-  return {
-      .applied = [this, machine, group](const raft::Entry& e,
-                                        uint64_t hash) { OnApplied(group, machine, e, hash); },
-      .restored =
-          [this, machine, group](Index index, uint64_t hash) {
-            ++snapshots_installed_;
-            Trace("machine " + std::to_string(machine) + " installed a snapshot at " + std::to_string(index));
-            auto it = committed_[group].find(index);
-            if (hash != 0 && (it == committed_[group].end() || it->second.hash != hash))
-              Fail("a snapshot differs from the log");
-          },
-      .leads =
-          [this, machine, group, id](bool leads, Term term) {
-            Trace(fmt::format("machine {} {} group {} term {}", machine, leads ? "leads" : "stops leading",
-                              group, term));
-            if (leads) OnLeader(group, term, id);
-          },
-      .members =
-          [this, machine, group](const Members& members) {
-            auto& [index, newest] = newest_members_[group];
-            if (Index at = state(group, machine)->applied(); at > index) {
-              index = at;
-              newest = members;
-              for (ReplicaId learner : members.learners) ever_members_[group].insert(learner);
-            }
-            Trace("machine " + std::to_string(machine) + " has " + std::to_string(members.voters.size()) +
-                  " voters, " + std::to_string(members.learners.size()) + " learners");
-          },
-      .later =
-          [this, machine, group, id](std::function<void()> call) {
-            WithMachine(machine,
-                        random_.Between(options_.min_background, options_.min_background + 19 * kMillisecond),
-                        [this, machine, group, id, call = std::move(call)] {
-                          if (replica_on(group, machine) == id) call();
-                        });
-          }};
+  return {.applied = [this, machine, group](const raft::Entry& e,
+                                            uint64_t hash) { OnApplied(group, machine, e, hash); },
+          .restored =
+              [this, machine, group](Index index, uint64_t hash) {
+                ++checkpoints_installed_;
+                Trace("machine " + std::to_string(machine) + " installed a checkpoint at " +
+                      std::to_string(index));
+                auto it = committed_[group].find(index);
+                if (hash != 0 && (it == committed_[group].end() || it->second.hash != hash))
+                  Fail("a checkpoint differs from the log");
+              },
+          .leads =
+              [this, machine, group, id](bool leads, Term term) {
+                Trace(fmt::format("machine {} {} group {} term {}", machine,
+                                  leads ? "leads" : "stops leading", group, term));
+                if (leads) OnLeader(group, term, id);
+              },
+          .members =
+              [this, machine, group](const Members& members) {
+                auto& [index, newest] = newest_members_[group];
+                if (Index at = state(group, machine)->applied(); at > index) {
+                  index = at;
+                  newest = members;
+                  for (ReplicaId learner : members.learners) ever_members_[group].insert(learner);
+                }
+                Trace("machine " + std::to_string(machine) + " has " + std::to_string(members.voters.size()) +
+                      " voters, " + std::to_string(members.learners.size()) + " learners");
+              },
+          .later =
+              [this, machine, group, id](std::function<void()> call) {
+                WithMachine(
+                    machine,
+                    random_.Between(options_.min_background, options_.min_background + 19 * kMillisecond),
+                    [this, machine, group, id, call = std::move(call)] {
+                      if (replica_on(group, machine) == id) call();
+                    });
+              }};
 }
 
 void World::OnLeader(GroupId group, Term term, ReplicaId leader) {

@@ -49,7 +49,7 @@ struct WorldOptions {
   size_t machines = 3;
   size_t groups = 1;
   size_t voters = 3;  // The initial voters of each group, placed on the first machines.
-  raft::GroupOptions raft{.snapshot_entries = 60, .keep_entries = 10, .promote_lag = 20};
+  raft::GroupOptions raft{.checkpoint_entries = 60, .keep_entries = 10, .promote_lag = 20};
   Time tick = 50 * kMillisecond;
   double clock_drift_percent = 10;  // The largest error in the rate of a machine's clock.
   bool lease = false;               // Enables the leader lease.
@@ -60,7 +60,7 @@ struct WorldOptions {
   Time min_delay = 200, max_delay = 2 * kMillisecond;
   // Disk timing and faults.
   Time max_sync = 3 * kMillisecond;
-  Time min_background = kMillisecond;  // A background step of a snapshot takes up to 19 ms longer.
+  Time min_background = kMillisecond;  // A background step of a checkpoint takes up to 19 ms longer.
   double slow_sync_percent = 0;        // A slow sync takes up to 400 ms.
   double failed_sync_percent = 0;
   bool syncs_are_noops = false;
@@ -145,9 +145,9 @@ class World {
   uint64_t events() const { return events_; }
   uint64_t crashes() const { return crashes_; }
   uint64_t quiescent() const { return quiescent_ticks_; }  // Ticks that replicas skipped.
-  uint64_t snapshots_installed() const { return snapshots_installed_; }
+  uint64_t checkpoints_installed() const { return checkpoints_installed_; }
   uint64_t messages() const { return sent_[0]; }
-  uint64_t snapshot_chunks() const { return sent_[1]; }
+  uint64_t checkpoint_chunks() const { return sent_[1]; }
   void Trace(const std::string& what);
 
  private:
@@ -235,7 +235,7 @@ class World {
   std::map<GroupId, std::vector<Operation>> histories_;
   size_t acknowledged_ = 0;
   uint64_t sent_[3] = {};
-  uint64_t snapshots_installed_ = 0, quiescent_ticks_ = 0, crashes_ = 0;
+  uint64_t checkpoints_installed_ = 0, quiescent_ticks_ = 0, crashes_ = 0;
   bool idle_period_ = false;
   std::string failure_;
   uint64_t trace_hash_ = 0;

@@ -180,8 +180,8 @@ std::string LocalMeta::StatsText() {
            {"journal_syncs", s.journal.syncs},
            {"journal_appended_bytes", s.journal.appended_bytes},
            {"journal_failures", s.journal.failures},
-           {"snapshots_written", s.snapshots},
-           {"snapshots_failed", s.snapshot_failures},
+           {"checkpoints_written", s.checkpoints},
+           {"checkpoints_failed", s.checkpoint_failures},
            {"objects_freed_waiting", s.freed_objects_waiting},
            {"objects_freed_deleted", s.freed_objects_deleted},
        }) {

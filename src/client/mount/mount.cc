@@ -178,7 +178,7 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
   // A checkpoint saves the next process from replaying the journal while the mount is paused.
   if (copyset != nullptr && copyset->stats().journal.disk_bytes > kMaxReplayedBytes)
-    (void)copyset->SnapshotNow();
+    (void)copyset->CheckpointNow();
   RETURN_IF_ERROR(session.Quiesce(Clock::System().Steady() + kTimeout));
   Handover handover{file_system.HeldLocks(), session.LockWaiters(), session.paused_at()};
   // Append locks belong to this process, not to an application.

@@ -261,7 +261,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
     o.standalone.sync_metadata = IsSynchronous(c);
     o.standalone.copyset.rocks.memory_bytes = c.meta_memory;
     o.standalone.copyset.commit_interval = c.commit_interval;
-    o.standalone.copyset.snapshot_journal_bytes = c.snapshot_journal;
+    o.standalone.copyset.checkpoint_journal_bytes = c.snapshot_journal;
   }
   auto given = [&c](const char* name, const std::string& value) {
     return c.is_given(name) ? std::optional(value) : std::nullopt;

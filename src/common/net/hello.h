@@ -16,8 +16,8 @@ inline constexpr std::string_view kPreface = "CURVEFSN";
 inline constexpr uint32_t kVersion = 1;        // The newest protocol version that this program supports.
 inline constexpr uint32_t kOldestVersion = 1;  // The oldest protocol version that it supports.
 
-// The purpose of a connection: client RPCs, Raft messages, or Raft snapshot transfers.
-enum class Role : uint8_t { kSession = 1, kPeer = 2, kPeerSnapshots = 3 };
+// The purpose of a connection: client RPCs, Raft messages, or Raft checkpoint transfers.
+enum class Role : uint8_t { kSession = 1, kPeer = 2, kPeerCheckpoints = 3 };
 
 struct Hello {
   uint32_t version = kVersion;

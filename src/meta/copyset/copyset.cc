@@ -21,7 +21,7 @@ constexpr uint32_t kInlinePurgeRecords = 64;  // The extent records that Release
 constexpr size_t kDeleteSlice = 1'000;        // The objects in one DeleteMany call.
 // After a failed deletion, DeleteFreed tries further objects only until it has run this long.
 constexpr Duration kDeleteRetryTime = std::chrono::seconds(1);
-constexpr uint64_t kSnapshotAtShutdownBytes = 16 << 20;
+constexpr uint64_t kCheckpointAtShutdownBytes = 16 << 20;
 
 }  // namespace
 
@@ -238,24 +238,24 @@ void Copyset::CommitTick() {
   commit_loop_->After(options_.commit_interval, [this] { CommitTick(); });
 }
 
-void Copyset::SnapshotIfDue() {
+void Copyset::CheckpointIfDue() {
   const uint64_t journal_bytes = journal_->stats().disk_bytes;
-  const bool due = !store_->Writable().ok() || (journal_bytes >= options_.snapshot_journal_bytes &&
+  const bool due = !store_->Writable().ok() || (journal_bytes >= options_.checkpoint_journal_bytes &&
                                                 journal_bytes >= store_->stats().key_value_bytes);
   const SteadyTime began = Clock::System().Steady();
-  if (!due || began < next_snapshot_) return;
-  const Status s = SnapshotNow();
+  if (!due || began < next_checkpoint_) return;
+  const Status s = CheckpointNow();
   // Back off, because each attempt temporarily fills a disk that is nearly full.
-  if (!s.ok()) next_snapshot_ = began + 5 * (Clock::System().Steady() - began);
-  if (!s.ok() && !std::exchange(snapshot_failing_, true)) {
+  if (!s.ok()) next_checkpoint_ = began + 5 * (Clock::System().Steady() - began);
+  if (!s.ok() && !std::exchange(checkpoint_failing_, true)) {
     LogError("failed to write a metadata checkpoint; retrying", {{"path", dir_}, {"error", s}});
-  } else if (s.ok() && std::exchange(snapshot_failing_, false)) {
+  } else if (s.ok() && std::exchange(checkpoint_failing_, false)) {
     LogInfo("writing metadata checkpoints works again", {{"path", dir_}});
   }
 }
 
 void Copyset::RunMaintenance() {
-  SnapshotIfDue();
+  CheckpointIfDue();
   // Work that fails stays queued, in memory and on disk.
   Status purged = PurgeOrphans(), deleted = DeleteFreed(), swept = SweepDeferred();
   const Status& failed = !purged.ok() ? purged : !deleted.ok() ? deleted : swept;
@@ -373,17 +373,17 @@ void Copyset::ReleaseOrphan(InodeId inode) {
   }
 }
 
-Status Copyset::SnapshotNow() {
-  MutexLock lock(snapshot_mu_);
+Status Copyset::CheckpointNow() {
+  MutexLock lock(checkpoint_mu_);
   auto saved = store_->Save();
   if (!saved) {
     MutexLock stats(mu_);
-    ++snapshot_failures_;
+    ++checkpoint_failures_;
     return saved.error();
   }
   {
     MutexLock stats(mu_);
-    ++snapshots_;
+    ++checkpoints_;
   }
   return journal_->TrimTo(*saved);
 }
@@ -414,8 +414,8 @@ Status Copyset::Shutdown() {
     LogWarning("some freed objects could not be deleted; the next mount will retry", {{"path", dir_}});
   }
   RETURN_IF_ERROR(Sync());
-  if (journal_->stats().disk_bytes >= kSnapshotAtShutdownBytes || options_.engine == MetaEngine::kRocksdb) {
-    RETURN_IF_ERROR(SnapshotNow());
+  if (journal_->stats().disk_bytes >= kCheckpointAtShutdownBytes || options_.engine == MetaEngine::kRocksdb) {
+    RETURN_IF_ERROR(CheckpointNow());
   }
   return {};
 }
@@ -426,8 +426,8 @@ CopysetStats Copyset::stats() const {
   s.store = store_->stats();
   s.changes = changes_.load(std::memory_order_relaxed);
   MutexLock lock(mu_);
-  s.snapshots = snapshots_;
-  s.snapshot_failures = snapshot_failures_;
+  s.checkpoints = checkpoints_;
+  s.checkpoint_failures = checkpoint_failures_;
   s.freed_objects_waiting = freed_.size();
   s.freed_objects_deleted = deleted_;
   s.orphans_waiting = purger_.queued();

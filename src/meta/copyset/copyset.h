@@ -46,7 +46,7 @@ struct CopysetOptions {
   kv::JournalOptions journal;
   Duration commit_interval = std::chrono::seconds(1);
   // A checkpoint is written when the journal is larger than both this and the state.
-  uint64_t snapshot_journal_bytes = 256 << 20;
+  uint64_t checkpoint_journal_bytes = 256 << 20;
   uint32_t root_uid = 0, root_gid = 0;  // The owner of the root directory of a new file system.
   bool read_only = false;               // Never write to the directory.
   // Returns whether the data store is reachable yet. The sweep for objects that a crash left unreferenced
@@ -59,14 +59,14 @@ struct CopysetOptions {
   bool late_puts = false;
   // Recovery does not purge these orphans. The caller has them open, and calls ReleaseOrphan later.
   std::set<InodeId> open_inodes;
-  // If false, no threads are started, and the caller uses Sync, SnapshotNow and DrainDeletions instead.
+  // If false, no threads are started, and the caller uses Sync, CheckpointNow and DrainDeletions instead.
   bool background = true;
 };
 
 struct CopysetStats {
   kv::JournalStats journal;
   kv::StoreStats store;
-  uint64_t changes = 0, reads = 0, snapshots = 0, snapshot_failures = 0;
+  uint64_t changes = 0, reads = 0, checkpoints = 0, checkpoint_failures = 0;
   uint64_t freed_objects_waiting = 0, freed_objects_deleted = 0, orphans_waiting = 0;
 };
 
@@ -132,7 +132,7 @@ class Copyset {
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max);
 
   // Writes a checkpoint and trims the journal.
-  Status SnapshotNow();
+  Status CheckpointNow();
   // Purges all released orphans and deletes all freed objects. Used at shutdown and in tests.
   Status DrainDeletions();
   // Syncs, drains deletions, and writes a checkpoint if the journal is large. Objects that cannot be deleted
@@ -164,7 +164,7 @@ class Copyset {
   void ScanForUnderusedPacks();
   Status SyncObjects(Seq upto);
   void CommitTick();
-  void SnapshotIfDue();
+  void CheckpointIfDue();
   void RunMaintenance();
   Status DeleteFreed();
   Status PurgeOrphans();
@@ -201,12 +201,12 @@ class Copyset {
   OrphanPurger purger_ CURVEFS_GUARDED_BY(mu_);
   // At most kMaxUnderusedPacks. A later scan finds the ones that did not fit.
   std::set<ObjectId> underused_packs_ CURVEFS_GUARDED_BY(mu_);
-  uint64_t deleted_ CURVEFS_GUARDED_BY(mu_) = 0, snapshots_ CURVEFS_GUARDED_BY(mu_) = 0,
-                    snapshot_failures_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t deleted_ CURVEFS_GUARDED_BY(mu_) = 0, checkpoints_ CURVEFS_GUARDED_BY(mu_) = 0,
+                    checkpoint_failures_ CURVEFS_GUARDED_BY(mu_) = 0;
 
   // Each of these serializes one long job, and is held during its I/O.
   Mutex deleting_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
-  Mutex snapshot_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
+  Mutex checkpoint_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
   Mutex usage_mu_ CURVEFS_ACQUIRED_BEFORE(strand_);
 
   UsageTracker usage_ CURVEFS_GUARDED_BY(strand_);
@@ -223,8 +223,8 @@ class Copyset {
 
   // Used only on maintenance_loop_. The flags keep a persistent failure from being logged repeatedly.
   bool maintenance_failing_ = false;
-  bool snapshot_failing_ = false;
-  SteadyTime next_snapshot_;  // The earliest time to retry a failed checkpoint.
+  bool checkpoint_failing_ = false;
+  SteadyTime next_checkpoint_;  // The earliest time to retry a failed checkpoint.
 
   std::unique_ptr<ThreadLoop> commit_loop_, maintenance_loop_;
 };

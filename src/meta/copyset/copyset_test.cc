@@ -122,7 +122,7 @@ TEST_P(CopysetTest, CrashKeepsAPrefixThatIncludesSyncedMutations) {
         synced = made;
       }
       if (rng() % 30 == 0) {
-        ASSERT_TRUE(c->SnapshotNow().ok());
+        ASSERT_TRUE(c->CheckpointNow().ok());
       }
     }
     disk.Crash(seed);
@@ -323,13 +323,13 @@ TEST_P(CopysetTest, FailedCheckpointSucceedsLater) {
   ASSERT_TRUE(MakeFile("before"));
   ASSERT_TRUE(c->Sync().ok());
   disk.SetCapacity(disk.used_bytes());
-  EXPECT_FALSE(c->SnapshotNow().ok());
+  EXPECT_FALSE(c->CheckpointNow().ok());
   auto meanwhile = MakeFile("meanwhile");
   if (!meanwhile) {
     EXPECT_EQ(meanwhile.error().code(), Code::kNoSpace);
   }
   disk.SetCapacity(~uint64_t{0});
-  const Status written = c->SnapshotNow();
+  const Status written = c->CheckpointNow();
   EXPECT_TRUE(written.ok()) << written.ToString();
   ASSERT_TRUE(MakeFile("after"));
   ASSERT_TRUE(c->Sync().ok());

@@ -30,7 +30,7 @@ class Recovery {
       // The journal is intact, but the state that it builds on is missing. Truncating the journal would
       // discard everything, so fail even with truncate_at_corruption.
       return Fail(Code::kCorrupt,
-                  fmt::format("batches {} to {} are missing before {}: the snapshot that contained them is "
+                  fmt::format("batches {} to {} are missing before {}: the checkpoint that contained them is "
                               "missing or outdated; restore it from a backup of the whole directory",
                               applied_ + 1, out_.segments[0].first - 1, PathOf(out_.segments[0])));
     }

@@ -246,7 +246,7 @@ TEST(JournalRecoveryTest, HandlesMissingAndUnrelatedFiles) {
     auto disk = DiskWith(lost);
     EXPECT_EQ(OpenJournal(*disk).status.code(), Code::kCorrupt);
     EXPECT_TRUE(OpenJournal(*disk, first - 1).Replayed(first, 200));
-    // Repair must not discard the whole journal, because the snapshot might still be restored.
+    // Repair must not discard the whole journal, because the checkpoint might still be restored.
     EXPECT_EQ(OpenJournal(*disk, 5, RepairOptions()).status.code(), Code::kCorrupt);
     EXPECT_TRUE(OpenJournal(*disk, first - 1).Replayed(first, 200));
   }

@@ -1,4 +1,4 @@
-// The memory engine of KVStore. All pairs are in a PairMap, and the durable state is a snapshot file.
+// The memory engine of KVStore. All pairs are in a PairMap, and the durable state is a checkpoint file.
 #include <algorithm>
 #include <atomic>
 #include <map>
@@ -7,9 +7,9 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mutex.h"
+#include "meta/kv/checkpoint.h"
 #include "meta/kv/pair_map.h"
 #include "meta/kv/scratch_memory.h"
-#include "meta/kv/snapshot.h"
 #include "meta/kv/store.h"
 
 namespace curvefs::kv {
@@ -86,7 +86,7 @@ class MemoryStore final : public KVStore {
 Status MemoryStore::Load() {
   WriterLock lock(mu_);  // Uncontended: no other thread uses the store before Load returns.
   Status read =
-      ReadSnapshot(disk_, path_, [&](std::string_view key, std::string_view value) CURVEFS_REQUIRES(mu_) {
+      ReadCheckpoint(disk_, path_, [&](std::string_view key, std::string_view value) CURVEFS_REQUIRES(mu_) {
         if (key == kAppliedKey) {
           if (value.size() == sizeof(Seq)) applied_ = GetLe<Seq>(value.data());
           return;
@@ -135,7 +135,7 @@ Result<Seq> MemoryStore::Save() {
     saving_->before.emplace(kAppliedKey, applied_value);  // Merged into the file in key order.
   }
   Status status = [&]() -> Status {
-    ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk_, path_, pairs));
+    ASSIGN_OR_RETURN(auto writer, CheckpointWriter::Create(disk_, path_, pairs));
     std::string bytes;
     std::vector<std::pair<uint32_t, uint32_t>> lengths;
     for (bool more = true; more;) {
@@ -155,7 +155,7 @@ Result<Seq> MemoryStore::Save() {
   return seq;
 }
 
-// Copies the next pairs of the snapshot to `out` as concatenated keys and values. Returns true if more
+// Copies the next pairs of the checkpoint to `out` as concatenated keys and values. Returns true if more
 // remain.
 bool MemoryStore::CopyNextSlice(std::string* out, std::vector<std::pair<uint32_t, uint32_t>>* lengths) {
   out->clear();

@@ -1,5 +1,5 @@
 // Serializes the files of a directory as one byte stream, and restores a directory from such a stream. This
-// is how a RocksDB checkpoint is sent as a Raft snapshot.
+// is how a RocksDB checkpoint is sent to a lagging replica.
 //
 //   stream:     magic "CVFSPACK" | version (4) | list length (4) | list | CRC32C (4) | file data
 //   list entry: name length (2) | name | file size (8)

@@ -20,9 +20,9 @@
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
+#include "meta/kv/checkpoint.h"
 #include "meta/kv/journal.h"
 #include "meta/kv/overlay.h"
-#include "meta/kv/snapshot.h"
 #include "meta/kv/store.h"
 
 namespace curvefs::kv {

@@ -4,7 +4,7 @@
 // a sequence number. The store persists the last applied number atomically with its state, so after Load the
 // caller replays the log from applied() + 1.
 //
-// The memory engine holds all pairs in memory. Save writes them to a snapshot file, which Load reads. The
+// The memory engine holds all pairs in memory. Save writes them to a checkpoint file, which Load reads. The
 // RocksDB engine holds them on disk and uses bounded memory. Its write-ahead log is disabled, and Save
 // flushes the memtables.
 //
@@ -63,7 +63,7 @@ class KVStore : public View {
   // Creates a durable, immutable copy of the state as of some point during the call. A store of the same
   // engine can load the copy. `dir` must not exist, and must be on the store's file system because the files
   // are hard-linked. Blocks like Save, and Apply may run meanwhile. The memory engine returns kNotSupported;
-  // its snapshot file serves as a checkpoint.
+  // the file that Save writes is its checkpoint.
   virtual Status Checkpoint(const std::string& dir);
   // Reads all durable state and returns kCorrupt on a checksum mismatch. Blocks for the I/O. The memory
   // engine does nothing here, because Load has verified its file.

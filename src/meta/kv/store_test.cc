@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "common/base/limits.h"
-#include "meta/kv/snapshot.h"
+#include "meta/kv/checkpoint.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::kv {
@@ -452,7 +452,7 @@ TEST_F(MemoryStoreTest, FailedSavePreservesDurableState) {
   EXPECT_EQ(store->applied(), 1u);
 }
 
-TEST_F(MemoryStoreTest, LoadRejectsDamagedSnapshot) {
+TEST_F(MemoryStoreTest, LoadRejectsDamagedCheckpoint) {
   auto store = MakeMemoryStore(disk_, "/s");
   WriteBatch batch;
   batch.Set("a", "1");

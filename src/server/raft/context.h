@@ -73,9 +73,9 @@ struct ReplicaState {
   bool leads = false;      // See Group::leads.
   Members members;         // As of `applied`.
   Index applied = 0, commit = 0;
-  SnapshotMeta snapshot;  // The state machine's newest Raft snapshot. snapshot.index <= applied.
+  CheckpointMeta checkpoint;  // The state machine's newest Raft checkpoint. checkpoint.index <= applied.
   // Ticks since the group was opened. It does not advance while the replica is quiescent or installs a
-  // snapshot.
+  // checkpoint.
   uint64_t ticks = 0;
 };
 

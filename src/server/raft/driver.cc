@@ -25,7 +25,7 @@ Driver::Driver(HostContext& host, GroupId group, const EngineGroup& start, State
              .members = start.members,
              .applied = start.applied,
              .commit = start.hard.commit,
-             .snapshot = start.snapshot} {
+             .checkpoint = start.checkpoint} {
   removed_ = WasRemoved();
   if (!removed_) host_.engine.AddGroup(group, start);
 }
@@ -149,9 +149,9 @@ void Driver::Campaign() {
   if (!stopped() && !LeaderMayHoldLease() && !installing()) host_.engine.Campaign(id());
 }
 
-void Driver::SnapshotNow() {
-  snapshot_policy_.Request();
-  MaybeSnapshot();
+void Driver::CheckpointNow() {
+  checkpoint_policy_.Request();
+  MaybeCheckpoint();
 }
 
 GroupStatus Driver::status() const {
@@ -161,13 +161,13 @@ GroupStatus Driver::status() const {
                 .term = state_.engine.hard.term,
                 .commit = state_.commit,
                 .applied = state_.applied,
-                .snapshot = state_.snapshot.index,
+                .checkpoint = state_.checkpoint.index,
                 .members = state_.members,
                 .removed = removed_,
                 .failure = failure_,
                 .proposals = proposals_.size(),
                 .reads = reads_.size(),
-                .sending_snapshots = outgoing_.size(),
+                .sending_checkpoints = outgoing_.size(),
                 .lease_reads = reads_.lease_reads(),
                 .read_rounds = reads_.rounds(),
                 .quiescent = quiescence_.quiescent()};
@@ -202,8 +202,8 @@ void Driver::Tick() {
   reads_.Tick();
   if (transfer_) ContinueLeaderTransfer();
   if (resigning_ticks_ > 0) ResignAfterRemoval();
-  if (!stopped() && snapshot_policy_.IsLogLong() && host_.log.Info(id())->blocks_trim) MaybeSnapshot();
-  // A replica must not start an election while it installs a snapshot, however long that takes.
+  if (!stopped() && checkpoint_policy_.IsLogLong() && host_.log.Info(id())->blocks_trim) MaybeCheckpoint();
+  // A replica must not start an election while it installs a checkpoint, however long that takes.
   if (stopped() || installing()) return;
   quiescence_.CheckPeers();
   if (quiescence_.quiescent()) return;
@@ -262,7 +262,7 @@ bool Driver::WouldBreakLease(const Message& m) const {
 }
 
 void Driver::Receive(Message message) {
-  if (stopped() || message.to != state_.self || message.type == MessageType::kSnapshot) return;
+  if (stopped() || message.to != state_.self || message.type == MessageType::kCheckpoint) return;
   if (!IsPlausible(message)) return;
   if (message.type == MessageType::kAppend || message.type == MessageType::kHeartbeat) {
     leader_seen_tick_ = state_.ticks;
@@ -287,15 +287,15 @@ void Driver::Receive(Message message) {
   host_.engine.Step(id(), message, handles);
 }
 
-void Driver::Receive(SnapshotChunk chunk) {
+void Driver::Receive(CheckpointChunk chunk) {
   if (stopped() || chunk.to != state_.self || chunk.term < state_.engine.hard.term) return;
   if (phase_ == Phase::kRestoring) return;
-  if (!chunk.meta.members.Contains(state_.self)) return;  // The engine would reject the snapshot.
+  if (!chunk.meta.members.Contains(state_.self)) return;  // The engine would reject the checkpoint.
   Wake();
-  if (incoming_.OnChunk(chunk, state_.applied, machine_, host_.transport)) StepReceivedSnapshot();
+  if (incoming_.OnChunk(chunk, state_.applied, machine_, host_.transport)) StepReceivedCheckpoint();
 }
 
-void Driver::Receive(SnapshotReply reply) {
+void Driver::Receive(CheckpointReply reply) {
   if (!stopped() && reply.to == state_.self) outgoing_.OnReply(reply);
 }
 
@@ -325,22 +325,22 @@ void Driver::OnOutput(Output& out, Handle watermark) {
     quiescence_.OnProgress(*out.progress, IsIdle());
     if (promotion_) FinishPromotion(*out.progress);
   }
-  if (out.wants_snapshot) {
-    snapshot_policy_.OnFollowerWaiting();
-    // A snapshot in progress may be new enough. If it is not, the engine asks again.
-    if (!snapshot_policy_.in_progress()) snapshot_policy_.Request();
+  if (out.wants_checkpoint) {
+    checkpoint_policy_.OnFollowerWaiting();
+    // A checkpoint in progress may be new enough. If it is not, the engine asks again.
+    if (!checkpoint_policy_.in_progress()) checkpoint_policy_.Request();
   }
   if (!out.ready) {
-    // An accepted snapshot would have produced a Ready.
-    if (stepped_snapshot_ && phase_ == Phase::kIdle) DropReceivedSnapshot();
-    if (snapshot_policy_.requested()) MaybeSnapshot();
+    // An accepted checkpoint would have produced a Ready.
+    if (stepped_checkpoint_ && phase_ == Phase::kIdle) DropReceivedCheckpoint();
+    if (checkpoint_policy_.requested()) MaybeCheckpoint();
     return;
   }
   ready_ = std::move(*out.ready);
   ready_watermark_ = watermark;
-  if (stepped_snapshot_ && !ready_.snapshot) DropReceivedSnapshot();
+  if (stepped_checkpoint_ && !ready_.checkpoint) DropReceivedCheckpoint();
   proposals_.OnAppended(ready_.entries, watermark);
-  if (ready_.snapshot) return RestoreSnapshot();
+  if (ready_.checkpoint) return RestoreCheckpoint();
   Persist();
 }
 
@@ -366,20 +366,20 @@ void Driver::UpdateRole(const EngineStatus& status) {
   }
 }
 
-void Driver::RestoreSnapshot() {
-  if (!incoming_.complete() || incoming_.head().meta != *ready_.snapshot) {
-    return Stop({Code::kCorrupt, "the Raft engine requested a snapshot that was not received"});
+void Driver::RestoreCheckpoint() {
+  if (!incoming_.complete() || incoming_.head().meta != *ready_.checkpoint) {
+    return Stop({Code::kCorrupt, "the Raft engine requested a checkpoint that was not received"});
   }
   phase_ = Phase::kRestoring;
-  stepped_snapshot_ = false;
-  machine_.Restore(incoming_.ReleaseSink(), *ready_.snapshot, [this, alive = alive_](Status s) {
+  stepped_checkpoint_ = false;
+  machine_.Restore(incoming_.ReleaseSink(), *ready_.checkpoint, [this, alive = alive_](Status s) {
     if (!*alive) return;
     if (!s.ok()) return Stop(s);
     // The new state is durable but the log is still the old one. RecoverReplica repairs that after a crash.
-    state_.snapshot = *ready_.snapshot;
-    state_.applied = state_.snapshot.index;
-    state_.members = state_.snapshot.members;
-    snapshot_policy_.OnRestored();
+    state_.checkpoint = *ready_.checkpoint;
+    state_.applied = state_.checkpoint.index;
+    state_.members = state_.checkpoint.members;
+    checkpoint_policy_.OnRestored();
     Persist();
     pump_();
   });
@@ -394,10 +394,10 @@ void Driver::Persist() {
   if (hard && bug.Is(Bug::kForgetVote)) hard->vote = {};
   const HardState durable = state_.is_leader ? log.Info(id())->hard : HardState();
   Status s;
-  if (ready_.snapshot) {
+  if (ready_.checkpoint) {
     HardState after_reset = hard ? *hard : log.Info(id())->hard;
-    after_reset.commit = std::max(after_reset.commit, ready_.snapshot->index);
-    s = log.Reset(id(), *ready_.snapshot, after_reset);
+    after_reset.commit = std::max(after_reset.commit, ready_.checkpoint->index);
+    s = log.Reset(id(), *ready_.checkpoint, after_reset);
   }
   std::vector<Entry> entries;
   // The engine lists an entry in only one Ready, so its payload is still in payloads_.
@@ -417,7 +417,7 @@ void Driver::Persist() {
     LogWarning("failed to append to the Raft log; will retry", {{"copyset", id()}, {"error", s}});
     return;
   }
-  if (!ready_.must_sync && !ready_.snapshot && !ReadyCommitsChange()) return FinishReady();
+  if (!ready_.must_sync && !ready_.checkpoint && !ReadyCommitsChange()) return FinishReady();
   phase_ = Phase::kPersisting;
   sync_ticket_ = host_.RequestSync(id());
   if (bug.Is(Bug::kSendBeforePersist)) SendMessages(std::exchange(ready_.messages, {}));
@@ -425,7 +425,7 @@ void Driver::Persist() {
   if (stopped()) return;
   if (state_.is_leader && bug.Is(Bug::kCountUnsyncedOwn)) return FinishReady();
   // Committed entries that were already in the log need not wait for the sync of the new ones.
-  if (!ready_.snapshot && !ready_.entries.empty() && !ReadyCommitsChange()) {
+  if (!ready_.checkpoint && !ready_.entries.empty() && !ReadyCommitsChange()) {
     (void)ApplyCommitted(ready_.entries.front().index);
   }
 }
@@ -442,7 +442,7 @@ bool Driver::ReadyCommitsChange() const {
 // This is safe because the engine counts the leader's copy of an entry only at Advance, which follows the
 // sync. A message still waits if its commit index covers an entry of this Ready.
 void Driver::SendBeforeSync(const HardState& durable) {
-  if (!state_.is_leader || ready_.snapshot || ready_.entries.empty() || ReadyCommitsChange()) return;
+  if (!state_.is_leader || ready_.checkpoint || ready_.entries.empty() || ReadyCommitsChange()) return;
   // A new term or vote must be durable before any message is sent.
   if (ready_.hard && (ready_.hard->term != durable.term || ready_.hard->vote != durable.vote)) return;
   const Index first = ready_.entries.front().index;
@@ -479,13 +479,13 @@ void Driver::FinishReady() {
     if (resigning_ticks_ == 0) return FinishRemoval();
   }
   host_.engine.Advance(id());
-  StepReceivedSnapshot();
-  MaybeSnapshot();
+  StepReceivedCheckpoint();
+  MaybeCheckpoint();
 }
 
 void Driver::SendMessages(std::vector<EngineMessage> messages) {
   for (EngineMessage& m : messages) {
-    if (m.type == MessageType::kSnapshot) {
+    if (m.type == MessageType::kCheckpoint) {
       outgoing_.Start(m);
       continue;
     }
@@ -569,7 +569,7 @@ bool Driver::ApplyCommitted(Index limit) {
         return false;
       }
       state_.applied = batch.back().index;
-      for (const Entry& e : batch) snapshot_policy_.OnApplied(BytesOf(e.payload).size());
+      for (const Entry& e : batch) checkpoint_policy_.OnApplied(BytesOf(e.payload).size());
       if (batch.back().kind == EntryKind::kChange) ApplyMemberChange(batch.back());
       // Once a leader has applied an entry of its own term, its state includes all earlier terms.
       if (state_.is_leader && !state_.leads && resigning_ticks_ == 0 && batch.back().term == leader_term_) {
@@ -594,23 +594,23 @@ void Driver::ApplyMemberChange(const Entry& entry) {
   machine_.MembersChanged(state_.members, change);
 }
 
-// ---- Snapshots
+// ---- Checkpoints
 
-void Driver::MaybeSnapshot() {
-  if (stopped() || phase_ != Phase::kIdle || incoming_.complete() || !snapshot_policy_.TryStart()) return;
-  machine_.TakeSnapshot([this, alive = alive_](Result<SnapshotMeta> meta) {
-    if (*alive) OnSnapshotTaken(std::move(meta));
+void Driver::MaybeCheckpoint() {
+  if (stopped() || phase_ != Phase::kIdle || incoming_.complete() || !checkpoint_policy_.TryStart()) return;
+  machine_.TakeCheckpoint([this, alive = alive_](Result<CheckpointMeta> meta) {
+    if (*alive) OnCheckpointTaken(std::move(meta));
   });
 }
 
-void Driver::OnSnapshotTaken(Result<SnapshotMeta> taken) {
-  snapshot_policy_.OnFinished(taken.has_value());
+void Driver::OnCheckpointTaken(Result<CheckpointMeta> taken) {
+  checkpoint_policy_.OnFinished(taken.has_value());
   if (stopped()) return;
   if (!taken) {
-    LogWarning("failed to take a Raft snapshot", {{"copyset", id()}, {"error", taken.error()}});
+    LogWarning("failed to take a Raft checkpoint", {{"copyset", id()}, {"error", taken.error()}});
   } else {
-    state_.snapshot = *taken;
-    host_.engine.OnSnapshotCreated(id(), *taken);
+    state_.checkpoint = *taken;
+    host_.engine.OnCheckpointCreated(id(), *taken);
     const Index keep = host_.options.keep_entries;
     const Index upto = outgoing_.LimitCompaction(taken->index > keep ? taken->index - keep : 0);
     const std::optional<Term> term = host_.log.TermOf(id(), upto);
@@ -620,36 +620,36 @@ void Driver::OnSnapshotTaken(Result<SnapshotMeta> taken) {
       host_.engine.Compact(id(), upto);
     }
   }
-  StepReceivedSnapshot();
+  StepReceivedCheckpoint();
   pump_();
 }
 
-// Gives a completely received snapshot to the engine. That has to wait while a Ready is outstanding or the
-// state machine is taking a snapshot, so FinishReady and OnSnapshotTaken call this function again.
-void Driver::StepReceivedSnapshot() {
-  if (!incoming_.complete() || phase_ != Phase::kIdle || snapshot_policy_.in_progress() ||
-      stepped_snapshot_) {
+// Gives a completely received checkpoint to the engine. That has to wait while a Ready is outstanding or the
+// state machine is taking a checkpoint, so FinishReady and OnCheckpointTaken call this function again.
+void Driver::StepReceivedCheckpoint() {
+  if (!incoming_.complete() || phase_ != Phase::kIdle || checkpoint_policy_.in_progress() ||
+      stepped_checkpoint_) {
     return;
   }
   Message m;
-  m.type = MessageType::kSnapshot;
+  m.type = MessageType::kCheckpoint;
   m.group = id();
   m.to = state_.self;
   m.from = incoming_.head().from;
   m.term = incoming_.head().term;
-  m.snapshot = incoming_.head().meta;
+  m.checkpoint = incoming_.head().meta;
   host_.engine.Step(id(), m, {});
-  stepped_snapshot_ = true;
+  stepped_checkpoint_ = true;
 }
 
-void Driver::DropReceivedSnapshot() {
-  stepped_snapshot_ = false;
+void Driver::DropReceivedCheckpoint() {
+  stepped_checkpoint_ = false;
   incoming_.Reset();
 }
 
 // ---- Removal and shutdown
 
-// A joining replica has no members until it receives its first snapshot.
+// A joining replica has no members until it receives its first checkpoint.
 bool Driver::WasRemoved() const {
   return !state_.members.voters.empty() && !state_.members.Contains(state_.self);
 }

@@ -2,9 +2,9 @@
 // processes each Ready that the engine produces in this order: persist, send, apply, advance. ADR 0005 lists
 // the rules that it follows.
 //
-// It delegates to ProposalTracker, ReadQueue, LeaderLease, Quiescence, PreferredFollowers, SnapshotPolicy,
-// OutgoingSnapshots and SnapshotReceiver. Only Host uses this class directly; other code sees it as a Group.
-// Not thread-safe.
+// It delegates to ProposalTracker, ReadQueue, LeaderLease, Quiescence, PreferredFollowers, CheckpointPolicy,
+// OutgoingCheckpoints and CheckpointReceiver. Only Host uses this class directly; other code sees it as a
+// Group. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,16 +15,16 @@
 #include <string>
 #include <vector>
 
+#include "server/raft/checkpoint_policy.h"
+#include "server/raft/checkpoint_transfer.h"
 #include "server/raft/context.h"
 #include "server/raft/group.h"
 #include "server/raft/leader_lease.h"
-#include "server/raft/outgoing_snapshots.h"
+#include "server/raft/outgoing_checkpoints.h"
 #include "server/raft/preferred_followers.h"
 #include "server/raft/proposal_tracker.h"
 #include "server/raft/quiescence.h"
 #include "server/raft/read_queue.h"
-#include "server/raft/snapshot_policy.h"
-#include "server/raft/snapshot_transfer.h"
 
 namespace curvefs::raft {
 
@@ -47,7 +47,7 @@ class Driver final : public Group {
   void RecordGrant(SteadyTime until) override { lease_.RecordGrant(until); }
   void Campaign() override;
   void Wake() override { quiescence_.Wake(); }
-  void SnapshotNow() override;
+  void CheckpointNow() override;
   GroupStatus status() const override;
   GroupId id() const override { return state_.group; }
   const Members& members() const override { return state_.members; }
@@ -57,8 +57,8 @@ class Driver final : public Group {
 
   void Tick();
   void Receive(Message message);
-  void Receive(SnapshotChunk chunk);
-  void Receive(SnapshotReply reply);
+  void Receive(CheckpointChunk chunk);
+  void Receive(CheckpointReply reply);
   void OnUnreachable(ReplicaId peer);
   // The engine had seen all handles below `watermark` when it produced `out`.
   void OnOutput(Output& out, Handle watermark);
@@ -76,7 +76,7 @@ class Driver final : public Group {
   // How far the outstanding Ready has been processed.
   enum class Phase : uint8_t {
     kIdle,        // No Ready is outstanding.
-    kRestoring,   // The state machine is installing the Ready's snapshot.
+    kRestoring,   // The state machine is installing the Ready's checkpoint.
     kBlocked,     // The log rejected the write. The next tick retries it.
     kPersisting,  // The write is waiting for a sync.
   };
@@ -104,7 +104,7 @@ class Driver final : public Group {
   bool LeaderMayHoldLease() const;
 
   // Processing a Ready.
-  void RestoreSnapshot();
+  void RestoreCheckpoint();
   void Persist();
   bool ReadyCommitsChange() const;
   void SendBeforeSync(const HardState& durable);
@@ -115,14 +115,14 @@ class Driver final : public Group {
   bool ApplyCommitted(Index limit);
   void ApplyMemberChange(const Entry& entry);
 
-  // Snapshots.
-  void MaybeSnapshot();
-  void OnSnapshotTaken(Result<SnapshotMeta> taken);
-  void StepReceivedSnapshot();
-  void DropReceivedSnapshot();
-  // True from when the engine is given a snapshot until the log has been durably reset to follow it.
+  // Checkpoints.
+  void MaybeCheckpoint();
+  void OnCheckpointTaken(Result<CheckpointMeta> taken);
+  void StepReceivedCheckpoint();
+  void DropReceivedCheckpoint();
+  // True from when the engine is given a checkpoint until the log has been durably reset to follow it.
   bool installing() const {
-    return stepped_snapshot_ || (phase_ != Phase::kIdle && ready_.snapshot.has_value());
+    return stepped_checkpoint_ || (phase_ != Phase::kIdle && ready_.checkpoint.has_value());
   }
 
   // Role changes.
@@ -155,16 +155,16 @@ class Driver final : public Group {
   bool sync_failed_ = false;
   std::map<Handle, Payload> payloads_;  // The payloads of the entries that are not durable yet.
   size_t payload_bytes_ = 0;            // Their size, without proposals made since the last Ready.
-  bool stepped_snapshot_ = false;       // The engine was given the snapshot in incoming_.
+  bool stepped_checkpoint_ = false;     // The engine was given the checkpoint in incoming_.
 
   ProposalTracker proposals_{host_.options};
   Quiescence quiescence_{host_, state_};
   LeaderLease lease_{host_.options, state_};
   ReadQueue reads_{host_, state_, lease_, quiescence_};
   PreferredFollowers preferred_{state_};
-  SnapshotPolicy snapshot_policy_{host_, state_, machine_};
-  OutgoingSnapshots outgoing_{host_, state_, machine_, snapshot_policy_};
-  SnapshotReceiver incoming_;
+  CheckpointPolicy checkpoint_policy_{host_, state_, machine_};
+  OutgoingCheckpoints outgoing_{host_, state_, machine_, checkpoint_policy_};
+  CheckpointReceiver incoming_;
 };
 
 }  // namespace curvefs::raft

@@ -10,7 +10,7 @@
 //
 // A Ready is a batch of work for the caller, who must persist its state, send its messages, apply its
 // committed entries, and then call Advance. A group produces no further Ready until then. All inputs are
-// allowed in the meantime, except Step with a snapshot.
+// allowed in the meantime, except Step with a checkpoint.
 //
 // The engine never sees payloads. The caller gives each new entry a handle, which the engine returns in
 // Ready::entries and in messages. Once the entry is durable, the engine identifies it by index and term.
@@ -59,11 +59,11 @@ struct ReadState {
 };
 
 struct Ready {
-  bool must_sync = false;                // `hard` and `entries` must be durable before messages are sent.
-  std::optional<HardState> hard;         // Set if it has changed.
-  std::optional<SnapshotMeta> snapshot;  // Replaces the state machine's state and the log.
-  std::vector<EngineEntry> entries;      // To append, after truncating the log at their first index.
-  std::vector<EngineEntry> committed;    // To apply, after `snapshot`.
+  bool must_sync = false;                    // `hard` and `entries` must be durable before messages are sent.
+  std::optional<HardState> hard;             // Set if it has changed.
+  std::optional<CheckpointMeta> checkpoint;  // Replaces the state machine's state and the log.
+  std::vector<EngineEntry> entries;          // To append, after truncating the log at their first index.
+  std::vector<EngineEntry> committed;        // To apply, after `checkpoint`.
   std::vector<EngineMessage> messages;
   std::vector<ReadState> reads;
 };
@@ -82,7 +82,7 @@ struct Output {
   std::vector<Handle> dropped;                    // Proposals that were rejected and will never be committed.
   std::optional<Members> members;                 // Set after ApplyChange.
   std::optional<std::vector<Progress>> progress;  // Set after RequestProgress.
-  bool wants_snapshot = false;  // A follower needs a newer snapshot than the last one reported.
+  bool wants_checkpoint = false;  // A follower needs a newer checkpoint than the last one reported.
   std::optional<Ready> ready;
 };
 
@@ -95,12 +95,12 @@ struct EngineGroup {
   uint64_t max_append_bytes = 1 << 20;  // Also limits Ready::committed.
   uint32_t max_inflight = 256;
   HardState hard;
-  Index applied = 0;      // At most hard.commit.
-  Members members;        // As of `applied`.
-  SnapshotMeta snapshot;  // The state machine's newest snapshot.
-  // The index of the last applied change after `snapshot` that added or promoted a replica, or 0.
+  Index applied = 0;          // At most hard.commit.
+  Members members;            // As of `applied`.
+  CheckpointMeta checkpoint;  // The state machine's newest checkpoint.
+  // The index of the last applied change after `checkpoint` that added or promoted a replica, or 0.
   Index newest_replica = 0;
-  SnapshotMeta base;             // The entry before the first one in `log`. Its members are ignored.
+  CheckpointMeta base;           // The entry before the first one in `log`. Its members are ignored.
   std::vector<EngineEntry> log;  // Consecutive entries. Their handles are ignored.
 };
 
@@ -126,12 +126,12 @@ class Engine {
   virtual void Campaign(GroupId group) = 0;
   virtual void TransferLeader(GroupId group, ReplicaId to) = 0;
   virtual void ReportUnreachable(GroupId group, ReplicaId peer) = 0;
-  // Reports whether the snapshot that a kSnapshot message asked for was delivered.
-  virtual void ReportSnapshot(GroupId group, ReplicaId peer, bool delivered) = 0;
+  // Reports whether the checkpoint that a kCheckpoint message asked for was delivered.
+  virtual void ReportCheckpoint(GroupId group, ReplicaId peer, bool delivered) = 0;
   // Applies a committed membership change. Pass only changes that raft::ApplyChange accepted.
   virtual void ApplyChange(GroupId group, Index index, const MemberChange& change) = 0;
-  // Reports a new durable snapshot of the state machine.
-  virtual void OnSnapshotCreated(GroupId group, const SnapshotMeta& meta) = 0;
+  // Reports a new durable checkpoint of the state machine.
+  virtual void OnCheckpointCreated(GroupId group, const CheckpointMeta& meta) = 0;
   // Reports that the log has discarded the entries up to and including `upto`.
   virtual void Compact(GroupId group, Index upto) = 0;
   // Reports that the outstanding Ready has been processed. Only now does the engine count this replica's own

@@ -36,7 +36,7 @@ struct LeaseOptions {
   double max_drift = 0.05;       // The largest relative error in the rate of any replica's clock.
 };
 
-// Configures how the leader sends a Raft snapshot to a replica.
+// Configures how the leader sends a Raft checkpoint to a replica.
 struct TransferOptions {
   size_t chunk_bytes = 256 << 10;   // At most kMaxChunk.
   uint32_t retry_ticks = 5;         // A chunk without a reply is resent after this long.
@@ -54,10 +54,10 @@ struct GroupOptions {
   size_t max_proposed_bytes = 16 << 20;   // Limits the proposals in flight. More are rejected.
   size_t max_reads = 10'000;              // Limits the waiting reads. More are rejected.
   size_t max_pending_bytes = 32 << 20;    // Limits received entries that are not durable yet.
-  // A new Raft snapshot is taken once this many entries or bytes were applied since the last one.
-  uint64_t snapshot_entries = 100'000;
-  uint64_t snapshot_bytes = 64 << 20;
-  uint64_t keep_entries = 1'000;  // Entries retained before a snapshot, for followers that lag.
+  // A new Raft checkpoint is taken once this many entries or bytes were applied since the last one.
+  uint64_t checkpoint_entries = 100'000;
+  uint64_t checkpoint_bytes = 64 << 20;
+  uint64_t keep_entries = 1'000;  // Entries retained before a checkpoint, for followers that lag.
   uint64_t promote_lag = 1'000;   // A learner that lags by more entries cannot be promoted.
   TransferOptions transfer;
   LeaseOptions lease;
@@ -68,12 +68,12 @@ struct GroupStatus {
   ReplicaId self, leader;  // `leader` is zero if the leader is unknown.
   bool leads = false;      // See Group::leads.
   Term term = 0;
-  // The log holds the entries [first, last]. `snapshot` is the index of the newest Raft snapshot.
-  Index commit = 0, applied = 0, first = 0, last = 0, snapshot = 0;
+  // The log holds the entries [first, last]. `checkpoint` is the index of the newest Raft checkpoint.
+  Index commit = 0, applied = 0, first = 0, last = 0, checkpoint = 0;
   Members members;       // As of `applied`.
   bool removed = false;  // The replica is no longer a member and is inactive.
   Status failure;        // If not ok, the replica has stopped for this reason.
-  size_t proposals = 0, reads = 0, sending_snapshots = 0;  // Currently in flight.
+  size_t proposals = 0, reads = 0, sending_checkpoints = 0;  // Currently in flight.
   // Totals since the group was opened: reads served under the lease, and ReadIndex rounds started.
   uint64_t lease_reads = 0, read_rounds = 0;
   bool quiescent = false;  // See quiescence.h.
@@ -132,8 +132,8 @@ class Group {
   // because the group may have lost its leader without noticing.
   virtual void Wake() = 0;
 
-  // Takes a Raft snapshot as soon as possible, unless nothing was applied since the last one.
-  virtual void SnapshotNow() = 0;
+  // Takes a Raft checkpoint as soon as possible, unless nothing was applied since the last one.
+  virtual void CheckpointNow() = 0;
 
   virtual GroupStatus status() const = 0;
   virtual GroupId id() const = 0;

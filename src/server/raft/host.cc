@@ -66,11 +66,11 @@ void Host::Receive(Message message) {
   if (Driver* driver = FindDriver(message.group)) driver->Receive(std::move(message));
 }
 
-void Host::Receive(SnapshotChunk chunk) {
+void Host::Receive(CheckpointChunk chunk) {
   if (Driver* driver = FindDriver(chunk.group)) driver->Receive(std::move(chunk));
 }
 
-void Host::Receive(SnapshotReply reply) {
+void Host::Receive(CheckpointReply reply) {
   if (Driver* driver = FindDriver(reply.group)) driver->Receive(std::move(reply));
 }
 

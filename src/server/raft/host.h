@@ -30,9 +30,9 @@ class Host {
   Host(GroupOptions options, Engine& engine, LogStore& log, Transport& transport, LogSyncer& syncer);
   ~Host();
 
-  // Durably creates a replica on this disk. For the founding replicas of a group, machine.snapshot() must be
-  // identical and list them as the members. A replica that joins later has an empty snapshot (index 0, no
-  // members) and receives its state from the leader. Returns kExists if the log already has the group.
+  // Durably creates a replica on this disk. For the founding replicas of a group, machine.checkpoint() must
+  // be identical and list them as the members. A replica that joins later has an empty checkpoint (index 0,
+  // no members) and receives its state from the leader. Returns kExists if the log already has the group.
   //
   // The host owns the returned group, which is valid until Close or Destroy. `machine` must live that long.
   Result<Group*> Create(GroupId group, ReplicaId self, StateMachine& machine);
@@ -54,8 +54,8 @@ class Host {
   void Tick();
   // Input for a group that is not open, or for a different replica, is dropped.
   void Receive(Message message);
-  void Receive(SnapshotChunk chunk);
-  void Receive(SnapshotReply reply);
+  void Receive(CheckpointChunk chunk);
+  void Receive(CheckpointReply reply);
   // Reports that messages to `peer` may have been lost, or that its process has restarted.
   void ReportUnreachable(GroupId group, ReplicaId peer);
   // Processes all queued input, runs the resulting callbacks, and starts a sync if one is needed.

@@ -27,7 +27,7 @@ Result<uint32_t> VerifyRecord(std::string_view bytes) {
 
 const kv::PayloadFormat kRaftLogContent{.number = 1, .count = &CountRecord, .verify = &VerifyRecord};
 
-std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
+std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const CheckpointMeta* base,
                          std::span<const Entry> entries) {
   std::string out;
   size_t size = 128;

@@ -27,13 +27,13 @@ struct LogRecord {
   RecordKind kind = RecordKind::kAppend;
   GroupId group;
   std::optional<HardState> hard;
-  std::optional<SnapshotMeta> base;
+  std::optional<CheckpointMeta> base;
   Seq trimmed = 0;
   std::vector<Entry> entries;  // Consecutive.
 };
 
 // `hard` and `base` may be null if the kind of record does not need them.
-std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
+std::string EncodeRecord(RecordKind kind, GroupId group, const HardState* hard, const CheckpointMeta* base,
                          std::span<const Entry> entries);
 std::string EncodeTrim(Seq upto);
 

@@ -91,7 +91,7 @@ Status LogStore::Replay(Seq seq, std::string_view bytes) {
 }
 
 Status LogStore::ReplayBase(Seq seq, const LogRecord& record, GroupLog* log) {
-  const SnapshotMeta& base = *record.base;
+  const CheckpointMeta& base = *record.base;
   log->stated = base;
   log->stated_seq = seq;
   if (base.index >= log->base.index && base.index <= log->last()) {
@@ -117,7 +117,7 @@ Status LogStore::ReplayEntries(Seq seq, const LogRecord& record, std::span<const
     if (!fits) {
       TruncateFrom(log, log->base.index + 1);
       const bool stated = log->stated.index == e.index - 1;
-      log->base = stated ? log->stated : SnapshotMeta{.index = e.index - 1};
+      log->base = stated ? log->stated : CheckpointMeta{.index = e.index - 1};
       log->base_seq = stated ? log->stated_seq : 0;  // 0 means that the base is unknown.
     }
     if (e.index <= log->last()) {
@@ -259,7 +259,7 @@ uint64_t LogStore::rewritten_bytes() const {
 
 // ---- Changes
 
-Status LogStore::Reset(GroupId group, const SnapshotMeta& base, const HardState& hard) {
+Status LogStore::Reset(GroupId group, const CheckpointMeta& base, const HardState& hard) {
   MutexLock lock(mu_);
   Seq seq = 0;
   RETURN_IF_ERROR(AppendRecord(RecordKind::kReset, group, &hard, &base, {}, &seq));
@@ -303,7 +303,7 @@ Status LogStore::Append(GroupId group, const HardState* hard, std::span<const En
   return {};
 }
 
-Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
+Status LogStore::Compact(GroupId group, const CheckpointMeta& base) {
   MutexLock lock(mu_);
   auto it = groups_.find(group);
   CURVEFS_CHECK(it != groups_.end());
@@ -314,7 +314,7 @@ Status LogStore::Compact(GroupId group, const SnapshotMeta& base) {
   RETURN_IF_ERROR(AppendRecord(RecordKind::kCompact, group, nullptr, &base, {}, &seq));
   CompactMemory(&log, base);
   log.base_seq = seq;
-  // Groups write their snapshots one at a time, so give the other waiting groups more time.
+  // Groups write their checkpoints one at a time, so give the other waiting groups more time.
   if (std::exchange(log.trims_waited, 0) > 0) {
     for (auto& [id, other] : groups_) other.trims_waited = std::min(other.trims_waited, 1u);
   }
@@ -484,8 +484,8 @@ Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) cons
   return frame->entries[at].payload;
 }
 
-Status LogStore::AppendRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
-                              std::span<const Entry> entries, Seq* seq) {
+Status LogStore::AppendRecord(RecordKind kind, GroupId group, const HardState* hard,
+                              const CheckpointMeta* base, std::span<const Entry> entries, Seq* seq) {
   ASSIGN_OR_RETURN(*seq, journal_->Append(EncodeRecord(kind, group, hard, base, entries)));
   return {};
 }
@@ -509,7 +509,7 @@ void LogStore::Push(GroupId group, GroupLog* log, Slot slot) {
   log->slots.push_back(std::move(slot));
 }
 
-void LogStore::CompactMemory(GroupLog* log, const SnapshotMeta& base) {
+void LogStore::CompactMemory(GroupLog* log, const CheckpointMeta& base) {
   while (log->base.index < base.index && !log->slots.empty()) {
     Slot& slot = log->slots.front();
     log->bytes -= slot.size;

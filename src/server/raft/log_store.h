@@ -43,7 +43,7 @@ struct LogOptions {
   // With fewer dead bytes, it would copy the same records repeatedly and free little.
   size_t max_segments = 4;
   // Copying a log blocks all groups. A log larger than eager_copy_bytes is therefore first reported as
-  // GroupLogInfo::blocks_trim for max_deferred_trims calls of Trim, so that its group can take a snapshot
+  // GroupLogInfo::blocks_trim for max_deferred_trims calls of Trim, so that its group can take a checkpoint
   // instead.
   uint64_t eager_copy_bytes = 64 << 20;
   uint32_t max_deferred_trims = 12;
@@ -51,7 +51,7 @@ struct LogOptions {
 
 struct GroupLogInfo {
   HardState hard;
-  SnapshotMeta base;
+  CheckpointMeta base;
   Index last = 0;            // Equal to base.index if there are no entries.
   uint64_t bytes = 0;        // The total size of the payloads.
   bool blocks_trim = false;  // Trim will copy this log unless it is compacted soon.
@@ -84,12 +84,12 @@ class LogStore {
   // have no effect, except that a large Append may have stored a prefix of its entries.
 
   // Replaces the group's log with an empty one that follows `base`. Creates the group if necessary.
-  Status Reset(GroupId group, const SnapshotMeta& base, const HardState& hard);
+  Status Reset(GroupId group, const CheckpointMeta& base, const HardState& hard);
   // Stores a hard state (unless null) and entries (unless empty). The entries must be consecutive and start
   // in (base.index, last + 1]. They replace the log from their first index on.
   Status Append(GroupId group, const HardState* hard, std::span<const Entry> entries);
   // Discards the entries up to and including base.index, which must not exceed the last index.
-  Status Compact(GroupId group, const SnapshotMeta& base);
+  Status Compact(GroupId group, const CheckpointMeta& base);
   Status Remove(GroupId group);
 
   // Makes all earlier changes durable. Blocks on I/O.
@@ -111,7 +111,7 @@ class LogStore {
   };
   struct GroupLog {
     HardState hard;
-    SnapshotMeta base;
+    CheckpointMeta base;
     Seq hard_seq = 0, base_seq = 0;  // The frames that hold `hard` and `base`.
     std::deque<Slot> slots;          // slots[i] has index base.index + 1 + i.
     uint64_t bytes = 0;
@@ -122,7 +122,7 @@ class LogStore {
 
     // Used only during recovery:
     bool complete = false;  // All records since the group's last reset have been seen.
-    SnapshotMeta stated;    // The base in the most recent record that had one.
+    CheckpointMeta stated;  // The base in the most recent record that had one.
     Seq stated_seq = 0;
     Index last() const { return base.index + slots.size(); }
     Seq OldestFrame() const;
@@ -141,11 +141,11 @@ class LogStore {
       CURVEFS_REQUIRES(mu_);
   void RecordPlace(Seq seq, kv::FrameLocation place);
   std::optional<kv::FrameLocation> PlaceOf(Seq seq) const;
-  Status AppendRecord(RecordKind kind, GroupId group, const HardState* hard, const SnapshotMeta* base,
+  Status AppendRecord(RecordKind kind, GroupId group, const HardState* hard, const CheckpointMeta* base,
                       std::span<const Entry> entries, Seq* seq) CURVEFS_REQUIRES(mu_);
   void TruncateFrom(GroupLog* log, Index from) CURVEFS_REQUIRES(mu_);
   void Push(GroupId group, GroupLog* log, Slot slot) CURVEFS_REQUIRES(mu_);
-  void CompactMemory(GroupLog* log, const SnapshotMeta& base) CURVEFS_REQUIRES(mu_);
+  void CompactMemory(GroupLog* log, const CheckpointMeta& base) CURVEFS_REQUIRES(mu_);
   void Evict() CURVEFS_REQUIRES(mu_);
   void Uncache(Slot* slot) CURVEFS_REQUIRES(mu_);
   Slot* Find(const Cached& cached) CURVEFS_REQUIRES(mu_);

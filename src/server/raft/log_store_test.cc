@@ -45,7 +45,7 @@ std::vector<Entry> Range(Index first, Index last, Term term, size_t bytes = 10) 
   }
   return entries;
 }
-SnapshotMeta Base(Index index, Term term) {
+CheckpointMeta Base(Index index, Term term) {
   return {.index = index, .term = term, .members = {.voters = {ReplicaId(1), ReplicaId(2), ReplicaId(3)}}};
 }
 HardState Hard(Term term, uint64_t vote = 0, Index commit = 0) {

@@ -50,7 +50,7 @@ bool ReadEntry(std::string_view bytes, Entry* entry) {
 
 }  // namespace
 
-void EncodeMeta(const SnapshotMeta& meta, std::string* out) {
+void EncodeMeta(const CheckpointMeta& meta, std::string* out) {
   ProtoWriter w(out);
   w.Varint(1, meta.index);
   w.Varint(2, meta.term);
@@ -59,8 +59,8 @@ void EncodeMeta(const SnapshotMeta& meta, std::string* out) {
   for (ReplicaId id : meta.members.learners) w.Varint(4, id.value);
 }
 
-Result<SnapshotMeta> DecodeMeta(std::string_view bytes) {
-  SnapshotMeta meta;
+Result<CheckpointMeta> DecodeMeta(std::string_view bytes) {
+  CheckpointMeta meta;
   ProtoReader in(bytes);
   bool good = true;
   while (in.Next()) {
@@ -81,7 +81,7 @@ Result<SnapshotMeta> DecodeMeta(std::string_view bytes) {
         break;
     }
   }
-  if (!in.ok() || !good || !Disjoint(meta.members)) return MalformedInput("snapshot metadata");
+  if (!in.ok() || !good || !Disjoint(meta.members)) return MalformedInput("checkpoint metadata");
   return meta;
 }
 
@@ -99,8 +99,8 @@ void EncodeMessage(const Message& m, std::string* out) {
   w.Varint(10, m.reject_hint);
   if (!m.context.empty()) w.Bytes(11, m.context);
   std::string part;
-  if (m.snapshot.index != 0) {
-    EncodeMeta(m.snapshot, &part);
+  if (m.checkpoint.index != 0) {
+    EncodeMeta(m.checkpoint, &part);
     w.Bytes(12, part);
   }
   for (const Entry& e : m.entries) {
@@ -155,7 +155,7 @@ Result<Message> DecodeMessage(std::string_view bytes) {
         m.context = in.bytes();
         break;
       case 12: {
-        ASSIGN_OR_RETURN(m.snapshot, DecodeMeta(in.bytes()));
+        ASSIGN_OR_RETURN(m.checkpoint, DecodeMeta(in.bytes()));
         break;
       }
       case 13: {
@@ -188,11 +188,11 @@ Result<Message> DecodeMessage(std::string_view bytes) {
     if (e.term < term || e.term == 0 || e.term > m.term) return MalformedInput("message");
     term = e.term;
   }
-  if ((m.type == MessageType::kSnapshot) != (m.snapshot.index != 0)) return MalformedInput("message");
+  if ((m.type == MessageType::kCheckpoint) != (m.checkpoint.index != 0)) return MalformedInput("message");
   return m;
 }
 
-void EncodeChunk(const SnapshotChunk& chunk, std::string* out) {
+void EncodeChunk(const CheckpointChunk& chunk, std::string* out) {
   ProtoWriter w(out);
   w.Varint(1, chunk.group.value);
   w.Varint(2, chunk.to.value);
@@ -207,8 +207,8 @@ void EncodeChunk(const SnapshotChunk& chunk, std::string* out) {
   w.Fixed64(9, Xxh3(chunk.data));
 }
 
-Result<SnapshotChunk> DecodeChunk(std::string_view bytes) {
-  SnapshotChunk chunk;
+Result<CheckpointChunk> DecodeChunk(std::string_view bytes) {
+  CheckpointChunk chunk;
   ProtoReader in(bytes);
   while (in.Next()) {
     switch (in.field()) {
@@ -248,16 +248,16 @@ Result<SnapshotChunk> DecodeChunk(std::string_view bytes) {
       chunk.meta.index == 0 || chunk.meta.index > kMaxIndex || chunk.meta.term == 0 ||
       chunk.meta.term > chunk.term || chunk.meta.members.voters.empty() || chunk.data.size() > kMaxChunk ||
       chunk.offset > (uint64_t{1} << 62)) {
-    return MalformedInput("snapshot chunk");
+    return MalformedInput("checkpoint chunk");
   }
   if (chunk.checksum != Xxh3(chunk.data)) {
     return Fail(Code::kCorrupt,
-                fmt::format("checksum mismatch in the Raft snapshot chunk at offset {}", chunk.offset));
+                fmt::format("checksum mismatch in the Raft checkpoint chunk at offset {}", chunk.offset));
   }
   return chunk;
 }
 
-void EncodeReply(const SnapshotReply& reply, std::string* out) {
+void EncodeReply(const CheckpointReply& reply, std::string* out) {
   ProtoWriter w(out);
   w.Varint(1, reply.group.value);
   w.Varint(2, reply.to.value);
@@ -268,8 +268,8 @@ void EncodeReply(const SnapshotReply& reply, std::string* out) {
   w.Varint(7, reply.failed ? 1 : 0);
 }
 
-Result<SnapshotReply> DecodeReply(std::string_view bytes) {
-  SnapshotReply reply;
+Result<CheckpointReply> DecodeReply(std::string_view bytes) {
+  CheckpointReply reply;
   ProtoReader in(bytes);
   while (in.Next()) {
     switch (in.field()) {
@@ -299,7 +299,7 @@ Result<SnapshotReply> DecodeReply(std::string_view bytes) {
     }
   }
   if (!in.ok() || !reply.group || !reply.to || !reply.from || reply.index == 0) {
-    return MalformedInput("snapshot reply");
+    return MalformedInput("checkpoint reply");
   }
   return reply;
 }

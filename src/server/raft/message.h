@@ -16,12 +16,12 @@ void EncodeMessage(const Message& message, std::string* out);
 // Also rejects a message that exceeds a limit in types.h or has a type that peers never send.
 Result<Message> DecodeMessage(std::string_view bytes);
 
-// A part of a Raft snapshot that the leader sends to a follower.
-struct SnapshotChunk {
+// A part of a Raft checkpoint that the leader sends to a follower.
+struct CheckpointChunk {
   GroupId group;
   ReplicaId to, from;
-  Term term = 0;      // The sender's current term.
-  SnapshotMeta meta;  // Identifies the snapshot.
+  Term term = 0;        // The sender's current term.
+  CheckpointMeta meta;  // Identifies the checkpoint.
   uint64_t offset = 0;
   std::string data;       // At most kMaxChunk bytes.
   bool last = false;      // This is the final chunk.
@@ -29,23 +29,23 @@ struct SnapshotChunk {
 };
 inline constexpr size_t kMaxChunk = 1 << 20;
 
-// The follower's reply to a SnapshotChunk.
-struct SnapshotReply {
+// The follower's reply to a CheckpointChunk.
+struct CheckpointReply {
   GroupId group;
   ReplicaId to, from;
-  Index index = 0;      // Identifies the snapshot.
+  Index index = 0;      // Identifies the checkpoint.
   uint64_t offset = 0;  // The offset of the next byte that the receiver expects.
-  bool done = false;    // The receiver has the entire snapshot or does not need it.
-  bool failed = false;  // The receiver cannot store the snapshot now.
+  bool done = false;    // The receiver has the entire checkpoint or does not need it.
+  bool failed = false;  // The receiver cannot store the checkpoint now.
 };
 
-void EncodeChunk(const SnapshotChunk& chunk, std::string* out);
-Result<SnapshotChunk> DecodeChunk(std::string_view bytes);
-void EncodeReply(const SnapshotReply& reply, std::string* out);
-Result<SnapshotReply> DecodeReply(std::string_view bytes);
+void EncodeChunk(const CheckpointChunk& chunk, std::string* out);
+Result<CheckpointChunk> DecodeChunk(std::string_view bytes);
+void EncodeReply(const CheckpointReply& reply, std::string* out);
+Result<CheckpointReply> DecodeReply(std::string_view bytes);
 
 // The log store also uses this encoding for the base of a log.
-void EncodeMeta(const SnapshotMeta& meta, std::string* out);
-Result<SnapshotMeta> DecodeMeta(std::string_view bytes);
+void EncodeMeta(const CheckpointMeta& meta, std::string* out);
+Result<CheckpointMeta> DecodeMeta(std::string_view bytes);
 
 }  // namespace curvefs::raft

@@ -50,7 +50,7 @@ TEST(RaftMessage, CodecMatchesGeneratedClasses) {
   EXPECT_TRUE(proto.sleep());
   EXPECT_TRUE(DecodeMessage(proto.SerializeAsString())->quiesce);
 
-  SnapshotChunk chunk{
+  CheckpointChunk chunk{
       .group = GroupId(1),
       .to = ReplicaId(2),
       .from = ReplicaId(3),
@@ -72,7 +72,7 @@ TEST(RaftMessage, CodecMatchesGeneratedClasses) {
   proto_chunk.set_data("bytez");
   EXPECT_EQ(DecodeChunk(proto_chunk.SerializeAsString()).error().code(), Code::kCorrupt);
 
-  SnapshotReply reply{
+  CheckpointReply reply{
       .group = GroupId(1), .to = ReplicaId(2), .from = ReplicaId(3), .index = 4, .offset = 5, .done = true};
   bytes.clear();
   EncodeReply(reply, &bytes);
@@ -99,9 +99,9 @@ TEST(RaftMessage, DecodeRejectsInvalidMessages) {
   EXPECT_TRUE(refused([](Message& m) { m.entries[1].term = 7; }));  // decreasing terms
   EXPECT_TRUE(refused([](Message& m) { m.index = UINT64_MAX - 2; }));
   EXPECT_TRUE(refused([](Message& m) { m.context.assign(kMaxContext + 1, 'x'); }));
-  EXPECT_TRUE(refused([](Message& m) { m.snapshot = {.index = 1, .term = 1}; }));
+  EXPECT_TRUE(refused([](Message& m) { m.checkpoint = {.index = 1, .term = 1}; }));
   EXPECT_FALSE(DecodeMessage("\x08").has_value());
-  SnapshotMeta meta{.index = 1, .term = 1, .members = {{ReplicaId(2), ReplicaId(1)}, {}}};
+  CheckpointMeta meta{.index = 1, .term = 1, .members = {{ReplicaId(2), ReplicaId(1)}, {}}};
   std::string bytes;
   EncodeMeta(meta, &bytes);
   EXPECT_FALSE(DecodeMeta(bytes).has_value());

@@ -17,12 +17,12 @@ namespace {
 
 constexpr Duration kBatchDelay = std::chrono::milliseconds(5);  // See Message::allow_batching.
 constexpr Duration kOverflowReportDelay = std::chrono::milliseconds(100);
-constexpr Duration kChunkIdleTimeout = std::chrono::seconds(60);  // Closes an unused snapshot connection.
+constexpr Duration kChunkIdleTimeout = std::chrono::seconds(60);  // Closes an unused checkpoint connection.
 constexpr size_t kChunkQueueBytes = 2 << 20;                      // The send queue of that connection.
 constexpr size_t kMaxRoutes = 2 * kMaxMembers;                    // For each group.
 
 using net::ConnectionPtr;
-using Item = std::variant<Message, SnapshotReply, SnapshotChunk>;
+using Item = std::variant<Message, CheckpointReply, CheckpointChunk>;
 
 struct Peer {
   Peer(ProcessId i, PeerQueue::Limits limits) : id(i), queue(limits) {}
@@ -74,7 +74,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
         malformed, chunks_out, chunks_dropped;
   } counters{};
 
-  // The token bucket that limits snapshot traffic, in bytes. It can become negative.
+  // The token bucket that limits checkpoint traffic, in bytes. It can become negative.
   double tokens = 0;
   SteadyTime filled{};
   bool pump_scheduled = false;
@@ -130,7 +130,7 @@ PeerPtr Rep::FindPeer(ProcessId id, bool make) {
   if (!peer) {
     peer = std::make_shared<Peer>(id, PeerQueue::Limits{.bytes = options.max_peer_bytes,
                                                         .pack = options.pack_bytes,
-                                                        .snapshot_bytes = options.max_snapshot_bytes});
+                                                        .checkpoint_bytes = options.max_checkpoint_bytes});
   }
   return peer;
 }
@@ -192,7 +192,7 @@ net::DialerOptions Rep::DialOptions(const Peer& peer, net::Role role) const {
                                     .cluster = options.cluster},
                           .min_pause = options.min_pause,
                           .max_pause = options.max_pause};
-  if (role == net::Role::kPeerSnapshots) dial.connection.max_queue = kChunkQueueBytes;
+  if (role == net::Role::kPeerCheckpoints) dial.connection.max_queue = kChunkQueueBytes;
   return dial;
 }
 
@@ -366,14 +366,14 @@ void Rep::ReportOverflow(const PeerPtr& peer) {
   });
 }
 
-// ---- The snapshot connection, which the sender of the snapshots dials
+// ---- The checkpoint connection, which the sender of the checkpoints dials
 
 void Rep::DialChunkLink(const PeerPtr& peer) {
   if (closed || peer->chunk_dialer || peer->chunks_out_link) return;
   peer->last_chunk_at = loop.clock().Steady();
   if (!peer->address) return peer->queue.DropChunks();
   peer->chunk_dialer =
-      std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeerSnapshots),
+      std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeerCheckpoints),
                                     net::Dialer::Events{.connected =
                                                             [weak = weak_from_this(), peer](ConnectionPtr c) {
                                                               if (auto rep = weak.lock())
@@ -381,7 +381,7 @@ void Rep::DialChunkLink(const PeerPtr& peer) {
                                                             },
                                                         .failed =
                                                             [weak = weak_from_this(), peer](const Status&) {
-                                                              // The SnapshotSender will resend the chunk.
+                                                              // The CheckpointSender will resend the chunk.
                                                               peer->queue.DropChunks();
                                                               peer->chunk_dialer.reset();
                                                             }});
@@ -392,7 +392,7 @@ void Rep::UseChunkLink(const PeerPtr& peer, ConnectionPtr connection) {
   peer->chunks_out_link = connection;
   connection->Start({.frame =
                          [](net::Connection& c, const net::Frame&) {
-                           c.Close({Code::kCorrupt, "unexpected frame from a snapshot receiver"});
+                           c.Close({Code::kCorrupt, "unexpected frame from a checkpoint receiver"});
                          },
                      .drained =
                          [weak = weak_from_this()](net::Connection&) {
@@ -423,7 +423,7 @@ void Rep::ScheduleIdleCheck(const PeerPtr& peer, Duration after) {
 // Sends chunks round-robin across the peers, as fast as the rate limit allows.
 void Rep::PumpChunks() {
   if (closed) return;
-  const auto rate = static_cast<double>(options.snapshot_bytes_per_second);
+  const auto rate = static_cast<double>(options.checkpoint_bytes_per_second);
   const SteadyTime now = loop.clock().Steady();
   if (rate > 0) {
     const double most = rate / 20;
@@ -500,7 +500,7 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
         RETURN_IF_ERROR(CheckSender(*peer, message.from));
         add(message.group, message.from, std::move(message));
       } else {
-        ASSIGN_OR_RETURN(SnapshotReply reply, DecodeReply(bytes));
+        ASSIGN_OR_RETURN(CheckpointReply reply, DecodeReply(bytes));
         RETURN_IF_ERROR(CheckSender(*peer, reply.from));
         add(reply.group, reply.from, reply);
       }
@@ -516,7 +516,7 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
 }
 
 void Rep::OnChunk(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
-  Result<SnapshotChunk> chunk = Fail(Code::kCorrupt, "unexpected frame on a snapshot connection");
+  Result<CheckpointChunk> chunk = Fail(Code::kCorrupt, "unexpected frame on a checkpoint connection");
   if (frame.type == kChunkFrame && frame.flags == 0) chunk = DecodeChunk(frame.payload);
   Status s = chunk ? CheckSender(*peer, chunk->from) : chunk.error();
   if (!s.ok()) {
@@ -601,7 +601,7 @@ void NetTransport::Adopt(net::ConnectionPtr connection) {
     peer->dialer.reset();
     return rep.UseLink(peer, std::move(connection));
   }
-  if (theirs.role != net::Role::kPeerSnapshots || peer->removed) return connection->Abandon();
+  if (theirs.role != net::Role::kPeerCheckpoints || peer->removed) return connection->Abandon();
   if (peer->chunks_in_link) peer->chunks_in_link->Abandon();
   peer->chunks_in_link = connection;
   connection->Start({.frame =
@@ -661,11 +661,11 @@ void NetTransport::Send(Message message) {
   SendTo(rep_, message);
 }
 
-void NetTransport::Send(SnapshotReply reply) {
+void NetTransport::Send(CheckpointReply reply) {
   SendTo(rep_, reply);
 }
 
-void NetTransport::Send(SnapshotChunk chunk) {
+void NetTransport::Send(CheckpointChunk chunk) {
   PeerPtr peer = rep_->PeerOf(chunk.group, chunk.to);
   bool first = false;
   if (!peer || !peer->queue.Add(std::move(chunk), &first).ok()) {

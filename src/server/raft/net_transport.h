@@ -2,7 +2,7 @@
 //
 // One connection between each pair of processes serves all their groups. The messages that are sent to a peer
 // in one round of the event loop form one frame, called a pack, so the heartbeats of hundreds of groups cost
-// one frame per tick. Snapshots use a separate, rate-limited connection.
+// one frame per tick. Checkpoints use a separate, rate-limited connection.
 //
 // Messages to a peer stay in order. If the peer's queue is full or there is no connection, messages are
 // dropped, and Receiver::OnUnreachable reports the affected replicas.
@@ -38,11 +38,11 @@ struct NetTransportOptions {
   uint64_t incarnation = 0;  // Distinguishes restarts of this process. 0 selects a random value.
   // The interval of keepalives on an idle connection. Zero disables them, and groups then never quiesce.
   Duration keepalive_interval{};
-  Duration liveness_timeout{};                    // IsPeerAlive is true for this long after a frame arrives.
-  size_t max_peer_bytes = 32 << 20;               // Limits the messages queued for one peer.
-  size_t pack_bytes = 256 << 10;                  // No further messages are added to a pack of this size.
-  uint64_t snapshot_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
-  size_t max_snapshot_bytes = 8 << 20;            // Limits the chunks queued for one peer.
+  Duration liveness_timeout{};       // IsPeerAlive is true for this long after a frame arrives.
+  size_t max_peer_bytes = 32 << 20;  // Limits the messages queued for one peer.
+  size_t pack_bytes = 256 << 10;     // No further messages are added to a pack of this size.
+  uint64_t checkpoint_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
+  size_t max_checkpoint_bytes = 8 << 20;            // Limits the chunks queued for one peer.
   // The backoff between connection attempts.
   Duration min_pause = std::chrono::milliseconds(50), max_pause = std::chrono::seconds(1);
   // The process with the smaller id dials. The other one dials too if it is not connected after this long.
@@ -71,8 +71,8 @@ class NetTransport final : public Transport {
     virtual Loop* LoopOf(GroupId group) = 0;
     // The remaining functions run on the loop that owns the group.
     virtual void Receive(Message message) = 0;
-    virtual void Receive(SnapshotChunk chunk) = 0;
-    virtual void Receive(SnapshotReply reply) = 0;
+    virtual void Receive(CheckpointChunk chunk) = 0;
+    virtual void Receive(CheckpointReply reply) = 0;
     // Messages to this replica may have been lost. Forward this to Host::ReportUnreachable.
     virtual void OnUnreachable(GroupId group, ReplicaId replica) = 0;
   };
@@ -83,7 +83,7 @@ class NetTransport final : public Transport {
   ~NetTransport() override;
   // `receiver` must outlive the transport and all tasks that the transport has posted to its loops.
   void Start(Receiver& receiver);
-  // Takes over an accepted connection with the role kPeer or kPeerSnapshots. Call it on the loop.
+  // Takes over an accepted connection with the role kPeer or kPeerCheckpoints. Call it on the loop.
   void Adopt(net::ConnectionPtr connection);
   // Implements Listener::Events::admit for those two roles. Call it on the loop.
   Status Admit(const net::Hello& theirs, net::Hello* reply);
@@ -99,8 +99,8 @@ class NetTransport final : public Transport {
   void RemoveRoutes(GroupId group);
 
   void Send(Message message) override;
-  void Send(SnapshotChunk chunk) override;
-  void Send(SnapshotReply reply) override;
+  void Send(CheckpointChunk chunk) override;
+  void Send(CheckpointReply reply) override;
   bool IsPeerAlive(GroupId group, ReplicaId replica) const override;
 
   bool connected(ProcessId peer) const;

@@ -43,8 +43,8 @@ struct Process final : NetTransport::Receiver {
 
   Loop* LoopOf(GroupId group) override { return group.value <= 1000 ? owner : nullptr; }
   void Receive(Message m) override { messages.push_back(std::move(m)); }
-  void Receive(SnapshotChunk c) override { chunks.push_back(std::move(c)); }
-  void Receive(SnapshotReply r) override { replies.push_back(r); }
+  void Receive(CheckpointChunk c) override { chunks.push_back(std::move(c)); }
+  void Receive(CheckpointReply r) override { replies.push_back(r); }
   void OnUnreachable(GroupId group, ReplicaId replica) override { lost.emplace_back(group, replica); }
 
   // Returns the index field of the group's last message, or 0 if there is none.
@@ -62,8 +62,8 @@ struct Process final : NetTransport::Receiver {
   std::unique_ptr<NetTransport> transport;
   std::unique_ptr<net::Listener> listener;
   std::vector<Message> messages;
-  std::vector<SnapshotChunk> chunks;
-  std::vector<SnapshotReply> replies;
+  std::vector<CheckpointChunk> chunks;
+  std::vector<CheckpointReply> replies;
   std::vector<std::pair<GroupId, ReplicaId>> lost;
 };
 
@@ -87,7 +87,7 @@ Message Make(ProcessId from, ProcessId to, uint64_t group, Index index, size_t p
   return m;
 }
 
-SnapshotChunk MakeChunk(ProcessId from, ProcessId to, uint64_t group, uint64_t offset, size_t size) {
+CheckpointChunk MakeChunk(ProcessId from, ProcessId to, uint64_t group, uint64_t offset, size_t size) {
   return {.group = GroupId(group),
           .to = ReplicaOf(to, group),
           .from = ReplicaOf(from, group),
@@ -121,7 +121,7 @@ TEST(NetTransport, PacksMessagesOfOneRoundIntoOneFrame) {
   p.loop.Post([&] {
     for (uint64_t g = 1; g <= 300; ++g) p.a.transport->Send(Make(1, 2, g, g));
     p.a.transport->Send(
-        SnapshotReply{.group = GroupId(1), .to = ReplicaOf(2, 1), .from = ReplicaOf(1, 1), .index = 9});
+        CheckpointReply{.group = GroupId(1), .to = ReplicaOf(2, 1), .from = ReplicaOf(1, 1), .index = 9});
   });
   ASSERT_TRUE(p.Run([&] { return p.b.messages.size() == 300 && p.b.replies.size() == 1; }));
   EXPECT_EQ(p.b.messages[299].group, GroupId(300));
@@ -308,9 +308,9 @@ TEST(NetTransport, QueueOverflowDropsMessagesAndIsReported) {
   for (size_t i = 0; i < p.b.messages.size(); ++i) EXPECT_EQ(p.b.messages[i].index, i + 1);
 }
 
-TEST(NetTransport, SnapshotChunksAreRateLimited) {
+TEST(NetTransport, CheckpointChunksAreRateLimited) {
   NetTransportOptions options;
-  options.snapshot_bytes_per_second = 20 << 20;
+  options.checkpoint_bytes_per_second = 20 << 20;
   Pair p(options);
   ASSERT_TRUE(p.Connect());
   const SteadyTime begin = Clock::System().Steady();
@@ -392,7 +392,7 @@ TEST(NetTransport, RejectsMessageFromReplicaOfAnotherProcess) {
   forged.from = ReplicaOf(3, 7);
   p.a.transport->Send(forged);
   ASSERT_TRUE(p.Run([&] { return p.b.transport->counters().malformed == 1; }));
-  SnapshotChunk piece = MakeChunk(1, 2, 7, 0, 10);
+  CheckpointChunk piece = MakeChunk(1, 2, 7, 0, 10);
   piece.from = ReplicaOf(3, 7);
   p.a.transport->Send(piece);
   ASSERT_TRUE(p.Run([&] { return p.b.transport->counters().malformed == 2; }));
@@ -407,7 +407,7 @@ TEST(NetTransport, RejectsMessageFromReplicaOfAnotherProcess) {
 }
 
 TEST(PeerQueue, PacksAndLimits) {
-  PeerQueue queue({.bytes = 3000, .pack = 1000, .snapshot_bytes = 2500});
+  PeerQueue queue({.bytes = 3000, .pack = 1000, .checkpoint_bytes = 2500});
   bool first = true;
   EXPECT_EQ(queue.Add(Make(1, 2, 1, 1), &first).code(), Code::kUnavailable);
   queue.Open();

@@ -14,7 +14,7 @@ Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::s
     if (!in.ok() || item.empty()) return {Code::kCorrupt, "malformed batch of Raft messages"};
     const auto kind = static_cast<uint8_t>(item.front());
     if (kind != static_cast<uint8_t>(PackItem::kMessage) &&
-        kind != static_cast<uint8_t>(PackItem::kSnapshotReply)) {
+        kind != static_cast<uint8_t>(PackItem::kCheckpointReply)) {
       return {Code::kCorrupt, "unknown item type in a batch of Raft messages"};
     }
     RETURN_IF_ERROR(visit(static_cast<PackItem>(kind), item.substr(1)));
@@ -57,23 +57,24 @@ Status PeerQueue::Add(const Message& message, bool* notify) {
   return Append(PackItem::kMessage, estimated_bytes, encode, message.allow_batching, notify);
 }
 
-Status PeerQueue::Add(const SnapshotReply& reply, bool* notify) {
+Status PeerQueue::Add(const CheckpointReply& reply, bool* notify) {
   auto encode = [&](std::string* out) { EncodeReply(reply, out); };
   MutexLock lock(mu_);
-  return Append(PackItem::kSnapshotReply, 64, encode, /*patient=*/false, notify);
+  return Append(PackItem::kCheckpointReply, 64, encode, /*patient=*/false, notify);
 }
 
-Status PeerQueue::Add(SnapshotChunk chunk, bool* notify) {
+Status PeerQueue::Add(CheckpointChunk chunk, bool* notify) {
   MutexLock lock(mu_);
   *notify = false;
-  auto same = std::find_if(chunks_.begin(), chunks_.end(), [&](const SnapshotChunk& c) {
+  auto same = std::find_if(chunks_.begin(), chunks_.end(), [&](const CheckpointChunk& c) {
     return c.group == chunk.group && c.to == chunk.to;
   });
   if (same != chunks_.end()) {
     chunk_bytes_ -= same->data.size();
     chunks_.erase(same);
   }
-  if (!chunks_.empty() && chunk_bytes_ + chunk.data.size() > limits_.snapshot_bytes) return Code::kWouldBlock;
+  if (!chunks_.empty() && chunk_bytes_ + chunk.data.size() > limits_.checkpoint_bytes)
+    return Code::kWouldBlock;
   chunk_bytes_ += chunk.data.size();
   chunks_.push_back(std::move(chunk));
   *notify = !std::exchange(chunks_notified_, true);
@@ -100,13 +101,13 @@ void PeerQueue::PutBack(std::string pack) {
   packs_.push_front(std::move(pack));
 }
 
-std::optional<SnapshotChunk> PeerQueue::TakeChunk() {
+std::optional<CheckpointChunk> PeerQueue::TakeChunk() {
   MutexLock lock(mu_);
   if (chunks_.empty()) {
     chunks_notified_ = false;
     return std::nullopt;
   }
-  SnapshotChunk chunk = std::move(chunks_.front());
+  CheckpointChunk chunk = std::move(chunks_.front());
   chunks_.pop_front();
   chunk_bytes_ -= chunk.data.size();
   return chunk;

@@ -1,4 +1,4 @@
-// PeerQueue holds the outgoing messages and snapshot chunks for one peer process. It encodes messages into
+// PeerQueue holds the outgoing messages and checkpoint chunks for one peer process. It encodes messages into
 // packs as they are added.
 //
 // A pack is a sequence of items. Each item consists of the length of the rest (4 bytes, little-endian), its
@@ -23,10 +23,10 @@ namespace curvefs::raft {
 
 // The frame types on connections between Raft peers.
 inline constexpr net::FrameType kPack = net::kFirstUserType;            // Role kPeer.
-inline constexpr net::FrameType kChunkFrame = net::kFirstUserType + 1;  // Role kPeerSnapshots.
+inline constexpr net::FrameType kChunkFrame = net::kFirstUserType + 1;  // Role kPeerCheckpoints.
 inline constexpr net::FrameType kInfo = net::kFirstUserType + 2;        // See NetTransportOptions::make_info.
 
-enum class PackItem : uint8_t { kMessage = 1, kSnapshotReply = 2 };
+enum class PackItem : uint8_t { kMessage = 1, kCheckpointReply = 2 };
 
 // Calls `visit` for each item of a pack in order. Returns its first error, or kCorrupt if the pack is
 // malformed.
@@ -36,23 +36,23 @@ Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::s
 class PeerQueue {
  public:
   struct Limits {
-    size_t bytes = 32 << 20;          // Limits the queued messages.
-    size_t pack = 256 << 10;          // No further messages are added to a pack of this size.
-    size_t snapshot_bytes = 8 << 20;  // Limits the queued chunks.
+    size_t bytes = 32 << 20;            // Limits the queued messages.
+    size_t pack = 256 << 10;            // No further messages are added to a pack of this size.
+    size_t checkpoint_bytes = 8 << 20;  // Limits the queued chunks.
   };
   explicit PeerQueue(Limits limits) : limits_(limits) {}
 
   // Queues a message. Returns kUnavailable if the queue is closed and kWouldBlock if it is full. Sets
   // `*notify` if the caller must wake the consumer, which it may delay if the message allows batching.
   Status Add(const Message& message, bool* notify);
-  Status Add(const SnapshotReply& reply, bool* notify);
+  Status Add(const CheckpointReply& reply, bool* notify);
   // Replaces a queued chunk for the same replica, because the new chunk is a retry.
-  Status Add(SnapshotChunk chunk, bool* notify);
+  Status Add(CheckpointChunk chunk, bool* notify);
 
   // Removes and returns the oldest pack, if there is one.
   std::optional<std::string> TakePack();
   void PutBack(std::string pack);
-  std::optional<SnapshotChunk> TakeChunk();
+  std::optional<CheckpointChunk> TakeChunk();
 
   // The queue is open while there is a connection. Closing it discards the queued messages.
   void Open();
@@ -73,7 +73,7 @@ class PeerQueue {
   std::deque<std::string> packs_ CURVEFS_GUARDED_BY(mu_);
   bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // The last pack accepts more messages.
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::deque<SnapshotChunk> chunks_ CURVEFS_GUARDED_BY(mu_);
+  std::deque<CheckpointChunk> chunks_ CURVEFS_GUARDED_BY(mu_);
   size_t chunk_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool chunks_notified_ CURVEFS_GUARDED_BY(mu_) = false;
 };

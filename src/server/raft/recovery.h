@@ -7,8 +7,8 @@
 namespace curvefs::raft {
 
 // Returns the state from which the engine starts. With `create`, it first creates an empty log that follows
-// the state machine's snapshot. It repairs the log if a crash interrupted the installation of a snapshot. The
-// log is durable on return.
+// the state machine's checkpoint. It repairs the log if a crash interrupted the installation of a checkpoint.
+// The log is durable on return.
 //
 // Returns kExists if `create` is set and the log exists, kNotFound if it is not set and there is no log, and
 // kCorrupt if the log and the state machine do not match.

@@ -14,20 +14,20 @@
 
 namespace curvefs::raft {
 
-// Reads a Raft snapshot. The contents do not change after it is opened.
-class SnapshotReader {
+// Reads a Raft checkpoint. The contents do not change after it is opened.
+class CheckpointReader {
  public:
-  virtual ~SnapshotReader() = default;
-  virtual const SnapshotMeta& meta() const = 0;
-  // Returns `n` bytes at `offset`, or fewer at the end of the snapshot.
+  virtual ~CheckpointReader() = default;
+  virtual const CheckpointMeta& meta() const = 0;
+  // Returns `n` bytes at `offset`, or fewer at the end of the checkpoint.
   virtual Result<std::string> Read(uint64_t offset, size_t n) = 0;
 };
 
-// Stores an incoming Raft snapshot. Destroying the sink without passing it to StateMachine::Restore discards
-// the data.
-class SnapshotSink {
+// Stores an incoming Raft checkpoint. Destroying the sink without passing it to StateMachine::Restore
+// discards the data.
+class CheckpointSink {
  public:
-  virtual ~SnapshotSink() = default;
+  virtual ~CheckpointSink() = default;
   virtual Status Append(std::string_view bytes) = 0;
 };
 
@@ -37,9 +37,9 @@ class StateMachine {
  public:
   virtual ~StateMachine() = default;
 
-  // The newest durable snapshot, and the last entry applied in memory. snapshot().index <= applied(). After a
-  // restart, the driver applies the log from applied() + 1.
-  virtual SnapshotMeta snapshot() const = 0;
+  // The newest durable checkpoint, and the last entry applied in memory. checkpoint().index <= applied().
+  // After a restart, the driver applies the log from applied() + 1.
+  virtual CheckpointMeta checkpoint() const = 0;
   virtual Index applied() const = 0;
 
   // Applies consecutive committed entries, starting at applied() + 1. They include empty entries and
@@ -52,18 +52,18 @@ class StateMachine {
   virtual void LeadershipChanged(bool leads, Term term) = 0;
 
   // Durably saves the current state, or a slightly later one, and passes its metadata to `done`. Entries
-  // continue to be applied meanwhile. At most one TakeSnapshot or Restore is in progress at a time.
-  using SnapshotDone = std::function<void(Result<SnapshotMeta>)>;
-  virtual void TakeSnapshot(SnapshotDone done) = 0;
-  // Estimates how many bytes TakeSnapshot would write even if little has changed.
-  virtual uint64_t snapshot_cost_bytes() const { return 0; }
-  // Opens the newest snapshot. May return kBusy while a new one is being written.
-  virtual Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() = 0;
-  virtual Result<std::unique_ptr<SnapshotSink>> ReceiveSnapshot(const SnapshotMeta& meta) = 0;
+  // continue to be applied meanwhile. At most one TakeCheckpoint or Restore is in progress at a time.
+  using CheckpointDone = std::function<void(Result<CheckpointMeta>)>;
+  virtual void TakeCheckpoint(CheckpointDone done) = 0;
+  // Estimates how many bytes TakeCheckpoint would write even if little has changed.
+  virtual uint64_t checkpoint_cost_bytes() const { return 0; }
+  // Opens the newest checkpoint. May return kBusy while a new one is being written.
+  virtual Result<std::unique_ptr<CheckpointReader>> OpenCheckpoint() = 0;
+  virtual Result<std::unique_ptr<CheckpointSink>> ReceiveCheckpoint(const CheckpointMeta& meta) = 0;
   using Done = std::function<void(Status)>;
-  // Durably replaces the state with the snapshot in `sink` and calls `done`. After a success, snapshot() is
-  // `meta` and applied() is meta.index. A crash leaves either the old state or the new one.
-  virtual void Restore(std::unique_ptr<SnapshotSink> sink, const SnapshotMeta& meta, Done done) = 0;
+  // Durably replaces the state with the checkpoint in `sink` and calls `done`. After a success, checkpoint()
+  // is `meta` and applied() is meta.index. A crash leaves either the old state or the new one.
+  virtual void Restore(std::unique_ptr<CheckpointSink> sink, const CheckpointMeta& meta, Done done) = 0;
 };
 
 // Sends messages to other replicas without blocking. Messages may be lost, duplicated, delayed or reordered.
@@ -72,8 +72,8 @@ class Transport {
  public:
   virtual ~Transport() = default;
   virtual void Send(Message message) = 0;  // May wait a few milliseconds if message.allow_batching is set.
-  virtual void Send(SnapshotChunk chunk) = 0;  // Must not delay other messages.
-  virtual void Send(SnapshotReply reply) = 0;
+  virtual void Send(CheckpointChunk chunk) = 0;  // Must not delay other messages.
+  virtual void Send(CheckpointReply reply) = 0;
   // True if the process that hosts the replica has sent any frame within half an election timeout. Quiescent
   // groups rely on this to detect a silent peer. Host::ReportUnreachable reports a peer that has exited or
   // restarted.

@@ -61,12 +61,12 @@ struct Members {
   friend bool operator==(const Members&, const Members&) = default;
 };
 
-// Describes a Raft snapshot: the state and the membership after applying all entries up to `index`.
-struct SnapshotMeta {
+// Describes a Raft checkpoint: the state and the membership after applying all entries up to `index`.
+struct CheckpointMeta {
   Index index = 0;
   Term term = 0;  // The term of the entry at `index`.
   Members members;
-  friend bool operator==(const SnapshotMeta&, const SnapshotMeta&) = default;
+  friend bool operator==(const CheckpointMeta&, const CheckpointMeta&) = default;
 };
 
 // A membership change. It affects one replica, and a new replica starts as a learner.
@@ -90,7 +90,7 @@ enum class MessageType : uint8_t {  // The values are etcd's and are part of the
   kAppendReply = 4,
   kVote = 5,
   kVoteReply = 6,
-  kSnapshot = 7,  // Never sent over the network. See snapshot_transfer.h.
+  kCheckpoint = 7,  // Never sent over the network. See checkpoint_transfer.h.
   kHeartbeat = 8,
   kHeartbeatReply = 9,
   kTimeoutNow = 14,
@@ -107,8 +107,8 @@ struct MessageHead {
   Index index = 0, commit = 0;
   bool reject = false;
   Index reject_hint = 0;
-  std::string context;    // At most kMaxContext bytes.
-  SnapshotMeta snapshot;  // Only for kSnapshot.
+  std::string context;        // At most kMaxContext bytes.
+  CheckpointMeta checkpoint;  // Only for kCheckpoint.
 };
 inline constexpr size_t kMaxContext = 64;
 inline constexpr size_t kMaxMessageEntries = 100'000;

@@ -7,7 +7,7 @@
 #include "common/config/config.h"
 #include "common/config/shell_completion.h"
 #include "common/config/text.h"
-#include "meta/kv/snapshot.h"
+#include "meta/kv/checkpoint.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/output.h"
@@ -101,12 +101,12 @@ void AddVersionCommand(Command& parent) {
       const Json version = {{"build", CURVEFS_BUILD_TYPE},
                             {"compiler", __VERSION__},
                             {"dir_format", fs::kDirFormat},
-                            {"snapshot_format", kv::kSnapshotVersion},
+                            {"checkpoint_format", kv::kCheckpointVersion},
                             {"version", CURVEFS_VERSION}};
       Print("{}\n", version.dump());
     } else {
-      Print("curvefs {} ({}, gcc {}), directory format {}, snapshot format {}\n", CURVEFS_VERSION,
-            CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormat, kv::kSnapshotVersion);
+      Print("curvefs {} ({}, gcc {}), directory format {}, checkpoint format {}\n", CURVEFS_VERSION,
+            CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormat, kv::kCheckpointVersion);
     }
     return Status();
   });

@@ -89,7 +89,7 @@ def _crashed_standalone(box, *options, env=None):
 
 
 def _make_memory(box):
-    """A snapshot file, a journal that needs a replay, plain objects and a backup."""
+    """A checkpoint file, a journal that needs a replay, plain objects and a backup."""
     mount = _crashed_standalone(box)
     box.curvefs("backup", "create", mount)
     mount.kill()
@@ -139,7 +139,7 @@ def to_base64(text):
 
 
 def _make_cluster(box):
-    """Three metaserver directories with Raft snapshots and logs, and the MDS state with a token.
+    """Three metaserver directories with Raft checkpoints and logs, and the MDS state with a token.
 
     The state is stored as keys and values, so that the sample does not depend on the version of etcd.
     """

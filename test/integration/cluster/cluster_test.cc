@@ -23,8 +23,8 @@ int Seconds() {
 
 class ClusterTest : public testing::Test {
  protected:
-  // Small log segments and frequent Raft snapshots make it likely that a fault interrupts a rotation or a
-  // snapshot.
+  // Small log segments and frequent Raft checkpoints make it likely that a fault interrupts a rotation or a
+  // checkpoint.
   explicit ClusterTest(std::vector<std::string> more = {}) {
     std::vector<std::string> flags = {"--log-segment", "1MiB", "--snapshot-entries", "2000"};
     flags.insert(flags.end(), more.begin(), more.end());

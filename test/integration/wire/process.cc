@@ -36,7 +36,7 @@ Process::Process(ProcessId id, const ProcessOptions& options, SimDisk& disk, uin
 }
 
 void Process::OpenGroup(GroupId group, bool create) {
-  raft::SnapshotMeta first{.index = 1, .term = 1, .members = {}};
+  raft::CheckpointMeta first{.index = 1, .term = 1, .members = {}};
   for (ProcessId p = 1; p <= options_.processes; ++p) {
     first.members.voters.push_back(ReplicaOf(p, group));
     if (p != id_) transport_->SetRoute(group, ReplicaOf(p, group), p);

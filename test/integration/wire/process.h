@@ -61,8 +61,8 @@ class Process final : public raft::NetTransport::Receiver, public raft::LogSynce
   // ---- raft::NetTransport::Receiver, raft::LogSyncer
   Loop* LoopOf(GroupId) override { return &loop_; }
   void Receive(raft::Message message) override { host_->Receive(std::move(message)); }
-  void Receive(raft::SnapshotChunk chunk) override { host_->Receive(std::move(chunk)); }
-  void Receive(raft::SnapshotReply reply) override { host_->Receive(reply); }
+  void Receive(raft::CheckpointChunk chunk) override { host_->Receive(std::move(chunk)); }
+  void Receive(raft::CheckpointReply reply) override { host_->Receive(reply); }
   void OnUnreachable(GroupId group, ReplicaId replica) override { host_->ReportUnreachable(group, replica); }
   void Sync(std::function<void(Status)> done) override;
 

@@ -116,9 +116,9 @@ TEST(Wire, GroupsSurviveRestartOfEachProcess) {
   RestartEachProcess({});
 }
 
-TEST(Wire, GroupsSurviveRestartsWithSnapshots) {
+TEST(Wire, GroupsSurviveRestartsWithCheckpoints) {
   ProcessOptions options;
-  options.raft.snapshot_entries = 10;
+  options.raft.checkpoint_entries = 10;
   options.raft.keep_entries = 2;
   RestartEachProcess(options);
 }

@@ -76,7 +76,7 @@ class MountRun {
       return machine;
     };
     return {.seed = options_.seed,
-            .raft = {.snapshot_entries = 500, .keep_entries = 50},
+            .raft = {.checkpoint_entries = 500, .keep_entries = 50},
             .tick = 100 * kMillisecond,
             .clock_drift_percent = 3,
             .lease = true,

@@ -289,7 +289,8 @@ std::vector<Notice> HeartbeatTracker::StuckReplicas(const ClusterView& view, Ste
       const bool same = before != behind_.end() && before->second.applied == replica.applied();
       Behind& it = behind[key] = same ? before->second : Behind{.applied = replica.applied(), .since = now};
       if (entry.last - it.since < options_.stable_after || std::exchange(it.logged, true)) continue;
-      // The replica may be receiving a Raft snapshot, be unable to reach its leader, or have a divergent log.
+      // The replica may be receiving a Raft checkpoint, be unable to reach its leader, or have a divergent
+      // log.
       events.push_back(
           {FormatLogLine("replica is not catching up with its leader; check its metaserver's log",
                          {{"copyset", id},

@@ -78,7 +78,7 @@ struct Operator {
   Scheduler by = Scheduler::kRecover;
   uint64_t add = 0, remove = 0;  // Replica ids, or 0 for none.
   uint32_t lead = 0;             // The metaserver that should become the leader, or 0.
-  uint32_t source = 0;           // The leader's metaserver at the start, which sends the Raft snapshot.
+  uint32_t source = 0;           // The leader's metaserver at the start, which sends the Raft checkpoint.
   size_t min_voters = 0;         // No healthy voter is removed if there are only this many.
   std::string reason;
   SteadyTime begun{}, deadline{};

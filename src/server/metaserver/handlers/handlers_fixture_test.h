@@ -23,8 +23,8 @@ using test::SimDisk;
 
 struct NoTransport final : raft::Transport {
   void Send(raft::Message) override {}
-  void Send(raft::SnapshotChunk) override {}
-  void Send(raft::SnapshotReply) override {}
+  void Send(raft::CheckpointChunk) override {}
+  void Send(raft::CheckpointReply) override {}
   bool IsPeerAlive(raft::GroupId, raft::ReplicaId) const override { return false; }
 };
 struct Syncer final : raft::LogSyncer {

@@ -157,7 +157,7 @@ void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset
   out->set_applied(status.applied);
   out->set_first(status.first);
   out->set_last(status.last);
-  out->set_snapshot(status.snapshot);
+  out->set_snapshot(status.checkpoint);
   for (const auto* list : {&status.members.voters, &status.members.learners}) {
     for (raft::ReplicaId replica : *list) {
       proto::CopysetPeer* peer = out->add_peer();
@@ -345,9 +345,9 @@ void Transfer(CallContext call, HostedCopyset& hosted, const proto::TransferLead
       EncodeReply(call.server, &hosted, hosted.group->TransferLeadership(raft::ReplicaId(in.replica_id()))));
 }
 
-void Snapshot(CallContext call, HostedCopyset& hosted, const proto::SnapshotCopysetRequest&,
-              ReplyCallback reply) {
-  hosted.group->SnapshotNow();
+void Checkpoint(CallContext call, HostedCopyset& hosted, const proto::SnapshotCopysetRequest&,
+                ReplyCallback reply) {
+  hosted.group->CheckpointNow();
   reply(EncodeReply(call.server, &hosted, hosted.group->status().failure));
 }
 
@@ -513,7 +513,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1026, "ListCopysets", false, &List},
     {1027, "ChangePeers", true, kOnCopyset<proto::ChangePeersRequest, &ChangePeers>},
     {1028, "TransferLeader", true, kOnCopyset<proto::TransferLeaderRequest, &Transfer>},
-    {1029, "SnapshotCopyset", true, kOnCopyset<proto::SnapshotCopysetRequest, &Snapshot>},
+    {1029, "SnapshotCopyset", true, kOnCopyset<proto::SnapshotCopysetRequest, &Checkpoint>},
     {1030, "DestroyCopyset", true, &Run<proto::DestroyCopysetRequest, &Destroy>},
     {1031, "GetStateDigest", true, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
     {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},

@@ -108,7 +108,7 @@ Status CopysetLoop::OpenOne(const CopysetDescription& d) {
   RETURN_IF_ERROR(opened);
   // A replica without a log was not completely created, so it has not taken part in Raft yet.
   const bool create = !parts_.log->Info(d.id).has_value();
-  if (create && hosted->copyset->state_machine().snapshot().index > 1) {
+  if (create && hosted->copyset->state_machine().checkpoint().index > 1) {
     return {Code::kNotFound,
             "the Raft log of this replica is missing, so it could lose acknowledged entries or vote twice; "
             "restore the directory 'log', or remove this replica and add a new one"};

@@ -188,7 +188,7 @@ Status MetaServer::Listen() {
           .process_of = MetaserverOf,
           .keepalive_interval = options_.tick,
           .liveness_timeout = options_.tick * options_.group.election_ticks / 2,
-          .snapshot_bytes_per_second = options_.snapshot_bytes_per_second,
+          .checkpoint_bytes_per_second = options_.checkpoint_bytes_per_second,
           .make_info = std::bind_front(&RollbackGuard::MessageFor, rollback_guard_.get()),
           .on_info = std::bind_front(&RollbackGuard::OnMessage, rollback_guard_.get())});
   for (auto& loop : loops_) loop->SetTransport(*transport_);
@@ -529,11 +529,11 @@ void MetaServer::Receive(raft::Message message) {
   CopysetLoop& loop = LoopFor(message.group);
   if (loop.MayReceive(message.group)) loop.host().Receive(std::move(message));
 }
-void MetaServer::Receive(raft::SnapshotChunk chunk) {
+void MetaServer::Receive(raft::CheckpointChunk chunk) {
   CopysetLoop& loop = LoopFor(chunk.group);
   if (loop.MayReceive(chunk.group)) loop.host().Receive(std::move(chunk));
 }
-void MetaServer::Receive(raft::SnapshotReply reply) {
+void MetaServer::Receive(raft::CheckpointReply reply) {
   LoopFor(reply.group).host().Receive(std::move(reply));
 }
 void MetaServer::OnUnreachable(raft::GroupId group, raft::ReplicaId replica) {

@@ -54,8 +54,8 @@ struct ServerOptions {
   raft::GroupOptions group;          // Its `lease` is derived from `tick` and `lease_drift`.
   raft::LogOptions log;
   RollbackOptions rollback;
-  uint64_t snapshot_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
-  uint64_t client_rate = 0;                       // Requests per second and connection. 0 means unlimited.
+  uint64_t checkpoint_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
+  uint64_t client_rate = 0;                         // Requests per second and connection. 0 means unlimited.
   Duration handover_limit = std::chrono::seconds(3);  // How long HandOver waits.
   proto::ServerReport report;  // The settings and the certificate expiry to report to health checks.
   // Create the Raft engine and the threads that run it (see server/raft/etcd/etcd_engine.h). They are
@@ -126,8 +126,8 @@ class MetaServer final : public raft::NetTransport::Receiver {
   // ---- raft::NetTransport::Receiver
   Loop* LoopOf(raft::GroupId group) override;
   void Receive(raft::Message message) override;
-  void Receive(raft::SnapshotChunk chunk) override;
-  void Receive(raft::SnapshotReply reply) override;
+  void Receive(raft::CheckpointChunk chunk) override;
+  void Receive(raft::CheckpointReply reply) override;
   void OnUnreachable(raft::GroupId group, raft::ReplicaId replica) override;
 
  private:

@@ -131,8 +131,8 @@ std::string MetaServer::MetricsText() {
         [](const Row& r) { return r.status.applied; });
   gauge("curvefs_copyset_last_index", "Index of the last log entry.",
         [](const Row& r) { return r.status.last; });
-  gauge("curvefs_copyset_snapshot_index", "Log index of the latest Raft snapshot.",
-        [](const Row& r) { return r.status.snapshot; });
+  gauge("curvefs_copyset_checkpoint_index", "Log index of the latest Raft checkpoint.",
+        [](const Row& r) { return r.status.checkpoint; });
   gauge("curvefs_copyset_log_bytes", "Payload bytes of the entries in the log.",
         [](const Row& r) { return r.log_bytes; });
   gauge("curvefs_copyset_pairs", "Key-value pairs in the state.", [](const Row& r) { return r.pairs; });
@@ -141,8 +141,8 @@ std::string MetaServer::MetricsText() {
         [](const Row& r) { return r.status.proposals; });
   gauge("curvefs_copyset_queued_reads", "Reads that wait for the leader to be confirmed or to catch up.",
         [](const Row& r) { return r.status.reads; });
-  gauge("curvefs_copyset_sending_snapshots", "Replicas that are being sent a Raft snapshot.",
-        [](const Row& r) { return r.status.sending_snapshots; });
+  gauge("curvefs_copyset_sending_checkpoints", "Replicas that are being sent a Raft checkpoint.",
+        [](const Row& r) { return r.status.sending_checkpoints; });
   gauge("curvefs_copyset_stopped", "1 if the replica has stopped after a failure. The log has the cause.",
         [](const Row& r) { return !r.status.failure.ok(); });
   gauge("curvefs_copyset_diverged", "1 if a scrub has found that the replica differs from its leader.",

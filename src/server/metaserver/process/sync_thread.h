@@ -46,7 +46,7 @@ class SyncThread {
   std::thread thread_;
 };
 
-// Runs jobs such as Raft snapshots and replica creation in FIFO order, and periodically trims the Raft log.
+// Runs jobs such as Raft checkpoints and replica creation in FIFO order, and periodically trims the Raft log.
 class BackgroundThread {
  public:
   explicit BackgroundThread(raft::LogStore& log);

@@ -48,9 +48,9 @@ Result<UnsafeRecoveryReport> ForceSingleReplica(Disk& disk, raft::LogStore& log,
                 fmt::format("replica {} is already the only member of copyset {}", survivor, group));
   LogError("unsafe recovery is making one replica the only member of its copyset",
            {{"copyset", group}, {"replica", survivor}, {"detail", kUnsafeRecoveryWarning}});
-  // Use a new term. Write the state before the log, as when a Raft snapshot is installed: after a crash in
+  // Use a new term. Write the state before the log, as when a Raft checkpoint is installed: after a crash in
   // between, the next start resets the log to match the state.
-  ASSIGN_OR_RETURN(const raft::SnapshotMeta meta,
+  ASSIGN_OR_RETURN(const raft::CheckpointMeta meta,
                    replica->ForceSingleMember(survivor, std::max(info->hard.term, replica->term()) + 1));
   RETURN_IF_ERROR(log.Reset(group, meta, {.term = meta.term, .commit = meta.index}));
   RETURN_IF_ERROR(log.Sync());

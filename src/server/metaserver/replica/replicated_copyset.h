@@ -5,7 +5,7 @@
 // applied. This class owns the parts that do this, connects them, and is the entry point for the request
 // handlers:
 //
-//   CopysetStateMachine   the applied state and its Raft snapshots; the only part that followers use
+//   CopysetStateMachine   the applied state and its Raft checkpoints; the only part that followers use
 //   ProposalQueue         batches that are proposed but not yet applied
 //   RequestPipeline       the stages of a read and of a mutation
 //   SessionManager        sessions, the reply cache and advisory locks

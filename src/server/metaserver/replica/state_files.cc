@@ -8,22 +8,22 @@
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "meta/kv/checkpoint.h"
 #include "meta/kv/packed_dir.h"
-#include "meta/kv/snapshot.h"
 #include "server/metaserver/replica/state_machine.h"
 #include "server/raft/message.h"
 
 namespace curvefs::metaserver {
 
-Result<raft::SnapshotMeta> PositionOf(const kv::KVStore& store) {
+Result<raft::CheckpointMeta> PositionOf(const kv::KVStore& store) {
   std::string value;
   Status s = store.Get(CopysetStateMachine::kMembersKey, &value);
   if (s.code() == Code::kNotFound) {
-    if (store.applied() == 0) return raft::SnapshotMeta();
+    if (store.applied() == 0) return raft::CheckpointMeta();
     return Fail(Code::kCorrupt, "the state of the copyset has no Raft membership record");
   }
   RETURN_IF_ERROR(s);
-  ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(value));
+  ASSIGN_OR_RETURN(raft::CheckpointMeta meta, raft::DecodeMeta(value));
   meta.index = store.applied();
   return meta;
 }
@@ -32,7 +32,7 @@ namespace {
 
 Status WrongEngineError(const std::string& where) {
   return {Code::kInvalid,
-          fmt::format("cannot receive a Raft snapshot into {}: it is from another metadata engine; all "
+          fmt::format("cannot receive a Raft checkpoint into {}: it is from another metadata engine; all "
                       "replicas of a copyset need the same --meta-engine",
                       where)};
 }
@@ -41,20 +41,21 @@ bool MatchesMagic(std::string_view bytes, std::string_view magic) {
   return bytes.substr(0, magic.size()) == magic.substr(0, bytes.size());
 }
 
-Status WrongSnapshotError(const std::string& where) {
-  return {Code::kCorrupt,
-          fmt::format("the Raft snapshot received into {} does not have the index, term and members that the "
-                      "leader announced",
-                      where)};
+Status WrongCheckpointError(const std::string& where) {
+  return {
+      Code::kCorrupt,
+      fmt::format("the Raft checkpoint received into {} does not have the index, term and members that the "
+                  "leader announced",
+                  where)};
 }
 
 // ---- Memory engine
 
-class FileReader final : public raft::SnapshotReader {
+class FileReader final : public raft::CheckpointReader {
  public:
-  FileReader(raft::SnapshotMeta meta, std::unique_ptr<File> file)
+  FileReader(raft::CheckpointMeta meta, std::unique_ptr<File> file)
       : meta_(std::move(meta)), file_(std::move(file)) {}
-  const raft::SnapshotMeta& meta() const override { return meta_; }
+  const raft::CheckpointMeta& meta() const override { return meta_; }
   Result<std::string> Read(uint64_t offset, size_t n) override {
     std::string bytes(n, '\0');
     ASSIGN_OR_RETURN(size_t got, file_->Read(offset, bytes.data(), n));
@@ -63,15 +64,15 @@ class FileReader final : public raft::SnapshotReader {
   }
 
  private:
-  raft::SnapshotMeta meta_;
+  raft::CheckpointMeta meta_;
   std::unique_ptr<File> file_;
 };
 
-class FileSink final : public raft::SnapshotSink {
+class FileSink final : public raft::CheckpointSink {
  public:
   FileSink(std::unique_ptr<File> file, std::string path) : file_(std::move(file)), path_(std::move(path)) {}
   Status Append(std::string_view bytes) override {
-    if (size_ == 0 && !MatchesMagic(bytes, kv::kSnapshotMagic)) return WrongEngineError(path_);
+    if (size_ == 0 && !MatchesMagic(bytes, kv::kCheckpointMagic)) return WrongEngineError(path_);
     RETURN_IF_ERROR(file_->Write(size_, bytes));
     size_ += bytes.size();
     return {};
@@ -84,18 +85,18 @@ class FileSink final : public raft::SnapshotSink {
   uint64_t size_ = 0;
 };
 
-// Verifies a whole snapshot file and returns its index, term and membership.
-Result<raft::SnapshotMeta> PositionOfFile(Disk& disk, const std::string& path) {
+// Verifies a whole checkpoint file and returns its index, term and membership.
+Result<raft::CheckpointMeta> PositionOfFile(Disk& disk, const std::string& path) {
   std::string members, applied;
-  RETURN_IF_ERROR(kv::ReadSnapshot(disk, path, [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(kv::ReadCheckpoint(disk, path, [&](std::string_view key, std::string_view value) {
     if (key == CopysetStateMachine::kMembersKey) members = value;
     if (key == kv::kAppliedKey) applied = value;
   }));
   if (members.empty() || applied.size() != sizeof(raft::Index))
     return Fail(
         Code::kCorrupt,
-        fmt::format("{} is not a copyset snapshot: it has no Raft membership or applied index", path));
-  ASSIGN_OR_RETURN(raft::SnapshotMeta meta, raft::DecodeMeta(members));
+        fmt::format("{} is not a copyset checkpoint: it has no Raft membership or applied index", path));
+  ASSIGN_OR_RETURN(raft::CheckpointMeta meta, raft::DecodeMeta(members));
   meta.index = GetLe<raft::Index>(applied.data());
   return meta;
 }
@@ -118,25 +119,25 @@ class MemoryFiles final : public StateFiles {
     return store;
   }
 
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
+  Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint(const raft::CheckpointMeta& saved) override {
     ASSIGN_OR_RETURN(auto file, disk_.Open(store_dir_ + "/snapshot", Disk::Mode::kRead));
     return std::make_unique<FileReader>(saved, std::move(file));
   }
-  Status PrepareSnapshot(kv::KVStore&) override { return {}; }
+  Status PrepareCheckpoint(kv::KVStore&) override { return {}; }
 
-  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
-    // Never truncate the old file. After a crash during Install, it could be the installed snapshot under its
-    // former name.
+  Result<std::unique_ptr<raft::CheckpointSink>> ReceiveCheckpoint() override {
+    // Never truncate the old file. After a crash during Install, it could be the installed checkpoint under
+    // its former name.
     if (Status s = disk_.Remove(incoming_); !s.ok() && s.code() != Code::kNotFound) return Fail(s);
     ASSIGN_OR_RETURN(auto file, disk_.Open(incoming_, Disk::Mode::kCreateNew));
     return std::make_unique<FileSink>(std::move(file), incoming_);
   }
 
-  Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
-                                               const raft::SnapshotMeta& announced) override {
+  Result<std::unique_ptr<kv::KVStore>> Install(raft::CheckpointSink& sink,
+                                               const raft::CheckpointMeta& announced) override {
     RETURN_IF_ERROR(static_cast<FileSink&>(sink).Sync());
-    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOfFile(disk_, incoming_));
-    if (received != announced) return Fail(WrongSnapshotError(incoming_));
+    ASSIGN_OR_RETURN(const raft::CheckpointMeta received, PositionOfFile(disk_, incoming_));
+    if (received != announced) return Fail(WrongCheckpointError(incoming_));
     RETURN_IF_ERROR(disk_.Rename(incoming_, store_dir_ + "/snapshot"));
     RETURN_IF_ERROR(disk_.SyncDir(store_dir_));
     auto store = kv::MakeMemoryStore(disk_, store_dir_);
@@ -171,25 +172,25 @@ void RemoveTreeOrWarn(Disk& disk, const std::string& dir) {
 // Owns a checkpoint directory, which is shared by its readers and deleted with the last of them.
 class CheckpointDir {
  public:
-  CheckpointDir(Disk& disk, std::string dir, raft::SnapshotMeta meta)
+  CheckpointDir(Disk& disk, std::string dir, raft::CheckpointMeta meta)
       : disk_(disk), dir_(std::move(dir)), meta_(std::move(meta)) {}
   ~CheckpointDir() { RemoveTreeOrWarn(disk_, dir_); }
   CheckpointDir(const CheckpointDir&) = delete;
   CheckpointDir& operator=(const CheckpointDir&) = delete;
   const std::string& dir() const { return dir_; }
-  const raft::SnapshotMeta& meta() const { return meta_; }
+  const raft::CheckpointMeta& meta() const { return meta_; }
 
  private:
   Disk& disk_;
   const std::string dir_;
-  const raft::SnapshotMeta meta_;
+  const raft::CheckpointMeta meta_;
 };
 
-class CheckpointReader final : public raft::SnapshotReader {
+class CheckpointDirReader final : public raft::CheckpointReader {
  public:
-  CheckpointReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::PackReader> pack)
+  CheckpointDirReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::PackReader> pack)
       : copy_(std::move(copy)), pack_(std::move(pack)) {}
-  const raft::SnapshotMeta& meta() const override { return copy_->meta(); }
+  const raft::CheckpointMeta& meta() const override { return copy_->meta(); }
   Result<std::string> Read(uint64_t offset, size_t n) override { return pack_->Read(offset, n); }
 
  private:
@@ -197,7 +198,7 @@ class CheckpointReader final : public raft::SnapshotReader {
   const std::unique_ptr<kv::PackReader> pack_;
 };
 
-class DirSink final : public raft::SnapshotSink {
+class DirSink final : public raft::CheckpointSink {
  public:
   DirSink(Disk& disk, const std::string& dir) : unpacker_(disk, dir), dir_(dir) {}
   Status Append(std::string_view bytes) override {
@@ -240,22 +241,22 @@ class RocksFiles final : public StateFiles {
     return store;
   }
 
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot(const raft::SnapshotMeta& saved) override {
+  Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint(const raft::CheckpointMeta& saved) override {
     // Share a checkpoint that is being sent already, unless the log has been trimmed past it.
     std::shared_ptr<CheckpointDir> copy = ready_ ? std::exchange(ready_, nullptr) : in_use_.lock();
     if (!copy || copy->meta().index < saved.index)
       return Fail(Code::kBusy, "a checkpoint of the state is being created; retry later");
     ASSIGN_OR_RETURN(auto pack, kv::PackReader::Open(disk_, copy->dir()));
     in_use_ = copy;
-    return std::make_unique<CheckpointReader>(std::move(copy), std::move(pack));
+    return std::make_unique<CheckpointDirReader>(std::move(copy), std::move(pack));
   }
 
-  Status PrepareSnapshot(kv::KVStore& store) override {
+  Status PrepareCheckpoint(kv::KVStore& store) override {
     ready_.reset();
     const std::string dir = dir_ + "/" + Name(kCheckpointPrefix, ++checkpoints_);
     RETURN_IF_ERROR(store.Checkpoint(dir));
     // Entries were applied concurrently, so read the position from the checkpoint itself.
-    Result<raft::SnapshotMeta> meta = [&]() -> Result<raft::SnapshotMeta> {
+    Result<raft::CheckpointMeta> meta = [&]() -> Result<raft::CheckpointMeta> {
       kv::RocksOptions options = rocks_;
       options.read_only = true;
       auto copy = kv::MakeRocksStore(dir, options);
@@ -270,22 +271,22 @@ class RocksFiles final : public StateFiles {
     return meta.error();
   }
 
-  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot() override {
+  Result<std::unique_ptr<raft::CheckpointSink>> ReceiveCheckpoint() override {
     const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
     RETURN_IF_ERROR(RemoveTree(disk_, dir));
     RETURN_IF_ERROR(disk_.MakeDir(dir));
     return std::make_unique<DirSink>(disk_, dir);
   }
 
-  Result<std::unique_ptr<kv::KVStore>> Install(raft::SnapshotSink& sink,
-                                               const raft::SnapshotMeta& announced) override {
+  Result<std::unique_ptr<kv::KVStore>> Install(raft::CheckpointSink& sink,
+                                               const raft::CheckpointMeta& announced) override {
     const std::string dir = dir_ + "/" + Name(kDbPrefix, number_ + 1);
     RETURN_IF_ERROR(static_cast<DirSink&>(sink).Finish());
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
     ASSIGN_OR_RETURN(auto store, Open(number_ + 1));
     RETURN_IF_ERROR(store->Verify());
-    ASSIGN_OR_RETURN(const raft::SnapshotMeta received, PositionOf(*store));
-    if (received != announced) return Fail(WrongSnapshotError(dir));
+    ASSIGN_OR_RETURN(const raft::CheckpointMeta received, PositionOf(*store));
+    if (received != announced) return Fail(WrongCheckpointError(dir));
     RETURN_IF_ERROR(disk_.WriteFileAtomically(current_, Name(kDbPrefix, number_ + 1)));
     ++number_;
     return store;

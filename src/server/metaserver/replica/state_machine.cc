@@ -11,7 +11,7 @@ namespace curvefs::metaserver {
 namespace {
 
 // Returns a batch that stores `position` under kMembersKey.
-kv::WriteBatch PositionBatch(const raft::SnapshotMeta& position) {
+kv::WriteBatch PositionBatch(const raft::CheckpointMeta& position) {
   std::string encoded;
   raft::EncodeMeta(position, &encoded);
   kv::WriteBatch batch;
@@ -40,15 +40,15 @@ Result<std::unique_ptr<CopysetStateMachine>> CopysetStateMachine::Open(
   const size_t slash = path.rfind('/');
   RETURN_IF_ERROR(disk.SyncDir(slash == 0 ? "/" : path.substr(0, slash)));
   ASSIGN_OR_RETURN(machine->store_, machine->files_->Load());
-  ASSIGN_OR_RETURN(machine->snapshot_, PositionOf(*machine->store_));
-  if (machine->snapshot_.index == 0 && !initial_members.voters.empty()) {
+  ASSIGN_OR_RETURN(machine->checkpoint_, PositionOf(*machine->store_));
+  if (machine->checkpoint_.index == 0 && !initial_members.voters.empty()) {
     const kv::WriteBatch batch = PositionBatch({.index = 1, .term = 1, .members = initial_members});
     RETURN_IF_ERROR(machine->store_->Apply(batch.encoded(), 1));
     ASSIGN_OR_RETURN(const Seq saved, machine->store_->Save());
     CURVEFS_CHECK(saved == 1);
-    ASSIGN_OR_RETURN(machine->snapshot_, PositionOf(*machine->store_));
+    ASSIGN_OR_RETURN(machine->checkpoint_, PositionOf(*machine->store_));
   }
-  machine->position_ = machine->snapshot_;
+  machine->position_ = machine->checkpoint_;
   return machine;
 }
 
@@ -63,7 +63,7 @@ Status CopysetStateMachine::ApplyEntries(std::span<const raft::Entry> entries) {
   for (const raft::Entry& e : entries) {
     std::string_view payload = raft::BytesOf(e.payload);
     std::string with_versions;
-    raft::SnapshotMeta position = position_;
+    raft::CheckpointMeta position = position_;
     position.term = e.term;
     raft::MemberChange change;
     const bool data = e.kind == raft::EntryKind::kData;
@@ -97,20 +97,21 @@ void CopysetStateMachine::LeadershipChanged(bool leads, raft::Term term) {
   if (observer_ != nullptr) observer_->LeadershipChanged(leads, term);
 }
 
-Result<raft::SnapshotMeta> CopysetStateMachine::ForceSingleMember(raft::ReplicaId survivor, raft::Term term) {
+Result<raft::CheckpointMeta> CopysetStateMachine::ForceSingleMember(raft::ReplicaId survivor,
+                                                                    raft::Term term) {
   CURVEFS_CHECK(observer_ == nullptr && term > position_.term);
-  const raft::SnapshotMeta next{
+  const raft::CheckpointMeta next{
       .index = applied() + 1, .term = term, .members = {.voters = {survivor}, .learners = {}}};
   kv::WriteBatch batch = PositionBatch(next);
   RETURN_IF_ERROR(SkipIdsAfterDataLoss(*store_, &batch));
   RETURN_IF_ERROR(store_->Apply(batch.encoded(), next.index));
   ASSIGN_OR_RETURN(const Seq saved, store_->Save());
   CURVEFS_CHECK(saved == next.index);
-  snapshot_ = position_ = next;
+  checkpoint_ = position_ = next;
   return next;
 }
 
-void CopysetStateMachine::TakeSnapshot(SnapshotDone done) {
+void CopysetStateMachine::TakeCheckpoint(CheckpointDone done) {
   ++background_jobs_;
   positions_.assign(1, position_);
   auto saved = std::make_shared<Result<Seq>>(Seq{0});
@@ -121,25 +122,25 @@ void CopysetStateMachine::TakeSnapshot(SnapshotDone done) {
                     // Entries were applied during the save. Find the position at the saved index.
                     auto after = std::find_if(positions_.begin(), positions_.end(),
                                               [&](const auto& p) { return p.index > **saved; });
-                    snapshot_ = *std::prev(after);
-                    snapshot_.index = **saved;
-                    done(snapshot_);
+                    checkpoint_ = *std::prev(after);
+                    checkpoint_.index = **saved;
+                    done(checkpoint_);
                   });
 }
 
-uint64_t CopysetStateMachine::snapshot_cost_bytes() const {
+uint64_t CopysetStateMachine::checkpoint_cost_bytes() const {
   return engine_ == MetaEngine::kMemory ? store_->stats().key_value_bytes : 0;
 }
 
-Result<std::unique_ptr<raft::SnapshotReader>> CopysetStateMachine::OpenSnapshot() {
-  // While a job runs, the files may already be newer than snapshot_.
-  if (background_jobs_ > 0) return Fail(Code::kBusy, "a new Raft snapshot is being written; retry later");
-  auto reader = files_->OpenSnapshot(snapshot_);
+Result<std::unique_ptr<raft::CheckpointReader>> CopysetStateMachine::OpenCheckpoint() {
+  // While a job runs, the files may already be newer than checkpoint_.
+  if (background_jobs_ > 0) return Fail(Code::kBusy, "a new Raft checkpoint is being written; retry later");
+  auto reader = files_->OpenCheckpoint(checkpoint_);
   if (reader || reader.error().code() != Code::kBusy) return reader;
   // Prepare a checkpoint for the caller's next attempt.
   ++background_jobs_;
   auto status = std::make_shared<Status>();
-  background_.Run([this, status, store = store_.get()] { *status = files_->PrepareSnapshot(*store); },
+  background_.Run([this, status, store = store_.get()] { *status = files_->PrepareCheckpoint(*store); },
                   [this, status] {
                     --background_jobs_;
                     if (status->ok()) return;
@@ -149,16 +150,17 @@ Result<std::unique_ptr<raft::SnapshotReader>> CopysetStateMachine::OpenSnapshot(
   return reader;
 }
 
-Result<std::unique_ptr<raft::SnapshotSink>> CopysetStateMachine::ReceiveSnapshot(const raft::SnapshotMeta&) {
-  return files_->ReceiveSnapshot();
+Result<std::unique_ptr<raft::CheckpointSink>> CopysetStateMachine::ReceiveCheckpoint(
+    const raft::CheckpointMeta&) {
+  return files_->ReceiveCheckpoint();
 }
 
-void CopysetStateMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta,
-                                  Done done) {
+void CopysetStateMachine::Restore(std::unique_ptr<raft::CheckpointSink> sink,
+                                  const raft::CheckpointMeta& meta, Done done) {
   ++background_jobs_;
   struct Work {
     Status status;
-    std::unique_ptr<raft::SnapshotSink> sink;
+    std::unique_ptr<raft::CheckpointSink> sink;
     std::unique_ptr<kv::KVStore> store;
   };
   auto work = std::make_shared<Work>();
@@ -177,7 +179,7 @@ void CopysetStateMachine::Restore(std::unique_ptr<raft::SnapshotSink> sink, cons
         if (work->status.ok()) {
           std::swap(store_, work->store);
           versions_.Reset();
-          snapshot_ = position_ = meta;
+          checkpoint_ = position_ = meta;
           ++background_jobs_;
           background_.Run([this, work] { files_->Discard(std::move(work->store)); },
                           [this] { --background_jobs_; });

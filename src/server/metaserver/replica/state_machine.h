@@ -1,8 +1,8 @@
-// CopysetStateMachine is the Raft state machine of one replica: a KVStore and its Raft snapshots.
+// CopysetStateMachine is the Raft state machine of one replica: a KVStore and its Raft checkpoints.
 //
 // A log entry is a batch of puts and deletes, to which only meta::VersionKeeper adds records. The store also
 // records the membership and the term of the last applied entry under kMembersKey, which makes every saved
-// state a self-describing Raft snapshot. state_files.h describes the files.
+// state a self-describing Raft checkpoint. state_files.h describes the files.
 //
 // Offline tools use this class without a Raft group. All methods run on the group's event loop; blocking I/O
 // goes through Background.
@@ -44,7 +44,7 @@ class CopysetStateMachine final : public raft::StateMachine {
   };
 
   // Loads the state in `dir`. If there is none, creates an empty state at index 1 with `initial_members`; if
-  // that has no voters either, the replica starts at index 0 and waits for a Raft snapshot. `disk`, `clock`
+  // that has no voters either, the replica starts at index 0 and waits for a Raft checkpoint. `disk`, `clock`
   // and `background` must outlive the result.
   static Result<std::unique_ptr<CopysetStateMachine>> Open(Disk& disk, std::string dir,
                                                            const raft::Members& initial_members,
@@ -70,19 +70,20 @@ class CopysetStateMachine final : public raft::StateMachine {
   // Unsafe recovery: makes `survivor` the only member, as if by one more entry with `term`, and skips the ids
   // that lost entries may have allocated. The result is durable. Requires term > term(), and that no Raft
   // group is running.
-  Result<raft::SnapshotMeta> ForceSingleMember(raft::ReplicaId survivor, raft::Term term);
+  Result<raft::CheckpointMeta> ForceSingleMember(raft::ReplicaId survivor, raft::Term term);
 
   // raft::StateMachine:
-  raft::SnapshotMeta snapshot() const override { return snapshot_; }
+  raft::CheckpointMeta checkpoint() const override { return checkpoint_; }
   raft::Index applied() const override { return store_->applied(); }
   Status Apply(std::span<const raft::Entry> entries) override;
   void MembersChanged(const raft::Members& members, const raft::MemberChange& change) override;
   void LeadershipChanged(bool leads, raft::Term term) override;
-  void TakeSnapshot(SnapshotDone done) override;
-  uint64_t snapshot_cost_bytes() const override;
-  Result<std::unique_ptr<raft::SnapshotReader>> OpenSnapshot() override;
-  Result<std::unique_ptr<raft::SnapshotSink>> ReceiveSnapshot(const raft::SnapshotMeta& meta) override;
-  void Restore(std::unique_ptr<raft::SnapshotSink> sink, const raft::SnapshotMeta& meta, Done done) override;
+  void TakeCheckpoint(CheckpointDone done) override;
+  uint64_t checkpoint_cost_bytes() const override;
+  Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint() override;
+  Result<std::unique_ptr<raft::CheckpointSink>> ReceiveCheckpoint(const raft::CheckpointMeta& meta) override;
+  void Restore(std::unique_ptr<raft::CheckpointSink> sink, const raft::CheckpointMeta& meta,
+               Done done) override;
 
  private:
   // Forwards to whichever store is current.
@@ -112,10 +113,11 @@ class CopysetStateMachine final : public raft::StateMachine {
   meta::VersionKeeper versions_;
   Observer* observer_ = nullptr;
 
-  raft::SnapshotMeta snapshot_;  // The newest durable state.
+  raft::CheckpointMeta checkpoint_;  // The newest durable state.
   // The term and the membership as of applied(). The index is that of the entry that last changed either.
-  raft::SnapshotMeta position_;
-  std::vector<raft::SnapshotMeta> positions_;  // The values of position_ since TakeSnapshot was last called.
+  raft::CheckpointMeta position_;
+  std::vector<raft::CheckpointMeta>
+      positions_;  // The values of position_ since TakeCheckpoint was last called.
   int background_jobs_ = 0;
   const std::shared_ptr<TimeHistogram> apply_times_ = std::make_shared<TimeHistogram>();
 };

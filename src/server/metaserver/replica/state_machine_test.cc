@@ -1,4 +1,4 @@
-// Tests Raft snapshot transfer between state machines, without a Raft group. test/sim tests whole groups.
+// Tests Raft checkpoint transfer between state machines, without a Raft group. test/sim tests whole groups.
 #include "server/metaserver/replica/state_machine.h"
 
 #include <gtest/gtest.h>
@@ -45,19 +45,19 @@ class StateMachineTest : public testing::TestWithParam<MetaEngine> {
     EXPECT_TRUE(opened.has_value()) << opened.error().ToString();
     return *std::move(opened);
   }
-  static raft::SnapshotMeta SaveSnapshot(CopysetStateMachine& machine) {
-    raft::SnapshotMeta meta;
-    machine.TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { meta = *taken; });
+  static raft::CheckpointMeta SaveCheckpoint(CopysetStateMachine& machine) {
+    raft::CheckpointMeta meta;
+    machine.TakeCheckpoint([&](Result<raft::CheckpointMeta> taken) { meta = *taken; });
     return meta;
   }
-  // Opens the Raft snapshot for a lagging replica, and retries once if a checkpoint had to be created.
-  static std::unique_ptr<raft::SnapshotReader> OpenReader(CopysetStateMachine& machine) {
-    auto reader = machine.OpenSnapshot();
-    if (!reader && reader.error().code() == Code::kBusy) reader = machine.OpenSnapshot();
+  // Opens the Raft checkpoint for a lagging replica, and retries once if a checkpoint had to be created.
+  static std::unique_ptr<raft::CheckpointReader> OpenReader(CopysetStateMachine& machine) {
+    auto reader = machine.OpenCheckpoint();
+    if (!reader && reader.error().code() == Code::kBusy) reader = machine.OpenCheckpoint();
     EXPECT_TRUE(reader.has_value()) << reader.error().ToString();
     return *std::move(reader);
   }
-  static std::string All(raft::SnapshotReader& reader, size_t piece = 1 << 20) {
+  static std::string All(raft::CheckpointReader& reader, size_t piece = 1 << 20) {
     std::string bytes;
     while (true) {
       const std::string next = *reader.Read(bytes.size(), piece);
@@ -93,9 +93,9 @@ class StateMachineTest : public testing::TestWithParam<MetaEngine> {
       ASSERT_TRUE(machine.Apply(std::span(&entry, 1)).ok());
     }
   }
-  // Feeds `bytes` to `to` in pieces, as a Raft snapshot that was announced as `meta`.
-  static Status Put(const std::string& bytes, CopysetStateMachine& to, const raft::SnapshotMeta& meta) {
-    auto sink = to.ReceiveSnapshot(meta);
+  // Feeds `bytes` to `to` in pieces, as a Raft checkpoint that was announced as `meta`.
+  static Status Put(const std::string& bytes, CopysetStateMachine& to, const raft::CheckpointMeta& meta) {
+    auto sink = to.ReceiveCheckpoint(meta);
     EXPECT_TRUE(sink.has_value());
     for (size_t at = 0; at < bytes.size(); at += 1000) {
       if (Status s = (*sink)->Append(std::string_view(bytes).substr(at, 1000)); !s.ok()) return s;
@@ -104,7 +104,7 @@ class StateMachineTest : public testing::TestWithParam<MetaEngine> {
     to.Restore(*std::move(sink), meta, [&](Status s) { outcome = s; });
     return outcome;
   }
-  Status Send(CopysetStateMachine& from, CopysetStateMachine& to, const raft::SnapshotMeta& meta) {
+  Status Send(CopysetStateMachine& from, CopysetStateMachine& to, const raft::CheckpointMeta& meta) {
     return Put(All(*OpenReader(from)), to, meta);
   }
 
@@ -116,28 +116,28 @@ class StateMachineTest : public testing::TestWithParam<MetaEngine> {
   Inline background;
 };
 
-TEST_P(StateMachineTest, InstallsSnapshot) {
+TEST_P(StateMachineTest, InstallsCheckpoint) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 5, 3);
-  raft::SnapshotMeta meta;
-  one->TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { meta = *taken; });
+  raft::CheckpointMeta meta;
+  one->TakeCheckpoint([&](Result<raft::CheckpointMeta> taken) { meta = *taken; });
   EXPECT_TRUE(Send(*one, *two, meta).ok());
   EXPECT_EQ(two->applied(), 5u);
   EXPECT_EQ(Dump(*two), Dump(*one));
   two.reset();
-  EXPECT_EQ(Open("/two")->snapshot(), meta);
+  EXPECT_EQ(Open("/two")->checkpoint(), meta);
 }
 
-TEST_P(StateMachineTest, KeepsStateWhenSnapshotDiffersFromAnnouncement) {
+TEST_P(StateMachineTest, KeepsStateWhenCheckpointDiffersFromAnnouncement) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 5, 3);
   Fill(*two, 3, 2);
-  raft::SnapshotMeta meta;
-  one->TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { meta = *taken; });
-  raft::SnapshotMeta own;
-  two->TakeSnapshot([&](Result<raft::SnapshotMeta> taken) { own = *taken; });
+  raft::CheckpointMeta meta;
+  one->TakeCheckpoint([&](Result<raft::CheckpointMeta> taken) { meta = *taken; });
+  raft::CheckpointMeta own;
+  two->TakeCheckpoint([&](Result<raft::CheckpointMeta> taken) { own = *taken; });
   for (int wrong = 0; wrong < 3; ++wrong) {
-    raft::SnapshotMeta announced = meta;
+    raft::CheckpointMeta announced = meta;
     if (wrong == 0) announced.index = 9;
     if (wrong == 1) announced.term = 4;
     if (wrong == 2) announced.members.voters.pop_back();
@@ -145,16 +145,16 @@ TEST_P(StateMachineTest, KeepsStateWhenSnapshotDiffersFromAnnouncement) {
     EXPECT_EQ(two->applied(), 3u);
     two.reset();
     two = Open("/two");
-    EXPECT_EQ(two->snapshot(), own);
+    EXPECT_EQ(two->checkpoint(), own);
   }
   EXPECT_TRUE(Send(*one, *two, meta).ok());
 }
 
-TEST_P(StateMachineTest, KeepsStateWhenSnapshotIsCorruptOrTruncated) {
+TEST_P(StateMachineTest, KeepsStateWhenCheckpointIsCorruptOrTruncated) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 500, 3);
   Fill(*two, 3, 2);
-  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const raft::CheckpointMeta meta = SaveCheckpoint(*one);
   const std::string bytes = All(*OpenReader(*one));
   for (size_t part = 0; part < 20; ++part) {
     std::string damaged = bytes;
@@ -176,11 +176,11 @@ TEST_P(StateMachineTest, KeepsStateWhenSnapshotIsCorruptOrTruncated) {
   EXPECT_EQ(Dump(*two), Dump(*one));
 }
 
-// A crash leaves the last Raft snapshot or a later state, from which the log is replayed.
+// A crash leaves the last Raft checkpoint or a later state, from which the log is replayed.
 TEST_P(StateMachineTest, RecoversAppliedIndexAfterCrash) {
   auto one = Open("/one");
   Fill(*one, 300, 3);
-  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const raft::CheckpointMeta meta = SaveCheckpoint(*one);
   EXPECT_EQ(meta.index, 300u);
   Fill(*one, 400, 4);
   const std::string before = Dump(*one);
@@ -188,21 +188,21 @@ TEST_P(StateMachineTest, RecoversAppliedIndexAfterCrash) {
   one = Open("/one");
   EXPECT_GE(one->applied(), 300u);
   EXPECT_LE(one->applied(), 400u);
-  EXPECT_EQ(one->snapshot().index, one->applied());
+  EXPECT_EQ(one->checkpoint().index, one->applied());
   Fill(*one, 400, 4);
   EXPECT_EQ(Dump(*one), before);
 }
 
-TEST_P(StateMachineTest, OpenSnapshotIsStableAndCleanedUp) {
+TEST_P(StateMachineTest, OpenCheckpointIsStableAndCleanedUp) {
   auto one = Open("/one"), two = Open("/two");
   Fill(*one, 1000, 3);
-  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const raft::CheckpointMeta meta = SaveCheckpoint(*one);
   const std::string then = Dump(*one);
   auto reader = OpenReader(*one);
   EXPECT_EQ(reader->meta(), meta);
   Fill(*one, 3000, 3);
-  // A later reader must get a state that is at least as new as the last Raft snapshot.
-  const raft::SnapshotMeta later = SaveSnapshot(*one);
+  // A later reader must get a state that is at least as new as the last Raft checkpoint.
+  const raft::CheckpointMeta later = SaveCheckpoint(*one);
   auto other = OpenReader(*one);
   EXPECT_EQ(other->meta(), later);
   EXPECT_TRUE(Put(All(*reader, 777), *two, meta).ok());
@@ -220,11 +220,11 @@ TEST_P(StateMachineTest, RejectsStateOfOtherEngine) {
   if (memory()) GTEST_SKIP() << "needs a real disk for both";
   auto one = Open("/one");
   Fill(*one, 5, 3);
-  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const raft::CheckpointMeta meta = SaveCheckpoint(*one);
   auto other = TryOpen("/other", MetaEngine::kMemory);
   ASSERT_TRUE(other.has_value());
   Fill(**other, 5, 3);
-  EXPECT_EQ(SaveSnapshot(**other), meta);
+  EXPECT_EQ(SaveCheckpoint(**other), meta);
   EXPECT_EQ(Put(All(*OpenReader(*one)), **other, meta).code(), Code::kInvalid);
   EXPECT_EQ(Put(All(*OpenReader(**other)), *one, meta).code(), Code::kInvalid);
   one.reset();
@@ -233,19 +233,19 @@ TEST_P(StateMachineTest, RejectsStateOfOtherEngine) {
   EXPECT_EQ(TryOpen("/other", MetaEngine::kRocksdb).error().code(), Code::kInvalid);
 }
 
-// A crash while creating a checkpoint or receiving a Raft snapshot leaves directories behind.
+// A crash while creating or receiving a checkpoint leaves directories behind.
 TEST_P(StateMachineTest, OpenRemovesLeftoverDirectories) {
   if (memory()) GTEST_SKIP() << "the memory engine leaves no directories";
   auto one = Open("/one");
   Fill(*one, 50, 3);
-  const raft::SnapshotMeta meta = SaveSnapshot(*one);
+  const raft::CheckpointMeta meta = SaveCheckpoint(*one);
   one.reset();
   for (const char* left : {"/one/db-2", "/one/copy-1", "/one/copy-2.tmp"}) {
     std::filesystem::create_directories(root + left);
     ASSERT_TRUE(disk.WriteFileAtomically(root + left + "/000001.sst", "x").ok());
   }
   one = Open("/one");
-  EXPECT_EQ(one->snapshot(), meta);
+  EXPECT_EQ(one->checkpoint(), meta);
   EXPECT_EQ(Names(root + "/one"), (std::vector<std::string>{"db", "db-1"}));
 }
 

@@ -26,9 +26,9 @@ enum class Op : uint8_t {
   kCampaign,
   kTransfer,
   kUnreachable,
-  kSnapshotStatus,
+  kCheckpointStatus,
   kApplyChange,
-  kSnapshotMade,
+  kCheckpointMade,
   kCompact,
   kAdvance,
   kProgress,
@@ -36,7 +36,7 @@ enum class Op : uint8_t {
 };
 
 // A result is a group (8 bytes) and these flags (1), followed by the fields that Decoder::Result reads.
-constexpr uint8_t kPanicFlag = 1, kReadyFlag = 2, kWantsSnapshotFlag = 4, kMembersFlag = 8,
+constexpr uint8_t kPanicFlag = 1, kReadyFlag = 2, kWantsCheckpointFlag = 4, kMembersFlag = 8,
                   kProgressFlag = 16;
 
 constexpr size_t kOutputBufferBytes = 64 << 10;
@@ -68,7 +68,7 @@ class Encoder {
     U32(static_cast<uint32_t>(ids.size()));
     for (ReplicaId id : ids) U64(id.value);
   }
-  void Meta(const SnapshotMeta& meta) {
+  void Meta(const CheckpointMeta& meta) {
     U64(meta.index);
     U64(meta.term);
     Ids(meta.members.voters);
@@ -99,7 +99,7 @@ class Decoder {
       CURVEFS_CHECK(in_.ok());
       return group;
     }
-    out->wants_snapshot = flags & kWantsSnapshotFlag;
+    out->wants_checkpoint = flags & kWantsCheckpointFlag;
     out->status.hard = Hard();
     out->status.leader = Id();
     out->status.role = static_cast<Role>(in_.Le<uint8_t>());
@@ -134,8 +134,8 @@ class Decoder {
     members.learners = Ids();
     return members;
   }
-  SnapshotMeta Meta() {
-    SnapshotMeta meta;
+  CheckpointMeta Meta() {
+    CheckpointMeta meta;
     meta.index = in_.Le<uint64_t>();
     meta.term = in_.Le<uint64_t>();
     meta.members = ReadMembers();
@@ -166,8 +166,8 @@ class Decoder {
     bool has_hard = in_.Le<uint8_t>() != 0;
     HardState hard = Hard();
     if (has_hard) ready->hard = hard;
-    SnapshotMeta snapshot = Meta();
-    if (snapshot.index != 0) ready->snapshot = std::move(snapshot);
+    CheckpointMeta checkpoint = Meta();
+    if (checkpoint.index != 0) ready->checkpoint = std::move(checkpoint);
     ready->entries = Entries();
     ready->committed = Entries();
     ready->messages.resize(in_.Le<uint32_t>());
@@ -191,7 +191,7 @@ class Decoder {
     m->reject = in_.Le<uint8_t>() != 0;
     m->reject_hint = in_.Le<uint64_t>();
     m->context = Bytes();
-    m->snapshot = Meta();
+    m->checkpoint = Meta();
     m->entries = Entries();
   }
 
@@ -214,7 +214,7 @@ class EtcdEngine final : public Engine {
       e.Hard(state.hard);
       e.Ids(state.members.voters);
       e.Ids(state.members.learners);
-      e.Meta(state.snapshot);
+      e.Meta(state.checkpoint);
       e.U64(state.newest_replica);
       e.U64(state.base.index);
       e.U64(state.base.term);
@@ -240,7 +240,7 @@ class EtcdEngine final : public Engine {
       e.U8(m.reject);
       e.U64(m.reject_hint);
       e.Bytes(m.context);
-      e.Meta(m.snapshot);
+      e.Meta(m.checkpoint);
       e.U32(static_cast<uint32_t>(m.entries.size()));
       if (m.entries.empty()) return;
       e.U64(m.entries[0].index);
@@ -276,8 +276,8 @@ class EtcdEngine final : public Engine {
   void ReportUnreachable(GroupId group, ReplicaId peer) override {
     Command(Op::kUnreachable, group, [&](Encoder& e) { e.U64(peer.value); });
   }
-  void ReportSnapshot(GroupId group, ReplicaId peer, bool delivered) override {
-    Command(Op::kSnapshotStatus, group, [&](Encoder& e) {
+  void ReportCheckpoint(GroupId group, ReplicaId peer, bool delivered) override {
+    Command(Op::kCheckpointStatus, group, [&](Encoder& e) {
       e.U64(peer.value);
       e.U8(delivered);
     });
@@ -289,8 +289,8 @@ class EtcdEngine final : public Engine {
       e.U64(change.replica.value);
     });
   }
-  void OnSnapshotCreated(GroupId group, const SnapshotMeta& meta) override {
-    Command(Op::kSnapshotMade, group, [&](Encoder& e) { e.Meta(meta); });
+  void OnCheckpointCreated(GroupId group, const CheckpointMeta& meta) override {
+    Command(Op::kCheckpointMade, group, [&](Encoder& e) { e.Meta(meta); });
   }
   void Compact(GroupId group, Index upto) override {
     Command(Op::kCompact, group, [&](Encoder& e) { e.U64(upto); });

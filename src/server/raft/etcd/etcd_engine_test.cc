@@ -12,12 +12,12 @@ namespace curvefs::raft {
 namespace {
 
 EngineGroup Fresh(ReplicaId self, Members members) {
-  SnapshotMeta base{.index = 1, .term = 1, .members = members};
+  CheckpointMeta base{.index = 1, .term = 1, .members = members};
   return {.self = self,
           .hard = {.term = 1, .commit = 1},
           .applied = 1,
           .members = members,
-          .snapshot = base,
+          .checkpoint = base,
           .base = base};
 }
 
@@ -112,12 +112,12 @@ TEST(EtcdEngine, AllowsOneMembershipChangeAtATime) {
   engine->Advance(g);
   out = RunOne(*engine, g);
   EXPECT_EQ(out.members, (Members{.voters = {k1}, .learners = {k2}}));
-  // The log starts at index 2, so the empty learner needs a snapshot. The existing one does not list it as a
-  // member.
-  auto find_snapshot = [&](std::vector<Ready> all) {
+  // The log starts at index 2, so the empty learner needs a checkpoint. The existing one does not list it as
+  // a member.
+  auto find_checkpoint = [&](std::vector<Ready> all) {
     for (Ready& r : all) {
       for (EngineMessage& m : r.messages) {
-        if (m.type == MessageType::kSnapshot) return m.snapshot.index;
+        if (m.type == MessageType::kCheckpoint) return m.checkpoint.index;
       }
     }
     return Index{0};
@@ -135,18 +135,18 @@ TEST(EtcdEngine, AllowsOneMembershipChangeAtATime) {
     reject.index = probe;
     engine->Step(g, reject, {});
     out = RunOne(*engine, g);
-    wanted |= out.wants_snapshot;
-    EXPECT_EQ(find_snapshot(Drain(*engine, g, std::move(out))), 0u);
+    wanted |= out.wants_checkpoint;
+    EXPECT_EQ(find_checkpoint(Drain(*engine, g, std::move(out))), 0u);
   }
   EXPECT_TRUE(wanted);
-  engine->OnSnapshotCreated(g, {.index = 4, .term = 2, .members = {.voters = {k1}, .learners = {k2}}});
+  engine->OnCheckpointCreated(g, {.index = 4, .term = 2, .members = {.voters = {k1}, .learners = {k2}}});
   engine->Compact(g, 4);
   for (int i = 0; i < 3; ++i) engine->Tick(g);
   reject.type = MessageType::kHeartbeatReply;
   reject.reject = false;
   engine->Step(g, reject, {});
   out = RunOne(*engine, g);
-  EXPECT_EQ(find_snapshot(Drain(*engine, g, std::move(out))), 4u);
+  EXPECT_EQ(find_checkpoint(Drain(*engine, g, std::move(out))), 4u);
 }
 
 TEST(EtcdEngine, FollowerIdentifiesEntriesByHandleUntilDurable) {
@@ -227,20 +227,20 @@ TEST(EtcdEngine, RestartsFromItsLog) {
   EXPECT_EQ(out.status.hard, state.hard);
 }
 
-TEST(EtcdEngine, SnapshotDuringOutstandingReadyStopsGroup) {
+TEST(EtcdEngine, CheckpointDuringOutstandingReadyStopsGroup) {
   auto engine = MakeEtcdEngine();
   GroupId g(7);
   engine->AddGroup(g, Fresh(k1, {.voters = {k1, k2, k3}}));
   engine->Campaign(g);
   ASSERT_TRUE(RunOne(*engine, g).ready.has_value());
-  Message snapshot;
-  snapshot.type = MessageType::kSnapshot;
-  snapshot.group = g;
-  snapshot.from = k2;
-  snapshot.to = k1;
-  snapshot.term = 3;
-  snapshot.snapshot = {.index = 9, .term = 2, .members = {.voters = {k1, k2, k3}}};
-  engine->Step(g, snapshot, {});
+  Message checkpoint;
+  checkpoint.type = MessageType::kCheckpoint;
+  checkpoint.group = g;
+  checkpoint.from = k2;
+  checkpoint.to = k1;
+  checkpoint.term = 3;
+  checkpoint.checkpoint = {.index = 9, .term = 2, .members = {.voters = {k1, k2, k3}}};
+  engine->Step(g, checkpoint, {});
   EXPECT_NE(RunOne(*engine, g).panic.find("outstanding"), std::string::npos);
 }
 

@@ -22,8 +22,8 @@ inline const GroupId kGroup{5}, kOther{6};
 
 struct FakeTransport final : Transport {
   void Send(Message m) override { messages.push_back(std::move(m)); }
-  void Send(SnapshotChunk c) override { chunks.push_back(std::move(c)); }
-  void Send(SnapshotReply r) override { replies.push_back(std::move(r)); }
+  void Send(CheckpointChunk c) override { chunks.push_back(std::move(c)); }
+  void Send(CheckpointReply r) override { replies.push_back(std::move(r)); }
   bool IsPeerAlive(GroupId, ReplicaId replica) const override { return alive.contains(replica); }
   size_t Count(MessageType type) const {
     size_t n = 0;
@@ -32,8 +32,8 @@ struct FakeTransport final : Transport {
   }
   std::set<ReplicaId> alive;
   std::vector<Message> messages;
-  std::vector<SnapshotChunk> chunks;
-  std::vector<SnapshotReply> replies;
+  std::vector<CheckpointChunk> chunks;
+  std::vector<CheckpointReply> replies;
 };
 
 struct FakeSyncer final : LogSyncer {
@@ -51,9 +51,9 @@ struct FakeSyncer final : LogSyncer {
 };
 
 struct FakeMachine final : StateMachine {
-  explicit FakeMachine(SnapshotMeta meta)
+  explicit FakeMachine(CheckpointMeta meta)
       : meta_(std::move(meta)), applied_(meta_.index), term_(meta_.term), members_(meta_.members) {}
-  SnapshotMeta snapshot() const override { return meta_; }
+  CheckpointMeta checkpoint() const override { return meta_; }
   Index applied() const override { return applied_; }
   Status Apply(std::span<const Entry> entries) override {
     if (!fail.ok()) return fail;
@@ -66,37 +66,37 @@ struct FakeMachine final : StateMachine {
   }
   void MembersChanged(const Members& members, const MemberChange&) override { members_ = members; }
   void LeadershipChanged(bool leads, Term) override { leads_ = leads; }
-  void TakeSnapshot(SnapshotDone done) override {
-    SnapshotMeta meta{.index = applied_, .term = term_, .members = members_};
+  void TakeCheckpoint(CheckpointDone done) override {
+    CheckpointMeta meta{.index = applied_, .term = term_, .members = members_};
     pending = [this, meta, done] {
       meta_ = meta;
       done(meta);
     };
   }
-  uint64_t snapshot_cost_bytes() const override { return cost_bytes; }
-  struct Reader final : SnapshotReader {
-    SnapshotMeta meta_;
+  uint64_t checkpoint_cost_bytes() const override { return cost_bytes; }
+  struct Reader final : CheckpointReader {
+    CheckpointMeta meta_;
     std::string bytes;
-    const SnapshotMeta& meta() const override { return meta_; }
+    const CheckpointMeta& meta() const override { return meta_; }
     Result<std::string> Read(uint64_t offset, size_t n) override { return bytes.substr(offset, n); }
   };
-  struct Sink final : SnapshotSink {
+  struct Sink final : CheckpointSink {
     std::string bytes;
     Status Append(std::string_view b) override {
       bytes += b;
       return {};
     }
   };
-  Result<std::unique_ptr<SnapshotReader>> OpenSnapshot() override {
+  Result<std::unique_ptr<CheckpointReader>> OpenCheckpoint() override {
     auto reader = std::make_unique<Reader>();
     reader->meta_ = meta_;
-    reader->bytes = "snapshot";
+    reader->bytes = "contents";
     return reader;
   }
-  Result<std::unique_ptr<SnapshotSink>> ReceiveSnapshot(const SnapshotMeta&) override {
+  Result<std::unique_ptr<CheckpointSink>> ReceiveCheckpoint(const CheckpointMeta&) override {
     return std::make_unique<Sink>();
   }
-  void Restore(std::unique_ptr<SnapshotSink> sink, const SnapshotMeta& meta, Done done) override {
+  void Restore(std::unique_ptr<CheckpointSink> sink, const CheckpointMeta& meta, Done done) override {
     pending = [this, bytes = static_cast<Sink&>(*sink).bytes, meta, done] {
       meta_ = meta;
       applied_ = meta.index;
@@ -110,7 +110,7 @@ struct FakeMachine final : StateMachine {
     return true;
   }
 
-  SnapshotMeta meta_;
+  CheckpointMeta meta_;
   Index applied_;
   Term term_;
   Members members_;
@@ -138,7 +138,7 @@ class HostTest : public testing::Test {
     log_pointer = log.get();
     host = std::make_unique<Host>(options, *engine, *log, transport, syncer);
   }
-  SnapshotMeta First(std::vector<ReplicaId> voters) {
+  CheckpointMeta First(std::vector<ReplicaId> voters) {
     return {.index = 1, .term = 1, .members = {.voters = voters}};
   }
   Group* Create(GroupId id, FakeMachine& machine) {
@@ -185,7 +185,7 @@ class HostTest : public testing::Test {
     host->Receive(reply);
     Drain();
   }
-  SnapshotChunk Chunk(Index index, std::string data, uint64_t offset, bool last) {
+  CheckpointChunk Chunk(Index index, std::string data, uint64_t offset, bool last) {
     return {.group = kGroup,
             .to = k1,
             .from = k2,

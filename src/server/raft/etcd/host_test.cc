@@ -340,7 +340,7 @@ TEST_F(HostTest, OneSyncServesAllGroups) {
   EXPECT_LE(host->runs(), runs + 3);  // The groups share the runs of the engine.
 }
 
-TEST_F(HostTest, SnapshotWaitsForOutstandingReady) {
+TEST_F(HostTest, CheckpointWaitsForOutstandingReady) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   Message append = From(k2, MessageType::kAppend, 4);
@@ -375,7 +375,7 @@ TEST_F(HostTest, SnapshotWaitsForOutstandingReady) {
   EXPECT_EQ(transport.Count(MessageType::kAppendReply), 1u);
 }
 
-TEST_F(HostTest, ToleratesLostAndDuplicateSnapshotChunks) {
+TEST_F(HostTest, ToleratesLostAndDuplicateCheckpointChunks) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   host->Receive(Chunk(20, "te", 3, true));  // The first chunk was lost.
@@ -384,23 +384,23 @@ TEST_F(HostTest, ToleratesLostAndDuplicateSnapshotChunks) {
   host->Receive(Chunk(20, "sta", 0, false));
   EXPECT_EQ(transport.replies.back().offset, 3u);
   EXPECT_FALSE(transport.replies.back().done);
-  host->Receive(Chunk(10, "old", 0, true));  // An older snapshot is ignored.
+  host->Receive(Chunk(10, "old", 0, true));  // An older checkpoint is ignored.
   host->Receive(Chunk(20, "te", 3, true));
   EXPECT_TRUE(transport.replies.back().done);
   host->Pump();
   ASSERT_TRUE(machine.FinishPending());
   Drain();
   EXPECT_EQ(machine.text, "state");
-  host->Receive(Chunk(20, "sta", 0, false));  // This snapshot is already installed.
+  host->Receive(Chunk(20, "sta", 0, false));  // This checkpoint is already installed.
   EXPECT_TRUE(transport.replies.back().done);
 }
 
-// The leader fails during a transfer, and its successor has only an older snapshot.
-TEST_F(HostTest, AcceptsOlderSnapshotFromNewerLeader) {
+// The leader fails during a transfer, and its successor has only an older checkpoint.
+TEST_F(HostTest, AcceptsOlderCheckpointFromNewerLeader) {
   FakeMachine machine(First({k1, k2, k3}));
   Create(kGroup, machine);
   host->Receive(Chunk(20, "sta", 0, false));
-  SnapshotChunk next = Chunk(10, "old", 0, false);
+  CheckpointChunk next = Chunk(10, "old", 0, false);
   next.from = k3;
   next.term = 5;
   host->Receive(next);
@@ -433,7 +433,7 @@ TEST_F(HostTest, OpenRepairsLogAfterInterruptedInstall) {
   EXPECT_EQ((*group)->status().last, 9u);
   EXPECT_EQ((*group)->status().term, 5u);
   EXPECT_EQ(log->Info(kGroup)->base.index, 9u);
-  // A snapshot that ends before the log starts cannot be repaired.
+  // A checkpoint that ends before the log starts cannot be repaired.
   host->Close(kGroup);
   FakeMachine older(First({k1, k2, k3}));
   auto refused = host->Open(kGroup, k1, older);
@@ -665,8 +665,8 @@ TEST_F(HostTest, ApplyErrorStopsGroup) {
   EXPECT_EQ(group->status().leader, ReplicaId()) << "clients must not be redirected to a stopped replica";
 }
 
-TEST_F(HostTest, SnapshotsAtEntryLimitAndCompactsLog) {
-  options.snapshot_entries = 20;
+TEST_F(HostTest, CheckpointsAtEntryLimitAndCompactsLog) {
+  options.checkpoint_entries = 20;
   options.keep_entries = 5;
   OpenLog();
   FakeMachine machine(First({k1}));
@@ -679,7 +679,7 @@ TEST_F(HostTest, SnapshotsAtEntryLimitAndCompactsLog) {
   }
   ASSERT_TRUE(machine.FinishPending());
   Drain();
-  EXPECT_EQ(group->status().snapshot, 21u);
+  EXPECT_EQ(group->status().checkpoint, 21u);
   EXPECT_EQ(group->status().first, 17u);
   EXPECT_EQ(group->status().applied, 32u);
   host.reset();
@@ -693,8 +693,8 @@ TEST_F(HostTest, SnapshotsAtEntryLimitAndCompactsLog) {
   EXPECT_EQ((*reopened)->status().applied, 33u);
 }
 
-TEST_F(HostTest, LargeStateDelaysSnapshotUnlessLogBlocksTrim) {
-  options.snapshot_bytes = 1000;
+TEST_F(HostTest, LargeStateDelaysCheckpointUnlessLogBlocksTrim) {
+  options.checkpoint_bytes = 1000;
   options.keep_entries = 0;
   OpenLog();
   FakeMachine large(First({k1})), busy(First({k1}));

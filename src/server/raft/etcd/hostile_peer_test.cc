@@ -95,15 +95,15 @@ TEST_F(HostilePeer, AckOfUnsentEntriesIsIgnored) {
   EXPECT_TRUE(done);
 }
 
-TEST_F(HostilePeer, SnapshotWithoutReceiverAsMemberIsIgnored) {
+TEST_F(HostilePeer, CheckpointWithoutReceiverAsMemberIsIgnored) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
-  SnapshotChunk chunk = Chunk(20, "bytes", 0, true);
+  CheckpointChunk chunk = Chunk(20, "bytes", 0, true);
   chunk.meta.members = {.voters = {k2, k3}};
   host->Receive(chunk);
   Drain();
   EXPECT_TRUE(transport.replies.empty());
-  EXPECT_EQ(group->status().snapshot, 1u);
+  EXPECT_EQ(group->status().checkpoint, 1u);
   // A membership without voters is malformed.
   chunk.meta.members = {.learners = {k1}};
   std::string bytes;
@@ -115,12 +115,12 @@ TEST_F(HostilePeer, SnapshotWithoutReceiverAsMemberIsIgnored) {
   EXPECT_EQ(transport.replies.size(), 1u);
 }
 
-// Once the engine has a snapshot, that one is installed.
-TEST_F(HostilePeer, SecondSnapshotDoesNotReplaceFirst) {
+// Once the engine has a checkpoint, that one is installed.
+TEST_F(HostilePeer, SecondCheckpointDoesNotReplaceFirst) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   host->Receive(Chunk(20, "first", 0, true));
-  SnapshotChunk other = Chunk(30, "second", 0, true);
+  CheckpointChunk other = Chunk(30, "second", 0, true);
   other.from = k3;
   other.term = 9;
   host->Receive(other);
@@ -140,7 +140,7 @@ TEST_F(HostilePeer, RestartedRemovedReplicaStaysSilent) {
     Deliver(From(k2, type, 9));
   host->Receive(Chunk(20, "state", 0, true));
   group->Campaign();
-  group->SnapshotNow();
+  group->CheckpointNow();
   EXPECT_EQ(group->TransferLeadership(k2).code(), Code::kNotLeader);
   EXPECT_EQ(group->Propose(MakePayload("x"), nullptr).code(), Code::kNotLeader);
   Code read = Code::kOk;
@@ -166,7 +166,7 @@ TEST_F(HostilePeer, AppendAfterTermZeroIsRejected) {
 }
 
 // The replica does not campaign until its log has been durably reset, however long the disk takes.
-TEST_F(HostilePeer, NoCampaignWhileSnapshotIsPersisted) {
+TEST_F(HostilePeer, NoCampaignWhileCheckpointIsPersisted) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = Create(kGroup, machine);
   host->Receive(Chunk(20, "state", 0, true));
@@ -221,7 +221,7 @@ TEST_F(HostilePeer, RandomMessagesNeverCrashProcess) {
             {.kind = static_cast<MemberChange::Kind>(1 + below(3)), .replica = ReplicaId(1 + below(5))},
             [](Result<Index>) {});
       if (below(20) == 0) {
-        SnapshotChunk chunk = Chunk(1 + below(12), "state", below(3), below(2) == 0);
+        CheckpointChunk chunk = Chunk(1 + below(12), "state", below(3), below(2) == 0);
         chunk.group = id;
         chunk.from = ReplicaId(1 + below(5));
         chunk.term = group->status().term + below(2);

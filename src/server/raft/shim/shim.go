@@ -39,9 +39,9 @@ const (
 	opCampaign
 	opTransfer
 	opUnreachable
-	opSnapshotStatus
+	opCheckpointStatus
 	opApplyChange
-	opSnapshotMade
+	opCheckpointMade
 	opCompact
 	opAdvance
 	opProgress
@@ -51,7 +51,7 @@ const (
 const (
 	flagPanic = 1 << iota
 	flagReady
-	flagWantsSnapshot
+	flagWantsCheckpoint
 	flagConf
 	flagProgress
 )
@@ -210,7 +210,7 @@ func (g *group) command(op uint8, r *reader) {
 	case opStep:
 		m := r.message()
 		if m.Type == pb.MsgSnap && g.ready != nil {
-			panic("a snapshot was stepped while a Ready is outstanding")
+			panic("a checkpoint was stepped while a Ready is outstanding")
 		}
 		_ = g.node.Step(m) // an error means that the message was ignored
 	case opPropose:
@@ -240,7 +240,7 @@ func (g *group) command(op uint8, r *reader) {
 		}
 	case opUnreachable:
 		g.node.ReportUnreachable(r.u64())
-	case opSnapshotStatus:
+	case opCheckpointStatus:
 		peer, status := r.u64(), raft.SnapshotFinish
 		if r.u8() == 0 {
 			status = raft.SnapshotFailure
@@ -253,7 +253,7 @@ func (g *group) command(op uint8, r *reader) {
 			g.store.minSnap = index
 		}
 		g.conf = g.node.ApplyConfChange(change)
-	case opSnapshotMade:
+	case opCheckpointMade:
 		if meta := r.meta(); meta.Index > g.store.snap.Index {
 			g.store.snap = meta
 		}
@@ -351,7 +351,7 @@ func (g *group) writeOutput(w *writer) {
 		flags |= flagReady
 	}
 	if g.store.wanted {
-		flags |= flagWantsSnapshot
+		flags |= flagWantsCheckpoint
 	}
 	if g.conf != nil {
 		flags |= flagConf

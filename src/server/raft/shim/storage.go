@@ -25,9 +25,9 @@ type storage struct {
 	hard pb.HardState // at startup; the library reads it once
 	conf pb.ConfState // as of the applied index at startup
 
-	snap    pb.SnapshotMetadata // the newest snapshot of the state machine
-	minSnap uint64              // a snapshot before this index does not list the newest replica
-	wanted  bool                // the library needs a newer snapshot than snap
+	snap    pb.SnapshotMetadata // the newest checkpoint of the state machine
+	minSnap uint64              // a checkpoint before this index does not list the newest replica
+	wanted  bool                // the library needs a newer checkpoint than snap
 }
 
 func (s *storage) InitialState() (pb.HardState, pb.ConfState, error) { return s.hard, s.conf, nil }
@@ -70,7 +70,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]pb.Entry, error) {
 	return out, nil
 }
 
-// Snapshot returns only the metadata; the C++ side streams the state. A replica rejects a snapshot that was taken before
+// Snapshot returns only the metadata; the C++ side streams the state. A replica rejects a checkpoint that was taken before
 // it joined the group, so in that case Snapshot requests a newer one.
 func (s *storage) Snapshot() (pb.Snapshot, error) {
 	if s.snap.Index == 0 || s.snap.Index < s.minSnap || s.snap.Index < s.base {
@@ -92,12 +92,12 @@ func (s *storage) append(ents []pb.Entry) {
 	}
 }
 
-// reset replaces the log with an installed snapshot.
+// reset replaces the log with an installed checkpoint.
 func (s *storage) reset(meta pb.SnapshotMetadata) {
 	s.base, s.baseTerm, s.entries, s.snap = meta.Index, meta.Term, nil, meta
 }
 
-// compact discards the entries up to and including index, which must not exceed the newest snapshot's index.
+// compact discards the entries up to and including index, which must not exceed the newest checkpoint's index.
 func (s *storage) compact(index uint64) {
 	if index <= s.base || index > s.base+uint64(len(s.entries)) {
 		return

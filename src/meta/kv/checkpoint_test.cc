@@ -1,4 +1,4 @@
-#include "meta/kv/snapshot.h"
+#include "meta/kv/checkpoint.h"
 
 #include <gtest/gtest.h>
 
@@ -19,15 +19,15 @@ using Pairs = std::vector<std::pair<std::string, std::string>>;
 constexpr const char* kPath = "/snapshot";
 
 Status WritePairs(Disk& disk, const Pairs& pairs) {
-  ASSIGN_OR_RETURN(auto writer, SnapshotWriter::Create(disk, kPath, pairs.size()));
+  ASSIGN_OR_RETURN(auto writer, CheckpointWriter::Create(disk, kPath, pairs.size()));
   for (const auto& [key, value] : pairs) RETURN_IF_ERROR(writer->Add(key, value));
   return writer->Finish();
 }
 
 Status ReadPairs(Disk& disk, Pairs* pairs) {
   pairs->clear();
-  return ReadSnapshot(disk, kPath,
-                      [&](std::string_view key, std::string_view value) { pairs->emplace_back(key, value); });
+  return ReadCheckpoint(
+      disk, kPath, [&](std::string_view key, std::string_view value) { pairs->emplace_back(key, value); });
 }
 
 Pairs SomePairs() {
@@ -35,7 +35,7 @@ Pairs SomePairs() {
 }
 
 // The expected bytes are written by hand from docs/reference/formats.md.
-TEST(SnapshotTest, MatchesDocumentedFormat) {
+TEST(CheckpointTest, MatchesDocumentedFormat) {
   SimDisk disk;
   ASSERT_TRUE(WritePairs(disk, {{"k1", "abc"}, {"k2", ""}}).ok());
   std::string expected(
@@ -55,7 +55,7 @@ TEST(SnapshotTest, MatchesDocumentedFormat) {
   EXPECT_EQ(disk.Files().at(kPath), expected);
 }
 
-TEST(SnapshotTest, MatchesGoldenFile) {
+TEST(CheckpointTest, MatchesGoldenFile) {
   SimDisk disk;
   ASSERT_TRUE(WritePairs(disk, SomePairs()).ok());
   EXPECT_TRUE(test::MatchesGolden("snapshot-v1.bin", disk.Files().at(kPath)));
@@ -65,7 +65,7 @@ TEST(SnapshotTest, MatchesGoldenFile) {
   EXPECT_EQ(pairs, SomePairs());
 }
 
-TEST(SnapshotTest, HandlesEmptySnapshotAndMissingFile) {
+TEST(CheckpointTest, HandlesEmptyCheckpointAndMissingFile) {
   SimDisk disk;
   Pairs pairs;
   EXPECT_EQ(ReadPairs(disk, &pairs).code(), Code::kNotFound);
@@ -75,7 +75,7 @@ TEST(SnapshotTest, HandlesEmptySnapshotAndMissingFile) {
   EXPECT_TRUE(pairs.empty());
 }
 
-TEST(SnapshotTest, RoundTripsFileLargerThanBuffer) {
+TEST(CheckpointTest, RoundTripsFileLargerThanBuffer) {
   SimDisk disk;
   Pairs pairs, read;
   for (int i = 0; i < 20'000; ++i)
@@ -87,7 +87,7 @@ TEST(SnapshotTest, RoundTripsFileLargerThanBuffer) {
   EXPECT_EQ(read, pairs);
 }
 
-TEST(SnapshotTest, RejectsEveryTruncationAndBitFlip) {
+TEST(CheckpointTest, RejectsEveryTruncationAndBitFlip) {
   SimDisk disk;
   ASSERT_TRUE(WritePairs(disk, SomePairs()).ok());
   const std::string good = disk.Files().at(kPath);
@@ -116,9 +116,9 @@ TEST(SnapshotTest, RejectsEveryTruncationAndBitFlip) {
   EXPECT_TRUE(ReadPairs(disk, &pairs).ok());
 }
 
-TEST(SnapshotTest, RejectsMalformedFileWithValidChecksum) {
+TEST(CheckpointTest, RejectsMalformedFileWithValidChecksum) {
   auto file = [](uint32_t version, uint64_t count, const Pairs& pairs, std::string_view end) {
-    std::string bytes(kSnapshotMagic);
+    std::string bytes(kCheckpointMagic);
     PutLe<uint32_t>(&bytes, version);
     PutLe<uint64_t>(&bytes, count);
     for (const auto& [key, value] : pairs) {
@@ -151,7 +151,7 @@ TEST(SnapshotTest, RejectsMalformedFileWithValidChecksum) {
   EXPECT_EQ(read(file(1, 1, {{"k", std::string(kMaxValue + 1, 'v')}}, "\xff")), Code::kCorrupt);
 }
 
-TEST(SnapshotTest, OldSnapshotRemainsUntilNewOneIsDurable) {
+TEST(CheckpointTest, OldCheckpointRemainsUntilNewOneIsDurable) {
   const Pairs first = {{"a", "old"}}, second = SomePairs();
   for (SimDisk::Op op : {SimDisk::Op::kOpen, SimDisk::Op::kTruncate, SimDisk::Op::kWrite, SimDisk::Op::kSync,
                          SimDisk::Op::kRename, SimDisk::Op::kSyncDir}) {
@@ -171,7 +171,7 @@ TEST(SnapshotTest, OldSnapshotRemainsUntilNewOneIsDurable) {
     ASSERT_TRUE(ReadPairs(disk, &pairs).ok());
     EXPECT_EQ(pairs, second);
   }
-  // A crash at any point leaves either the old or the new snapshot.
+  // A crash at any point leaves either the old or the new checkpoint.
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     SimDisk disk;
     ASSERT_TRUE(WritePairs(disk, first).ok());
@@ -184,10 +184,10 @@ TEST(SnapshotTest, OldSnapshotRemainsUntilNewOneIsDurable) {
   }
 }
 
-TEST(SnapshotTest, UnfinishedWriterLeavesNoFile) {
+TEST(CheckpointTest, UnfinishedWriterLeavesNoFile) {
   SimDisk disk;
   {
-    auto writer = SnapshotWriter::Create(disk, kPath, 2);
+    auto writer = CheckpointWriter::Create(disk, kPath, 2);
     ASSERT_TRUE(writer.has_value());
     ASSERT_TRUE((*writer)->Add("a", "1").ok());
     EXPECT_DEATH((void)(*writer)->Finish(), "check failed");

@@ -1,4 +1,4 @@
-#include "meta/kv/snapshot.h"
+#include "meta/kv/checkpoint.h"
 
 #include <algorithm>
 #include <cstring>
@@ -21,16 +21,16 @@ std::string DirOf(const std::string& path) {
   return slash == 0 ? "/" : path.substr(0, slash);
 }
 
-class FileSnapshotWriter final : public SnapshotWriter {
+class FileCheckpointWriter final : public CheckpointWriter {
  public:
-  FileSnapshotWriter(Disk& disk, std::string path, std::unique_ptr<File> file, uint64_t pairs)
+  FileCheckpointWriter(Disk& disk, std::string path, std::unique_ptr<File> file, uint64_t pairs)
       : disk_(disk), path_(std::move(path)), file_(std::move(file)), left_(pairs) {
-    buffer_.append(kSnapshotMagic);
-    PutLe<uint32_t>(&buffer_, kSnapshotVersion);
+    buffer_.append(kCheckpointMagic);
+    PutLe<uint32_t>(&buffer_, kCheckpointVersion);
     PutLe<uint64_t>(&buffer_, pairs);
   }
 
-  ~FileSnapshotWriter() override {
+  ~FileCheckpointWriter() override {
     if (finished_) return;
     file_.reset();
     (void)disk_.Remove(path_ + ".tmp");
@@ -129,22 +129,22 @@ class HashingReader {
 
 using PairVisitor = std::function<void(std::string_view key, std::string_view value)>;
 
-// Validates a snapshot file in one pass, calling *visit for each pair unless `visit` is null.
-class SnapshotParser {
+// Validates a checkpoint file in one pass, calling *visit for each pair unless `visit` is null.
+class CheckpointParser {
  public:
-  SnapshotParser(File& file, uint64_t file_size, const std::string& path, const PairVisitor* visit)
+  CheckpointParser(File& file, uint64_t file_size, const std::string& path, const PairVisitor* visit)
       : in_(file, file_size), path_(path), visit_(visit) {}
 
   Status Run() {
-    ASSIGN_OR_RETURN(std::string_view magic, in_.Consume(kSnapshotMagic.size()));
-    if (magic != kSnapshotMagic)
-      return Corrupt(fmt::format("not a snapshot file: it does not start with {}", kSnapshotMagic));
+    ASSIGN_OR_RETURN(std::string_view magic, in_.Consume(kCheckpointMagic.size()));
+    if (magic != kCheckpointMagic)
+      return Corrupt(fmt::format("not a checkpoint file: it does not start with {}", kCheckpointMagic));
     ASSIGN_OR_RETURN(auto version, ReadNumber<uint32_t>());
-    if (version > kSnapshotVersion) {
+    if (version > kCheckpointVersion) {
       return {
           Code::kUnsupportedVersion,
           fmt::format("{} has format version {}, but this program reads up to version {}; upgrade CurveFS",
-                      path_, version, kSnapshotVersion)};
+                      path_, version, kCheckpointVersion)};
     }
     if (version == 0) return Corrupt("invalid format version 0");
     ASSIGN_OR_RETURN(auto pairs, ReadNumber<uint64_t>());
@@ -199,21 +199,21 @@ class SnapshotParser {
 
 }  // namespace
 
-Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::Create(Disk& disk, const std::string& path,
-                                                               uint64_t pairs) {
+Result<std::unique_ptr<CheckpointWriter>> CheckpointWriter::Create(Disk& disk, const std::string& path,
+                                                                   uint64_t pairs) {
   ASSIGN_OR_RETURN(auto file, disk.Open(path + ".tmp", Disk::Mode::kCreate));
-  auto writer = std::make_unique<FileSnapshotWriter>(disk, path, std::move(file), pairs);
+  auto writer = std::make_unique<FileCheckpointWriter>(disk, path, std::move(file), pairs);
   RETURN_IF_ERROR(writer->Start());
   return writer;
 }
 
-Status ReadSnapshot(Disk& disk, const std::string& path, const PairVisitor& visit) {
+Status ReadCheckpoint(Disk& disk, const std::string& path, const PairVisitor& visit) {
   auto file = disk.Open(path, Disk::Mode::kRead);
   if (!file) return file.error();
   ASSIGN_OR_RETURN(uint64_t size, (*file)->Size());
-  RETURN_IF_ERROR(SnapshotParser(**file, size, path, nullptr).Run());
+  RETURN_IF_ERROR(CheckpointParser(**file, size, path, nullptr).Run());
   // The second pass reads the file again, so it validates again.
-  return SnapshotParser(**file, size, path, &visit).Run();
+  return CheckpointParser(**file, size, path, &visit).Run();
 }
 
 }  // namespace curvefs::kv

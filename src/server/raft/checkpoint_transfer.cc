@@ -1,4 +1,4 @@
-#include "server/raft/snapshot_transfer.h"
+#include "server/raft/checkpoint_transfer.h"
 
 #include <algorithm>
 #include <utility>
@@ -7,8 +7,8 @@
 
 namespace curvefs::raft {
 
-SnapshotSender::SnapshotSender(const MessageHead& head, GroupId group, std::unique_ptr<SnapshotReader> reader,
-                               TransferOptions options)
+CheckpointSender::CheckpointSender(const MessageHead& head, GroupId group,
+                                   std::unique_ptr<CheckpointReader> reader, TransferOptions options)
     : reader_(std::move(reader)), options_(options) {
   chunk_.group = group;
   chunk_.to = head.to;
@@ -17,15 +17,15 @@ SnapshotSender::SnapshotSender(const MessageHead& head, GroupId group, std::uniq
   chunk_.meta = reader_->meta();
 }
 
-SnapshotSender::State SnapshotSender::Send(Transport& transport) {
+CheckpointSender::State CheckpointSender::Send(Transport& transport) {
   // Reading one extra byte shows whether this is the last chunk.
   auto bytes = reader_->Read(offset_, options_.chunk_bytes + 1);
   if (!bytes) {
-    LogWarning("failed to read the Raft snapshot for a follower",
+    LogWarning("failed to read the Raft checkpoint for a follower",
                {{"copyset", chunk_.group}, {"replica", chunk_.to}, {"error", bytes.error()}});
     return State::kFailed;
   }
-  SnapshotChunk chunk = chunk_;
+  CheckpointChunk chunk = chunk_;
   chunk.offset = offset_;
   chunk.last = bytes->size() <= options_.chunk_bytes;
   bytes->resize(std::min(bytes->size(), options_.chunk_bytes));
@@ -35,13 +35,13 @@ SnapshotSender::State SnapshotSender::Send(Transport& transport) {
   return State::kInProgress;
 }
 
-SnapshotSender::State SnapshotSender::Tick(Transport& transport) {
+CheckpointSender::State CheckpointSender::Tick(Transport& transport) {
   if (++ticks_without_progress_ >= options_.timeout_ticks) return State::kFailed;
   return ++ticks_ >= options_.retry_ticks ? Send(transport) : State::kInProgress;
 }
 
-SnapshotSender::State SnapshotSender::OnReply(const SnapshotReply& reply, Transport& transport) {
-  if (reply.index != index()) return State::kInProgress;  // A reply about an earlier snapshot.
+CheckpointSender::State CheckpointSender::OnReply(const CheckpointReply& reply, Transport& transport) {
+  if (reply.index != index()) return State::kInProgress;  // A reply about an earlier checkpoint.
   if (reply.done) return State::kDelivered;
   if (reply.failed) return State::kFailed;
   if (reply.offset == offset_) return State::kInProgress;  // A duplicate reply.
@@ -50,26 +50,26 @@ SnapshotSender::State SnapshotSender::OnReply(const SnapshotReply& reply, Transp
   return Send(transport);
 }
 
-bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateMachine& machine,
-                               Transport& transport) {
-  SnapshotReply reply{.group = chunk.group, .to = chunk.from, .from = chunk.to, .index = chunk.meta.index};
+bool CheckpointReceiver::OnChunk(const CheckpointChunk& chunk, Index applied, StateMachine& machine,
+                                 Transport& transport) {
+  CheckpointReply reply{.group = chunk.group, .to = chunk.from, .from = chunk.to, .index = chunk.meta.index};
   const bool same = sink_ && head_.meta == chunk.meta;
   if (chunk.meta.index <= applied || (complete_ && same)) {
     reply.done = true;
     transport.Send(reply);
     return false;
   }
-  if (complete_) return false;  // Another snapshot awaits installation. The sender will retry.
+  if (complete_) return false;  // Another checkpoint awaits installation. The sender will retry.
   if (!same) {
-    // Ignore a deposed leader, and a delayed chunk of the same leader's older snapshot. A newer leader's
-    // snapshot is accepted even if its index is lower.
+    // Ignore a deposed leader, and a delayed chunk of the same leader's older checkpoint. A newer leader's
+    // checkpoint is accepted even if its index is lower.
     if (sink_ &&
         (chunk.term < head_.term || (chunk.term == head_.term && chunk.meta.index < head_.meta.index)))
       return false;
     Reset();
-    auto sink = machine.ReceiveSnapshot(chunk.meta);
+    auto sink = machine.ReceiveCheckpoint(chunk.meta);
     if (!sink) {
-      LogWarning("failed to start receiving a Raft snapshot",
+      LogWarning("failed to start receiving a Raft checkpoint",
                  {{"copyset", chunk.group}, {"error", sink.error()}});
       reply.failed = true;
       transport.Send(reply);
@@ -80,7 +80,7 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
   // Two replicas can encode the same state differently, so start over when the sender changes.
   if (same && head_.from != chunk.from) {
     Reset();
-    auto sink = machine.ReceiveSnapshot(chunk.meta);
+    auto sink = machine.ReceiveCheckpoint(chunk.meta);
     if (!sink) return false;
     sink_ = *std::move(sink);
   }
@@ -89,7 +89,7 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
   if (chunk.offset == received_) {
     if (Status s = sink_->Append(chunk.data); !s.ok()) {
       if (std::exchange(last_error_, s.ToString()) != last_error_)
-        LogWarning("failed to store an incoming Raft snapshot; the leader will resend it",
+        LogWarning("failed to store an incoming Raft checkpoint; the leader will resend it",
                    {{"copyset", chunk.group}, {"error", s}});
       Reset();
       reply.failed = true;
@@ -105,13 +105,13 @@ bool SnapshotReceiver::OnChunk(const SnapshotChunk& chunk, Index applied, StateM
   return complete_;
 }
 
-std::unique_ptr<SnapshotSink> SnapshotReceiver::ReleaseSink() {
-  std::unique_ptr<SnapshotSink> sink = std::move(sink_);
+std::unique_ptr<CheckpointSink> CheckpointReceiver::ReleaseSink() {
+  std::unique_ptr<CheckpointSink> sink = std::move(sink_);
   Reset();
   return sink;
 }
 
-void SnapshotReceiver::Reset() {
+void CheckpointReceiver::Reset() {
   sink_.reset();
   head_ = {};
   received_ = 0;

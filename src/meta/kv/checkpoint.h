@@ -1,4 +1,4 @@
-// The snapshot file, which holds a checkpoint of the memory engine. It is unrelated to file system snapshots.
+// The checkpoint file of the memory engine.
 // The file consists of the magic "CURVEFS", a version, the number of pairs, the pairs in key order, an end
 // marker, and a checksum of all preceding bytes. See docs/reference/formats.md.
 //
@@ -16,17 +16,18 @@
 
 namespace curvefs::kv {
 
-inline constexpr std::string_view kSnapshotMagic = "CURVEFS";
-inline constexpr uint32_t kSnapshotVersion = 1;
+inline constexpr std::string_view kCheckpointMagic = "CURVEFS";
+inline constexpr uint32_t kCheckpointVersion = 1;
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};  // The value is 8 bytes, little-endian.
 
-// Streams a snapshot to a temporary file, which Finish syncs and renames to `path`. Not thread-safe.
-class SnapshotWriter {
+// Streams a checkpoint to a temporary file, which Finish syncs and renames to `path`. Not thread-safe.
+class CheckpointWriter {
  public:
   // `pairs` is the exact number of Add calls that will follow.
-  static Result<std::unique_ptr<SnapshotWriter>> Create(Disk& disk, const std::string& path, uint64_t pairs);
+  static Result<std::unique_ptr<CheckpointWriter>> Create(Disk& disk, const std::string& path,
+                                                          uint64_t pairs);
   // Removes the temporary file unless Finish has renamed it.
-  virtual ~SnapshotWriter() = default;
+  virtual ~CheckpointWriter() = default;
   // Keys must be added in strictly ascending order.
   virtual Status Add(std::string_view key, std::string_view value) = 0;
   // Call once. Aborts if fewer pairs were added than were announced to Create.
@@ -36,7 +37,7 @@ class SnapshotWriter {
 // Calls `visit` for every pair. Before the first call, verifies the structure, key order and checksum of the
 // whole file, using bounded memory. Returns kNotFound if the file does not exist, kCorrupt with the path and
 // offset if it is damaged, and kUnsupportedVersion if its format is newer.
-Status ReadSnapshot(Disk& disk, const std::string& path,
-                    const std::function<void(std::string_view key, std::string_view value)>& visit);
+Status ReadCheckpoint(Disk& disk, const std::string& path,
+                      const std::function<void(std::string_view key, std::string_view value)>& visit);
 
 }  // namespace curvefs::kv

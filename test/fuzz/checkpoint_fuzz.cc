@@ -1,10 +1,10 @@
-// Fuzzes ReadSnapshot. It must reject the file before it returns any pair, or the pairs must re-encode to the
-// same bytes. If the first byte is 1, the checksum is corrected first.
+// Fuzzes ReadCheckpoint. It must reject the file before it returns any pair, or the pairs must re-encode to
+// the same bytes. If the first byte is 1, the checksum is corrected first.
 #include <cstring>
 #include <vector>
 
 #include "common/base/hash.h"
-#include "meta/kv/snapshot.h"
+#include "meta/kv/checkpoint.h"
 #include "test/support/sim_disk.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
@@ -18,14 +18,14 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   test::SimDisk disk;
   disk.SetContent("/in", bytes);
   std::vector<std::pair<std::string, std::string>> pairs;
-  Status read = kv::ReadSnapshot(
+  Status read = kv::ReadCheckpoint(
       disk, "/in", [&](std::string_view key, std::string_view value) { pairs.emplace_back(key, value); });
   if (!read.ok()) {
     CURVEFS_CHECK(pairs.empty());
     CURVEFS_CHECK(read.code() == Code::kCorrupt || read.code() == Code::kUnsupportedVersion);
     return 0;
   }
-  auto writer = kv::SnapshotWriter::Create(disk, "/out", pairs.size());
+  auto writer = kv::CheckpointWriter::Create(disk, "/out", pairs.size());
   CURVEFS_CHECK(writer.has_value());
   for (const auto& [key, value] : pairs) CURVEFS_CHECK((*writer)->Add(key, value).ok());
   CURVEFS_CHECK((*writer)->Finish().ok());
