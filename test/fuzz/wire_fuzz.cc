@@ -62,7 +62,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       break;
     case 3: {
       size_t total = 0;
-      Status s = raft::Unpack(bytes, [&](raft::PackItem, std::string_view item) {
+      Status s = raft::ParseBundle(bytes, [&](raft::BundleItem, std::string_view item) {
         total += item.size() + 5;
         return Status();
       });

@@ -9,7 +9,7 @@
 #include "client/data/file_table.h"
 #include "client/data/object_io.h"
 #include "client/data/reader.h"
-#include "client/data/write_back.h"
+#include "client/data/write_cache.h"
 
 namespace curvefs::data {
 namespace {
@@ -35,7 +35,7 @@ struct DataCache::Parts {
         files(budget),
         compactor(options, index, files, io, counters),
         reader(options, index, files, io, compactor, counters),
-        write_back(options, index, files, io, budget, compactor, counters) {}
+        write_cache(options, index, files, io, budget, compactor, counters) {}
 
   const DataOptions options;
   DataCounters counters;
@@ -44,7 +44,7 @@ struct DataCache::Parts {
   FileTable files;
   Compactor compactor;
   Reader reader;
-  WriteBack write_back;
+  WriteCache write_cache;
 };
 
 DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options)
@@ -55,7 +55,7 @@ DataCache::~DataCache() {
 }
 
 Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& options) {
-  return parts_->write_back.Write(inode, offset, std::move(data), options);
+  return parts_->write_cache.Write(inode, offset, std::move(data), options);
 }
 
 FilePtr DataCache::Pin(InodeId inode) {
@@ -76,7 +76,7 @@ bool DataCache::IsOverdrawn() const {
 }
 
 Status DataCache::WaitUntilWithinLimit() {
-  return IsOverdrawn() ? parts_->write_back.WaitForMemory(0) : Status();
+  return IsOverdrawn() ? parts_->write_cache.WaitForMemory(0) : Status();
 }
 
 Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
@@ -90,7 +90,7 @@ uint64_t DataCache::DirtyEnd(InodeId inode) const {
 }
 
 Status DataCache::Flush(InodeId inode, bool durable_soon) {
-  return parts_->write_back.Flush(inode, durable_soon ? FlushMode::kDurableSoon : FlushMode::kAll);
+  return parts_->write_cache.Flush(inode, durable_soon ? FlushMode::kDurableSoon : FlushMode::kAll);
 }
 
 bool DataCache::MayStage(uint64_t bytes) const {
@@ -98,28 +98,28 @@ bool DataCache::MayStage(uint64_t bytes) const {
 }
 
 Status DataCache::FlushAll() {
-  return parts_->write_back.FlushAll();
+  return parts_->write_cache.FlushAll();
 }
 
 Status DataCache::FlushForShutdown() {
-  return parts_->write_back.FlushForShutdown();
+  return parts_->write_cache.FlushForShutdown();
 }
 
 std::vector<InodeId> DataCache::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
-  return parts_->write_back.FlushFiles(inodes, urgent);
+  return parts_->write_cache.FlushFiles(inodes, urgent);
 }
 
 bool DataCache::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
-  return parts_->write_back.RunBetweenFlushes(inode, f);
+  return parts_->write_cache.RunBetweenFlushes(inode, f);
 }
 
 Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
                               const std::function<Status()>& commit) {
-  return parts_->write_back.MutateRange(inode, offset, len, commit);
+  return parts_->write_cache.MutateRange(inode, offset, len, commit);
 }
 
 void DataCache::Forget(InodeId inode) {
-  parts_->write_back.Forget(inode);
+  parts_->write_cache.Forget(inode);
   parts_->io.read_cache().Forget(inode);
 }
 

@@ -9,7 +9,7 @@
 // Memory is bounded. When the write cache is full, Write waits for a flush or fails with the flush's error.
 // If a flush fails, its data becomes dirty again, below any newer writes, and is retried.
 //
-// The work is done by WriteBack, Reader and Compactor, which share a FileTable and an ObjectIo.
+// The work is done by WriteCache, Reader and Compactor, which share a FileTable and an ObjectIo.
 //
 // Thread-safe. A file can have any number of concurrent readers and writers; operations on the same bytes
 // take effect in the order in which they get the file's lock. dirty_file.h gives the lock order.

@@ -900,7 +900,7 @@ class StalledStoreTest : public DataCacheTest {
   }
   void TearDown() override { objects_.HoldPuts(false); }
 
-  Status WriteBack(uint64_t mib) {
+  Status WriteFromPageCache(uint64_t mib) {
     return cache_->Write(kFile, mib * kMiB, BufferSlice::CopyOf(block_), {.from_page_cache = true});
   }
   void ExpectStored(uint64_t mib) {
@@ -923,13 +923,13 @@ TEST_F(StalledStoreTest, CancelledCallsReturnAndLoseNothing) {
   ExpectStored(7);
 }
 
-TEST_F(StalledStoreTest, WritebackOverdrawsAndWritersWait) {
-  for (uint64_t i = 7; i < 11; ++i) ASSERT_TRUE(WriteBack(i).ok());
+TEST_F(StalledStoreTest, PageFlushOverdrawsAndWritersWait) {
+  for (uint64_t i = 7; i < 11; ++i) ASSERT_TRUE(WriteFromPageCache(i).ok());
   EXPECT_TRUE(cache_->IsOverdrawn());
   {
     const CancellationScope scope([] { return true; });
     EXPECT_EQ(cache_->WaitUntilWithinLimit().code(), Code::kInterrupted);
-    EXPECT_EQ(WriteBack(11).code(), Code::kInterrupted) << "the overdraft is bounded";
+    EXPECT_EQ(WriteFromPageCache(11).code(), Code::kInterrupted) << "the overdraft is bounded";
   }
   ExpectStored(11);
   EXPECT_FALSE(cache_->IsOverdrawn());

@@ -161,7 +161,7 @@ class Handlers {
   // Has the kernel write back the file's dirty pages, then replies with the attributes. The kernel passes
   // such a reply to stat(2) but does not apply it to its inode, so it must already have the mode, owner and
   // size. With a `writer`, the request belongs to a write(2), which is admitted again.
-  void ReplyAttributesAfterWriteback(const Exchange& x, bool statx, vfs::HandleId writer = 0);
+  void ReplyAttributesAfterPageFlush(const Exchange& x, bool statx, vfs::HandleId writer = 0);
 
   // Before it sets an ACL or links a symbolic link, the kernel itself requires that the real user owns the
   // inode. With all squashing, the inodes of the anonymous user are therefore *lent* to the caller: replies

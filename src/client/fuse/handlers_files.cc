@@ -110,7 +110,7 @@ void Handlers::LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* t
   times->attr = {};
 }
 
-void Handlers::ReplyAttributesAfterWriteback(const Exchange& x, bool statx, vfs::HandleId writer) {
+void Handlers::ReplyAttributesAfterPageFlush(const Exchange& x, bool statx, vfs::HandleId writer) {
   pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply, statx, writer] {
     const Result<bool> admitted = vfs_.AdmitWrite(id, writer);
     if (const Result<meta::Inode> inode = admitted ? vfs_.GetAttr(id) : curvefs::Fail(admitted.error())) {
@@ -128,7 +128,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   if (op.by_handle && options_.writeback_cache) {
     const Result<bool> again = vfs_.AdmitWrite(x.request.inode, op.handle);
     if (!again) return Fail(x, again.error());
-    if (*again) return ReplyAttributesAfterWriteback(x, op.statx, op.handle);
+    if (*again) return ReplyAttributesAfterPageFlush(x, op.statx, op.handle);
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return Fail(x, inode.error());
@@ -137,7 +137,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // Writeback into a full write cache can wait for the object store, and stat(2) must not.
   if (hides_pages && !op.by_handle && !options_.shared && !vfs_.AclChangedWhileWritten(inode->id) &&
       !vfs_.WritersMustWait())
-    return ReplyAttributesAfterWriteback(x, op.statx);
+    return ReplyAttributesAfterPageFlush(x, op.statx);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
   const auto stale = reader ? vfs_.FindStalePages(*inode) : std::nullopt;
@@ -232,7 +232,7 @@ void Handlers::On(Exchange& x, const Write& op) {
   if (!written) {
     if (flags.from_page_cache) {
       if (written.error().code() == Code::kIo)
-        recovery_.NoteFailedWriteback(x.request.inode, op.offset + size);
+        recovery_.NoteFailedPageFlush(x.request.inode, op.offset + size);
       InvalidateAttributes(x.reply.fd(), x.request.inode);
       // Readers must not see the pages that the flags of the file have refused.
       if (written.error().code() == Code::kNotPermitted) pages_.Post(x.request.inode, [] {});

@@ -6,7 +6,7 @@ namespace curvefs::fuse {
 
 void PageDropper::Post(InodeId inode, std::function<void()> reply) {
   Run([this, inode, reply = std::move(reply)] {
-    WriteBackPages(fd_, inode);
+    FlushPages(fd_, inode);
     reply();
   });
 }
@@ -22,8 +22,8 @@ void PageDropper::Run(Job job) {
 
 void PageDropper::DropStalePages(const vfs::Vfs::StalePages& stale, std::function<void()> reply) {
   Run([this, stale, reply = std::move(reply)] {
-    if (stale.ranges.empty()) WriteBackPages(fd_, stale.inode);
-    for (const auto& range : stale.ranges) WriteBackPages(fd_, stale.inode, range.begin, range.size());
+    if (stale.ranges.empty()) FlushPages(fd_, stale.inode);
+    for (const auto& range : stale.ranges) FlushPages(fd_, stale.inode, range.begin, range.size());
     if (vfs_.TruncatedSince(stale)) return reply();
     RaiseLength(fd_, stale.inode, stale.length);  // After the drop, because the old last page ends in zeros.
     vfs_.NotePagesInvalidated(stale);

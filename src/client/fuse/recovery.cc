@@ -118,7 +118,7 @@ uint64_t Recovery::GenerationFor(InodeId inode) {
   return found->second.number;
 }
 
-void Recovery::NoteFailedWriteback(InodeId inode, uint64_t end) {
+void Recovery::NoteFailedPageFlush(InodeId inode, uint64_t end) {
   if (resumed_ && !kernel_.shared && ReplaceIfShorter(inode, end)) InvalidateAllNames();
 }
 

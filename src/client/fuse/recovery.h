@@ -32,7 +32,7 @@ class Recovery {
   // Returns the generation number for an entry that is sent to the kernel.
   uint64_t GenerationFor(InodeId inode);
   // Call after writeback that would have made the file `end` bytes long has failed.
-  void NoteFailedWriteback(InodeId inode, uint64_t end);
+  void NoteFailedPageFlush(InodeId inode, uint64_t end);
 
  private:
   struct Generation {

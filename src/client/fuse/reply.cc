@@ -299,7 +299,7 @@ void RaiseLength(int fd, InodeId inode, uint64_t length) {
   WriteBlockingMessage(fd, iov);
 }
 
-void WriteBackPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {
+void FlushPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {
   NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes), /*blocks=*/true);
 }
 

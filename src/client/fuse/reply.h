@@ -119,10 +119,10 @@ bool ResendRequests(int fd);
 
 // Makes the kernel write back and drop the pages in a range; `bytes` = 0 means to the end of the file. Blocks
 // until that is done, so other threads must be available to serve the WRITEs.
-void WriteBackPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);
+void FlushPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);
 
 // Raises the kernel's cached length of the file to at least `length`. A reply is not enough, because the
-// kernel ignores its length if the inode changed after the request was sent. Blocks like WriteBackPages().
+// kernel ignores its length if the inode changed after the request was sent. Blocks like FlushPages().
 void RaiseLength(int fd, InodeId inode, uint64_t length);
 
 }  // namespace curvefs::fuse

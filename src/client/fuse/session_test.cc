@@ -246,7 +246,7 @@ TEST_F(SessionTest, ForwardsAttributeOperations) {
 }
 
 // The next write(2) sends a GETATTR, which reports the failed writeback.
-TEST_F(SessionTest, FailedWritebackInvalidatesTheAttributes) {
+TEST_F(SessionTest, FailedPageFlushInvalidatesTheAttributes) {
   Start();
   fake().has_writers = true;
   fake().fail = Code::kNoSpace;

@@ -1,7 +1,7 @@
 // Translates between inode ids and the inode numbers that programs see in st_ino and d_ino.
 //
 // JavaScript and many JSON parsers round integers from 2^53 on, and then take different files for hard links.
-// The ids that only a mount presents are larger than that, but sparse, so they are packed into [2^52, 2^53).
+// The ids that only a mount presents are larger than that, but sparse, so they are mapped into [2^52, 2^53).
 // The numbers in one mount are distinct.
 #pragma once
 

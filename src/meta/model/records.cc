@@ -492,7 +492,7 @@ Result<SharedObject> DecodeShared(ObjectId object_id, std::string_view value) {
   object.object_id = object_id;
   std::vector<uint64_t> inodes, chunks;
   bool ok = true;
-  auto unpack = [&ok](std::string_view packed, std::vector<uint64_t>* out) {
+  auto parse_varints = [&ok](std::string_view packed, std::vector<uint64_t>* out) {
     const char *p = packed.data(), *end = p + packed.size();
     for (uint64_t v; ok && p < end;) {
       ok = GetVarint(&p, end, &v);
@@ -502,8 +502,8 @@ Result<SharedObject> DecodeShared(ObjectId object_id, std::string_view value) {
   ProtoReader r(value);
   while (r.Next()) {
     if (r.field() == 1) object.size = r.number();
-    if (r.field() == 2) unpack(r.bytes(), &inodes);
-    if (r.field() == 3) unpack(r.bytes(), &chunks);
+    if (r.field() == 2) parse_varints(r.bytes(), &inodes);
+    if (r.field() == 3) parse_varints(r.bytes(), &chunks);
   }
   if (!ok || !r.ok() || object.size == 0 || chunks.size() != inodes.size())
     return Fail(Malformed("shared object"));

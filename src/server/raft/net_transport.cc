@@ -37,7 +37,7 @@ struct Peer {
   std::unique_ptr<net::Dialer> dialer;
   ConnectionPtr link;
   std::string info_sent;         // The last info sent on `link`.
-  bool sent_recently = false;    // A pack was sent since the last SendKeepalives.
+  bool sent_recently = false;    // A bundle was sent since the last SendKeepalives.
   std::optional<Code> reported;  // The last dial error that was logged.
   std::unique_ptr<net::Dialer> chunk_dialer;
   ConnectionPtr chunks_out_link, chunks_in_link;
@@ -108,7 +108,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   bool SendChunk(Peer& peer);
 
   Status CheckSender(const Peer& peer, ReplicaId from) const;
-  void OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
+  void OnBundle(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
   void OnChunk(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
   void DeliverBatches(std::vector<std::pair<Loop*, std::vector<Item>>> batches);
   void Close();
@@ -129,7 +129,7 @@ PeerPtr Rep::FindPeer(ProcessId id, bool make) {
   PeerPtr& peer = peers[id];
   if (!peer) {
     peer = std::make_shared<Peer>(id, PeerQueue::Limits{.bytes = options.max_peer_bytes,
-                                                        .pack = options.pack_bytes,
+                                                        .bundle = options.bundle_bytes,
                                                         .checkpoint_bytes = options.max_checkpoint_bytes});
   }
   return peer;
@@ -247,7 +247,7 @@ void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
   peer->reported.reset();
   connection->Start({.frame =
                          [weak = weak_from_this(), peer](net::Connection& c, const net::Frame& frame) {
-                           if (auto rep = weak.lock()) rep->OnPack(peer, c, frame);
+                           if (auto rep = weak.lock()) rep->OnBundle(peer, c, frame);
                          },
                      .drained =
                          [weak = weak_from_this(), peer](net::Connection&) {
@@ -290,14 +290,14 @@ void Rep::DropLinks(const PeerPtr& peer) {
 void Rep::Flush(const PeerPtr& peer) {
   // If the connection is full, its `drained` event calls this function again.
   while (peer->link && peer->link->open() && !peer->link->full()) {
-    auto pack = peer->queue.TakePack();
-    if (!pack) return;
+    auto bundle = peer->queue.TakeBundle();
+    if (!bundle) return;
     SendInfo(*peer);
     if (!peer->link) return;
     peer->sent_recently = true;
     ++counters.frames_out;
-    counters.bytes_out += pack->size() + net::kFrameHeaderSize;
-    (void)peer->link->SendAnyway(kPack, 0, 0, *std::move(pack));
+    counters.bytes_out += bundle->size() + net::kFrameHeaderSize;
+    (void)peer->link->SendAnyway(kBundle, 0, 0, *std::move(bundle));
   }
 }
 
@@ -320,12 +320,12 @@ void Rep::SendInfo(Peer& peer) {
   (void)peer.link->SendAnyway(kInfo, 0, 0, std::move(info));
 }
 
-// Sends an empty pack to each peer that got no pack during the last interval.
+// Sends an empty bundle to each peer that got no bundle during the last interval.
 void Rep::SendKeepalives() {
   for (const PeerPtr& peer : Peers()) {
     SendInfo(*peer);
     if (!std::exchange(peer->sent_recently, false) && peer->link && peer->link->open() && !peer->link->full())
-      (void)peer->link->SendAnyway(kPack, 0, 0, {});
+      (void)peer->link->SendAnyway(kBundle, 0, 0, {});
   }
   loop.After(options.keepalive_interval, [weak = weak_from_this()] {
     if (auto rep = weak.lock(); rep && !rep->closed) rep->SendKeepalives();
@@ -474,7 +474,7 @@ Status Rep::CheckSender(const Peer& peer, ReplicaId from) const {
           fmt::format("metaserver {} sent a message from replica {}, which it does not host", peer.id, from)};
 }
 
-void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
+void Rep::OnBundle(const PeerPtr& peer, net::Connection& c, const net::Frame& frame) {
   MarkAlive(*peer);
   ++counters.frames_in;
   counters.bytes_in += frame.payload.size() + net::kFrameHeaderSize;
@@ -488,14 +488,14 @@ void Rep::OnPack(const PeerPtr& peer, net::Connection& c, const net::Frame& fram
     if (it == batches.end()) it = batches.insert(batches.end(), {owner, {}});
     it->second.push_back(std::move(item));
   };
-  Status s = frame.type == kPack && frame.flags == 0
+  Status s = frame.type == kBundle && frame.flags == 0
                  ? Status()
                  : Status(Code::kCorrupt, "unexpected frame on a Raft connection");
   if (frame.type == kInfo && frame.flags == 0 && options.on_info) {
     s = options.on_info(peer->id, frame.payload);
   } else if (s.ok()) {
-    s = Unpack(frame.payload, [&](PackItem kind, std::string_view bytes) -> Status {
-      if (kind == PackItem::kMessage) {
+    s = ParseBundle(frame.payload, [&](BundleItem kind, std::string_view bytes) -> Status {
+      if (kind == BundleItem::kMessage) {
         ASSIGN_OR_RETURN(Message message, DecodeMessage(bytes));
         RETURN_IF_ERROR(CheckSender(*peer, message.from));
         add(message.group, message.from, std::move(message));

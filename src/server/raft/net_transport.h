@@ -1,8 +1,8 @@
 // NetTransport carries Raft messages between metaserver processes over src/common/net.
 //
 // One connection between each pair of processes serves all their groups. The messages that are sent to a peer
-// in one round of the event loop form one frame, called a pack, so the heartbeats of hundreds of groups cost
-// one frame per tick. Checkpoints use a separate, rate-limited connection.
+// in one round of the event loop form one frame, called a bundle, so the heartbeats of hundreds of groups
+// cost one frame per tick. Checkpoints use a separate, rate-limited connection.
 //
 // Messages to a peer stay in order. If the peer's queue is full or there is no connection, messages are
 // dropped, and Receiver::OnUnreachable reports the affected replicas.
@@ -40,7 +40,7 @@ struct NetTransportOptions {
   Duration keepalive_interval{};
   Duration liveness_timeout{};       // IsPeerAlive is true for this long after a frame arrives.
   size_t max_peer_bytes = 32 << 20;  // Limits the messages queued for one peer.
-  size_t pack_bytes = 256 << 10;     // No further messages are added to a pack of this size.
+  size_t bundle_bytes = 256 << 10;   // No further messages are added to a bundle of this size.
   uint64_t checkpoint_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
   size_t max_checkpoint_bytes = 8 << 20;            // Limits the chunks queued for one peer.
   // The backoff between connection attempts.
@@ -48,7 +48,7 @@ struct NetTransportOptions {
   // The process with the smaller id dials. The other one dials too if it is not connected after this long.
   Duration dial_grace = std::chrono::seconds(1);
   // Optional opaque state that two processes exchange; set both or neither. The result of make_info is sent
-  // first on a new connection. If it has changed, it is also sent before each pack of messages and every
+  // first on a new connection. If it has changed, it is also sent before each bundle of messages and every
   // `keepalive_interval`. An error from on_info closes the connection. Both run on the transport's loop.
   std::function<std::string(ProcessId to)> make_info;
   std::function<Status(ProcessId from, std::string_view info)> on_info;

@@ -115,7 +115,7 @@ struct Pair {
   Process a, b;
 };
 
-TEST(NetTransport, PacksMessagesOfOneRoundIntoOneFrame) {
+TEST(NetTransport, BundlesMessagesOfOneRoundIntoOneFrame) {
   Pair p;
   ASSERT_TRUE(p.Connect());
   p.loop.Post([&] {
@@ -406,8 +406,8 @@ TEST(NetTransport, RejectsMessageFromReplicaOfAnotherProcess) {
   for (const Message& m : p.b.messages) EXPECT_EQ(m.from, ReplicaOf(1, 7));
 }
 
-TEST(PeerQueue, PacksAndLimits) {
-  PeerQueue queue({.bytes = 3000, .pack = 1000, .checkpoint_bytes = 2500});
+TEST(PeerQueue, BundlesAndLimits) {
+  PeerQueue queue({.bytes = 3000, .bundle = 1000, .checkpoint_bytes = 2500});
   bool first = true;
   EXPECT_EQ(queue.Add(Make(1, 2, 1, 1), &first).code(), Code::kUnavailable);
   queue.Open();
@@ -415,13 +415,13 @@ TEST(PeerQueue, PacksAndLimits) {
   EXPECT_TRUE(first);
   EXPECT_TRUE(queue.Add(Make(1, 2, 1, 2), &first).ok());
   EXPECT_FALSE(first);
-  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 3, 900), &first).ok());  // Starts a new pack.
+  EXPECT_TRUE(queue.Add(Make(1, 2, 1, 3, 900), &first).ok());  // Starts a new bundle.
   size_t taken = 0;
   std::vector<Index> seen;
-  while (auto pack = queue.TakePack()) {
+  while (auto bundle = queue.TakeBundle()) {
     ++taken;
-    Status s = Unpack(*pack, [&](PackItem kind, std::string_view bytes) -> Status {
-      EXPECT_EQ(kind, PackItem::kMessage);
+    Status s = ParseBundle(*bundle, [&](BundleItem kind, std::string_view bytes) -> Status {
+      EXPECT_EQ(kind, BundleItem::kMessage);
       seen.push_back(DecodeMessage(bytes)->index);
       return {};
     });
@@ -438,16 +438,16 @@ TEST(PeerQueue, PacksAndLimits) {
   EXPECT_EQ(queue.Add(MakeChunk(1, 2, 2, 0, 2000), &first).code(), Code::kWouldBlock);
   EXPECT_EQ(queue.TakeChunk()->offset, 9u);
   queue.Close();
-  EXPECT_FALSE(queue.TakePack().has_value());
+  EXPECT_FALSE(queue.TakeBundle().has_value());
 }
 
-TEST(PeerQueue, MalformedPacks) {
-  auto take = [](PackItem, std::string_view) { return Status(); };
-  EXPECT_TRUE(Unpack("", take).ok());
+TEST(PeerQueue, MalformedBundles) {
+  auto take = [](BundleItem, std::string_view) { return Status(); };
+  EXPECT_TRUE(ParseBundle("", take).ok());
   for (std::string_view bad : {std::string_view("\x01\0\0", 3), std::string_view("\0\0\0\0", 4),
                                std::string_view("\x02\0\0\0\x01", 5), std::string_view("\x01\0\0\0\x09", 5),
                                std::string_view("\xff\xff\xff\xff\x01zz", 7)})
-    EXPECT_EQ(Unpack(bad, take).code(), Code::kCorrupt);
+    EXPECT_EQ(ParseBundle(bad, take).code(), Code::kCorrupt);
 }
 
 }  // namespace

@@ -6,44 +6,45 @@
 
 namespace curvefs::raft {
 
-Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& visit) {
-  ByteReader in(pack);
+Status ParseBundle(std::string_view bundle,
+                   const std::function<Status(BundleItem, std::string_view)>& visit) {
+  ByteReader in(bundle);
   while (in.remaining() > 0) {
     const size_t length = in.Le<uint32_t>();
     std::string_view item = in.Bytes(length);
     if (!in.ok() || item.empty()) return {Code::kCorrupt, "malformed batch of Raft messages"};
     const auto kind = static_cast<uint8_t>(item.front());
-    if (kind != static_cast<uint8_t>(PackItem::kMessage) &&
-        kind != static_cast<uint8_t>(PackItem::kCheckpointReply)) {
+    if (kind != static_cast<uint8_t>(BundleItem::kMessage) &&
+        kind != static_cast<uint8_t>(BundleItem::kCheckpointReply)) {
       return {Code::kCorrupt, "unknown item type in a batch of Raft messages"};
     }
-    RETURN_IF_ERROR(visit(static_cast<PackItem>(kind), item.substr(1)));
+    RETURN_IF_ERROR(visit(static_cast<BundleItem>(kind), item.substr(1)));
   }
   return {};
 }
 
-Status PeerQueue::Append(PackItem kind, size_t estimated_bytes,
+Status PeerQueue::Append(BundleItem kind, size_t estimated_bytes,
                          const std::function<void(std::string*)>& encode, bool allow_batching, bool* notify) {
   *notify = false;
   if (!open_) return Code::kUnavailable;
   // An empty queue accepts a message of any size.
   if (bytes_ > 0 && bytes_ + estimated_bytes > limits_.bytes) return Code::kWouldBlock;
-  if (!growing_ || packs_.back().size() + estimated_bytes > limits_.pack) packs_.emplace_back();
+  if (!growing_ || bundles_.back().size() + estimated_bytes > limits_.bundle) bundles_.emplace_back();
   growing_ = true;
-  std::string& pack = packs_.back();
-  const size_t begin = pack.size();
-  pack.append(sizeof(uint32_t), '\0');
-  pack.push_back(static_cast<char>(kind));
-  encode(&pack);
-  const auto length = static_cast<uint32_t>(pack.size() - begin - sizeof(uint32_t));
-  std::memcpy(pack.data() + begin, &length, sizeof length);
-  if (pack.size() > net::kMaxPayload) {  // The limits on entries normally rule this out.
+  std::string& bundle = bundles_.back();
+  const size_t begin = bundle.size();
+  bundle.append(sizeof(uint32_t), '\0');
+  bundle.push_back(static_cast<char>(kind));
+  encode(&bundle);
+  const auto length = static_cast<uint32_t>(bundle.size() - begin - sizeof(uint32_t));
+  std::memcpy(bundle.data() + begin, &length, sizeof length);
+  if (bundle.size() > net::kMaxPayload) {  // The limits on entries normally rule this out.
     bytes_ -= begin;
-    packs_.pop_back();
+    bundles_.pop_back();
     growing_ = false;
     return Code::kTooBig;
   }
-  bytes_ += pack.size() - begin;
+  bytes_ += bundle.size() - begin;
   *notify = !notified_;
   notified_ |= !allow_batching;
   return {};
@@ -54,13 +55,13 @@ Status PeerQueue::Add(const Message& message, bool* notify) {
   for (const Entry& e : message.entries) estimated_bytes += BytesOf(e.payload).size() + 32;
   auto encode = [&](std::string* out) { EncodeMessage(message, out); };
   MutexLock lock(mu_);
-  return Append(PackItem::kMessage, estimated_bytes, encode, message.allow_batching, notify);
+  return Append(BundleItem::kMessage, estimated_bytes, encode, message.allow_batching, notify);
 }
 
 Status PeerQueue::Add(const CheckpointReply& reply, bool* notify) {
   auto encode = [&](std::string* out) { EncodeReply(reply, out); };
   MutexLock lock(mu_);
-  return Append(PackItem::kCheckpointReply, 64, encode, /*patient=*/false, notify);
+  return Append(BundleItem::kCheckpointReply, 64, encode, /*patient=*/false, notify);
 }
 
 Status PeerQueue::Add(CheckpointChunk chunk, bool* notify) {
@@ -81,24 +82,24 @@ Status PeerQueue::Add(CheckpointChunk chunk, bool* notify) {
   return {};
 }
 
-std::optional<std::string> PeerQueue::TakePack() {
+std::optional<std::string> PeerQueue::TakeBundle() {
   MutexLock lock(mu_);
-  if (packs_.empty()) {
+  if (bundles_.empty()) {
     notified_ = false;
     return std::nullopt;
   }
-  std::string pack = std::move(packs_.front());
-  packs_.pop_front();
-  growing_ = growing_ && !packs_.empty();
-  bytes_ -= pack.size();
-  return pack;
+  std::string bundle = std::move(bundles_.front());
+  bundles_.pop_front();
+  growing_ = growing_ && !bundles_.empty();
+  bytes_ -= bundle.size();
+  return bundle;
 }
 
-void PeerQueue::PutBack(std::string pack) {
+void PeerQueue::PutBack(std::string bundle) {
   MutexLock lock(mu_);
   if (!open_) return;
-  bytes_ += pack.size();
-  packs_.push_front(std::move(pack));
+  bytes_ += bundle.size();
+  bundles_.push_front(std::move(bundle));
 }
 
 std::optional<CheckpointChunk> PeerQueue::TakeChunk() {
@@ -121,7 +122,7 @@ void PeerQueue::Open() {
 void PeerQueue::Close() {
   MutexLock lock(mu_);
   open_ = false;
-  packs_.clear();
+  bundles_.clear();
   bytes_ = 0;
   growing_ = notified_ = false;
 }

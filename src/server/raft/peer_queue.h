@@ -1,7 +1,7 @@
 // PeerQueue holds the outgoing messages and checkpoint chunks for one peer process. It encodes messages into
-// packs as they are added.
+// bundles as they are added.
 //
-// A pack is a sequence of items. Each item consists of the length of the rest (4 bytes, little-endian), its
+// A bundle is a sequence of items. Each item consists of the length of the rest (4 bytes, little-endian), its
 // kind (1 byte), and a message encoded as in message.h.
 #pragma once
 
@@ -22,22 +22,22 @@
 namespace curvefs::raft {
 
 // The frame types on connections between Raft peers.
-inline constexpr net::FrameType kPack = net::kFirstUserType;            // Role kPeer.
+inline constexpr net::FrameType kBundle = net::kFirstUserType;          // Role kPeer.
 inline constexpr net::FrameType kChunkFrame = net::kFirstUserType + 1;  // Role kPeerCheckpoints.
 inline constexpr net::FrameType kInfo = net::kFirstUserType + 2;        // See NetTransportOptions::make_info.
 
-enum class PackItem : uint8_t { kMessage = 1, kCheckpointReply = 2 };
+enum class BundleItem : uint8_t { kMessage = 1, kCheckpointReply = 2 };
 
-// Calls `visit` for each item of a pack in order. Returns its first error, or kCorrupt if the pack is
+// Calls `visit` for each item of a bundle in order. Returns its first error, or kCorrupt if the bundle is
 // malformed.
-Status Unpack(std::string_view pack, const std::function<Status(PackItem, std::string_view)>& visit);
+Status ParseBundle(std::string_view bundle, const std::function<Status(BundleItem, std::string_view)>& visit);
 
 // Thread-safe.
 class PeerQueue {
  public:
   struct Limits {
     size_t bytes = 32 << 20;            // Limits the queued messages.
-    size_t pack = 256 << 10;            // No further messages are added to a pack of this size.
+    size_t bundle = 256 << 10;          // No further messages are added to a bundle of this size.
     size_t checkpoint_bytes = 8 << 20;  // Limits the queued chunks.
   };
   explicit PeerQueue(Limits limits) : limits_(limits) {}
@@ -49,9 +49,9 @@ class PeerQueue {
   // Replaces a queued chunk for the same replica, because the new chunk is a retry.
   Status Add(CheckpointChunk chunk, bool* notify);
 
-  // Removes and returns the oldest pack, if there is one.
-  std::optional<std::string> TakePack();
-  void PutBack(std::string pack);
+  // Removes and returns the oldest bundle, if there is one.
+  std::optional<std::string> TakeBundle();
+  void PutBack(std::string bundle);
   std::optional<CheckpointChunk> TakeChunk();
 
   // The queue is open while there is a connection. Closing it discards the queued messages.
@@ -62,16 +62,16 @@ class PeerQueue {
   size_t bytes() const;
 
  private:
-  Status Append(PackItem kind, size_t estimated_bytes, const std::function<void(std::string*)>& encode,
+  Status Append(BundleItem kind, size_t estimated_bytes, const std::function<void(std::string*)>& encode,
                 bool allow_batching, bool* notify) CURVEFS_REQUIRES(mu_);
 
   const Limits limits_;
   mutable Mutex mu_;  // No other lock is acquired while this one is held.
   bool open_ CURVEFS_GUARDED_BY(mu_) = false;
-  // The consumer has been woken and has not drained the packs yet.
+  // The consumer has been woken and has not drained the bundles yet.
   bool notified_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::deque<std::string> packs_ CURVEFS_GUARDED_BY(mu_);
-  bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // The last pack accepts more messages.
+  std::deque<std::string> bundles_ CURVEFS_GUARDED_BY(mu_);
+  bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // The last bundle accepts more messages.
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::deque<CheckpointChunk> chunks_ CURVEFS_GUARDED_BY(mu_);
   size_t chunk_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -70,14 +70,14 @@ size_t Compress(Compression compression, std::string_view plain, char* out) {
   return 0;
 }
 
-// Returns true if `packed` decompresses to exactly `n` bytes.
-bool Decompress(Compression compression, std::string_view packed, char* out, size_t n) {
+// Returns true if `compressed` decompresses to exactly `n` bytes.
+bool Decompress(Compression compression, std::string_view compressed, char* out, size_t n) {
   if (compression == Compression::kLz4) {
-    return LZ4_decompress_safe(packed.data(), out, static_cast<int>(packed.size()), static_cast<int>(n)) ==
-           static_cast<int>(n);
+    return LZ4_decompress_safe(compressed.data(), out, static_cast<int>(compressed.size()),
+                               static_cast<int>(n)) == static_cast<int>(n);
   }
   thread_local std::unique_ptr<ZSTD_DCtx, FreeZstd> context(ZSTD_createDCtx());
-  return ZSTD_decompressDCtx(context.get(), out, n, packed.data(), packed.size()) == n;
+  return ZSTD_decompressDCtx(context.get(), out, n, compressed.data(), compressed.size()) == n;
 }
 
 std::string MakeHeader(Compression compression, bool encrypted, uint64_t length, std::string_view salt) {
@@ -225,7 +225,7 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
   out.reserve(header.size() + frames * (4 + tag) + tag + length);
   out = header;
   out.resize(header.size() + frames * size_t{4} + tag);
-  std::string gathered(std::min<uint64_t>(length, kFrameBytes), '\0'), packed(kFrameBytes, '\0');
+  std::string gathered(std::min<uint64_t>(length, kFrameBytes), '\0'), compressed(kFrameBytes, '\0');
   auto slice = data.begin();
   size_t in_slice = 0;
   for (uint32_t frame = 0; frame < frames; ++frame) {
@@ -245,8 +245,8 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
       }
     }
     const std::string_view plain(gathered.data(), n);
-    const size_t smaller = Compress(compression, plain, packed.data());
-    const std::string_view stored = smaller > 0 ? std::string_view(packed.data(), smaller) : plain;
+    const size_t smaller = Compress(compression, plain, compressed.data());
+    const std::string_view stored = smaller > 0 ? std::string_view(compressed.data(), smaller) : plain;
     const uint32_t entry = static_cast<uint32_t>(stored.size()) | (smaller > 0 ? 0 : kRawBit);
     std::memcpy(out.data() + header.size() + size_t{frame} * 4, &entry, sizeof entry);
     const size_t at = out.size();

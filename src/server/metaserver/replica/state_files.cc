@@ -9,7 +9,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "meta/kv/checkpoint.h"
-#include "meta/kv/packed_dir.h"
+#include "meta/kv/dir_archive.h"
 #include "server/metaserver/replica/state_machine.h"
 #include "server/raft/message.h"
 
@@ -188,27 +188,28 @@ class CheckpointDir {
 
 class CheckpointDirReader final : public raft::CheckpointReader {
  public:
-  CheckpointDirReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::PackReader> pack)
-      : copy_(std::move(copy)), pack_(std::move(pack)) {}
+  CheckpointDirReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::ArchiveReader> archive)
+      : copy_(std::move(copy)), archive_(std::move(archive)) {}
   const raft::CheckpointMeta& meta() const override { return copy_->meta(); }
-  Result<std::string> Read(uint64_t offset, size_t n) override { return pack_->Read(offset, n); }
+  Result<std::string> Read(uint64_t offset, size_t n) override { return archive_->Read(offset, n); }
 
  private:
   const std::shared_ptr<CheckpointDir> copy_;
-  const std::unique_ptr<kv::PackReader> pack_;
+  const std::unique_ptr<kv::ArchiveReader> archive_;
 };
 
 class DirSink final : public raft::CheckpointSink {
  public:
-  DirSink(Disk& disk, const std::string& dir) : unpacker_(disk, dir), dir_(dir) {}
+  DirSink(Disk& disk, const std::string& dir) : extractor_(disk, dir), dir_(dir) {}
   Status Append(std::string_view bytes) override {
-    if (!std::exchange(begun_, true) && !MatchesMagic(bytes, kv::kPackMagic)) return WrongEngineError(dir_);
-    return unpacker_.Append(bytes);
+    if (!std::exchange(begun_, true) && !MatchesMagic(bytes, kv::kArchiveMagic))
+      return WrongEngineError(dir_);
+    return extractor_.Append(bytes);
   }
-  Status Finish() { return unpacker_.Finish(); }
+  Status Finish() { return extractor_.Finish(); }
 
  private:
-  kv::Unpacker unpacker_;
+  kv::ArchiveExtractor extractor_;
   const std::string dir_;
   bool begun_ = false;
 };
@@ -246,9 +247,9 @@ class RocksFiles final : public StateFiles {
     std::shared_ptr<CheckpointDir> copy = ready_ ? std::exchange(ready_, nullptr) : in_use_.lock();
     if (!copy || copy->meta().index < saved.index)
       return Fail(Code::kBusy, "a checkpoint of the state is being created; retry later");
-    ASSIGN_OR_RETURN(auto pack, kv::PackReader::Open(disk_, copy->dir()));
+    ASSIGN_OR_RETURN(auto archive, kv::ArchiveReader::Open(disk_, copy->dir()));
     in_use_ = copy;
-    return std::make_unique<CheckpointDirReader>(std::move(copy), std::move(pack));
+    return std::make_unique<CheckpointDirReader>(std::move(copy), std::move(archive));
   }
 
   Status PrepareCheckpoint(kv::KVStore& store) override {

@@ -8,7 +8,7 @@
 // RocksDB engine:
 //   db                  the name of the current database
 //   db-N/               that database; a higher N is a Raft checkpoint that is being received
-//   copy-N/             a checkpoint for lagging replicas, sent as in meta/kv/packed_dir.h
+//   copy-N/             a checkpoint for lagging replicas, sent as in meta/kv/dir_archive.h
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-#include "client/data/write_back.h"
+#include "client/data/write_cache.h"
 
 #include <algorithm>
 #include <optional>
@@ -22,8 +22,8 @@ constexpr Duration kShutdownRetryInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
-WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
-                     Budget& budget, Compactor& compactor, DataCounters& counters)
+WriteCache::WriteCache(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
+                       Budget& budget, Compactor& compactor, DataCounters& counters)
     : options_(options),
       index_(index),
       files_(files),
@@ -44,14 +44,14 @@ WriteBack::WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& f
   }
 }
 
-WriteBack::~WriteBack() {
+WriteCache::~WriteCache() {
   queue_.Stop();
   for (auto& t : threads_) t.Join();
   if (options_.reservation) options_.reservation->TrackUnstored(nullptr);
 }
 
 // Dirty data counts as used, so that the writer gets the error now instead of a flush later.
-Status WriteBack::CheckSpace(uint64_t more) {
+Status WriteCache::CheckSpace(uint64_t more) {
   const int64_t free = io_.EstimateFreeBytes();
   const uint64_t needed = options_.reserve_bytes + budget_.used() + more;
   if (free >= 0 && static_cast<uint64_t>(free) >= needed) return {};
@@ -61,7 +61,7 @@ Status WriteBack::CheckSpace(uint64_t more) {
                       std::max<int64_t>(free, 0), needed)};
 }
 
-Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write) {
+Status WriteCache::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write) {
   if (data.size == 0) return {Code::kInvalid, fmt::format("cannot write zero bytes to inode {}", inode)};
   if (offset > options_.layout.max_file_size() || data.size > options_.layout.max_file_size() - offset)
     return Code::kFileTooBig;
@@ -77,8 +77,8 @@ Status WriteBack::Write(InodeId inode, uint64_t offset, BufferSlice data, const 
   return s;
 }
 
-Status WriteBack::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data,
-                              const WriteOptions& write) {
+Status WriteCache::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data,
+                               const WriteOptions& write) {
   if (data.is_zero() || data.buffer->size() <= kMaxSharedBuffer) {
     RETURN_IF_ERROR(WritePiece(inode, offset, data, write));
   } else {
@@ -91,8 +91,8 @@ Status WriteBack::WritePieces(InodeId inode, uint64_t offset, const BufferSlice&
   return {};
 }
 
-Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data,
-                             const WriteOptions& write) {
+Status WriteCache::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data,
+                              const WriteOptions& write) {
   const FilePtr file = files_.FindOrCreate(inode);
   // After a quota error, reject writes at once. After kNoSpace, accept them while memory lasts, because space
   // may be freed in time.
@@ -134,7 +134,7 @@ Status WriteBack::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& 
   }
 }
 
-Status WriteBack::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
+Status WriteCache::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
   const WaitScope wait(WaitKind::kStore);
   counters_.waits.fetch_add(1, std::memory_order_relaxed);
   budget_.BeginWait();
@@ -142,8 +142,8 @@ Status WriteBack::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
   return budget_.Wait(n, overdraw, until);
 }
 
-Status WriteBack::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
-                              const std::function<Status()>& commit) {
+Status WriteCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
+                               const std::function<Status()>& commit) {
   FilePtr file = files_.FindOrCreate(inode);
   const uint64_t end = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
   {
@@ -184,7 +184,7 @@ Status WriteBack::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
   return s;
 }
 
-void WriteBack::Forget(InodeId inode) {
+void WriteCache::Forget(InodeId inode) {
   compactor_.Forget(inode);
   const FilePtr file = files_.Remove(inode);
   if (file == nullptr) return;
@@ -194,7 +194,7 @@ void WriteBack::Forget(InodeId inode) {
   file->dirty.Clear();
 }
 
-Status WriteBack::Flush(InodeId inode, FlushMode mode) {
+Status WriteCache::Flush(InodeId inode, FlushMode mode) {
   FilePtr file = files_.Find(inode);
   if (file == nullptr) return {};
   const WaitScope wait(WaitKind::kStore);
@@ -203,7 +203,7 @@ Status WriteBack::Flush(InodeId inode, FlushMode mode) {
   return s;
 }
 
-Status WriteBack::FlushAll() {
+Status WriteCache::FlushAll() {
   const WaitScope wait(WaitKind::kStore);
   Status first;
   std::vector<FilePtr> files = files_.All();
@@ -219,7 +219,7 @@ Status WriteBack::FlushAll() {
   return first;
 }
 
-Status WriteBack::FlushForShutdown() {
+Status WriteCache::FlushForShutdown() {
   const SteadyTime deadline = clock_.Steady() + options_.final_flush_timeout;
   const Status first = FlushAll();
   const auto store_fails = [&] { return !first.ok() && io_.breaker().last_failed(); };
@@ -232,7 +232,7 @@ Status WriteBack::FlushForShutdown() {
   return first;
 }
 
-std::vector<InodeId> WriteBack::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
+std::vector<InodeId> WriteCache::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
   constexpr uint64_t kAlwaysStagedBytes = 16 << 10;  // An object for less costs more than the metadata log.
   constexpr Duration kUploadPatience = std::chrono::seconds(5), kStagingPatience = std::chrono::seconds(1);
   std::vector<FilePtr> files;
@@ -273,7 +273,7 @@ std::vector<InodeId> WriteBack::FlushFiles(std::span<const InodeId> inodes, bool
   return unstored;
 }
 
-bool WriteBack::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
+bool WriteCache::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
   FilePtr file = files_.FindOrCreate(inode);
   bool result = false;
   if (const std::unique_lock flush_lock(file->flush_mu, std::try_to_lock); flush_lock) result = f();
@@ -282,7 +282,7 @@ bool WriteBack::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f)
 }
 
 // Does nothing if the file is waiting for a retry.
-void WriteBack::ScheduleNow(const FilePtr& file) {
+void WriteCache::ScheduleNow(const FilePtr& file) {
   const SteadyTime now = clock_.Steady();
   {
     MutexLock lock(file->mu);
@@ -292,7 +292,7 @@ void WriteBack::ScheduleNow(const FilePtr& file) {
   queue_.Schedule(file, now);
 }
 
-void WriteBack::FlushInBackground(const FilePtr& file, FlushMode mode) {
+void WriteCache::FlushInBackground(const FilePtr& file, FlushMode mode) {
   if (mode == FlushMode::kAll && file->failures == 0 && !budget_.under_pressure()) {
     SteadyTime due;
     {
@@ -311,14 +311,14 @@ void WriteBack::FlushInBackground(const FilePtr& file, FlushMode mode) {
   (void)flusher_.FlushFile(file, mode);
 }
 
-void WriteBack::FlushGroup(const std::vector<FilePtr>& group) {
+void WriteCache::FlushGroup(const std::vector<FilePtr>& group) {
   for (const FilePtr& file : packer_.FlushSmallFiles(group, CircuitBreaker::Window(io_.breaker()))) {
     if (file->failures == 0)
       FlushInBackground(file, FlushMode::kAll);  // Otherwise EndFlush has scheduled a retry.
   }
 }
 
-void WriteBack::RunFlushThread() {
+void WriteCache::RunFlushThread() {
   FlushMode mode = FlushMode::kAll;
   std::vector<FilePtr> group;
   while (queue_.Claim(&group, &mode)) {

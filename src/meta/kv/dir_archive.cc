@@ -1,4 +1,4 @@
-#include "meta/kv/packed_dir.h"
+#include "meta/kv/dir_archive.h"
 
 #include <algorithm>
 #include <set>
@@ -11,7 +11,7 @@ namespace curvefs::kv {
 namespace {
 
 constexpr size_t kFixedHeaderBytes = 16;  // Magic, version and list length.
-constexpr size_t kMaxPackedNameBytes = 255;
+constexpr size_t kMaxArchivedNameBytes = 255;
 
 bool IsRocksDbAuxiliaryFile(std::string_view name) {
   return name.starts_with("LOG") || name == "LOCK" || name.starts_with("OPTIONS");
@@ -19,7 +19,7 @@ bool IsRocksDbAuxiliaryFile(std::string_view name) {
 
 // Accepts only plain file names, which cannot escape the directory.
 bool IsSafeFileName(std::string_view name) {
-  return !name.empty() && name.size() <= kMaxPackedNameBytes && name.front() != '.' &&
+  return !name.empty() && name.size() <= kMaxArchivedNameBytes && name.front() != '.' &&
          std::ranges::all_of(name, [](unsigned char c) {
            return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '.' ||
                   c == '-' || c == '_';
@@ -28,43 +28,43 @@ bool IsSafeFileName(std::string_view name) {
 
 }  // namespace
 
-Result<std::unique_ptr<PackReader>> PackReader::Open(Disk& disk, const std::string& dir) {
-  std::unique_ptr<PackReader> pack(new PackReader(disk));
+Result<std::unique_ptr<ArchiveReader>> ArchiveReader::Open(Disk& disk, const std::string& dir) {
+  std::unique_ptr<ArchiveReader> archive(new ArchiveReader(disk));
   ASSIGN_OR_RETURN(const auto names, disk.List(dir));
   std::string list;
   uint64_t at = 0;
   for (const std::string& name : names) {
     if (IsRocksDbAuxiliaryFile(name)) continue;
     if (!IsSafeFileName(name))
-      return Fail(Code::kInvalid, fmt::format("cannot pack {}/{}: unsupported file name", dir, name));
+      return Fail(Code::kInvalid, fmt::format("cannot archive {}/{}: unsupported file name", dir, name));
     ASSIGN_OR_RETURN(const auto file, disk.Open(dir + "/" + name, Disk::Mode::kRead));
     ASSIGN_OR_RETURN(const uint64_t size, file->Size());
     PutLe<uint16_t>(&list, static_cast<uint16_t>(name.size()));
     list += name;
     PutLe<uint64_t>(&list, size);
-    pack->files_.push_back({dir + "/" + name, at, size});
+    archive->files_.push_back({dir + "/" + name, at, size});
     at += size;
   }
-  if (list.size() > kMaxPackListBytes)
-    return Fail(Code::kInvalid, fmt::format("cannot pack {}: it has too many files", dir));
-  std::string& header = pack->header_;
-  header = kPackMagic;
-  PutLe<uint32_t>(&header, kPackVersion);
+  if (list.size() > kMaxArchiveListBytes)
+    return Fail(Code::kInvalid, fmt::format("cannot archive {}: it has too many files", dir));
+  std::string& header = archive->header_;
+  header = kArchiveMagic;
+  PutLe<uint32_t>(&header, kArchiveVersion);
   PutLe<uint32_t>(&header, static_cast<uint32_t>(list.size()));
   header += list;
   PutLe<uint32_t>(&header, Crc32c(header));
-  for (PackedFile& file : pack->files_) file.begin += header.size();
-  pack->size_ = header.size() + at;
-  pack->opened_ = pack->files_.size();
-  return pack;
+  for (ArchivedFile& file : archive->files_) file.begin += header.size();
+  archive->size_ = header.size() + at;
+  archive->opened_ = archive->files_.size();
+  return archive;
 }
 
-Result<std::string> PackReader::Read(uint64_t offset, size_t n) {
+Result<std::string> ArchiveReader::Read(uint64_t offset, size_t n) {
   std::string bytes;
   if (offset >= size_) return bytes;
   n = static_cast<size_t>(std::min<uint64_t>(n, size_ - offset));
   if (offset < header_.size()) bytes = header_.substr(offset, n);
-  auto file = std::ranges::upper_bound(files_, offset + bytes.size(), {}, &PackedFile::begin);
+  auto file = std::ranges::upper_bound(files_, offset + bytes.size(), {}, &ArchivedFile::begin);
   if (file != files_.begin()) --file;
   for (; bytes.size() < n; ++file) {
     const uint64_t from = offset + bytes.size() - file->begin;
@@ -80,29 +80,29 @@ Result<std::string> PackReader::Read(uint64_t offset, size_t n) {
     bytes.resize(before + part);
     ASSIGN_OR_RETURN(const size_t got, open_->Read(from, bytes.data() + before, part));
     if (got < part)
-      return Fail(Code::kCorrupt, fmt::format("{} was truncated while it was being packed", file->path));
+      return Fail(Code::kCorrupt, fmt::format("{} was truncated while it was being archived", file->path));
   }
   return bytes;
 }
 
 // Parses the header and sets parsed_. Returns ok without doing so if the header is still incomplete.
-Status Unpacker::ParseHeader() {
-  const size_t compared = std::min(header_.size(), kPackMagic.size());
+Status ArchiveExtractor::ParseHeader() {
+  const size_t compared = std::min(header_.size(), kArchiveMagic.size());
   const auto damaged = [&](const char* what) {
     return Status(Code::kCorrupt,
-                  fmt::format("the stream received for {} is not a valid packed directory: {}", dir_, what));
+                  fmt::format("the stream received for {} is not a valid directory archive: {}", dir_, what));
   };
-  if (std::string_view(header_).substr(0, compared) != kPackMagic.substr(0, compared))
+  if (std::string_view(header_).substr(0, compared) != kArchiveMagic.substr(0, compared))
     return damaged("bad magic number");
   if (header_.size() < kFixedHeaderBytes) return {};
   const uint32_t version = GetLe<uint32_t>(header_.data() + 8), list = GetLe<uint32_t>(header_.data() + 12);
-  if (version != kPackVersion) {
+  if (version != kArchiveVersion) {
     return {Code::kUnsupportedVersion,
-            fmt::format("the packed directory received for {} has format version {}, but this program reads "
+            fmt::format("the directory archive received for {} has format version {}, but this program reads "
                         "version {}; run the same CurveFS version on all metaservers",
-                        dir_, version, kPackVersion)};
+                        dir_, version, kArchiveVersion)};
   }
-  if (list > kMaxPackListBytes) return damaged("the file list is too long");
+  if (list > kMaxArchiveListBytes) return damaged("the file list is too long");
   const size_t end = kFixedHeaderBytes + list;
   if (header_.size() < end + 4) return {};
   if (Crc32c(std::string_view(header_).substr(0, end)) != GetLe<uint32_t>(header_.data() + end))
@@ -125,7 +125,7 @@ Status Unpacker::ParseHeader() {
 }
 
 // Advances to the next file that still needs data, creating any empty files on the way.
-Status Unpacker::OpenNext() {
+Status ArchiveExtractor::OpenNext() {
   while (current_ < files_.size()) {
     if (!file_) {
       ASSIGN_OR_RETURN(file_, disk_.Open(dir_ + "/" + files_[current_].name, Disk::Mode::kCreateNew));
@@ -138,7 +138,7 @@ Status Unpacker::OpenNext() {
   return {};
 }
 
-Status Unpacker::Append(std::string_view bytes) {
+Status ArchiveExtractor::Append(std::string_view bytes) {
   if (!parsed_) {
     header_.append(bytes);
     RETURN_IF_ERROR(ParseHeader());
@@ -150,7 +150,7 @@ Status Unpacker::Append(std::string_view bytes) {
   while (!bytes.empty()) {
     if (current_ == files_.size()) {
       return {Code::kCorrupt,
-              fmt::format("the packed directory received for {} has data after its last file", dir_)};
+              fmt::format("the directory archive received for {} has data after its last file", dir_)};
     }
     const std::string_view part = bytes.substr(
         0, static_cast<size_t>(std::min<uint64_t>(bytes.size(), files_[current_].size - written_)));
@@ -162,9 +162,9 @@ Status Unpacker::Append(std::string_view bytes) {
   return {};
 }
 
-Status Unpacker::Finish() {
+Status ArchiveExtractor::Finish() {
   if (!parsed_ || current_ < files_.size())
-    return {Code::kCorrupt, fmt::format("the packed directory received for {} is truncated", dir_)};
+    return {Code::kCorrupt, fmt::format("the directory archive received for {} is truncated", dir_)};
   for (const FileEntry& entry : files_) {
     ASSIGN_OR_RETURN(const auto file, disk_.Open(dir_ + "/" + entry.name, Disk::Mode::kReadWrite));
     RETURN_IF_ERROR(file->Sync());

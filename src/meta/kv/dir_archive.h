@@ -20,28 +20,28 @@
 
 namespace curvefs::kv {
 
-inline constexpr std::string_view kPackMagic = "CVFSPACK";
-inline constexpr uint32_t kPackVersion = 1;
-inline constexpr size_t kMaxPackListBytes = 16 << 20;  // The maximum size of the file list in bytes.
+inline constexpr std::string_view kArchiveMagic = "CVFSPACK";
+inline constexpr uint32_t kArchiveVersion = 1;
+inline constexpr size_t kMaxArchiveListBytes = 16 << 20;  // The maximum size of the file list in bytes.
 
 // Provides random access to the stream for a directory. The directory must have no subdirectories and must
 // not change while the reader exists. RocksDB's LOG, LOCK and OPTIONS files are omitted. Not thread-safe.
-class PackReader {
+class ArchiveReader {
  public:
-  static Result<std::unique_ptr<PackReader>> Open(Disk& disk, const std::string& dir);
+  static Result<std::unique_ptr<ArchiveReader>> Open(Disk& disk, const std::string& dir);
   uint64_t size() const { return size_; }  // The length of the stream in bytes.
   // Reads n bytes at `offset`, or fewer at the end of the stream. Returns kCorrupt if a file has shrunk.
   Result<std::string> Read(uint64_t offset, size_t n);
 
  private:
-  struct PackedFile {
+  struct ArchivedFile {
     std::string path;
     uint64_t begin, size;  // The file's byte range in the stream.
   };
-  PackReader(Disk& disk) : disk_(disk) {}
+  ArchiveReader(Disk& disk) : disk_(disk) {}
   Disk& disk_;
   std::string header_;
-  std::vector<PackedFile> files_;
+  std::vector<ArchivedFile> files_;
   uint64_t size_ = 0;
   std::unique_ptr<File> open_;  // The open handle of files_[opened_].
   size_t opened_ = 0;
@@ -50,9 +50,9 @@ class PackReader {
 // Receives a stream in pieces of any size and writes its files to an existing directory. The input is
 // untrusted: Append returns kCorrupt or kUnsupportedVersion if it is invalid, and must not be called again
 // after an error. Not thread-safe.
-class Unpacker {
+class ArchiveExtractor {
  public:
-  Unpacker(Disk& disk, std::string dir) : disk_(disk), dir_(std::move(dir)) {}
+  ArchiveExtractor(Disk& disk, std::string dir) : disk_(disk), dir_(std::move(dir)) {}
   Status Append(std::string_view bytes);
   Status Finish();  // Makes the files durable. Returns kCorrupt if the stream is incomplete.
 

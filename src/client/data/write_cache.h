@@ -1,4 +1,4 @@
-// WriteBack is the write cache. It accepts writes within the memory budget, and flushes them on request or
+// WriteCache accepts writes within the memory budget, and flushes them on request or
 // from its background threads. It holds data in memory; the write-back cache on disk is DiskCacheStore.
 #pragma once
 
@@ -24,12 +24,12 @@ namespace curvefs::data {
 
 // Thread-safe. The constructor's arguments must outlive it. Methods without a comment are described in
 // data_cache.h.
-class WriteBack {
+class WriteCache {
  public:
-  WriteBack(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io, Budget& budget,
-            Compactor& compactor, DataCounters& counters);
+  WriteCache(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io, Budget& budget,
+             Compactor& compactor, DataCounters& counters);
   // Waits for the background flushes in progress, but starts no others.
-  ~WriteBack();
+  ~WriteCache();
 
   Status Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write);
   // Wakes the flush threads and waits until `n` more bytes fit. Fails like Budget::Wait.
