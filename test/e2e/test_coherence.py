@@ -235,17 +235,6 @@ def test_read_lease_serves_repeated_stats(mounts, views):
     wait_until_cheap(mounts[0], "meta_calls", lambda: [os.stat(views[0] / "f") for _ in range(1000)], 100)
 
 
-def test_attribute_cache_serves_repeated_stats(box, metaservers):
-    fs, name = metaservers.fs(box), box.path.name
-    plain, caching = fs.mount(), fs.mount("--attr-cache", "10m", "--entry-cache", "10m")
-    (plain / name).mkdir()
-    (plain / name / "f").touch()
-    os.stat(caching / name / "f")
-    wait_until_cheap(caching, "meta_calls", lambda: [os.stat(caching / name / "f") for _ in range(1000)], 5)
-    (caching / name / "f").chmod(0o640)
-    assert mode_of(plain / name / "f") == 0o640
-
-
 def test_long_listing_fetches_attributes_in_batches(box, mounts, views, scale):
     count = scale(300, 2000)
     create_empty_files(views[0], count)

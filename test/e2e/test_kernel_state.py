@@ -46,11 +46,10 @@ def mount_standalone(box, server, *options):
     return Standalone(box).mount("--data", f"s3://bucket/{box.path.name}", *server.options, *options)
 
 
-@pytest.fixture(params=["standalone", "standalone-no-writeback-cache", "cluster", "cluster-attr-cache"])
+@pytest.fixture(params=["standalone", "standalone-no-writeback-cache", "cluster"])
 def directory(request, box, shared_s3):
-    if request.param.startswith("cluster"):
-        options = ["--attr-cache", "60s"] if request.param == "cluster-attr-cache" else []
-        return request.getfixturevalue("cluster_mount")(*options)
+    if request.param == "cluster":
+        return request.getfixturevalue("cluster_mount")()
     options = ["--capacity", "1G", "--no-writeback-cache"] if request.param != "standalone" else []
     return mount_standalone(box, shared_s3, *options).path
 
@@ -269,5 +268,5 @@ def test_df_counts_bytes_in_use_in_a_cluster(box, cluster, shared_s3):
     with fs.mount() as mount:
         assert_df_counts_bytes_in_use(mount, UNLIMITED)
     fs.update("--capacity", "1G")
-    mount, _ = fs.mount(), fs.mount("--attr-cache", "60s")
+    mount, _ = fs.mount(), fs.mount()
     assert_df_counts_bytes_in_use(mount, GIB)

@@ -21,11 +21,10 @@ WORKERS = 4
 
 
 class LeaseCheck:
-    def __init__(self, box, seed, partitions=1, options=((), ())):
-        """`options` holds the mount options of the first and of the second mount."""
+    def __init__(self, box, seed, partitions=1):
         self.cluster = Cluster(box).up()
         self.fs = self.cluster.create_fs(box, "--partitions", partitions)
-        self.mounts = [self.fs.mount(*mount_options, foreground=True) for mount_options in options]
+        self.mounts = [self.fs.mount(foreground=True) for _ in range(2)]
         self.seed, self.rng = seed, random.Random(seed)
         self.problems = []
         self._done = threading.Event()
@@ -177,7 +176,7 @@ class LeaseCheck:
         else:
             self._signal_metaserver(name, kill=fault == "kill", seconds=0 if fault == "kill" else 1.5)
 
-    def run_on_both_mounts(self, seconds, faults=True, max_delay=6):
+    def run_on_both_mounts(self, seconds, max_delay=6):
         """`max_delay` is the time in seconds that a stopped, idle mount may hold up the other."""
         with contextlib.ExitStack() as stack:
             for worker in range(WORKERS):
@@ -192,8 +191,7 @@ class LeaseCheck:
             with self._threads(*itertools.product((self._work, self._watch), range(WORKERS))):
                 while time.monotonic() < end and not self.problems:
                     time.sleep(self.rng.uniform(1, 3))
-                    if faults:
-                        self._inject_fault(max_delay)
+                    self._inject_fault(max_delay)
                 time.sleep(1)
 
     def run_on_one_mount(self):
@@ -239,10 +237,3 @@ def test_delegations_lose_nothing_despite_server_faults(box, seed, partitions):
     assert check.problems == []
     assert check.mounts[0].counter("delegation_operations") >= 100
     assert check.mounts[0].counter("delegation_lost_operations") == 0
-
-
-@pytest.mark.full
-def test_check_detects_stale_caches(box, seed):
-    check = LeaseCheck(box, seed, options=[[], ["--attr-cache", "10s", "--entry-cache", "10s"]])
-    check.run_on_both_mounts(10, faults=False)
-    assert check.problems

@@ -29,8 +29,8 @@ struct HandlerOptions {
   bool flush_on_close = false;
   // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
   bool writeback_cache = true;
-  // Other mounts can modify the file system. The kernel then caches dentries and attributes only for `times`,
-  // or for as long as the mount holds a lease on them.
+  // Other mounts can modify the file system. The kernel then caches dentries and attributes only while the
+  // mount holds a lease on them, and `times` must be zero.
   bool shared = false;
   CacheTimes times;
   InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.

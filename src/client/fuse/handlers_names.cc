@@ -23,11 +23,9 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
   if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
     const InodeId dir = x.request.inode;
     const Duration hold = vfs_.NameTtl(dir, name, inode.id);
-    times.entry = std::max<Duration>(times.entry, names_.GrantTtl(x.names_begun, dir, name, hold));
+    times.entry = names_.GrantTtl(x.names_begun, dir, name, hold);
   }
-  if (hides_pages) return times;
-  if (times.attr > Duration() && inode.is_file() && vfs_.FindStalePages(inode)) times.attr = {};
-  times.attr = std::max<Duration>(times.attr, attributes_.GrantTtl(x.begun, inode.id, vfs_.AttrTtl(inode)));
+  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, vfs_.AttrTtl(inode));
   return times;
 }
 

@@ -44,7 +44,7 @@ SessionOptions Normalize(SessionOptions options) {
 }
 
 CacheTimes CacheTimesOf(const SessionOptions& options) {
-  CacheTimes times = options.shared ? options.shared_times : CacheTimes();
+  CacheTimes times = options.shared ? CacheTimes{.entry = {}, .attr = {}} : CacheTimes();
   // A cached dentry would let a squashed user pass through a directory that another user has searched.
   if (options.squash.enabled()) times.entry = {};
   return times;

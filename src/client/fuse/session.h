@@ -38,7 +38,6 @@ struct SessionOptions {
   bool flush_on_close = false;        // See HandlerOptions. VfsOptions::sync_close and store_close need it.
   bool shared = false;                // See HandlerOptions. Turns off the two caches above.
   InodeId root = kRootInode;          // The directory to mount.
-  CacheTimes shared_times{{}, {}};    // If `shared`, how long the kernel may cache without a lease.
   uint32_t read_ahead_kib = 4 << 10;  // Zero leaves the kernel's default. Takes effect only for root.
   uint32_t max_write = kMaxTransfer;  // The largest WRITE in bytes.
   vfs::OperationMonitor* monitor = nullptr;  // See HandlerOptions.

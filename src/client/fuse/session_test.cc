@@ -623,18 +623,6 @@ TEST_F(SessionTest, SharedMountDoesNotCacheDotEntries) {
   EXPECT_TRUE(fake().watcher.names_recalled({.all = true}, nullptr));
 }
 
-TEST_F(SessionTest, SharedMountUsesConfiguredCacheTimes) {
-  using namespace std::chrono_literals;
-  Start({.shared = true, .shared_times = {.entry = 1500ms, .attr = 250ms}});
-  const auto out = Call(FUSE_LOOKUP, 1, std::string("name", 5)).As<fuse_entry_out>();
-  EXPECT_EQ(out.entry_valid, 1u);
-  EXPECT_EQ(out.entry_valid_nsec, 500'000'000u);
-  EXPECT_EQ(out.attr_valid, 0u);
-  EXPECT_EQ(out.attr_valid_nsec, 250'000'000u);
-  const auto attr = Call(FUSE_GETATTR, 42, Bytes(fuse_getattr_in{})).As<fuse_attr_out>();
-  EXPECT_EQ(attr.attr_valid_nsec, 250'000'000u);
-}
-
 TEST_F(SessionTest, SharedMountForwardsLocks) {
   Start({.shared = true});
   EXPECT_EQ(Call(FUSE_SETLK, 42, Bytes(LockOf(F_WRLCK, 3, 9))).error, 0);

@@ -16,9 +16,8 @@ namespace curvefs::library {
 namespace {
 
 // These configure the kernel, or the handling of its requests.
-constexpr auto kMountOnlyOptions =
-    std::to_array<std::string_view>({"allow-other", "threads", "no-writeback-cache", "direct-io",
-                                     "attr-cache", "entry-cache", "metrics", "slow-operation"});
+constexpr auto kMountOnlyOptions = std::to_array<std::string_view>(
+    {"allow-other", "threads", "no-writeback-cache", "direct-io", "metrics", "slow-operation"});
 
 Result<config::OptionValues> ParseOptions(const std::vector<std::string>& options) {
   config::OptionValues values;

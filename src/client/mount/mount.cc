@@ -101,7 +101,6 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   o.mount.fsname = r.source();
   o.shared = r.is_cluster() && r.config.snapshot.empty();
   o.root = r.root;
-  o.shared_times = {.entry = r.config.entry_cache, .attr = r.config.attr_cache};
   o.mount.allow_other = r.config.allow_other || ::geteuid() == 0;
   o.mount.flags = r.config.kernel_flags;
   o.workers = static_cast<int>(r.config.threads);

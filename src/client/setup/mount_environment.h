@@ -21,9 +21,9 @@
 namespace curvefs::setup {
 
 // Options that only a cluster mount accepts.
-inline constexpr auto kClusterOnlyOptions = std::to_array<std::string_view>(
-    {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "attr-cache", "entry-cache",
-     "metadata-cache-size", "direct-io", "upload-wait"});
+inline constexpr auto kClusterOnlyOptions =
+    std::to_array<std::string_view>({"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file",
+                                     "metadata-cache-size", "direct-io", "upload-wait"});
 // Options of the local metadata store, which only a standalone mount has.
 inline constexpr auto kLocalMetadataOptions =
     std::to_array<std::string_view>({"meta-engine", "meta-memory", "snapshot-journal"});

@@ -58,7 +58,6 @@ struct MountConfig {
   uint64_t metadata_cache_size = 256 << 20;
   bool direct_io = false;
   Duration upload_wait = std::chrono::seconds(60);
-  Duration attr_cache = Duration(), entry_cache = Duration();
   std::string tls_ca, tls_cert, tls_key, token_file;
   std::string data;
   std::string s3_endpoint;

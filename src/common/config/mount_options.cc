@@ -128,12 +128,6 @@ std::vector<Option> MakeMountTable() {
            Time("upload-wait", &C::upload_wait, 0, 86'400'000,
                 "How long a read waits for data that a mount with --writeback has not uploaded yet, before "
                 "it fails with EIO."),
-           Time("attr-cache", &C::attr_cache, 0, 3'600'000,
-                "How long the kernel caches attributes (size, times, owner) without revalidating them. A "
-                "value above 0s is faster, but changes by other mounts can go unseen for that long."),
-           Time("entry-cache", &C::entry_cache, 0, 3'600'000,
-                "How long the kernel caches name lookups, including failed ones, without revalidating them. "
-                "The trade-off is the same as for --attr-cache."),
            Text("token-file", &C::token_file, "FILE",
                 "File with the access token, if the file system requires one. Only you should be able to "
                 "read the file. Alternatively, set CURVEFS_TOKEN to the token."),
