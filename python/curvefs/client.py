@@ -56,7 +56,7 @@ class Client:
             created if it is missing or empty.
         identity: The user to act as. The default is the user, the groups and the umask of this process.
         **options: Options of ``curvefs mount``, with underscores instead of dashes, such as ``read_only=True``,
-            ``snapshot="v1"`` or ``cache_size="10GiB"``. An option whose value is None is ignored.
+            ``snapshot="v1"`` or ``cache_dir="/cache"``. An option whose value is None is ignored.
     """
 
     def __init__(self, source: StrOrBytesPath, *, identity: Identity | None = None, **options: object) -> None:

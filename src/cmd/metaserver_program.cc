@@ -99,7 +99,6 @@ proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
   settings["--heartbeat"] = FormatDuration(config.heartbeat);
   settings["--session-timeout"] = FormatDuration(config.session_timeout);
   settings["--read-lease"] = config.read_lease ? "true" : "false";
-  settings["--clock-drift"] = fmt::format("{}", static_cast<double>(config.clock_drift) / 1000);
   return report;
 }
 
@@ -126,19 +125,16 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   options.tick = config.heartbeat;
   options.copyset.session_timeout = config.session_timeout;
   ASSIGN_OR_RETURN(options.copyset.engine, metaserver::ParseEngine(config.meta_engine));
-  if (config.given.contains("meta-memory") && !config.from_environment.contains("meta-memory") &&
+  if (config.given.contains("metadata-cache-size") &&
+      !config.from_environment.contains("metadata-cache-size") &&
       options.copyset.engine != metaserver::MetaEngine::kRocksdb)
-    return Fail(Code::kInvalid, "--meta-memory applies only to --meta-engine rocksdb");
-  options.meta_memory = config.meta_memory;
-  options.lease_drift.reset();
-  if (config.read_lease) options.lease_drift = static_cast<double>(config.clock_drift) / 1000;
-  options.group.checkpoint_entries = config.snapshot_entries;
-  options.group.checkpoint_bytes = options.log.eager_copy_bytes = config.snapshot_log;
-  options.checkpoint_bytes_per_second = config.snapshot_rate;
+    return Fail(Code::kInvalid, "--metadata-cache-size applies only to --meta-engine rocksdb");
+  options.meta_memory = config.metadata_cache_size;
+  if (!config.read_lease) options.lease_drift.reset();
+  options.group.checkpoint_entries = config.checkpoint_entries;
+  options.checkpoint_bytes_per_second = config.checkpoint_rate;
   options.log.journal.segment_bytes = config.log_segment;
-  options.log.cache_bytes = config.log_cache;
   options.client_rate = config.client_rate;
-  options.handover_limit = config.handover;
   options.make_engine = engine.make_engine;
   options.start_thread = engine.start_thread;
   return options;
@@ -177,15 +173,13 @@ Result<metaserver::MdsOptions> MakeMdsOptions(const config::MetaserverConfig& co
 std::vector<std::string> MaintenanceArguments(const config::MetaserverConfig& config,
                                               const std::string& name) {
   std::vector<std::string> args = {"maintain", "--supervised"};
-  const std::pair<const char*, std::string> options[] = {
-      {"--mds", config.mds},
-      {"--cluster", config.cluster},
-      {"--name", name},
-      {"--workers", std::to_string(config.maintenance_workers)},
-      {"--rate", std::to_string(config.maintenance_rate)},
-      {"--tls-ca", config.tls_ca},
-      {"--tls-cert", config.tls_cert},
-      {"--tls-key", config.tls_key}};
+  const std::pair<const char*, std::string> options[] = {{"--mds", config.mds},
+                                                         {"--cluster", config.cluster},
+                                                         {"--name", name},
+                                                         {"--rate", std::to_string(config.maintenance_rate)},
+                                                         {"--tls-ca", config.tls_ca},
+                                                         {"--tls-cert", config.tls_cert},
+                                                         {"--tls-key", config.tls_key}};
   for (const auto& [option, value] : options) {
     if (!value.empty()) args.insert(args.end(), {option, value});
   }
@@ -230,7 +224,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
     ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), TlsOf(config)));
     addresses += "grpc " + net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString() + "\n";
   }
-  ASSIGN_OR_RETURN(auto http, ServiceAddress(config.http_listen, base, 2));
+  ASSIGN_OR_RETURN(auto http, ServiceAddress(config.metrics, base, 2));
   if (http) {
     const auto metrics = [server = s.server.get(), helper = s.maintenance.get()] {
       return server->MetricsText() + (helper != nullptr ? helper->metrics() : std::string());

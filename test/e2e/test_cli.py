@@ -108,7 +108,7 @@ def test_mount_rejects_newer_format(standalone, engine):
 
 
 def test_mount_rejects_options_of_another_engine(populated):
-    populated.assert_mount_fails("--meta-memory", "64MiB", says="rocksdb")
+    populated.assert_mount_fails("--metadata-cache-size", "64MiB", says="rocksdb")
     populated.assert_mount_fails("--meta-engine", "rocksdb", says="memory engine")
 
 
@@ -210,7 +210,7 @@ def test_dump_and_load_convert_to_another_engine(box, populated):
     assert (box / "dump").read_bytes().split(b"\n")[1:] == (box / "dump2").read_bytes().split(b"\n")[1:]
     box.run("cp", "-a", f"{populated.dir}/objects/.", copy.dir / "objects")
     copy.fsck()
-    box.assert_same_tree(sample_tree(), copy.mount("--meta-memory", "32MiB") / "tree")
+    box.assert_same_tree(sample_tree(), copy.mount("--metadata-cache-size", "32MiB") / "tree")
 
 
 def test_mount_helper_follows_the_conventions_of_mount8(box, populated):

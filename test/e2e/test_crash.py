@@ -70,7 +70,7 @@ def test_crash_while_unpacking_and_removing(box, create_fs, writer, scale):
 
 def test_crash_during_frequent_checkpoints(create_fs, writer, scale):
     fs = create_fs()
-    fs.mount_options += ["--snapshot-journal", "1MiB"]
+    fs.mount_options += ["--checkpoint-journal", "1MiB"]
     mount = fs.mount()
     for round_number in range(scale(2, 50)):
         workload = writer.start(mount, threads=6, seed=101 + round_number)

@@ -121,7 +121,7 @@ def test_nearly_full_disk(box, private_cluster):
     disk = tmpfs_disk(box, 512, "small")
     listen, grpc = (f"127.0.0.1:{port}" for port in system.free_ports(2))
     box.spawn(*private_cluster.command_of("metaserver1", {"--dir": disk / "dir", "--listen": listen, "--grpc-listen": grpc,
-                                                          "--http-listen": "off", "--host-name": "host4"}))
+                                                          "--metrics": "off", "--host-name": "host4"}))
     wait_until(lambda: any(row["address"] == listen and row["answers"]
                            for row in private_cluster.status()["metaservers"]), "the metaserver has registered")
     box.run("fallocate", "-l", shutil.disk_usage(disk).free - 20 * MIB, disk / "filler")
@@ -228,7 +228,7 @@ def test_reinstalled_metaserver_is_rebuilt_at_once(box, private_cluster):
 @contextlib.contextmanager
 def extra_metaserver(box, cluster, *options):
     process = box.spawn(box.program("curvefs-metaserver"), "--dir", box / "extra", "--mds", cluster.mds, "--cluster",
-                        cluster.name, "--pool", "cluster", "--zone", "zone1", "--host-name", "host4", "--http-listen",
+                        cluster.name, "--pool", "cluster", "--zone", "zone1", "--host-name", "host4", "--metrics",
                         "off", *options, log="extra")
     yield process
     process.send_signal(signal.SIGTERM)

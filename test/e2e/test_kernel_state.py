@@ -46,11 +46,11 @@ def mount_standalone(box, server, *options):
     return Standalone(box).mount("--data", f"s3://bucket/{box.path.name}", *server.options, *options)
 
 
-@pytest.fixture(params=["standalone", "standalone-no-writeback-cache", "cluster"])
+@pytest.fixture(params=["standalone", "standalone-no-kernel-write-cache", "cluster"])
 def directory(request, box, shared_s3):
     if request.param == "cluster":
         return request.getfixturevalue("cluster_mount")()
-    options = ["--capacity", "1G", "--no-writeback-cache"] if request.param != "standalone" else []
+    options = ["--capacity", "1G", "--no-kernel-write-cache"] if request.param != "standalone" else []
     return mount_standalone(box, shared_s3, *options).path
 
 
@@ -257,7 +257,7 @@ def assert_df_counts_bytes_in_use(mount, total_bytes):
     wait_for_usage(0)
 
 
-@pytest.mark.parametrize("options, total_bytes", [([], UNLIMITED), (["--capacity", "1G", "--no-writeback-cache"], GIB)],
+@pytest.mark.parametrize("options, total_bytes", [([], UNLIMITED), (["--capacity", "1G", "--no-kernel-write-cache"], GIB)],
                          ids=["unlimited", "limited"])
 def test_df_counts_bytes_in_use_standalone(box, shared_s3, options, total_bytes):
     assert_df_counts_bytes_in_use(mount_standalone(box, shared_s3, *options), total_bytes)

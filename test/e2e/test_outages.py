@@ -210,7 +210,7 @@ def test_cache_is_not_recreated_inside_the_mount(box, fs, writeback):
 
 @pytest.mark.parametrize("fs", ["standalone", full("cluster")], indirect=True)
 def test_lost_upload_is_reported(box, fs, s3, writeback):
-    mount = fs.mount(*writeback, *LONG_TIMEOUT, "--inline-max", 0, "--stage-max", 0, "--upload-threads", 1)
+    mount = fs.mount(*writeback, *LONG_TIMEOUT, "--inline-max", 0, "--stage-max", 0, "--s3-uploads", 3)
     with open(mount / "witness", "wb") as witness:
         with frozen(s3.pid):
             for i in range(270):  # more objects than the cache holds open

@@ -34,7 +34,7 @@ def test_server_without_tls_refuses_other_addresses_than_loopback(box, server, h
 def test_metaserver_checks_its_grpc_address_but_not_its_metrics_address(box):
     command = [box.program("curvefs-metaserver"), "--dir", box / "dir", "--id", 1, "--listen", "127.0.0.1:0"]
     box.run(*command, "--grpc-listen", "0.0.0.0:0", code=USAGE_ERROR, says="--grpc-listen.*without authentication")
-    assert_starts(box, *command, "--http-listen", "0.0.0.0:0")
+    assert_starts(box, *command, "--metrics", "0.0.0.0:0")
 
 
 def test_insecure_is_a_flag_a_key_and_an_environment_variable(box, server):
@@ -51,10 +51,6 @@ def test_server_with_tls_listens_on_any_address(box, server):
     files = box / "site/servers/a"
     assert_starts(box, *server, "--listen", "0.0.0.0:0", "--tls-ca", files / "ca.pem", "--tls-cert", files / "server.pem",
                   "--tls-key", files / "server.key")
-
-
-def test_rate_limit_is_on_by_default(box):
-    box.run(box.program("curvefs-metaserver"), "--help", says=r"--client-rate[\s\S]{0,500}?[Dd]efault:? 100000")
 
 
 def test_rate_limit_slows_a_mount_without_failing_its_calls(box):

@@ -109,7 +109,7 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   if (o.workers == 0)
     o.workers =
         fuse::kMaxBackground + std::clamp(2 * static_cast<int>(std::thread::hardware_concurrency()), 8, 32);
-  o.writeback_cache = !r.config.no_writeback_cache;
+  o.writeback_cache = !r.config.no_kernel_write_cache;
   o.cache_directories = r.config.trash == Duration();  // The trash must see each listing (ADR 0060).
   o.flush_on_close = r.config.sync_close || o.shared;
   return o;
@@ -345,10 +345,11 @@ Status OpenLog(const MountRequest& r, const Process& process, EarlyMessages& ear
 Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_system, const Process& process,
                                EarlyMessages& early) {
   const fs::FsDir& dir = *file_system.dir();
-  if (r.config.is_given("meta-memory") && dir.description().engine == metaserver::MetaEngine::kMemory) {
+  if (r.config.is_given("metadata-cache-size") &&
+      dir.description().engine == metaserver::MetaEngine::kMemory) {
     return {Code::kInvalid,
-            fmt::format("--meta-memory limits only the rocksdb engine, but {} uses the memory "
-                        "engine; omit --meta-memory",
+            fmt::format("--metadata-cache-size limits only the rocksdb engine, but {} uses the memory "
+                        "engine; omit --metadata-cache-size",
                         r.dir)};
   }
   RETURN_IF_ERROR(OpenLog(r, process, early));

@@ -68,7 +68,8 @@ Result<config::MountConfig> ResolveMountConfig(
       if (option.name.starts_with("s3-")) ignore(option.name);
     }
   }
-  if ((existing ? EngineName(existing->engine) : config.meta_engine) == "memory") ignore("meta-memory");
+  if ((existing ? EngineName(existing->engine) : config.meta_engine) == "memory")
+    ignore("metadata-cache-size");
   return make_config();
 }
 

@@ -21,12 +21,11 @@
 namespace curvefs::setup {
 
 // Options that only a cluster mount accepts.
-inline constexpr auto kClusterOnlyOptions =
-    std::to_array<std::string_view>({"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file",
-                                     "metadata-cache-size", "direct-io", "upload-wait"});
+inline constexpr auto kClusterOnlyOptions = std::to_array<std::string_view>(
+    {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "direct-io", "upload-wait"});
 // Options of the local metadata store, which only a standalone mount has.
 inline constexpr auto kLocalMetadataOptions =
-    std::to_array<std::string_view>({"meta-engine", "meta-memory", "snapshot-journal"});
+    std::to_array<std::string_view>({"meta-engine", "checkpoint-journal"});
 // Options that a standalone mount sets itself, and that the MDS stores for a cluster file system.
 inline constexpr auto kMdsManagedOptions =
     std::to_array<std::string_view>({"capacity", "inodes", "trash", "s3-sse", "s3-storage-class"});

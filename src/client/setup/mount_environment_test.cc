@@ -43,10 +43,10 @@ TEST_F(MountEnvironment, InvalidValueOfIgnoredVariableAndEmptyVariableAreNoError
 }
 
 TEST_F(MountEnvironment, StoreAndEngineVariablesApplyOnlyToThatStoreAndEngine) {
-  environment_ = {{"CURVEFS_S3_ENDPOINT", "http://host"}, {"CURVEFS_META_MEMORY", "1G"}};
+  environment_ = {{"CURVEFS_S3_ENDPOINT", "http://host"}, {"CURVEFS_METADATA_CACHE_SIZE", "1G"}};
   EXPECT_EQ(Resolve("/fs"), Names());
   EXPECT_EQ(Resolve("/fs", {"data=s3://b/p,meta-engine=rocksdb"}),
-            (Names{"data", "meta-engine", "meta-memory", "s3-endpoint"}));
+            (Names{"data", "meta-engine", "metadata-cache-size", "s3-endpoint"}));
 }
 
 TEST_F(MountEnvironment, CreationVariablesDoNotApplyToExistingFileSystem) {

@@ -23,6 +23,8 @@
 namespace curvefs::setup {
 namespace {
 
+constexpr uint64_t kStandaloneMetadataCacheBytes = 128 << 20;
+
 bool IsBelow(const std::string& path, const std::string& top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/' || top == "/");
 }
@@ -105,9 +107,8 @@ Status CheckClusterOptions(const MountRequest& r) {
   }
   ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
   if (source.by_name()) return CheckCacheDirs(r);
-  for (const char* option :
-       {"cache-dir", "writeback", "upload-threads", "upload-wait", "compress", "encrypt-passphrase-file",
-        "encrypt-rsa-key", "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
+  for (const char* option : {"cache-dir", "writeback", "upload-wait", "compress", "encrypt-passphrase-file",
+                             "encrypt-rsa-key", "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
     if (!r.config.is_given(option)) continue;
     return {Code::kInvalid,
             fmt::format("--{} needs an MDS and cannot be used with {}; mount the file system by "
@@ -190,6 +191,12 @@ Status CheckOptions(const MountRequest& r) {
   if ((r.config.is_given("anon-uid") || r.config.is_given("anon-gid")) && !r.config.root_squash &&
       !r.config.all_squash)
     return {Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash"};
+  if (r.config.cache_dir.empty() && r.config.is_given("cache-size") &&
+      !r.config.from_environment.contains("cache-size")) {
+    return {
+        Code::kInvalid,
+        "--cache-size is the size of the disk cache; give --cache-dir as well, or use --memory-cache-size"};
+  }
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
   if (r.is_cluster()) return CheckClusterOptions(r);
   RETURN_IF_ERROR(CheckStandaloneOptions(r));
@@ -259,9 +266,10 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
       o.standalone.limits = meta::Quota{c.capacity, c.inodes};
     o.standalone.holder = {.pid = ::getpid(), .command = "mount", .mount_point = r.mount_point};
     o.standalone.sync_metadata = IsSynchronous(c);
-    o.standalone.copyset.rocks.memory_bytes = c.meta_memory;
+    o.standalone.copyset.rocks.memory_bytes =
+        c.is_given("metadata-cache-size") ? c.metadata_cache_size : kStandaloneMetadataCacheBytes;
     o.standalone.copyset.commit_interval = c.commit_interval;
-    o.standalone.copyset.checkpoint_journal_bytes = c.snapshot_journal;
+    o.standalone.copyset.checkpoint_journal_bytes = c.checkpoint_journal;
   }
   auto given = [&c](const char* name, const std::string& value) {
     return c.is_given(name) ? std::optional(value) : std::nullopt;
@@ -275,14 +283,11 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
                .s3_storage_class = given("s3-storage-class", c.s3_storage_class),
                .s3_sign_payload = c.s3_payload == "signed",
                .s3_uploads = c.s3_uploads,
-               .s3_downloads = c.s3_downloads,
                .s3_upload_limit = c.s3_upload_limit,
                .s3_download_limit = c.s3_download_limit,
                .s3_timeout = c.s3_timeout};
   o.objects.mount_point = r.mount_point;
-  // Without a disk cache, --cache-size sets the size of the memory cache.
-  const bool memory_only = c.cache_dir.empty() && !c.is_given("memory-cache-size");
-  const uint64_t memory = memory_only ? c.cache_size : c.memory_cache_size;
+  const uint64_t memory = c.memory_cache_size;
   o.data.write_cache_bytes = memory / 2;
   o.data.read_cache_bytes = memory - memory / 2;
   o.data.staged_total = memory / 4;
@@ -290,10 +295,10 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   const auto machine_memory = static_cast<uint64_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
   o.data.overdraft_bytes = std::max(o.data.overdraft_bytes, machine_memory / 128);
   o.stack.cache_dirs = CacheDirs(c);
-  if (c.is_given("cache-size")) o.stack.cache_bytes = c.cache_size;
+  o.stack.cache_bytes = c.cache_size;
   o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;
   o.stack.writeback = c.writeback;
-  o.stack.upload_threads = static_cast<uint32_t>(c.upload_threads);
+  o.stack.upload_threads = static_cast<uint32_t>(std::max<uint64_t>(c.s3_uploads / 2, 1));
   if (c.is_given("compress")) o.stack.compress = *object::ParseCompression(c.compress);
   o.data.inline_max = c.inline_max;
   o.data.staged_max = c.stage_max;
@@ -310,7 +315,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;
   o.vfs.sync_close = c.sync_close;
-  o.vfs.kernel_times = !c.no_writeback_cache && !r.is_cluster();
+  o.vfs.kernel_times = !c.no_kernel_write_cache && !r.is_cluster();
   o.vfs.atime = c.atime == "noatime"  ? vfs::VfsOptions::Atime::kNoatime
                 : c.atime == "strict" ? vfs::VfsOptions::Atime::kStrict
                                       : vfs::VfsOptions::Atime::kRelatime;

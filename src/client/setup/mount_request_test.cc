@@ -34,6 +34,15 @@ TEST(Mount, ResolvesRelativePathsAgainstWorkingDirectory) {
   EXPECT_EQ(c.cache_dir, here + "/one:/two:" + here + "/three");
 }
 
+TEST(Mount, CacheSizeAppliesOnlyToDiskCache) {
+  MountRequest r;
+  ASSERT_TRUE(config::ApplyMountOptions(&r.config, "cache-size=1G").ok());
+  EXPECT_TRUE(CheckOptions(r).message().contains("--cache-dir"));
+  const fs::FileSystemOptions options = ToFileSystemOptions(r, "");
+  EXPECT_EQ(options.stack.cache_bytes, 1u << 30);
+  EXPECT_EQ(options.data.read_cache_bytes, r.config.memory_cache_size / 2);
+}
+
 TEST(Mount, LeavesValuesThatAreNotPathsUnchanged) {
   MountRequest r;
   for (const char* log : {"-", "syslog", ""}) {

@@ -223,6 +223,7 @@ Argument& Command::AddPositional(std::string name, ValueSink sink, std::string h
 }
 
 void Command::AddOptionTable(std::span<const Option> table, bool bare_switches, OptionValues* values) {
+  const bool has_basic = std::ranges::any_of(table, &Option::basic);
   for (const Option& option : table) {
     const std::string name(option.name), default_value = option.Default();
     const bool flag = bare_switches && option.kind == OptionKind::kSwitch;
@@ -235,6 +236,8 @@ void Command::AddOptionTable(std::span<const Option> table, bool bare_switches, 
     });
     Argument& argument = AddOption("--" + name, flag ? "" : std::string(option.value_name), append, help);
     argument.section = option.group;
+    argument.advanced = has_basic && !option.basic;
+    argument.hidden = option.hidden();
     if (option.kind == OptionKind::kChoice)
       argument.suggestions = absl::StrSplit(std::string(option.choices), '|');
     if (flag) argument.kind = Argument::Kind::kFlag;
@@ -270,17 +273,23 @@ std::string Command::Usage() const {
   return has_options ? usage + " [OPTIONS]" : usage;
 }
 
-std::vector<HelpEntry> Command::HelpEntries() const {
+bool Command::HasAdvancedOptions() const {
+  return std::ranges::any_of(arguments_, &Argument::advanced);
+}
+
+std::vector<HelpEntry> Command::HelpEntries(bool all) const {
   std::vector<HelpEntry> entries;
   for (const Command& command : commands_)
     entries.push_back({command.listed_under_, command.name(), command.summary_});
   for (const bool positional : {true, false}) {
     for (const Argument& argument : arguments_) {
+      if (argument.hidden || (argument.advanced && !all)) continue;
       if ((argument.kind == Argument::Kind::kPositional) == positional)
         entries.push_back(HelpEntryOf(argument));
     }
   }
   entries.push_back({"Options", "-h, --help", "Print this help."});
+  if (HasAdvancedOptions()) entries.push_back({"Options", "--help-all", "Print the help with all options."});
   if (!version_.empty()) entries.push_back({"Options", "--version", "Print the version."});
   return entries;
 }
@@ -294,7 +303,7 @@ std::string Command::ManualPage(std::string_view version) const {
                                  absl::AsciiStrToUpper(manual_name()), version);
   page += fmt::format(".SH NAME\n{} \\- {}\n.SH SYNOPSIS\n{}\n", manual_name(), summary_, Roff(Usage()));
   if (!description_.empty()) page += fmt::format(".SH DESCRIPTION\n{}\n", Roff(description_));
-  const std::vector<HelpEntry> entries = HelpEntries();
+  const std::vector<HelpEntry> entries = HelpEntries(/*all=*/true);
   for (const std::string& section : SectionsOf(entries)) {
     page += fmt::format(".SH {}\n", Roff(absl::AsciiStrToUpper(section)));
     for (const HelpEntry& entry : entries) {
@@ -313,10 +322,10 @@ std::string Command::ManualPage(std::string_view version) const {
   return page;
 }
 
-std::string Command::Help() const {
+std::string Command::Help(bool all) const {
   std::string text = WrapText(summary_ + ".") + "\n" + WrapText(Usage(), "Usage: ", 9);
   if (!description_.empty()) text += "\n" + WrapText(description_);
-  text += FormatSections(HelpEntries());
+  text += FormatSections(HelpEntries(all));
 
   if (!examples_.empty()) text += "\nExamples:\n";
   for (const Example& example : examples_) {

@@ -86,7 +86,9 @@ struct Argument {
       suggestions;  // For shell completion. Unlike `choices`, the parser does not enforce them.
   std::optional<std::pair<uint64_t, uint64_t>> range;
   std::string variable, needs, excludes;
-  bool given = false;  // Set by the parser if the argument is on the command line.
+  bool advanced = false;  // --help omits it, and --help-all lists it.
+  bool hidden = false;    // It is accepted, but never listed or suggested.
+  bool given = false;     // Set by the parser if the argument is on the command line.
 };
 
 // A subcommand or an argument, as the help lists it.
@@ -132,9 +134,11 @@ class Command {
   void SetForwarder(Forwarder forwarder) { forwarder_ = std::move(forwarder); }
 
   // Returns the help page. No line is wider than kHelpWidth, unless a single word is.
-  std::string Help() const;
+  // The advanced options are listed only if `all` is set.
+  std::string Help(bool all = false) const;
+  bool HasAdvancedOptions() const;
 
-  // Returns the same content as a manual page in roff format, for section 1.
+  // Returns the complete help as a manual page in roff format, for section 1.
   std::string ManualPage(std::string_view version) const;
   std::string manual_name() const;  // For example, "curvefs-fs-create".
 
@@ -155,7 +159,7 @@ class Command {
   };
 
   std::string Usage() const;
-  std::vector<HelpEntry> HelpEntries() const;
+  std::vector<HelpEntry> HelpEntries(bool all) const;
 
   const std::string path_, summary_;
   std::string description_, version_;

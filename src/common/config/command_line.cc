@@ -48,9 +48,10 @@ Status UnexpectedWord(Command& command, const std::string& word) {
   if (word.size() < 2 || word[0] != '-')
     return {Code::kInvalid, fmt::format("unexpected argument '{}'", word)};
   std::vector<std::string> names = {"--help"};
+  if (command.HasAdvancedOptions()) names.emplace_back("--help-all");
   if (!command.version().empty()) names.emplace_back("--version");
   for (const Argument& argument : command.arguments()) {
-    if (argument.kind != Argument::Kind::kPositional) names.push_back(argument.name());
+    if (argument.kind != Argument::Kind::kPositional && !argument.hidden) names.push_back(argument.name());
   }
   const std::string option = word.substr(0, word.find('='));
   return {Code::kInvalid, fmt::format("unknown option '{}'{}", option, DidYouMean(option, names))};
@@ -103,7 +104,8 @@ Status StoreArgument(Command& command, const RawArgument& raw) {
 Result<Request> ParseArguments(Command& command, std::vector<std::string> words) {
   CLI::App app;
   app.allow_extras();
-  bool version = false;
+  bool version = false, help_all = false;
+  if (command.HasAdvancedOptions()) app.add_flag("--help-all", help_all);
   if (!command.version().empty()) app.add_flag("--version", version);
   std::list<RawArgument> raw_arguments;
   for (Argument& argument : command.arguments())
@@ -126,6 +128,7 @@ Result<Request> ParseArguments(Command& command, std::vector<std::string> words)
   if (option != unexpected.end()) return Fail(UnexpectedWord(command, *option));
   RETURN_IF_ERROR(syntax_error);
   if (!unexpected.empty()) return Fail(UnexpectedWord(command, unexpected.front()));
+  if (help_all) return Request::kHelpAll;
   if (version) return Request::kVersion;
   if (!command.commands().empty()) return Request::kMissingCommand;
 
@@ -184,7 +187,8 @@ int RunCommandLine(Command& root, int argc, char** argv) {
   }
   switch (parsed.request) {
     case Request::kHelp:
-      std::fputs(command.Help().c_str(), stdout);
+    case Request::kHelpAll:
+      std::fputs(command.Help(parsed.request == Request::kHelpAll).c_str(), stdout);
       return kExitOk;
     case Request::kVersion:
       std::printf("curvefs %s\n", command.version().c_str());

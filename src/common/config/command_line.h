@@ -15,6 +15,7 @@ struct ParsedCommandLine {
   enum class Request {
     kRun,
     kHelp,
+    kHelpAll,
     kVersion,
     kForward,         // The command has a forwarder, which is to receive `forwarded`.
     kMissingCommand,  // The command has subcommands, and none was named.

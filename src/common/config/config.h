@@ -30,15 +30,13 @@ struct MountConfig {
   std::string meta_engine = "memory";
   uint64_t capacity = 0;
   uint64_t inodes = 0;
-  uint64_t meta_memory = 128 << 20;
   Duration commit_interval = std::chrono::seconds(1);
-  uint64_t snapshot_journal = 256 << 20;
-  uint64_t cache_size = 512 << 20;
+  uint64_t checkpoint_journal = 256 << 20;
+  uint64_t cache_size = uint64_t{100} << 30;
   uint64_t memory_cache_size = 512 << 20;
   std::string cache_dir;  // Separated by colons.
   uint64_t free_space_ratio = 100;
   bool writeback = false;
-  uint64_t upload_threads = 8;
   std::string compress = "none";
   std::string encrypt_passphrase_file;
   std::string encrypt_rsa_key;
@@ -49,7 +47,7 @@ struct MountConfig {
   Duration trash = Duration();
   std::string atime = "relatime";
   uint64_t threads = 0;
-  bool no_writeback_cache = false;
+  bool no_kernel_write_cache = false;
   bool allow_other = false;
   bool root_squash = false, all_squash = false;
   uint64_t anon_uid = 65534, anon_gid = 65534;
@@ -67,7 +65,6 @@ struct MountConfig {
   std::string s3_sse, s3_storage_class;
   std::string s3_payload = "signed";
   uint64_t s3_uploads = 16;
-  uint64_t s3_downloads = 128;
   uint64_t s3_upload_limit = 0;
   uint64_t s3_download_limit = 0;
   Duration s3_timeout = std::chrono::seconds(60);
@@ -92,7 +89,7 @@ struct MetaserverConfig {
   std::string advertise;
   std::string join;
   std::string grpc_listen;
-  std::string http_listen;
+  std::string metrics;
   std::string metrics_scheme = "http";
   std::string cluster;
   std::string mds, pool = "default", zone = "default", host_name;
@@ -100,22 +97,17 @@ struct MetaserverConfig {
   bool insecure = false;
   uint64_t loops = 1;
   std::string meta_engine = "memory";
-  uint64_t meta_memory = 256 << 20;
+  uint64_t metadata_cache_size = 256 << 20;
   Duration heartbeat = std::chrono::milliseconds(60);
   Duration session_timeout = std::chrono::seconds(30);
   bool read_lease = true;
-  uint64_t clock_drift = 50;
-  uint64_t snapshot_entries = 100'000;
-  uint64_t snapshot_log = 64 << 20;
+  uint64_t checkpoint_entries = 100'000;
   uint64_t log_segment = 64 << 20;
-  uint64_t log_cache = 64 << 20;
-  uint64_t snapshot_rate = 64 << 20;
+  uint64_t checkpoint_rate = 64 << 20;
   uint64_t client_rate = 100'000;
   Duration scrub_interval = std::chrono::hours(6);
   bool maintenance = true;
-  uint64_t maintenance_workers = 2;
   uint64_t maintenance_rate = 64 << 20;
-  Duration handover = std::chrono::seconds(3);
   std::string log_file = "-";
   std::string log_level = "info";
 
@@ -152,6 +144,10 @@ struct MdsConfig {
 
 enum class OptionKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };
 
+// The group of the settings that exist only for tests. They are parsed like options, but the help, the shell
+// completion and the reference page omit them, and any release may change them.
+inline constexpr std::string_view kTestSettings = "Test settings";
+
 // The declaration of one option.
 struct Option {
   using Member =
@@ -169,7 +165,9 @@ struct Option {
   std::string_view value_name;  // The placeholder for the value in --help, such as "FILE".
   std::string_view help;        // Complete sentences.
   std::string_view group;       // The heading under which the option is listed.
+  bool basic = false;           // If a table has basic options, only --help-all lists its other ones.
 
+  bool hidden() const { return group == kTestSettings; }
   std::string Environment() const;  // For example, "CURVEFS_COMMIT_INTERVAL".
   std::string Default() const;      // The default as a user would write it. May be empty.
   std::string Values() const;       // The valid values, such as "0 to 128KiB" or "memory or rocksdb".

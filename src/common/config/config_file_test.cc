@@ -18,7 +18,7 @@ const char* Nothing(const char*) {
 
 TEST(ConfigFileTest, ParsesScalarsAndRejectsOtherValues) {
   auto values =
-      ParseConfigFile("# a comment\ndir = \"/srv\"\nid = 7\nread-lease = false\nclock-drift = 0.1\n", "f");
+      ParseConfigFile("# a comment\ndir = \"/srv\"\nid = 7\nread-lease = false\nratio = 0.1\n", "f");
   ASSERT_TRUE(values) << values.error().ToString();
   EXPECT_EQ(values->size(), 4u);
   for (const char* bad : {"dir = ", "dir = [1]", "[server]\ndir = \"/srv\"", "a b"}) {

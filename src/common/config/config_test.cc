@@ -115,6 +115,22 @@ TEST(Config, ReferencePageMatchesOptionTables) {
   EXPECT_EQ(page, ConfigMarkdown()) << "docs/reference/configuration.md is out of date; run 'make docs'";
 }
 
+TEST(Config, ReferencePageHasAtMost95OptionsAndNoTestSettings) {
+  const std::string page = ConfigMarkdown();
+  int listed = 0;
+  for (const auto table : {MountOptionTable(), MetaserverOptionTable(), MdsOptionTable()}) {
+    for (const Option& option : table) {
+      EXPECT_NE(page.contains("| `--" + std::string(option.name) + "`"), option.hidden()) << option.name;
+      listed += !option.hidden();
+    }
+  }
+  EXPECT_LE(listed, 95);
+}
+
+TEST(Config, RateLimitIsOnByDefault) {
+  EXPECT_EQ(MetaserverConfig().client_rate, 100'000u);
+}
+
 TEST(Config, EnvironmentVariablesAreUnique) {
   std::map<std::string, int> seen;
   for (const Option& option : MountOptionTable()) {

@@ -58,7 +58,19 @@ std::vector<Option> MakeMdsTable() {
            Time("get-timeout", &C::get_timeout, 100, 600'000,
                 "How long the leader waits for the result of that check before it steps down."),
        }},
-      {"Failure detection and scheduling",
+      {"Failure detection",
+       {
+           Time("offline-after", &C::offline_after, 200, 604'800'000,
+                "If a metaserver sends no heartbeat for this long, its replicas are rebuilt on other "
+                "metaservers. Must be more than 20s, the time after which it receives no new replicas."),
+       }},
+      {"Logging",
+       {
+           Text("log-file", &C::log_file, "FILE",
+                "Log destination: a file, 'syslog', or '-' for standard error."),
+           Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
+       }},
+      {kTestSettings,
        {
            Time("session-time", &C::session_time, 1'000, 86'400'000,
                 "A mount that does not renew its session for this long is considered dead, and its record is "
@@ -68,9 +80,6 @@ std::vector<Option> MakeMdsTable() {
            Time("unstable-after", &C::unstable_after, 100, 3'600'000,
                 "A metaserver that sends no heartbeat for this long receives no new replicas. Must be "
                 "greater than --heartbeat-interval."),
-           Time("offline-after", &C::offline_after, 200, 604'800'000,
-                "If a metaserver sends no heartbeat for this long, its replicas are rebuilt on other "
-                "metaservers. Must be greater than --unstable-after."),
            Count("copyset-records", &C::copyset_records, 100, uint64_t{1} << 40,
                  "A copyset is full at this many records; a small file needs three. The MDS then creates "
                  "another copyset for new directories. A file system starts to spread at an eighth of this "
@@ -78,12 +87,6 @@ std::vector<Option> MakeMdsTable() {
            Count("share-copysets-after", &C::share_copysets_after, 0, uint64_t{1} << 20,
                  "Once the cluster has this many copysets per metaserver, new file systems share copysets "
                  "until they grow. Before that, each gets its own."),
-       }},
-      {"Logging",
-       {
-           Text("log-file", &C::log_file, "FILE",
-                "Log destination: a file, 'syslog', or '-' for standard error."),
-           Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
        }},
   });
 }

@@ -22,7 +22,7 @@ std::vector<Option> MakeMetaserverTable() {
            Text("grpc-listen", &C::grpc_listen, "HOST:PORT",
                 "Address of the gRPC service, through which the MDS manages this metaserver, or 'off'. "
                 "Defaults to the --listen port plus 1."),
-           Text("http-listen", &C::http_listen, "HOST:PORT",
+           Text("metrics", &C::metrics, "HOST:PORT",
                 "Address for /metrics and /health, or 'off'. Defaults to the --listen port plus 2."),
            Text("cluster", &C::cluster, "NAME",
                 "Cluster name. Connections from metaservers and clients that give a different name are "
@@ -32,7 +32,7 @@ std::vector<Option> MakeMetaserverTable() {
        {
            Text("mds", &C::mds, "HOST:PORT,...",
                 "Addresses of the MDS servers. The metaserver registers with them and receives its ID and "
-                "its replicas from them, so --id and --join are not needed."),
+                "its replicas from them."),
            Text("pool", &C::pool, "NAME",
                 "Pool to register in. The pool, the zone and the server are created if they do not exist."),
            Text("zone", &C::zone, "NAME",
@@ -41,14 +41,6 @@ std::vector<Option> MakeMetaserverTable() {
            Text("host-name", &C::host_name, "NAME",
                 "Name under which this machine is registered. A machine belongs to one zone. Defaults to "
                 "the system's host name."),
-       }},
-      {"Running without an MDS",
-       {
-           Text("join", &C::join, "ID=HOST:PORT,...",
-                "IDs and addresses of the metaservers. The list may include this one."),
-           Count("id", &C::id, 0, UINT32_MAX,
-                 "Permanent ID of this metaserver. With 0, the ID comes from the data directory, or from the "
-                 "--join entry whose address equals --listen."),
        }},
       {"TLS",
        {
@@ -71,23 +63,15 @@ std::vector<Option> MakeMetaserverTable() {
                   "Metadata engine: memory holds all metadata in RAM; rocksdb needs a bounded amount of "
                   "memory and starts faster. Fixed when the data directory is created. All replicas of a "
                   "copyset must use the same engine."),
-           Size("meta-memory", &C::meta_memory, 8 * kMiB, kTiB,
+           Size("metadata-cache-size", &C::metadata_cache_size, 8 * kMiB, kTiB,
                 "Memory for the block cache and write buffers of the rocksdb engine, shared by all copysets. "
                 "Not allowed with the memory engine."),
-           Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
-                "Time between scrubs, which verify that the replicas of a copyset have the same state."),
-           Count("client-rate", &C::client_rate, 0, 1'000'000'000,
-                 "Maximum requests per second from one mount to each event loop; 0 means no limit. Further "
-                 "requests are delayed, not rejected, so that one mount cannot starve the others. A mount "
-                 "never has more than 1,024 requests in flight."),
        }},
       {"Maintenance",
        {
            Switch("maintenance", &C::maintenance,
                   "With --mds, run 'curvefs maintain' as a helper process. It compacts files, deletes freed "
                   "objects and expires the trash, for file systems whose data store this machine can reach."),
-           Count("maintenance-workers", &C::maintenance_workers, 1, 64,
-                 "Number of file systems that the helper maintains at the same time."),
            Size(
                "maintenance-rate", &C::maintenance_rate, 0, kTiB,
                "Bytes per second that the helper may rewrite. Deleting an object counts as 16KiB. 0 means no "
@@ -107,27 +91,33 @@ std::vector<Option> MakeMetaserverTable() {
                   "confirmed its leadership. If false, every batch of reads needs a round trip to a "
                   "majority. Disable it where clocks can stop or jump, as in virtual machines that are "
                   "paused or live-migrated. Must be the same on all metaservers."),
-           Ratio("clock-drift", &C::clock_drift, 0, 500,
-                 "Upper bound on the rate error of any metaserver's clock, as a fraction. --read-lease "
-                 "relies on it. Must be the same on all metaservers."),
-           Count("snapshot-entries", &C::snapshot_entries, 100, uint64_t{1} << 40,
-                 "Write a Raft snapshot of a copyset when its log has grown by this many entries."),
-           Size("snapshot-log", &C::snapshot_log, 64 << 10, kTiB,
-                "Write a Raft snapshot of a copyset when its log has grown by this many bytes. With the "
-                "memory engine, a large copyset waits until the log is a quarter of its size."),
-           Size("snapshot-rate", &C::snapshot_rate, 0, kTiB,
-                "Total bandwidth at which this metaserver sends Raft snapshots, in bytes per second. All "
+           Size("checkpoint-rate", &C::checkpoint_rate, 0, kTiB,
+                "Total bandwidth at which this metaserver sends checkpoints to replicas that are behind, in "
+                "bytes per second. All "
                 "peers share it. 0 means no limit."),
-           Size("log-segment", &C::log_segment, kMiB, uint64_t{1} << 30, "Size of one Raft log file."),
-           Size("log-cache", &C::log_cache, kMiB, kTiB, "Memory for caching the newest Raft log entries."),
-           Time("handover", &C::handover, 0, 600'000,
-                "On SIGTERM, how long the metaserver tries to transfer its leaderships before it exits."),
        }},
       {"Logging",
        {
            Text("log-file", &C::log_file, "FILE",
                 "Log destination: a file, 'syslog', or '-' for standard error."),
            Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
+       }},
+      {kTestSettings,
+       {
+           Text("join", &C::join, "ID=HOST:PORT,...",
+                "IDs and addresses of the metaservers. The list may include this one."),
+           Count("id", &C::id, 0, UINT32_MAX,
+                 "Permanent ID of this metaserver. With 0, the ID comes from the data directory, or from the "
+                 "--join entry whose address equals --listen."),
+           Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
+                "Time between scrubs, which verify that the replicas of a copyset have the same state."),
+           Count("client-rate", &C::client_rate, 0, 1'000'000'000,
+                 "Maximum requests per second from one mount to each event loop; 0 means no limit. Further "
+                 "requests are delayed, not rejected, so that one mount cannot starve the others. A mount "
+                 "never has more than 1,024 requests in flight."),
+           Count("checkpoint-entries", &C::checkpoint_entries, 100, uint64_t{1} << 40,
+                 "Write a checkpoint of a copyset when its log has grown by this many entries."),
+           Size("log-segment", &C::log_segment, kMiB, uint64_t{1} << 30, "Size of one Raft log file."),
        }},
   });
 }

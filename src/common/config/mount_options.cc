@@ -17,17 +17,20 @@ std::vector<Option> MakeMountTable() {
   return Table({
       {"General",
        {
-           Switch("read-only", &C::read_only,
-                  "Mount read-only. The directory of a standalone file system is not modified either."),
-           Text("subdir", &C::subdir, "PATH",
-                "Mount only this directory of the file system. If the token is for a directory, PATH is "
-                "relative to that one."),
-           Text("snapshot", &C::snapshot, "NAME",
-                "Mount this snapshot instead of the live file system. The mount is read-only, and the kernel "
-                "caches everything without a time limit."),
-           Switch("allow-other", &C::allow_other,
-                  "Let other users access the mount. Always on when root mounts. Other users need "
-                  "user_allow_other in /etc/fuse.conf to set it."),
+           Basic(
+               Switch("read-only", &C::read_only,
+                      "Mount read-only. The directory of a standalone file system is not modified either.")),
+           Basic(
+               Text("subdir", &C::subdir, "PATH",
+                    "Mount only this directory of the file system. If the token is for a directory, PATH is "
+                    "relative to that one.")),
+           Basic(Text(
+               "snapshot", &C::snapshot, "NAME",
+               "Mount this snapshot instead of the live file system. The mount is read-only, and the kernel "
+               "caches everything without a time limit.")),
+           Basic(Switch("allow-other", &C::allow_other,
+                        "Let other users access the mount. Always on when root mounts. Other users need "
+                        "user_allow_other in /etc/fuse.conf to set it.")),
            Switch("root-squash", &C::root_squash,
                   "Treat root as the anonymous user, as NFS does. A token can require this. The kernel then "
                   "caches no dentries and forwards each write immediately."),
@@ -37,23 +40,17 @@ std::vector<Option> MakeMountTable() {
            Choice("atime", &C::atime, "relatime|noatime|strict",
                   "When a read updates the access time: only if it is older than the last change or older "
                   "than a day (relatime), never (noatime), or always (strict)."),
-           Count("threads", &C::threads, 0, 256,
-                 "Number of threads that serve FUSE requests. 0 chooses it from the number of CPUs."),
-           Switch("no-writeback-cache", &C::no_writeback_cache,
-                  "Make the kernel forward each write immediately instead of batching writes in its page "
-                  "cache."),
-           Text("data", &C::data, "URL",
-                "Location of the data store. A new standalone file system takes an unused "
-                "s3://BUCKET/PREFIX, volume:PATH or nbd://HOST:PORT/EXPORT (default: DIR/objects) and "
-                "remembers it. Any mount can give the path that a shared data directory (dir:PATH) or a "
-                "volume has on this machine. S3 credentials come from the "
-                "environment or ~/.aws/credentials."),
+           Basic(
+               Text("data", &C::data, "URL",
+                    "Location of the data store. A new standalone file system takes an unused "
+                    "s3://BUCKET/PREFIX, volume:PATH or nbd://HOST:PORT/EXPORT (default: DIR/objects) and "
+                    "remembers it. Any mount can give the path that a shared data directory (dir:PATH) or a "
+                    "volume has on this machine. S3 credentials come from the "
+                    "environment or ~/.aws/credentials.")),
        }},
       {"Monitoring",
        {
            Text("metrics", &C::metrics, "HOST:PORT", "Serve Prometheus metrics at http://HOST:PORT/metrics."),
-           Time("slow-operation", &C::slow_operation, 0, 3'600'000,
-                "Log each operation that takes longer than this. 0 disables that."),
        }},
       {"Durability",
        {
@@ -65,44 +62,31 @@ std::vector<Option> MakeMountTable() {
                "Make every namespace and attribute operation durable before it returns, like '-o dirsync'. "
                "By default, a killed mount can lose its most recent unsynced operations. A cluster mount "
                "with this option uses no delegations. See docs/semantics.md."),
-           Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
-                "Store files up to this size in the metadata instead of in objects. 0 disables this. "
-                "Encrypted file systems never store data inline."),
-           Size("stage-max", &C::stage_max, 0, kStagedInlineMax,
-                "An fsync of up to this many bytes writes them to the metadata log and returns; the object "
-                "is uploaded a few seconds later. With 0, and on encrypted file systems, fsync always waits "
-                "for the upload."),
        }},
       {"Cache",
        {
-           Text(
-               "cache-dir", &C::cache_dir, "DIR[:DIR...]",
-               "Directories for the disk cache, one per disk. Only one mount at a time can use a directory."),
-           Size("cache-size", &C::cache_size, 16 * kMiB, 1024 * kTiB,
-                "With --cache-dir, the total size of the disk cache, which then defaults to 100GiB. Without "
-                "--cache-dir, the same as --memory-cache-size."),
+           Basic(Text("cache-dir", &C::cache_dir, "DIR[:DIR...]",
+                      "Directories for the disk cache, one per disk. Only one mount at a time can use a "
+                      "directory.")),
+           Basic(Size("cache-size", &C::cache_size, 16 * kMiB, 1024 * kTiB,
+                      "Total size of the disk cache. Requires --cache-dir.")),
            Size("memory-cache-size", &C::memory_cache_size, 16 * kMiB, kTiB,
                 "Memory for file data. Half of it buffers writes, and half caches reads."),
+           Size("metadata-cache-size", &C::metadata_cache_size, 16 * kMiB, kTiB,
+                "Memory for cached metadata and for buffered metadata updates. A standalone file system "
+                "accepts it only with the rocksdb engine, and defaults to 128MiB."),
            Ratio("free-space-ratio", &C::free_space_ratio, 0, 950,
                  "Fraction of each cache disk that the cache leaves free."),
-           Switch("writeback", &C::writeback,
-                  "Let fsync return once the data is on the local cache disk, and upload it in the "
-                  "background. If the disk fails, data that has not been uploaded is lost. Requires "
-                  "--cache-dir."),
-           Count("upload-threads", &C::upload_threads, 1, 256,
-                 "Number of concurrent uploads from the cache disk, with --writeback."),
+           Basic(Switch("writeback", &C::writeback,
+                        "Let fsync return once the data is on the local cache disk, and upload it in the "
+                        "background. If the disk fails, data that has not been uploaded is lost. Requires "
+                        "--cache-dir.")),
        }},
       {"Standalone file systems",
        {
            Choice("meta-engine", &C::meta_engine, "memory|rocksdb",
-                  "Metadata engine of a new file system: memory is fastest and needs about 300 bytes per "
-                  "file; rocksdb needs a bounded amount of memory. Fixed at creation."),
-           Size("meta-memory", &C::meta_memory, 16 * kMiB, kTiB,
-                "Memory for the block cache and write buffers of the rocksdb engine. Not allowed with the "
-                "memory engine."),
-           Size("snapshot-journal", &C::snapshot_journal, kMiB, kTiB,
-                "Write a checkpoint of the metadata when the journal reaches this size, or the size of the "
-                "metadata if that is larger. A smaller value shortens recovery at the next mount."),
+                  "Metadata engine of a new file system: memory is fastest and holds all metadata in "
+                  "RAM; rocksdb needs a bounded amount of memory. Fixed at creation."),
            Size("capacity", &C::capacity, 0, uint64_t{1} << 60,
                 "Limit on the total length of all files in a new file system; 0 means no limit. Change it "
                 "later with 'curvefs quota'."),
@@ -119,18 +103,14 @@ std::vector<Option> MakeMountTable() {
            Time("timeout", &C::timeout, 0, 86'400'000,
                 "How long an operation waits for an unreachable cluster before it fails with EIO. With 0s, "
                 "it waits until the cluster is back."),
-           Size("metadata-cache-size", &C::metadata_cache_size, 16 * kMiB, kTiB,
-                "Memory for cached metadata and for operations that are not yet sent to the metaservers."),
            Switch("direct-io", &C::direct_io,
                   "Bypass the kernel's page cache, as O_DIRECT does but without alignment rules. Use it for "
                   "programs that read files without locking while other mounts change their length. Small "
                   "reads are much slower, and shared mappings require Linux 6.6."),
-           Time("upload-wait", &C::upload_wait, 0, 86'400'000,
-                "How long a read waits for data that a mount with --writeback has not uploaded yet, before "
-                "it fails with EIO."),
-           Text("token-file", &C::token_file, "FILE",
-                "File with the access token, if the file system requires one. Only you should be able to "
-                "read the file. Alternatively, set CURVEFS_TOKEN to the token."),
+           Basic(
+               Text("token-file", &C::token_file, "FILE",
+                    "File with the access token, if the file system requires one. Only you should be able to "
+                    "read the file. Alternatively, set CURVEFS_TOKEN to the token.")),
            Text("tls-ca", &C::tls_ca, "FILE",
                 "CA certificate (PEM) of a cluster that uses TLS. Requires --tls-cert and --tls-key."),
            Text("tls-cert", &C::tls_cert, "FILE", "Client certificate (PEM) of this mount."),
@@ -151,10 +131,11 @@ std::vector<Option> MakeMountTable() {
        }},
       {"S3",
        {
-           Text("s3-endpoint", &C::s3_endpoint, "URL",
-                "S3 server, as https://HOST or http://HOST:PORT. Defaults to AWS_ENDPOINT_URL, or else to "
-                "Amazon S3 in --s3-region. A "
-                "standalone file system remembers the last value given."),
+           Basic(Text(
+               "s3-endpoint", &C::s3_endpoint, "URL",
+               "S3 server, as https://HOST or http://HOST:PORT. Defaults to AWS_ENDPOINT_URL, or else to "
+               "Amazon S3 in --s3-region. A "
+               "standalone file system remembers the last value given.")),
            Text("s3-region", &C::s3_region, "REGION",
                 "Region of the bucket. Defaults to AWS_REGION, or else to us-east-1. Remembered like "
                 "--s3-endpoint."),
@@ -174,8 +155,9 @@ std::vector<Option> MakeMountTable() {
            Choice("s3-payload", &C::s3_payload, "signed|unsigned",
                   "Whether the signature of an upload covers its data. Unsigned payloads need less CPU and "
                   "are allowed only over HTTPS."),
-           Count("s3-uploads", &C::s3_uploads, 1, 1024, "Maximum number of concurrent uploads."),
-           Count("s3-downloads", &C::s3_downloads, 1, 1024, "Maximum number of concurrent downloads."),
+           Count("s3-uploads", &C::s3_uploads, 1, 1024,
+                 "Maximum number of concurrent uploads. With --writeback, up to half as many come from the "
+                 "cache disk."),
            Size("s3-upload-limit", &C::s3_upload_limit, 0, kTiB,
                 "Total upload bandwidth in bytes per second; 0 means no limit."),
            Size("s3-download-limit", &C::s3_download_limit, 0, kTiB,
@@ -192,6 +174,29 @@ std::vector<Option> MakeMountTable() {
                 "with --foreground, to DIR/curvefs.log for a writable standalone mount, and otherwise to "
                 "syslog."),
            Choice("log-level", &C::log_level, "debug|info|warn|error", "Lowest severity that is logged."),
+       }},
+      {kTestSettings,
+       {
+           Count("threads", &C::threads, 0, 256,
+                 "Number of threads that serve FUSE requests. 0 chooses it from the number of CPUs."),
+           Switch("no-kernel-write-cache", &C::no_kernel_write_cache,
+                  "Make the kernel forward each write immediately instead of batching writes in its page "
+                  "cache."),
+           Time("slow-operation", &C::slow_operation, 0, 3'600'000,
+                "Log each operation that takes longer than this. 0 disables that."),
+           Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
+                "Store files up to this size in the metadata instead of in objects. 0 disables this. "
+                "Encrypted file systems never store data inline."),
+           Size("stage-max", &C::stage_max, 0, kStagedInlineMax,
+                "An fsync of up to this many bytes writes them to the metadata log and returns; the object "
+                "is uploaded a few seconds later. With 0, and on encrypted file systems, fsync always waits "
+                "for the upload."),
+           Size("checkpoint-journal", &C::checkpoint_journal, kMiB, kTiB,
+                "Write a checkpoint of the metadata when the journal reaches this size, or the size of the "
+                "metadata if that is larger. A smaller value shortens recovery at the next mount."),
+           Time("upload-wait", &C::upload_wait, 0, 86'400'000,
+                "How long a read waits for data that a mount with --writeback has not uploaded yet, before "
+                "it fails with EIO."),
        }},
   });
 }
@@ -259,8 +264,9 @@ Status ApplyMountOption(MountConfig* config, std::string_view item) {
   const Option* option = FindMountOption(name);
   if (option == nullptr) {
     const std::string suggestion = SuggestOption(MountOptionTable(), name);
-    return {Code::kInvalid, fmt::format("unknown mount option '{}'{}", item,
-                                        suggestion.empty() ? "; see 'curvefs mount --help'" : suggestion)};
+    return {Code::kInvalid,
+            fmt::format("unknown mount option '{}'{}", item,
+                        suggestion.empty() ? "; see 'curvefs mount --help-all'" : suggestion)};
   }
   if (equals != item.npos) return SetMountOption(config, *option, item.substr(equals + 1));
   if (option->kind == OptionKind::kSwitch) return SetMountOption(config, *option, "true");

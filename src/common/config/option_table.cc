@@ -105,6 +105,11 @@ Option Text(std::string_view name, Option::Member member, std::string_view value
   return {name, OptionKind::kText, member, 0, 0, "", value_name, help};
 }
 
+Option Basic(Option option) {
+  option.basic = true;
+  return option;
+}
+
 Option Insecure(Option::Member member) {
   return Switch("insecure", member,
                 "Allow listening without TLS on an address other than loopback. Every host that can reach "
@@ -128,7 +133,9 @@ const Option* FindOption(std::span<const Option> table, std::string_view name) {
 
 std::string SuggestOption(std::span<const Option> table, std::string_view name) {
   std::vector<std::string> names;
-  for (const Option& option : table) names.emplace_back(option.name);
+  for (const Option& option : table) {
+    if (!option.hidden()) names.emplace_back(option.name);
+  }
   return DidYouMean(WithDashes(name), names);
 }
 

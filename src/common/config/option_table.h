@@ -27,6 +27,9 @@ Option Time(std::string_view name, Option::Member member, uint64_t min, uint64_t
 Option Choice(std::string_view name, Option::Member member, std::string_view choices, std::string_view help);
 Option Text(std::string_view name, Option::Member member, std::string_view value_name, std::string_view help);
 
+// Sets Option::basic.
+Option Basic(Option option);
+
 // The option --insecure, which the MDS and the metaserver share.
 Option Insecure(Option::Member member);
 

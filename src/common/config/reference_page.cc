@@ -10,6 +10,7 @@ std::string OptionTablesMarkdown(std::span<const Option> table) {
   std::string text;
   std::string_view group;
   for (const Option& option : table) {
+    if (option.hidden()) continue;
     if (option.group != group) {
       group = option.group;
       text += fmt::format(

@@ -58,10 +58,6 @@ void DeclareMetaserverCommand(Command& command, MetaserverArguments* arguments) 
       "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 --insecure --zone rack1 "
       "--mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300",
       "Without TLS, on a trusted network.");
-  command.AddExample(
-      "curvefs metaserver --dir /srv/ms --listen 10.0.0.1:8200 --insecure "
-      "--join 1=10.0.0.1:8200,2=10.0.0.2:8200,3=10.0.0.3:8200",
-      "Without an MDS; create copysets with 'curvefs copyset create'.");
 }
 
 }  // namespace curvefs::config

@@ -35,6 +35,7 @@ void CollectPositions(Command& command, std::vector<Position>* positions) {
   Position position{.name = command.full_name(), .is_group = !command.commands().empty()};
   for (const Command& child : command.commands()) position.words.push_back({child.name(), child.summary()});
   for (const Argument& argument : command.arguments()) {
+    if (argument.hidden) continue;
     if (argument.kind == Argument::Kind::kPositional) {
       for (const std::string& choice : argument.choices) position.words.push_back({choice, argument.names});
       continue;
@@ -46,6 +47,8 @@ void CollectPositions(Command& command, std::vector<Position>* positions) {
     }
   }
   position.options.push_back({"--help", "Print the help"});
+  if (command.HasAdvancedOptions())
+    position.options.push_back({"--help-all", "Print the help with all options"});
   positions->push_back(std::move(position));
   for (Command& child : command.commands()) CollectPositions(child, positions);
 }

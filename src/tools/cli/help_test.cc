@@ -42,7 +42,7 @@ class HelpTest : public testing::Test {
 
 TEST_F(HelpTest, NoLineIsWiderThan100Columns) {
   ForEachCommand([](Command& command) {
-    std::istringstream help(command.Help());
+    std::istringstream help(command.Help(/*all=*/true));
     for (std::string line; std::getline(help, line);) EXPECT_LE(config::DisplayWidth(line), 100u) << line;
   });
 }
@@ -104,11 +104,34 @@ TEST_F(HelpTest, MistypedOptionGetsASuggestion) {
   ForEachCommand([&](Command& command) {
     if (command.forwarder()) return;
     for (const config::Argument& argument : command.arguments()) {
+      if (argument.hidden) continue;
       if (argument.kind == config::Argument::Kind::kPositional || !argument.name().starts_with("--"))
         continue;
       const std::string error = Parse(command.path() + " " + argument.name() + "z").error.message();
       EXPECT_TRUE(error.ends_with("did you mean '" + argument.name() + "'?")) << error;
     }
+  });
+}
+
+TEST_F(HelpTest, MountListsAdvancedOptionsOnlyWithHelpAll) {
+  const auto parsed = Parse("mount --help-all");
+  ASSERT_TRUE(parsed.error.ok()) << parsed.error.message();
+  EXPECT_EQ(parsed.request, Request::kHelpAll);
+  std::istringstream help(parsed.command->Help());
+  int options = 0;
+  for (std::string line; std::getline(help, line);) options += line.starts_with("  -");
+  EXPECT_LE(options, 17);
+  EXPECT_TRUE(parsed.command->Help().contains("--help-all"));
+  EXPECT_FALSE(parsed.command->Help().contains("--anon-uid"));
+  EXPECT_TRUE(parsed.command->Help(/*all=*/true).contains("--anon-uid"));
+}
+
+TEST_F(HelpTest, TestSettingsAreAcceptedButNotListed) {
+  EXPECT_TRUE(Parse("mount /mnt --stage-max 0").error.ok());
+  ForEachCommand([](Command& command) {
+    const std::string help = command.Help(/*all=*/true);
+    for (const char* word : {"--stage-max", "--join", "--unstable-after", "meta://"})
+      EXPECT_FALSE(help.contains(word)) << word;
   });
 }
 

@@ -71,11 +71,9 @@ void AddMountCommand(Command& parent) {
       "Every option from the section General onward can also be given as -o NAME=VALUE, or in the "
       "environment, such as CURVEFS_CACHE_SIZE for --cache-size.");
   command
-      .AddPositional(
-          "[SOURCE] MNT", &args->operands,
-          "SOURCE is a cluster file system, mds://HOST:PORT[,HOST:PORT...]/NAME, or in a cluster "
-          "without an MDS, meta://HOST:PORT[,HOST:PORT...]/COPYSET. Omit it with --standalone. MNT is "
-          "an existing directory.")
+      .AddPositional("[SOURCE] MNT", &args->operands,
+                     "SOURCE is a cluster file system, mds://HOST:PORT[,HOST:PORT...]/NAME. Omit it with "
+                     "--standalone. MNT is an existing directory.")
       .Required()
       .Values(1, 2);
   command.AddOption("--standalone", "DIR", &args->standalone,

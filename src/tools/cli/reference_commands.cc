@@ -23,6 +23,7 @@ void PrintMountOptions(const ConfigArgs& args) {
   if (args.markdown) return Print("{}", config::ConfigMarkdown());
   Json all = Json::array();
   for (const config::Option& option : config::MountOptionTable()) {
+    if (option.hidden()) continue;
     const std::string default_value = option.Default();
     if (args.json) {
       all.push_back({{"name", option.name},

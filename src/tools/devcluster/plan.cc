@@ -142,7 +142,7 @@ ProcessPlan PlanMetaserver(const ClusterPlan& p, uint32_t n, const std::string& 
       .command = {programs + "/curvefs-metaserver", "--dir", dir + "/metaserver" + std::to_string(n), "--mds",
                   MdsList(p), "--pool", "cluster", "--zone", "zone" + std::to_string((n - 1) % 3 + 1),
                   "--host-name", "host" + std::to_string(n), "--listen", LoopbackAddress(port),
-                  "--grpc-listen", LoopbackAddress(grpc), "--http-listen", LoopbackAddress(http), "--cluster",
+                  "--grpc-listen", LoopbackAddress(grpc), "--metrics", LoopbackAddress(http), "--cluster",
                   p.name},
       .address = LoopbackAddress(port),
       .ports = {port, grpc, http}};

@@ -207,7 +207,7 @@ class MetaserverGroup:
         for number in numbers:
             self.processes[number] = self.box.spawn(
                 self._program, "--dir", self.box / f"metaserver{number}", "--listen", self._addresses[number],
-                "--join", self._peers, "--grpc-listen", "off", "--http-listen", "off",
+                "--join", self._peers, "--grpc-listen", "off", "--metrics", "off",
                 "--session-timeout", self.session_timeout, log=f"metaserver{number}")
 
     def kill(self, *numbers):

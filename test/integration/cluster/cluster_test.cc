@@ -26,7 +26,7 @@ class ClusterTest : public testing::Test {
   // Small log segments and frequent Raft checkpoints make it likely that a fault interrupts a rotation or a
   // checkpoint.
   explicit ClusterTest(std::vector<std::string> more = {}) {
-    std::vector<std::string> flags = {"--log-segment", "1MiB", "--snapshot-entries", "2000"};
+    std::vector<std::string> flags = {"--log-segment", "1MiB", "--checkpoint-entries", "2000"};
     flags.insert(flags.end(), more.begin(), more.end());
     cluster = std::make_unique<Cluster>(CURVEFS_METASERVER, root, flags);
   }
@@ -197,7 +197,7 @@ TEST_F(ClusterTest, SurvivesLossOfAnyOfThree) {
 // Uses RocksDB with so little memory that it flushes constantly.
 class RocksClusterTest : public ClusterTest {
  protected:
-  RocksClusterTest() : ClusterTest({"--meta-engine", "rocksdb", "--meta-memory", "8MiB"}) {}
+  RocksClusterTest() : ClusterTest({"--meta-engine", "rocksdb", "--metadata-cache-size", "8MiB"}) {}
 };
 
 TEST_F(RocksClusterTest, SurvivesLossOfAnyOfThree) {
@@ -214,7 +214,7 @@ TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
   servers.Kill(1, SIGKILL);
   int code = 0;
   const std::string refused = RunProgram({CURVEFS_METASERVER, "--dir", servers.dir(1), "--listen",
-                                          "127.0.0.1:0", "--grpc-listen", "off", "--http-listen", "off"},
+                                          "127.0.0.1:0", "--grpc-listen", "off", "--metrics", "off"},
                                          &code);
   EXPECT_NE(code, 0);
   EXPECT_NE(refused.find("was created with the rocksdb engine"), refused.npos) << refused;

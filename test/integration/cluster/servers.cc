@@ -68,7 +68,7 @@ Status Servers::Start(size_t i, const std::vector<std::string>& more) {
   for (size_t j = 0; j < addresses_.size(); ++j)
     join += (j ? "," : "") + std::to_string(j + 1) + "=" + addresses_[j].ToString();
   std::vector<std::string> args = {program_, "--dir", dir(i),          "--listen", addresses_[i].ToString(),
-                                   "--join", join,    "--grpc-listen", "off",      "--http-listen",
+                                   "--join", join,    "--grpc-listen", "off",      "--metrics",
                                    "off"};
   args.insert(args.end(), flags_.begin(), flags_.end());
   args.insert(args.end(), more.begin(), more.end());

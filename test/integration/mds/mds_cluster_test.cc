@@ -246,7 +246,7 @@ TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
     const std::string dir = dir_ + "/metaserver" + std::to_string(i + 1);
     std::filesystem::create_directories(dir);
     auto line = processes_->Start(3 + i, {CURVEFS_METASERVER, "--dir", dir, "--listen", listen[i], "--join",
-                                          join, "--grpc-listen", grpc[i], "--http-listen", "off"});
+                                          join, "--grpc-listen", grpc[i], "--metrics", "off"});
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
   }
   proto::MountFsRequest mount;
@@ -301,7 +301,7 @@ TEST_F(MdsCluster, ReplacesFailedMetaserver) {
                                      at(2 * i - 2),
                                      "--grpc-listen",
                                      grpc[i],
-                                     "--http-listen",
+                                     "--metrics",
                                      "off",
                                      "--mds",
                                      mds,
