@@ -129,7 +129,7 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
       [&] { return vfs.Rename({}, dir(), name(), dir(), name(), vfs::RenameMode::kReplace).ok(); },
       [&] { return vfs.ReadDir(dir(), 0, random.OneIn(2), [](const vfs::DirEntry&) { return true; }).ok(); },
       [&] { return vfs.GetStatFs(dir()).has_value(); },
-      [&] { return vfs.DirectoryUsage(dir()).has_value(); },
+      [&] { return vfs.admin().DirectoryUsage(dir()).has_value(); },
   };
   using I = InodeId;
   using H = vfs::HandleId;
@@ -149,7 +149,7 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
         return vfs.CopyFileRange({}, f, 0, random.OneOf(files).first, size(), size()).has_value();
       },
       [&](I f, H) { return vfs.Seek(f, size(), random.OneIn(2)).has_value(); },
-      [&](I f, H) { return vfs.Compact(f, nullptr).ok(); },
+      [&](I f, H) { return vfs.admin().Compact(f, nullptr).ok(); },
       [&](I f, H) { return vfs.Link({}, f, dir(), name()).has_value(); },
       [&](I f, H) { return vfs.SetXattr({}, f, "user.a", "b", false, false, false).ok(); },
       [&](I f, H) { return vfs.ListXattr({}, f).has_value(); },

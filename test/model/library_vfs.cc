@@ -277,10 +277,6 @@ Status LibraryVfs::ReadDir(InodeId inode, uint64_t cookie, bool attributes,
   }
 }
 
-void LibraryVfs::ReleaseDir(InodeId inode, HandleId handle) {
-  Release(inode, handle);
-}
-
 Status LibraryVfs::FsyncDir(const Caller&, InodeId inode, HandleId) {
   ASSIGN_OR_RETURN(const vfs::Opened dir, OpenDir(inode));
   const Status synced = Check(curvefs_fsync(client_, dir.handle));

@@ -62,7 +62,6 @@ class LibraryVfs final : public fuse::FakeVfs {
   Result<vfs::Opened> OpenDir(InodeId inode) override;
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const vfs::DirEntry&)>& visit, bool) override;
-  void ReleaseDir(InodeId inode, HandleId handle) override;
   Status FsyncDir(const Caller&, InodeId inode, HandleId) override;
 
  private:

@@ -244,7 +244,7 @@ void Runner::Close(Slot* slot) {
 
 void Runner::CloseDir(DirSlot* slot) {
   if (slot->handle == 0) return;
-  Subject().ReleaseDir(slot->id, slot->handle);
+  Subject().Release(slot->id, slot->handle);
   Subject().Forget(slot->id, 1);
   model_.Close(slot->ino);
   *slot = {};

@@ -48,12 +48,12 @@ Result<ControlFields> Compact(FileSystem& fs, const ControlFields& arguments, Co
       WalkTree(meta, inode, [&](const std::string& path, const curvefs::meta::Inode& at) -> Status {
         if (progress.cancelled()) return Code::kInterrupted;
         if (!at.is_file()) return {};
-        auto before = vfs.CostOfReading(at.id);
-        Status s =
-            before ? vfs.Compact(at.id, [&](uint64_t offset) { return report(std::min(offset, at.bytes)); })
-                   : before.error();
+        auto before = vfs.admin().CostOfReading(at.id);
+        Status s = before ? vfs.admin().Compact(
+                                at.id, [&](uint64_t offset) { return report(std::min(offset, at.bytes)); })
+                          : before.error();
         done_bytes += at.bytes;
-        auto after = s.ok() ? vfs.CostOfReading(at.id) : before;
+        auto after = s.ok() ? vfs.admin().CostOfReading(at.id) : before;
         if (s.ok() && !after) s = after.error();
         if (s.code() == Code::kNotFound) return {};  // The file has been deleted.
         if (s.code() == Code::kInterrupted) return s;
@@ -142,7 +142,7 @@ Result<InodeId> QuotaSubject(FileSystem& fs, const ControlFields& arguments) {
 
 Result<std::vector<client::Limit>> OwnerUsage(FileSystem& fs) {
   // This makes the usage include dirty data.
-  if (const auto used = fs.vfs().DirectoryUsage(fs.meta().root()); !used) return Fail(used.error());
+  if (const auto used = fs.vfs().admin().DirectoryUsage(fs.meta().root()); !used) return Fail(used.error());
   return fs.meta().ListOwners();
 }
 
@@ -153,7 +153,7 @@ Result<ControlFields> QuotaOf(FileSystem& fs, InodeId dir) {
     return OwnerFields(found != owners.end() ? *found : client::Limit{.dir = dir, .quota = {}, .used = {}});
   }
   // This starts usage tracking if necessary, and includes dirty data.
-  ASSIGN_OR_RETURN(const client::DirUsage used, fs.vfs().DirectoryUsage(dir));
+  ASSIGN_OR_RETURN(const client::DirUsage used, fs.vfs().admin().DirectoryUsage(dir));
   client::Limit q{.dir = dir, .quota = {}, .used = used};
   for (const client::Limit& above : fs.meta().LimitsAbove(dir)) {
     if (above.dir == dir) q.quota = above.quota;
@@ -187,7 +187,7 @@ Result<ControlFields> ListQuotas(FileSystem& fs, const ControlFields&, ControlPr
 // The command "quota_check". Recounts the usage and reports each directory whose counters were wrong.
 Result<ControlFields> CheckQuotas(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   const bool repair = FieldOr<bool>(arguments, "repair", false);
-  ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs().DirectoryUsage(fs.meta().root()));
+  ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs().admin().DirectoryUsage(fs.meta().root()));
   ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta().CheckUsage(repair));
   for (InodeId dir : wrong) {
     const std::string name =
@@ -273,7 +273,7 @@ Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, Control
 }
 
 Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
-  for (const auto& [path, cause, reported] : fs.vfs().ListLosses(/*find_paths=*/true)) {
+  for (const auto& [path, cause, reported] : fs.vfs().admin().ListLosses(/*find_paths=*/true)) {
     if (!progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}))
       return Fail(Code::kInterrupted);
   }

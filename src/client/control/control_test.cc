@@ -264,7 +264,7 @@ TEST_F(ControlTest, CompactingATreeReducesReadCost) {
           std::string(4096, static_cast<char>('b' + i % 20)));
     ASSERT_TRUE(vfs().Fsync(id, 0, false).ok());
   }
-  auto before = vfs().CostOfReading(id);
+  auto before = vfs().admin().CostOfReading(id);
   ASSERT_TRUE(before);
   EXPECT_GT(before->requests, 40u);
 

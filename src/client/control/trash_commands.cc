@@ -60,7 +60,7 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
   const uint64_t losses = fs.vfs().CountLosses();
   ASSIGN_OR_RETURN(const TrashIndex::Restored restored,
                    index.Restore(since, [&](InodeId inode, std::string_view name) {
-                     fs.vfs().NoteExternalChange(inode, name);
+                     fs.vfs().kernel_cache().NoteExternalChange(inode, name);
                      return progress.cancelled() ? Status(Code::kInterrupted) : Status();
                    }));
   RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));

@@ -299,7 +299,7 @@ class ClusterBackend final : public Backend {
       proto::MountReport report = reporter->NextReport();
       const MutexLock lock(mu_);
       if (attached_ && cache_ != nullptr) report.set_pending_upload_bytes(cache_->stats().waiting_bytes);
-      if (attached_) AddLosses(vfs_->ListLosses(/*find_paths=*/false), &report);
+      if (attached_) AddLosses(vfs_->admin().ListLosses(/*find_paths=*/false), &report);
       return report;
     };
   }
@@ -342,7 +342,7 @@ class ClusterBackend final : public Backend {
       space_->PauseReclaiming(maintained_by_service_);
       space_->GrowLater(fs.volume().volume_size());
     }
-    vfs_->SetTrashRetention(std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds)));
+    vfs_->admin().SetTrashRetention(std::chrono::seconds(std::min(fs.trash_s(), kMaxTrashSeconds)));
   }
 
   // Applies 'curvefs fs update --s3-endpoint'. After a failure, the next session refresh tries again.

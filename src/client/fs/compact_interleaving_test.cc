@@ -102,7 +102,7 @@ class Scene {
       auto none = std::exchange(hook_, nullptr);
       what();
     };
-    status_ = vfs().Compact(id_, nullptr);
+    status_ = vfs().admin().Compact(id_, nullptr);
     hook_ = nullptr;
     return fired;
   }
@@ -139,7 +139,7 @@ class Scene {
   }
   // Deletes the freed objects, even those that the compaction is reading.
   void Drain() { ASSERT_TRUE(fs_->copyset()->DrainDeletions().ok()); }
-  void CompactToo() { ASSERT_TRUE(vfs().Compact(id_, nullptr).ok()); }
+  void CompactToo() { ASSERT_TRUE(vfs().admin().Compact(id_, nullptr).ok()); }
   void Crash() { disk_.Crash(random_()); }
   void Recover() {
     fs_.reset();

@@ -82,8 +82,8 @@ TEST_F(DataStackTest, WriteBackSurvivesCrashWhileStoreIsDown) {
   Write("file", large_);
   EXPECT_EQ(CountStoredObjects(), 0u);
   EXPECT_TRUE(Marked());
-  EXPECT_NE(fs_->vfs().StatsText().find("\ncache_waiting_objects 1\n"), std::string::npos)
-      << fs_->vfs().StatsText();
+  EXPECT_NE(fs_->vfs().admin().StatsText().find("\ncache_waiting_objects 1\n"), std::string::npos)
+      << fs_->vfs().admin().StatsText();
   fs_.reset();
   disk_.Crash(1, SimDisk::Keep::kNothing);
   // A mount without the cache must be refused, because the file would appear to be lost.
@@ -164,7 +164,7 @@ TEST_F(DataStackTest, CompactionFreesPunchedAndTruncatedData) {
   ASSERT_TRUE(
       vfs.Fallocate(kRoot, holed, vfs::kFallocPunchHole | vfs::kFallocKeepSize, 10, kBlockSize - 20).ok());
   ASSERT_TRUE(vfs.SetAttributes(kRoot, cut, {.what = vfs::SetAttr::kSize, .size = 5}));
-  for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.Compact(inode, nullptr).ok());
+  for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.admin().Compact(inode, nullptr).ok());
   EXPECT_TRUE(Read("holed") ==
               content.substr(0, 10) + std::string(kBlockSize - 20, '\0') + content.substr(0, 10));
   EXPECT_EQ(Read("cut"), "xxxxx");
@@ -218,7 +218,8 @@ TEST_F(DataStackTest, FsckReadsFromStoreEvenIfObjectIsCached) {
   options_.stack.writeback = true;
   Open();
   Write("file", large_);
-  ASSERT_TRUE(test::Eventually([&] { return fs_->vfs().StatsText().contains("\ncache_uploads 1\n"); }));
+  ASSERT_TRUE(
+      test::Eventually([&] { return fs_->vfs().admin().StatsText().contains("\ncache_uploads 1\n"); }));
   fs_.reset();
   object::ObjectName name;
   ASSERT_TRUE(base_->List(ObjectId(0), [&](const auto& n) { return name = n, true; }).ok());
@@ -340,7 +341,8 @@ TEST_F(DataStackTest, CacheServesReadsAfterRestart) {
   Open();
   inner_->SetFaults({.read_fails = 1});
   EXPECT_EQ(Read("file"), large_);
-  EXPECT_NE(fs_->vfs().StatsText().find("\ncache_hits 1\n"), std::string::npos) << fs_->vfs().StatsText();
+  EXPECT_NE(fs_->vfs().admin().StatsText().find("\ncache_hits 1\n"), std::string::npos)
+      << fs_->vfs().admin().StatsText();
 }
 
 TEST(WritebackMark, RoundTripsAndRejectsMalformedText) {

@@ -138,8 +138,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   if (options.standalone.copyset.background) snapshots_->Start();
   if (!read_only_ && backend_->expires_trash())
     trash_ = std::make_unique<TrashLoop>(*meta_, clock, [this]() -> std::optional<Duration> {
-      if (backend_->maintained_by_service() || vfs_->remounted_read_only()) return std::nullopt;
-      return vfs_->trash_retention();
+      if (backend_->maintained_by_service() || vfs_->admin().remounted_read_only()) return std::nullopt;
+      return vfs_->admin().trash_retention();
     });
   return {};
 }
@@ -157,15 +157,15 @@ FileSystem::~FileSystem() {
 }
 
 Status FileSystem::CheckWritable() const {
-  return read_only_ || vfs_->remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
-                                                   : Status();
+  return read_only_ || vfs_->admin().remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
+                                                           : Status();
 }
 
 void FileSystem::NoteRemount() {
   if (!kernel_read_only_) return;
   // The flag is read again after each store, so that a concurrent call cannot leave an outdated value.
-  for (bool flag; (flag = kernel_read_only_()) != vfs_->remounted_read_only();)
-    vfs_->SetRemountedReadOnly(flag);
+  for (bool flag; (flag = kernel_read_only_()) != vfs_->admin().remounted_read_only();)
+    vfs_->admin().SetRemountedReadOnly(flag);
 }
 
 Status FileSystem::Shutdown() {

@@ -137,7 +137,7 @@ class FileSystem {
   object::ObjectStore& objects() { return *stack_.objects; }
   object::DiskCacheStore* cache() { return stack_.cache; }  // Null if there is no disk cache.
   MountMeters& meters() { return meters_; }
-  std::string MetricsText() { return meters_.MetricsText(vfs_->StatsText()); }
+  std::string MetricsText() { return meters_.MetricsText(vfs_->admin().StatsText()); }
   // Sends a request to the data store, past the caches. Returns the store's time, if it has a clock and this
   // mount may write to it.
   Result<std::optional<Timestamp>> ProbeStore();

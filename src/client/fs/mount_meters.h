@@ -41,7 +41,7 @@ class MountReporter {
 // Parses the content of .curvefs.stats.
 std::map<std::string, uint64_t> ParseStats(std::string_view stats);
 
-// Sets the fields of `report` that describe `losses`, a result of Vfs::ListLosses.
+// Sets the fields of `report` that describe `losses`, a result of Admin::ListLosses.
 void AddLosses(const std::vector<vfs::LostPath>& losses, proto::MountReport* report);
 
 }  // namespace curvefs::fs

@@ -366,7 +366,7 @@ class StoreOutageTest : public ObjectsTest {
     return inode;
   }
   std::string Stat(const std::string& name) {
-    const std::string text = "\n" + fs_->vfs().StatsText();
+    const std::string text = "\n" + fs_->vfs().admin().StatsText();
     const size_t at = text.find("\n" + name + " ");
     return at == text.npos
                ? "none"

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <cstdlib>
 #include <optional>
 #include <sstream>
 #include <string>
@@ -15,23 +16,9 @@
 
 namespace curvefs::fuse {
 
-class FakeVfs : public vfs::Vfs {
+class CallRecorder {
  public:
   std::atomic<Code> fail = Code::kOk;  // Unless it is kOk, every call that can fail returns it.
-  vfs::Entry entry;
-  vfs::Opened opened;
-  BufferList content;
-  std::string text;                // A symlink target or an extended attribute.
-  std::vector<std::string> names;  // The entries of every directory. Their cookies are 1, 2, and so on.
-  uint64_t number = 0;             // The result of CopyFileRange() and Seek().
-  bool has_writers = false;
-  std::atomic<bool> needs_admission = false;
-  Duration attr_ttl{};
-  std::optional<meta::FileLock> lock;      // The result of LockConflict().
-  std::atomic<bool> crossed_locks{false};  // Lock owners 5 and 6 block each other.
-
-  client::AttributeWatcher watcher;  // The argument of the last WatchAttributes().
-  BufferSlice written;               // The data of the last Write().
 
   // Returns and clears the recorded calls, each as "name argument argument ...".
   std::vector<std::string> TakeCalls() {
@@ -45,11 +32,84 @@ class FakeVfs : public vfs::Vfs {
     return all;
   }
 
+ protected:
+  template <typename T>
+  static const T& Printable(const T& value) {
+    return value;
+  }
+  static uint64_t Printable(InodeId inode) { return inode.value; }
+  static std::string Printable(const vfs::Caller& c) {
+    return fmt::format("{}/{}/{}/{:o}", c.uid, c.gid, c.pid, c.umask);
+  }
+  static std::string Octal(uint32_t mode) { return fmt::format("0{:o}", mode); }
+
+  template <typename... T>
+  void Note(std::string_view name, const T&... arguments) {
+    std::ostringstream line;
+    line << name;
+    ((line << ' ' << Printable(arguments)), ...);
+    MutexLock guard(mu_);
+    calls_.push_back(line.str());
+  }
+
+  // Returns `value`, or the error that the test has requested.
+  template <typename T>
+  Result<T> Outcome(T value) {
+    if (const Code code = fail; code != Code::kOk) return Fail(code);
+    return value;
+  }
+
+ private:
+  Mutex mu_;
+  std::vector<std::string> calls_ CURVEFS_GUARDED_BY(mu_);
+};
+
+class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
+ public:
+  bool has_writers = false;
+  std::atomic<bool> needs_admission = false;
+  Duration attr_ttl{};
+  client::AttributeWatcher watcher;  // The argument of the last WatchAttributes().
+
+  bool MayAppearExternally(InodeId, std::string_view name) override { return name == ".trash"; }
+  bool WritersMustWait() override { return false; }
+  bool NeedsAdmission(InodeId) override { return needs_admission; }
+  Result<bool> AdmitWrite(InodeId inode, vfs::HandleId handle) override {
+    if (!needs_admission) return false;
+    Note("admit_write", inode, handle);
+    return Outcome(false);
+  }
+  bool HasWriters(InodeId) override { return has_writers; }
+  bool AclChangedWhileWritten(InodeId) override { return false; }
+  std::optional<vfs::StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
+  bool TruncatedSince(const vfs::StalePages&) override { return false; }
+  void NotePagesInvalidated(const vfs::StalePages&) override {}
+  std::optional<Timestamp> MtimeForReader(const meta::Inode&) override { return std::nullopt; }
+  Duration AttrTtl(const meta::Inode&) override { return attr_ttl; }
+  Duration NameTtl(InodeId, std::string_view, InodeId) override { return attr_ttl; }
+  void WatchAttributes(client::AttributeWatcher w) override { watcher = std::move(w); }
+  void WatchDirectories(std::function<void(InodeId)>) override {}
+  void WatchNames(std::function<void(InodeId, std::string_view)>) override {}
+  void NoteExternalChange(InodeId, std::string_view) override {}
+};
+
+class FakeVfs : public vfs::Vfs, public FakeKernelCache {
+ public:
+  vfs::Entry entry;
+  vfs::Opened opened;
+  BufferList content;
+  std::string text;                    // A symlink target or an extended attribute.
+  std::vector<std::string> names;      // The entries of every directory. Their cookies are 1, 2, and so on.
+  uint64_t number = 0;                 // The result of CopyFileRange() and Seek().
+  std::optional<meta::FileLock> lock;  // The result of LockConflict().
+  std::atomic<bool> crossed_locks{false};  // Lock owners 5 and 6 block each other.
+
+  BufferSlice written;  // The data of the last Write().
+
   Result<vfs::Entry> Lookup(const vfs::Caller& c, InodeId parent, std::string_view name) override {
     Note("lookup", c, parent, name);
     return Outcome(entry);
   }
-  bool MayAppearExternally(InodeId, std::string_view name) override { return name == ".trash"; }
   void Forget(InodeId inode, uint64_t count) override { Note("forget", inode, count); }
   Result<vfs::Entry> MkNod(const vfs::Caller& c, InodeId parent, std::string_view name, uint32_t mode,
                            uint32_t rdev) override {
@@ -119,10 +179,6 @@ class FakeVfs : public vfs::Vfs {
     Note("removexattr", c, inode, name);
     return fail.load();
   }
-  void WatchDirectories(std::function<void(InodeId)>) override {}
-  Duration AttrTtl(const meta::Inode&) override { return attr_ttl; }
-  Duration NameTtl(InodeId, std::string_view, InodeId) override { return attr_ttl; }
-  void WatchAttributes(client::AttributeWatcher w) override { watcher = std::move(w); }
   Result<vfs::StatFs> GetStatFs(InodeId) override {
     Note("statfs");
     return Outcome(vfs::StatFs{40960, 8192, 100, 90});
@@ -166,12 +222,7 @@ class FakeVfs : public vfs::Vfs {
     if (crossed_locks) return std::optional(meta::FileLock{.owner = l.owner ^ 3, .pid = 4});
     return Outcome(lock);
   }
-  std::optional<StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
-  bool TruncatedSince(const StalePages&) override { return false; }
-  std::optional<Timestamp> MtimeForReader(const meta::Inode&) override { return std::nullopt; }
   bool SyncsWrites(InodeId, vfs::HandleId) override { return false; }
-  bool AclChangedWhileWritten(InodeId) override { return false; }
-  void NotePagesInvalidated(const StalePages&) override {}
   bool ReleaseLocks(InodeId inode, uint64_t owner) override {
     Note("release_locks", inode, owner);
     return false;
@@ -204,14 +255,6 @@ class FakeVfs : public vfs::Vfs {
     Note("seek", inode, offset, data);
     return Outcome(number);
   }
-  bool WritersMustWait() override { return false; }
-  bool NeedsAdmission(InodeId) override { return needs_admission; }
-  Result<bool> AdmitWrite(InodeId inode, vfs::HandleId handle) override {
-    if (!needs_admission) return false;
-    Note("admit_write", inode, handle);
-    return Outcome(false);
-  }
-  bool HasWriters(InodeId) override { return has_writers; }
 
   Result<vfs::Opened> OpenDir(InodeId inode) override {
     Note("opendir", inode);
@@ -228,61 +271,22 @@ class FakeVfs : public vfs::Vfs {
     }
     return fail.load();
   }
-  void ReleaseDir(InodeId inode, vfs::HandleId handle) override { Note("releasedir", inode, handle); }
   Status FsyncDir(const vfs::Caller&, InodeId inode, vfs::HandleId handle) override {
     Note("fsyncdir", inode, handle);
     return fail.load();
   }
 
+  vfs::KernelCache& kernel_cache() override { return *this; }
   Status CheckHandle(InodeId, vfs::HandleId) override { return {}; }
   Status CheckLossesReported() override { return {}; }
 
   // No FUSE request leads to these functions.
   void Recover(bool, const std::function<void(InodeId, uint64_t)>&) override {}
   bool HasCommands(bool) override { return false; }
-  void PrepareHandover() override {}
   uint64_t CountLosses() override { return 0; }
   Status SyncMetadata(uint64_t) override { return {}; }
-  std::vector<vfs::LostPath> ListLosses(bool) override { return {}; }
-  void SetRemountedReadOnly(bool) override {}
-  bool remounted_read_only() const override { return false; }
-  void SetTrashRetention(Duration) override {}
-  Duration trash_retention() const override { return {}; }
-  Result<client::DirUsage> DirectoryUsage(InodeId) override { return Fail(Code::kNotSupported); }
-  Result<vfs::ReadCost> CostOfReading(InodeId) override { return Fail(Code::kNotSupported); }
-  Status Compact(InodeId, const std::function<bool(uint64_t)>&) override { return Code::kNotSupported; }
-  std::string StatsText() override { return {}; }
+  vfs::Admin& admin() override { std::abort(); }
   Status Shutdown() override { return {}; }
-
- private:
-  template <typename T>
-  static const T& Printable(const T& value) {
-    return value;
-  }
-  static uint64_t Printable(InodeId inode) { return inode.value; }
-  static std::string Printable(const vfs::Caller& c) {
-    return fmt::format("{}/{}/{}/{:o}", c.uid, c.gid, c.pid, c.umask);
-  }
-  static std::string Octal(uint32_t mode) { return fmt::format("0{:o}", mode); }
-
-  template <typename... T>
-  void Note(std::string_view name, const T&... arguments) {
-    std::ostringstream line;
-    line << name;
-    ((line << ' ' << Printable(arguments)), ...);
-    MutexLock guard(mu_);
-    calls_.push_back(line.str());
-  }
-
-  // Returns `value`, or the error that the test has requested.
-  template <typename T>
-  Result<T> Outcome(T value) {
-    if (const Code code = fail; code != Code::kOk) return Fail(code);
-    return value;
-  }
-
-  Mutex mu_;
-  std::vector<std::string> calls_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::fuse

@@ -149,8 +149,11 @@ class Handlers {
   void On(Exchange& x, const Interrupt& op);
   void On(Exchange& x, const Destroy& op);
 
-  // Whether write(2) must pass Vfs::AdmitWrite. Without valid attributes, the kernel sends GETATTR first.
-  bool NeedsAdmission(InodeId inode) { return options_.writeback_cache && vfs_.NeedsAdmission(inode); }
+  // Whether write(2) must pass KernelCache::AdmitWrite. Without valid attributes, the kernel sends GETATTR
+  // first.
+  bool NeedsAdmission(InodeId inode) {
+    return options_.writeback_cache && vfs_.kernel_cache().NeedsAdmission(inode);
+  }
 
   // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
   // `tar --sparse` treat a file without blocks as one hole, so the kernel must not cache such attributes.

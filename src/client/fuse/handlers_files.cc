@@ -91,7 +91,7 @@ void Handlers::ReplyStatus(const Exchange& x, const Status& status) {
 bool Handlers::MayHideDirtyPages(const meta::Inode& inode) {
   // A mapping cannot extend a file, and its handle stays open until it is unmapped.
   return inode.is_file() && inode.bytes == 0 && (options_.writeback_cache || inode.length > 0) &&
-         vfs_.HasWriters(inode.id);
+         vfs_.kernel_cache().HasWriters(inode.id);
 }
 
 void Handlers::AddPlaceholderBlock(meta::Inode* inode) {
@@ -112,7 +112,7 @@ void Handlers::LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* t
 
 void Handlers::ReplyAttributesAfterPageFlush(const Exchange& x, bool statx, vfs::HandleId writer) {
   pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply, statx, writer] {
-    const Result<bool> admitted = vfs_.AdmitWrite(id, writer);
+    const Result<bool> admitted = vfs_.kernel_cache().AdmitWrite(id, writer);
     if (const Result<meta::Inode> inode = admitted ? vfs_.GetAttr(id) : curvefs::Fail(admitted.error())) {
       reply.Attributes(*inode, {.entry = {}, .attr = {}}, statx);
     } else {
@@ -126,7 +126,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // Unlike writeback, it names the process and can fail without losing data, so this is where writers wait or
   // are refused.
   if (op.by_handle && options_.writeback_cache) {
-    const Result<bool> again = vfs_.AdmitWrite(x.request.inode, op.handle);
+    const Result<bool> again = vfs_.kernel_cache().AdmitWrite(x.request.inode, op.handle);
     if (!again) return Fail(x, again.error());
     if (*again) return ReplyAttributesAfterPageFlush(x, op.statx, op.handle);
   }
@@ -135,12 +135,12 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
   const bool hides_pages = MayHideDirtyPages(*inode);
   // Writeback into a full write cache can wait for the object store, and stat(2) must not.
-  if (hides_pages && !op.by_handle && !options_.shared && !vfs_.AclChangedWhileWritten(inode->id) &&
-      !vfs_.WritersMustWait())
+  if (hides_pages && !op.by_handle && !options_.shared &&
+      !vfs_.kernel_cache().AclChangedWhileWritten(inode->id) && !vfs_.kernel_cache().WritersMustWait())
     return ReplyAttributesAfterPageFlush(x, op.statx);
   if (hides_pages) inode->bytes = kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
-  const auto stale = reader ? vfs_.FindStalePages(*inode) : std::nullopt;
+  const auto stale = reader ? vfs_.kernel_cache().FindStalePages(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
   // After an invalidation the kernel ignores the length in this reply, and only a reply can lower it. So for
   // a truncated file, let the kernel drop the pages itself. The same goes for this mount's own appends: if we
@@ -149,7 +149,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     return pages_.DropStalePages(*stale, [reply = x.reply, now = *inode, times = kNever, op] {
       reply.Attributes(now, times, op.statx);
     });
-  const auto mtime = reader && !stale ? vfs_.MtimeForReader(*inode) : std::nullopt;
+  const auto mtime = reader && !stale ? vfs_.kernel_cache().MtimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
   CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
   // Only with the writeback cache does close(2) invalidate a cached placeholder.
@@ -361,7 +361,7 @@ void Handlers::On(Exchange& x, const SetFlags& op) {
     reply.Structs(fuse_ioctl_out{});
   };
   // Writes that the kernel has already accepted must arrive first.
-  if (vfs_.HasWriters(id)) return pages_.Post(id, set_and_reply);
+  if (vfs_.kernel_cache().HasWriters(id)) return pages_.Post(id, set_and_reply);
   set_and_reply();
 }
 
@@ -407,7 +407,7 @@ void Handlers::On(Exchange& x, const Seek& op) {
     }
   };
   // The kernel does not write back dirty pages before LSEEK, so the result would miss them.
-  if (vfs_.HasWriters(x.request.inode)) return pages_.Post(x.request.inode, send_reply);
+  if (vfs_.kernel_cache().HasWriters(x.request.inode)) return pages_.Post(x.request.inode, send_reply);
   send_reply();
 }
 

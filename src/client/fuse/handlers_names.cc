@@ -17,15 +17,16 @@ CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, 
   // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
   const bool refuses_writes =
       options_.writeback_cache && inode.is_file() &&
-      ((inode.flags & meta::kImmutable) != 0 ? vfs_.HasWriters(inode.id) : vfs_.NeedsAdmission(inode.id));
+      ((inode.flags & meta::kImmutable) != 0 ? vfs_.kernel_cache().HasWriters(inode.id)
+                                             : vfs_.kernel_cache().NeedsAdmission(inode.id));
   if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
   if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
     const InodeId dir = x.request.inode;
-    const Duration hold = vfs_.NameTtl(dir, name, inode.id);
+    const Duration hold = vfs_.kernel_cache().NameTtl(dir, name, inode.id);
     times.entry = names_.GrantTtl(x.names_begun, dir, name, hold);
   }
-  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, vfs_.AttrTtl(inode));
+  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, vfs_.kernel_cache().AttrTtl(inode));
   return times;
 }
 
@@ -56,7 +57,7 @@ void Handlers::On(Exchange& x, const Lookup& op) {
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
-    const bool cacheable = !vfs_.MayAppearExternally(x.request.inode, op.name);
+    const bool cacheable = !vfs_.kernel_cache().MayAppearExternally(x.request.inode, op.name);
     x.reply.Structs(EncodeNegativeEntry(cacheable ? options_.times : CacheTimes{.entry = {}, .attr = {}}));
     return;
   }
@@ -191,7 +192,7 @@ void Handlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
-  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.ReleaseDir(x.request.inode, opened->handle);
+  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.Release(x.request.inode, opened->handle);
 }
 
 void Handlers::On(Exchange& x, const ReadDir& op) {
@@ -216,7 +217,7 @@ void Handlers::On(Exchange& x, const ReadDir& op) {
 }
 
 void Handlers::On(Exchange& x, const ReleaseDir& op) {
-  vfs_.ReleaseDir(x.request.inode, op.handle);
+  vfs_.Release(x.request.inode, op.handle);
   x.reply.Ok();
 }
 

@@ -42,7 +42,7 @@ class KernelAttributes {
   // Call at the start of a request, before reading anything for its reply.
   uint64_t Begin() const { return invalidations_.Begin(); }
   // Returns how long the kernel may cache the inode's attributes. `begun` is the request's result of Begin(),
-  // and `hold` is the result of Vfs::AttrTtl().
+  // and `hold` is the result of KernelCache::AttrTtl().
   Duration GrantTtl(uint64_t begun, InodeId inode, Duration hold);
 
   // Invalidates the cached attributes of `inodes`, or of all inodes if it is empty.

@@ -40,7 +40,7 @@ class KernelNames {
   // Call at the start of a request, before reading anything for its reply.
   uint64_t Begin() const { return invalidations_.Begin(); }
   // Returns how long the kernel may cache the name. `begun` is the request's result of Begin(), and `hold` is
-  // the result of Vfs::NameTtl().
+  // the result of KernelCache::NameTtl().
   Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold);
 
   // Implements client::AttributeWatcher::names_recalled.

@@ -35,7 +35,8 @@ void LockQueue::Grant(InodeId inode, Responder reply) {
   const auto send_reply = [reply] { reply.Ok(); };
   const auto now = vfs_.GetAttr(inode);
   if (!now) return pages_.Post(inode, send_reply);  // Assume that the pages are stale.
-  if (const auto stale = vfs_.FindStalePages(*now)) return pages_.DropStalePages(*stale, send_reply);
+  if (const auto stale = vfs_.kernel_cache().FindStalePages(*now))
+    return pages_.DropStalePages(*stale, send_reply);
   send_reply();
 }
 

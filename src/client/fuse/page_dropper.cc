@@ -20,13 +20,13 @@ void PageDropper::Run(Job job) {
   wake_.NotifyOne();
 }
 
-void PageDropper::DropStalePages(const vfs::Vfs::StalePages& stale, std::function<void()> reply) {
+void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<void()> reply) {
   Run([this, stale, reply = std::move(reply)] {
     if (stale.ranges.empty()) FlushPages(fd_, stale.inode);
     for (const auto& range : stale.ranges) FlushPages(fd_, stale.inode, range.begin, range.size());
-    if (vfs_.TruncatedSince(stale)) return reply();
+    if (vfs_.kernel_cache().TruncatedSince(stale)) return reply();
     RaiseLength(fd_, stale.inode, stale.length);  // After the drop, because the old last page ends in zeros.
-    vfs_.NotePagesInvalidated(stale);
+    vfs_.kernel_cache().NotePagesInvalidated(stale);
     reply();
   });
 }

@@ -27,8 +27,9 @@ class PageDropper {
   // Drops all pages of the file, then calls `reply`. The queue is bounded because each entry has a blocked
   // process.
   void Post(InodeId inode, std::function<void()> reply);
-  // Like Post(), for a result of Vfs::FindStalePages(). Also raises the kernel's length and notifies the Vfs.
-  void DropStalePages(const vfs::Vfs::StalePages& stale, std::function<void()> reply);
+  // Like Post(), for a result of KernelCache::FindStalePages(). Also raises the kernel's length and notifies
+  // the Vfs.
+  void DropStalePages(const vfs::StalePages& stale, std::function<void()> reply);
   // Runs any other job that may wait for workers.
   void Run(Job job);
   bool idle();

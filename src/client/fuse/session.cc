@@ -105,21 +105,22 @@ std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, 
 
 void Session::WatchExternalChanges() {
   const int fd = channel_->fd();
-  vfs_.WatchDirectories([this, fd](InodeId dir) { InvalidateDirectory(fd, handlers_.ToKernelInode(dir)); });
-  vfs_.WatchNames([this, fd](InodeId dir, std::string_view name) {
+  vfs_.kernel_cache().WatchDirectories(
+      [this, fd](InodeId dir) { InvalidateDirectory(fd, handlers_.ToKernelInode(dir)); });
+  vfs_.kernel_cache().WatchNames([this, fd](InodeId dir, std::string_view name) {
     InvalidateName(fd, handlers_.ToKernelInode(dir), name);
   });
 }
 
 void Session::WatchAttributes() {
   if (!options_.shared) return;
-  vfs_.WatchAttributes(handlers_.Watcher());
+  vfs_.kernel_cache().WatchAttributes(handlers_.Watcher());
 }
 
 Session::~Session() {
-  vfs_.WatchNames(nullptr);
-  vfs_.WatchDirectories(nullptr);
-  vfs_.WatchAttributes({});
+  vfs_.kernel_cache().WatchNames(nullptr);
+  vfs_.kernel_cache().WatchDirectories(nullptr);
+  vfs_.kernel_cache().WatchAttributes({});
   handlers_.Stop();
   (void)channel_->Unmount(true).ok();
   if (unmounter_.joinable()) unmounter_.join();
@@ -167,9 +168,9 @@ Status Session::Run() {
   workers_.clear();
   if (options_.on_disconnect) options_.on_disconnect();
   handlers_.Stop();
-  vfs_.WatchNames(nullptr);
-  vfs_.WatchDirectories(nullptr);
-  vfs_.WatchAttributes({});
+  vfs_.kernel_cache().WatchNames(nullptr);
+  vfs_.kernel_cache().WatchDirectories(nullptr);
+  vfs_.kernel_cache().WatchAttributes({});
   if (abort_) channel_->CloseDevice();  // Makes the kernel fail all pending requests.
   return failure_;
 }

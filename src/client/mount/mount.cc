@@ -182,7 +182,7 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   Handover handover{file_system.HeldLocks(), session.LockWaiters(), session.paused_at()};
   // Append locks belong to this process, not to an application.
   std::erase_if(handover.locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
-  file_system.vfs().PrepareHandover();
+  file_system.vfs().admin().PrepareHandover();
   Status status = process.shared->SetHandover(handover, session.connection().devices);
   if (status.ok()) status = SendMessage(process.supervisor, {MessageType::kHandedOver});
   if (status.ok()) {

@@ -246,7 +246,7 @@ Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& c
   const Result<uint64_t> inodes = cloner.Run(source, parent, name);
   if (const Status s = inodes || !cloner.top() ? Status() : RemoveCopy(meta, parent, name); !s.ok())
     LogWarning("failed to remove an incomplete clone", {{"name", name}, {"error", s}});
-  vfs.NoteExternalChange(parent, name);
+  vfs.kernel_cache().NoteExternalChange(parent, name);
   if (inodes) RETURN_IF_ERROR(vfs.SyncMetadata(losses));
   return inodes;
 }

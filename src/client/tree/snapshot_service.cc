@@ -50,7 +50,8 @@ void SnapshotService::Stop() {
 }
 
 Status SnapshotService::CheckWritable() const {
-  return vfs_.remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only") : options_.writable;
+  return vfs_.admin().remounted_read_only() ? Status(Code::kReadOnly, "the mount is read-only")
+                                            : options_.writable;
 }
 
 Result<BackupSite> SnapshotService::Site() {
@@ -72,7 +73,7 @@ Result<proto::Snapshot> SnapshotService::Create(std::string_view name, proto::Sn
   entry.set_kind(kind);
   entry.set_created_ns(Clock::System().Wall().ns);
   ASSIGN_OR_RETURN(entry, client::CreateSnapshot(client_, entry));
-  if (!name.empty()) vfs_.NoteExternalChange(kSnapshotsDirectory, name);
+  if (!name.empty()) vfs_.kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
   return entry;
 }
 
@@ -100,7 +101,7 @@ Status SnapshotService::Delete(const std::function<bool(const proto::Snapshot&)>
     if (!snapshot.name().empty()) names.insert(snapshot.name());
     return true;
   }));
-  for (const std::string& name : names) vfs_.NoteExternalChange(kSnapshotsDirectory, name);
+  for (const std::string& name : names) vfs_.kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
   return client::PurgeSnapshots(client_, [&] { return cancelled_ || (cancelled && cancelled()); });
 }
 

@@ -1,4 +1,4 @@
-// VfsImpl: construction, attributes, extended attributes and statistics.
+// VfsImpl: construction, attributes, extended attributes and statfs.
 #include <algorithm>
 
 #include "client/vfs/vfs_core.h"
@@ -82,9 +82,17 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
 
 VfsImpl::VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
                  VfsOptions options, const Clock& clock)
-    : core_(std::make_unique<Core>(meta, objects, data_options, std::move(options), clock)) {}
+    : core_(std::make_unique<VfsCore>(meta, objects, data_options, std::move(options), clock)) {}
 
 VfsImpl::~VfsImpl() = default;
+
+KernelCache& VfsImpl::kernel_cache() {
+  return core_->kernel_cache;
+}
+
+Admin& VfsImpl::admin() {
+  return core_->admin;
+}
 
 Result<meta::Inode> VfsImpl::GetAttr(InodeId inode) {
   core_->Count(Call::kGetAttr);
@@ -93,7 +101,7 @@ Result<meta::Inode> VfsImpl::GetAttr(InodeId inode) {
 }
 
 Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kSetAttributes);
   RETURN_IF_ERROR(c.CheckWritable(id));
   const NodeRef node = c.nodes.Activate(id);
@@ -175,7 +183,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
 }
 
 Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kSetAttributes);
   RETURN_IF_ERROR(c.CheckWritable(id));
   RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id)));
@@ -186,7 +194,7 @@ Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
 
 Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
                          bool create, bool replace, bool kill_sgid) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kSetXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
@@ -212,32 +220,8 @@ Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view n
   return r ? Status() : r.error();
 }
 
-Result<client::DirUsage> VfsImpl::Core::UsageOf(InodeId dir) {
-  const bool first = !meta.tracks_usage();
-  RETURN_IF_ERROR(meta.TrackUsage());
-  // Data that was written before usage tracking began is counted only once it is stored. A shared file system
-  // counts stored data only, so a failed flush does not make its result wrong.
-  if (first && !options.read_only) {
-    Status flushed = FlushAll();
-    if (!flushed.ok() && !meta.shared()) return Fail(std::move(flushed));
-  }
-  return meta.UsageBelow(dir);
-}
-
-Result<std::string> VfsImpl::Core::UsageText(InodeId id, std::string_view what) {
-  ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(id));
-  if (!inode.is_dir()) return Fail(Code::kNoAttribute);
-  if (what != "rfiles" && what != "rsubdirs" && what != "rbytes" && what != "rentries")
-    return Fail(Code::kNoAttribute);
-  ASSIGN_OR_RETURN(client::DirUsage u, UsageOf(id));
-  return std::to_string(what == "rfiles"     ? u.files
-                        : what == "rsubdirs" ? u.subdirs
-                        : what == "rbytes"   ? u.bytes
-                                             : u.entries());
-}
-
 Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kGetXattr);
   if (VirtualFiles::IsVirtual(id)) return Fail(Code::kNoAttribute);
   if (name == kInodeXattr) {
@@ -250,7 +234,18 @@ Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
     }
     return DescribeInode(c.meta.object_fs(), c.layout, inode, records, length < inode.length);
   }
-  if (name.starts_with(kUsagePrefix)) return c.UsageText(id, name.substr(kUsagePrefix.size()));
+  if (name.starts_with(kUsagePrefix)) {
+    const std::string_view what = name.substr(kUsagePrefix.size());
+    ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
+    if (!inode.is_dir()) return Fail(Code::kNoAttribute);
+    if (what != "rfiles" && what != "rsubdirs" && what != "rbytes" && what != "rentries")
+      return Fail(Code::kNoAttribute);
+    ASSIGN_OR_RETURN(client::DirUsage u, c.admin.DirectoryUsage(id));
+    return std::to_string(what == "rfiles"     ? u.files
+                          : what == "rsubdirs" ? u.subdirs
+                          : what == "rbytes"   ? u.bytes
+                                               : u.entries());
+  }
   RETURN_IF_ERROR(CheckXattrName(name));
   if (id == c.meta.root() && name == meta::kAclAccess) return c.root.GetAccessAcl();
   return c.meta.Execute(meta::GetXattrOp{id, name});
@@ -264,7 +259,7 @@ Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
 }
 
 Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kRemoveXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(CheckXattrName(name));
@@ -273,14 +268,8 @@ Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name)
   return r ? Status() : r.error();
 }
 
-Result<uint64_t> VfsImpl::Core::FreeBytes() {
-  ASSIGN_OR_RETURN(DiskSpace space, objects.Space());
-  const data::DataStats stats = data.stats();
-  return space.free_bytes - std::min(space.free_bytes, stats.dirty_bytes + stats.flushing_bytes);
-}
-
 Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kGetStatFs);
   // Read before the usage, so that data stored in between is not missed.
   const data::DataStats stats = c.data.stats();
@@ -316,38 +305,6 @@ Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   auto inodes = std::ranges::find_if(limits, [](const client::Limit& l) { return l.quota.inodes > 0; });
   if (inodes != limits.end()) s.total_inodes = inodes->used.entries() + s.free_inodes;
   return s;
-}
-
-std::string VfsImpl::StatsText() {
-  Core& c = *core_;
-  std::string out;
-  auto line = [&out](std::string_view name, uint64_t value) {
-    out.append(name);
-    out += fmt::format(" {}\n", value);
-  };
-  for (size_t i = 0; i < kCallNames.size(); ++i) {
-    line("vfs_calls_" + std::string(kCallNames[i]), c.calls[i].load(std::memory_order_relaxed));
-  }
-  line("vfs_bytes_read", c.bytes_read.load(std::memory_order_relaxed));
-  line("vfs_bytes_written", c.bytes_written.load(std::memory_order_relaxed));
-  line("vfs_inodes_referenced", c.nodes.size());
-  line("vfs_lost_paths", c.syncer.ListLosses().size());
-  data::DataStats d = c.data.stats();
-  line("data_dirty_bytes", d.dirty_bytes);
-  line("data_flushing_bytes", d.flushing_bytes);
-  line("data_read_cache_bytes", d.read_cache_bytes);
-  line("data_read_bytes", d.read_bytes);
-  line("data_read_hits", d.read_hits);
-  line("data_read_misses", d.read_misses);
-  line("data_written_bytes", d.written_bytes);
-  line("data_flushes", d.flushes);
-  line("data_flush_failures", d.flush_failures);
-  line("data_objects_put", d.objects_put);
-  line("data_inline_records", d.inline_records);
-  line("data_compactions", d.compactions);
-  line("data_writer_waits", d.waits);
-  out += c.meta.StatsText();
-  return c.options.stats_text ? out + c.options.stats_text() : out;
 }
 
 }  // namespace curvefs::vfs

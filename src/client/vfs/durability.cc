@@ -15,7 +15,7 @@ constexpr uint64_t kMaxDeferredBytes = 32 << 20;
 
 // ---- Storing
 
-Status VfsImpl::Core::Flush(Node& node, bool durable_soon) {
+Status VfsCore::Flush(Node& node, bool durable_soon) {
   Status s = data.Flush(node.id, durable_soon);
   if (s.code() == Code::kBusy) s = data.Flush(node.id, durable_soon);
   if (!s.ok()) NoteFailureReported(node);
@@ -24,7 +24,7 @@ Status VfsImpl::Core::Flush(Node& node, bool durable_soon) {
 }
 
 // The application may repeat its work on another mount, and the old data must not overwrite that.
-void VfsImpl::Core::NoteFailureReported(Node& node) {
+void VfsCore::NoteFailureReported(Node& node) {
   if (!meta.shared() || node.GetUncommitted().end == 0) return;
   node.buffer()->RequireUnchanged();
   node.failure_reported = true;
@@ -32,7 +32,7 @@ void VfsImpl::Core::NoteFailureReported(Node& node) {
 
 // On a shared file system, data that fails for lack of space is discarded, because it would fill the write
 // cache.
-Status VfsImpl::Core::Store(Node& node) {
+Status VfsCore::Store(Node& node) {
   const Status appended = appender.Store(node);
   const Status s = Flush(node, true);
   CommitDeferredAttributes(node);
@@ -41,7 +41,7 @@ Status VfsImpl::Core::Store(Node& node) {
   return s.ok() ? appended : s;
 }
 
-Status VfsImpl::Core::StoreForNextHolder(Node& node) {
+Status VfsCore::StoreForNextHolder(Node& node) {
   client::LetKilledCallerWait();
   const Status s = Store(node);
   if (!s.ok() && meta.shared() && node.GetUncommitted().end > 0)
@@ -50,12 +50,12 @@ Status VfsImpl::Core::StoreForNextHolder(Node& node) {
   return s;
 }
 
-bool VfsImpl::Core::HasSpaceToDefer() const {
+bool VfsCore::HasSpaceToDefer() const {
   const data::DataStats stats = data.stats();
   return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes && !data.LacksReservedSpace();
 }
 
-bool VfsImpl::Core::TryDefer(InodeId id) {
+bool VfsCore::TryDefer(InodeId id) {
   return meta.IsDelegated(id) && HasSpaceToDefer() &&
          data.RunBetweenFlushes(id, [&] { return meta.DeferData(id, std::nullopt); });
 }
@@ -63,7 +63,7 @@ bool VfsImpl::Core::TryDefer(InodeId id) {
 // ---- Syncing
 
 Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kFsync);
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   RETURN_IF_ERROR(CheckHandle(inode, handle));
@@ -75,7 +75,7 @@ Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
 }
 
 Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kFsyncDir);
   if (c.options.read_only) return Status();
   RETURN_IF_ERROR(CheckHandle(inode, handle));
@@ -99,7 +99,7 @@ Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
 }
 
 Status VfsImpl::SyncFs() {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   if (c.options.read_only) return Status();
   const Status flushed = c.FlushAll();
   for (const NodeRef& node : c.nodes.ListActive()) c.CommitDeferredAttributes(*node);
@@ -112,7 +112,7 @@ uint64_t VfsImpl::CountLosses() {
 }
 
 Status VfsImpl::SyncMetadata(uint64_t losses) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   if (c.options.read_only) return {};
   RETURN_IF_ERROR(c.meta.Sync());
   if (c.nodes.loss_count() == losses) return {};
@@ -121,7 +121,7 @@ Status VfsImpl::SyncMetadata(uint64_t losses) {
 
 Status VfsImpl::Shutdown() {
   constexpr Duration kTidying = std::chrono::seconds(5);
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.control.Stop();
   if (!c.options.read_only) {
     const Status appended = c.appender.StoreAll(), flushed = c.data.FlushForShutdown();
@@ -137,7 +137,7 @@ Status VfsImpl::Shutdown() {
 
 // ---- Losses
 
-void VfsImpl::Core::RecordSessionLoss(const client::SessionLoss& loss) {
+void VfsCore::RecordSessionLoss(const client::SessionLoss& loss) {
   const NodeRef node = nodes.Activate(loss.inode);
   if (loss.write_lock) {
     node->WithPages(std::mem_fn(&KernelPages::Invalidate));
@@ -155,15 +155,10 @@ void VfsImpl::Core::RecordSessionLoss(const client::SessionLoss& loss) {
                    {of_data ? Loss::Kind::kData : Loss::Kind::kMetadata, "the mount was fenced or evicted"});
 }
 
-std::vector<LostPath> VfsImpl::ListLosses(bool find_paths) {
-  if (find_paths) core_->syncer.LogLosses();
-  return core_->syncer.ListLosses();
-}
-
 Status VfsImpl::CheckLossesReported() {
   constexpr size_t kMaxNamed = 3;
   std::vector<std::string> paths;
-  for (LostPath& lost : ListLosses(/*find_paths=*/false)) {
+  for (LostPath& lost : core_->syncer.ListLosses()) {
     if (!lost.reported) paths.push_back(std::move(lost.path));
   }
   if (paths.empty()) return {};
@@ -178,7 +173,7 @@ Status VfsImpl::CheckLossesReported() {
 
 void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t length)>& visit) {
   const std::string_view cause = crashed ? "the mount process crashed" : "the mount was upgraded";
-  Core& c = *core_;
+  VfsCore& c = *core_;
   RecoveryTable& table = *c.options.recovery;
   c.next_handle = c.first_own_handle = table.next_handle();
   const std::vector<RecoveryTable::NodeSlot*> slots = table.Nodes();
@@ -200,7 +195,7 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
     }
     Handle handle{.id = slot->id.get(), .flags = static_cast<int>(slot->flags.get()), .slot = slot};
     const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
-    if (is_virtual) handle.content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text);
+    if (is_virtual) handle.content = BufferSlice::CopyOf(stats ? c.admin.StatsText() : c.options.config_text);
     const NodeRef node = c.nodes.Activate(id);
     if (inode->is_file() && c.meta.shared() && !is_virtual) {
       node->WithPages([&](KernelPages& pages) {
@@ -226,7 +221,7 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
     if (restored.lost_data || restored.lost_metadata)
       c.nodes.RecordLoss(*node, {restored.lost_data ? Loss::Kind::kData : Loss::Kind::kMetadata, cause});
     if (restored.deleted && !c.nodes.IsOpen(*node)) {
-      if (const Node::Fate fate = c.FateOf(c.meta.GetInode(node->id)); fate != Node::Fate::kLives)
+      if (const Node::Fate fate = FateOf(c.meta.GetInode(node->id)); fate != Node::Fate::kLives)
         node->Supersede(fate);
     }
     // The writers would go on under a lock that another mount may have by now.
@@ -256,15 +251,6 @@ Status VfsImpl::CheckHandle(InodeId inode, HandleId handle) {
 
 bool VfsImpl::HasCommands(bool of_all_users) {
   return core_->control.HasCommands(of_all_users);
-}
-
-// The next process cannot know about locks that this one has lost, so it must not find their writers.
-void VfsImpl::PrepareHandover() {
-  for (const NodeRef& node : core_->nodes.ListActive()) {
-    if (!node->HasWriters() || VirtualFiles::IsVirtual(node->id) || !core_->meta.HasLostLock(node->id))
-      continue;
-    node->DropWriterSlots();
-  }
 }
 
 }  // namespace curvefs::vfs

@@ -30,14 +30,25 @@ bool Writes(int flags) {
   return (flags & O_ACCMODE) != O_RDONLY;
 }
 
+// Returns kNotPermitted if the flags of `inode` forbid a write through `handle`, which may be null.
+Status CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* handle,
+                            const Vfs::WriteFlags& flags) {
+  RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
+  // As on local file systems, the append-only flag does not affect handles that were open before it was set.
+  if ((inode.flags & meta::kAppendOnly) == 0 || handle == nullptr || !handle->append_only || flags.at_end)
+    return {};
+  // The kernel writes pages back through any handle of the file.
+  return flags.from_page_cache && node.HasUnrestrictedWriter() ? Code::kOk : Code::kNotPermitted;
+}
+
 }  // namespace
 
 Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::string_view name,
                                      uint32_t mode, int flags) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kCreate);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
-  RETURN_IF_ERROR(c.ResolveLostNames(parent));
+  RETURN_IF_ERROR(c.lost_names.Resolve(parent));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.CreateOpen({.parent = parent,
                                                          .name = name,
                                                          .mode = S_IFREG | (mode & 07777),
@@ -49,7 +60,7 @@ Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::
 }
 
 Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint32_t mode, int flags) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kTmpFile);
   RETURN_IF_ERROR(c.CheckWritable(parent));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.CreateOpen({.parent = parent,
@@ -64,7 +75,7 @@ Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint
 }
 
 Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool kill_suid_gid) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kOpen);
   const NodeRef node = c.nodes.Activate(id);
   if (c.virtuals.IsControl(id)) {
@@ -88,7 +99,8 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     if (auto inode = c.virtuals.Get(id); !inode) return Fail(inode.error());
     const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
     Opened opened = c.AddHandle(
-        *node, {.flags = flags, .content = BufferSlice::CopyOf(stats ? StatsText() : c.options.config_text)});
+        *node, {.flags = flags,
+                .content = BufferSlice::CopyOf(stats ? c.admin.StatsText() : c.options.config_text)});
     opened.keep_cache = false;
     opened.direct = true;
     return opened;
@@ -104,7 +116,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     if (Writes(flags))
       RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
                                               : meta::CheckUnprotected(inode));
-    if (inode.is_file()) RETURN_IF_ERROR(c.ResolveLostNames(inode));
+    if (inode.is_file()) RETURN_IF_ERROR(c.lost_names.Resolve(inode));
     if (!truncates) return {};
     ASSIGN_OR_RETURN(
         inode,
@@ -130,7 +142,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
 }
 
 Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kRead);
   const NodeRef node = c.nodes.Activate(id);
   const std::optional<Handle> file = node->FindHandle(handle);
@@ -170,7 +182,7 @@ Status VfsImpl::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
-Status VfsImpl::Core::BeginDataChange(Node& node) {
+Status VfsCore::BeginDataChange(Node& node) {
   // A mount that was frozen notices that it is fenced when it next relies on a delegation.
   if (meta.shared()) (void)meta.GetInode(node.id);
   nodes.CollectRefusal(node);
@@ -178,7 +190,7 @@ Status VfsImpl::Core::BeginDataChange(Node& node) {
   return begun ? Status() : begun.error();
 }
 
-Status VfsImpl::Core::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::WriteOptions write) {
+Status VfsCore::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::WriteOptions write) {
   const size_t n = bytes.size;
   if (at > layout.max_file_size() || n > layout.max_file_size() - at) return Code::kFileTooBig;
   RETURN_IF_ERROR(quotas.Charge(node, at + n, write.from_page_cache));
@@ -193,7 +205,7 @@ Status VfsImpl::Core::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, da
 
 Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, BufferSlice data,
                               WriteFlags flags) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kWrite);
   if (c.virtuals.IsControl(id)) {
     RETURN_IF_ERROR(c.control.Write(handle, data.view()));
@@ -217,8 +229,8 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
   return n;
 }
 
-Status VfsImpl::Core::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes,
-                            const WriteFlags& flags) {
+Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes,
+                      const Vfs::WriteFlags& flags) {
   const std::optional<Handle> file = node.FindHandle(handle);
   if (file && !file->writes() && !flags.from_page_cache) return Code::kBadHandle;
   const size_t n = bytes.size;
@@ -285,7 +297,12 @@ Status VfsImpl::Core::Write(Node& node, HandleId handle, uint64_t offset, Buffer
   nodes.NoteChange(node, {.data = true, .length = offset + n});
   if (meta.shared() && !flags.from_page_cache)
     node.WithPages([&](KernelPages& pages) { pages.NoteWrite({offset, offset + n}, at_end); });
-  if (touch && (!later || privileged)) RETURN_IF_ERROR(TouchWritten(node.id, flags.kill_suid_gid));
+  if (touch && (!later || privileged)) {
+    const Timestamp now = clock.Wall();
+    const auto touched = meta.Execute(
+        meta::SetAttrOp{.inode = node.id, .mtime = now, .ctime = now, .kill_suid_gid = flags.kill_suid_gid});
+    if (!touched) return touched.error();
+  }
   if (privileged) {
     ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(node.id));
     ASSIGN_OR_RETURN(inode, DropForeignSetgid(flags.caller, std::move(inode)));
@@ -293,32 +310,8 @@ Status VfsImpl::Core::Write(Node& node, HandleId handle, uint64_t offset, Buffer
   return {};
 }
 
-bool VfsImpl::WritersMustWait() {
-  return core_->data.IsOverdrawn();
-}
-
-bool VfsImpl::NeedsAdmission(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
-  return node && node->HasWriters() && (node->quota.near || node->RefusesWrites() || WritersMustWait());
-}
-
-Result<bool> VfsImpl::AdmitWrite(InodeId id, HandleId handle) {
-  Core& c = *core_;
-  const NodeRef node = c.nodes.Find(id);
-  const std::optional<Handle> file = node ? node->FindHandle(handle) : std::nullopt;
-  if (!file || !file->writes() || VirtualFiles::IsVirtual(id)) return false;
-  RETURN_IF_ERROR(c.data.WaitUntilWithinLimit());
-  if (const Result<uint64_t> begun = node->BeginWrite(handle); !begun) return Fail(begun.error());
-  ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
-  // The kernel does not know the immutable flag. It would accept the write, and fail only close(2). With
-  // O_RDWR, the request may be for a read.
-  if ((file->flags & O_ACCMODE) == O_WRONLY) RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
-  RETURN_IF_ERROR(c.quotas.AdmitWrite(*node, /*extends=*/(file->flags & O_APPEND) != 0 || inode.length == 0));
-  return node->quota.near.load();
-}
-
 Status VfsImpl::Flush(InodeId inode, HandleId handle) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   RETURN_IF_ERROR(CheckHandle(inode, handle));
   const NodeRef node = c.nodes.Activate(inode);
   if (c.meta.shared()) node->WithPages([&](KernelPages& pages) { pages.ConfirmOpen(handle); });
@@ -352,7 +345,7 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
 }
 
 bool VfsImpl::Release(InodeId inode, HandleId handle) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   const NodeRef node = c.nodes.Find(inode);
   if (!node || !node->FindHandle(handle)) return false;
   const bool is_virtual = VirtualFiles::IsVirtual(inode);
@@ -372,7 +365,7 @@ bool VfsImpl::Release(InodeId inode, HandleId handle) {
 }
 
 Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t offset, uint64_t len) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kFallocate);
   RETURN_IF_ERROR(c.CheckWritable(id));
   if (len == 0) return Code::kInvalid;
@@ -401,8 +394,10 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
   } else {
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(*node));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
-    ASSIGN_OR_RETURN(const uint64_t free_bytes, c.FreeBytes());
-    if (grown > free_bytes) return Code::kNoSpace;
+    ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
+    const data::DataStats stats = c.data.stats();
+    if (grown > 0 && grown + stats.dirty_bytes + stats.flushing_bytes > space.free_bytes)
+      return Code::kNoSpace;
   }
   auto r = zero && keep_size ? c.meta.GetInode(id)
                              : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
@@ -415,14 +410,14 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
 
 // Cloning would force a dirty source into an object of its own. In a cluster it also costs a commit that
 // cannot be batched.
-bool VfsImpl::Core::CopiesByWriting(const meta::Inode& source) const {
+bool VfsCore::CopiesByWriting(const meta::Inode& source) const {
   if (!source.is_file() || source.length > kStagedInlineMax) return false;
   return data.IsDirty(source.id) || (meta.shared() && (!high_latency_store || source.length <= inline_max));
 }
 
 Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
                                       uint64_t to_offset, uint64_t len) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kCopyFileRange);
   RETURN_IF_ERROR(c.CheckWritable(to));
   if (VirtualFiles::IsVirtual(from)) return Fail(Code::kNotSupported);
@@ -477,7 +472,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
 }
 
 Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   c.Count(Call::kSeek);
   ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
   if (!inode.is_file()) return Fail(Code::kInvalid);
@@ -489,16 +484,6 @@ Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
 
 bool VfsImpl::SyncsWrites(InodeId inode, HandleId handle) {
   return (core_->nodes.Activate(inode)->FindHandle(handle).value_or(Handle()).flags & O_DSYNC) != 0;
-}
-
-bool VfsImpl::HasWriters(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
-  return node && node->HasWriters();
-}
-
-bool VfsImpl::AclChangedWhileWritten(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
-  return node && node->acl_changed;
 }
 
 }  // namespace curvefs::vfs

@@ -36,13 +36,13 @@ void KernelPages::Close() {
   ever_fetched_ = false;
 }
 
-std::optional<Vfs::StalePages> KernelPages::FindStalePages(const meta::Inode& inode) const {
+std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) const {
   if (opens_ == 0 || (version_ == inode.version && written_.empty())) return std::nullopt;
-  Vfs::StalePages stale{.inode = inode.id,
-                        .version = inode.version,
-                        .length = inode.length,
-                        .invalidations = invalidations_,
-                        .writes = writes_};
+  StalePages stale{.inode = inode.id,
+                   .version = inode.version,
+                   .length = inode.length,
+                   .invalidations = invalidations_,
+                   .writes = writes_};
   if (version_ == inode.version) {
     stale.ranges = written_;
     stale.only_appended = last_overwrite_ <= dropped_;
@@ -51,11 +51,11 @@ std::optional<Vfs::StalePages> KernelPages::FindStalePages(const meta::Inode& in
   return stale;
 }
 
-bool KernelPages::TruncatedSince(const Vfs::StalePages& stale) const {
+bool KernelPages::TruncatedSince(const StalePages& stale) const {
   return length_version_ > stale.version && length_ < stale.length;
 }
 
-void KernelPages::NotePagesInvalidated(const Vfs::StalePages& stale) {
+void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   if (stale.writes > writes_) return;  // The file has been closed and opened again since.
   if (stale.ranges.empty() && invalidations_ == stale.invalidations) version_ = stale.version;
   if (stale.ranges.empty()) fetched_ = 0;

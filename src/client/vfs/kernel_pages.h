@@ -31,9 +31,9 @@ class KernelPages {
   void Close();
 
   // The next three functions implement the Vfs functions for StalePages.
-  std::optional<Vfs::StalePages> FindStalePages(const meta::Inode& inode) const;
-  bool TruncatedSince(const Vfs::StalePages& stale) const;
-  void NotePagesInvalidated(const Vfs::StalePages& stale);
+  std::optional<StalePages> FindStalePages(const meta::Inode& inode) const;
+  bool TruncatedSince(const StalePages& stale) const;
+  void NotePagesInvalidated(const StalePages& stale);
   // Records that a reply gives the kernel this length and mtime.
   void NoteAttributes(const meta::Inode& inode);
   // The kernel drops all pages when it sees a new mtime, even one caused by its own writes. While a file with

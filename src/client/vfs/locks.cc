@@ -11,7 +11,7 @@ namespace curvefs::vfs {
 // ---- Advisory locks
 
 Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
-  Core& c = *core_;
+  VfsCore& c = *core_;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotSupported;
   const NodeRef node = c.nodes.Activate(inode);
   // A flock belongs to the open file. The kernel reuses its owner token for it; handles are never reused.
@@ -38,13 +38,13 @@ Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   return set.ok() ? stored : set;
 }
 
-void VfsImpl::Core::NoteLocks(Node& node, HandleId acquired_by) {
+void VfsCore::NoteLocks(Node& node, HandleId acquired_by) {
   const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };
   const MutexLock lock(locks_mu);
   node.NoteLocks(meta.HoldsLock(node.id, is_advisory) || meta.HasLostLock(node.id), acquired_by);
 }
 
-bool VfsImpl::Core::ReleaseLocks(Node& node, const std::function<bool(const meta::FileLock&)>& which) {
+bool VfsCore::ReleaseLocks(Node& node, const std::function<bool(const meta::FileLock&)>& which) {
   const auto writes = [&](const meta::FileLock& held) {
     return held.type == meta::LockType::kWrite && which(held);
   };
@@ -69,44 +69,10 @@ bool VfsImpl::ReleaseLocks(InodeId inode, uint64_t owner) {
   });
 }
 
-// ---- The kernel's page cache
-
-std::optional<Vfs::StalePages> VfsImpl::FindStalePages(const meta::Inode& now) {
-  Core& c = *core_;
-  const NodeRef node = c.nodes.Find(now.id);
-  if (!node) return std::nullopt;
-  const auto find = [&](const meta::Inode& inode) {
-    return node->WithPages([&](KernelPages& pages) { return pages.FindStalePages(inode); });
-  };
-  const auto first = find(now);
-  if (!first || (!first->ranges.empty() && first->truncated_from == 0)) return first;
-  // This mount's own concurrent write or commit can make the pages look stale, so check again.
-  if (node->buffer() != nullptr)
-    node->buffer()->AwaitCommit(Clock::System().Steady() + std::chrono::milliseconds(20));
-  auto newer = find(c.Attributes(*node).value_or(now));
-  if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
-  return newer;
-}
-
-bool VfsImpl::TruncatedSince(const StalePages& stale) {
-  const NodeRef node = core_->nodes.Find(stale.inode);
-  return node && node->WithPages([&](KernelPages& pages) { return pages.TruncatedSince(stale); });
-}
-
-std::optional<Timestamp> VfsImpl::MtimeForReader(const meta::Inode& now) {
-  const NodeRef node = core_->nodes.Find(now.id);
-  return node ? node->WithPages([&](KernelPages& pages) { return pages.MtimeForReader(now); }) : std::nullopt;
-}
-
-void VfsImpl::NotePagesInvalidated(const StalePages& stale) {
-  if (const NodeRef node = core_->nodes.Find(stale.inode))
-    node->WithPages([&](KernelPages& pages) { pages.NotePagesInvalidated(stale); });
-}
-
 // ---- Writes and appends
 
-Status VfsImpl::Core::WriteShared(Node& node, uint64_t at, BufferSlice bytes, const data::WriteOptions& write,
-                                  uint64_t length) {
+Status VfsCore::WriteShared(Node& node, uint64_t at, BufferSlice bytes, const data::WriteOptions& write,
+                            uint64_t length) {
   if (at > layout.max_file_size() || bytes.size > layout.max_file_size() - at) return Code::kFileTooBig;
   // A mapping cannot extend the file.
   ASSIGN_OR_RETURN(const bool buffered,
@@ -123,8 +89,8 @@ Status VfsImpl::Core::WriteShared(Node& node, uint64_t at, BufferSlice bytes, co
 // Appends are gathered only during a burst, only if the file has no advisory lock (they must not outlive it),
 // and only if storing them depends neither on the object store nor on a quota. The burst is tracked per file,
 // not per handle, because writers that queue in the kernel would each appear to pause.
-Status VfsImpl::Core::AppendShared(Node& node, HandleId handle, const BufferSlice& bytes, uint64_t length,
-                                   bool synced) {
+Status VfsCore::AppendShared(Node& node, HandleId handle, const BufferSlice& bytes, uint64_t length,
+                             bool synced) {
   constexpr Duration kMaxBurstPause = std::chrono::milliseconds(2);  // The longest pause within a burst.
   constexpr uint64_t kMinBurstLength = 16;
   // Under a delegation, the write cache gathers the appends.
@@ -147,13 +113,13 @@ Status VfsImpl::Core::AppendShared(Node& node, HandleId handle, const BufferSlic
   return s;
 }
 
-Status VfsImpl::Core::LockEnd(InodeId id, bool locked) {
+Status VfsCore::LockEnd(InodeId id, bool locked) {
   return meta.SetLock(id, {.kind = meta::LockKind::kAppend,
                            .type = locked ? meta::LockType::kWrite : meta::LockType::kUnlock});
 }
 
-Status VfsImpl::Core::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferSlice& bytes,
-                                 uint64_t discards, bool acknowledged) {
+Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferSlice& bytes,
+                           uint64_t discards, bool acknowledged) {
   // The write below may wait for memory while it blocks the file's flushes, so the file must hold little.
   constexpr uint64_t kMaxDirtyBytes = 1 << 20;
   if (node.GetUncommitted().bytes > kMaxDirtyBytes) RETURN_IF_ERROR(Flush(node, false));

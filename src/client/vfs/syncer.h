@@ -33,7 +33,7 @@ class Syncer {
   void CheckLostObjects();
   // Logs the losses that have not been logged yet. May send requests.
   void LogLosses();
-  // See Vfs::ListLosses.
+  // See Admin::ListLosses.
   std::vector<LostPath> ListLosses();
 
  private:

@@ -13,6 +13,7 @@
 // calls report that, and docs/semantics.md states the contract.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -155,6 +156,101 @@ struct VfsOptions {
   uint32_t control_uid = 0;  // The owner of .curvefs.control. Only this user and root may open it.
 };
 
+// Describes the pages of an open file that the kernel must drop, and the state of the file afterwards.
+struct StalePages {
+  InodeId inode;
+  uint64_t version = 0, length = 0;  // The current data version and length.
+  uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
+  std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
+  bool only_appended = false;        // `ranges` holds only data that this mount has appended.
+  // Counters that let KernelPages detect events that happen while the pages are being dropped.
+  uint32_t invalidations = 0;
+  uint64_t writes = 0;
+};
+
+// Decides what the kernel may cache of a Vfs, and reports when that becomes stale. See ADRs 0019 and 0027.
+class KernelCache {
+ public:
+  virtual ~KernelCache() = default;
+
+  // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
+  // not cache a failed lookup of it.
+  virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
+
+  // Returns true while writeback from the kernel has filled the write cache beyond its limit. Never blocks.
+  virtual bool WritersMustWait() = 0;
+  // With its writeback cache, the kernel accepts write(2) without a request, unless it lacks the attributes.
+  // This returns whether writes to the file must pass AdmitWrite first. Never blocks.
+  virtual bool NeedsAdmission(InodeId inode) = 0;
+  // Decides on a write(2) of which only the handle is known. Waits while the write cache is over its limit.
+  // Returns true if the decision should be repeated after the kernel has written back the file's pages.
+  virtual Result<bool> AdmitWrite(InodeId inode, HandleId handle) = 0;
+  // Returns whether the file is open for writing, in which case the kernel may hold dirty pages of it.
+  virtual bool HasWriters(InodeId inode) = 0;
+  // Returns whether an ACL may have changed the mode of the file while it has been open for writing.
+  virtual bool AclChangedWhileWritten(InodeId inode) = 0;
+
+  // Call before an open file is read or locked, with the result of Vfs::GetAttr(). If the kernel may hold
+  // stale pages, the caller must invalidate them and then call NotePagesInvalidated().
+  virtual std::optional<StalePages> FindStalePages(const meta::Inode& now) = 0;
+  // Returns whether the kernel has received a newer and smaller length since `stale` was computed.
+  virtual bool TruncatedSince(const StalePages& stale) = 0;
+  virtual void NotePagesInvalidated(const StalePages& stale) = 0;
+  // For a file without stale pages, may return the mtime that the kernel already has. Replying to a reader
+  // with it keeps the kernel from dropping valid pages.
+  virtual std::optional<Timestamp> MtimeForReader(const meta::Inode& now) = 0;
+
+  // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
+  virtual Duration AttrTtl(const meta::Inode& inode) = 0;
+  // Returns how long the name of `inode` in `dir` may be cached; see CoherenceClient::NameTtl.
+  virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
+  // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
+  virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
+  // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
+  // unregisters it and waits for a running call.
+  virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
+  // Likewise, for the (directory, name) of NoteExternalChange.
+  virtual void WatchNames(std::function<void(InodeId, std::string_view)>) = 0;
+  // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
+  // be called while serving a request from the kernel. With an empty name, only the attributes of `dir` have
+  // changed, and it may be any inode.
+  virtual void NoteExternalChange(InodeId dir, std::string_view name) = 0;
+};
+
+struct VfsCore;
+
+// The settings, reports and maintenance of a running Vfs, for commands and for the mount process.
+class Admin {
+ public:
+  explicit Admin(VfsCore* core) : core_(core) {}
+
+  // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
+  // itself; while this is set, the Vfs also stops updating access times.
+  void SetRemountedReadOnly(bool read_only) { remounted_read_only_ = read_only; }
+  bool remounted_read_only() const { return remounted_read_only_; }
+  // Changes VfsOptions::trash.
+  void SetTrashRetention(Duration retention);
+  Duration trash_retention() const;
+  // Returns the recursive usage of a directory, including dirty data. The first call may scan all inodes.
+  Result<client::DirUsage> DirectoryUsage(InodeId dir);
+  // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
+  Result<ReadCost> CostOfReading(InodeId inode);
+  // Stores the file's dirty data and compacts all its chunks. Calls `proceed`, which may be null, with the
+  // offset of each chunk, and returns kInterrupted if that returns false.
+  Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed);
+  // Returns the contents of .curvefs.stats.
+  std::string StatsText();
+  // Returns the inodes whose losses still matter, those that no call has reported first. Without
+  // `find_paths`, it sends no request, so the paths of the latest losses may be unknown.
+  std::vector<LostPath> ListLosses(bool find_paths);
+  // Call before exiting for an upgrade, after the held locks have been collected for the next process.
+  void PrepareHandover();
+
+ private:
+  VfsCore* const core_;
+  std::atomic<bool> remounted_read_only_{false};
+};
+
 class Vfs {
  public:
   struct Created {
@@ -176,18 +272,6 @@ class Vfs {
     bool* bypassed_pages = nullptr;
   };
 
-  // Describes the pages of an open file that the kernel must drop, and the state of the file afterwards.
-  struct StalePages {
-    InodeId inode;
-    uint64_t version = 0, length = 0;  // The current data version and length.
-    uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
-    std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
-    bool only_appended = false;        // `ranges` holds only data that this mount has appended.
-    // Counters that let KernelPages detect events that happen while the pages are being dropped.
-    uint32_t invalidations = 0;
-    uint64_t writes = 0;
-  };
-
   virtual ~Vfs() = default;
 
   // ---- Namespace operations
@@ -195,9 +279,6 @@ class Vfs {
   virtual Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name) = 0;
   // Releases `count` references on the inode.
   virtual void Forget(InodeId inode, uint64_t count) = 0;
-  // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
-  // not cache a failed lookup of it.
-  virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
   virtual Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
                               uint32_t rdev) = 0;
   virtual Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode) = 0;
@@ -236,14 +317,6 @@ class Vfs {
   // Accepts all of `data` or fails; there are no short writes.
   virtual Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                                WriteFlags flags) = 0;
-  // Returns true while writeback from the kernel has filled the write cache beyond its limit. Never blocks.
-  virtual bool WritersMustWait() = 0;
-  // With its writeback cache, the kernel accepts write(2) without a request, unless it lacks the attributes.
-  // This returns whether writes to the file must pass AdmitWrite first. Never blocks.
-  virtual bool NeedsAdmission(InodeId inode) = 0;
-  // Decides on a write(2) of which only the handle is known. Waits while the write cache is over its limit.
-  // Returns true if the decision should be repeated after the kernel has written back the file's pages.
-  virtual Result<bool> AdmitWrite(InodeId inode, HandleId handle) = 0;
   // Called for close(2) of each descriptor that refers to the handle.
   virtual Status Flush(InodeId inode, HandleId handle) = 0;
   // Makes the file durable. After a loss, fails once for each handle.
@@ -259,10 +332,6 @@ class Vfs {
                                        uint64_t to_offset, uint64_t len) = 0;
   // Implements SEEK_DATA (if `data`) or SEEK_HOLE, at a granularity of aligned 4 KiB blocks.
   virtual Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) = 0;
-  // Returns whether the file is open for writing, in which case the kernel may hold dirty pages of it.
-  virtual bool HasWriters(InodeId inode) = 0;
-  // Returns whether an ACL may have changed the mode of the file while it has been open for writing.
-  virtual bool AclChangedWhileWritten(InodeId inode) = 0;
   // Returns whether the handle was opened with O_SYNC or O_DSYNC.
   virtual bool SyncsWrites(InodeId inode, HandleId handle) = 0;
   // Appends `part` to the request on a handle of .curvefs.control. Returns kNotSupported for any other file.
@@ -280,7 +349,7 @@ class Vfs {
 
   // ---- Directories
 
-  virtual Result<Opened> OpenDir(InodeId inode) = 0;
+  virtual Result<Opened> OpenDir(InodeId inode) = 0;  // Release() closes the handle.
   // Calls `visit` for each entry after `cookie`. Cookie 0 starts at the beginning, with "." and "..". `visit`
   // returns false to reject an entry and stop. With `attributes`, each DirEntry carries an Entry. With
   // `accessed`, the directory's access time is updated.
@@ -288,37 +357,9 @@ class Vfs {
                          const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
   // Call it before a ReadDir at cookie 0 on behalf of a process. It marks where a recursive removal begins.
   virtual void NoteListing(const Caller&, InodeId) {}
-  virtual void ReleaseDir(InodeId inode, HandleId handle) = 0;
   // Like Fsync. On the root directory, it covers the whole mount. Without a handle, a loss is reported once
   // to each process.
   virtual Status FsyncDir(const Caller&, InodeId inode, HandleId handle) = 0;
-
-  // ---- Coherence of the kernel's caches (see ADRs 0019 and 0027)
-
-  // Call before an open file is read or locked, with the result of GetAttr(). If the kernel may hold stale
-  // pages, the caller must invalidate them and then call NotePagesInvalidated().
-  virtual std::optional<StalePages> FindStalePages(const meta::Inode& now) = 0;
-  // Returns whether the kernel has received a newer and smaller length since `stale` was computed.
-  virtual bool TruncatedSince(const StalePages& stale) = 0;
-  virtual void NotePagesInvalidated(const StalePages& stale) = 0;
-  // For a file without stale pages, may return the mtime that the kernel already has. Replying to a reader
-  // with it keeps the kernel from dropping valid pages.
-  virtual std::optional<Timestamp> MtimeForReader(const meta::Inode& now) = 0;
-  // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
-  virtual Duration AttrTtl(const meta::Inode& inode) = 0;
-  // Returns how long the name of `inode` in `dir` may be cached; see CoherenceClient::NameTtl.
-  virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
-  // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
-  virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
-  // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
-  // unregisters it and waits for a running call.
-  virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
-  // Likewise, for the (directory, name) of NoteExternalChange.
-  virtual void WatchNames(std::function<void(InodeId, std::string_view)>) {}
-  // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
-  // be called while serving a request from the kernel. With an empty name, only the attributes of `dir` have
-  // changed, and it may be any inode.
-  virtual void NoteExternalChange(InodeId /*dir*/, std::string_view /*name*/) {}
 
   // ---- Restarting the mount process (see ADR 0053)
 
@@ -329,8 +370,6 @@ class Vfs {
   // Returns kIo for a handle that has not survived a restart, because its file or a lock on that is gone.
   virtual Status CheckHandle(InodeId inode, HandleId handle) = 0;
   virtual bool HasCommands(bool of_all_users) = 0;  // See ControlFiles::HasCommands.
-  // Call before exiting for an upgrade, after the held locks have been collected for the next process.
-  virtual void PrepareHandover() = 0;
 
   // ---- Losses
 
@@ -338,30 +377,13 @@ class Vfs {
   // Makes all acknowledged mutations durable, without flushing file data. Returns kIo if anything has been
   // lost since CountLosses returned `losses`.
   virtual Status SyncMetadata(uint64_t losses) = 0;
-  // Returns the inodes whose losses still matter, those that no call has reported first. Without
-  // `find_paths`, it sends no request, so the paths of the latest losses may be unknown.
-  virtual std::vector<LostPath> ListLosses(bool find_paths) = 0;
-  // Returns kIo if no call has reported one of them.
+  // Returns kIo if no call has reported one of Admin::ListLosses.
   virtual Status CheckLossesReported() = 0;
 
-  // ---- Administration
+  // ---- The mount as a whole
 
-  // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
-  // itself; while this is set, the Vfs also stops updating access times.
-  virtual void SetRemountedReadOnly(bool read_only) = 0;
-  virtual bool remounted_read_only() const = 0;
-  // Changes VfsOptions::trash.
-  virtual void SetTrashRetention(Duration retention) = 0;
-  virtual Duration trash_retention() const = 0;
-  // Returns the recursive usage of a directory, including dirty data. The first call may scan all inodes.
-  virtual Result<client::DirUsage> DirectoryUsage(InodeId dir) = 0;
-  // Returns the cost of reading the file's stored data. It is zero for anything but a regular file.
-  virtual Result<ReadCost> CostOfReading(InodeId inode) = 0;
-  // Stores the file's dirty data and compacts all its chunks. Calls `proceed`, which may be null, with the
-  // offset of each chunk, and returns kInterrupted if that returns false.
-  virtual Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) = 0;
-  // Returns the contents of .curvefs.stats.
-  virtual std::string StatsText() = 0;
+  virtual KernelCache& kernel_cache() = 0;
+  virtual Admin& admin() = 0;
   // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
   virtual Status Shutdown() = 0;
 };

@@ -22,8 +22,8 @@ Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
   return inode;
 }
 
-VfsImpl::Core::Core(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v,
-                    const Clock& c)
+VfsCore::VfsCore(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v,
+                 const Clock& c)
     : meta(m),
       objects(o),
       options(std::move(v)),
@@ -41,7 +41,7 @@ VfsImpl::Core::Core(client::MetaClient& m, object::ObjectStore& o, data::DataOpt
       [this](std::span<const InodeId> ids, bool urgent) { return data.FlushFiles(ids, urgent); });
 }
 
-VfsImpl::Core::~Core() {
+VfsCore::~VfsCore() {
   syncer.Stop();
   meta.HandleDeferredData(nullptr);
   meta.WatchLosses(nullptr);
@@ -49,7 +49,7 @@ VfsImpl::Core::~Core() {
 
 // ---- Attributes
 
-Result<meta::Inode> VfsImpl::Core::View(Node& node, absl::FunctionRef<Result<meta::Inode>()> read) {
+Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Inode>()> read) {
   (void)appender.Store(node);
   // This is read before the inode, so data that is committed in between appears in at least one of the two.
   data::Uncommitted dirty = node.GetUncommitted();
@@ -80,7 +80,7 @@ Result<meta::Inode> VfsImpl::Core::View(Node& node, absl::FunctionRef<Result<met
   return inode;
 }
 
-Result<meta::Inode> VfsImpl::Core::Attributes(InodeId id) {
+Result<meta::Inode> VfsCore::Attributes(InodeId id) {
   if (VirtualFiles::IsVirtual(id)) return virtuals.Get(id);
   const NodeRef node = nodes.Find(id);
   return node ? Attributes(*node) : meta.GetInode(id);
@@ -104,7 +104,7 @@ void MergeEarlier(const meta::SetAttrOp& earlier, meta::SetAttrOp* change) {
 
 }  // namespace
 
-std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(Node& node, std::string_view value) {
+std::optional<uint32_t> VfsCore::ModeInsteadOfAcl(Node& node, std::string_view value) {
   if (!meta.shared() || node.GetUncommitted().end == 0) return std::nullopt;
   const auto acl = meta::ParseAcl(value);
   const auto inode = Attributes(node);
@@ -112,7 +112,7 @@ std::optional<uint32_t> VfsImpl::Core::ModeInsteadOfAcl(Node& node, std::string_
   return (inode->mode & S_ISVTX) | meta::ModeOf(*acl);
 }
 
-Result<bool> VfsImpl::Core::SetAttributesWithData(Node& node, meta::SetAttrOp* request) {
+Result<bool> VfsCore::SetAttributesWithData(Node& node, meta::SetAttrOp* request) {
   // Under a delegation, a mutation of its own costs less than a flush. An mtime must follow the data anyway.
   if (!request->mtime && !request->atime && meta.IsDelegated(node.id)) return false;
   const data::Uncommitted dirty = node.GetUncommitted();
@@ -138,7 +138,7 @@ Result<bool> VfsImpl::Core::SetAttributesWithData(Node& node, meta::SetAttrOp* r
   return false;
 }
 
-Result<meta::Inode> VfsImpl::Core::ExecuteSetAttr(Node& node, meta::SetAttrOp request) {
+Result<meta::Inode> VfsCore::ExecuteSetAttr(Node& node, meta::SetAttrOp request) {
   const std::optional<meta::SetAttrOp> deferred = node.GetUncommitted().attributes;
   // A truncation or an explicit mtime overrides the time of writes that are not stored yet.
   const bool sets_mtime = request.mtime || request.size;
@@ -155,7 +155,7 @@ Result<meta::Inode> VfsImpl::Core::ExecuteSetAttr(Node& node, meta::SetAttrOp re
   return inode;
 }
 
-void VfsImpl::Core::CommitDeferredAttributes(Node& node) {
+void VfsCore::CommitDeferredAttributes(Node& node) {
   if (const data::Uncommitted dirty = node.GetUncommitted(); !dirty.attributes || dirty.end > 0) return;
   // Serialize with flushes, which may commit the attributes first.
   (void)data.MutateRange(node.id, 0, 0, [&]() -> Status {
@@ -169,18 +169,18 @@ void VfsImpl::Core::CommitDeferredAttributes(Node& node) {
   });
 }
 
-void VfsImpl::Core::FlushAttributes(Node& node) {
+void VfsCore::FlushAttributes(Node& node) {
   (void)data.Flush(node.id, true);
   CommitDeferredAttributes(node);
 }
 
-Entry VfsImpl::Core::MakeEntry(meta::Inode inode, bool maybe_dirty) {
+Entry VfsCore::MakeEntry(meta::Inode inode, bool maybe_dirty) {
   nodes.AddLookup(inode.id);
   if (inode.is_file() && maybe_dirty) inode = Attributes(inode.id).value_or(inode);
   return {std::move(inode), true};
 }
 
-void VfsImpl::Core::AfterUnlink(const meta::Inode& inode) {
+void VfsCore::AfterUnlink(const meta::Inode& inode) {
   if (const NodeRef node = nodes.Find(inode.id); node && FateOf(inode) != Node::Fate::kLives) {
     // The deletion may have been lost already.
     if (node->GetLoss() && FateOf(meta.GetInode(inode.id)) == Node::Fate::kLives) return;
@@ -195,11 +195,11 @@ void VfsImpl::Core::AfterUnlink(const meta::Inode& inode) {
   }
 }
 
-void VfsImpl::Core::ChargeOrphan(InodeId file) {
+void VfsCore::ChargeOrphan(InodeId file) {
   if (meta.tracks_usage()) (void)meta.AnnounceLength(file, data.DirtyEnd(file), /*exactly=*/true);
 }
 
-void VfsImpl::Core::PurgeOrphan(InodeId inode) {
+void VfsCore::PurgeOrphan(InodeId inode) {
   const NodeRef node = nodes.Find(inode);
   // A file in the trash needs its dirty data, and any mount may have restored it by now.
   const bool matters = node && (data.IsDirty(inode) || node->GetLoss() || node->HasDataAtRisk());
@@ -211,8 +211,9 @@ void VfsImpl::Core::PurgeOrphan(InodeId inode) {
   meta.ReleaseOrphan(inode);
 }
 
-bool VfsImpl::Core::UpdateAtime(const meta::Inode& inode) {
-  if (options.read_only || remounted_read_only || options.atime == VfsOptions::Atime::kNoatime) return false;
+bool VfsCore::UpdateAtime(const meta::Inode& inode) {
+  if (options.read_only || admin.remounted_read_only() || options.atime == VfsOptions::Atime::kNoatime)
+    return false;
   Timestamp now = clock.Wall();
   if (options.atime == VfsOptions::Atime::kRelatime) {
     // As the kernel does for local file systems: once after each change, and once a day.
@@ -224,23 +225,13 @@ bool VfsImpl::Core::UpdateAtime(const meta::Inode& inode) {
   return meta.NoteAccess(inode.id, now).ok();
 }
 
-Status VfsImpl::Core::CheckWritable(InodeId inode) const {
+Status VfsCore::CheckWritable(InodeId inode) const {
   if (options.read_only || IsSnapshotInode(inode)) return Code::kReadOnly;
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotPermitted;
   return Status();
 }
 
-Status VfsImpl::Core::CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* handle,
-                                           const WriteFlags& flags) {
-  RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
-  // As on local file systems, the append-only flag does not affect handles that were open before it was set.
-  if ((inode.flags & meta::kAppendOnly) == 0 || handle == nullptr || !handle->append_only || flags.at_end)
-    return {};
-  // The kernel writes pages back through any handle of the file.
-  return flags.from_page_cache && node.HasUnrestrictedWriter() ? Code::kOk : Code::kNotPermitted;
-}
-
-std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
+std::optional<VirtualFile> VfsCore::VirtualFileOf(InodeId parent, std::string_view name, bool bounded) {
   if (parent != meta.root()) return std::nullopt;
   const auto named = ParseVirtualName(name);
   if (!named) return std::nullopt;
@@ -249,13 +240,13 @@ std::optional<VirtualFile> VfsImpl::Core::VirtualFileOf(InodeId parent, std::str
   return named;
 }
 
-Status VfsImpl::Core::CheckNotVirtualName(InodeId parent, std::string_view name) {
+Status VfsCore::CheckNotVirtualName(InodeId parent, std::string_view name) {
   if (options.read_only || IsSnapshotInode(parent)) return Code::kReadOnly;
   if (VirtualFileOf(parent, name, /*bounded=*/false)) return Code::kNotPermitted;
   return Status();
 }
 
-Result<meta::Inode> VfsImpl::Core::Truncate(Node& node, meta::SetAttrOp request) {
+Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
   RETURN_IF_ERROR(appender.Store(node));
@@ -284,14 +275,7 @@ Result<meta::Inode> VfsImpl::Core::Truncate(Node& node, meta::SetAttrOp request)
   return reply;
 }
 
-Status VfsImpl::Core::TouchWritten(InodeId inode, bool kill_suid_gid) {
-  Timestamp now = clock.Wall();
-  auto r = meta.Execute(
-      meta::SetAttrOp{.inode = inode, .mtime = now, .ctime = now, .kill_suid_gid = kill_suid_gid});
-  return r ? Status() : r.error();
-}
-
-bool VfsImpl::Core::HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle) {
+bool VfsCore::HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle) {
   constexpr Duration kCacheTime = std::chrono::seconds(1);
   if ((inode.flags & meta::kHasXattrs) == 0) return false;
   const SteadyTime now = clock.Steady();
@@ -302,21 +286,21 @@ bool VfsImpl::Core::HasCapabilities(Node& node, const meta::Inode& inode, Handle
   return !none;
 }
 
-Result<meta::Inode> VfsImpl::Core::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
+Result<meta::Inode> VfsCore::DropForeignSetgid(const Caller& caller, meta::Inode inode) {
   if (!inode.is_file() || (inode.mode & (S_ISGID | S_IXGRP)) != S_ISGID ||
       !meta::CheckUnprotected(inode).ok() || InGroup(caller, inode.gid))
     return inode;
   return meta.Execute(meta::SetAttrOp{.inode = inode.id, .mode = inode.mode & 07777 & ~uint32_t{S_ISGID}});
 }
 
-Opened VfsImpl::Core::AddHandle(Node& node, Handle handle) {
+Opened VfsCore::AddHandle(Node& node, Handle handle) {
   syncer.CheckLostObjects();  // The new handle has no part in an earlier loss.
   const Opened opened{.handle = handle.id = next_handle.fetch_add(1, std::memory_order_relaxed)};
   nodes.AddHandle(node, std::move(handle));
   return opened;
 }
 
-Opened VfsImpl::Core::OpenFile(Node& node, const meta::Inode& inode, int flags) {
+Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
   if (inode.nlink == 0) ChargeOrphan(inode.id);
   Handle handle{.flags = flags};
   handle.append_only = (inode.flags & meta::kAppendOnly) != 0 && handle.writes();

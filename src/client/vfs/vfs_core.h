@@ -14,6 +14,7 @@
 #include "client/cluster/snapshot/trash_view.h"
 #include "client/vfs/appender.h"
 #include "client/vfs/deletion_tracker.h"
+#include "client/vfs/lost_names.h"
 #include "client/vfs/node_table.h"
 #include "client/vfs/process_info.h"
 #include "client/vfs/quota_guard.h"
@@ -24,6 +25,45 @@
 #include "common/base/mutex.h"
 
 namespace curvefs::vfs {
+
+// The calls that .curvefs.stats counts, and their names there.
+enum class Call : uint8_t {
+  kLookup,
+  kMkNod,
+  kMkDir,
+  kSymlink,
+  kLink,
+  kUnlink,
+  kRmDir,
+  kRename,
+  kReadLink,
+  kOpenDir,
+  kReadDir,
+  kFsyncDir,
+  kGetAttr,
+  kSetAttributes,
+  kSetXattr,
+  kGetXattr,
+  kListXattr,
+  kRemoveXattr,
+  kGetStatFs,
+  kCreate,
+  kTmpFile,
+  kOpen,
+  kRead,
+  kWrite,
+  kFsync,
+  kFallocate,
+  kCopyFileRange,
+  kSeek,
+  kCount_
+};
+inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)> kCallNames = {
+    "lookup",      "mk_nod",         "mk_dir",          "symlink",   "link",       "unlink",
+    "rm_dir",      "rename",         "read_link",       "open_dir",  "read_dir",   "fsync_dir",
+    "get_attr",    "set_attributes", "set_xattr",       "get_xattr", "list_xattr", "remove_xattr",
+    "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
+    "fsync",       "fallocate",      "copy_file_range", "seek"};
 
 // Files of the root that exist in no directory (virtual_names.h). Each has one fixed inode, so that the
 // kernel can revalidate its dentry without the lock of the root directory, which a stalled operation may
@@ -49,9 +89,40 @@ class VirtualFiles {
   const uint32_t control_uid_;
 };
 
-struct VfsImpl::Core final : Appender::Target {
-  Core(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c);
-  ~Core() override;
+class KernelCacheImpl final : public KernelCache {
+ public:
+  explicit KernelCacheImpl(VfsCore* core) : core_(core) {}
+
+  bool MayAppearExternally(InodeId parent, std::string_view name) override;
+  bool WritersMustWait() override;
+  bool NeedsAdmission(InodeId inode) override;
+  Result<bool> AdmitWrite(InodeId inode, HandleId handle) override;
+  bool HasWriters(InodeId inode) override;
+  bool AclChangedWhileWritten(InodeId inode) override;
+  std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
+  bool TruncatedSince(const StalePages& stale) override;
+  void NotePagesInvalidated(const StalePages& stale) override;
+  std::optional<Timestamp> MtimeForReader(const meta::Inode& now) override;
+  Duration AttrTtl(const meta::Inode& inode) override;
+  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
+  void WatchAttributes(client::AttributeWatcher watcher) override;
+  void WatchDirectories(std::function<void(InodeId)> watcher) override;
+  void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
+  void NoteExternalChange(InodeId dir, std::string_view name) override;
+
+ private:
+  VfsCore* const core_;
+  Mutex watcher_mu_;  // Held while `watcher_` runs, so that replacing it waits for a running call.
+  std::function<void(InodeId)> watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
+  // Held while `name_watcher_` runs. That waits for the kernel's requests in the directory, which may need
+  // watcher_mu_.
+  Mutex name_watcher_mu_;
+  std::function<void(InodeId, std::string_view)> name_watcher_ CURVEFS_GUARDED_BY(name_watcher_mu_);
+};
+
+struct VfsCore final : Appender::Target {
+  VfsCore(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c);
+  ~VfsCore() override;
 
   client::MetaClient& meta;
   object::ObjectStore& objects;
@@ -63,6 +134,7 @@ struct VfsImpl::Core final : Appender::Target {
   client::MetaChunkIndex index{meta};
   data::DataCache data;
   NodeTable nodes;
+  LostNames lost_names{meta, nodes};
   QuotaGuard quotas{meta, data, clock};
   Syncer syncer;
   std::atomic<HandleId> next_handle{1};  // Ids are never reused.
@@ -71,16 +143,11 @@ struct VfsImpl::Core final : Appender::Target {
   const VirtualFiles virtuals{clock.Wall(), options.config_text.size(), options.control_uid};
   RootCache root{meta};
   DeletionTracker deletions;
-  Mutex watcher_mu;  // Held while `watcher` runs, so that replacing it waits for a running call.
-  std::function<void(InodeId)> watcher CURVEFS_GUARDED_BY(watcher_mu);
-  // Held while `name_watcher` runs. That waits for the kernel's requests in the directory, which may need
-  // watcher_mu.
-  Mutex name_watcher_mu;
-  std::function<void(InodeId, std::string_view)> name_watcher CURVEFS_GUARDED_BY(name_watcher_mu);
   Appender appender{*this, nodes, /*window=*/std::chrono::milliseconds(5)};  // For a shared file system.
   std::array<std::atomic<uint64_t>, static_cast<size_t>(Call::kCount_)> calls{};
   std::atomic<uint64_t> bytes_read{0}, bytes_written{0};
-  std::atomic<bool> remounted_read_only{false};
+  KernelCacheImpl kernel_cache{this};
+  Admin admin{this};
   ControlFiles control;  // Declared last, because running commands use the other members.
   void Count(Call call) { calls[static_cast<size_t>(call)].fetch_add(1, std::memory_order_relaxed); }
 
@@ -108,8 +175,6 @@ struct VfsImpl::Core final : Appender::Target {
   bool HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle);
   // Updates the access time if the options ask for it; returns whether it did.
   bool UpdateAtime(const meta::Inode& inode);
-  // Commits a new mtime and ctime after a write whose times the kernel does not maintain.
-  Status TouchWritten(InodeId inode, bool kill_suid_gid);
   // Clears a set-group-id bit without group execute permission if the writer is not in the file's group, as
   // Linux does.
   Result<meta::Inode> DropForeignSetgid(const Caller& caller, meta::Inode inode);
@@ -119,7 +184,7 @@ struct VfsImpl::Core final : Appender::Target {
   // Call before any change of file data other than a write. Reports a loss like Node::BeginWrite.
   Status BeginDataChange(Node& node);
   // Implements Vfs::Write for a regular file, without the sync.
-  Status Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes, const WriteFlags& flags);
+  Status Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes, const Vfs::WriteFlags& flags);
   // Adds data to the node's write buffer.
   Status BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::WriteOptions write);
   // Writes at a position on a shared file system.
@@ -184,19 +249,7 @@ struct VfsImpl::Core final : Appender::Target {
   Result<Entry> CreateEntry(const Caller& caller, const meta::CreateOp& request);
   // Call before the file gets a new name. Refuses a damaged file. With `flush`, commits its data first.
   Status PrepareToPublish(InodeId inode, bool flush);
-  Status CheckTreeIntact(InodeId top);  // Fails once for the losses in and below a directory.
   Status PrepareRename(const meta::RenameOp& rename);
-  Node::Fate FateOf(const Result<meta::Inode>& inode);
-  // Call when a name has been given to `heir` or removed. See NodeTable::PassOnName.
-  void PassOnName(InodeId parent, std::string_view name, InodeId heir, std::optional<Loss::Kind> kind = {});
-  // Call when a lookup or a listing has found `inode` under a name, which may be a lost one.
-  void NoteFound(InodeId parent, std::string_view name, const meta::Inode& inode);
-  // Passes the lost names in and above a directory, or all if `dir` is zero, on to the inodes that have them
-  // now.
-  Status ResolveLostNames(InodeId dir, int depth = 0);
-  Status ResolveLostNames(const meta::Inode& file) {
-    return file.parent ? ResolveLostNames(file.nlink > 1 ? InodeId() : file.parent) : Status();
-  }
   // Runs `publish`, again if it has failed because operations were lost before its mutation was ordered.
   template <typename F>
   auto RetryAfterLoss(F publish) {
@@ -210,26 +263,14 @@ struct VfsImpl::Core final : Appender::Target {
   void AfterUnlink(const meta::Inode& inode);
   void PurgeOrphan(InodeId inode);
   void ChargeOrphan(InodeId file);  // Makes an open file without a name count against its quotas.
-  void NotifyDirectoryChanged(InodeId dir) {
-    MutexLock lock(watcher_mu);
-    if (watcher) watcher(dir);
-  }
 
-  // ---- Checks and usage
+  // ---- Checks
 
   Status CheckWritable(InodeId inode) const;
-  // Returns kNotPermitted if the flags of `inode` forbid a write through `handle`, which may be null.
-  Status CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* handle,
-                              const WriteFlags& flags);
   // Returns the virtual file that the name refers to, if any. With `bounded`, it does not wait for
   // unreachable metaservers.
   std::optional<VirtualFile> VirtualFileOf(InodeId parent, std::string_view name, bool bounded);
   Status CheckNotVirtualName(InodeId parent, std::string_view name);
-  // Returns the recursive usage of a directory. The first call starts usage tracking.
-  Result<client::DirUsage> UsageOf(InodeId dir);
-  Result<std::string> UsageText(InodeId dir, std::string_view what);
-  // Returns the free space of the data store minus dirty data, ignoring quotas.
-  Result<uint64_t> FreeBytes();
 };
 
 }  // namespace curvefs::vfs

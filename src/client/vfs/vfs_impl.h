@@ -2,7 +2,6 @@
 // standalone and cluster file systems. Thread-safe.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <memory>
 #include <string_view>
@@ -15,45 +14,6 @@
 
 namespace curvefs::vfs {
 
-// The calls that .curvefs.stats counts, and their names there.
-enum class Call : uint8_t {
-  kLookup,
-  kMkNod,
-  kMkDir,
-  kSymlink,
-  kLink,
-  kUnlink,
-  kRmDir,
-  kRename,
-  kReadLink,
-  kOpenDir,
-  kReadDir,
-  kFsyncDir,
-  kGetAttr,
-  kSetAttributes,
-  kSetXattr,
-  kGetXattr,
-  kListXattr,
-  kRemoveXattr,
-  kGetStatFs,
-  kCreate,
-  kTmpFile,
-  kOpen,
-  kRead,
-  kWrite,
-  kFsync,
-  kFallocate,
-  kCopyFileRange,
-  kSeek,
-  kCount_
-};
-inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)> kCallNames = {
-    "lookup",      "mk_nod",         "mk_dir",          "symlink",   "link",       "unlink",
-    "rm_dir",      "rename",         "read_link",       "open_dir",  "read_dir",   "fsync_dir",
-    "get_attr",    "set_attributes", "set_xattr",       "get_xattr", "list_xattr", "remove_xattr",
-    "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
-    "fsync",       "fallocate",      "copy_file_range", "seek"};
-
 class VfsImpl final : public Vfs {
  public:
   // `meta`, `objects` and `clock` must outlive this object. Call Shutdown() before destruction, or dirty data
@@ -64,7 +24,6 @@ class VfsImpl final : public Vfs {
 
   Result<Entry> Lookup(const Caller&, InodeId parent, std::string_view name) override;
   void Forget(InodeId inode, uint64_t count) override;
-  bool MayAppearExternally(InodeId parent, std::string_view name) override;
   Result<Entry> MkNod(const Caller&, InodeId parent, std::string_view name, uint32_t mode,
                       uint32_t rdev) override;
   Result<Entry> MkDir(const Caller&, InodeId parent, std::string_view name, uint32_t mode) override;
@@ -92,9 +51,6 @@ class VfsImpl final : public Vfs {
   Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) override;
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                        WriteFlags flags) override;
-  bool WritersMustWait() override;
-  bool NeedsAdmission(InodeId inode) override;
-  Result<bool> AdmitWrite(InodeId inode, HandleId handle) override;
   Status Flush(InodeId inode, HandleId handle) override;
   Status Fsync(InodeId inode, HandleId handle, bool data_only) override;
   Status SyncFs() override;
@@ -103,8 +59,6 @@ class VfsImpl final : public Vfs {
   Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
                                uint64_t to_offset, uint64_t len) override;
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
-  bool HasWriters(InodeId inode) override;
-  bool AclChangedWhileWritten(InodeId inode) override;
   bool SyncsWrites(InodeId inode, HandleId handle) override;
   Status Control(InodeId inode, HandleId handle, std::string_view part) override;
   Status SetLock(InodeId inode, HandleId handle, meta::FileLock lock) override;
@@ -114,39 +68,19 @@ class VfsImpl final : public Vfs {
   void NoteListing(const Caller& caller, InodeId dir) override;
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const DirEntry&)>& visit, bool accessed = true) override;
-  void ReleaseDir(InodeId inode, HandleId handle) override;
   Status FsyncDir(const Caller&, InodeId inode, HandleId handle) override;
-  std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
-  bool TruncatedSince(const StalePages& stale) override;
-  void NotePagesInvalidated(const StalePages& stale) override;
-  std::optional<Timestamp> MtimeForReader(const meta::Inode& now) override;
-  Duration AttrTtl(const meta::Inode& inode) override;
-  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
-  void WatchAttributes(client::AttributeWatcher watcher) override;
-  void WatchDirectories(std::function<void(InodeId)> watcher) override;
-  void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
-  void NoteExternalChange(InodeId dir, std::string_view name) override;
   void Recover(bool crashed, const std::function<void(InodeId, uint64_t length)>& visit) override;
   Status CheckHandle(InodeId inode, HandleId handle) override;
   bool HasCommands(bool of_all_users) override;
-  void PrepareHandover() override;
   uint64_t CountLosses() override;
   Status SyncMetadata(uint64_t losses) override;
-  std::vector<LostPath> ListLosses(bool find_paths) override;
-  void SetRemountedReadOnly(bool read_only) override;
-  bool remounted_read_only() const override;
-  void SetTrashRetention(Duration retention) override;
-  Duration trash_retention() const override;
-  Result<client::DirUsage> DirectoryUsage(InodeId dir) override;
-  Result<ReadCost> CostOfReading(InodeId inode) override;
-  Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed) override;
-  std::string StatsText() override;
+  KernelCache& kernel_cache() override;
+  Admin& admin() override;
   Status Shutdown() override;
   Status CheckLossesReported() override;
 
  private:
-  struct Core;
-  std::unique_ptr<Core> core_;
+  std::unique_ptr<VfsCore> core_;
 };
 
 }  // namespace curvefs::vfs

@@ -41,7 +41,7 @@ TEST_F(LargeFiles, ReadsAndCompactsChunkWithMoreInlineDataThanOneFrame) {
 
   const auto objects = object::MakeMemoryObjectStore();
   vfs::VfsImpl vfs(*meta, *objects, {}, {}, Clock::System());
-  const Status compacted = vfs.Compact(file, nullptr);
+  const Status compacted = vfs.admin().Compact(file, nullptr);
   ASSERT_TRUE(compacted.ok()) << compacted.ToString();
   const auto after = meta->GetChunkRecords(file, 0, kChunkSize);
   EXPECT_TRUE(after && std::ranges::all_of(*after, &meta::ChunkRecord::in_object));
