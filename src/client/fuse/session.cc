@@ -114,7 +114,7 @@ void Session::WatchExternalChanges() {
 
 void Session::WatchAttributes() {
   if (!options_.shared) return;
-  vfs_.kernel_cache().WatchAttributes(handlers_.Watcher());
+  vfs_.kernel_cache().WatchAttributes(handlers_.replier().Watcher());
 }
 
 Session::~Session() {

@@ -1,42 +1,19 @@
-// Handlers for namespace operations and directories.
+#include "client/fuse/name_handlers.h"
+
 #include <fcntl.h>
 
 #include <algorithm>
 #include <cerrno>
 
-#include "client/fuse/errno.h"
-#include "client/fuse/handlers.h"
-
 namespace curvefs::fuse {
 
-// Returns how long the kernel may cache the reply to `x`. `name` is the inode's dentry in the request's
-// directory, or empty if the reply has attributes only.
-CacheTimes Handlers::CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name) {
-  CacheTimes times = options_.times;
-  const bool hides_pages = MayHideDirtyPages(inode);
-  // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
-  const bool refuses_writes =
-      options_.writeback_cache && inode.is_file() &&
-      ((inode.flags & meta::kImmutable) != 0 ? vfs_.kernel_cache().HasWriters(inode.id)
-                                             : vfs_.kernel_cache().NeedsAdmission(inode.id));
-  if (hides_pages || refuses_writes) times.attr = {};
-  if (!options_.shared) return times;
-  if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
-    const InodeId dir = x.request.inode;
-    const Duration hold = vfs_.kernel_cache().NameTtl(dir, name, inode.id);
-    times.entry = names_.GrantTtl(x.names_begun, dir, name, hold);
-  }
-  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, vfs_.kernel_cache().AttrTtl(inode));
-  return times;
-}
-
 // Replies with an entry, whose reference then belongs to the kernel.
-void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
-  if (!entry) return Fail(x, entry.error());
-  AddPlaceholderBlock(&entry->inode);
+void NameHandlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name) {
+  if (!entry) return replier_.Fail(x, entry.error());
+  replier_.AddPlaceholderBlock(&entry->inode);
   const InodeId inode = entry->inode.id;
-  CacheTimes times = CacheTimesFor(x, entry->inode, name);
-  LendToCaller(x, &entry->inode, &times);
+  CacheTimes times = replier_.CacheTimesFor(x, entry->inode, name);
+  replier_.LendToCaller(x, &entry->inode, &times);
   fuse_entry_out out = EncodeEntry(*entry, times, recovery_.GenerationFor(inode));
   // To resolve the NFS file handle of a directory, the kernel looks up ".." until it finds a node it knows.
   if (name == ".." && inode == options_.root) {
@@ -47,12 +24,12 @@ void Handlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::stri
 }
 
 // Call before replying that `inode` is in the request's directory.
-void Handlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
+void NameHandlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   if (options_.shared && inode.is_dir() && name != "." && name != "..")
-    aliases_.NoteLookup(fd_, inode.id, ToKernelInode(x.request.inode), name);
+    aliases_.NoteLookup(fd_, inode.id, options_.ToKernelInode(x.request.inode), name);
 }
 
-void Handlers::On(Exchange& x, const Lookup& op) {
+void NameHandlers::On(Exchange& x, const Lookup& op) {
   aliases_.AwaitOverdue();
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
@@ -68,82 +45,84 @@ void Handlers::On(Exchange& x, const Lookup& op) {
     x.reply.Error(ESTALE);
     return;
   }
-  if (entry && options_.shared && op.name != ".") deleted_.NoteLookup(x.request.caller.pid, entry->inode.id);
+  if (entry && options_.shared && op.name != ".")
+    replier_.deleted().NoteLookup(x.request.caller.pid, entry->inode.id);
   if (entry) NoteDirectoryDentry(x, entry->inode, op.name);
   ReplyEntry(x, std::move(entry), op.name);
 }
 
-void Handlers::On(Exchange& x, const Forget& op) {
+void NameHandlers::On(Exchange& x, const Forget& op) {
   vfs_.Forget(x.request.inode, op.count);
   if (options_.shared) aliases_.Forget(x.request.inode, op.count);
 }
 
-void Handlers::On(Exchange&, const BatchForget& op) {
+void NameHandlers::On(Exchange&, const BatchForget& op) {
   for (auto [inode, count] : op.items) {
     vfs_.Forget(inode, count);
     if (options_.shared) aliases_.Forget(inode, count);
   }
 }
 
-void Handlers::On(Exchange& x, const Symlink& op) {
+void NameHandlers::On(Exchange& x, const Symlink& op) {
   ReplyEntry(x, vfs_.Symlink(x.request.caller, x.request.inode, op.name, op.target), op.name);
 }
 
-void Handlers::On(Exchange& x, const MkNod& op) {
+void NameHandlers::On(Exchange& x, const MkNod& op) {
   ReplyEntry(x, vfs_.MkNod(x.request.caller, x.request.inode, op.name, op.mode, op.rdev), op.name);
 }
 
-void Handlers::On(Exchange& x, const MkDir& op) {
+void NameHandlers::On(Exchange& x, const MkDir& op) {
   Result<vfs::Entry> made = vfs_.MkDir(x.request.caller, x.request.inode, op.name, op.mode);
   if (made) NoteDirectoryDentry(x, made->inode, op.name);
   ReplyEntry(x, std::move(made), op.name);
 }
 
-void Handlers::On(Exchange& x, const Unlink& op) {
-  ReplyStatus(x, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
+void NameHandlers::On(Exchange& x, const Unlink& op) {
+  replier_.ReplyStatus(x, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
 }
 
-void Handlers::On(Exchange& x, const RmDir& op) {
-  ReplyStatus(x, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
+void NameHandlers::On(Exchange& x, const RmDir& op) {
+  replier_.ReplyStatus(x, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
 }
 
-void Handlers::On(Exchange& x, const Rename& op) {
+void NameHandlers::On(Exchange& x, const Rename& op) {
   const InodeId parent = x.request.inode;
   // Returns whether the source's and the target's dentries are cached and move.
   const auto note_move = [&]() -> std::pair<bool, bool> {
     if (!options_.shared) return {};
-    return {names_.NoteMove(parent, op.name, op.new_parent, op.new_name),
+    return {replier_.names().NoteMove(parent, op.name, op.new_parent, op.new_name),
             op.mode == vfs::RenameMode::kExchange &&
-                names_.NoteMove(op.new_parent, op.new_name, parent, op.name)};
+                replier_.names().NoteMove(op.new_parent, op.new_name, parent, op.name)};
   };
   note_move();
   const Status done =
       vfs_.Rename(x.request.caller, x.request.inode, op.name, op.new_parent, op.new_name, op.mode);
   if (done.ok() && options_.shared)
-    aliases_.NoteRename(ToKernelInode(x.request.inode), op.name, ToKernelInode(op.new_parent), op.new_name,
+    aliases_.NoteRename(options_.ToKernelInode(x.request.inode), op.name,
+                        options_.ToKernelInode(op.new_parent), op.new_name,
                         op.mode == vfs::RenameMode::kExchange);
   const auto [moves_dentry, moves_back] = note_move();  // A concurrent lookup may have renewed a dentry.
-  ReplyStatus(x, done);
+  replier_.ReplyStatus(x, done);
   // The lease in the other partition can end before the timeout that the dentry has brought along.
   if (!done.ok() || PartitionOf(parent) == PartitionOf(op.new_parent)) return;
-  if (moves_dentry) names_.Expire(op.new_parent, op.new_name);
-  if (moves_back) names_.Expire(parent, op.name);
+  if (moves_dentry) replier_.names().Expire(op.new_parent, op.new_name);
+  if (moves_back) replier_.names().Expire(parent, op.name);
 }
 
-void Handlers::On(Exchange& x, const Link& op) {
+void NameHandlers::On(Exchange& x, const Link& op) {
   ReplyEntry(x, vfs_.Link(x.request.caller, op.inode, x.request.inode, op.name), op.name);
 }
 
-void Handlers::On(Exchange& x, const ReadLink&) {
+void NameHandlers::On(Exchange& x, const ReadLink&) {
   Result<std::string> target = vfs_.ReadLink(x.request.inode);
-  if (!target) return Fail(x, target.error());
+  if (!target) return replier_.Fail(x, target.error());
   x.reply.Bytes(*target);
 }
 
 // Handles a file that another mount created after the kernel's lookup. ESTALE makes the kernel look the name
 // up again and open it normally, but it retries only once, and the name may come and go repeatedly. Replying
 // with the existing file bypasses the kernel's permission check, so that is done only for the file's owner.
-Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const Create& op) {
+Result<vfs::Vfs::Created> NameHandlers::CreateOrOpen(const Request& request, const Create& op) {
   constexpr int kAttempts = 100;
   for (int i = 0; i < kAttempts; ++i) {
     auto created =
@@ -157,72 +136,72 @@ Result<vfs::Vfs::Created> Handlers::CreateOrOpen(const Request& request, const C
     const bool plain = existing.is_file() && existing.uid == request.caller.uid &&
                        (existing.mode & 06600) == 0600 &&
                        (existing.length == 0 || (existing.mode & 0111) == 0);
-    const auto opened =
-        plain ? vfs_.Open(request.caller, existing.id, op.flags) : curvefs::Fail(Code::kStale);
+    const auto opened = plain ? vfs_.Open(request.caller, existing.id, op.flags) : Fail(Code::kStale);
     if (opened) {
       entry->inode = vfs_.GetAttr(existing.id).value_or(existing);
       return vfs::Vfs::Created{*std::move(entry), *opened};
     }
     vfs_.Forget(existing.id, 1);
-    if (opened.error().code() != Code::kNotFound) return curvefs::Fail(opened.error());
+    if (opened.error().code() != Code::kNotFound) return Fail(opened.error());
   }
-  return curvefs::Fail(Code::kStale);
+  return Fail(Code::kStale);
 }
 
-void Handlers::On(Exchange& x, const Create& op) {
+void NameHandlers::On(Exchange& x, const Create& op) {
   const vfs::Caller& caller = x.request.caller;
   auto created =
       op.unnamed ? vfs_.TmpFile(caller, x.request.inode, op.mode, op.flags) : CreateOrOpen(x.request, op);
-  if (!created) return Fail(x, created.error());
-  AddPlaceholderBlock(&created->entry.inode);
-  CacheTimes times = CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
-  LendToCaller(x, &created->entry.inode, &times);
+  if (!created) return replier_.Fail(x, created.error());
+  replier_.AddPlaceholderBlock(&created->entry.inode);
+  CacheTimes times =
+      replier_.CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
+  replier_.LendToCaller(x, &created->entry.inode, &times);
   const InodeId inode = created->entry.inode.id;
   if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
   vfs_.Release(inode, created->opened.handle);
   vfs_.Forget(inode, 1);
 }
 
-void Handlers::On(Exchange& x, const OpenDir&) {
+void NameHandlers::On(Exchange& x, const OpenDir&) {
   // After ENOSYS, the kernel opens all directories without a request and caches their listings.
   if (options_.cache_directories) {
     x.reply.Error(ENOSYS);
     return;
   }
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
-  if (!opened) return Fail(x, opened.error());
+  if (!opened) return replier_.Fail(x, opened.error());
   if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
   if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.Release(x.request.inode, opened->handle);
 }
 
-void Handlers::On(Exchange& x, const ReadDir& op) {
+void NameHandlers::On(Exchange& x, const ReadDir& op) {
   DirectoryWriter writer(&x.workspace.scratch, std::min(op.size, kMaxTransfer), op.plus);
   if (op.cookie == 0) vfs_.NoteListing(x.request.caller, x.request.inode);
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {
-        if (!writer.Add(
-                entry,
-                entry.entry == nullptr ? CacheTimes() : CacheTimesFor(x, entry.entry->inode, entry.name),
-                entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.inode)))
+        if (!writer.Add(entry,
+                        entry.entry == nullptr ? CacheTimes()
+                                               : replier_.CacheTimesFor(x, entry.entry->inode, entry.name),
+                        entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.inode)))
           return false;
         if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;
       },
       !op.no_atime);
   // Deliver the entries that were listed before a failure. The next request reports the failure.
-  if (!status.ok() && x.workspace.scratch.empty()) return Fail(x, status);
+  if (!status.ok() && x.workspace.scratch.empty()) return replier_.Fail(x, status);
   if (!x.reply.Bytes(x.workspace.scratch) && op.plus)
     ForEachReference(x.workspace.scratch, [&](InodeId inode) { vfs_.Forget(inode, 1); });
 }
 
-void Handlers::On(Exchange& x, const ReleaseDir& op) {
+void NameHandlers::On(Exchange& x, const ReleaseDir& op) {
   vfs_.Release(x.request.inode, op.handle);
   x.reply.Ok();
 }
 
-void Handlers::On(Exchange& x, const FsyncDir& op) {
-  ReplyStatus(x, vfs_.FsyncDir(x.request.caller, x.request.inode, op.handle));
+void NameHandlers::On(Exchange& x, const FsyncDir& op) {
+  replier_.ReplyStatus(x, vfs_.FsyncDir(x.request.caller, x.request.inode, op.handle));
 }
 
 }  // namespace curvefs::fuse

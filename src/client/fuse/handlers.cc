@@ -1,4 +1,5 @@
-// Handlers for attributes, open files, locks and the mount as a whole.
+#include "client/fuse/handlers.h"
+
 #include <fcntl.h>
 #include <linux/falloc.h>
 
@@ -7,16 +8,15 @@
 
 #include "client/cluster/request_context.h"
 #include "client/fuse/errno.h"
-#include "client/fuse/handlers.h"
 #include "client/fuse/inode_flags.h"
 #include "client/fuse/observe.h"
 #include "common/base/limits.h"
-#include "common/base/log.h"
 
 namespace curvefs::fuse {
 namespace {
 
-constexpr uint64_t kPlaceholderBytes = 512;  // One unit of st_blocks.
+template <typename Op>
+concept NameOperation = requires(NameHandlers& handlers, Exchange& x, const Op& op) { handlers.On(x, op); };
 
 }  // namespace
 
@@ -34,14 +34,23 @@ void Handlers::TranslateRoot(Request* request) const {
   }
 }
 
+template <typename Op>
+void Handlers::Dispatch(Exchange& x, const Op& op) {
+  if constexpr (NameOperation<Op>) {
+    name_handlers_.On(x, op);
+  } else {
+    On(x, op);
+  }
+}
+
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
-  Exchange x{request, workspace, Responder(fd, request.unique), attributes_.Begin(), names_.Begin()};
+  Exchange x = replier_.BeginExchange(request, workspace, fd);
   const client::RequestContext caller(request.caller.pid, &unmounted_, [this, unique = request.unique] {
     return locks_.WasInterrupted(unique);
   });
   WaitTimes waits;
   const auto serve = [&](Exchange& exchange) {
-    std::visit([&](const auto& op) { On(exchange, op); }, exchange.request.operation);
+    std::visit([&](const auto& op) { Dispatch(exchange, op); }, exchange.request.operation);
   };
   if (const int error = recovery_.Admit(request); error != 0) {
     x.reply.Error(error);
@@ -51,69 +60,18 @@ void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
     Exchange mapped{*squashed, workspace, x.reply, x.begun, x.names_begun, request.caller.uid};
     serve(mapped);
   } else {
-    Fail(x, squashed.error());
+    replier_.Fail(x, squashed.error());
   }
   if (options_.monitor != nullptr)
     ObserveRequest(*options_.monitor, request, Clock::System().Steady() - client::RequestStart(), waits);
 }
 
-void Handlers::Fail(const Exchange& x, const Status& status) {
-  if (client::CallerWasInterrupted()) {
-    x.reply.Error(EINTR);
-    return;
-  }
-  const Code code = status.code();
-  // These requests have no name that could be missing.
-  if (options_.shared && (code == Code::kNotFound || code == Code::kStale) &&
-      IsOneOf<GetAttr, SetAttributes, Access, Open, OpenDir, ReadLink, GetXattr, SetXattr, ListXattr,
-              RemoveXattr>(x.request)) {
-    x.reply.Error(deleted_.ChooseErrno(x.request.caller.pid, x.request.inode, Clock::System().Steady()));
-    return;
-  }
-  // Lookups and probes fail too often to format a line for each, even at the debug level.
-  const bool routine = code == Code::kNotFound || code == Code::kExists || code == Code::kNoAttribute ||
-                       code == Code::kWouldBlock;
-  if (!routine) {
-    Log(IsUnexpected(code) || code == Code::kNoSpace ? LogLevel::kWarning : LogLevel::kDebug,
-        "file system operation failed",
-        {{"fuse_opcode", x.request.opcode}, {"inode", x.request.inode}, {"error", status}});
-  }
-  x.reply.Error(ToErrno(code));
-}
-
-void Handlers::ReplyStatus(const Exchange& x, const Status& status) {
-  if (!status.ok()) return Fail(x, status);
-  x.reply.Ok();
-}
-
 // Attributes.
-
-bool Handlers::MayHideDirtyPages(const meta::Inode& inode) {
-  // A mapping cannot extend a file, and its handle stays open until it is unmapped.
-  return inode.is_file() && inode.bytes == 0 && (options_.writeback_cache || inode.length > 0) &&
-         vfs_.kernel_cache().HasWriters(inode.id);
-}
-
-void Handlers::AddPlaceholderBlock(meta::Inode* inode) {
-  if (options_.writeback_cache && MayHideDirtyPages(*inode)) inode->bytes = kPlaceholderBytes;
-}
-
-bool Handlers::IsLentToCaller(const Exchange& x, const meta::Inode& inode) const {
-  // A set-user-id program would run as whichever user had looked it up last.
-  return options_.squash.all() && inode.uid == options_.squash.uid && x.unsquashed_uid != 0 &&
-         x.unsquashed_uid != inode.uid && (inode.mode & S_ISUID) == 0;
-}
-
-void Handlers::LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const {
-  if (!IsLentToCaller(x, *inode)) return;
-  inode->uid = x.unsquashed_uid;
-  times->attr = {};
-}
 
 void Handlers::ReplyAttributesAfterPageFlush(const Exchange& x, bool statx, vfs::HandleId writer) {
   pages_.Post(x.request.inode, [this, id = x.request.inode, reply = x.reply, statx, writer] {
     const Result<bool> admitted = vfs_.kernel_cache().AdmitWrite(id, writer);
-    if (const Result<meta::Inode> inode = admitted ? vfs_.GetAttr(id) : curvefs::Fail(admitted.error())) {
+    if (const Result<meta::Inode> inode = admitted ? vfs_.GetAttr(id) : Fail(admitted.error())) {
       reply.Attributes(*inode, {.entry = {}, .attr = {}}, statx);
     } else {
       reply.Error(ToErrno(inode.error().code()));
@@ -127,18 +85,18 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
   // are refused.
   if (op.by_handle && options_.writeback_cache) {
     const Result<bool> again = vfs_.kernel_cache().AdmitWrite(x.request.inode, op.handle);
-    if (!again) return Fail(x, again.error());
+    if (!again) return replier_.Fail(x, again.error());
     if (*again) return ReplyAttributesAfterPageFlush(x, op.statx, op.handle);
   }
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
-  if (!inode) return Fail(x, inode.error());
+  if (!inode) return replier_.Fail(x, inode.error());
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
-  const bool hides_pages = MayHideDirtyPages(*inode);
+  const bool hides_pages = replier_.MayHideDirtyPages(*inode);
   // Writeback into a full write cache can wait for the object store, and stat(2) must not.
   if (hides_pages && !op.by_handle && !options_.shared &&
       !vfs_.kernel_cache().AclChangedWhileWritten(inode->id) && !vfs_.kernel_cache().WritersMustWait())
     return ReplyAttributesAfterPageFlush(x, op.statx);
-  if (hides_pages) inode->bytes = kPlaceholderBytes;
+  if (hides_pages) inode->bytes = Replier::kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
   const auto stale = reader ? vfs_.kernel_cache().FindStalePages(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
@@ -151,12 +109,12 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     });
   const auto mtime = reader && !stale ? vfs_.kernel_cache().MtimeForReader(*inode) : std::nullopt;
   if (mtime) inode->mtime = *mtime;
-  CacheTimes times = mtime ? kNever : CacheTimesFor(x, *inode);
+  CacheTimes times = mtime ? kNever : replier_.CacheTimesFor(x, *inode);
   // Only with the writeback cache does close(2) invalidate a cached placeholder.
   if (hides_pages && !options_.writeback_cache) times = kNever;
   // After an invalidation, the kernel passes the reply to stat(2) without applying it, so the inode stays
   // lent. It must apply a length that another mount may have raised, because mmap(2) does not ask again.
-  if (!op.by_handle && IsLentToCaller(x, *inode) &&
+  if (!op.by_handle && replier_.IsLentToCaller(x, *inode) &&
       !(options_.shared && inode->is_file() && inode->length > 0))
     InvalidateAttributes(x.reply.fd(), ToKernelInode(inode->id));
   x.reply.Attributes(*inode, times, op.statx);
@@ -164,9 +122,9 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
   Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
-  if (!inode) return Fail(x, inode.error());
-  CacheTimes times = CacheTimesFor(x, *inode);
-  LendToCaller(x, &*inode, &times);
+  if (!inode) return replier_.Fail(x, inode.error());
+  CacheTimes times = replier_.CacheTimesFor(x, *inode);
+  replier_.LendToCaller(x, &*inode, &times);
   x.reply.Structs(EncodeAttrOut(*inode, times));
 }
 
@@ -175,12 +133,12 @@ void Handlers::On(Exchange& x, const SetXattr& op) {
                                  op.kill_sgid);
   // Without FUSE_POSIX_ACL, the kernel does not expect an ACL to change the mode.
   if (options_.squash.all()) InvalidateAttributes(x.reply.fd(), ToKernelInode(x.request.inode));
-  ReplyStatus(x, s);
+  replier_.ReplyStatus(x, s);
 }
 
 // Replies with `value`, or with its length if `size` is 0.
 void Handlers::ReplyXattrValue(const Exchange& x, const Result<std::string>& value, uint32_t size) {
-  if (!value) return Fail(x, value.error());
+  if (!value) return replier_.Fail(x, value.error());
   if (size == 0) {
     x.reply.Structs(fuse_getxattr_out{.size = static_cast<uint32_t>(value->size())});
   } else if (value->size() > size) {
@@ -199,14 +157,14 @@ void Handlers::On(Exchange& x, const ListXattr& op) {
 }
 
 void Handlers::On(Exchange& x, const RemoveXattr& op) {
-  ReplyStatus(x, vfs_.RemoveXattr(x.request.caller, x.request.inode, op.name));
+  replier_.ReplyStatus(x, vfs_.RemoveXattr(x.request.caller, x.request.inode, op.name));
 }
 
 // Open files.
 
 void Handlers::On(Exchange& x, const Open& op) {
   Result<vfs::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
-  if (!opened) return Fail(x, opened.error());
+  if (!opened) return replier_.Fail(x, opened.error());
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || NeedsAdmission(x.request.inode))
     InvalidateAttributes(x.reply.fd(), x.request.inode);
@@ -215,7 +173,7 @@ void Handlers::On(Exchange& x, const Open& op) {
 
 void Handlers::On(Exchange& x, const Read& op) {
   Result<BufferList> data = vfs_.Read(x.request.inode, op.handle, op.offset, std::min(op.size, kMaxTransfer));
-  if (!data) return Fail(x, data.error());
+  if (!data) return replier_.Fail(x, data.error());
   x.reply.Pieces(*data);
 }
 
@@ -237,7 +195,7 @@ void Handlers::On(Exchange& x, const Write& op) {
       // Readers must not see the pages that the flags of the file have refused.
       if (written.error().code() == Code::kNotPermitted) pages_.Post(x.request.inode, [] {});
     }
-    return Fail(x, written.error());
+    return replier_.Fail(x, written.error());
   }
   if (changes_attributes || NeedsAdmission(x.request.inode))
     InvalidateAttributes(x.reply.fd(), x.request.inode);
@@ -266,7 +224,7 @@ void Handlers::On(Exchange& x, const Flush& op) {
   const Status s = vfs_.Flush(x.request.inode, op.handle);
   if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
-  ReplyStatus(x, s);
+  replier_.ReplyStatus(x, s);
 }
 
 // Advisory locks. Unless the file system is shared, the kernel manages them.
@@ -282,7 +240,7 @@ void Handlers::On(Exchange& x, const GetLock& op) {
     closing_.Await(x.request.inode, closing);
     held = vfs_.LockConflict(x.request.inode, op.lock);
   }
-  if (!held) return Fail(x, held.error());
+  if (!held) return replier_.Fail(x, held.error());
   fuse_lk_out out{};
   out.lk.type = F_UNLCK;
   if (*held) {
@@ -317,7 +275,7 @@ void Handlers::On(Exchange& x, const SetLock& op) {
 }
 
 void Handlers::On(Exchange& x, const Fsync& op) {
-  ReplyStatus(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
+  replier_.ReplyStatus(x, vfs_.Fsync(x.request.inode, op.handle, op.data_only));
 }
 
 void Handlers::On(Exchange& x, const ControlIoctl& op) {
@@ -331,11 +289,11 @@ void Handlers::On(Exchange& x, const ControlIoctl& op) {
 
 void Handlers::On(Exchange& x, const GetFlags& op) {
   const Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
-  if (!inode) return Fail(x, inode.error());
+  if (!inode) return replier_.Fail(x, inode.error());
   const FlagBits bits = op.fsxattr ? kFsXattrBits : kFlagBits;
   const uint32_t flags = ((inode->flags & meta::kImmutable) != 0 ? bits.immutable : 0) |
                          ((inode->flags & meta::kAppendOnly) != 0 ? bits.append_only : 0);
-  if (op.size < (op.fsxattr ? sizeof(FsXattr) : sizeof flags)) return Fail(x, Code::kInvalid);
+  if (op.size < (op.fsxattr ? sizeof(FsXattr) : sizeof flags)) return replier_.Fail(x, Code::kInvalid);
   if (op.fsxattr)
     x.reply.Structs(fuse_ioctl_out{}, FsXattr{.xflags = flags});
   else
@@ -345,13 +303,13 @@ void Handlers::On(Exchange& x, const GetFlags& op) {
 void Handlers::On(Exchange& x, const SetFlags& op) {
   const InodeId id = x.request.inode;
   const Result<meta::Inode> inode = vfs_.GetAttr(id);
-  if (!inode) return Fail(x, inode.error());
+  if (!inode) return replier_.Fail(x, inode.error());
   if ((inode->flags & meta::kProtectionFlags) == op.protection) {
     x.reply.Structs(fuse_ioctl_out{});
     return;
   }
   // Kernels before 5.13 forward the ioctl without checking CAP_LINUX_IMMUTABLE.
-  if (x.request.caller.uid != 0) return Fail(x, Code::kNotPermitted);
+  if (x.request.caller.uid != 0) return replier_.Fail(x, Code::kNotPermitted);
   const auto set_and_reply = [this, id, op, reply = x.reply] {
     if (const Status s = vfs_.SetProtection(id, op.protection); !s.ok()) {
       reply.Error(ToErrno(s.code()));
@@ -394,7 +352,7 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
   const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
-  ReplyStatus(x, s);
+  replier_.ReplyStatus(x, s);
 }
 
 void Handlers::On(Exchange& x, const Seek& op) {
@@ -416,10 +374,10 @@ void Handlers::On(Exchange& x, const CopyFileRange& op) {
   uint64_t len = op.wide ? op.len : std::min<uint64_t>(op.len, 0xfffff000);
   Result<size_t> copied =
       vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
-  if (!copied) return Fail(x, copied.error());
+  if (!copied) return replier_.Fail(x, copied.error());
   if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // The set-id bits may be gone.
   if (vfs_.SyncsWrites(op.to, op.to_handle)) {  // The kernel handles O_SYNC only for write(2).
-    if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return Fail(x, s);
+    if (const Status s = vfs_.Fsync(op.to, op.to_handle, true); !s.ok()) return replier_.Fail(x, s);
   }
   if (op.wide)
     x.reply.Structs(CopyFileRangeOut{.bytes_copied = *copied});
@@ -431,14 +389,14 @@ void Handlers::On(Exchange& x, const CopyFileRange& op) {
 
 void Handlers::On(Exchange& x, const StatFs&) {
   Result<vfs::StatFs> stat = vfs_.GetStatFs(x.request.inode);
-  if (!stat) return Fail(x, stat.error());
+  if (!stat) return replier_.Fail(x, stat.error());
   x.reply.Structs(EncodeStatFs(*stat));
 }
 
 // sync(2) sends this request too and ignores the result, so the error does not count as a report.
 void Handlers::On(Exchange& x, const SyncFs&) {
   const Status synced = vfs_.SyncFs();
-  ReplyStatus(x, synced.ok() ? vfs_.CheckLossesReported() : synced);
+  replier_.ReplyStatus(x, synced.ok() ? vfs_.CheckLossesReported() : synced);
 }
 
 void Handlers::On(Exchange& x, const Refused& op) {

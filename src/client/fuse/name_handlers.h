@@ -1,0 +1,48 @@
+// NameHandlers serves the FUSE requests for namespace operations and directories. Thread-safe.
+#pragma once
+
+#include "client/fuse/directory_aliases.h"
+#include "client/fuse/recovery.h"
+#include "client/fuse/replier.h"
+
+namespace curvefs::fuse {
+
+class NameHandlers {
+ public:
+  // Cache invalidations are sent to `fd`. The references must outlive this object.
+  NameHandlers(vfs::Vfs& vfs, int fd, const HandlerOptions& options, Replier& replier, Recovery& recovery)
+      : vfs_(vfs), fd_(fd), options_(options), replier_(replier), recovery_(recovery) {}
+
+  void On(Exchange& x, const Lookup& op);
+  void On(Exchange& x, const Forget& op);
+  void On(Exchange& x, const BatchForget& op);
+  void On(Exchange& x, const Symlink& op);
+  void On(Exchange& x, const MkNod& op);
+  void On(Exchange& x, const MkDir& op);
+  void On(Exchange& x, const Unlink& op);
+  void On(Exchange& x, const RmDir& op);
+  void On(Exchange& x, const Rename& op);
+  void On(Exchange& x, const Link& op);
+  void On(Exchange& x, const ReadLink& op);
+  void On(Exchange& x, const Create& op);
+  void On(Exchange& x, const OpenDir& op);
+  void On(Exchange& x, const ReadDir& op);
+  void On(Exchange& x, const ReleaseDir& op);
+  void On(Exchange& x, const FsyncDir& op);
+
+  void Stop() { aliases_.Stop(); }
+
+ private:
+  void ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
+  Result<vfs::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
+  void NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name);
+
+  vfs::Vfs& vfs_;
+  const int fd_;
+  const HandlerOptions& options_;
+  Replier& replier_;
+  Recovery& recovery_;
+  DirectoryAliases aliases_;  // Empty unless the file system is shared.
+};
+
+}  // namespace curvefs::fuse

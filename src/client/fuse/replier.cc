@@ -1,0 +1,83 @@
+#include "client/fuse/replier.h"
+
+#include <algorithm>
+#include <cerrno>
+
+#include "client/cluster/request_context.h"
+#include "client/fuse/errno.h"
+#include "common/base/log.h"
+
+namespace curvefs::fuse {
+
+void Replier::Fail(const Exchange& x, const Status& status) {
+  if (client::CallerWasInterrupted()) {
+    x.reply.Error(EINTR);
+    return;
+  }
+  const Code code = status.code();
+  // These requests have no name that could be missing.
+  if (options_.shared && (code == Code::kNotFound || code == Code::kStale) &&
+      IsOneOf<GetAttr, SetAttributes, Access, Open, OpenDir, ReadLink, GetXattr, SetXattr, ListXattr,
+              RemoveXattr>(x.request)) {
+    x.reply.Error(deleted_.ChooseErrno(x.request.caller.pid, x.request.inode, Clock::System().Steady()));
+    return;
+  }
+  // Lookups and probes fail too often to format a line for each, even at the debug level.
+  const bool routine = code == Code::kNotFound || code == Code::kExists || code == Code::kNoAttribute ||
+                       code == Code::kWouldBlock;
+  if (!routine) {
+    Log(IsUnexpected(code) || code == Code::kNoSpace ? LogLevel::kWarning : LogLevel::kDebug,
+        "file system operation failed",
+        {{"fuse_opcode", x.request.opcode}, {"inode", x.request.inode}, {"error", status}});
+  }
+  x.reply.Error(ToErrno(code));
+}
+
+void Replier::ReplyStatus(const Exchange& x, const Status& status) {
+  if (!status.ok()) return Fail(x, status);
+  x.reply.Ok();
+}
+
+// Returns how long the kernel may cache the reply to `x`. `name` is the inode's dentry in the request's
+// directory, or empty if the reply has attributes only.
+CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name) {
+  CacheTimes times = options_.times;
+  const bool hides_pages = MayHideDirtyPages(inode);
+  // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
+  const bool refuses_writes =
+      options_.writeback_cache && inode.is_file() &&
+      ((inode.flags & meta::kImmutable) != 0 ? cache_.HasWriters(inode.id) : cache_.NeedsAdmission(inode.id));
+  if (hides_pages || refuses_writes) times.attr = {};
+  if (!options_.shared) return times;
+  if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
+    const InodeId dir = x.request.inode;
+    const Duration hold = cache_.NameTtl(dir, name, inode.id);
+    times.entry = names_.GrantTtl(x.names_begun, dir, name, hold);
+  }
+  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, cache_.AttrTtl(inode));
+  return times;
+}
+
+bool Replier::MayHideDirtyPages(const meta::Inode& inode) {
+  // A mapping cannot extend a file, and its handle stays open until it is unmapped.
+  return inode.is_file() && inode.bytes == 0 && (options_.writeback_cache || inode.length > 0) &&
+         cache_.HasWriters(inode.id);
+}
+
+void Replier::AddPlaceholderBlock(meta::Inode* inode) {
+  if (options_.writeback_cache && MayHideDirtyPages(*inode)) inode->bytes = kPlaceholderBytes;
+}
+
+bool Replier::IsLentToCaller(const Exchange& x, const meta::Inode& inode) const {
+  // A set-user-id program would run as whichever user had looked it up last.
+  return options_.squash.all() && inode.uid == options_.squash.uid && x.unsquashed_uid != 0 &&
+         x.unsquashed_uid != inode.uid && (inode.mode & S_ISUID) == 0;
+}
+
+void Replier::LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const {
+  if (!IsLentToCaller(x, *inode)) return;
+  inode->uid = x.unsquashed_uid;
+  times->attr = {};
+}
+
+}  // namespace curvefs::fuse

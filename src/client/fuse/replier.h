@@ -1,0 +1,107 @@
+// Replier decides what all replies have in common: how long the kernel may cache them, which attributes it
+// sees, and the errno of a failure. It tracks what the kernel caches under a lease. Thread-safe.
+#pragma once
+
+#include <string>
+
+#include "client/fuse/decode.h"
+#include "client/fuse/deleted_inodes.h"
+#include "client/fuse/kernel_attributes.h"
+#include "client/fuse/kernel_names.h"
+#include "client/fuse/reply.h"
+#include "client/fuse/request_buffer.h"
+#include "client/fuse/squasher.h"
+#include "client/vfs/operation_monitor.h"
+
+namespace curvefs::fuse {
+
+struct HandlerOptions {
+  // Lets the kernel open directories without a request and cache their listings. This is correct only if all
+  // changes go through this mount.
+  bool cache_directories = true;
+  // Forwards close(2) to Vfs::Flush(). Otherwise the kernel only writes back the file's pages and reports
+  // errors of that writeback.
+  bool flush_on_close = false;
+  // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
+  bool writeback_cache = true;
+  // Other mounts can modify the file system. The kernel then caches dentries and attributes only while the
+  // mount holds a lease on them, and `times` must be zero.
+  bool shared = false;
+  CacheTimes times;
+  InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
+  vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
+  vfs::RecoveryTable* recovery = nullptr;    // VfsOptions::recovery.
+  meta::Squash squash;  // Requires that the kernel caches no dentries, listings or writes.
+
+  InodeId ToKernelInode(InodeId inode) const { return inode == root ? kRootInode : inode; }
+};
+
+// Per-worker buffers.
+struct Workspace {
+  RequestBuffer buffer;
+  std::string scratch;  // For directory listings.
+};
+
+// A request that is being served.
+struct Exchange {
+  const Request& request;
+  Workspace& workspace;
+  Responder reply;
+  uint64_t begun = 0;           // From KernelAttributes::Begin().
+  uint64_t names_begun = 0;     // From KernelNames::Begin().
+  uint32_t unsquashed_uid = 0;  // Set only if the mount squashes.
+};
+
+class Replier {
+ public:
+  // Cache invalidations are sent to `fd`. The references must outlive this object.
+  Replier(vfs::KernelCache& cache, int fd, const HandlerOptions& options)
+      : cache_(cache),
+        options_(options),
+        attributes_(
+            [this, fd](InodeId inode) { return InvalidateAttributes(fd, options_.ToKernelInode(inode)); }),
+        names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
+          InvalidateName(fd, options_.ToKernelInode(dir), name, expire_only);
+        }) {}
+
+  Exchange BeginExchange(const Request& request, Workspace& workspace, int fd) {
+    return {request, workspace, Responder(fd, request.unique), attributes_.Begin(), names_.Begin()};
+  }
+  void Fail(const Exchange& x, const Status& status);
+  void ReplyStatus(const Exchange& x, const Status& status);
+  CacheTimes CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
+
+  // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
+  // `tar --sparse` treat a file without blocks as one hole, so the kernel must not cache such attributes.
+  bool MayHideDirtyPages(const meta::Inode& inode);
+  // In that state, and with the writeback cache, reports one block instead. The result can be cached, which
+  // saves a GETATTR per write(2).
+  void AddPlaceholderBlock(meta::Inode* inode);
+
+  // Before it sets an ACL or links a symbolic link, the kernel itself requires that the real user owns the
+  // inode. With all squashing, the inodes of the anonymous user are therefore *lent* to the caller: replies
+  // that stat(2) does not see name the caller as the owner, and are not cached. See ADR 0054.
+  bool IsLentToCaller(const Exchange& x, const meta::Inode& inode) const;
+  void LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const;
+
+  client::AttributeWatcher Watcher() {
+    return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Invalidate(inodes); },
+            .names_recalled =
+                [this](const client::NameRecall& recall, std::function<void()> done) {
+                  return names_.Recall(recall, std::move(done));
+                }};
+  }
+  KernelNames& names() { return names_; }
+  DeletedInodes& deleted() { return deleted_; }
+
+  static constexpr uint64_t kPlaceholderBytes = 512;  // One unit of st_blocks.
+
+ private:
+  vfs::KernelCache& cache_;
+  const HandlerOptions& options_;
+  KernelAttributes attributes_;  // Unused unless the file system is shared.
+  KernelNames names_;            // Likewise.
+  DeletedInodes deleted_;        // Likewise.
+};
+
+}  // namespace curvefs::fuse
