@@ -126,7 +126,7 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
       },
       [&] { return vfs.Unlink({}, dir(), name()).ok(); },
       [&] { return vfs.RmDir({}, dir(), name()).ok(); },
-      [&] { return vfs.Rename({}, dir(), name(), dir(), name(), vfs::RenameMode::kReplace).ok(); },
+      [&] { return vfs.Rename({}, dir(), name(), dir(), name(), meta::RenameKind::kReplace).ok(); },
       [&] { return vfs.ReadDir(dir(), 0, random.OneIn(2), [](const vfs::DirEntry&) { return true; }).ok(); },
       [&] { return vfs.GetStatFs(dir()).has_value(); },
       [&] { return vfs.admin().DirectoryUsage(dir()).has_value(); },
@@ -144,7 +144,7 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
       [&](I f, H) {
         return vfs.SetAttributes({}, f, {.what = vfs::SetAttr::kSize, .size = size()}).has_value();
       },
-      [&](I f, H) { return vfs.Fallocate({}, f, vfs::kFallocZeroRange, size(), size()).ok(); },
+      [&](I f, H) { return vfs.Fallocate({}, f, FALLOC_FL_ZERO_RANGE, size(), size()).ok(); },
       [&](I f, H) {
         return vfs.CopyFileRange({}, f, 0, random.OneOf(files).first, size(), size()).has_value();
       },

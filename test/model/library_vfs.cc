@@ -125,7 +125,7 @@ Status LibraryVfs::RmDir(const Caller&, InodeId parent, std::string_view name) {
 }
 
 Status LibraryVfs::Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
-                          std::string_view new_name, vfs::RenameMode mode) {
+                          std::string_view new_name, meta::RenameKind mode) {
   constexpr unsigned kFlags[] = {0, CURVEFS_RENAME_NOREPLACE, CURVEFS_RENAME_EXCHANGE,
                                  CURVEFS_RENAME_WHITEOUT};
   const int result = curvefs_rename(client_, PathOf(parent, name).c_str(),
@@ -240,9 +240,7 @@ bool LibraryVfs::Release(InodeId, HandleId handle) {
 }
 
 Status LibraryVfs::Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) {
-  const int flags = (mode & vfs::kFallocKeepSize ? FALLOC_FL_KEEP_SIZE : 0) |
-                    (mode & vfs::kFallocPunchHole ? FALLOC_FL_PUNCH_HOLE : 0) |
-                    (mode & vfs::kFallocZeroRange ? FALLOC_FL_ZERO_RANGE : 0);
+  const int flags = static_cast<int>(mode);
   return Check(curvefs_fallocate(client_, DescriptorOf(inode, O_RDONLY), flags, offset, len));
 }
 

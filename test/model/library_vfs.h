@@ -36,7 +36,7 @@ class LibraryVfs final : public fuse::FakeVfs {
   Status Unlink(const Caller&, InodeId parent, std::string_view name) override;
   Status RmDir(const Caller&, InodeId parent, std::string_view name) override;
   Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
-                std::string_view new_name, vfs::RenameMode mode) override;
+                std::string_view new_name, meta::RenameKind mode) override;
   Result<std::string> ReadLink(InodeId inode) override;
   Result<meta::Inode> GetAttr(InodeId inode) override;
   Result<meta::Inode> SetAttributes(const Caller& caller, InodeId inode, const vfs::SetAttr& change) override;

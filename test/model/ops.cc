@@ -174,11 +174,11 @@ Op RandomOp(std::mt19937_64* random, const Mix& mix) {
       break;
     case Kind::kFallocate: {
       constexpr uint32_t kFalloc[] = {0,
-                                      vfs::kFallocKeepSize,
-                                      vfs::kFallocKeepSize | vfs::kFallocPunchHole,
-                                      vfs::kFallocZeroRange,
-                                      vfs::kFallocZeroRange | vfs::kFallocKeepSize,
-                                      vfs::kFallocPunchHole};
+                                      FALLOC_FL_KEEP_SIZE,
+                                      FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE,
+                                      FALLOC_FL_ZERO_RANGE,
+                                      FALLOC_FL_ZERO_RANGE | FALLOC_FL_KEEP_SIZE,
+                                      FALLOC_FL_PUNCH_HOLE};
       op.mode = kFalloc[Below(random, std::size(kFalloc))];
       op.at = Offset(random);
       op.n = Length(random);

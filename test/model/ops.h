@@ -55,7 +55,7 @@ struct Op {
   Kind kind = Kind::kLookup;
   std::string a, b;  // Paths relative to the root. `b` can also be a symlink target or an xattr name.
   uint32_t slot = 0, slot2 = 0;
-  uint32_t mode = 0;  // Permission bits (with the type for kMkNod), a RenameMode, or a mode of the operation.
+  uint32_t mode = 0;  // Permission bits (with the type for kMkNod), a RenameKind, or a mode of the operation.
   int flags = 0;      // As for open(2).
   uint64_t at = 0, at2 = 0, n = 0;
   uint32_t uid = 0, gid = 0;

@@ -81,7 +81,7 @@ std::string Runner::Names(const Op& op) {
       const Status want = model_.Rename(at.dir, at.name, to.dir, to.name,
                                         static_cast<PosixModel::RenameHow>(op.mode), op.uid, op.gid);
       return CompareStatus(want, vfs.Rename(caller, at.dir_id, at.name, to.dir_id, to.name,
-                                            static_cast<vfs::RenameMode>(op.mode)));
+                                            static_cast<meta::RenameKind>(op.mode)));
     }
     default:
       break;
@@ -298,9 +298,9 @@ std::string Runner::ReadWrite(const Op& op, Slot& slot) {
 
 std::string Runner::Fallocate(const Op& op, Slot& slot) {
   if (!Writes(slot.flags)) return {};
-  const bool keep = (op.mode & vfs::kFallocKeepSize) != 0;
-  const bool punch = (op.mode & vfs::kFallocPunchHole) != 0,
-             zero = punch || (op.mode & vfs::kFallocZeroRange) != 0;
+  const bool keep = (op.mode & FALLOC_FL_KEEP_SIZE) != 0;
+  const bool punch = (op.mode & FALLOC_FL_PUNCH_HOLE) != 0,
+             zero = punch || (op.mode & FALLOC_FL_ZERO_RANGE) != 0;
   Touch(slot.ino, op.at, op.n);
   Status want;
   if (punch && !keep) {

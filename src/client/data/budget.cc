@@ -22,7 +22,6 @@ bool Budget::TryAcquire(uint64_t n, bool overdraw) {
   MutexLock lock(mu_);
   if (!Fits(n, overdraw)) return false;
   used_ += n;
-  peak_ = std::max(peak_, used_);
   return true;
 }
 
@@ -80,11 +79,6 @@ void Budget::FlushFailed(const Status& error) {
 uint64_t Budget::used() const {
   MutexLock lock(mu_);
   return used_;
-}
-
-uint64_t Budget::peak() const {
-  MutexLock lock(mu_);
-  return peak_;
 }
 
 bool Budget::has_waiters() const {

@@ -32,7 +32,6 @@ class Budget {
   void FlushFailed(const Status& error);
 
   uint64_t used() const;
-  uint64_t peak() const;
   uint64_t limit() const { return limit_; }
   bool under_pressure() const { return used() > limit_ / 2; }
   bool overdrawn() const { return used() > limit_; }
@@ -47,7 +46,6 @@ class Budget {
   mutable Mutex mu_;
   CondVar freed_;
   uint64_t used_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t peak_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint32_t waiters_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint32_t failures_ CURVEFS_GUARDED_BY(mu_) = 0;   // Failed flushes since memory was last freed.
   Status error_ CURVEFS_GUARDED_BY(mu_);            // The error of the last failed flush.

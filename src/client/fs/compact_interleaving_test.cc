@@ -120,7 +120,7 @@ class Scene {
     bytes_.resize(size);
   }
   void Punch(uint64_t offset, uint64_t n) {
-    ASSERT_TRUE(vfs().Fallocate(kRoot, id_, vfs::kFallocPunchHole | vfs::kFallocKeepSize, offset, n).ok());
+    ASSERT_TRUE(vfs().Fallocate(kRoot, id_, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, n).ok());
     bytes_.replace(offset, n, n, '\0');
   }
   void Clone(uint64_t from, uint64_t to, uint64_t n) {

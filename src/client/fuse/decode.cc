@@ -11,13 +11,6 @@
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 
-// From <linux/fs.h>, which conflicts with <sys/mount.h>.
-#ifndef RENAME_NOREPLACE
-#define RENAME_NOREPLACE (1 << 0)
-#define RENAME_EXCHANGE (1 << 1)
-#define RENAME_WHITEOUT (1 << 2)
-#endif
-
 namespace curvefs::fuse {
 namespace {
 
@@ -100,25 +93,9 @@ Operation DecodeRename(Body& body, uint64_t new_parent, uint32_t flags) {
   op.new_parent = InodeId(new_parent);
   op.name = body.String();
   op.new_name = body.String();
-  switch (flags) {
-    case 0:
-      op.mode = vfs::RenameMode::kReplace;
-      break;
-    case RENAME_NOREPLACE:
-      op.mode = vfs::RenameMode::kNoReplace;
-      break;
-    case RENAME_EXCHANGE:
-      op.mode = vfs::RenameMode::kExchange;
-      break;
-    case RENAME_WHITEOUT:
-      op.mode = vfs::RenameMode::kWhiteout;
-      break;
-    case RENAME_WHITEOUT | RENAME_NOREPLACE:
-      op.mode = vfs::RenameMode::kWhiteoutNoReplace;
-      break;
-    default:
-      return Refused{EINVAL};
-  }
+  const Result<meta::RenameKind> kind = vfs::ParseRenameFlags(flags);
+  if (!kind) return Refused{EINVAL};
+  op.mode = *kind;
   return op;
 }
 
@@ -134,8 +111,7 @@ Operation DecodeWrite(Body& body) {
   // it sends the parts of a large write concurrently, each with its offset. Appending each part on arrival
   // would reorder them.
   op.flags.append = false;
-  op.to_end = !cached && (in.flags & O_APPEND);
-  op.flags.at_end = op.to_end;
+  op.flags.at_end = !cached && (in.flags & O_APPEND);
   return op;
 }
 

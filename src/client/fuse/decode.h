@@ -54,7 +54,7 @@ struct Rename {
   std::string_view name;
   InodeId new_parent;
   std::string_view new_name;
-  vfs::RenameMode mode = vfs::RenameMode::kReplace;
+  meta::RenameKind mode = meta::RenameKind::kReplace;
 };
 struct Link {
   InodeId inode;
@@ -81,7 +81,6 @@ struct Write {
   uint64_t offset = 0;
   std::string_view data;
   vfs::Vfs::WriteFlags flags;
-  bool to_end = false;  // O_APPEND. Only a shared file system acts on it.
 };
 struct StatFs {};
 struct Release {

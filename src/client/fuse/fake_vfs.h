@@ -140,7 +140,7 @@ class FakeVfs : public vfs::Vfs, public FakeKernelCache {
     return fail.load();
   }
   Status Rename(const vfs::Caller& c, InodeId parent, std::string_view name, InodeId new_parent,
-                std::string_view new_name, vfs::RenameMode mode) override {
+                std::string_view new_name, meta::RenameKind mode) override {
     Note("rename", c, parent, name, new_parent, new_name, static_cast<int>(mode));
     return fail.load();
   }

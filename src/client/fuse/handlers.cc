@@ -181,7 +181,7 @@ void Handlers::On(Exchange& x, const Write& op) {
   size_t size = op.data.size();
   vfs::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
-  flags.append = options_.shared && op.to_end;
+  flags.append = options_.shared && op.flags.at_end;
   bool changes_attributes = false, bypassed_pages = false;
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
@@ -329,27 +329,12 @@ void Handlers::On(Exchange& x, const Access&) {
 }
 
 void Handlers::On(Exchange& x, const Fallocate& op) {
-  uint32_t mode = 0;
-  switch (op.mode) {
-    case 0:
-      break;
-    case FALLOC_FL_KEEP_SIZE:
-      mode = vfs::kFallocKeepSize;
-      break;
-    case FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE:
-      mode = vfs::kFallocPunchHole | vfs::kFallocKeepSize;
-      break;
-    case FALLOC_FL_ZERO_RANGE:
-      mode = vfs::kFallocZeroRange;
-      break;
-    case FALLOC_FL_ZERO_RANGE | FALLOC_FL_KEEP_SIZE:
-      mode = vfs::kFallocZeroRange | vfs::kFallocKeepSize;
-      break;
-    default:
-      x.reply.Error(EOPNOTSUPP);
-      return;
+  const uint32_t kind = op.mode & ~uint32_t{FALLOC_FL_KEEP_SIZE};
+  if (kind != 0 && kind != FALLOC_FL_ZERO_RANGE && op.mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) {
+    x.reply.Error(EOPNOTSUPP);
+    return;
   }
-  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, mode, op.offset, op.len);
+  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, op.mode, op.offset, op.len);
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
   replier_.ReplyStatus(x, s);

@@ -91,7 +91,7 @@ void NameHandlers::On(Exchange& x, const Rename& op) {
   const auto note_move = [&]() -> std::pair<bool, bool> {
     if (!options_.shared) return {};
     return {replier_.names().NoteMove(parent, op.name, op.new_parent, op.new_name),
-            op.mode == vfs::RenameMode::kExchange &&
+            op.mode == meta::RenameKind::kExchange &&
                 replier_.names().NoteMove(op.new_parent, op.new_name, parent, op.name)};
   };
   note_move();
@@ -100,7 +100,7 @@ void NameHandlers::On(Exchange& x, const Rename& op) {
   if (done.ok() && options_.shared)
     aliases_.NoteRename(options_.ToKernelInode(x.request.inode), op.name,
                         options_.ToKernelInode(op.new_parent), op.new_name,
-                        op.mode == vfs::RenameMode::kExchange);
+                        op.mode == meta::RenameKind::kExchange);
   const auto [moves_dentry, moves_back] = note_move();  // A concurrent lookup may have renewed a dentry.
   replier_.ReplyStatus(x, done);
   // The lease in the other partition can end before the timeout that the dentry has brought along.

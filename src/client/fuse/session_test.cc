@@ -406,7 +406,7 @@ TEST_F(SessionTest, FallocateAcceptsOnlySupportedModes) {
   EXPECT_EQ(call(FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE), 0);
   EXPECT_EQ(fake().TakeCall(), "fallocate 11/12/13/0 42 3 1 2");
   EXPECT_EQ(call(FALLOC_FL_ZERO_RANGE), 0);
-  EXPECT_EQ(fake().TakeCall(), "fallocate 11/12/13/0 42 4 1 2");
+  EXPECT_EQ(fake().TakeCall(), "fallocate 11/12/13/0 42 16 1 2");
   EXPECT_EQ(refused(FALLOC_FL_COLLAPSE_RANGE), EOPNOTSUPP);
   EXPECT_EQ(refused(FALLOC_FL_PUNCH_HOLE), EOPNOTSUPP);
 }

@@ -65,7 +65,7 @@ class PermissionCheck {
   Status operator()(const Rename& op) const {
     const bool moves = inode_ != op.new_parent;
     RETURN_IF_ERROR(CheckRemoval(inode_, op.name, moves));
-    return CheckRemoval(op.new_parent, op.new_name, moves && op.mode == vfs::RenameMode::kExchange);
+    return CheckRemoval(op.new_parent, op.new_name, moves && op.mode == meta::RenameKind::kExchange);
   }
 
   Status Adjust(Open& op) const {

@@ -30,23 +30,6 @@ Status CheckRemoval(Context& context, const Location& at, bool is_dir) {
   return is_dir ? Code::kNotDirectory : Code::kIsDirectory;
 }
 
-Result<vfs::RenameMode> RenameModeOf(unsigned flags) {
-  switch (flags) {
-    case 0:
-      return vfs::RenameMode::kReplace;
-    case RENAME_NOREPLACE:
-      return vfs::RenameMode::kNoReplace;
-    case RENAME_EXCHANGE:
-      return vfs::RenameMode::kExchange;
-    case RENAME_WHITEOUT:
-      return vfs::RenameMode::kWhiteout;
-    case RENAME_WHITEOUT | RENAME_NOREPLACE:
-      return vfs::RenameMode::kWhiteoutNoReplace;
-    default:
-      return Fail(Code::kInvalid, "the combination of rename flags is invalid");
-  }
-}
-
 // Returns whether `dir` is `ancestor` or is below it. The metadata operation makes the authoritative check.
 bool IsWithin(Context& context, meta::Inode dir, const meta::Inode& ancestor) {
   while (ancestor.is_dir() && dir.id != ancestor.id && dir.id != context.file_system.root()) {
@@ -143,7 +126,7 @@ Status RmDir(Context& context, std::string_view path) {
 }
 
 Status Rename(Context& context, std::string_view path, std::string_view new_path, unsigned flags) {
-  ASSIGN_OR_RETURN(const vfs::RenameMode mode, RenameModeOf(flags));
+  ASSIGN_OR_RETURN(const meta::RenameKind mode, vfs::ParseRenameFlags(flags));
   const bool exchange = flags == RENAME_EXCHANGE, no_replace = (flags & RENAME_NOREPLACE) != 0;
   ASSIGN_OR_RETURN(const Location from, Locate(context, path, Follow::kNever));
   ASSIGN_OR_RETURN(const Location to, Locate(context, new_path, Follow::kNever));

@@ -267,12 +267,9 @@ Status OpenFile::Fallocate(int mode, int64_t offset, int64_t length) {
   const int kind = mode & ~FALLOC_FL_KEEP_SIZE;
   if (kind != 0 && kind != FALLOC_FL_PUNCH_HOLE && kind != FALLOC_FL_ZERO_RANGE) return Code::kNotSupported;
   if (!writable()) return {Code::kBadHandle, "the descriptor is not open for writing"};
-  uint32_t bits = 0;
-  if (mode != kind) bits |= vfs::kFallocKeepSize;
-  if (kind != 0) bits |= kind == FALLOC_FL_PUNCH_HOLE ? vfs::kFallocPunchHole : vfs::kFallocZeroRange;
   const MutexLock lock(context_.InodeMutex(inode_));
-  return context_.vfs.Fallocate(context_.caller, inode_, bits, static_cast<uint64_t>(offset),
-                                static_cast<uint64_t>(length));
+  return context_.vfs.Fallocate(context_.caller, inode_, static_cast<uint32_t>(mode),
+                                static_cast<uint64_t>(offset), static_cast<uint64_t>(length));
 }
 
 Result<size_t> OpenFile::CopyFrom(OpenFile& source, int64_t source_offset, int64_t offset, size_t size) {

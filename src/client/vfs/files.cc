@@ -370,9 +370,9 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
   RETURN_IF_ERROR(c.CheckWritable(id));
   if (len == 0) return Code::kInvalid;
   if (offset > c.layout.max_file_size() || len > c.layout.max_file_size() - offset) return Code::kFileTooBig;
-  const bool keep_size = (mode & kFallocKeepSize) != 0;
-  const bool zero = (mode & (kFallocPunchHole | kFallocZeroRange)) != 0;
-  if ((mode & kFallocPunchHole) != 0 && !keep_size) return Code::kNotSupported;
+  const bool keep_size = (mode & FALLOC_FL_KEEP_SIZE) != 0;
+  const bool zero = (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
+  if ((mode & FALLOC_FL_PUNCH_HOLE) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
   const NodeRef node = c.nodes.Activate(id);
   // The committed length must be current before dirty bytes are dropped or the file is extended.

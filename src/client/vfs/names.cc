@@ -1,5 +1,6 @@
 // VfsImpl: namespace operations and directories.
 #include <algorithm>
+#include <cstdio>
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
@@ -9,22 +10,6 @@ namespace {
 
 constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
-
-meta::RenameKind KindOf(RenameMode mode) {
-  switch (mode) {
-    case RenameMode::kReplace:
-      return meta::RenameKind::kReplace;
-    case RenameMode::kNoReplace:
-      return meta::RenameKind::kNoReplace;
-    case RenameMode::kExchange:
-      return meta::RenameKind::kExchange;
-    case RenameMode::kWhiteoutNoReplace:
-      return meta::RenameKind::kWhiteoutNoReplace;
-    case RenameMode::kWhiteout:
-      return meta::RenameKind::kWhiteout;
-  }
-  return meta::RenameKind::kReplace;
-}
 
 meta::CreateOp NewInode(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
   return {.parent = parent,
@@ -36,6 +21,23 @@ meta::CreateOp NewInode(const Caller& caller, InodeId parent, std::string_view n
 }
 
 }  // namespace
+
+Result<meta::RenameKind> ParseRenameFlags(unsigned flags) {
+  switch (flags) {
+    case 0:
+      return meta::RenameKind::kReplace;
+    case RENAME_NOREPLACE:
+      return meta::RenameKind::kNoReplace;
+    case RENAME_EXCHANGE:
+      return meta::RenameKind::kExchange;
+    case RENAME_WHITEOUT:
+      return meta::RenameKind::kWhiteout;
+    case RENAME_WHITEOUT | RENAME_NOREPLACE:
+      return meta::RenameKind::kWhiteoutNoReplace;
+    default:
+      return Fail(Code::kInvalid, "the combination of rename flags is invalid");
+  }
+}
 
 Result<Entry> VfsImpl::Lookup(const Caller&, InodeId parent, std::string_view name) {
   VfsCore& c = *core_;
@@ -204,7 +206,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
                           !meta.Lookup(rename.new_parent, rename.new_name) && TryDefer(source.id);
     RETURN_IF_ERROR(PrepareToPublish(source.id, /*flush=*/!deferred));
   }
-  if (rename.kind != KindOf(RenameMode::kExchange)) return {};
+  if (rename.kind != meta::RenameKind::kExchange) return {};
   ASSIGN_OR_RETURN(const meta::Inode target, meta.Lookup(rename.new_parent, rename.new_name));
   RETURN_IF_ERROR(lost_names.Resolve(rename.new_parent));
   return target.is_dir() ? lost_names.CheckTreeIntact(target.id)
@@ -212,7 +214,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
 }
 
 Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,
-                       std::string_view new_name, RenameMode mode) {
+                       std::string_view new_name, meta::RenameKind mode) {
   VfsCore& c = *core_;
   c.Count(Call::kRename);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
@@ -221,7 +223,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
                          .name = name,
                          .new_parent = new_parent,
                          .new_name = new_name,
-                         .kind = KindOf(mode),
+                         .kind = mode,
                          .uid = caller.uid,
                          .gid = caller.gid,
                          .trash = c.deletions.Describe(caller, new_parent, new_name)};
@@ -239,7 +241,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
   if (new_parent != parent) c.nodes.NoteChange(new_parent);
   c.lost_names.PassOnName(new_parent, new_name, reply.moved.id);
   c.nodes.NoteChange(reply.moved.id, {.parent = new_parent, .name = new_name, .moved = true});
-  if (mode == RenameMode::kExchange) {
+  if (mode == meta::RenameKind::kExchange) {
     if (const auto other = c.meta.Lookup(parent, name))
       c.nodes.NoteChange(other->id, {.parent = parent, .name = name, .moved = true});
   }

@@ -13,6 +13,8 @@
 // calls report that, and docs/semantics.md states the contract.
 #pragma once
 
+#include <linux/falloc.h>
+
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -126,10 +128,8 @@ struct LostPath {
   bool reported = false;  // A call has failed because of the loss.
 };
 
-enum class RenameMode { kReplace, kNoReplace, kExchange, kWhiteout, kWhiteoutNoReplace };
-
-// Bits of `mode` for Fallocate.
-enum : uint32_t { kFallocKeepSize = 1, kFallocPunchHole = 2, kFallocZeroRange = 4 };
+// `flags` are those of renameat2(2).
+Result<meta::RenameKind> ParseRenameFlags(unsigned flags);
 
 struct VfsOptions {
   bool read_only = false;
@@ -288,7 +288,7 @@ class Vfs {
   virtual Status Unlink(const Caller&, InodeId parent, std::string_view name) = 0;
   virtual Status RmDir(const Caller&, InodeId parent, std::string_view name) = 0;
   virtual Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
-                        std::string_view new_name, RenameMode mode) = 0;
+                        std::string_view new_name, meta::RenameKind mode) = 0;
   virtual Result<std::string> ReadLink(InodeId inode) = 0;
 
   // ---- Attributes
@@ -327,6 +327,7 @@ class Vfs {
   // Closes a handle and releases the locks that were acquired through it. Returns true if the kernel must
   // invalidate the attributes, because it may have cached a placeholder block count for an empty file.
   virtual bool Release(InodeId inode, HandleId handle) = 0;
+  // `mode` combines FALLOC_FL_KEEP_SIZE with FALLOC_FL_PUNCH_HOLE or FALLOC_FL_ZERO_RANGE.
   virtual Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) = 0;
   virtual Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
                                        uint64_t to_offset, uint64_t len) = 0;

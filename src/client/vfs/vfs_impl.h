@@ -33,7 +33,7 @@ class VfsImpl final : public Vfs {
   Status Unlink(const Caller&, InodeId parent, std::string_view name) override;
   Status RmDir(const Caller&, InodeId parent, std::string_view name) override;
   Status Rename(const Caller&, InodeId parent, std::string_view name, InodeId new_parent,
-                std::string_view new_name, RenameMode mode) override;
+                std::string_view new_name, meta::RenameKind mode) override;
   Result<std::string> ReadLink(InodeId inode) override;
   Result<meta::Inode> GetAttr(InodeId inode) override;
   Result<meta::Inode> SetAttributes(const Caller&, InodeId inode, const SetAttr& change) override;

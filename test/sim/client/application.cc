@@ -192,7 +192,7 @@ void Application::Rename(const Node& dir, uint32_t name, const Node& new_dir, ui
                              .other = new_dir.id,
                              .other_name = new_name});
   End(call, vfs_.Rename({}, dir.inode, NameText(name), new_dir.inode, NameText(new_name),
-                        vfs::RenameMode::kReplace));
+                        meta::RenameKind::kReplace));
 }
 
 void Application::Chmod(const Node& node) {
