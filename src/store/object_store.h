@@ -45,6 +45,15 @@ struct ObjectName {
   friend bool operator==(const ObjectName& a, const ObjectName& b) { return a.identity() == b.identity(); }
 };
 
+struct ObjectNameHash {
+  size_t operator()(const ObjectName& n) const noexcept {
+    uint64_t h = n.object_id.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
+                 (uint64_t{n.compaction} << 48) ^ n.fs.value;
+    h = (h ^ h >> 31) * 0xbf58476d1ce4e5b9u;
+    return static_cast<size_t>(h ^ h >> 29);
+  }
+};
+
 // The objects of metadata backups have ids from this value upward (client/tree/backup.h). No file refers to
 // them.
 inline constexpr uint64_t kFirstBackupObjectId = uint64_t{1} << 63;

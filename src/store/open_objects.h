@@ -37,13 +37,6 @@ class OpenObjects {
   void Erase(const ObjectName& name);
 
  private:
-  struct Hash {
-    size_t operator()(const ObjectName& n) const noexcept {
-      const uint64_t h = n.object_id.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
-                         (uint64_t{n.compaction} << 48) ^ n.fs.value;
-      return static_cast<size_t>(h ^ h >> 29);
-    }
-  };
   struct Entry {
     ObjectName name;
     std::shared_ptr<const OpenObject> object;
@@ -55,7 +48,7 @@ class OpenObjects {
   const Duration idle_;
   Mutex mu_;                                      // A leaf in the lock order.
   std::list<Entry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
-  std::unordered_map<ObjectName, std::list<Entry>::iterator, Hash> by_name_ CURVEFS_GUARDED_BY(mu_);
+  std::unordered_map<ObjectName, std::list<Entry>::iterator, ObjectNameHash> by_name_ CURVEFS_GUARDED_BY(mu_);
   DeferredTask closer_;
 };
 

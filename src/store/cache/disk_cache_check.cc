@@ -5,11 +5,6 @@
 #include "store/cache/disk_cache_store.h"
 
 namespace curvefs::object {
-namespace {
-
-constexpr size_t kSampleBuckets = 256;  // Hash buckets per check. Each holds at most one object on average.
-
-}  // namespace
 
 void DiskCacheStore::CheckMain() {
   RelockableMutexLock lock(mu_);
@@ -27,22 +22,13 @@ void DiskCacheStore::CheckMain() {
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
   for (CacheShard& shard : shards_) shard.disk->Recover();
-  for (const ObjectName& name : NextSample()) Verify(name);
+  RelockableMutexLock lock(mu_);
+  const std::vector<ObjectName> sample = index_.NextSample();
+  lock.Unlock();
+  for (const ObjectName& name : sample) Verify(name);
   for (size_t disk = 0; disk < shards_.size(); ++disk) {
     if (shards_[disk].disk->ConsumeChanged()) VerifyAll(static_cast<uint16_t>(disk));
   }
-}
-
-std::vector<ObjectName> DiskCacheStore::NextSample() {
-  std::vector<ObjectName> sample;
-  MutexLock lock(mu_);
-  const size_t buckets = entries_.bucket_count();
-  for (size_t i = 0; i < std::min(buckets, kSampleBuckets); ++i) {
-    sample_bucket_ = (sample_bucket_ + 1) % buckets;
-    for (auto it = entries_.begin(sample_bucket_); it != entries_.end(sample_bucket_); ++it)
-      sample.push_back(it->first);
-  }
-  return sample;
 }
 
 void DiskCacheStore::VerifyAll(uint16_t disk) {
@@ -51,7 +37,7 @@ void DiskCacheStore::VerifyAll(uint16_t disk) {
   std::deque<ObjectName> names;
   {
     MutexLock lock(mu_);
-    for (const auto& [name, entry] : entries_) {
+    for (const auto& [name, entry] : index_.entries()) {
       if (entry.disk != disk) continue;
       if (entry.in_write) {
         names.push_front(name);
@@ -77,7 +63,7 @@ void DiskCacheStore::VerifyAll(uint16_t disk) {
 
 DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   RelockableMutexLock lock(mu_);
-  const Entry* before = Find(name);
+  const Entry* before = index_.Find(name);
   if (before == nullptr || before->state == State::kRemoving) return Presence::kAbsent;
   if (lost_.contains(name)) return Presence::kLost;
   const bool pending = before->state != State::kClean;
@@ -90,16 +76,16 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   if (disk.HasFile(name, pending)) return Presence::kPresent;
 
   lock.Lock();
-  const auto it = entries_.find(name);
-  if (it == entries_.end() || it->second.state == State::kRemoving) return Presence::kAbsent;
-  Entry& entry = it->second;
+  Entry* found = index_.Find(name);
+  if (found == nullptr || found->state == State::kRemoving) return Presence::kAbsent;
+  Entry& entry = *found;
   if (entry.disk != number || pending != (entry.state != State::kClean) ||
       (pending && (entry.stored || !entry.in_write))) {
     lock.Unlock();
     return Verify(name);
   }
   if (!pending) {
-    EraseClean(it);
+    index_.Erase(name);
     ++stats_.vanished;
     ++shard.dropped;
     lock.Unlock();

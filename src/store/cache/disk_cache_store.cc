@@ -22,34 +22,26 @@ uint64_t FileBytes(uint64_t data_bytes) {
 
 }  // namespace
 
-size_t DiskCacheStore::NameHash::operator()(const ObjectName& n) const noexcept {
-  uint64_t h = n.object_id.value * 0x9e3779b97f4a7c15u ^ n.inode.value ^ (uint64_t{n.block} << 32) ^
-               (uint64_t{n.compaction} << 48) ^ n.fs.value;
-  h = (h ^ h >> 31) * 0xbf58476d1ce4e5b9u;
-  return static_cast<size_t>(h ^ h >> 29);
-}
-
 Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::unique_ptr<ObjectStore>&& inner,
                                                              DiskCacheOptions options) {
   CURVEFS_CHECK(!options.dirs.empty());
-  std::unique_ptr<DiskCacheStore> store(new DiskCacheStore(std::move(inner), std::move(options)));
-  uint16_t number = 0;
-  for (const std::string& dir : store->options_.dirs) {
-    CacheDisk::ScanResult found;
-    auto opened = CacheDisk::Open(disk, dir, store->options_.uuid, store->options_.read_only, &found);
+  std::vector<CacheShard> shards;
+  std::vector<CacheDisk::ScanResult> scans;
+  for (const std::string& dir : options.dirs) {
+    auto opened = CacheDisk::Open(disk, dir, options.uuid, options.read_only, &scans.emplace_back());
     if (!opened) {
-      inner = std::move(store->inner_);
       if (opened.error().code() == Code::kNotPermitted) return Fail(opened.error());
       return Fail(opened.error().code(),
                   fmt::format("the cache directory {} cannot be used: {}; fix the problem, or remove the "
                               "directory from --cache-dir",
                               dir, opened.error()));
     }
-    CacheShard shard;
-    shard.disk = *std::move(opened);
-    store->shards_.push_back(std::move(shard));
-    store->Adopt(number++, found);
+    shards.push_back({.disk = *std::move(opened)});
   }
+  std::unique_ptr<DiskCacheStore> store(new DiskCacheStore(std::move(inner), std::move(options)));
+  store->shards_ = std::move(shards);
+  for (size_t i = 0; i < scans.size(); ++i)
+    store->Adopt(static_cast<uint16_t>(i), std::exchange(scans[i], {}));
   store->Start();
   return store;
 }
@@ -59,28 +51,25 @@ void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::ScanResult& found) {
   MutexLock lock(mu_);
   CacheShard& shard = shards_[disk];
   for (const CachedObject& object : found.cached) {
-    auto [it, fresh] = entries_.try_emplace(object.name);
-    if (!fresh) continue;  // Another disk has it too, because the number of disks has changed.
-    it->second.disk = disk;
-    it->second.bytes = object.bytes;
-    it->second.in_read = true;
-    shard.bytes += object.bytes;
-    AddClean(object.name, &it->second);
+    if (index_.Find(object.name) != nullptr)
+      continue;  // Another disk has it: the number of disks has changed.
+    index_.Reserve(disk, object.bytes);
+    Entry& entry = index_.Insert(object.name, disk, object.bytes);
+    entry.in_read = true;
+    index_.MarkClean(object.name, &entry);
   }
   for (const CacheDisk::PendingUpload& w : found.pending) {
-    auto it = entries_.find(w.object.name);
-    if (it != entries_.end() && it->second.state != State::kClean) continue;
-    if (it != entries_.end()) EraseClean(it);
-    Entry entry;
-    entry.disk = disk;
+    if (const Entry* known = index_.Find(w.object.name)) {
+      if (known->state != State::kClean) continue;
+      index_.Erase(w.object.name);
+    }
+    index_.Reserve(disk, w.object.bytes);
+    Entry& entry = index_.Insert(w.object.name, disk, w.object.bytes);
     entry.state = State::kPending;
     entry.in_write = true;
     entry.in_read = !options_.read_only;
     entry.tried = true;
     entry.digest = w.digest;
-    entry.bytes = w.object.bytes;
-    entries_[w.object.name] = entry;
-    shard.bytes += entry.bytes;
     ++pending_;
     pending_bytes_ += entry.bytes;
     uploads_.push_back(w.object.name);
@@ -122,22 +111,13 @@ DiskCacheStore::~DiskCacheStore() {
 
 // ---- Index
 
-DiskCacheStore::Entry* DiskCacheStore::Find(const ObjectName& name) {
-  auto it = entries_.find(name);
-  return it == entries_.end() ? nullptr : &it->second;
-}
-
-// Returns true if no thread is using the object's files.
-bool DiskCacheStore::IsIdle(const ObjectName& name) {
-  if (filling_.contains(name)) return false;
-  const Entry* e = Find(name);
-  return e == nullptr || ((e->state == State::kClean || e->state == State::kPending) && e->pins == 0);
-}
-
-// Returns false if the object is still being uploaded at `until`.
+// Waits until no thread is using the object's files. Returns false if it is still being uploaded at `until`.
 bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
-  while (!IsIdle(name)) {
-    const Entry* e = Find(name);
+  for (;;) {
+    const Entry* e = index_.Find(name);
+    const bool in_use =
+        e != nullptr && (e->state == State::kUploading || e->state == State::kRemoving || e->pins > 0);
+    if (!in_use && !filling_.contains(name)) return true;
     if (e == nullptr || e->state != State::kUploading || until == SteadyTime::max()) {
       changed_.Wait(mu_);
     } else if (Now() >= until) {
@@ -146,46 +126,17 @@ bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
       (void)changed_.WaitUntil(mu_, until);
     }
   }
-  return true;
-}
-
-void DiskCacheStore::AddClean(const ObjectName& name, Entry* entry) {
-  CacheShard& shard = shards_[entry->disk];
-  entry->state = State::kClean;
-  shard.lru.push_front(name);
-  entry->lru = shard.lru.begin();
-  shard.clean_bytes += entry->bytes;
-}
-
-// Removes a clean object from the index. The caller deletes its file.
-void DiskCacheStore::EraseClean(Entries::iterator it) {
-  CacheShard& shard = shards_[it->second.disk];
-  shard.bytes -= it->second.bytes;
-  shard.clean_bytes -= it->second.bytes;
-  shard.lru.erase(it->second.lru);
-  entries_.erase(it);
 }
 
 // Picks the disk for a new object by hash, skipping disks that are out of use. Returns -1 if all are.
 int DiskCacheStore::ShardFor(const ObjectName& name) const {
   const size_t n = shards_.size();
-  const size_t first = NameHash()(name) % n;
+  const size_t first = ObjectNameHash()(name) % n;
   for (size_t i = 0; i < n; ++i) {
     const size_t at = (first + i) % n;
     if (!shards_[at].disk->out_of_use()) return static_cast<int>(at);
   }
   return -1;
-}
-
-// Returns true if the same object also missed recently.
-bool DiskCacheStore::RecordMiss(const ObjectName& name) {
-  if (!recent_misses_.insert(name).second) return true;
-  recent_miss_order_.push_back(name);
-  if (recent_miss_order_.size() > kMaxRecentMisses) {
-    recent_misses_.erase(recent_miss_order_.front());
-    recent_miss_order_.pop_front();
-  }
-  return false;
 }
 
 // ---- Space
@@ -207,45 +158,32 @@ bool DiskCacheStore::ReserveSpace(uint16_t disk, uint64_t bytes) {
   bool fits;
   {
     MutexLock lock(mu_);
+    const CacheIndex::DiskUsage& used = index_.usage(disk);
     const uint64_t limit = options_.size_bytes / shards_.size();
-    const uint64_t over = shard.bytes + bytes > limit ? shard.bytes + bytes - limit : 0;
+    const uint64_t over = used.bytes + bytes > limit ? used.bytes + bytes - limit : 0;
     uint64_t need = std::max(over, lacking);
-    fits = need <= shard.clean_bytes;
+    fits = need <= used.clean_bytes;
     if (need > 0 && fits) need += limit / 64;
-    if (over > shard.clean_bytes) need = lacking;  // Eviction cannot get below the size limit.
-    for (uint64_t freed = 0; !shard.lru.empty() && (freed < need || shard.lru.size() >= kMaxCachedObjects);) {
-      auto it = entries_.find(shard.lru.back());
-      freed += it->second.bytes;
-      victims.push_back(it->first);
-      EraseClean(it);
-    }
+    if (over > used.clean_bytes) need = lacking;  // Eviction cannot get below the size limit.
+    victims = index_.Evict(disk, need, kMaxCachedObjects);
     stats_.evicted += victims.size();
-    if (fits) shard.bytes += bytes;
+    if (fits) index_.Reserve(disk, bytes);
   }
   for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
   return fits;
 }
 
-// Frees `bytes` after a write failed with kNoSpace despite its reservation.
-void DiskCacheStore::EvictFrom(uint16_t disk, uint64_t bytes) {
+// Releases the reservation of a write that failed with `error`. Also evicts objects if the disk was full.
+void DiskCacheStore::ReleaseSpace(uint16_t disk, uint64_t bytes, const Status& error) {
   CacheShard& shard = shards_[disk];
   std::vector<ObjectName> victims;
   {
     MutexLock lock(mu_);
-    for (uint64_t freed = 0; freed < bytes && !shard.lru.empty();) {
-      auto it = entries_.find(shard.lru.back());
-      freed += it->second.bytes;
-      victims.push_back(it->first);
-      EraseClean(it);
-    }
+    index_.Release(disk, bytes);
+    if (error.code() == Code::kNoSpace) victims = index_.Evict(disk, 2 * bytes);
     stats_.evicted += victims.size();
   }
   for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
-}
-
-void DiskCacheStore::ReleaseSpace(uint16_t disk, uint64_t bytes) {
-  MutexLock lock(mu_);
-  shards_[disk].bytes -= bytes;
 }
 
 // ---- Reads
@@ -260,16 +198,13 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
     bool written;
     {
       MutexLock lock(mu_);
-      Entry* e = Find(name);
+      Entry* e = index_.Find(name);
       if (e == nullptr || e->state == State::kRemoving || !(e->in_read || e->in_write)) return Local::kMiss;
       disk = shards_[e->disk].disk.get();
       written = e->in_write;
       if ((disk->out_of_use() || options_.pending_only) && !written)
         return Local::kMiss;  // A pending upload is read even from such a disk, because it has no other copy.
-      if (e->state == State::kClean) {
-        auto& lru = shards_[e->disk].lru;
-        lru.splice(lru.begin(), lru, e->lru);
-      }
+      if (e->state == State::kClean) index_.Touch(*e);
     }
     if (!disk->IsAttached() && !written) return Local::kMiss;
     *result = read(written ? disk->write() : disk->read());
@@ -281,14 +216,14 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
       if (presence != Presence::kNotDurable) return Local::kMiss;  // An earlier upload may have succeeded.
     }
     RelockableMutexLock lock(mu_);
-    auto it = entries_.find(name);
-    if (it == entries_.end() || it->second.in_write != written) continue;  // Uploaded or deleted meanwhile.
-    if (written) return it->second.stored ? Local::kMiss : Local::kDone;
+    Entry* found = index_.Find(name);
+    if (found == nullptr || found->in_write != written) continue;  // Uploaded or deleted meanwhile.
+    if (written) return found->stored ? Local::kMiss : Local::kDone;
     const Code code = result->code();
     const bool bad = code == Code::kCorrupt || code == Code::kNotFound || code == Code::kUnsupportedVersion;
-    if (!bad || it->second.state != State::kClean) return Local::kMiss;
+    if (!bad || found->state != State::kClean) return Local::kMiss;
     ++stats_.damaged;
-    EraseClean(it);
+    index_.Erase(name);
     lock.Unlock();
     (void)disk->read().Delete(name);  // Best effort: a later read would detect the damage again.
     return Local::kMiss;
@@ -368,7 +303,7 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
       return s;
     }
     ++stats_.misses;
-    whole = (RecordMiss(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= fill_backoff_until_;
+    whole = (recent_misses_.Record(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= fill_backoff_until_;
   }
   if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
     return inner_->Read(name, digest, offset, out, n);
@@ -409,7 +344,7 @@ void DiskCacheStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n)
   ObjectStore* store = inner_.get();
   {
     MutexLock lock(mu_);
-    if (const Entry* e = Find(name); e != nullptr && (e->in_read || e->in_write)) {
+    if (const Entry* e = index_.Find(name); e != nullptr && (e->in_read || e->in_write)) {
       CacheDisk& disk = *shards_[e->disk].disk;
       store = e->in_write ? &disk.write() : &disk.read();
     }
@@ -421,7 +356,8 @@ Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
   ObjectStore* written = nullptr;
   {
     MutexLock lock(mu_);
-    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shards_[e->disk].disk->write();
+    if (const Entry* e = index_.Find(name); e != nullptr && e->in_write)
+      written = &shards_[e->disk].disk->write();
   }
   if (written == nullptr) return inner_->Stat(name);
   auto stat = written->Stat(name);
@@ -433,7 +369,8 @@ Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
   ObjectStore* written = nullptr;
   {
     MutexLock lock(mu_);
-    if (const Entry* e = Find(name); e != nullptr && e->in_write) written = &shards_[e->disk].disk->write();
+    if (const Entry* e = index_.Find(name); e != nullptr && e->in_write)
+      written = &shards_[e->disk].disk->write();
   }
   if (written == nullptr) return inner_->WrittenAt(name);
   auto at = written->WrittenAt(name);
@@ -454,7 +391,7 @@ Status DiskCacheStore::ListDetails(ObjectId from, const std::function<bool(const
   {
     MutexLock lock(mu_);
     if (pending_ > 0) {
-      for (const auto& [name, e] : entries_) {
+      for (const auto& [name, e] : index_.entries()) {
         if (name.object_id >= from && (e.state == State::kPending || e.state == State::kUploading)) {
           pending.push_back(name);
         }
@@ -497,10 +434,10 @@ void DiskCacheStore::EnqueueFill(const ObjectName& name, BufferList data, uint64
 Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, uint64_t bytes) {
   {
     MutexLock lock(mu_);
-    if (auto it = entries_.find(name); it != entries_.end() && it->second.state == State::kClean &&
-                                       shards_[it->second.disk].disk->out_of_use())
-      EraseClean(it);
-    if (entries_.contains(name) || !filling_.insert(name).second) return {};
+    if (Entry* found = index_.Find(name);
+        found != nullptr && found->state == State::kClean && shards_[found->disk].disk->out_of_use())
+      index_.Erase(name);
+    if (index_.entries().contains(name) || !filling_.insert(name).second) return {};
   }
   const int shard = ShardFor(name);
   Status s = shard < 0 ? Status(Code::kUnavailable, "all cache disks are out of use; see the log") : Status();
@@ -514,8 +451,7 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
     if (!put) {
       s = put.error();
       shards_[disk].disk->RecordResult(s);
-      ReleaseSpace(disk, bytes);
-      if (s.code() == Code::kNoSpace) EvictFrom(disk, 2 * bytes);
+      ReleaseSpace(disk, bytes, s);
     }
   }
   MutexLock lock(mu_);
@@ -526,11 +462,9 @@ Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, u
     ++stats_.fills_skipped;
     return s;
   }
-  Entry& e = entries_[name];
-  e.disk = disk;
-  e.bytes = bytes;
+  Entry& e = index_.Insert(name, disk, bytes);
   e.in_read = true;
-  AddClean(name, &e);
+  index_.MarkClean(name, &e);
   ++stats_.fills;
   fill_backoff_until_ = {};
   return {};
@@ -566,13 +500,15 @@ void DiskCacheStore::AwaitFills() {
 }
 
 void DiskCacheStore::SaveOrder() {
-  for (CacheShard& shard : shards_) {
+  for (size_t disk = 0; disk < shards_.size(); ++disk) {
+    CacheShard& shard = shards_[disk];
     std::vector<CachedObject> order;
     {
       MutexLock lock(mu_);
-      order.reserve(shard.lru.size());
-      for (auto it = shard.lru.rbegin(); it != shard.lru.rend(); ++it) {
-        order.push_back({*it, entries_.at(*it).bytes});
+      const auto& lru = index_.usage(disk).lru;
+      order.reserve(lru.size());
+      for (auto it = lru.rbegin(); it != lru.rend(); ++it) {
+        order.push_back({*it, index_.entries().at(*it).bytes});
       }
     }
     if (!options_.read_only && shard.disk->IsAttached() && !shard.disk->out_of_use())
@@ -585,7 +521,7 @@ void DiskCacheStore::SaveOrder() {
 bool DiskCacheStore::IsCached(const ObjectName& name) {
   if (Verify(name) != Presence::kPresent) return false;
   MutexLock lock(mu_);
-  const Entry* e = Find(name);
+  const Entry* e = index_.Find(name);
   return e != nullptr && e->state != State::kRemoving &&
          (e->in_write || !shards_[e->disk].disk->out_of_use());
 }
@@ -602,12 +538,11 @@ bool DiskCacheStore::Evict(const ObjectName& name) {
   CacheDisk* disk;
   {
     MutexLock lock(mu_);
-    auto it = entries_.find(name);
-    if (it == entries_.end() || it->second.state != State::kClean || options_.read_only) return false;
-    disk = shards_[it->second.disk].disk.get();
-    EraseClean(it);
-    recent_misses_.erase(name);
-    std::erase(recent_miss_order_, name);
+    Entry* found = index_.Find(name);
+    if (found == nullptr || found->state != State::kClean || options_.read_only) return false;
+    disk = shards_[found->disk].disk.get();
+    index_.Erase(name);
+    recent_misses_.Forget(name);
     ++stats_.evicted;
   }
   disk->RecordResult(disk->read().Delete(name));
@@ -617,12 +552,13 @@ bool DiskCacheStore::Evict(const ObjectName& name) {
 DiskCacheStats DiskCacheStore::stats() const {
   MutexLock lock(mu_);
   DiskCacheStats s = stats_;
-  for (const CacheShard& shard : shards_) {
-    s.bytes += shard.bytes;
+  for (size_t disk = 0; disk < shards_.size(); ++disk) {
+    const CacheShard& shard = shards_[disk];
+    s.bytes += index_.usage(disk).bytes;
     s.disk_errors += shard.disk->errors();
     s.disks_out += shard.disk->out_of_use();
   }
-  s.objects = entries_.size();
+  s.objects = index_.entries().size();
   s.lost_objects = lost_.size();
   s.waiting_objects = pending_;
   s.waiting_bytes = pending_bytes_;

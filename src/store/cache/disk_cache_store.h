@@ -22,7 +22,6 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <list>
 #include <map>
 #include <memory>
 #include <set>
@@ -36,7 +35,8 @@
 #include "common/base/disk.h"
 #include "common/base/mutex.h"
 #include "store/cache/cache_disk.h"
-#include "store/object_store.h"
+#include "store/cache/cache_index.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::object {
 
@@ -72,7 +72,7 @@ struct DiskCacheStats {
   uint64_t put_through = 0;  // Puts that went directly to the store because the cache could not take them.
 };
 
-class DiskCacheStore final : public ObjectStore {
+class DiskCacheStore final : public ForwardingStore {
  public:
   // `disk` must outlive the store. Fails if a cache directory cannot be used; kBusy means that another
   // process has locked it. After a failure, the caller still owns `inner`.
@@ -92,12 +92,9 @@ class DiskCacheStore final : public ObjectStore {
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
   Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
   Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
                      uint64_t* foreign) override;
-  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
-  Result<DiskSpace> Space() override { return inner_->Space(); }
 
   // Waits until all pending uploads are done. Periodically calls `keep_going`, if it is set, with the
   // remaining objects and bytes. Returns kInterrupted if that returns false, or if this process cannot
@@ -131,7 +128,6 @@ class DiskCacheStore final : public ObjectStore {
 
  private:
   static constexpr size_t kWholeFrom = 1 << 20;
-  static constexpr size_t kMaxRecentMisses = 8192;     // The number of recent misses that are remembered.
   static constexpr uint64_t kMaxFillQueue = 64 << 20;  // The bytes of all queued fills.
   static constexpr size_t kMaxFills = 512;
   static constexpr size_t kMaxPendingObjects = 250'000;  // With more, Put writes to the store.
@@ -144,34 +140,10 @@ class DiskCacheStore final : public ObjectStore {
   static constexpr uint32_t kFailuresUntilOutage = 3;  // Consecutive upload failures.
   static constexpr uint8_t kMaxReadFailures = 10;      // Then a pending upload is quarantined.
 
-  enum class State : uint8_t {
-    kClean,      // The store has the object too.
-    kPending,    // Waiting for its upload.
-    kUploading,  // A thread is uploading it.
-    kRemoving,   // A thread is removing it.
-  };
-  struct Entry {
-    uint16_t disk = 0;
-    State state = State::kClean;
-    bool in_read = false, in_write = false;  // Whether it can be read from read/ and from write/.
-    bool tried = false;                      // The store may have it.
-    bool stored = false;                     // The store has it, but its file is still in write/.
-    uint8_t faults = 0;                      // How often the disk failed to read or remove it.
-    uint32_t digest = 0;                     // Set for pending uploads.
-    uint32_t pins = 0;                       // The Sync calls that need its file in write/.
-    uint64_t bytes = 0;                      // The size of its file.
-    uint64_t round = 0;                      // The upload round in which it became pending.
-    std::list<ObjectName>::iterator lru;     // Valid in state kClean.
-  };
-  struct NameHash {
-    size_t operator()(const ObjectName& n) const noexcept;
-  };
-  using Entries = std::unordered_map<ObjectName, Entry, NameHash>;
-  struct CacheShard {                 // The objects of one disk.
-    std::unique_ptr<CacheDisk> disk;  // Set by Open. mu_ guards the other fields.
-    std::list<ObjectName> lru;        // The clean objects, most recently used first.
-    uint64_t bytes = 0;               // All objects, plus reservations for writes in progress.
-    uint64_t clean_bytes = 0;
+  using Entry = CacheIndex::Entry;
+  using State = CacheIndex::State;
+  struct CacheShard {
+    std::unique_ptr<CacheDisk> disk;     // Set by Open. mu_ guards the other fields.
     uint64_t dropped = 0, restored = 0;  // Counted by Verify, and not logged yet.
   };
   struct SharedRead {  // A read of [0, n) that other readers may wait for.
@@ -190,22 +162,16 @@ class DiskCacheStore final : public ObjectStore {
   enum class Local { kDone, kMiss };
 
   DiskCacheStore(std::unique_ptr<ObjectStore> inner, DiskCacheOptions options)
-      : inner_(std::move(inner)), options_(std::move(options)) {}
+      : ForwardingStore(std::move(inner)), options_(std::move(options)), index_(options_.dirs.size()) {}
   static SteadyTime Now() { return Clock::System().Steady(); }
   void Adopt(uint16_t disk, const CacheDisk::ScanResult& found);
   void Start();
 
-  Entry* Find(const ObjectName& name) CURVEFS_REQUIRES(mu_);
-  bool IsIdle(const ObjectName& name) CURVEFS_REQUIRES(mu_);
   bool AwaitIdle(const ObjectName& name, SteadyTime until) CURVEFS_REQUIRES(mu_);
-  void AddClean(const ObjectName& name, Entry* entry) CURVEFS_REQUIRES(mu_);
-  void EraseClean(Entries::iterator it) CURVEFS_REQUIRES(mu_);
   int ShardFor(const ObjectName& name) const;
-  bool RecordMiss(const ObjectName& name) CURVEFS_REQUIRES(mu_);
 
   bool ReserveSpace(uint16_t disk, uint64_t bytes);
-  void EvictFrom(uint16_t disk, uint64_t bytes);
-  void ReleaseSpace(uint16_t disk, uint64_t bytes);
+  void ReleaseSpace(uint16_t disk, uint64_t bytes, const Status& error);
   Local ReadLocal(const ObjectName& name, const std::function<Status(ObjectStore&)>& read, Status* result);
   Result<std::shared_ptr<Buffer>> Fetch(const ObjectName& name, uint32_t digest, uint64_t n, bool whole);
   Result<uint32_t> PutPending(const ObjectName& name, const BufferList& data, uint16_t shard);
@@ -225,7 +191,6 @@ class DiskCacheStore final : public ObjectStore {
 
   // Defined in disk_cache_check.cc.
   void CheckMain();
-  std::vector<ObjectName> NextSample();
   void VerifyAll(uint16_t disk);
   enum class Presence : uint8_t {
     kPresent,
@@ -236,7 +201,6 @@ class DiskCacheStore final : public ObjectStore {
   // Checks that the object's file exists. If not, forgets a clean object and restores a pending one.
   Presence Verify(const ObjectName& name);
 
-  std::unique_ptr<ObjectStore> inner_;
   const DiskCacheOptions options_;
   std::vector<CacheShard> shards_;
   Mutex mark_mu_;  // Held during before_writeback and EndWriteback. Acquired before mu_.
@@ -249,8 +213,7 @@ class DiskCacheStore final : public ObjectStore {
   CondVar upload_work_;  // Signals a new upload, or stop_.
   CondVar fill_work_;
   CondVar stopping_;
-  size_t sample_bucket_ CURVEFS_GUARDED_BY(mu_) = 0;  // The bucket of entries_ where NextSample continues.
-  Entries entries_ CURVEFS_GUARDED_BY(mu_);
+  CacheIndex index_ CURVEFS_GUARDED_BY(mu_);
   std::deque<ObjectName> uploads_
       CURVEFS_GUARDED_BY(mu_);  // May include objects that have been deleted since.
   // Uploads that failed because of their disk, by retry time. They do not delay the others.
@@ -267,14 +230,14 @@ class DiskCacheStore final : public ObjectStore {
   SteadyTime fill_backoff_until_
       CURVEFS_GUARDED_BY(mu_){};  // After a failed fill, misses fetch only the requested range.
   SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};  // No upload starts before this time.
-  std::unordered_map<ObjectName, std::shared_ptr<SharedRead>, NameHash> shared_reads_ CURVEFS_GUARDED_BY(mu_);
+  std::unordered_map<ObjectName, std::shared_ptr<SharedRead>, ObjectNameHash> shared_reads_
+      CURVEFS_GUARDED_BY(mu_);
   std::deque<Fill> fills_ CURVEFS_GUARDED_BY(mu_);
   std::set<ObjectName> filling_ CURVEFS_GUARDED_BY(mu_);  // Being written to a disk.
   uint64_t fill_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;       // Of queued and running fills.
   uint32_t running_fills_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t save_at_ CURVEFS_GUARDED_BY(mu_) = kFillsPerSave;
-  std::deque<ObjectName> recent_miss_order_ CURVEFS_GUARDED_BY(mu_);
-  std::set<ObjectName> recent_misses_ CURVEFS_GUARDED_BY(mu_);
+  RecentMisses recent_misses_ CURVEFS_GUARDED_BY(mu_);
   DiskCacheStats stats_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;

@@ -40,7 +40,7 @@ Result<bool> DiskCacheStore::AdvanceUploadRound() {
   uint64_t next;
   {
     MutexLock lock(mu_);
-    if (pending_ > 0 && std::ranges::any_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
+    if (pending_ > 0 && std::ranges::any_of(index_.entries(), [&](const auto& e) CURVEFS_REQUIRES(mu_) {
           return e.second.state != State::kClean && e.second.round < round_;
         }))
       return false;
@@ -59,7 +59,7 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   bool write_through;
   {
     MutexLock lock(mu_);
-    const Entry* known = Find(name);
+    const Entry* known = index_.Find(name);
     if (known != nullptr && known->state != State::kClean) {
       if (known->digest != MakeTrailer(data).digest) return Fail(NameConflict(name));
       if (known->in_write && known->state != State::kRemoving && !lost_.contains(name)) return known->digest;
@@ -113,8 +113,7 @@ Result<uint32_t> DiskCacheStore::PutPending(const ObjectName& name, const Buffer
   if (!digest) {
     disk.RecordResult(digest.error());
     disk.RecordResult(disk.RemoveWritten(name));  // A failed write may have left a complete file.
-    ReleaseSpace(shard, bytes);
-    if (digest.error().code() == Code::kNoSpace) EvictFrom(shard, 2 * bytes);
+    ReleaseSpace(shard, bytes, digest.error());
     return digest;
   }
   Status linked = disk.LinkForReading(name);
@@ -125,13 +124,11 @@ Result<uint32_t> DiskCacheStore::PutPending(const ObjectName& name, const Buffer
   }
   disk.RecordResult(linked);
   MutexLock lock(mu_);
-  Entry& e = entries_[name];
-  e.disk = shard;
+  Entry& e = index_.Insert(name, shard, bytes);
   e.state = State::kPending;
   e.in_write = true;
   e.in_read = linked.ok();
   e.digest = *digest;
-  e.bytes = bytes;
   e.round = round_;
   ++pending_;
   pending_bytes_ += bytes;
@@ -163,7 +160,7 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
         }
         continue;
       }
-      Entry* e = Find(name);
+      Entry* e = index_.Find(name);
       if (e != nullptr && e->in_write && !e->stored && e->state != State::kRemoving) {
         ++e->pins;
         written[e->disk].push_back(name);
@@ -181,7 +178,7 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
   if (!written.empty()) {
     MutexLock lock(mu_);
     for (const auto& [shard, group] : written) {
-      for (const ObjectName& name : group) --entries_.at(name).pins;
+      for (const ObjectName& name : group) --index_.Find(name)->pins;
     }
     changed_.NotifyAll();
   }
@@ -200,20 +197,20 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
     return true;
   });
   if (!AwaitIdle(name, until)) return Code::kBusy;
-  auto it = entries_.find(name);
-  if (it == entries_.end()) {
+  Entry* found = index_.Find(name);
+  if (found == nullptr) {
     lost_.erase(name);
     return {};
   }
   if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
-  CacheDisk& disk = *shards_[it->second.disk].disk;
-  if (it->second.state == State::kClean) {
-    EraseClean(it);
+  CacheDisk& disk = *shards_[found->disk].disk;
+  if (found->state == State::kClean) {
+    index_.Erase(name);
     lock.Unlock();
     disk.RecordResult(disk.read().Delete(name));  // Best effort: a leftover file is evicted after a restart.
     return {};
   }
-  Entry& e = it->second;
+  Entry& e = *found;
   *may_be_in_store = e.tried;
   e.state = State::kRemoving;
   lock.Unlock();
@@ -224,8 +221,7 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
   if (s.ok()) {
     --pending_;
     pending_bytes_ -= e.bytes;
-    shards_[e.disk].bytes -= e.bytes;
-    entries_.erase(name);
+    index_.Erase(name);
     lost_.erase(name);
   } else {
     e.state = State::kPending;
@@ -342,7 +338,7 @@ void DiskCacheStore::UploadMain() {
     }
     const ObjectName name = uploads_.front();
     uploads_.pop_front();
-    Entry* e = Find(name);
+    Entry* e = index_.Find(name);
     if (e == nullptr || e->state != State::kPending) continue;  // Deleted since it was queued.
     e->state = State::kUploading;
     e->tried = true;
@@ -368,7 +364,7 @@ void DiskCacheStore::RetryLater(const ObjectName& name, Entry* entry) {
 
 // The entry is in state kUploading, so no other thread removes it while mu_ is released.
 void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault fault) {
-  Entry& e = entries_.at(name);
+  Entry& e = *index_.Find(name);
   CacheDisk& disk = *shards_[e.disk].disk;
   const bool damaged =
       fault == Fault::kDamaged ||
@@ -407,10 +403,9 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
       --pending_;
       pending_bytes_ -= e.bytes;
       if (e.in_read && !damaged) {
-        AddClean(name, &e);
+        index_.MarkClean(name, &e);
       } else {
-        shards_[e.disk].bytes -= e.bytes;
-        entries_.erase(name);
+        index_.Erase(name);
       }
       stats_.uploads += !damaged;
     }
@@ -437,7 +432,7 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
 // Returns true if every object is in the store or lost. Files may remain on a disk that fails to remove them.
 bool DiskCacheStore::AllStored() {
   if (pending_ > delayed_uploads_.size()) return false;  // A fast path.
-  return std::ranges::all_of(entries_, [&](const auto& e) CURVEFS_REQUIRES(mu_) {
+  return std::ranges::all_of(index_.entries(), [&](const auto& e) CURVEFS_REQUIRES(mu_) {
     return e.second.state == State::kClean || e.second.stored || lost_.contains(e.first);
   });
 }

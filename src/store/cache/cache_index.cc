@@ -1,0 +1,87 @@
+#include "store/cache/cache_index.h"
+
+#include <algorithm>
+
+namespace curvefs::object {
+namespace {
+
+constexpr size_t kSampleBuckets = 256;  // Hash buckets per check. Each holds at most one object on average.
+constexpr size_t kMaxRecentMisses = 8192;
+
+}  // namespace
+
+CacheIndex::Entry* CacheIndex::Find(const ObjectName& name) {
+  auto it = entries_.find(name);
+  return it == entries_.end() ? nullptr : &it->second;
+}
+
+std::vector<ObjectName> CacheIndex::NextSample() {
+  std::vector<ObjectName> sample;
+  const size_t buckets = entries_.bucket_count();
+  for (size_t i = 0; i < std::min(buckets, kSampleBuckets); ++i) {
+    sample_bucket_ = (sample_bucket_ + 1) % buckets;
+    for (auto it = entries_.begin(sample_bucket_); it != entries_.end(sample_bucket_); ++it)
+      sample.push_back(it->first);
+  }
+  return sample;
+}
+
+CacheIndex::Entry& CacheIndex::Insert(const ObjectName& name, uint16_t disk, uint64_t bytes) {
+  Entry& entry = entries_[name];
+  entry.disk = disk;
+  entry.bytes = bytes;
+  return entry;
+}
+
+void CacheIndex::MarkClean(const ObjectName& name, Entry* entry) {
+  DiskUsage& used = disks_[entry->disk];
+  entry->state = State::kClean;
+  used.lru.push_front(name);
+  entry->lru = used.lru.begin();
+  used.clean_bytes += entry->bytes;
+}
+
+void CacheIndex::Touch(const Entry& entry) {
+  auto& lru = disks_[entry.disk].lru;
+  lru.splice(lru.begin(), lru, entry.lru);
+}
+
+void CacheIndex::Erase(const ObjectName& name) {
+  const auto it = entries_.find(name);
+  const Entry& entry = it->second;
+  DiskUsage& used = disks_[entry.disk];
+  used.bytes -= entry.bytes;
+  if (entry.state == State::kClean) {
+    used.clean_bytes -= entry.bytes;
+    used.lru.erase(entry.lru);
+  }
+  entries_.erase(it);
+}
+
+std::vector<ObjectName> CacheIndex::Evict(uint16_t disk, uint64_t bytes, size_t max_objects) {
+  const DiskUsage& used = disks_[disk];
+  const uint64_t before = used.bytes;
+  std::vector<ObjectName> victims;
+  while (!used.lru.empty() && (before - used.bytes < bytes || used.lru.size() >= max_objects)) {
+    victims.push_back(used.lru.back());
+    Erase(victims.back());
+  }
+  return victims;
+}
+
+bool RecentMisses::Record(const ObjectName& name) {
+  if (!names_.insert(name).second) return true;
+  order_.push_back(name);
+  if (order_.size() > kMaxRecentMisses) {
+    names_.erase(order_.front());
+    order_.pop_front();
+  }
+  return false;
+}
+
+void RecentMisses::Forget(const ObjectName& name) {
+  names_.erase(name);
+  std::erase(order_, name);
+}
+
+}  // namespace curvefs::object
