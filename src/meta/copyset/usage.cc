@@ -26,25 +26,6 @@ bool RemovesDirectory(const meta::UsageChange& change) {
 
 }  // namespace
 
-UsageTree::Node* UsageTree::NodeOf(InodeId dir) {
-  Node& node = nodes_[dir];
-  if (node.id == dir) return &node;
-  node.id = dir;
-  node.proxy = !IsLocal(dir);
-  proxies_ += node.proxy;
-  MarkChanged(&node);
-  return &node;
-}
-
-void UsageTree::MarkChanged(Node* node) {
-  if (node->proxy && !std::exchange(node->changed, true)) changed_.push_back(node->id);
-}
-
-const UsageTree::Node* UsageTree::Find(InodeId dir) const {
-  auto found = nodes_.find(dir);
-  return found == nodes_.end() ? nullptr : &found->second;
-}
-
 uint64_t UsageTree::EffectiveBytes(InodeId inode, const meta::UsageShare& share) const {
   if (announced_.empty()) return share.bytes;
   auto found = announced_.find(inode);
@@ -54,38 +35,10 @@ uint64_t UsageTree::EffectiveBytes(InodeId inode, const meta::UsageShare& share)
 // Returns what the inode is charged to its primary parent: itself and, for a directory, its whole subtree.
 Usage UsageTree::WeightOf(InodeId inode, const meta::UsageShare& share) const {
   if (!share.is_dir) return {.files = 1, .bytes = EffectiveBytes(inode, share)};
-  const Node* node = Find(inode);
+  const Node* node = forest_.Find(inode);
   Usage weight = node != nullptr ? node->below : Usage();
   ++weight.subdirs;
   return weight;
-}
-
-// Records may be corrupt or written by a client, so refuse to form a cycle. The worst result is wrong usage.
-void UsageTree::SetParent(Node* node, Node* parent) {
-  if (node->parent != nullptr) --std::exchange(node->parent, nullptr)->children;
-  for (const Node* at = parent; at != nullptr; at = at->parent) {
-    if (at == node) return;
-  }
-  node->parent = parent;
-  if (parent != nullptr) ++parent->children;
-}
-
-void UsageTree::AddToAncestors(Node* from, const Usage& what) {
-  for (Node* at = from; at != nullptr; at = at->parent) {
-    at->below.files += what.files;
-    at->below.subdirs += what.subdirs;
-    at->below.bytes += what.bytes;
-    MarkChanged(at);
-  }
-}
-
-void UsageTree::SubtractFromAncestors(Node* from, const Usage& what) {
-  for (Node* at = from; at != nullptr; at = at->parent) {
-    at->below.files -= what.files;
-    at->below.subdirs -= what.subdirs;
-    at->below.bytes -= what.bytes;
-    MarkChanged(at);
-  }
 }
 
 void UsageTree::Add(InodeId inode, const meta::UsageShare& share) {
@@ -103,7 +56,7 @@ void UsageTree::ChargeOrphan(InodeId file, meta::UsageShare share) {
   orphans_[file] = share;
   orphaned_ += {share.bytes, 1};
   for (const InodeId subject : {share.primary_parent, share.user, share.group})
-    AddToAncestors(NodeOf(subject), OwnWeight(share, share.bytes));
+    forest_.AddToAncestors(forest_.NodeOf(subject), OwnWeight(share, share.bytes));
 }
 
 void UsageTree::ReleaseOrphan(InodeId file) {
@@ -112,11 +65,7 @@ void UsageTree::ReleaseOrphan(InodeId file) {
   const meta::UsageShare& share = known.mapped();
   orphaned_ = orphaned_ - meta::Allowance{share.bytes, 1};
   for (const InodeId subject : {share.primary_parent, share.user, share.group})
-    SubtractFromAncestors(NodeOf(subject), OwnWeight(share, share.bytes));
-}
-
-void UsageTree::CopyOrphans(const UsageTree& other) {
-  for (const auto& [file, share] : other.orphans_) ChargeOrphan(file, share);
+    forest_.SubtractFromAncestors(forest_.NodeOf(subject), OwnWeight(share, share.bytes));
 }
 
 meta::UsageShare UsageTree::ChargeOf(const meta::Inode& inode) const {
@@ -138,47 +87,49 @@ meta::UsageChange UsageTree::WithOrphanCharge(const meta::UsageChange& change) c
 void UsageTree::LiftOrphans(const Node& removed) {
   if (removed.below.files == 0) return;
   for (auto& [file, share] : orphans_) {
-    const Node* at = Find(share.primary_parent);
+    const Node* at = forest_.Find(share.primary_parent);
     while (at != nullptr && at != &removed) at = at->parent;
     if (at == nullptr) continue;
-    SubtractFromAncestors(NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
+    forest_.SubtractFromAncestors(forest_.NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
     share.primary_parent = removed.parent != nullptr ? removed.parent->id : kRootInode;
-    AddToAncestors(NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
+    forest_.AddToAncestors(forest_.NodeOf(share.primary_parent), OwnWeight(share, share.bytes));
   }
 }
 
 void UsageTree::ApplyOne(const meta::UsageChange& change) {
   const meta::UsageShare &before = change.before, &after = change.after;
-  if (const Node* node =
-          before.is_dir && before.primary_parent != after.primary_parent ? Find(change.inode) : nullptr;
+  if (const Node* node = before.is_dir && before.primary_parent != after.primary_parent
+                             ? forest_.Find(change.inode)
+                             : nullptr;
       node != nullptr && node->shared)
     moved_.push_back(change.inode);
-  if (RemovesDirectory(change)) LiftOrphans(*NodeOf(change.inode));
+  if (RemovesDirectory(change)) LiftOrphans(*forest_.NodeOf(change.inode));
   if (after.is_dir && after.primary_parent && has_proxies())
-    (void)BreakCycle(NodeOf(change.inode), NodeOf(after.primary_parent));
+    (void)forest_.BreakCycle(forest_.NodeOf(change.inode), forest_.NodeOf(after.primary_parent));
   if (before.user) {
     for (const InodeId owner : {before.user, before.group})
-      SubtractFromAncestors(NodeOf(owner), OwnWeight(before, EffectiveBytes(change.inode, before)));
+      forest_.SubtractFromAncestors(forest_.NodeOf(owner),
+                                    OwnWeight(before, EffectiveBytes(change.inode, before)));
   }
   if (before.primary_parent) {
-    SubtractFromAncestors(NodeOf(before.primary_parent), WeightOf(change.inode, before));
-    if (before.is_dir) SetParent(NodeOf(change.inode), nullptr);
+    forest_.SubtractFromAncestors(forest_.NodeOf(before.primary_parent), WeightOf(change.inode, before));
+    if (before.is_dir) forest_.SetParent(forest_.NodeOf(change.inode), nullptr);
   }
   if (!after.primary_parent) {
     announced_.erase(change.inode);
-    if (auto node = nodes_.find(change.inode); before.is_dir && node != nodes_.end()) {
+    if (before.is_dir && forest_.Find(change.inode) != nullptr) {
       SetQuota(change.inode, {});
-      SetParent(&node->second, nullptr);
-      if (node->second.children == 0) nodes_.erase(node);
+      forest_.SetParent(forest_.NodeOf(change.inode), nullptr);
+      forest_.EraseIfChildless(change.inode);
     }
     return;
   }
   if (after.bytes < before.bytes) announced_.erase(change.inode);  // Truncation discards dirty data.
-  AddToAncestors(NodeOf(after.primary_parent), WeightOf(change.inode, after));
-  if (after.is_dir) SetParent(NodeOf(change.inode), NodeOf(after.primary_parent));
+  forest_.AddToAncestors(forest_.NodeOf(after.primary_parent), WeightOf(change.inode, after));
+  if (after.is_dir) forest_.SetParent(forest_.NodeOf(change.inode), forest_.NodeOf(after.primary_parent));
   if (after.user) {
     for (const InodeId owner : {after.user, after.group})
-      AddToAncestors(NodeOf(owner), OwnWeight(after, EffectiveBytes(change.inode, after)));
+      forest_.AddToAncestors(forest_.NodeOf(owner), OwnWeight(after, EffectiveBytes(change.inode, after)));
   }
   if (auto a = announced_.find(change.inode); a != announced_.end() && a->second <= after.bytes)
     announced_.erase(a);
@@ -198,8 +149,7 @@ void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
     if (c->inode <= counted_to_ && RemovesDirectory(*c)) ApplyOne(*c);
   }
   for (const auto& c : changes) {
-    const auto node = RemovesDirectory(c) && c.inode <= counted_to_ ? nodes_.find(c.inode) : nodes_.end();
-    if (node != nodes_.end() && node->second.children == 0) nodes_.erase(node);
+    if (RemovesDirectory(c) && c.inode <= counted_to_) forest_.EraseIfChildless(c.inode);
   }
 }
 
@@ -234,7 +184,7 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
   auto count = [&](InodeId dir, const Usage& weight, int64_t sign) {
     for (size_t steps = 0; steps < parent_of_new.size() && parent_of_new.contains(dir); ++steps)
       dir = parent_of_new[dir];
-    for (const Node* at = Find(dir); at != nullptr; at = at->parent) {
+    for (const Node* at = forest_.Find(dir); at != nullptr; at = at->parent) {
       if (!at->quota.any()) continue;
       auto it = std::ranges::find(deltas, at, [](const auto& d) { return d.first; });
       if (it == deltas.end()) it = deltas.insert(it, {at, {}});
@@ -288,7 +238,7 @@ Status UsageTree::CheckWithExcess(std::span<const meta::UsageChange> changes) {
     excesses.emplace_back(node->id, excess);
   }
   for (const auto& [subject, excess] : excesses) {
-    auto& shared = NodeOf(subject)->shared;
+    auto& shared = forest_.NodeOf(subject)->shared;
     if (!shared) shared = std::make_unique<Node::Shared>();
     shared->excess_bytes = excess;
   }
@@ -327,15 +277,15 @@ Status UsageTree::Announce(InodeId file, const meta::UsageShare& share, uint64_t
   if (checked && counted && quotas_ > 0 && after > before) {
     const Delta delta{.bytes = static_cast<int64_t>(after - before)};
     for (const InodeId subject : {share.primary_parent, share.user, share.group}) {
-      for (const Node* at = Find(subject); at != nullptr; at = at->parent) {
+      for (const Node* at = forest_.Find(subject); at != nullptr; at = at->parent) {
         if (at->quota.any()) RETURN_IF_ERROR(CheckLimit(*at, delta));
       }
     }
   }
   for (const InodeId subject : {share.primary_parent, share.user, share.group}) {
     if (!counted || !subject) continue;
-    SubtractFromAncestors(NodeOf(subject), {.bytes = before});
-    AddToAncestors(NodeOf(subject), {.bytes = after});
+    forest_.SubtractFromAncestors(forest_.NodeOf(subject), {.bytes = before});
+    forest_.AddToAncestors(forest_.NodeOf(subject), {.bytes = after});
   }
   if (after > share.bytes) {
     announced_[file] = after;
@@ -351,12 +301,12 @@ QuotaUsage UsageTree::Describe(const Node& node) {
 }
 
 QuotaUsage UsageTree::Describe(InodeId subject) const {
-  const Node* node = Find(subject);
+  const Node* node = forest_.Find(subject);
   return node != nullptr ? Describe(*node) : QuotaUsage{.dir = subject, .quota = {}, .used = {}};
 }
 
 void UsageTree::SetQuota(InodeId dir, const meta::Quota& quota) {
-  Node* node = NodeOf(dir);
+  Node* node = forest_.NodeOf(dir);
   quotas_ += quota.any();
   quotas_ -= node->quota.any();
   if (meta::IsOwnerSubject(dir)) owner_quotas_ = owner_quotas_ + quota.any() - node->quota.any();
@@ -365,7 +315,7 @@ void UsageTree::SetQuota(InodeId dir, const meta::Quota& quota) {
 
 std::vector<QuotaUsage> UsageTree::QuotasAbove(InodeId dir) const {
   std::vector<QuotaUsage> found;
-  for (const Node* at = Find(dir); at != nullptr; at = at->parent) {
+  for (const Node* at = forest_.Find(dir); at != nullptr; at = at->parent) {
     if (at->quota.any()) found.push_back(Describe(*at));
   }
   return found;
@@ -373,7 +323,7 @@ std::vector<QuotaUsage> UsageTree::QuotasAbove(InodeId dir) const {
 
 std::vector<QuotaUsage> UsageTree::AllQuotas() const {
   std::vector<QuotaUsage> all;
-  for (const auto& [id, node] : nodes_) {
+  for (const auto& [id, node] : forest_.nodes()) {
     if (node.quota.any() && !node.proxy && !meta::IsOwnerSubject(id)) all.push_back(Describe(node));
   }
   std::ranges::sort(all, {}, &QuotaUsage::dir);
@@ -382,7 +332,7 @@ std::vector<QuotaUsage> UsageTree::AllQuotas() const {
 
 std::vector<QuotaUsage> UsageTree::AllOwners() const {
   std::vector<QuotaUsage> all;
-  for (const auto& [id, node] : nodes_) {
+  for (const auto& [id, node] : forest_.nodes()) {
     if (meta::IsOwnerSubject(id) && !node.proxy && (node.quota.any() || Below(id) != Usage()))
       all.push_back(Describe(node));
   }
@@ -393,7 +343,7 @@ std::vector<QuotaUsage> UsageTree::AllOwners() const {
 std::vector<InodeId> UsageTree::Differences(const UsageTree& other, size_t max) const {
   std::vector<InodeId> differ;
   for (const UsageTree* tree : {this, &other}) {
-    for (const auto& [id, node] : tree->nodes_) {
+    for (const auto& [id, node] : tree->forest_.nodes()) {
       if (Describe(id).used == other.Describe(id).used) continue;
       if (std::ranges::find(differ, id) == differ.end()) differ.push_back(id);
       if (differ.size() >= max) return differ;
@@ -405,92 +355,65 @@ std::vector<InodeId> UsageTree::Differences(const UsageTree& other, size_t max) 
 // ---- Several copysets
 
 InodeId UsageTree::FindUnresolved(InodeId subject) {
-  for (const Node* at = IsLocal(subject) ? Find(subject) : NodeOf(subject); at != nullptr; at = at->parent) {
+  for (const Node* at = IsLocal(subject) ? forest_.Find(subject) : forest_.NodeOf(subject); at != nullptr;
+       at = at->parent) {
     if (at->proxy && !at->resolved) return at->id;
   }
   return {};
 }
 
 std::optional<InodeId> UsageTree::ParentOfProxy(InodeId proxy) {
-  const Node* node = NodeOf(proxy);
+  const Node* node = forest_.NodeOf(proxy);
   if (!node->resolved) return std::nullopt;
   return node->parent != nullptr ? node->parent->id : InodeId();
 }
 
-void UsageTree::DetachProxy(Node* proxy) {
-  SubtractFromAncestors(proxy->parent, proxy->below);
-  SetParent(proxy, nullptr);
-}
-
-// The parent of a proxy may be outdated, and then contradict a newer move. Returns true if `node` can now get
-// the parent `parent`.
-bool UsageTree::BreakCycle(Node* node, Node* parent) {
-  Node* proxy = nullptr;
-  for (Node* at = parent; at != node; at = at->parent) {
-    if (at == nullptr) return true;
-    if (at->proxy) proxy = at;
-  }
-  if (proxy == nullptr) return false;
-  DetachProxy(proxy);
-  proxy->resolved = false;
-  MarkChanged(proxy);
-  return true;
-}
-
 void UsageTree::ResolveProxy(InodeId proxy, InodeId parent) {
-  Node* node = NodeOf(proxy);
-  Node* above = parent ? NodeOf(parent) : nullptr;
+  Node* node = forest_.NodeOf(proxy);
+  Node* above = parent ? forest_.NodeOf(parent) : nullptr;
   node->resolved = true;
   if (node->parent == above) return;
   if (above == nullptr) LiftOrphans(*node);
-  DetachProxy(node);
-  if (!BreakCycle(node, above)) {
+  forest_.DetachProxy(node);
+  if (!forest_.BreakCycle(node, above)) {
     node->resolved = false;
-    return MarkChanged(node);
+    return forest_.MarkChanged(node);
   }
-  SetParent(node, above);
-  AddToAncestors(above, node->below);
+  forest_.SetParent(node, above);
+  forest_.AddToAncestors(above, node->below);
 }
 
 bool UsageTree::EraseProxy(InodeId proxy) {
-  const auto found = nodes_.find(proxy);
-  if (found == nodes_.end()) return true;
-  if (found->second.children > 0 || found->second.below != Usage()) return false;
+  const Node* node = forest_.Find(proxy);
+  if (node == nullptr) return true;
+  if (node->children > 0 || node->below != Usage()) return false;
   SetQuota(proxy, {});
-  SetParent(&found->second, nullptr);
-  nodes_.erase(found);
-  --proxies_;
+  forest_.SetParent(forest_.NodeOf(proxy), nullptr);
+  forest_.EraseIfChildless(proxy);
   return true;
 }
 
-void UsageTree::CopyProxyParents(const UsageTree& other) {
-  for (const auto& [id, node] : other.nodes_) {
+void UsageTree::CopyProxiesAndOrphans(const UsageTree& other) {
+  for (const auto& [id, node] : other.forest_.nodes()) {
     if (node.proxy && node.parent != nullptr) ResolveProxy(id, node.parent->id);
   }
+  for (const auto& [file, share] : other.orphans_) ChargeOrphan(file, share);
 }
 
 void UsageTree::Share(InodeId subject, const Usage& remote, const meta::Allowance& elsewhere) {
   // A directory without a node has been removed, or has not been counted yet.
-  if (Find(subject) == nullptr && !meta::IsOwnerSubject(subject) && subject != kRootInode) return;
-  Node* node = NodeOf(subject);
+  if (forest_.Find(subject) == nullptr && !meta::IsOwnerSubject(subject) && subject != kRootInode) return;
+  Node* node = forest_.NodeOf(subject);
   if (!node->shared) node->shared = std::make_unique<Node::Shared>();
   node->shared->remote = remote;
   node->shared->elsewhere = elsewhere;
 }
 
 void UsageTree::Hold(InodeId subject, const meta::Allowance& amount) {
-  const auto found = nodes_.find(subject);
-  if (found == nodes_.end()) return;
-  if (!found->second.shared) found->second.shared = std::make_unique<Node::Shared>();
-  found->second.shared->held = amount;
-}
-
-std::vector<InodeId> UsageTree::TakeChangedProxies() {
-  std::erase_if(changed_, [this](InodeId id) {
-    const auto found = nodes_.find(id);
-    return found == nodes_.end() || !std::exchange(found->second.changed, false);
-  });
-  return std::exchange(changed_, {});
+  if (forest_.Find(subject) == nullptr) return;
+  auto& shared = forest_.NodeOf(subject)->shared;
+  if (!shared) shared = std::make_unique<Node::Shared>();
+  shared->held = amount;
 }
 
 }  // namespace curvefs::metaserver

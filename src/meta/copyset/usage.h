@@ -30,23 +30,12 @@
 #include "common/base/ids.h"
 #include "common/base/limits.h"
 #include "common/base/status.h"
+#include "meta/copyset/usage_forest.h"
 #include "meta/model/delegation.h"
 #include "meta/model/records.h"
 #include "meta/model/txn.h"
 
 namespace curvefs::metaserver {
-
-struct Usage {
-  uint64_t files = 0;    // All inodes other than directories.
-  uint64_t subdirs = 0;  // Directories, excluding the directory itself.
-  uint64_t bytes = 0;    // The total length of regular files.
-  uint64_t entries() const { return files + subdirs; }
-  meta::Allowance amount() const { return {bytes, entries()}; }
-  friend Usage operator+(const Usage& a, const Usage& b) {
-    return {a.files + b.files, a.subdirs + b.subdirs, a.bytes + b.bytes};
-  }
-  friend bool operator==(const Usage&, const Usage&) = default;
-};
 
 // The quota of a subject and the usage that counts against it.
 struct QuotaUsage {
@@ -74,7 +63,7 @@ class UsageTree {
   // `capacity` is the limit of the whole file system. Exceeding it gives kNoSpace instead of kQuotaExceeded.
   // `partitions` are those of this copyset. If it is empty, there are no proxies.
   explicit UsageTree(const meta::Quota& capacity, std::set<PartitionId> partitions = {})
-      : partitions_(std::move(partitions)) {
+      : forest_(std::move(partitions)) {
     if (IsLocal(kRootInode)) SetQuota(kRootInode, capacity);
   }
   UsageTree(const UsageTree&) = delete;
@@ -82,13 +71,13 @@ class UsageTree {
 
   // Counts an inode. Call it in ascending id order, and then call Complete.
   void Add(InodeId inode, const meta::UsageShare& share);
-  // Declares that all inodes up to and including `inode` have been added.
-  void AdvanceTo(InodeId inode) { counted_to_ = inode; }
   void Complete() { counted_to_ = InodeId(~uint64_t{0}); }
   InodeId counted_to() const { return counted_to_; }
   bool complete() const { return counted_to_ == InodeId(~uint64_t{0}); }
   // Copies the announced file lengths from another tree.
   void CopyAnnounced(const UsageTree& other) { announced_ = other.announced_; }
+  // Copies the parents of proxies and the charges of orphans, which a count of the inodes cannot find.
+  void CopyProxiesAndOrphans(const UsageTree& other);
 
   // Fails with kNoSpace or kQuotaExceeded if the changes would exceed a limit. A change that does not
   // increase usage always passes.
@@ -113,7 +102,6 @@ class UsageTree {
   // charge upward if the directory is removed. If the file is charged already, only its owners are updated.
   void ChargeOrphan(InodeId file, meta::UsageShare share);
   void ReleaseOrphan(InodeId file);  // Does nothing unless the file is charged as an orphan.
-  void CopyOrphans(const UsageTree& other);
   meta::UsageShare ChargeOf(const meta::Inode& inode) const;  // Like meta::ShareOf, but knows the orphans.
   meta::Allowance orphaned() const { return orphaned_; }      // The sum of their charges.
 
@@ -134,11 +122,9 @@ class UsageTree {
   std::vector<InodeId> Differences(const UsageTree& other, size_t max) const;
 
   // ---- Several copysets
-  const std::set<PartitionId>& partitions() const { return partitions_; }
-  bool IsLocal(InodeId subject) const {
-    return partitions_.empty() || partitions_.contains(PartitionOf(subject));
-  }
-  bool has_proxies() const { return proxies_ > 0; }
+  const std::set<PartitionId>& partitions() const { return forest_.partitions(); }
+  bool IsLocal(InodeId subject) const { return forest_.IsLocal(subject); }
+  bool has_proxies() const { return forest_.has_proxies(); }
   // Returns the first proxy at or above `subject` whose parent is unknown, or 0. Creates the node of a proxy.
   InodeId FindUnresolved(InodeId subject);
   // Returns the parent of a proxy, which is 0 if it has none, or nullopt if that is unknown. Creates its
@@ -148,61 +134,38 @@ class UsageTree {
   void ResolveProxy(InodeId proxy, InodeId parent);
   // Removes a proxy unless it has usage or children. Returns true if the proxy no longer exists.
   bool EraseProxy(InodeId proxy);
-  void CopyProxyParents(const UsageTree& other);
   // Sets QuotaUsage::remote and QuotaUsage::elsewhere. A local directory also starts to report its moves.
   void Share(InodeId subject, const Usage& remote, const meta::Allowance& elsewhere);
   // Adds `amount` to QuotaUsage::elsewhere, in place of the amount of the last call.
   void Hold(InodeId subject, const meta::Allowance& amount);
   void set_remote_owner_quotas(bool any) { remote_owner_quotas_ = any; }
   // Returns and clears the proxies that are new or unresolved or whose usage has changed.
-  std::vector<InodeId> TakeChangedProxies();
+  std::vector<InodeId> TakeChangedProxies() { return forest_.TakeChangedProxies(); }
   // Returns and clears the shared directories that have been moved or removed.
   std::vector<InodeId> TakeMovedDirectories() { return std::exchange(moved_, {}); }
   bool has_moved_directories() const { return !moved_.empty(); }
 
  private:
-  struct Node {
-    InodeId id;
-    Node* parent = nullptr;  // Null for the root and while unknown. The parent links have no cycle.
-    uint32_t children = 0;   // A node is not erased while it has children.
-    bool proxy = false, resolved = false, changed = false;  // The last two apply only to a proxy.
-    Usage below;
-    meta::Quota quota;
-    struct Shared {
-      Usage remote;
-      meta::Allowance elsewhere, held;
-      uint64_t excess_bytes = 0;  // See CheckWithExcess.
-    };
-    std::unique_ptr<Shared> shared;  // Null for most nodes.
-  };
+  using Node = UsageForest::Node;
   struct Delta {
     int64_t entries = 0, bytes = 0;
   };
-  Node* NodeOf(InodeId dir);
-  const Node* Find(InodeId dir) const;
   uint64_t EffectiveBytes(InodeId inode, const meta::UsageShare& share) const;
   Usage WeightOf(InodeId inode, const meta::UsageShare& share) const;
   std::vector<std::pair<const Node*, Delta>> Deltas(std::span<const meta::UsageChange> changes) const;
   void ApplyOne(const meta::UsageChange& change);
   meta::UsageChange WithOrphanCharge(const meta::UsageChange& change) const;
   void LiftOrphans(const Node& removed);
-  void SetParent(Node* node, Node* parent);
-  void AddToAncestors(Node* from, const Usage& what);
-  void SubtractFromAncestors(Node* from, const Usage& what);
-  void MarkChanged(Node* node);
-  bool BreakCycle(Node* node, Node* parent);
-  void DetachProxy(Node* proxy);
   static QuotaUsage Describe(const Node& node);
   static Status CheckLimit(const Node& node, const Delta& delta);
 
-  std::unordered_map<InodeId, Node> nodes_;
+  UsageForest forest_;
   std::unordered_map<InodeId, uint64_t> announced_;        // Files with dirty data past their length.
   std::unordered_map<InodeId, meta::UsageShare> orphans_;  // Their bytes include dirty data.
   meta::Allowance orphaned_;
-  const std::set<PartitionId> partitions_;
-  size_t quotas_ = 0, owner_quotas_ = 0, proxies_ = 0;
+  size_t quotas_ = 0, owner_quotas_ = 0;
   bool remote_owner_quotas_ = false;
-  std::vector<InodeId> changed_, moved_;
+  std::vector<InodeId> moved_;
   InodeId counted_to_;
 };
 

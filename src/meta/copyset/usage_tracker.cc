@@ -154,8 +154,7 @@ Status UsageTracker::StartRecount(const kv::View& state, const meta::SuperBlock&
 
 std::vector<InodeId> UsageTracker::FinishRecount(bool repair) {
   CURVEFS_CHECK(has_recount() && !counting());
-  recount_->CopyProxyParents(*tree_);
-  recount_->CopyOrphans(*tree_);
+  recount_->CopyProxiesAndOrphans(*tree_);
   std::vector<InodeId> mismatches = tree_->Differences(*recount_, kMaxMismatches);
   if (repair && !mismatches.empty()) {
     tree_ = std::move(recount_);

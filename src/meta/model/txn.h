@@ -158,12 +158,15 @@ class Txn : public Reader {
   // Makes the operation fail unless the quotas would allow `change` as well. The change is not applied.
   void RequireSpaceFor(const UsageChange& change) { required_ = change; }
   const std::optional<UsageChange>& required_space() const { return required_; }
-  void WaiveRequiredSpace() { required_.reset(); }
   // Exempts the operation from quota checks, because its space was charged earlier or it releases space.
   void BypassQuotas() { bypass_quotas_ = true; }
   // Lets the transaction exceed byte quotas by a bounded amount; see UsageTree::CheckWithExcess.
   void AllowQuotaExcess() { quota_excess_ = true; }
-  void EnforceQuotas() { bypass_quotas_ = quota_excess_ = false; }  // Undoes the two functions above.
+  // Undoes RequireSpaceFor, BypassQuotas and AllowQuotaExcess.
+  void ResetQuotaChecks() {
+    required_.reset();
+    bypass_quotas_ = quota_excess_ = false;
+  }
   bool allows_quota_excess() const { return quota_excess_; }
   bool bypasses_quotas() const { return bypass_quotas_; }
 

@@ -105,8 +105,8 @@ class DelegatedBatch {
       RETURN_IF_ERROR(Evaluate(static_cast<proto::MetaCall>(operation.method()), operation.request()));
       if (txn_.moves_directory()) return {Code::kInvalid, "a directory cannot be moved under a delegation"};
     }
-    txn_.EnforceQuotas();       // One operation must not exempt the others.
-    txn_.WaiveRequiredSpace();  // The holder has compared it with its allowance.
+    // One operation must not exempt the others. The holder has compared required space with its allowance.
+    txn_.ResetQuotaChecks();
 
     for (const auto& charge : in.charge())
       RETURN_IF_ERROR(records_.Charge(PartitionId(charge.partition_id()), {charge.bytes(), charge.inodes()}));
