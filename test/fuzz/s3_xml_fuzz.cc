@@ -20,17 +20,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (auto failures = ParseDeleteResult(text); !failures) {
     CURVEFS_CHECK(failures.error().code() == Code::kCorrupt);
   }
-  if (auto id = ParseUploadId(text)) {
-    CURVEFS_CHECK(!id->empty());
-  } else {
-    CURVEFS_CHECK(id.error().code() == Code::kCorrupt);
-  }
   (void)ParseError(text);
   const std::vector<std::string> words = {std::string(text.substr(0, size / 2)),
                                           std::string(text.substr(size / 2))};
-  for (const std::string& request : {DeleteRequest(words), CompleteUploadRequest(words)}) {
-    auto result = ParseDeleteResult(request);
-    CURVEFS_CHECK(!result || result->empty());
-  }
+  auto result = ParseDeleteResult(DeleteRequest(words));
+  CURVEFS_CHECK(!result || result->empty());
   return 0;
 }

@@ -182,11 +182,6 @@ uint64_t S3Server::requests(const std::string& method) const {
   for (const auto& [m, count] : requests_) n += method.empty() || m == method ? count : 0;
   return n;
 }
-size_t S3Server::unfinished_uploads() const {
-  std::lock_guard lock(mu_);
-  return uploads_.size();
-}
-
 // Chooses the fault for a request. A fault above the connection level is passed to Handle in a private
 // header.
 WireFault S3Server::Choose(HttpRequest& request) {

@@ -90,7 +90,6 @@ class S3Server {
   // Returns the number of requests received with this HTTP method, or of all requests if it is empty.
   uint64_t requests(const std::string& method) const;
   uint64_t injected() const { return injected_; }  // The number of faults injected so far.
-  size_t unfinished_uploads() const;
 
  private:
   struct Object {

@@ -505,8 +505,8 @@ TEST_F(StoreOutageTest, StatsCountStoreRequests) {
   EXPECT_EQ(Stat("s3_waiting"), "0");
   for (const char* name :
        {"s3_requests_get", "s3_requests_head", "s3_requests_delete", "s3_requests_delete_many",
-        "s3_requests_list", "s3_requests_multipart", "s3_errors_timeout", "s3_errors_server",
-        "s3_errors_denied", "s3_errors_other", "s3_given_up", "s3_connections", "s3_received_bytes"})
+        "s3_requests_list", "s3_errors_timeout", "s3_errors_server", "s3_errors_denied", "s3_errors_other",
+        "s3_given_up", "s3_connections", "s3_received_bytes"})
     EXPECT_NE(Stat(name), "none") << name;
   Close();
 }

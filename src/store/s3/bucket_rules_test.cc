@@ -66,21 +66,16 @@ TEST_F(BucketRules, EveryCombinationOfRequiredHeadersIsFoundOnce) {
         return S3Server::ErrorReply(400, "InvalidRequest");
       return std::nullopt;
     });
-    for (const uint64_t part_bytes : {1'000, 100'000}) {
-      SCOPED_TRACE(testing::Message() << "required=" << required << " part_bytes=" << part_bytes);
-      ClientOptions options = QuickOptions(server_);
-      options.part_bytes = part_bytes;
-      auto client = MakeClient(options);
-      const std::string bytes = RandomBytes(2'500, required);
-      const Status s = client->Put("k", One(bytes));
-      ASSERT_TRUE(s.ok()) << s.ToString();
-      EXPECT_TRUE(server_.Objects().at("k") == bytes);
-      EXPECT_EQ(server_.unfinished_uploads(), 0u);
-      const uint64_t puts = server_.requests("PUT");
-      ASSERT_TRUE(client->Put("small", One("x")).ok());
-      EXPECT_EQ(server_.requests("PUT"), puts + 1);
-      EXPECT_TRUE(Probe(*client, {"bucket", "fs"}, /*read_only=*/false).ok());
-    }
+    SCOPED_TRACE(testing::Message() << "required=" << required);
+    auto client = MakeClient(QuickOptions(server_));
+    const std::string bytes = RandomBytes(2'500, required);
+    const Status s = client->Put("k", One(bytes));
+    ASSERT_TRUE(s.ok()) << s.ToString();
+    EXPECT_TRUE(server_.Objects().at("k") == bytes);
+    const uint64_t puts = server_.requests("PUT");
+    ASSERT_TRUE(client->Put("small", One("x")).ok());
+    EXPECT_EQ(server_.requests("PUT"), puts + 1);
+    EXPECT_TRUE(Probe(*client, {"bucket", "fs"}, /*read_only=*/false).ok());
   }
 }
 
@@ -111,10 +106,8 @@ TEST_F(BucketRules, ConfiguredEncryptionAndStorageClassAreSent) {
   EXPECT_TRUE(MessageContains(s, "--s3-sse")) << s.ToString();
   ClientOptions options = QuickOptions(server_);
   options.object_settings = *ObjectSettings::Parse("kms:arn:aws:kms:key/1", "STANDARD_IA");
-  options.part_bytes = 1'000;
   auto client = MakeClient(options);
   EXPECT_TRUE(client->Put("k", One("x")).ok());
-  EXPECT_TRUE(client->Put("large", One(RandomBytes(2'500))).ok());
   EXPECT_EQ(client->Get("k").value_or(""), "x");
 }
 

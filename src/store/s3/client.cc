@@ -14,26 +14,8 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kPartsAtOnce = 4;      // Concurrent parts of one upload.
 constexpr size_t kMaxSlowAttempts = 4;  // Attempts for a request that fails after a long, slow transfer.
 constexpr size_t kMaxRedirects = 5;     // Consecutive redirects.
-
-// Returns [begin, begin + n) of `list`, sharing its buffers.
-BufferList Cut(const BufferList& list, uint64_t begin, uint64_t n) {
-  BufferList out;
-  for (const auto& slice : list) {
-    if (n == 0) break;
-    if (begin >= slice.size) {
-      begin -= slice.size;
-      continue;
-    }
-    const size_t take = std::min<uint64_t>(n, slice.size - begin);
-    out.push_back(slice.Sub(begin, take));
-    begin = 0;
-    n -= take;
-  }
-  return out;
-}
 
 std::vector<std::span<char>> FirstBytes(const std::vector<std::span<char>>& into, uint64_t n) {
   std::vector<std::span<char>> out;
@@ -52,9 +34,8 @@ struct Client::Request {
   std::string key;
   std::vector<std::pair<std::string, std::string>> query;
   std::vector<std::pair<std::string, std::string>> headers;  // In addition to those that Prepare adds.
-  bool has_checksum = false;          // A header has a checksum of the body, so it is not hashed.
-  bool success_may_be_error = false;  // A 200 reply may contain an error document.
-  Exchange exchange;                  // The creator sets lane, method, body and into.
+  bool has_checksum = false;  // A header has a checksum of the body, so it is not hashed.
+  Exchange exchange;          // The creator sets lane, method, body and into.
 
   std::string payload_hash;  // Computed once.
   Status status;
@@ -247,8 +228,7 @@ bool Client::HandleAttempt(Request* r, const Credentials& used) {
   ++requests_[static_cast<size_t>(r->kind)];
   r->transient = false;
   if (FollowRedirect(r)) return true;
-  const bool hidden_error = r->success_may_be_error && ParseError(r->exchange.text).code != "";
-  if (Succeeded(r->exchange) && !hidden_error) {
+  if (Succeeded(r->exchange)) {
     worked_ = true;
     succeeded_at_[static_cast<size_t>(r->exchange.lane)] = Clock::System().Steady();
     transport_.FailFastUntil(r->exchange.lane, SteadyTime());
@@ -256,7 +236,7 @@ bool Client::HandleAttempt(Request* r, const Credentials& used) {
     LogAvailability(*r, false);
     return false;
   }
-  r->failure = hidden_error ? FailureIn(r->exchange) : FailureOf(r->exchange);
+  r->failure = FailureOf(r->exchange);
   ++errors_[static_cast<size_t>(ClassOf(r->failure))];
   const bool blamed = BlamesCredentials(r->failure);
   if (MayBeCredentials(r->failure) && ReloadCredentials(used) &&
@@ -368,14 +348,12 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
     MutexLock lock(mu_);
     known = upload_requirements_;
   }
-  const bool in_parts = TotalSize(body) > options_.part_bytes;
   UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
   Status rejected;  // The error of the first attempt. Later errors only reject guessed headers.
   for (;;) {
     const UploadRequirements& requirements = negotiation.current();
     Failure failure;
-    Status s = in_parts ? PutParts(key, body, if_absent, requirements, &failure)
-                        : PutWhole(key, body, if_absent, requirements, &failure);
+    Status s = PutOnce(key, body, if_absent, requirements, &failure);
     if (s.ok()) break;
     if (!IsRequestRejected(failure)) return s;
     if (rejected.ok()) rejected = std::move(s);
@@ -415,76 +393,22 @@ Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
   return size.error().code() == Code::kNotFound ? Put(key, body) : size.error();
 }
 
-// MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.
-void Client::AddDigest(Request* r, const UploadRequirements& requirements) {
-  if (requirements.content_md5) {
-    r->headers.emplace_back("Content-MD5", Md5Base64(*r->exchange.body));
-  } else if (r->has_checksum) {
-    r->headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(*r->exchange.body));
-  }
-}
-
-Status Client::PutWhole(const std::string& key, const BufferList& body, bool if_absent,
-                        const UploadRequirements& requirements, Failure* failure) {
+Status Client::PutOnce(const std::string& key, const BufferList& body, bool if_absent,
+                       const UploadRequirements& requirements, Failure* failure) {
   Request r(Kind::kPut, Lane::kUpload, "PUT", key);
   r.exchange.body = &body;
   r.headers = ObjectHeaders(options_.object_settings, requirements);
   r.has_checksum = !options_.sign_payload;
-  AddDigest(&r, requirements);
+  // MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.
+  if (requirements.content_md5) {
+    r.headers.emplace_back("Content-MD5", Md5Base64(body));
+  } else if (r.has_checksum) {
+    r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
+  }
   if (if_absent) r.headers.emplace_back("If-None-Match", "*");
   Execute(&r);
   *failure = r.failure;
   return r.status;
-}
-
-Status Client::PutParts(const std::string& key, const BufferList& body, bool if_absent,
-                        const UploadRequirements& requirements, Failure* failure) {
-  const uint64_t total = TotalSize(body);
-  const uint64_t part = std::max(options_.part_bytes, (total + kMaxParts - 1) / kMaxParts);
-  Request begin(Kind::kMultipart, Lane::kControl, "POST", key);
-  begin.query = {{"uploads", ""}};
-  begin.headers = ObjectHeaders(options_.object_settings, requirements);
-  Execute(&begin);
-  if (!begin.status.ok()) *failure = begin.failure;
-  RETURN_IF_ERROR(begin.status);
-  auto id = ParseUploadId(begin.exchange.text);
-  if (!id) return {Code::kIo, Context("POST", key).what + ": " + id.error().message()};
-  auto abort = [&](const Request& failed) {
-    *failure = failed.failure;
-    Request r(Kind::kMultipart, Lane::kControl, "DELETE", key);  // Otherwise the parts would stay, invisibly.
-    r.query = {{"uploadId", *id}};
-    Execute(&r);
-    return failed.status;
-  };
-
-  std::vector<std::string> etags;
-  for (uint64_t at = 0; at < total;) {
-    std::vector<BufferList> bodies;
-    std::vector<std::unique_ptr<Request>> parts;
-    std::vector<Request*> pointers;
-    for (; at < total && bodies.size() < kPartsAtOnce; at += part)
-      bodies.push_back(Cut(body, at, std::min(part, total - at)));
-    for (size_t i = 0; i < bodies.size(); ++i) {
-      auto& r = parts.emplace_back(std::make_unique<Request>(Kind::kMultipart, Lane::kUpload, "PUT", key));
-      r->query = {{"partNumber", std::to_string(etags.size() + i + 1)}, {"uploadId", *id}};
-      r->exchange.body = &bodies[i];
-      AddDigest(r.get(), requirements);
-      pointers.push_back(r.get());
-    }
-    Execute(pointers);
-    for (const auto& r : parts) {
-      if (!r->status.ok()) return abort(*r);
-      etags.push_back(r->exchange.Header("etag"));
-    }
-  }
-  Request end(Kind::kMultipart, Lane::kControl, "POST", key);
-  const BufferList text{BufferSlice::CopyOf(CompleteUploadRequest(etags))};
-  end.query = {{"uploadId", *id}};
-  end.exchange.body = &text;
-  end.success_may_be_error = true;
-  if (if_absent) end.headers.emplace_back("If-None-Match", "*");
-  Execute(&end);
-  return end.status.ok() ? Status() : abort(end);
 }
 
 Result<std::string> Client::Get(const std::string& key) {

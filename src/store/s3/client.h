@@ -50,12 +50,9 @@ struct ClientOptions {
   // The backoff doubles from the first value to the second.
   Duration initial_backoff = std::chrono::milliseconds(100);
   Duration max_backoff = std::chrono::seconds(5);
-  // Larger objects use a multipart upload with parts of this size. S3 requires at least 5 MiB.
-  uint64_t part_bytes = 16 << 20;
 };
 
 inline constexpr size_t kMaxDeleteBatch = 1000;  // S3's limit on the keys of one DeleteObjects request.
-inline constexpr size_t kMaxParts = 10'000;      // S3's limit on the parts of one upload.
 
 // A ranged GET and its result.
 struct RangeRead {
@@ -138,12 +135,9 @@ class Client {
   bool Wait(Duration pause);  // Returns false after GiveUp.
   void LogAvailability(const Request& request, bool gave_up);
   bool FollowRedirect(Request* request);  // Returns true if the request must go to another address.
-  void AddDigest(Request* request, const UploadRequirements& requirements);
   // One attempt of Put. If the store rejects it, `*failure` describes the reply.
-  Status PutWhole(const std::string& key, const BufferList& body, bool if_absent,
-                  const UploadRequirements& requirements, Failure* failure);
-  Status PutParts(const std::string& key, const BufferList& body, bool if_absent,
-                  const UploadRequirements& requirements, Failure* failure);
+  Status PutOnce(const std::string& key, const BufferList& body, bool if_absent,
+                 const UploadRequirements& requirements, Failure* failure);
   // Returns kNotSupported if the store rejects the request as a whole.
   Status DeleteBatch(std::span<const std::string> keys);
 

@@ -12,10 +12,10 @@
 
 namespace curvefs::object::s3 {
 
-// The kinds of request. kMultipart covers all requests of a multipart upload.
-enum class Kind : uint8_t { kPut, kGet, kHead, kDelete, kDeleteMany, kList, kMultipart };
-inline constexpr std::array<std::string_view, 7> kKindNames = {"put",         "get",  "head",     "delete",
-                                                               "delete_many", "list", "multipart"};
+// The kinds of request.
+enum class Kind : uint8_t { kPut, kGet, kHead, kDelete, kDeleteMany, kList };
+inline constexpr std::array<std::string_view, 6> kKindNames = {"put",    "get",         "head",
+                                                               "delete", "delete_many", "list"};
 
 struct ClientStats {
   TransportStats transport;

@@ -189,33 +189,6 @@ TEST_F(ClientTest, DeleteManyFallsBackToSingleDeletes) {
   EXPECT_EQ(server_.Objects().size(), 1u) << "an unavailable store must not be tried for each key";
 }
 
-TEST_F(ClientTest, LargeObjectsUseMultipartUpload) {
-  ClientOptions options = QuickOptions(server_);
-  options.part_bytes = 100'000;
-  auto client = MakeClient(options);
-  const std::string bytes = RandomBytes(1'234'567);
-  BufferList body;
-  for (size_t at = 0; at < bytes.size(); at += 70'001)
-    body.push_back(BufferSlice::CopyOf(std::string_view(bytes).substr(at, 70'001)));
-  server_.Inject({.kind = Kind::kSlowDown, .method = "PUT", .after = 3});
-  ASSERT_TRUE(client->Put("big", body).ok());
-  EXPECT_TRUE(server_.Objects().at("big") == bytes);
-  EXPECT_EQ(server_.requests("PUT"), 13u + 1);
-  EXPECT_EQ(server_.unfinished_uploads(), 0u);
-  EXPECT_EQ(client->Put("big", body, true).code(), Code::kExists);
-  EXPECT_EQ(server_.unfinished_uploads(), 0u) << "a failed upload must be aborted";
-}
-
-TEST_F(ClientTest, FailedMultipartUploadIsAborted) {
-  ClientOptions options = NoRetryOptions();
-  options.part_bytes = 1000;
-  auto client = MakeClient(options);
-  server_.Inject({.kind = Kind::kInternal, .method = "PUT", .after = 5});
-  EXPECT_EQ(client->Put("big", One(RandomBytes(10'000))).code(), Code::kUnavailable);
-  EXPECT_EQ(server_.unfinished_uploads(), 0u);
-  EXPECT_TRUE(server_.Objects().empty());
-}
-
 TEST_F(ClientTest, SupportsVirtualHostStyle) {
   ClientOptions options = QuickOptions(server_);
   options.endpoint = *Endpoint::Parse(server_.virtual_endpoint());

@@ -54,7 +54,6 @@ constexpr auto kKnown = std::to_array<Known>({
     {"InvalidRange", Code::kInvalid, ""},
     {"PreconditionFailed", Code::kExists, ""},
     {"NoSuchKey", Code::kNotFound, ""},
-    {"NoSuchUpload", Code::kIo, "another process aborted the multipart upload"},
 });
 
 constexpr std::array<std::string_view, 13> kTransientCodes = {
@@ -172,12 +171,6 @@ Failure FailureOf(const Exchange& e) {
     return f;
   }
   f.message = e.error.substr(0, kMaxMessage);
-  return f;
-}
-
-Failure FailureIn(const Exchange& e) {
-  Failure f = WithDocument(e, {});
-  if (f.code.empty()) f.status = 500;
   return f;
 }
 

@@ -24,8 +24,6 @@ struct Failure {
 };
 bool Succeeded(const Exchange& exchange);
 Failure FailureOf(const Exchange& exchange);
-// Describes a 200 reply that contains an error document, as CompleteMultipartUpload can.
-Failure FailureIn(const Exchange& exchange);
 
 // Returns true if the same request may succeed later.
 bool MayRetry(const Failure& failure);

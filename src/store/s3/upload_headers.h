@@ -38,8 +38,7 @@ struct UploadRequirements {
   friend bool operator==(const UploadRequirements&, const UploadRequirements&) = default;
 };
 
-// Returns the headers of the request that creates an object (PutObject or CreateMultipartUpload). Digests
-// are not included, because they belong to the request that carries the data.
+// Returns the headers of a PutObject request, except for the digest of its body.
 std::vector<std::pair<std::string, std::string>> ObjectHeaders(const ObjectSettings& settings,
                                                                const UploadRequirements& requirements);
 

@@ -92,24 +92,4 @@ Result<std::vector<DeleteFailure>> ParseDeleteResult(std::string_view text) {
   return failures;
 }
 
-Result<std::string> ParseUploadId(std::string_view text) {
-  pugi::xml_document document;
-  ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "InitiateMultipartUploadResult"));
-  std::string id = root.child_value("UploadId");
-  if (id.empty()) return Fail(Code::kCorrupt, "the reply has no multipart upload id");
-  return id;
-}
-
-std::string CompleteUploadRequest(std::span<const std::string> etags) {
-  pugi::xml_document document;
-  pugi::xml_node root = document.append_child("CompleteMultipartUpload");
-  root.append_attribute("xmlns").set_value("http://s3.amazonaws.com/doc/2006-03-01/");
-  for (size_t i = 0; i < etags.size(); ++i) {
-    pugi::xml_node part = root.append_child("Part");
-    AddText(part, "PartNumber", std::to_string(i + 1));
-    AddText(part, "ETag", etags[i]);
-  }
-  return ToText(document);
-}
-
 }  // namespace curvefs::object::s3

@@ -36,8 +36,4 @@ struct DeleteFailure {
 std::string DeleteRequest(std::span<const std::string> keys);
 Result<std::vector<DeleteFailure>> ParseDeleteResult(std::string_view text);
 
-Result<std::string> ParseUploadId(std::string_view text);
-std::string CompleteUploadRequest(
-    std::span<const std::string> etags);  // `etags` are in order of part number.
-
 }  // namespace curvefs::object::s3
