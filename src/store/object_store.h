@@ -143,8 +143,6 @@ std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, siz
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
 // Returns the path of an object relative to the directory of a directory store.
 std::string DirectoryStorePath(const ObjectName& name);
-// Returns an in-memory store for tests.
-std::unique_ptr<ObjectStore> MakeMemoryObjectStore();
 
 // Errors that the implementations share.
 Status NameConflict(const ObjectName& name);    // The kExists error of Put.

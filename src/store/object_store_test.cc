@@ -15,6 +15,7 @@
 #include "test/support/fake_allocator.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_device.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/s3_server.h"
 #include "test/support/sim_disk.h"
 

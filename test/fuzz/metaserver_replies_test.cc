@@ -6,6 +6,7 @@
 #include "store/object_store.h"
 #include "test/fuzz/random_messages.h"
 #include "test/integration/cluster/meta_of_three.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::client {
 namespace {

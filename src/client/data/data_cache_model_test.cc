@@ -13,6 +13,7 @@
 #include "common/base/limits.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::data {
 namespace {

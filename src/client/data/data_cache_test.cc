@@ -10,6 +10,7 @@
 #include "test/support/eventually.h"
 #include "test/support/fake_chunk_index.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::data {
 namespace {

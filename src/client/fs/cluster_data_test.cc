@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {

@@ -10,6 +10,7 @@
 #include "client/fs/support_test.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 #include "tools/backup/dump.h"
 #include "tools/fsck/fsck.h"

@@ -7,6 +7,7 @@
 
 #include "meta/model/store_generation.h"
 #include "test/support/eventually.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::fs {
 namespace {

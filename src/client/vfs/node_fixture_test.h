@@ -9,6 +9,7 @@
 
 #include "client/vfs/node_table.h"
 #include "test/support/fake_chunk_index.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::vfs {
 

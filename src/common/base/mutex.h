@@ -100,7 +100,6 @@ class CURVEFS_CAPABILITY("mutex") SharedMutex {
     return waiting_.load(std::memory_order_relaxed) == 0 && mu_.try_lock_shared();
   }
   void AssertHeld() const CURVEFS_ASSERT_CAPABILITY(this) {}
-  void AssertHeldShared() const CURVEFS_ASSERT_SHARED_CAPABILITY(this) {}
 
  private:
   std::atomic<int> waiting_{0};  // The number of waiting writers.

@@ -41,5 +41,4 @@
 // ASSERT: the lock counts as held after the call. NO_THREAD_SAFETY_ANALYSIS: the function is not checked; add
 // a comment that explains why.
 #define CURVEFS_ASSERT_CAPABILITY(x) CURVEFS_ATTRIBUTE(assert_capability(x))
-#define CURVEFS_ASSERT_SHARED_CAPABILITY(x) CURVEFS_ATTRIBUTE(assert_shared_capability(x))
 #define CURVEFS_NO_THREAD_SAFETY_ANALYSIS CURVEFS_ATTRIBUTE(no_thread_safety_analysis)

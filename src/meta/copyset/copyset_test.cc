@@ -11,6 +11,7 @@
 #include "meta/model/ops/create.h"
 #include "meta/model/ops/file_data.h"
 #include "meta/model/ops/names.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/rocks_disk.h"
 #include "test/support/sim_disk.h"
 

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "store/cache/disk_cache_store.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::object {
 namespace {

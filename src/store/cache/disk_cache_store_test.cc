@@ -12,6 +12,7 @@
 #include "store/object_format.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::object {

@@ -13,6 +13,7 @@
 
 #include "test/support/fault_object_store.h"
 #include "test/support/golden.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::object {
 namespace {

@@ -22,7 +22,7 @@ using Verdict = std::optional<HttpReply>;
 constexpr const char* kSse = "x-amz-server-side-encryption";
 
 bool CreatesObject(const HttpRequest& r) {
-  return (r.method == "PUT" && r.query.empty()) || r.query.starts_with("uploads");
+  return r.method == "PUT" && r.query.empty();
 }
 
 Verdict Denied() {

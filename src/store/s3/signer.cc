@@ -1,7 +1,9 @@
 #include "store/s3/signer.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_join.h>
+
 #include <algorithm>
-#include <cctype>
 #include <map>
 
 #include "common/base/format.h"
@@ -11,13 +13,6 @@ namespace curvefs::object::s3 {
 namespace {
 
 constexpr std::string_view kAlgorithm = "AWS4-HMAC-SHA256";
-
-std::string Lower(std::string_view text) {
-  std::string out(text);
-  std::ranges::transform(out, out.begin(),
-                         [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-  return out;
-}
 
 // Removes leading and trailing whitespace, and collapses other whitespace to single spaces.
 std::string Trimmed(std::string_view value) {
@@ -38,21 +33,14 @@ std::string CanonicalQuery(const std::vector<std::pair<std::string, std::string>
   for (const auto& [name, value] : query)
     encoded.emplace_back(UriEncode(name, false), UriEncode(value, false));
   std::ranges::sort(encoded);
-  std::string out;
-  for (const auto& [name, value] : encoded) {
-    if (!out.empty()) out += '&';
-    out += name;
-    out += '=';
-    out += value;
-  }
-  return out;
+  return absl::StrJoin(encoded, "&", absl::PairFormatter("="));
 }
 
 std::string Authorization(const SignableRequest& request, const Credentials& credentials, Timestamp time,
                           std::string_view region, std::string_view service) {
   std::map<std::string, std::string> headers;  // The values of a repeated header are joined by commas.
   for (const auto& [name, value] : request.headers) {
-    auto [it, fresh] = headers.try_emplace(Lower(name), Trimmed(value));
+    auto [it, fresh] = headers.try_emplace(absl::AsciiStrToLower(name), Trimmed(value));
     if (!fresh) it->second += "," + Trimmed(value);
   }
   std::string canonical = request.method + "\n" + request.path + "\n" + CanonicalQuery(request.query) + "\n";

@@ -12,6 +12,7 @@
 #include "meta/model/ops/rename.h"
 #include "meta/model/transaction_runner.h"
 #include "meta/model/transaction_support_test.h"
+#include "test/support/memory_object_store.h"
 #include "tools/fsck/fsck_checker.h"
 
 namespace curvefs::tools {

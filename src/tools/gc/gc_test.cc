@@ -10,6 +10,7 @@
 #include "client/host/fs_dir.h"
 #include "meta/model/keys.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 #include "tools/fsck/offline.h"
 

@@ -16,6 +16,7 @@
 #include "meta/model/records.h"
 #include "store/object_store.h"
 #include "test/integration/cluster/cluster.h"
+#include "test/support/memory_object_store.h"
 #include "tools/fsck/exclusive_state.h"
 
 namespace curvefs::cluster {

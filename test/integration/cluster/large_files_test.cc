@@ -6,6 +6,7 @@
 #include "common/base/crc32c.h"
 #include "store/object_store.h"
 #include "test/integration/cluster/meta_of_three.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::client {
 namespace {

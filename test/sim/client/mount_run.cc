@@ -9,6 +9,7 @@
 #include "common/base/log.h"
 #include "test/sim/client/mount.h"
 #include "test/sim/copyset_machine.h"
+#include "test/support/memory_object_store.h"
 
 namespace curvefs::sim {
 namespace {

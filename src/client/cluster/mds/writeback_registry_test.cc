@@ -5,6 +5,7 @@
 #include "client/cluster/mds/mds_fixture_test.h"
 #include "client/cluster/mds/mds_session.h"
 #include "test/support/fault_object_store.h"
+#include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::client {

@@ -1,3 +1,5 @@
+#include "test/support/memory_object_store.h"
+
 #include <map>
 #include <memory>
 

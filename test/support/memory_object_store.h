@@ -1,0 +1,12 @@
+// An ObjectStore in memory.
+#pragma once
+
+#include <memory>
+
+#include "store/object_store.h"
+
+namespace curvefs::object {
+
+std::unique_ptr<ObjectStore> MakeMemoryObjectStore();
+
+}  // namespace curvefs::object
