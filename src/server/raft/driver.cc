@@ -13,6 +13,14 @@ namespace {
 constexpr uint64_t kApplyBatchBytes = 4 << 20;
 constexpr char kRemovedReason[] = "this replica was removed from its Raft group";
 
+// A membership change takes effect only after its commit index is durable. Once the change is visible, a
+// removed replica may be destroyed. A replica that then forgot the commit in a crash would need that
+// replica's vote forever.
+bool CommitsChange(const Ready& ready) {
+  return std::ranges::any_of(ready.committed,
+                             [](const EngineEntry& e) { return e.kind == EntryKind::kChange; });
+}
+
 }  // namespace
 
 Driver::Driver(HostContext& host, GroupId group, const EngineGroup& start, StateMachine& machine,
@@ -46,13 +54,12 @@ Status Driver::Submit(Payload payload, const MemberChange* change, Proposed done
   if (stopped() || !state_.leads) return Code::kNotLeader;
   const size_t bytes = payload->size();
   if (!proposals_.CanAdd(bytes)) return Code::kUnavailable;
-  const Handle handle = host_.NewHandle();
+  const Handle handle = payloads_.Add(std::move(payload));
   if (change) {
     host_.engine.ProposeChange(id(), handle, static_cast<uint32_t>(bytes), *change);
   } else {
     host_.engine.Propose(id(), handle, static_cast<uint32_t>(bytes));
   }
-  payloads_[handle] = std::move(payload);
   proposals_.Add(handle, bytes, change != nullptr, std::move(done));
   return {};
 }
@@ -146,7 +153,7 @@ void Driver::ContinueLeaderTransfer() {
 
 void Driver::Campaign() {
   Wake();
-  if (!stopped() && !LeaderMayHoldLease() && !installing()) host_.engine.Campaign(id());
+  if (!stopped() && !lease_.LeaderMayHoldLease() && !installing()) host_.engine.Campaign(id());
 }
 
 void Driver::CheckpointNow() {
@@ -243,32 +250,14 @@ bool Driver::IsPlausible(const Message& m) const {
   }
 }
 
-bool Driver::LeaderMayHoldLease() const {
-  return lease_.enabled() && state_.ticks - leader_seen_tick_ < host_.options.election_ticks;
-}
-
-// A leader's lease relies on its followers not voting for an election timeout. See ADR 0009.
-bool Driver::WouldBreakLease(const Message& m) const {
-  // A restarted replica does not remember its last heartbeat, so it waits a full timeout before it votes.
-  const bool vote_request = m.type == MessageType::kVote || m.type == MessageType::kPreVote;
-  if (vote_request && lease_.enabled() && state_.ticks < host_.options.election_ticks &&
-      !host_.options.bug.Is(Bug::kVoteAfterRestart)) {
-    return true;
-  }
-  // A rejection with a higher term would make the engine forget its leader and become free to vote. If that
-  // term has a leader, the leader will contact us.
-  return m.reject && m.term > state_.engine.hard.term && !state_.is_leader && state_.engine.leader &&
-         LeaderMayHoldLease();
-}
-
 void Driver::Receive(Message message) {
   if (stopped() || message.to != state_.self || message.type == MessageType::kCheckpoint) return;
   if (!IsPlausible(message)) return;
   if (message.type == MessageType::kAppend || message.type == MessageType::kHeartbeat) {
-    leader_seen_tick_ = state_.ticks;
+    lease_.OnLeaderSeen();
   }
   quiescence_.OnMessage(message);
-  if (WouldBreakLease(message)) return;
+  if (lease_.WouldBreakLease(message)) return;
   if (message.type == MessageType::kAppendReply) {
     outgoing_.OnAppendReply(message);
     preferred_.OnAppendReply(message);
@@ -276,14 +265,9 @@ void Driver::Receive(Message message) {
   size_t bytes = 0;
   for (const Entry& e : message.entries) bytes += BytesOf(e.payload).size();
   // Drop the message instead of letting a slow disk exhaust memory. The leader will resend it.
-  if (bytes > 0 && payload_bytes_ > host_.options.max_pending_bytes) return;
+  if (bytes > 0 && payloads_.full()) return;
   std::vector<Handle> handles;
-  for (Entry& e : message.entries) {
-    handles.push_back(e.payload ? host_.NewHandle() : 0);
-    if (!e.payload) continue;
-    payload_bytes_ += e.payload->size();
-    payloads_[handles.back()] = e.payload;
-  }
+  for (const Entry& e : message.entries) handles.push_back(e.payload ? payloads_.AddReceived(e.payload) : 0);
   host_.engine.Step(id(), message, handles);
 }
 
@@ -314,7 +298,7 @@ void Driver::OnOutput(Output& out, Handle watermark) {
     return Stop({Code::kCorrupt, fmt::format("the Raft engine detected an inconsistency: {}", out.panic)});
   }
   for (Handle handle : out.dropped) {
-    payloads_.erase(handle);
+    payloads_.Remove(handle);
     proposals_.OnDropped(handle);
   }
   UpdateRole(out.status);
@@ -330,15 +314,17 @@ void Driver::OnOutput(Output& out, Handle watermark) {
     // A checkpoint in progress may be new enough. If it is not, the engine asks again.
     if (!checkpoint_policy_.in_progress()) checkpoint_policy_.Request();
   }
+  // An accepted checkpoint is part of the next Ready. Discard one that the engine has rejected.
+  if (stepped_checkpoint_ && (out.ready ? !out.ready->checkpoint : phase_ == Phase::kIdle)) {
+    stepped_checkpoint_ = false;
+    incoming_.Reset();
+  }
   if (!out.ready) {
-    // An accepted checkpoint would have produced a Ready.
-    if (stepped_checkpoint_ && phase_ == Phase::kIdle) DropReceivedCheckpoint();
     if (checkpoint_policy_.requested()) MaybeCheckpoint();
     return;
   }
   ready_ = std::move(*out.ready);
   ready_watermark_ = watermark;
-  if (stepped_checkpoint_ && !ready_.checkpoint) DropReceivedCheckpoint();
   proposals_.OnAppended(ready_.entries, watermark);
   if (ready_.checkpoint) return RestoreCheckpoint();
   Persist();
@@ -402,13 +388,9 @@ void Driver::Persist() {
   std::vector<Entry> entries;
   // The engine lists an entry in only one Ready, so its payload is still in payloads_.
   for (const EngineEntry& e : ready_.entries) {
-    Payload payload;
-    if (e.handle != 0) {
-      auto it = payloads_.find(e.handle);
-      if (it == payloads_.end()) {
-        return Stop({Code::kCorrupt, fmt::format("the Raft engine returned the unknown entry {}", e.index)});
-      }
-      payload = it->second;
+    Payload payload = payloads_.Find(e.handle);
+    if (e.handle != 0 && !payload) {
+      return Stop({Code::kCorrupt, fmt::format("the Raft engine returned the unknown entry {}", e.index)});
     }
     entries.push_back({.term = e.term, .index = e.index, .kind = e.kind, .payload = std::move(payload)});
   }
@@ -417,7 +399,7 @@ void Driver::Persist() {
     LogWarning("failed to append to the Raft log; will retry", {{"copyset", id()}, {"error", s}});
     return;
   }
-  if (!ready_.must_sync && !ready_.checkpoint && !ReadyCommitsChange()) return FinishReady();
+  if (!ready_.must_sync && !ready_.checkpoint && !CommitsChange(ready_)) return FinishReady();
   phase_ = Phase::kPersisting;
   sync_ticket_ = host_.RequestSync(id());
   if (bug.Is(Bug::kSendBeforePersist)) SendMessages(std::exchange(ready_.messages, {}));
@@ -425,24 +407,16 @@ void Driver::Persist() {
   if (stopped()) return;
   if (state_.is_leader && bug.Is(Bug::kCountUnsyncedOwn)) return FinishReady();
   // Committed entries that were already in the log need not wait for the sync of the new ones.
-  if (!ready_.checkpoint && !ready_.entries.empty() && !ReadyCommitsChange()) {
+  if (!ready_.checkpoint && !ready_.entries.empty() && !CommitsChange(ready_)) {
     (void)ApplyCommitted(ready_.entries.front().index);
   }
-}
-
-// A membership change takes effect only after its commit index is durable. Once the change is visible, a
-// removed replica may be destroyed. A replica that then forgot the commit in a crash would need that
-// replica's vote forever.
-bool Driver::ReadyCommitsChange() const {
-  return std::ranges::any_of(ready_.committed,
-                             [](const EngineEntry& e) { return e.kind == EntryKind::kChange; });
 }
 
 // The leader sends appends and heartbeats in parallel with its own sync (Ongaro's thesis, section 10.2.1).
 // This is safe because the engine counts the leader's copy of an entry only at Advance, which follows the
 // sync. A message still waits if its commit index covers an entry of this Ready.
 void Driver::SendBeforeSync(const HardState& durable) {
-  if (!state_.is_leader || ready_.checkpoint || ready_.entries.empty() || ReadyCommitsChange()) return;
+  if (!state_.is_leader || ready_.checkpoint || ready_.entries.empty() || CommitsChange(ready_)) return;
   // A new term or vote must be durable before any message is sent.
   if (ready_.hard && (ready_.hard->term != durable.term || ready_.hard->vote != durable.vote)) return;
   const Index first = ready_.entries.front().index;
@@ -469,9 +443,7 @@ void Driver::FinishReady() {
   SendMessages(std::exchange(ready_.messages, {}));
   if (stopped() || !ApplyCommitted(~Index{0})) return;
   reads_.OnConfirmed(ready_.reads);
-  payloads_.erase(payloads_.begin(), payloads_.lower_bound(ready_watermark_));
-  payload_bytes_ = 0;
-  for (const auto& [handle, payload] : payloads_) payload_bytes_ += payload->size();
+  payloads_.RemoveBelow(ready_watermark_);
   ready_ = {};
   phase_ = Phase::kIdle;
   if (WasRemoved()) {
@@ -505,7 +477,11 @@ void Driver::SendMessages(std::vector<EngineMessage> messages) {
     out.allow_batching = CanDelay(m);
     static_cast<MessageHead&>(out) = std::move(m);
     out.group = id();
-    if (LoadEntries(m.entries, &out.entries)) host_.transport.Send(std::move(out));
+    if (Status s = payloads_.LoadEntries(m.entries, &out.entries); s.ok()) {
+      host_.transport.Send(std::move(out));
+    } else if (s.code() != Code::kNotFound) {
+      Stop(std::move(s));
+    }
   }
 }
 
@@ -515,30 +491,6 @@ void Driver::SendMessages(std::vector<EngineMessage> messages) {
 bool Driver::CanDelay(const EngineMessage& m) const {
   if (!state_.is_leader || m.type != MessageType::kAppend || transfer_ || resigning_ticks_ > 0) return false;
   return m.entries.empty() || (!host_.sync_running() && preferred_.CanCommitWithout(m.to));
-}
-
-// Attaches the payloads to a message's entries, from memory or from the log. Returns false if an entry has
-// been replaced or compacted since the engine created the message, which makes the message obsolete.
-bool Driver::LoadEntries(const std::vector<EngineEntry>& from, std::vector<Entry>* to) {
-  to->reserve(from.size());
-  while (to->size() < from.size()) {
-    const EngineEntry& e = from[to->size()];
-    auto it = e.handle == 0 ? payloads_.end() : payloads_.find(e.handle);
-    if (it != payloads_.end()) {
-      to->push_back({.term = e.term, .index = e.index, .kind = e.kind, .payload = it->second});
-      continue;
-    }
-    auto entries = host_.log.Read(id(), e.index, from.back().index + 1, UINT64_MAX);
-    if (!entries) {
-      if (entries.error().code() != Code::kNotFound) Stop(entries.error());
-      return false;
-    }
-    for (Entry& entry : *entries) {
-      if (entry.term != from[to->size()].term) return false;
-      to->push_back(std::move(entry));
-    }
-  }
-  return true;
 }
 
 // Applies the Ready's committed entries with indexes below `limit`. Returns false if that stopped the group.
@@ -642,11 +594,6 @@ void Driver::StepReceivedCheckpoint() {
   stepped_checkpoint_ = true;
 }
 
-void Driver::DropReceivedCheckpoint() {
-  stepped_checkpoint_ = false;
-  incoming_.Reset();
-}
-
 // ---- Removal and shutdown
 
 // A joining replica has no members until it receives its first checkpoint.
@@ -666,10 +613,10 @@ void Driver::ResignAfterRemoval() {
   if (!state_.is_leader) {
     // The next leader may not know yet that the removal is committed, and in a group of two it needs this
     // replica's acknowledgments to find out. It stops sending to this replica once it knows.
-    if (state_.ticks - leader_seen_tick_ > 2 * timeout) FinishRemoval();
+    if (lease_.ticks_without_leader() > 2 * timeout) FinishRemoval();
     return;
   }
-  leader_seen_tick_ = state_.ticks;
+  lease_.OnLeaderSeen();
   if (resigning_ticks_ > 2 * timeout) return FinishRemoval();
   if (resigning_ticks_ % timeout == 0) {
     const std::vector<ReplicaId>& voters = state_.members.voters;

@@ -2,14 +2,12 @@
 // processes each Ready that the engine produces in this order: persist, send, apply, advance. ADR 0005 lists
 // the rules that it follows.
 //
-// It delegates to ProposalTracker, ReadQueue, LeaderLease, Quiescence, PreferredFollowers, CheckpointPolicy,
-// OutgoingCheckpoints and CheckpointReceiver. Only Host uses this class directly; other code sees it as a
-// Group. Not thread-safe.
+// It delegates to the components at the end of the class. Only Host uses this class directly; other code
+// sees it as a Group. Not thread-safe.
 #pragma once
 
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -21,6 +19,7 @@
 #include "server/raft/group.h"
 #include "server/raft/leader_lease.h"
 #include "server/raft/outgoing_checkpoints.h"
+#include "server/raft/pending_payloads.h"
 #include "server/raft/preferred_followers.h"
 #include "server/raft/proposal_tracker.h"
 #include "server/raft/quiescence.h"
@@ -100,18 +99,14 @@ class Driver final : public Group {
 
   // Incoming messages.
   bool IsPlausible(const Message& message) const;
-  bool WouldBreakLease(const Message& message) const;
-  bool LeaderMayHoldLease() const;
 
   // Processing a Ready.
   void RestoreCheckpoint();
   void Persist();
-  bool ReadyCommitsChange() const;
   void SendBeforeSync(const HardState& durable);
   void FinishReady();
   void SendMessages(std::vector<EngineMessage> messages);
   bool CanDelay(const EngineMessage& message) const;
-  bool LoadEntries(const std::vector<EngineEntry>& from, std::vector<Entry>* to);
   bool ApplyCommitted(Index limit);
   void ApplyMemberChange(const Entry& entry);
 
@@ -119,7 +114,6 @@ class Driver final : public Group {
   void MaybeCheckpoint();
   void OnCheckpointTaken(Result<CheckpointMeta> taken);
   void StepReceivedCheckpoint();
-  void DropReceivedCheckpoint();
   // True from when the engine is given a checkpoint until the log has been durably reset to follow it.
   bool installing() const {
     return stepped_checkpoint_ || (phase_ != Phase::kIdle && ready_.checkpoint.has_value());
@@ -140,9 +134,8 @@ class Driver final : public Group {
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 
   ReplicaState state_;
-  Term leader_term_ = 0;           // The last term in which this replica was the leader.
-  uint64_t leader_seen_tick_ = 0;  // When the last append or heartbeat arrived.
-  uint32_t resigning_ticks_ = 0;   // Nonzero once this leader has applied its own removal.
+  Term leader_term_ = 0;          // The last term in which this replica was the leader.
+  uint32_t resigning_ticks_ = 0;  // Nonzero once this leader has applied its own removal.
   bool removed_ = false;
   Status failure_;
   std::optional<Promotion> promotion_;
@@ -153,10 +146,9 @@ class Driver final : public Group {
   Handle ready_watermark_ = 0;
   uint64_t sync_ticket_ = 0;  // Identifies the sync that kPersisting waits for.
   bool sync_failed_ = false;
-  std::map<Handle, Payload> payloads_;  // The payloads of the entries that are not durable yet.
-  size_t payload_bytes_ = 0;            // Their size, without proposals made since the last Ready.
-  bool stepped_checkpoint_ = false;     // The engine was given the checkpoint in incoming_.
+  bool stepped_checkpoint_ = false;  // The engine was given the checkpoint in incoming_.
 
+  PendingPayloads payloads_{host_, state_.group};
   ProposalTracker proposals_{host_.options};
   Quiescence quiescence_{host_, state_};
   LeaderLease lease_{host_.options, state_};

@@ -16,6 +16,19 @@ void LeaderLease::StartTerm() {
   Revoke();
 }
 
+bool LeaderLease::WouldBreakLease(const Message& m) const {
+  // A restarted replica does not remember its last heartbeat, so it waits a full timeout before it votes.
+  const bool vote_request = m.type == MessageType::kVote || m.type == MessageType::kPreVote;
+  if (vote_request && enabled() && state_.ticks < options_.election_ticks &&
+      !options_.bug.Is(Bug::kVoteAfterRestart)) {
+    return true;
+  }
+  // A rejection with a higher term would make the engine forget its leader and become free to vote. If that
+  // term has a leader, the leader will contact us.
+  return m.reject && m.term > state_.engine.hard.term && !state_.is_leader && state_.engine.leader &&
+         LeaderMayHoldLease();
+}
+
 // An interval that one clock measured lasts at least this fraction as long on any other clock.
 double LeaderLease::DriftFactor() const {
   return (1 - options_.lease.max_drift) / (1 + options_.lease.max_drift);

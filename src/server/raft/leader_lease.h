@@ -41,6 +41,13 @@ class LeaderLease {
   void RecordGrant(SteadyTime until) { granted_until_ = std::max(granted_until_, until); }
   bool HasActiveGrants() const { return enabled() && Now() < granted_until_; }
 
+  // The follower's side of the lease. Call OnLeaderSeen for each append and heartbeat.
+  void OnLeaderSeen() { leader_seen_tick_ = state_.ticks; }
+  uint64_t ticks_without_leader() const { return state_.ticks - leader_seen_tick_; }
+  bool LeaderMayHoldLease() const { return enabled() && ticks_without_leader() < options_.election_ticks; }
+  // True if `message` must be dropped, because it could make this replica vote during the leader's lease.
+  bool WouldBreakLease(const Message& message) const;
+
  private:
   Duration Length() const;
   double DriftFactor() const;
@@ -49,6 +56,7 @@ class LeaderLease {
   const ReplicaState& state_;
   SteadyTime until_{};
   SteadyTime granted_until_{};
+  uint64_t leader_seen_tick_ = 0;
   bool disabled_for_term_ = false;
 };
 
