@@ -33,7 +33,6 @@ struct Peer {
 
   // The remaining fields belong to the loop.
   std::optional<net::Address> address;
-  bool removed = false;
   std::unique_ptr<net::Dialer> dialer;
   ConnectionPtr link;
   std::string info_sent;         // The last info sent on `link`.
@@ -87,7 +86,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   void OnLoop(std::function<void()> call);
 
   net::DialerOptions DialOptions(const Peer& peer, net::Role role) const;
-  void SetAddress(const PeerPtr& peer, std::optional<net::Address> address);
+  void SetAddress(const PeerPtr& peer, net::Address address);
   void MaybeDial(const PeerPtr& peer);
   void Dial(const PeerPtr& peer);
   void UseLink(const PeerPtr& peer, ConnectionPtr connection);
@@ -196,10 +195,9 @@ net::DialerOptions Rep::DialOptions(const Peer& peer, net::Role role) const {
   return dial;
 }
 
-void Rep::SetAddress(const PeerPtr& peer, std::optional<net::Address> address) {
-  if (closed || (address && peer->address == address)) return;
-  if (peer->address || !address) DropLinks(peer);
-  peer->removed = !address;
+void Rep::SetAddress(const PeerPtr& peer, net::Address address) {
+  if (closed || peer->address == address) return;
+  if (peer->address) DropLinks(peer);
   peer->address = std::move(address);
   MaybeDial(peer);
 }
@@ -237,7 +235,7 @@ void Rep::Dial(const PeerPtr& peer) {
 // The newest connection replaces the previous one, because its dialer must have given up on that one. Both
 // ends therefore converge on the same connection, and messages of two connections never interleave.
 void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
-  if (closed || peer->removed) return connection->Abandon();
+  if (closed) return connection->Abandon();
   if (peer->link) {
     std::exchange(peer->link, nullptr)->Abandon();
     peer->queue.Close();
@@ -573,10 +571,6 @@ Status NetTransport::Admit(const net::Hello& theirs, net::Hello* reply) {
     return {Code::kInvalid,
             fmt::format("the connecting peer has the invalid or duplicate metaserver id {}", theirs.sender)};
   if (rep_->receiver == nullptr) return {Code::kUnavailable, "the metaserver is still starting"};
-  PeerPtr peer = rep_->FindPeer(theirs.sender, false);
-  if (peer && peer->removed) {
-    return {Code::kInvalid, fmt::format("metaserver {} was removed from the cluster", theirs.sender)};
-  }
   reply->sender = rep_->self;
   reply->incarnation = rep_->options.incarnation;
   return {};
@@ -601,7 +595,7 @@ void NetTransport::Adopt(net::ConnectionPtr connection) {
     peer->dialer.reset();
     return rep.UseLink(peer, std::move(connection));
   }
-  if (theirs.role != net::Role::kPeerCheckpoints || peer->removed) return connection->Abandon();
+  if (theirs.role != net::Role::kPeerCheckpoints) return connection->Abandon();
   if (peer->chunks_in_link) peer->chunks_in_link->Abandon();
   peer->chunks_in_link = connection;
   connection->Start({.frame =
@@ -619,11 +613,6 @@ void NetTransport::SetPeer(ProcessId id, net::Address address) {
   rep_->loop.Post([rep = rep_, peer = rep_->FindPeer(id, true), address = std::move(address)] {
     rep->SetAddress(peer, address);
   });
-}
-
-void NetTransport::RemovePeer(ProcessId id) {
-  if (PeerPtr peer = rep_->FindPeer(id, false))
-    rep_->loop.Post([rep = rep_, peer] { rep->SetAddress(peer, std::nullopt); });
 }
 
 void NetTransport::SetRoute(GroupId group, ReplicaId replica, ProcessId process) {

@@ -92,8 +92,6 @@ class NetTransport final : public Transport {
 
   // Sets a peer's address. If the address changes, the existing connections are closed.
   void SetPeer(ProcessId peer, net::Address address);
-  // Disconnects the peer and rejects its connections until the next SetPeer.
-  void RemovePeer(ProcessId peer);
   // Records which process hosts a replica. Routes are also learned from incoming messages.
   void SetRoute(GroupId group, ReplicaId replica, ProcessId process);
   void RemoveRoutes(GroupId group);

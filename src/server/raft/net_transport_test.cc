@@ -249,16 +249,6 @@ TEST(NetTransport, FollowsAddressChange) {
   EXPECT_TRUE(p.Run([&] { return moved.Last(GroupId(3)) == 4; }));
 }
 
-TEST(NetTransport, RejectsRemovedPeer) {
-  Pair p;
-  ASSERT_TRUE(p.Connect());
-  p.a.transport->RemovePeer(2);
-  ASSERT_TRUE(p.Run([&] { return !p.a.transport->connected(2) && !p.b.transport->connected(1); }));
-  // The removed peer dials and is rejected.
-  p.Run([] { return false; }, 150ms);
-  EXPECT_FALSE(p.b.transport->connected(1));
-}
-
 TEST(NetTransport, DeliversOnLoopThatOwnsGroup) {
   AsioLoop other;
   Pair p;

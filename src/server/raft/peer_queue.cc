@@ -95,13 +95,6 @@ std::optional<std::string> PeerQueue::TakeBundle() {
   return bundle;
 }
 
-void PeerQueue::PutBack(std::string bundle) {
-  MutexLock lock(mu_);
-  if (!open_) return;
-  bytes_ += bundle.size();
-  bundles_.push_front(std::move(bundle));
-}
-
 std::optional<CheckpointChunk> PeerQueue::TakeChunk() {
   MutexLock lock(mu_);
   if (chunks_.empty()) {

@@ -51,7 +51,6 @@ class PeerQueue {
 
   // Removes and returns the oldest bundle, if there is one.
   std::optional<std::string> TakeBundle();
-  void PutBack(std::string bundle);
   std::optional<CheckpointChunk> TakeChunk();
 
   // The queue is open while there is a connection. Closing it discards the queued messages.

@@ -343,13 +343,11 @@ Result<std::vector<RetainedReplica>> ServerDir::Retained() const {
   ASSIGN_OR_RETURN(const auto names, disk_.List(dir_ + std::string(kCopysets)));
   std::vector<RetainedReplica> found;
   for (const std::string& name : names) {
-    const auto destroyed = DestroyedAt(name);
-    if (!destroyed) continue;
+    if (!DestroyedAt(name)) continue;
     const std::string path = dir_ + std::string(kCopysets) + "/" + name;
     const auto text = disk_.ReadWholeFile(path + std::string(kCopysetFile), 64 << 10);
     if (!text) continue;
-    if (auto description = ParseCopyset(*text, path))
-      found.push_back({*std::move(description), path, *destroyed});
+    if (auto description = ParseCopyset(*text, path)) found.push_back({*std::move(description), path});
   }
   return found;
 }

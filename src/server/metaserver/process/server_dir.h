@@ -52,7 +52,6 @@ struct CopysetDescription {
 struct RetainedReplica {
   CopysetDescription description;
   std::string path;
-  int64_t destroyed_s = 0;  // Unix time
 };
 
 class ServerDir {

@@ -40,7 +40,6 @@ class UsageAuthority {
   // Returns false once every other copyset has reported that it has no quotas, or has been silent too long.
   bool PeersMayHaveQuotas() const;
   bool InRound(InodeId subject) const { return rounds_.contains(subject); }
-  bool has_rounds() const { return !rounds_.empty(); }
   bool recalling() const { return recalling_; }  // See UsageSubscriber::recalling.
 
  private:
