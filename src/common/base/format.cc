@@ -10,6 +10,10 @@ std::string FormatDuration(Duration duration) {
   return duration == Duration::zero() ? "0s" : absl::FormatDuration(absl::FromChrono(duration));
 }
 
+fmt::appender internal::PlainFormatter::Write(std::string_view text, fmt::format_context& context) {
+  return std::copy(text.begin(), text.end(), context.out());
+}
+
 std::string HexEncode(std::string_view bytes) {
   return absl::BytesToHexString(absl::string_view(bytes.data(), bytes.size()));
 }

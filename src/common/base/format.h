@@ -23,28 +23,37 @@ std::string Base64Encode(std::string_view bytes);
 // Returns kInvalid unless `text` is exactly what Base64Encode produces for some input.
 Result<std::string> Base64Decode(std::string_view text);
 
+namespace internal {
+// The base of our formatters, which accept no format specification. Deriving from one of fmt's formatters
+// would compile its padding and number conversion into every translation unit.
+struct PlainFormatter {
+  constexpr auto parse(fmt::format_parse_context& context) { return context.begin(); }
+  static fmt::appender Write(std::string_view text, fmt::format_context& context);
+};
+}  // namespace internal
+
 }  // namespace curvefs
 
 // Formats as Status::ToString().
 template <>
-struct fmt::formatter<curvefs::Status> : fmt::formatter<std::string_view> {
+struct fmt::formatter<curvefs::Status> : curvefs::internal::PlainFormatter {
   auto format(const curvefs::Status& status, fmt::format_context& context) const {
-    return fmt::formatter<std::string_view>::format(status.ToString(), context);
+    return Write(status.ToString(), context);
   }
 };
 
 // Formats as CodeName().
 template <>
-struct fmt::formatter<curvefs::Code> : fmt::formatter<std::string_view> {
+struct fmt::formatter<curvefs::Code> : curvefs::internal::PlainFormatter {
   auto format(curvefs::Code code, fmt::format_context& context) const {
-    return fmt::formatter<std::string_view>::format(curvefs::CodeName(code), context);
+    return Write(curvefs::CodeName(code), context);
   }
 };
 
 // Formats as the underlying integer.
 template <typename Tag, typename Rep>
-struct fmt::formatter<curvefs::StrongId<Tag, Rep>> : fmt::formatter<Rep> {
+struct fmt::formatter<curvefs::StrongId<Tag, Rep>> : curvefs::internal::PlainFormatter {
   auto format(curvefs::StrongId<Tag, Rep> id, fmt::format_context& context) const {
-    return fmt::formatter<Rep>::format(id.value, context);
+    return Write(fmt::format("{}", id.value), context);
   }
 };

@@ -5,160 +5,101 @@
 #include <cstdlib>
 #include <cstring>
 
-namespace curvefs {
+#include "common/base/error_numbers.h"
 
-std::string_view CodeName(Code code) {
-  switch (code) {
-    case Code::kOk:
-      return "ok";
-    case Code::kNotFound:
-      return "not found";
-    case Code::kExists:
-      return "exists";
-    case Code::kNotDirectory:
-      return "not a directory";
-    case Code::kIsDirectory:
-      return "is a directory";
-    case Code::kNotEmpty:
-      return "directory not empty";
-    case Code::kInvalid:
-      return "invalid";
-    case Code::kNameTooLong:
-      return "name too long";
-    case Code::kTooManyLinks:
-      return "too many links";
-    case Code::kNoSpace:
-      return "no space left";
-    case Code::kQuotaExceeded:
-      return "quota exceeded";
-    case Code::kNotPermitted:
-      return "not permitted";
-    case Code::kAccessDenied:
-      return "access denied";
-    case Code::kReadOnly:
-      return "read-only";
-    case Code::kLoop:
-      return "loop";
-    case Code::kFileTooBig:
-      return "file too big";
-    case Code::kNoAttribute:
-      return "no such attribute";
-    case Code::kBufferTooSmall:
-      return "buffer too small";
-    case Code::kTooBig:
-      return "too big";
-    case Code::kNotSupported:
-      return "not supported";
-    case Code::kStale:
-      return "stale";
-    case Code::kBusy:
-      return "busy";
-    case Code::kIo:
-      return "input/output error";
-    case Code::kCorrupt:
-      return "corrupt";
-    case Code::kNotLeader:
-      return "not leader";
-    case Code::kUnavailable:
-      return "unavailable";
-    case Code::kTimedOut:
-      return "timed out";
-    case Code::kInterrupted:
-      return "interrupted";
-    case Code::kWouldBlock:
-      return "would block";
-    case Code::kNoMemory:
-      return "out of memory";
-    case Code::kNoSuchExtent:
-      return "no such extent";
-    case Code::kBadHandle:
-      return "bad handle";
-    case Code::kCrossDevice:
-      return "cross-device";
-    case Code::kUnsupportedVersion:
-      return "unsupported version";
-    case Code::kFenced:
-      return "fenced";
-    case Code::kWrongPartition:
-      return "wrong partition";
-    case Code::kLocked:
-      return "locked by a transaction";
-    case Code::kNotOwner:
-      return "not the owner of the data store";
+namespace curvefs {
+namespace {
+
+struct CodeInfo {
+  Code code;
+  std::string_view name;
+  int error_number;
+  bool from_errno = false;  // Whether FromErrno returns this code for `error_number`.
+};
+constexpr CodeInfo kCodes[] = {
+    {Code::kOk, "ok", 0},
+    {Code::kNotFound, "not found", ENOENT, true},
+    {Code::kExists, "exists", EEXIST, true},
+    {Code::kNotDirectory, "not a directory", ENOTDIR, true},
+    {Code::kIsDirectory, "is a directory", EISDIR, true},
+    {Code::kNotEmpty, "directory not empty", ENOTEMPTY, true},
+    {Code::kInvalid, "invalid", EINVAL, true},
+    {Code::kNameTooLong, "name too long", ENAMETOOLONG, true},
+    {Code::kTooManyLinks, "too many links", EMLINK, true},
+    {Code::kNoSpace, "no space left", ENOSPC, true},
+    {Code::kQuotaExceeded, "quota exceeded", EDQUOT, true},
+    {Code::kNotPermitted, "not permitted", EPERM, true},
+    {Code::kAccessDenied, "access denied", EACCES, true},
+    {Code::kReadOnly, "read-only", EROFS, true},
+    {Code::kLoop, "loop", EINVAL},
+    {Code::kFileTooBig, "file too big", EFBIG, true},
+    {Code::kNoAttribute, "no such attribute", ENODATA},
+    {Code::kBufferTooSmall, "buffer too small", ERANGE},
+    {Code::kTooBig, "too big", E2BIG},
+    // ENOSYS would disable the operation for the rest of the mount.
+    {Code::kNotSupported, "not supported", EOPNOTSUPP, true},
+    {Code::kStale, "stale", ESTALE},
+    {Code::kBusy, "busy", EBUSY, true},
+    {Code::kIo, "input/output error", EIO},
+    {Code::kCorrupt, "corrupt", EIO},
+    {Code::kNotLeader, "not leader", EIO},
+    {Code::kUnavailable, "unavailable", EIO},
+    {Code::kTimedOut, "timed out", ETIMEDOUT},
+    {Code::kInterrupted, "interrupted", EINTR, true},
+    {Code::kWouldBlock, "would block", EAGAIN, true},
+    {Code::kNoMemory, "out of memory", ENOMEM, true},
+    {Code::kNoSuchExtent, "no such extent", ENXIO},
+    {Code::kBadHandle, "bad handle", EBADF},
+    {Code::kCrossDevice, "cross-device", EXDEV},
+    {Code::kUnsupportedVersion, "unsupported version", EIO},
+    {Code::kFenced, "fenced", EIO},
+    {Code::kWrongPartition, "wrong partition", EXDEV},
+    {Code::kLocked, "locked by a transaction", EBUSY},
+    {Code::kNotOwner, "not the owner of the data store", EROFS},
+};
+static_assert([] {
+  for (size_t i = 0; i <= std::to_underlying(kLastCode); ++i) {
+    if (std::to_underlying(kCodes[i].code) != i) return false;
   }
-  return "unknown code";
+  return true;
+}());
+
+}  // namespace
+
+// A peer can send an unknown code.
+std::string_view CodeName(Code code) {
+  return code <= kLastCode ? kCodes[std::to_underlying(code)].name : "unknown code";
+}
+
+int ToErrno(Code code) {
+  return code <= kLastCode ? kCodes[std::to_underlying(code)].error_number : EIO;
+}
+
+Status::Status(Code code, std::string message)
+    : code_(code), message_(message.empty() ? nullptr : new std::string(std::move(message))) {}
+
+Status::Status(const Status& other)
+    : code_(other.code_), message_(other.message_ ? new std::string(*other.message_) : nullptr) {}
+
+void Status::Deleter::operator()(std::string* message) const noexcept {
+  delete message;
+}
+
+const std::string& Status::message() const {
+  static const std::string* const none = new std::string();
+  return message_ ? *message_ : *none;
 }
 
 std::string Status::ToString() const {
   std::string s(CodeName(code_));
-  if (!message_.empty()) s += ": " + message_;
+  if (message_) s += ": " + *message_;
   return s;
 }
 
 Status FromErrno(int error, std::string_view what) {
-  Code code = Code::kIo;
-  switch (error) {
-    case ENOENT:
-      code = Code::kNotFound;
-      break;
-    case EEXIST:
-      code = Code::kExists;
-      break;
-    case ENOTDIR:
-      code = Code::kNotDirectory;
-      break;
-    case EISDIR:
-      code = Code::kIsDirectory;
-      break;
-    case ENOTEMPTY:
-      code = Code::kNotEmpty;
-      break;
-    case EINVAL:
-      code = Code::kInvalid;
-      break;
-    case ENAMETOOLONG:
-      code = Code::kNameTooLong;
-      break;
-    case EMLINK:
-      code = Code::kTooManyLinks;
-      break;
-    case ENOSPC:
-      code = Code::kNoSpace;
-      break;
-    case EDQUOT:
-      code = Code::kQuotaExceeded;
-      break;
-    case EPERM:
-      code = Code::kNotPermitted;
-      break;
-    case EACCES:
-      code = Code::kAccessDenied;
-      break;
-    case EROFS:
-      code = Code::kReadOnly;
-      break;
-    case EFBIG:
-      code = Code::kFileTooBig;
-      break;
-    case EOPNOTSUPP:
-      code = Code::kNotSupported;
-      break;
-    case EBUSY:
-      code = Code::kBusy;
-      break;
-    case EINTR:
-      code = Code::kInterrupted;
-      break;
-    case EAGAIN:
-      code = Code::kWouldBlock;
-      break;
-    case ENOMEM:
-    case EMFILE:
-    case ENFILE:
-      code = Code::kNoMemory;
-      break;
-    default:
-      break;
+  Code code = error == EMFILE || error == ENFILE ? Code::kNoMemory : Code::kIo;
+  for (const CodeInfo& info : kCodes) {
+    if (info.from_errno && info.error_number == error) code = info.code;
   }
   std::string message(what);
   message += ": ";

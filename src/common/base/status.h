@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <expected>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -82,12 +83,16 @@ class [[nodiscard]] Status {
  public:
   Status() = default;                 // Success.
   Status(Code code) : code_(code) {}  // NOLINT: a code converts implicitly.
-  Status(Code code, std::string message) : code_(code), message_(std::move(message)) {}
+  Status(Code code, std::string message);
+  Status(const Status& other);
+  Status(Status&&) = default;
+  Status& operator=(const Status& other) { return *this = Status(other); }
+  Status& operator=(Status&&) = default;
 
   bool ok() const { return code_ == Code::kOk; }
   explicit operator bool() const { return ok(); }
   Code code() const { return code_; }
-  const std::string& message() const { return message_; }
+  const std::string& message() const;
 
   // Returns "CODE NAME: MESSAGE", or only the code's name if there is no message.
   std::string ToString() const;
@@ -96,8 +101,14 @@ class [[nodiscard]] Status {
   friend bool operator==(const Status& a, const Status& b) { return a.code_ == b.code_; }
 
  private:
+  // Most statements move or destroy a Status. Inlining the code of std::string there would slow down the
+  // build.
+  struct Deleter {
+    void operator()(std::string* message) const noexcept;
+  };
+
   Code code_ = Code::kOk;
-  std::string message_;
+  std::unique_ptr<std::string, Deleter> message_;  // Null if there is no message.
 };
 
 template <typename T>
