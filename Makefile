@@ -34,8 +34,9 @@ build: deps
 
 demo:
 	@scripts/deps.sh build demo
-	@scripts/build.sh $(PRESET) curvefs-programs
+	@scripts/build.sh $(PRESET) curvefs
 	@scripts/demo.sh $(BUILD)/curvefs
+	@scripts/build.sh $(PRESET) curvefs-programs
 	@scripts/demo_cluster.sh $(BUILD)/curvefs || [ $$? -eq 77 ]
 
 # EXTRA_TESTS names further groups of scripts/test.sh.

@@ -1,0 +1,51 @@
+# The parts that demo.sh and demo_cluster.sh share. They set $source, the tree to copy, before they read this file.
+# shellcheck shell=bash
+
+fail() {
+  echo "demo: $1" >&2
+  exit 1
+}
+curvefs=$(readlink -f "${1:-build/release/curvefs}")
+[ -x "$curvefs" ] || fail "$curvefs does not exist; run 'make' first"
+[ -d "$source" ] || fail "$source does not exist; set DEMO_SOURCE to another directory"
+
+can_mount() {
+  [ -c /dev/fuse ] && (: <>/dev/fuse) 2>/dev/null && { [ "$(id -u)" -eq 0 ] || command -v fusermount3 >/dev/null; }
+}
+
+work=$(mktemp -d "${TMPDIR:-/tmp}/curvefs-demo.XXXXXX")
+dir=$work/fs cluster=$work/cluster one=$work/one two=$work/two log=$work/errors
+mkdir "$one" "$two"
+cleanup() {
+  local code=$?
+  trap - EXIT INT TERM
+  for mnt in "$one" "$two"; do
+    ! grep -qF " $mnt fuse" /proc/mounts || "$curvefs" umount "$mnt" 2>/dev/null ||
+      "$curvefs" umount --lazy "$mnt" 2>/dev/null || umount -l "$mnt" 2>/dev/null || true
+  done
+  [ ! -d "$cluster" ] || "$curvefs" cluster down --force "$cluster" >/dev/null 2>&1 || true
+  if [ $code -ne 0 ] && [ $code -ne 77 ]; then
+    echo "demo: failed" >&2
+    [ ! -s "$log" ] || head -20 "$log" >&2
+    [ ! -s "$dir/curvefs.log" ] || tail -20 "$dir/curvefs.log" >&2
+  fi
+  rm -rf --one-file-system "$work"
+  exit $code
+}
+trap cleanup EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM
+
+# [count=ENTRIES] step TEXT COMMAND...: runs the command, and prints its duration and its rate.
+step() {
+  local text=$1 start ms
+  shift
+  printf '  %-58s' "$text"
+  start=$(date +%s%N)
+  "$@" >"$work/out" 2>"$log" || { echo "failed"; head -20 "$work/out" >&2; exit 1; }
+  ms=$((($(date +%s%N) - start) / 1000000 + 1))
+  printf '%6d.%02d s%s\n' $((ms / 1000)) $((ms % 1000 / 10)) "${count:+   $((count * 1000 / ms)) entries/s}"
+}
+same() { diff -r --no-dereference "$source" "$1"; }
+# same_url [OPTION...] URL: compares a tree in CurveFS with the source, without a mount.
+same_url() { "$curvefs" cp -r "$@" "$work/back" && same "$work/back" && rm -rf "$work/back"; }
