@@ -24,8 +24,7 @@ add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-fram
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 # The programs and libcurvefs link the same static libraries. libcurvefs exports none of their symbols, so the compiler
 # may inline as it does in a program.
-set(CMAKE_POSITION_INDEPENDENT_CODE ON)
-add_compile_options(-fno-semantic-interposition)
+add_compile_options(-fPIC -fno-semantic-interposition)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   # Checks the annotations of src/common/base/thread_annotations.h. The beta checks cover the lock order.
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
@@ -49,6 +48,7 @@ if(MOLD)
 endif()
 
 find_package(absl REQUIRED)
+find_package(fmt REQUIRED)
 find_package(OpenSSL REQUIRED)
 find_package(PkgConfig REQUIRED)
 find_package(Protobuf REQUIRED)
@@ -78,6 +78,8 @@ else()
   include(src/server/raft/shim/find_go.cmake)
 endif()
 
+include(scripts/precompiled_headers.cmake)
+
 # Shortens the compile time of the targets that follow in this directory. It is for code that serves no file operations.
 macro(curvefs_optimize_lightly)
   add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
@@ -104,6 +106,7 @@ function(curvefs_library name)
   add_library(curvefs_${name} STATIC ${sources})
   target_include_directories(curvefs_${name} PUBLIC ${CMAKE_SOURCE_DIR}/src)
   target_link_libraries(curvefs_${name} PUBLIC ${ARG_USES} Threads::Threads)
+  curvefs_use_headers(curvefs_${name} common_headers)
 endfunction()
 
 # Defines the program NAME_test from the *_test.cc files in DIRS (default: the current directory), and registers it with
@@ -130,8 +133,10 @@ function(curvefs_test name)
   # Optimizing assertions takes longer than running them. The exceptions are tests with large simulations.
   if(name MATCHES "^(data|mds|meta)$")
     target_compile_options(${name}_test PRIVATE -Og)
+    curvefs_use_headers(${name}_test common_headers)
   else()
     target_compile_options(${name}_test PRIVATE -O0)
+    curvefs_use_headers(${name}_test test_headers)
   endif()
   target_link_libraries(${name}_test PRIVATE ${ARG_USES} curvefs_test_support GTest::gtest_main)
   add_test(NAME ${name} COMMAND ${name}_test)

@@ -11,6 +11,16 @@ add_subdirectory(integration/cluster)
 add_subdirectory(integration/mds)
 add_subdirectory(integration/wire)
 
+foreach(directory support model sim sim/client fuzz integration/cluster integration/mds integration/wire)
+  if(CURVEFS_RAFT OR NOT directory STREQUAL sim/client)
+    get_property(targets DIRECTORY ${directory} PROPERTY BUILDSYSTEM_TARGETS)
+    list(REMOVE_ITEM targets fuzzers)
+    foreach(target ${targets})
+      curvefs_use_headers(${target} common_headers)
+    endforeach()
+  endif()
+endforeach()
+
 # A client-only build has no cluster tests. Report that as a skip.
 if(NOT CURVEFS_RAFT)
   add_test(NAME cluster_tests COMMAND sh -c "echo 'SKIP: the Raft engine is not built'; exit 77")

@@ -1,2 +1,1 @@
-find_package(fmt REQUIRED)
 curvefs_folder(base USES absl::strings absl::time fmt::fmt isal prometheus-cpp-core xxhash OpenSSL::Crypto)

@@ -12,6 +12,9 @@ foreach(name metaserver backup copyset etcd heartbeat mds monitor mount space to
             ${CMAKE_CURRENT_SOURCE_DIR}/monitor.proto ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
     VERBATIM)
   list(APPEND generated ${out}.cc ${out}.h)
+  if(NOT name STREQUAL metaserver)  # The other messages serve no file operations.
+    set_source_files_properties(${out}.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:RelWithDebInfo>:-Og>)
+  endif()
 endforeach()
 curvefs_folder(proto USES curvefs_meta protobuf::libprotobuf)
 target_sources(curvefs_proto PRIVATE ${generated})
