@@ -16,11 +16,10 @@ SCRIPTS = HERE.parents[1] / "scripts"
 @pytest.fixture
 def run_demo(box):
     """Returns a function that runs a demo script and checks that it leaves nothing behind."""
-    require_fuse()
     temporary = box.mkdir("tmp")
 
-    def run(script, curvefs, **options):
-        box.run(SCRIPTS / script, curvefs, env={"TMPDIR": temporary, "DEMO_SOURCE": sample_tree()}, **options)
+    def run(script, curvefs, prefix=(), **options):
+        box.run(*prefix, SCRIPTS / script, curvefs, env={"TMPDIR": temporary, "DEMO_SOURCE": sample_tree()}, **options)
         assert os.listdir(temporary) == []
         assert not [path for path, _, _ in system.mount_table() if path.is_relative_to(temporary)]
 
@@ -32,6 +31,7 @@ def test_standalone_demo_succeeds(box, run_demo):
 
 
 def test_standalone_demo_reports_a_failed_mount(box, run_demo):
+    require_fuse()
     broken = box.write("broken", '#!/bin/sh\ncase $1 in mount) echo "simulated failure" >&2; exit 32;; esac\n'
                                  f'exec {box.program("curvefs")} "$@"\n')
     broken.chmod(0o755)
@@ -42,6 +42,16 @@ def test_cluster_demo_succeeds(box, run_demo):
     box.program("curvefs-metaserver")
     require_programs("etcd")
     run_demo("demo_cluster.sh", box.program("curvefs"))
+
+
+@pytest.mark.parametrize("script", ["demo.sh", "demo_cluster.sh"])
+def test_demo_uses_the_library_without_dev_fuse(box, run_demo, script):
+    require_fuse()  # otherwise the other tests cover this
+    system.require_private_mounts()
+    box.program("curvefs-metaserver")
+    require_programs("etcd")
+    hide = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /dev/fuse && exec "$@"', box.write("no-device", "")]
+    run_demo(script, box.program("curvefs"), prefix=hide, says="curvefs cp -r")
 
 
 def test_missing_program_is_reported_as_skipped(box):
