@@ -1,6 +1,6 @@
 // The protocol for commands that tools send to a mount process. client/vfs/control.h is the
-// transport, client/control/control_commands.h has the commands, and client/control/control_client.h is the
-// client.
+// transport, client/fs/commands/control_commands.h has the commands, and client/control/control_client.h is
+// the client.
 //
 // A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
 // string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines

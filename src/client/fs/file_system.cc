@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "client/cluster/snapshot/snapshot_meta.h"
-#include "client/control/control_commands.h"
 #include "client/fs/backend.h"
+#include "client/fs/commands/control_commands.h"
 #include "client/host/mount_source.h"
 #include "client/tree/snapshot_service.h"
 #include "client/tree/trash_expiry.h"

@@ -5,7 +5,7 @@
 #include <random>
 #include <thread>
 
-#include "client/control/control_commands.h"
+#include "client/fs/commands/control_commands.h"
 #include "client/fs/file_system.h"
 #include "client/fs/support_test.h"
 #include "test/support/sim_disk.h"

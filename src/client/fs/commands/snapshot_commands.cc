@@ -1,4 +1,4 @@
-#include "client/control/snapshot_commands.h"
+#include "client/fs/commands/snapshot_commands.h"
 
 #include <unistd.h>
 

@@ -1,7 +1,7 @@
 // The control commands for snapshots, backups and clones.
 #pragma once
 
-#include "client/control/control_access.h"
+#include "client/fs/commands/control_access.h"
 
 namespace curvefs::fs {
 

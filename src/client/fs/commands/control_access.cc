@@ -1,4 +1,4 @@
-#include "client/control/control_access.h"
+#include "client/fs/commands/control_access.h"
 
 #include <algorithm>
 #include <map>

@@ -1,7 +1,7 @@
 // The control commands that list, restore and empty the trash. Every user may send them.
 #pragma once
 
-#include "client/control/control_access.h"
+#include "client/fs/commands/control_access.h"
 
 namespace curvefs::fs {
 

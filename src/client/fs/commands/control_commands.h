@@ -1,7 +1,7 @@
 // The commands that a mount accepts through its control file.
 #pragma once
 
-#include "client/control/control_access.h"
+#include "client/fs/commands/control_access.h"
 
 namespace curvefs::fs {
 

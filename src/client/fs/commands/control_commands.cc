@@ -1,4 +1,4 @@
-#include "client/control/control_commands.h"
+#include "client/fs/commands/control_commands.h"
 
 #include <functional>
 #include <optional>
@@ -7,10 +7,10 @@
 #include <vector>
 
 #include "client/cluster/request_context.h"
-#include "client/control/snapshot_commands.h"
 #include "client/control/trace.h"
-#include "client/control/trash_commands.h"
 #include "client/control/warmup.h"
+#include "client/fs/commands/snapshot_commands.h"
+#include "client/fs/commands/trash_commands.h"
 #include "client/fs/file_system.h"
 #include "client/tree/walk_tree.h"
 #include "common/base/cancellation.h"

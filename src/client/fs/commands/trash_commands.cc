@@ -1,4 +1,4 @@
-#include "client/control/trash_commands.h"
+#include "client/fs/commands/trash_commands.h"
 
 #include <unistd.h>
 
