@@ -5,9 +5,7 @@
 #include <utility>
 #include <variant>
 
-#include "client/cluster/request_context.h"
 #include "common/base/format.h"
-#include "common/base/log.h"
 #include "meta/model/keys.h"
 
 namespace curvefs::client {
@@ -16,8 +14,6 @@ namespace {
 constexpr Duration kPartitionDiscoveryInterval = std::chrono::minutes(1);
 constexpr Duration kBusyPartitionDiscoveryInterval = std::chrono::seconds(4);
 constexpr Duration kPackScanInterval = std::chrono::minutes(1);
-constexpr Duration kUsageTimeout = std::chrono::seconds(3);  // Longer than a failover.
-constexpr Duration kPartitionProbeTimeout = std::chrono::seconds(10);
 constexpr size_t kInodesPerRequest = 1'000;
 constexpr int kMaxLookupRetries = 100;  // For a name that is replaced continuously.
 
@@ -78,34 +74,6 @@ Status ClusterMeta::SyncPartition(PartitionId partition, bool urgent) {
   return session->meta->delegations().Sync(urgent);
 }
 
-Result<MetaUsage> ClusterMeta::UsageOf(PartitionId partition) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-  RETURN_IF_ERROR(session->meta->delegations().Flush());
-  return session->meta->UsageOf(partition);
-}
-
-// df(1) must work although a partition is lost, so it counts such a partition with its last known usage.
-Result<MetaUsage> ClusterMeta::Usage() {
-  for (const auto& [id, session] : router_.OpenSessions()) session->meta->delegations().StartFlush();
-  MetaUsage sum;
-  for (const Routes::Partition& p : router_.Partitions()) {
-    std::optional<MetadataTimeLimit> limit;
-    if (p.id != PartitionId(0) && !MetadataTimeLimit::Remaining()) limit.emplace(kUsageTimeout);
-    const Result<MetaUsage> usage = UsageOf(p.id);
-    if (!usage && !limit) return usage;
-    const MutexLock lock(usage_mu_);
-    KnownUsage& known = known_usage_[p.id];
-    if (usage) known = {*usage, false};
-    if (!usage && !std::exchange(known.outdated, true)) {
-      LogWarning("a partition is unavailable, so the reported usage may be wrong; see 'curvefs status'",
-                 {{"partition", p.id}, {"copyset", p.copyset}, {"error", usage.error()}});
-    }
-    sum.inodes += known.usage.inodes;
-    sum.bytes += known.usage.bytes;
-  }
-  return sum;
-}
-
 Result<Layout> ClusterMeta::FetchLayout() {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(kRootInode));
   ASSIGN_OR_RETURN(const auto response, session->client->Read<proto::GetUsageResponse>(
@@ -134,18 +102,193 @@ void ClusterMeta::RunMaintenance() {
 
 // ---- Namespace operations
 
-template <typename Op>
-Result<typename Op::Reply> ClusterMeta::Route(const Op& op) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(op.routing_inode()));
-  auto reply = session->meta->Execute(op);
-  if (reply || reply.error().code() != Code::kWrongPartition || !op.flags().may_span_partitions) return reply;
-  return transactions_.Run(PartitionOf(op.routing_inode()), op);
+namespace {
+
+// Executes namespace operations, whose records may be in several copysets.
+class OperationRunner {
+ public:
+  explicit OperationRunner(ClusterMeta& cluster)
+      : names_(cluster),
+        context_(cluster.context()),
+        router_(cluster.router()),
+        transactions_(cluster.transactions()) {}
+
+  // Only operations that need more than Route have an overload.
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op) {
+    return Route(op);
+  }
+
+  Result<meta::Inode> Run(const meta::LookupOp& op) {
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(op.parent));
+    for (int i = 0;; ++i) {
+      InodeId remote;
+      auto inode = session->meta->LookupLocal(op.parent, op.name, &remote);
+      if (!inode || !remote) return inode;
+      inode = names_.GetInode(remote);
+      // The inode was deleted between the two reads, and the name may now refer to another one.
+      if (inode || inode.error().code() != Code::kNotFound || i == kMaxLookupRetries) return inode;
+    }
+  }
+
+  Result<std::vector<meta::DirEntry>> Run(const meta::ReadDirOp& op) {
+    auto [dir, cookie, max, with_inodes, skip_delegated] = op;
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
+    std::vector<meta::DirEntry> all;
+    for (;;) {
+      const uint32_t wanted = max - static_cast<uint32_t>(all.size());
+      ASSIGN_OR_RETURN(auto page, session->meta->List(dir, cookie, wanted, with_inodes));
+      const bool last = page.size() < wanted;
+      if (!page.empty()) cookie = page.back().cookie;
+      if (with_inodes) RETURN_IF_ERROR(FillInodes(&page, skip_delegated));
+      if (all.empty()) {
+        all = std::move(page);
+      } else {
+        std::ranges::move(page, std::back_inserter(all));
+      }
+      if (last || all.size() >= max) return all;
+    }
+  }
+
+  Result<meta::Inode> Run(const meta::CreateOp& op) {
+    if (!S_ISDIR(op.mode)) {
+      router_.NoteFile();
+      return Route(op);
+    }
+    auto dir = CreateIn(router_.PartitionForDirectory(op.parent), op);
+    if (dir) router_.NoteNewDirectory(dir->id);
+    return dir;
+  }
+
+  Result<meta::Inode> Run(const meta::LinkOp& op) {
+    if (PartitionOf(op.inode) == PartitionOf(op.parent)) return Route(op);
+    if (const auto session = router_.SessionFor(op.parent); !session) return Fail(session.error());
+    return transactions_.Run(PartitionOf(op.inode), op);
+  }
+
+  Result<meta::RenameReply> Run(const meta::RenameOp& request) {
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
+    meta::RenameOp op = request;
+    ASSIGN_OR_RETURN(const CopysetSessionPtr target_session, router_.SessionFor(request.new_parent));
+    if (target_session == session) {
+      auto moved = session->meta->Execute(op);
+      if (moved || moved.error().code() != Code::kWrongPartition) return moved;
+    }
+    ASSIGN_OR_RETURN(const meta::Inode source, names_.Lookup(request.parent, request.name));
+    const auto target = names_.Lookup(request.new_parent, request.new_name);
+    meta::Guesses guesses;
+    RETURN_IF_ERROR(GuessEntry(request.parent, request.name, &source, &guesses));
+    RETURN_IF_ERROR(GuessEntry(request.new_parent, request.new_name, target ? &*target : nullptr, &guesses));
+    const bool whiteout =
+        request.kind == meta::RenameKind::kWhiteout || request.kind == meta::RenameKind::kWhiteoutNoReplace;
+    if (whiteout) {
+      ASSIGN_OR_RETURN(const meta::Inode reserved,
+                       session->meta->Reserve(PartitionOf(request.parent), S_IFCHR));
+      op.whiteout = reserved.id;
+    }
+    auto moved = transactions_.Run(PartitionOf(source.id), op, std::move(guesses));
+    if (whiteout) session->meta->NoteClosed(op.whiteout);
+    return moved;
+  }
+
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op) {
+    if (PartitionOf(op.from) == PartitionOf(op.to) && !op.from_snapshot) return Route(op);
+    ASSIGN_OR_RETURN(const CopysetSessionPtr lender, router_.SessionFor(op.from));
+    ASSIGN_OR_RETURN(const CopysetSessionPtr borrower, router_.SessionFor(op.to));
+    ASSIGN_OR_RETURN(const uint64_t session, borrower->meta->SessionFor(op.to));
+    RETURN_IF_ERROR(lender->meta->delegations().Flush());
+    RETURN_IF_ERROR(borrower->meta->delegations().Flush());
+    const LeaseCache::MutationGuard bypass_cache(borrower->client->leases(), {op.to});
+    auto cloned = transactions_.RunAtServer(PartitionOf(op.to), op, session);
+    // If the target has too many extents to overwrite at once, the kernel copies the bytes instead.
+    return !cloned && cloned.error().code() == Code::kTooBig ? Fail(Code::kCrossDevice) : cloned;
+  }
+
+  // Only the coordinator of a transaction checks quotas atomically, so it is the partition of the new inode.
+  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& request) {
+    if (partition == PartitionOf(request.parent)) return Route(request);
+    meta::Guesses guesses;
+    RETURN_IF_ERROR(GuessEntry(request.parent, request.name, nullptr, &guesses));
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+    ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, request.mode));
+    guesses[meta::InodeKey(context_.fs, reserved.id)] = meta::EncodeInode(reserved);
+    meta::CreateOp op = request;
+    op.reserved = reserved.id;
+    auto created = transactions_.Run(partition, op, std::move(guesses));
+    session->meta->NoteClosed(op.reserved);
+    return created;
+  }
+
+ private:
+  // Sends `op` to the copyset of its routing inode. If the operation turns out to span partitions, runs it as
+  // a transaction.
+  template <typename Op>
+  Result<typename Op::Reply> Route(const Op& op) {
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(op.routing_inode()));
+    auto reply = session->meta->Execute(op);
+    if (reply || reply.error().code() != Code::kWrongPartition || !op.flags().may_span_partitions)
+      return reply;
+    return transactions_.Run(PartitionOf(op.routing_inode()), op);
+  }
+
+  // Fetches the attributes of the entries whose inodes are in other copysets or delegated.
+  Status FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated) {
+    std::map<PartitionId, std::vector<meta::DirEntry*>> missing;
+    for (meta::DirEntry& entry : *page) {
+      if (!entry.inode.id) missing[PartitionOf(entry.dentry.inode)].push_back(&entry);
+    }
+    for (auto& [partition, entries] : missing) {
+      ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+      for (size_t at = 0; at < entries.size(); at += kInodesPerRequest) {
+        std::vector<InodeId> ids;
+        for (size_t i = at; i < std::min(at + kInodesPerRequest, entries.size()); ++i)
+          ids.push_back(entries[i]->dentry.inode);
+        ASSIGN_OR_RETURN(auto inodes, session->meta->GetInodes(ids));
+        for (size_t i = 0; i < ids.size(); ++i) entries[at + i]->inode = std::move(inodes[i]);
+      }
+    }
+    if (skip_delegated) return {};
+    // A request for a single inode recalls its delegation.
+    for (meta::DirEntry& entry : *page) {
+      if (entry.inode.id) continue;
+      auto inode = names_.GetInode(entry.dentry.inode);
+      if (!inode && inode.error().code() != Code::kNotFound) return inode.error();
+      if (inode) entry.inode = *std::move(inode);
+    }
+    // Drop entries that were deleted between the two reads.
+    std::erase_if(*page, [](const meta::DirEntry& entry) { return !entry.inode.id; });
+    return {};
+  }
+
+  // Adds the records of a directory and of one of its entries. `child` is null if the name should not exist.
+  // The kernel has just looked up the directory and the name, so both are normally in the lease cache.
+  Status GuessEntry(InodeId dir, std::string_view name, const meta::Inode* child, meta::Guesses* guesses) {
+    ASSIGN_OR_RETURN(const meta::Inode parent, names_.GetInode(dir));
+    (*guesses)[meta::InodeKey(context_.fs, dir)] = meta::EncodeInode(parent);
+    auto& dentry =
+        (*guesses)[meta::DentryKey(context_.fs, dir, meta::NameHash(context_.hash_seed, name), name)];
+    if (child == nullptr) return {};
+    dentry = meta::EncodeDentry({child->id, child->mode >> 12});
+    (*guesses)[meta::InodeKey(context_.fs, child->id)] = meta::EncodeInode(*child);
+    return {};
+  }
+
+  NamespaceClient& names_;
+  const meta::FsContext& context_;
+  PartitionRouter& router_;
+  TransactionClient& transactions_;
+};
+
+}  // namespace
+
+Result<meta::Inode> ClusterMeta::CreateIn(PartitionId partition, const meta::CreateOp& request) {
+  return OperationRunner(*this).CreateIn(partition, request);
 }
 
 Result<meta::AnyReply> ClusterMeta::ExecuteAny(const meta::AnyOp& any) {
   return std::visit(
       [this]<typename Op>(const Op& op) -> Result<meta::AnyReply> {
-        auto reply = Run(op);
+        auto reply = OperationRunner(*this).Run(op);
         if constexpr (std::is_same_v<Op, meta::UnlinkOp>) {
           if (reply) ReportIfOpen(*reply);
         } else if constexpr (std::is_same_v<Op, meta::RenameOp>) {
@@ -168,142 +311,10 @@ std::vector<PartitionId> ClusterMeta::KnownPartitions(bool refresh) {
   return ids;
 }
 
-Result<meta::Inode> ClusterMeta::Run(const meta::LookupOp& op) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(op.parent));
-  for (int i = 0;; ++i) {
-    InodeId remote;
-    auto inode = session->meta->LookupLocal(op.parent, op.name, &remote);
-    if (!inode || !remote) return inode;
-    inode = GetInode(remote);
-    // The inode was deleted between the two reads, and the name may now refer to another one.
-    if (inode || inode.error().code() != Code::kNotFound || i == kMaxLookupRetries) return inode;
-  }
-}
-
-Status ClusterMeta::FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated) {
-  std::map<PartitionId, std::vector<meta::DirEntry*>> missing;
-  for (meta::DirEntry& entry : *page) {
-    if (!entry.inode.id) missing[PartitionOf(entry.dentry.inode)].push_back(&entry);
-  }
-  for (auto& [partition, entries] : missing) {
-    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-    for (size_t at = 0; at < entries.size(); at += kInodesPerRequest) {
-      std::vector<InodeId> ids;
-      for (size_t i = at; i < std::min(at + kInodesPerRequest, entries.size()); ++i)
-        ids.push_back(entries[i]->dentry.inode);
-      ASSIGN_OR_RETURN(auto inodes, session->meta->GetInodes(ids));
-      for (size_t i = 0; i < ids.size(); ++i) entries[at + i]->inode = std::move(inodes[i]);
-    }
-  }
-  if (skip_delegated) return {};
-  // A request for a single inode recalls its delegation.
-  for (meta::DirEntry& entry : *page) {
-    if (entry.inode.id) continue;
-    auto inode = GetInode(entry.dentry.inode);
-    if (!inode && inode.error().code() != Code::kNotFound) return inode.error();
-    if (inode) entry.inode = *std::move(inode);
-  }
-  // Drop entries that were deleted between the two reads.
-  std::erase_if(*page, [](const meta::DirEntry& entry) { return !entry.inode.id; });
-  return {};
-}
-
-Result<std::vector<meta::DirEntry>> ClusterMeta::Run(const meta::ReadDirOp& op) {
-  auto [dir, cookie, max, with_inodes, skip_delegated] = op;
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
-  std::vector<meta::DirEntry> all;
-  for (;;) {
-    const uint32_t wanted = max - static_cast<uint32_t>(all.size());
-    ASSIGN_OR_RETURN(auto page, session->meta->List(dir, cookie, wanted, with_inodes));
-    const bool last = page.size() < wanted;
-    if (!page.empty()) cookie = page.back().cookie;
-    if (with_inodes) RETURN_IF_ERROR(FillInodes(&page, skip_delegated));
-    if (all.empty()) {
-      all = std::move(page);
-    } else {
-      std::ranges::move(page, std::back_inserter(all));
-    }
-    if (last || all.size() >= max) return all;
-  }
-}
-
-Result<meta::Inode> ClusterMeta::Run(const meta::CreateOp& op) {
-  if (!S_ISDIR(op.mode)) {
-    router_.NoteFile();
-    return Route(op);
-  }
-  auto dir = CreateIn(router_.PartitionForDirectory(op.parent), op);
-  if (dir) router_.NoteNewDirectory(dir->id);
-  return dir;
-}
-
-// The kernel has just looked up the directory and the name, so both are normally in the lease cache.
-Status ClusterMeta::GuessEntry(InodeId dir, std::string_view name, const meta::Inode* child,
-                               meta::Guesses* guesses) {
-  ASSIGN_OR_RETURN(const meta::Inode parent, GetInode(dir));
-  (*guesses)[meta::InodeKey(context_.fs, dir)] = meta::EncodeInode(parent);
-  auto& dentry =
-      (*guesses)[meta::DentryKey(context_.fs, dir, meta::NameHash(context_.hash_seed, name), name)];
-  if (child == nullptr) return {};
-  dentry = meta::EncodeDentry({child->id, child->mode >> 12});
-  (*guesses)[meta::InodeKey(context_.fs, child->id)] = meta::EncodeInode(*child);
-  return {};
-}
-
-// Only the coordinator of a transaction checks quotas atomically, so it is the partition of the new inode.
-Result<meta::Inode> ClusterMeta::CreateRemote(const meta::CreateOp& request, PartitionId partition) {
-  meta::Guesses guesses;
-  RETURN_IF_ERROR(GuessEntry(request.parent, request.name, nullptr, &guesses));
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-  ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, request.mode));
-  guesses[meta::InodeKey(context_.fs, reserved.id)] = meta::EncodeInode(reserved);
-  meta::CreateOp op = request;
-  op.reserved = reserved.id;
-  auto created = transactions_.Run(partition, op, std::move(guesses));
-  session->meta->NoteClosed(op.reserved);
-  return created;
-}
-
-Result<meta::Inode> ClusterMeta::CreateIn(PartitionId partition, const meta::CreateOp& request) {
-  if (partition != PartitionOf(request.parent)) return CreateRemote(request, partition);
-  return Route(request);
-}
-
 Result<meta::Inode> ClusterMeta::CreateOpen(const meta::CreateOp& request) {
   router_.NoteFile();
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
   return session->meta->CreateOpen(request);
-}
-
-Result<meta::Inode> ClusterMeta::Run(const meta::LinkOp& op) {
-  if (PartitionOf(op.inode) == PartitionOf(op.parent)) return Route(op);
-  if (const auto session = router_.SessionFor(op.parent); !session) return Fail(session.error());
-  return transactions_.Run(PartitionOf(op.inode), op);
-}
-
-Result<meta::RenameReply> ClusterMeta::Run(const meta::RenameOp& request) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(request.parent));
-  meta::RenameOp op = request;
-  ASSIGN_OR_RETURN(const CopysetSessionPtr target_session, router_.SessionFor(request.new_parent));
-  if (target_session == session) {
-    auto moved = session->meta->Execute(op);
-    if (moved || moved.error().code() != Code::kWrongPartition) return moved;
-  }
-  ASSIGN_OR_RETURN(const meta::Inode source, Lookup(request.parent, request.name));
-  const auto target = Lookup(request.new_parent, request.new_name);
-  meta::Guesses guesses;
-  RETURN_IF_ERROR(GuessEntry(request.parent, request.name, &source, &guesses));
-  RETURN_IF_ERROR(GuessEntry(request.new_parent, request.new_name, target ? &*target : nullptr, &guesses));
-  const bool whiteout =
-      request.kind == meta::RenameKind::kWhiteout || request.kind == meta::RenameKind::kWhiteoutNoReplace;
-  if (whiteout) {
-    ASSIGN_OR_RETURN(const meta::Inode reserved,
-                     session->meta->Reserve(PartitionOf(request.parent), S_IFCHR));
-    op.whiteout = reserved.id;
-  }
-  auto moved = transactions_.Run(PartitionOf(source.id), op, std::move(guesses));
-  if (whiteout) session->meta->NoteClosed(op.whiteout);
-  return moved;
 }
 
 // ---- Open files, locks and leases
@@ -326,7 +337,7 @@ bool ClusterMeta::IsDelegated(InodeId inode) {
 bool ClusterMeta::DeferData(InodeId file, std::optional<uint64_t> version) {
   // With a limit, close(2) must be able to report that the data does not fit. A tenant must be able to return
   // its delegations while the store is unreachable.
-  if (limits().any() || confined_) return false;
+  if (quotas_.limits().any() || confined_) return false;
   const auto session = router_.SessionFor(file);
   return session && (*session)->meta->delegations().DeferData(file, version);
 }
@@ -362,15 +373,15 @@ Result<std::optional<meta::FileLock>> ClusterMeta::LockConflict(InodeId inode, c
 }
 Result<std::vector<ListedLock>> ClusterMeta::ListLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->ListLocks(inode);
+  return session->meta->locks().List(inode);
 }
 bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->HoldsLock(inode, which);
+  return session && (*session)->meta->locks().Holds(inode, which);
 }
 bool ClusterMeta::HasLostLock(InodeId inode) {
   auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->HasLostLock(inode);
+  return session && (*session)->meta->locks().HasLost(inode);
 }
 Status ClusterMeta::CheckLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
@@ -379,7 +390,7 @@ Status ClusterMeta::CheckLocks(InodeId inode) {
 }
 bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
   auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->ReleaseLocks(inode, which);
+  return session && (*session)->meta->locks().Release(inode, which);
 }
 
 // ---- File data
@@ -426,135 +437,9 @@ std::vector<meta::SharedObject> ClusterMeta::NextUnderusedPacks(uint32_t) {
   return found.value_or(std::vector<meta::SharedObject>());
 }
 
-Result<meta::CloneReply> ClusterMeta::Run(const meta::CloneRangeOp& op) {
-  if (PartitionOf(op.from) == PartitionOf(op.to) && !op.from_snapshot) return Route(op);
-  ASSIGN_OR_RETURN(const CopysetSessionPtr lender, router_.SessionFor(op.from));
-  ASSIGN_OR_RETURN(const CopysetSessionPtr borrower, router_.SessionFor(op.to));
-  ASSIGN_OR_RETURN(const uint64_t session, borrower->meta->SessionFor(op.to));
-  RETURN_IF_ERROR(lender->meta->delegations().Flush());
-  RETURN_IF_ERROR(borrower->meta->delegations().Flush());
-  const LeaseCache::MutationGuard bypass_cache(borrower->client->leases(), {op.to});
-  auto cloned = transactions_.RunAtServer(PartitionOf(op.to), op, session);
-  // If the target has too many extents to overwrite at once, the kernel copies the bytes instead.
-  return !cloned && cloned.error().code() == Code::kTooBig ? Fail(Code::kCrossDevice) : cloned;
-}
-
 Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
   return session->meta->AllocateObjectIds(partition, n);
-}
-
-// ---- Directory usage and quotas
-
-Result<DirUsage> ClusterMeta::UsageBelow(InodeId dir) {
-  RETURN_IF_ERROR(router_.FlushDelegated());
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
-  ASSIGN_OR_RETURN(const RemoteMeta::UsageAndLimits usage, session->meta->GetDirUsage(dir));
-  return usage.below;
-}
-
-Result<int64_t> ClusterMeta::HeadroomBytes(InodeId file) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(file));
-  return session->meta->HeadroomBytes(file);
-}
-
-bool ClusterMeta::HasQuotas(InodeId inode) {
-  const auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->has_quotas();
-}
-
-// The ancestors' flags show whether any quota applies, and the ancestors are usually in the lease cache.
-Result<std::vector<Limit>> ClusterMeta::QuotasAbove(InodeId inode) {
-  std::vector<Limit> quotas;
-  InodeId at = inode;
-  for (int i = 0; at && i < meta::kMaxAncestorWalk; ++i) {
-    const auto found = at == kRootInode ? meta::Inode() : GetInode(at);
-    if (!found) return Fail(found.error());
-    // The reply lists all quotas of that copyset, and a subtree token may not ask about an ancestor.
-    const bool has_quota =
-        (found->flags & meta::kHasQuota) != 0 || (at == kRootInode && !quotas.empty() && limits().any());
-    if (has_quota && std::ranges::find(quotas, at, &Limit::dir) == quotas.end()) {
-      ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(at));
-      const auto usage = session->meta->GetDirUsage(PartitionOf(inode) == PartitionOf(at) ? inode : at);
-      if (!usage && usage.error().code() != Code::kAccessDenied) return Fail(usage.error());
-      for (const Limit& limit : usage ? usage->limits : std::vector<Limit>()) {
-        if (std::ranges::find(quotas, limit.dir, &Limit::dir) == quotas.end()) quotas.push_back(limit);
-      }
-    }
-    at = found->parent;
-  }
-  std::ranges::stable_partition(quotas, [](const Limit& limit) { return limit.dir != kRootInode; });
-  return quotas;
-}
-
-Status ClusterMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
-  if (dir == kRootInode) {
-    return {Code::kNotSupported,
-            "cannot set a quota on the root of a cluster file system; use 'curvefs fs update NAME --capacity "
-            "SIZE --inodes N'"};
-  }
-  if (dir == root_) {
-    return {
-        Code::kNotPermitted,
-        "cannot change the quota of the mounted directory; change it through a mount of a parent directory"};
-  }
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(dir));
-  return session->meta->SetQuota(dir, quota);
-}
-
-Result<std::set<CopysetSessionPtr>> ClusterMeta::AllSessions() {
-  (void)router_.RefreshRoutes();  // Without the MDS, the known copysets must do.
-  std::set<CopysetSessionPtr> sessions;
-  for (const Routes::Partition& p : router_.Partitions()) {
-    // The callers are commands that cannot be interrupted, so they must not wait for a lost partition.
-    if (const MetadataTimeLimit limit(kPartitionProbeTimeout); !UsageOf(p.id)) {
-      return Fail(
-          Code::kUnavailable,
-          fmt::format("partition {} in copyset {} is unavailable; see 'curvefs status'", p.id, p.copyset));
-    }
-    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(p.id));
-    sessions.insert(session);
-  }
-  return sessions;
-}
-
-Result<std::vector<Limit>> ClusterMeta::ListQuotas() {
-  ASSIGN_OR_RETURN(const auto sessions, AllSessions());
-  std::vector<Limit> all;
-  for (const CopysetSessionPtr& session : sessions) {
-    ASSIGN_OR_RETURN(const std::vector<Limit> quotas, session->meta->ListQuotas(/*owners=*/false));
-    all.insert(all.end(), quotas.begin(), quotas.end());
-  }
-  std::ranges::sort(all, {}, &Limit::dir);
-  return all;
-}
-
-Result<std::vector<Limit>> ClusterMeta::ListOwners() {
-  RETURN_IF_ERROR(router_.FlushDelegated());
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(kRootInode));
-  return session->meta->ListQuotas(/*owners=*/true);
-}
-
-Result<std::vector<InodeId>> ClusterMeta::CheckUsage(bool repair) {
-  ASSIGN_OR_RETURN(const auto sessions, AllSessions());
-  std::set<InodeId> all;
-  for (const CopysetSessionPtr& session : sessions) {
-    ASSIGN_OR_RETURN(const std::vector<InodeId> wrong, session->meta->CheckUsage(repair));
-    all.insert(wrong.begin(), wrong.end());
-  }
-  return std::vector(all.begin(), all.end());
-}
-
-std::vector<Limit> ClusterMeta::LimitsAbove(InodeId inode) {
-  if (auto quotas = QuotasAbove(inode); quotas && !quotas->empty()) return *std::move(quotas);
-  const meta::Quota capacity = limits();
-  if (!capacity.any()) return {};
-  auto usage = Usage();
-  if (!usage) return {};
-  // The root directory does not count toward the inode limit.
-  return {{kRootInode,
-           capacity,
-           {.files = usage->inodes - std::min<uint64_t>(usage->inodes, 1), .bytes = usage->bytes}}};
 }
 
 // ---- Statistics

@@ -11,12 +11,11 @@
 #pragma once
 
 #include <atomic>
-#include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
+#include "client/cluster/cluster_quotas.h"
 #include "client/cluster/meta_client.h"
 #include "client/cluster/partition_router.h"
 #include "client/cluster/transaction_client.h"
@@ -43,13 +42,6 @@ class ClusterMeta final : public MetaClient {
   void SetRoot(InodeId root) { root_ = root; }
   // Likewise, declares that the token is confined to a subtree.
   void SetConfined(bool confined) { confined_ = confined; }
-  // Sets the limits of the whole file system, which the metaservers enforce.
-  void SetLimits(const meta::Quota& limits) {
-    limit_bytes_ = limits.bytes;
-    limit_inodes_ = limits.inodes;
-  }
-  // Returns the clients of all reachable copysets, and opens sessions as needed.
-  std::vector<std::shared_ptr<CopysetClient>> Copysets() { return router_.ConnectAll(); }
   // Leaves the repacking of underused packs to a maintenance service, or resumes it.
   void PauseRepacking(bool paused) { repacking_paused_ = paused; }
   const meta::FsContext& context() const { return context_; }
@@ -103,68 +95,19 @@ class ClusterMeta final : public MetaClient {
   void ReleaseOrphan(InodeId) override {}
   Status Sync() override;
   Status SyncPartition(PartitionId partition, bool urgent) override;
-  Result<MetaUsage> Usage() override;
-
-  // The copysets track the usage of committed data only, so lengths are not announced.
-  Status TrackUsage() override { return {}; }
-  bool tracks_usage() const override { return false; }
-  Result<DirUsage> UsageBelow(InodeId dir) override;
-  Status AnnounceLength(InodeId, uint64_t, bool) override { return {}; }
-  Result<int64_t> HeadroomBytes(InodeId file) override;
-  bool HasQuotas(InodeId inode) override;
-  std::vector<Limit> LimitsAbove(InodeId inode) override;
-  // Returns kNotPermitted for the mounted directory, and kNotSupported for the root, whose limits the MDS
-  // stores.
-  Status SetQuota(InodeId dir, const meta::Quota& quota) override;
-  Result<std::vector<Limit>> ListQuotas() override;
-  Result<std::vector<Limit>> ListOwners() override;
-  Result<std::vector<InodeId>> CheckUsage(bool repair) override;
+  ClusterQuotas& quotas() override { return quotas_; }
   std::string StatsText() override;
 
  private:
   explicit ClusterMeta(ClusterMetaOptions options);
-
-  // Sends `op` to the copyset of its routing inode. If the operation turns out to span partitions, runs it as
-  // a transaction.
-  template <typename Op>
-  Result<typename Op::Reply> Route(const Op& op);
-  // Executes one operation. Only operations that need more than Route have an overload.
-  template <typename Op>
-  Result<typename Op::Reply> Run(const Op& op) {
-    return Route(op);
-  }
-  Result<meta::Inode> Run(const meta::LookupOp& op);
-  Result<std::vector<meta::DirEntry>> Run(const meta::ReadDirOp& op);
-  Result<meta::Inode> Run(const meta::CreateOp& op);
-  Result<meta::Inode> Run(const meta::LinkOp& op);
-  Result<meta::RenameReply> Run(const meta::RenameOp& op);
-  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
   void ReportIfOpen(const meta::Inode& deleted);
-  // Creates an inode in a partition other than its parent's.
-  Result<meta::Inode> CreateRemote(const meta::CreateOp& request, PartitionId partition);
-  // Fetches the attributes of the entries whose inodes are in other copysets or delegated.
-  Status FillInodes(std::vector<meta::DirEntry>* page, bool skip_delegated);
-  Result<std::vector<Limit>> QuotasAbove(InodeId inode);
-  Result<MetaUsage> UsageOf(PartitionId partition);
-  // Adds the records of a directory and of one of its entries. `child` is null if the name should not exist.
-  Status GuessEntry(InodeId dir, std::string_view name, const meta::Inode* child, meta::Guesses* guesses);
-  meta::Quota limits() const { return {limit_bytes_, limit_inodes_}; }
-  // Returns a session with each copyset.
-  Result<std::set<CopysetSessionPtr>> AllSessions();
 
   meta::FsContext context_;
   FsId original_fs_;
   InodeId root_ = kRootInode;
   PartitionRouter router_;
   TransactionClient transactions_{router_, context_};
-  std::atomic<uint64_t> limit_bytes_{0}, limit_inodes_{0};
-  struct KnownUsage {
-    MetaUsage usage;
-    bool outdated = false;  // The last request failed.
-  };
-  Mutex usage_mu_;
-  std::map<PartitionId, KnownUsage> known_usage_ CURVEFS_GUARDED_BY(usage_mu_);
-
+  ClusterQuotas quotas_{router_, *this};
   bool confined_ = false;
 
   // Used only by RunMaintenance().

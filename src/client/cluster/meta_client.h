@@ -1,4 +1,4 @@
-// The metadata service as a mount sees it. MetaClient combines five narrow interfaces; code that needs only
+// The metadata service as a mount sees it. MetaClient offers five narrow interfaces; code that needs only
 // one of them should depend on that one. fs::LocalMeta implements it on the copyset in the same process, and
 // ClusterMeta by routing to metaservers.
 //
@@ -244,12 +244,14 @@ class CoherenceClient {
   virtual void HandleDeferredData(DeferredDataHandler) {}
 };
 
-class MetaClient : public NamespaceClient,
-                   public ExtentClient,
-                   public LockClient,
-                   public QuotaClient,
-                   public CoherenceClient {
+class MetaClient : public NamespaceClient, public ExtentClient, public LockClient, public CoherenceClient {
  public:
+  // The quotas of the live file system. Do not pass it an inode of a snapshot.
+  virtual QuotaClient& quotas() = 0;
+  // Like the methods of quotas(), for any inode that this client has returned.
+  virtual Result<DirUsage> UsageBelow(InodeId dir) { return quotas().UsageBelow(dir); }
+  virtual std::vector<Limit> LimitsAbove(InodeId inode) { return quotas().LimitsAbove(inode); }
+
   // Waits until all acknowledged mutations are durable, together with the objects that they refer to, or have
   // been reported to the LossWatcher.
   virtual Status Sync() = 0;

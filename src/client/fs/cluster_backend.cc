@@ -166,7 +166,7 @@ class ClusterBackend final : public Backend {
   std::vector<client::HeldLock> HeldLocks() override {
     std::vector<client::HeldLock> all;
     for (const auto& [copyset, session] : meta_->router().OpenSessions())
-      std::ranges::move(session->meta->AllLocks(), std::back_inserter(all));
+      std::ranges::move(session->meta->locks().All(), std::back_inserter(all));
     return all;
   }
 
@@ -333,7 +333,7 @@ class ClusterBackend final : public Backend {
     if (!attached_) return;
     image_ = ImageOf(fs).value_or(image_);
     image_.set_wrapped_key(description_.wrapped_key);  // Only the reply to the mount request has it.
-    meta_->SetLimits({fs.capacity(), fs.inodes()});
+    meta_->quotas().SetLimits({fs.capacity(), fs.inodes()});
     maintained_by_service_ = !fs.maintenance().worker().empty();
     deletion_paused_ = maintained_by_service_ || confined() || !opened_->may_delete();
     // A service has no key for encrypted data.

@@ -11,7 +11,7 @@
 
 namespace curvefs::fs {
 
-class LocalMeta final : public client::MetaClient, public client::SnapshotClient {
+class LocalMeta final : public client::MetaClient, public client::QuotaClient, public client::SnapshotClient {
  public:
   // `copyset` must outlive this object. `more_stats` returns additional lines for StatsText. If `durable` is
   // set, namespace and attribute mutations are synced before they return.
@@ -38,6 +38,7 @@ class LocalMeta final : public client::MetaClient, public client::SnapshotClient
   std::vector<PartitionId> KnownPartitions(bool) override { return copyset_.partitions(); }
   void ReleaseOrphan(InodeId inode) override { copyset_.ReleaseOrphan(inode); }
   Status Sync() override;
+  client::QuotaClient& quotas() override { return *this; }
   Result<client::MetaUsage> Usage() override;
   Status TrackUsage() override { return copyset_.TrackUsage(); }
   bool tracks_usage() const override { return copyset_.tracks_usage(); }

@@ -11,11 +11,13 @@ namespace curvefs::fs {
 
 // Listing the quotas would start to track the usage, so this first checks that there are any.
 Result<std::vector<client::Limit>> TrashExpiry::ListLimits() {
-  const auto has_quotas = [&](PartitionId partition) { return meta_.HasQuotas(MakeInodeId(partition, 1)); };
-  if (!meta_.tracks_usage() && std::ranges::none_of(meta_.KnownPartitions(false), has_quotas))
+  const auto has_quotas = [&](PartitionId partition) {
+    return meta_.quotas().HasQuotas(MakeInodeId(partition, 1));
+  };
+  if (!meta_.quotas().tracks_usage() && std::ranges::none_of(meta_.KnownPartitions(false), has_quotas))
     return std::vector<client::Limit>();
-  ASSIGN_OR_RETURN(auto limits, meta_.ListQuotas());
-  ASSIGN_OR_RETURN(const auto owners, meta_.ListOwners());
+  ASSIGN_OR_RETURN(auto limits, meta_.quotas().ListQuotas());
+  ASSIGN_OR_RETURN(const auto owners, meta_.quotas().ListOwners());
   std::ranges::copy_if(owners, std::back_inserter(limits), &meta::Quota::any, &client::Limit::quota);
   return limits;
 }

@@ -294,7 +294,7 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
   for (const auto& [dir, first] : first_deleted) {
     // The directory may have been over its quota, so that comes last.
     if (const meta::Quota& quota = deleted_directories_[dir].tombstone.quota; quota.any())
-      RETURN_IF_ERROR(meta_.SetQuota(dir, quota));
+      RETURN_IF_ERROR(meta_.quotas().SetQuota(dir, quota));
     if (first->inode.id == dir) continue;
     // A token that squashes users may not set the times of every directory.
     (void)meta_.Execute(meta::SetAttrOp{.inode = dir, .mtime = first->tombstone.parent_mtime});

@@ -186,12 +186,12 @@ TEST_F(TrashTest, LastTombstoneOrHandleFreesTheInode) {
   for (const InodeId inode : {file, open}) EXPECT_EQ(Read(inode), "data");
   Expire({INT64_MAX});
   vfs().Release(open, handle);
-  EXPECT_EQ(fs_->meta().Usage()->inodes, 0u);
+  EXPECT_EQ(fs_->meta().quotas().Usage()->inodes, 0u);
 }
 
 TEST_F(TrashTest, OldestEntriesOfAFullQuotaGoFirst) {
   const InodeId limited = MkDir(kRootInode, "q"), dir = MkDir(limited, "d");
-  ASSERT_TRUE(fs_->meta().SetQuota(limited, {.bytes = 25}).ok());
+  ASSERT_TRUE(fs_->meta().quotas().SetQuota(limited, {.bytes = 25}).ok());
   for (const auto& [parent, name] : {std::pair(kRootInode, "other"), {dir, "1"}, {dir, "2"}, {dir, "3"}}) {
     Write(parent, name, "ten bytes.");
     Unlink(parent, name);
@@ -201,7 +201,7 @@ TEST_F(TrashTest, OldestEntriesOfAFullQuotaGoFirst) {
   ASSERT_TRUE(vfs().SyncFs().ok());
   Expire({});
   EXPECT_EQ(Deleted(), (Paths{"/other", "/q/d/3", "/q/d"}));
-  ASSERT_TRUE(fs_->meta().SetQuota(meta::UserSubject(0), {.bytes = 25}).ok());
+  ASSERT_TRUE(fs_->meta().quotas().SetQuota(meta::UserSubject(0), {.bytes = 25}).ok());
   Expire({});
   EXPECT_EQ(Deleted(), (Paths{"/q/d/3", "/q/d"}));
 }
@@ -210,7 +210,7 @@ TEST_F(TrashTest, EntryCannotEscapeItsQuotaByLosingItsParent) {
   const InodeId limited = MkDir(kRootInode, "q"), dir = MkDir(limited, "d"), file = Write(dir, "f", "data");
   Unlink(dir, "f");
   Open(Duration());
-  ASSERT_TRUE(fs_->meta().SetQuota(limited, {.bytes = 1}).ok());
+  ASSERT_TRUE(fs_->meta().quotas().SetQuota(limited, {.bytes = 1}).ok());
   ASSERT_TRUE(vfs().RmDir(kRoot, limited, "d").ok());
   Expire({});
   EXPECT_EQ(fs_->meta().GetInode(file).value_or(meta::Inode()).tombstones, 0u);

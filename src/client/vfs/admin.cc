@@ -72,8 +72,8 @@ Status Admin::Compact(InodeId id, const std::function<bool(uint64_t)>& proceed) 
 
 Result<client::DirUsage> Admin::DirectoryUsage(InodeId dir) {
   VfsCore& c = *core_;
-  const bool first = !c.meta.tracks_usage();
-  RETURN_IF_ERROR(c.meta.TrackUsage());
+  const bool first = !c.meta.quotas().tracks_usage();
+  RETURN_IF_ERROR(c.meta.quotas().TrackUsage());
   // Data that was written before usage tracking began is counted only once it is stored. A shared file system
   // counts stored data only, so a failed flush does not make its result wrong.
   if (first && !c.options.read_only) {

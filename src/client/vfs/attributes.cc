@@ -156,7 +156,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
       !c.meta.IsDelegated(id))
     c.FlushAttributes(*node);
   // The new owner's quota must count the buffered data now, or it could refuse that data later.
-  if ((request.uid || request.gid) && node->GetUncommitted().end > 0 && c.meta.HasQuotas(id)) {
+  if ((request.uid || request.gid) && node->GetUncommitted().end > 0 && c.meta.quotas().HasQuotas(id)) {
     ASSIGN_OR_RETURN(const meta::Inode current, c.meta.GetInode(id));
     if (request.uid.value_or(current.uid) != current.uid || request.gid.value_or(current.gid) != current.gid)
       RETURN_IF_ERROR(c.FlushFirst(*node));
@@ -275,12 +275,12 @@ Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   const data::DataStats stats = c.data.stats();
   const uint64_t dirty_bytes = stats.dirty_bytes + stats.flushing_bytes;
   ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
-  ASSIGN_OR_RETURN(const client::MetaUsage usage, c.meta.Usage());
+  ASSIGN_OR_RETURN(const client::MetaUsage usage, c.meta.quotas().Usage());
   auto left = [](uint64_t limit, uint64_t used) { return limit > used ? limit - used : 0; };
   std::vector<client::Limit> limits;
   if (!VirtualFiles::IsVirtual(inode)) limits = c.meta.LimitsAbove(inode);
   // Without announced lengths, the file system's usage covers stored data only.
-  if (!limits.empty() && limits.back().dir == kRootInode && !c.meta.tracks_usage())
+  if (!limits.empty() && limits.back().dir == kRootInode && !c.meta.quotas().tracks_usage())
     limits.back().used.bytes += dirty_bytes;
   auto bytes = std::ranges::find_if(limits, [](const client::Limit& l) { return l.quota.bytes > 0; });
 

@@ -198,8 +198,8 @@ Status VfsCore::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::Wr
   write.previous_mtime = node.data_mtime;
   const Status s = data.Write(node.id, at, std::move(bytes), write);
   if (s.ok()) node.failure_reported = false;
-  if (!s.ok() && meta.tracks_usage())
-    (void)meta.AnnounceLength(node.id, node.GetUncommitted().end, /*exactly=*/true);
+  if (!s.ok() && meta.quotas().tracks_usage())
+    (void)meta.quotas().AnnounceLength(node.id, node.GetUncommitted().end, /*exactly=*/true);
   return s;
 }
 

@@ -155,7 +155,8 @@ Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::s
   if (linked.nlink == 1) {
     (void)c.nodes.SetOrphan(inode, false);
     // The link has ended the charge of the orphan, which included its dirty data.
-    if (c.meta.tracks_usage()) (void)c.meta.AnnounceLength(inode, c.data.DirtyEnd(inode), /*exactly=*/false);
+    if (c.meta.quotas().tracks_usage())
+      (void)c.meta.quotas().AnnounceLength(inode, c.data.DirtyEnd(inode), /*exactly=*/false);
   }
   return c.MakeEntry(std::move(linked), dirty);
 }
@@ -197,7 +198,8 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   if (source.is_dir()) {
     RETURN_IF_ERROR(lost_names.CheckTreeIntact(source.id));
     // The quotas of the new parent must count the buffered data now, or they could refuse it later.
-    if (rename.new_parent != rename.parent && !HasSpaceToDefer() && meta.HasQuotas(rename.new_parent))
+    if (rename.new_parent != rename.parent && !HasSpaceToDefer() &&
+        meta.quotas().HasQuotas(rename.new_parent))
       (void)FlushAll();
   } else {
     // Deferred data keeps its place in the order of operations unless the store fails. That is not enough for

@@ -24,7 +24,7 @@ Result<bool> QuotaGuard::MayBuffer(Node& node, uint64_t length, uint64_t end) {
   const SteadyTime now = clock_.Steady();
   if (end <= length || (end <= node.quota.admitted_end && now < node.quota.admitted_until.load()))
     return true;
-  ASSIGN_OR_RETURN(const int64_t headroom, meta_.HeadroomBytes(node.id));
+  ASSIGN_OR_RETURN(const int64_t headroom, meta_.quotas().HeadroomBytes(node.id));
   uint64_t admitted_end = end + kMaxCreditBytes;
   if (headroom != kUnlimitedHeadroom) {
     const data::DataStats stats = data_.stats();  // Any of the buffered data may count toward the same quota.
@@ -39,19 +39,20 @@ Result<bool> QuotaGuard::MayBuffer(Node& node, uint64_t length, uint64_t end) {
 }
 
 Status QuotaGuard::Charge(Node& node, uint64_t end, bool from_page_cache) {
-  if (!meta_.tracks_usage() || end <= node.GetUncommitted().end) return {};
-  const Status charged = meta_.AnnounceLength(node.id, end, /*exactly=*/false);
+  if (!meta_.quotas().tracks_usage() || end <= node.GetUncommitted().end) return {};
+  const Status charged = meta_.quotas().AnnounceLength(node.id, end, /*exactly=*/false);
   if (!from_page_cache) return charged;
   const bool exceeds = IsOutOfSpace(charged.code());
   if (exceeds) node.quota.exceeded = true;
-  const Status stored = exceeds ? meta_.AnnounceLength(node.id, end, /*exactly=*/true) : charged;
+  const Status stored = exceeds ? meta_.quotas().AnnounceLength(node.id, end, /*exactly=*/true) : charged;
   Examine(node);
   return stored;
 }
 
 int64_t QuotaGuard::Examine(Node& node) {
-  const int64_t headroom =
-      meta_.tracks_usage() ? meta_.HeadroomBytes(node.id).value_or(kUnlimitedHeadroom) : kUnlimitedHeadroom;
+  const int64_t headroom = meta_.quotas().tracks_usage()
+                               ? meta_.quotas().HeadroomBytes(node.id).value_or(kUnlimitedHeadroom)
+                               : kUnlimitedHeadroom;
   node.quota.near = headroom < kNearBytes;
   return headroom;
 }
@@ -65,14 +66,15 @@ Status QuotaGuard::AdmitWrite(Node& node, bool extends) {
   // An announcement that cannot fit changes nothing, and its error names the limit.
   ASSIGN_OR_RETURN(const meta::Inode inode, meta_.GetInode(node.id));
   const uint64_t length = std::max(inode.length, node.GetUncommitted().end);
-  RETURN_IF_ERROR(meta_.AnnounceLength(node.id, length + 1, /*exactly=*/false));
-  return meta_.AnnounceLength(node.id, length, /*exactly=*/true);  // Space was freed in the meantime.
+  RETURN_IF_ERROR(meta_.quotas().AnnounceLength(node.id, length + 1, /*exactly=*/false));
+  return meta_.quotas().AnnounceLength(node.id, length,
+                                       /*exactly=*/true);  // Space was freed in the meantime.
 }
 
 std::vector<InodeId> QuotaGuard::NoteOrphan(const meta::Inode& orphan) {
   constexpr Duration kTimeToForget = std::chrono::milliseconds(2);
   std::vector<InodeId> due;
-  if (meta_.shared() || !meta_.tracks_usage() || !orphan.is_file()) return due;
+  if (meta_.shared() || !meta_.quotas().tracks_usage() || !orphan.is_file()) return due;
   const SteadyTime now = clock_.Steady();
   const MutexLock lock(mu_);
   for (; !new_orphans_.empty() && new_orphans_.front().first <= now; new_orphans_.pop_front())

@@ -196,7 +196,8 @@ void VfsCore::AfterUnlink(const meta::Inode& inode) {
 }
 
 void VfsCore::ChargeOrphan(InodeId file) {
-  if (meta.tracks_usage()) (void)meta.AnnounceLength(file, data.DirtyEnd(file), /*exactly=*/true);
+  if (meta.quotas().tracks_usage())
+    (void)meta.quotas().AnnounceLength(file, data.DirtyEnd(file), /*exactly=*/true);
 }
 
 void VfsCore::PurgeOrphan(InodeId inode) {
@@ -271,7 +272,7 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request) {
   nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
   if (size == 0) node.Supersede();
   // Dirty data beyond `size` no longer counts toward quotas.
-  if (meta.tracks_usage()) (void)meta.AnnounceLength(node.id, size, /*exactly=*/true);
+  if (meta.quotas().tracks_usage()) (void)meta.quotas().AnnounceLength(node.id, size, /*exactly=*/true);
   return reply;
 }
 

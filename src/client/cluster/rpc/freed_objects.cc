@@ -57,7 +57,7 @@ FreedObjectsThread::~FreedObjectsThread() {
 Result<size_t> FreedObjects::DeleteSome() {
   size_t deleted = 0;
   Status failure;
-  for (const auto& copyset : meta_.Copysets()) {
+  for (const auto& copyset : meta_.router().ConnectAll()) {
     auto some = DeleteSome(*copyset);
     if (some) deleted += *some;
     if (!some && failure.ok()) failure = some.error();

@@ -78,16 +78,6 @@ std::vector<meta::Operand> OperandsFor(const std::vector<InodeId>& files) {
   return operands;
 }
 
-DirUsage UsageFrom(const proto::DirUsage& in) {
-  return {.files = in.files(), .subdirs = in.subdirs(), .bytes = in.bytes()};
-}
-
-template <typename Limits>
-void AppendLimits(std::vector<Limit>* limits, const Limits& in) {
-  for (const proto::DirLimit& l : in)
-    limits->push_back({InodeId(l.inode_id()), {l.bytes(), l.inodes()}, UsageFrom(l.used())});
-}
-
 }  // namespace
 
 RemoteMeta::RemoteMeta(CopysetClient& copyset, const LossWatcher& on_loss, DelegationOptions delegations)
@@ -662,24 +652,6 @@ Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {
   return created;
 }
 
-Result<MetaUsage> RemoteMeta::UsageOf(PartitionId partition) {
-  proto::GetUsageRequest request;
-  request.mutable_header()->set_partition_id(partition.value);
-  ASSIGN_OR_RETURN(const proto::GetUsageResponse response,
-                   copyset_.Read<proto::GetUsageResponse>(MetaCall::kGetUsage, request));
-  return MetaUsage{.inodes = response.inodes(), .bytes = response.bytes()};
-}
-
-Result<RemoteMeta::UsageAndLimits> RemoteMeta::GetDirUsage(InodeId inode) {
-  RETURN_IF_ERROR(delegations_.Flush());
-  ASSIGN_OR_RETURN(const auto response,
-                   copyset_.Read<proto::GetDirUsageResponse>(MetaCall::kGetDirUsage,
-                                                             RequestFor<proto::GetDirUsageRequest>(inode)));
-  UsageAndLimits result{.below = UsageFrom(response.usage()), .limits = {}};
-  AppendLimits(&result.limits, response.limit());
-  return result;
-}
-
 Result<int64_t> RemoteMeta::HeadroomBytes(InodeId file) {
   if (const auto delegated = delegations_.HeadroomBytes(file)) return *delegated;
   if (!copyset_.has_quotas()) return kUnlimitedHeadroom;
@@ -694,42 +666,6 @@ void RemoteMeta::ReportOpenOrphan(InodeId file) {
   if (!copyset_.has_quotas()) return;
   // After a failure, the regular report follows.
   if (!open_.IsOpen(file) || delegations_.Flush().ok()) open_.ReportNow(file);
-}
-
-Status RemoteMeta::SetQuota(InodeId dir, const meta::Quota& quota) {
-  RETURN_IF_ERROR(delegations_.Flush());
-  const LeaseCache::MutationGuard bypass_cache(leases(), {dir});
-  auto request = RequestFor<proto::SetQuotaRequest>(dir);
-  request.set_bytes(quota.bytes);
-  request.set_inodes(quota.inodes);
-  // SetQuota is idempotent, so it needs no sequence number.
-  auto set = copyset_.Read<proto::SetQuotaResponse>(MetaCall::kSetQuota, request);
-  return set ? Status() : set.error();
-}
-
-Result<std::vector<Limit>> RemoteMeta::ListQuotas(bool owners) {
-  RETURN_IF_ERROR(delegations_.Flush());
-  std::vector<Limit> limits;
-  for (;;) {
-    proto::ListQuotasRequest request;
-    request.set_owners(owners);
-    if (!limits.empty()) request.set_after_inode_id(limits.back().dir.value);
-    ASSIGN_OR_RETURN(const auto response,
-                     copyset_.Read<proto::ListQuotasResponse>(MetaCall::kListQuotas, request));
-    if (response.limit().empty()) return limits;
-    AppendLimits(&limits, response.limit());
-  }
-}
-
-Result<std::vector<InodeId>> RemoteMeta::CheckUsage(bool repair) {
-  RETURN_IF_ERROR(delegations_.Flush());
-  proto::CheckUsageRequest request;
-  request.set_repair(repair);
-  ASSIGN_OR_RETURN(const auto response,
-                   copyset_.Read<proto::CheckUsageResponse>(MetaCall::kCheckUsage, request));
-  std::vector<InodeId> wrong;
-  for (const uint64_t inode : response.wrong_inode_id()) wrong.emplace_back(inode);
-  return wrong;
 }
 
 }  // namespace curvefs::client

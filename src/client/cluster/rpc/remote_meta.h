@@ -71,38 +71,19 @@ class RemoteMeta final {
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);
-  Result<std::vector<ListedLock>> ListLocks(InodeId inode) { return locks_.List(inode); }
   // Returns the session under which the file is write-locked, 0 if it is not, or kFenced if the lock is lost.
   Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
-  bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-    return locks_.Holds(inode, which);
-  }
-  bool HasLostLock(InodeId inode) { return locks_.HasLost(inode); }
-  bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-    return locks_.Release(inode, which);
-  }
 
-  Result<MetaUsage> UsageOf(PartitionId partition);
-  // The following calls wait while a new leader recounts the usage of directories.
-  struct UsageAndLimits {
-    DirUsage below;
-    std::vector<Limit> limits;  // The quotas that apply to the inode, innermost first.
-  };
-  Result<UsageAndLimits> GetDirUsage(InodeId inode);
   Result<int64_t> HeadroomBytes(InodeId file);
   // If this mount has the deleted file open, lets the leader charge it to its quotas without delay.
   void ReportOpenOrphan(InodeId file);
-  bool has_quotas() const { return copyset_.has_quotas(); }
-  Status SetQuota(InodeId dir, const meta::Quota& quota);
-  Result<std::vector<Limit>> ListQuotas(bool owners);
-  Result<std::vector<InodeId>> CheckUsage(bool repair);
 
   Duration AttrTtl(const meta::Inode& inode);
   Duration NameTtl(InodeId dir, std::string_view name, InodeId inode);
 
   Delegations& delegations() { return delegations_; }
   LeaseCache& leases() { return copyset_.leases(); }
-  std::vector<HeldLock> AllLocks() { return locks_.All(); }
+  HeldLocks& locks() { return locks_; }
   // Takes open inodes and locks over from the session `predecessor`; see client/cluster/predecessor.h.
   Status Inherit(uint64_t predecessor, std::span<const InodeId> open, std::span<const HeldLock> locks) {
     RETURN_IF_ERROR(open_.Inherit(open));

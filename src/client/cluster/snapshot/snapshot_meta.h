@@ -102,28 +102,15 @@ class SnapshotMeta final : public MetaClient {
     return IsSnapshotInode(inode) ? Status() : live_.CheckLocks(inode);
   }
 
-  Result<MetaUsage> Usage() override { return live_.Usage(); }
-  Status TrackUsage() override { return live_.TrackUsage(); }
-  bool tracks_usage() const override { return live_.tracks_usage(); }
+  QuotaClient& quotas() override { return live_.quotas(); }
   Result<DirUsage> UsageBelow(InodeId dir) override {
     return IsSnapshotInode(dir)
                ? Fail(Code::kNotSupported, "the usage of directories in snapshots is not tracked")
                : live_.UsageBelow(dir);
   }
-  Status AnnounceLength(InodeId file, uint64_t end, bool exactly) override {
-    return live_.AnnounceLength(file, end, exactly);
-  }
-  Result<int64_t> HeadroomBytes(InodeId file) override { return live_.HeadroomBytes(file); }
-  bool HasQuotas(InodeId inode) override { return live_.HasQuotas(inode); }
   std::vector<Limit> LimitsAbove(InodeId inode) override {
     return live_.LimitsAbove(IsSnapshotInode(inode) ? live_.root() : inode);
   }
-  Status SetQuota(InodeId dir, const meta::Quota& quota) override {
-    return IsSnapshotInode(dir) ? Status(Code::kReadOnly) : live_.SetQuota(dir, quota);
-  }
-  Result<std::vector<Limit>> ListQuotas() override { return live_.ListQuotas(); }
-  Result<std::vector<Limit>> ListOwners() override { return live_.ListOwners(); }
-  Result<std::vector<InodeId>> CheckUsage(bool repair) override { return live_.CheckUsage(repair); }
 
   bool shared() const override { return !IsSnapshotInode(root_) && live_.shared(); }
   Duration AttrTtl(const meta::Inode& inode) override {

@@ -143,7 +143,7 @@ Result<InodeId> QuotaSubject(FileSystem& fs, const ControlFields& arguments) {
 Result<std::vector<client::Limit>> OwnerUsage(FileSystem& fs) {
   // This makes the usage include dirty data.
   if (const auto used = fs.vfs().admin().DirectoryUsage(fs.meta().root()); !used) return Fail(used.error());
-  return fs.meta().ListOwners();
+  return fs.meta().quotas().ListOwners();
 }
 
 Result<ControlFields> QuotaOf(FileSystem& fs, InodeId dir) {
@@ -168,13 +168,14 @@ Result<ControlFields> SetQuota(FileSystem& fs, const ControlFields& arguments, C
   ASSIGN_OR_RETURN(ControlFields now, QuotaOf(fs, subject));
   const meta::Quota quota{FieldOr<uint64_t>(arguments, "bytes", FieldOr<uint64_t>(now, "bytes", 0)),
                           FieldOr<uint64_t>(arguments, "inodes", FieldOr<uint64_t>(now, "inodes", 0))};
-  RETURN_IF_ERROR(fs.meta().SetQuota(subject, quota));
+  if (IsSnapshotInode(subject)) return Fail(Code::kReadOnly);
+  RETURN_IF_ERROR(fs.meta().quotas().SetQuota(subject, quota));
   return QuotaOf(fs, subject);
 }
 
 Result<ControlFields> ListQuotas(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   uint64_t n = 0;
-  ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta().ListQuotas());
+  ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta().quotas().ListQuotas());
   for (const client::Limit& q : quotas) {
     const auto path = PathOf(fs.meta(), q.dir);
     if (!path) continue;
@@ -188,7 +189,7 @@ Result<ControlFields> ListQuotas(FileSystem& fs, const ControlFields&, ControlPr
 Result<ControlFields> CheckQuotas(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   const bool repair = FieldOr<bool>(arguments, "repair", false);
   ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs().admin().DirectoryUsage(fs.meta().root()));
-  ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta().CheckUsage(repair));
+  ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta().quotas().CheckUsage(repair));
   for (InodeId dir : wrong) {
     const std::string name =
         meta::IsOwnerSubject(dir)
@@ -255,7 +256,7 @@ Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, Control
     if (!s.ok()) fields[name + "_error"] = s.ToString();
   };
   timed("metadata", [&] {
-    if (const auto usage = fs.meta().Usage(); !usage) return usage.error();
+    if (const auto usage = fs.meta().quotas().Usage(); !usage) return usage.error();
     // This needs a session, which an evicted mount does not have.
     if (!fs.is_cluster()) return Status();
     const auto locks = fs.meta().ListLocks(fs.meta().root());
