@@ -23,8 +23,6 @@ using Json = nlohmann::ordered_json;
 using meta::KeyKind;
 
 constexpr int kDumpVersion = 1;
-constexpr uint32_t kBatchRecords = 1000;
-constexpr size_t kBatchBytes = 4 << 20;
 
 struct KindName {
   KeyKind kind;
@@ -259,23 +257,6 @@ Result<std::string> SuperFromJson(Fields& f) {
 
 Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
   switch (key.kind) {
-    case KeyKind::kSession:  // These kinds are dumped raw.
-    case KeyKind::kReplyCache:
-    case KeyKind::kGrant:
-    case KeyKind::kTenant:
-    case KeyKind::kDelegation:
-    case KeyKind::kAccount:
-    case KeyKind::kLoan:
-    case KeyKind::kCatalog:
-    case KeyKind::kMarker:
-    case KeyKind::kVersion:
-    case KeyKind::kPin:
-    case KeyKind::kRetained:
-    case KeyKind::kLock:
-    case KeyKind::kIntent:
-    case KeyKind::kDecision:
-    case KeyKind::kMutex:
-      return Code::kNotSupported;
     case KeyKind::kInode:
       return InodeToJson(key, value, j);
     case KeyKind::kChunk:
@@ -342,8 +323,9 @@ Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) 
     case KeyKind::kLink:
       PutBytes(j, "value", value);
       return {};
+    default:  // The other kinds are dumped raw.
+      return Code::kNotSupported;
   }
-  return Code::kInvalid;
 }
 
 Json KeyToJson(const meta::ParsedKey& key) {
@@ -390,25 +372,7 @@ Json KeyToJson(const meta::ParsedKey& key) {
       j["owner"] = key.space_owner;
       j["group"] = key.space_group;
       break;
-    case KeyKind::kVolume:
-    case KeyKind::kPartition:
-    case KeyKind::kSuperBlock:
-    case KeyKind::kSession:
-    case KeyKind::kReplyCache:
-    case KeyKind::kGrant:
-    case KeyKind::kTenant:
-    case KeyKind::kDelegation:
-    case KeyKind::kAccount:
-    case KeyKind::kLoan:
-    case KeyKind::kCatalog:
-    case KeyKind::kMarker:
-    case KeyKind::kVersion:
-    case KeyKind::kPin:
-    case KeyKind::kRetained:
-    case KeyKind::kLock:
-    case KeyKind::kIntent:
-    case KeyKind::kDecision:
-    case KeyKind::kMutex:
+    default:
       break;
   }
   return j;
@@ -470,25 +434,9 @@ Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
       ASSIGN_OR_RETURN(std::string value, SuperFromJson(f));
       return Pair{meta::SuperBlockKey(fs), std::move(value)};
     }
-    case KeyKind::kSession:
-    case KeyKind::kReplyCache:
-    case KeyKind::kGrant:
-    case KeyKind::kTenant:
-    case KeyKind::kDelegation:
-    case KeyKind::kAccount:
-    case KeyKind::kLoan:
-    case KeyKind::kCatalog:
-    case KeyKind::kMarker:
-    case KeyKind::kVersion:
-    case KeyKind::kPin:
-    case KeyKind::kRetained:
-    case KeyKind::kLock:
-    case KeyKind::kIntent:
-    case KeyKind::kDecision:
-    case KeyKind::kMutex:
-      break;
+    default:
+      return Fail(Code::kInvalid);
   }
-  return Fail(Code::kInvalid);
 }
 
 Result<Json> ParseLine(std::string_view line) {
@@ -660,15 +608,8 @@ Result<uint64_t> Dump(Disk& disk, const std::string& path,
 Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<bool(std::string*)>& next,
                       std::string_view engine) {
   std::string line;
-  uint64_t number = 0;
-  auto wrong = [&](const std::string& what) {
-    return Fail(Code::kInvalid, fmt::format("line {}: {}", number, what));
-  };
-  auto read = [&] {
-    ++number;
-    return next(&line);
-  };
-  if (!read()) return wrong("the dump is empty");
+  const auto wrong = [](const std::string& what) { return Fail(Code::kInvalid, "line 1: " + what); };
+  if (!next(&line)) return wrong("the dump is empty");
   auto header = ParseLine(line);
   if (!header) return wrong("not the header of a dump: " + header.error().message());
   Fields f(*header);
@@ -695,21 +636,13 @@ Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<b
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, fresh, user,
                                              /*read_only=*/false));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = true}));
-  kv::WriteBatch batch;
-  kv::WriteBatch
-      markers;  // These come last, because later records would be treated as changes since a snapshot.
   uint64_t pairs = 0;
   const auto records = [&](const fs::RecordSink& sink) -> Status {
     ASSIGN_OR_RETURN(pairs, ReadDumpRecords(next, sink));
     return {};
   };
-  RETURN_IF_ERROR(ReadValidRecords(records, [&](std::string_view key, std::string_view value) -> Status {
-    (meta::KindOfKey(key) == KeyKind::kMarker ? markers : batch).Set(key, value);
-    if (batch.count() < kBatchRecords && batch.encoded().size() < kBatchBytes) return {};
-    return store->Commit(std::exchange(batch, {}));
-  }));
-  RETURN_IF_ERROR(store->Commit(batch));
-  RETURN_IF_ERROR(store->Commit(markers));
+  RETURN_IF_ERROR(
+      ImportRecords(records, FsId(), [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
   RETURN_IF_ERROR(store->Finish());
   RETURN_IF_ERROR(dir->MarkReady());
   RETURN_IF_ERROR(dir->MarkClean());

@@ -63,8 +63,6 @@ Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOption
                       backup->missing_extents)};
 }
 
-}  // namespace
-
 Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink) {
   constexpr uint64_t kMaxListed = 10;
   uint64_t skipped = 0;
@@ -88,10 +86,12 @@ Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink)
   return {};
 }
 
+}  // namespace
+
 Status ImportRecords(const RecordSource& records, FsId fs,
                      const std::function<Status(const kv::WriteBatch&)>& commit) {
   std::string fs_prefix, key;
-  PutBe(&fs_prefix, fs.value, 4);
+  if (fs) PutBe(&fs_prefix, fs.value, 4);
   kv::WriteBatch batch;
   const auto add = [&](std::string_view original, std::string_view value) -> Status {
     batch.Set(key.assign(fs_prefix).append(original.substr(fs_prefix.size())), value);
@@ -103,7 +103,7 @@ Status ImportRecords(const RecordSource& records, FsId fs,
   // Markers come last, because later records would be treated as changes since the snapshot.
   std::vector<std::pair<std::string, std::string>> markers;
   RETURN_IF_ERROR(ReadValidRecords(records, [&](std::string_view original, std::string_view value) -> Status {
-    if (meta::KindOfKey(original) == meta::KeyKind::kSuperBlock) return {};
+    if (fs && meta::KindOfKey(original) == meta::KeyKind::kSuperBlock) return {};
     if (meta::KindOfKey(original) != meta::KeyKind::kMarker) return add(original, value);
     markers.emplace_back(original, value);
     return {};

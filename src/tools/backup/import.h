@@ -16,11 +16,8 @@ namespace curvefs::tools {
 // Passes all records of the original to the sink, and returns its first error.
 using RecordSource = std::function<Status(const fs::RecordSink&)>;
 
-// Passes the records that meta::IsWellFormed accepts, and the super block, to `sink`. Logs a warning about
-// the others. Returns kCorrupt if one of them is indispensable.
-Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink);
-
-// Passes the valid records to `commit` in batches, with the file system id `fs`. The super block is omitted.
+// Passes the records to `commit` in batches. Unless `fs` is 0, they get that file system id, and the super
+// block is omitted. Skips malformed records with a warning, or returns kCorrupt if one is indispensable.
 Status ImportRecords(const RecordSource& records, FsId fs,
                      const std::function<Status(const kv::WriteBatch&)>& commit);
 
