@@ -114,7 +114,7 @@ class ClusterStateTest : public testing::Test {
     Checker checker(view, *objects, Checker::Depth::kSizes);
     EXPECT_TRUE(checker.Run().ok());
     std::string text;
-    for (const Finding& f : checker.findings())
+    for (const Finding& f : checker.Report().findings)
       if (f.level != Finding::Level::kNote) text += f.kind + ": " + f.what + "\n";
     return text;
   }
@@ -233,8 +233,8 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
                                                         : std::unordered_set<uint64_t>());
     });
     ASSERT_TRUE(checker.Run().ok());
-    EXPECT_EQ(checker.errors(), named ? 1u : 0u);
-    EXPECT_EQ(checker.counts().contains("missing-object"), named);
+    EXPECT_EQ(checker.Report().errors, named ? 1u : 0u);
+    EXPECT_EQ(checker.Report().counts.contains("missing-object"), named);
   }
   // The name of an object includes the file system id.
   const object::ObjectName name{
@@ -242,7 +242,7 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
   ASSERT_TRUE(objects->Put(name, {BufferSlice::CopyOf("0123456789")}));
   Checker checker(*store, *objects, Checker::Depth::kSizes);
   ASSERT_TRUE(checker.Run().ok());
-  EXPECT_EQ(checker.errors(), 0u);
+  EXPECT_EQ(checker.Report().errors, 0u);
   EXPECT_TRUE(checker.leaked().empty());
 }
 

@@ -41,12 +41,6 @@ Status Apply(const Commit& commit, const Checker& checker) {
   return commit(batch);
 }
 
-void CopyFindings(const Checker& checker, FsckReport* report) {
-  report->findings = checker.findings();
-  report->counts = checker.counts();
-  report->errors = checker.errors();
-}
-
 // Runs passes until one finds nothing to repair. `view` must reflect the batches passed to `commit`. With
 // `keep_objects`, unreferenced objects are not deleted.
 Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
@@ -57,11 +51,12 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
     RETURN_IF_ERROR(checker.Run());
     if (is_cluster) RETURN_IF_ERROR(checker.CheckComplete());
     if (pass == 1) {
-      CopyFindings(checker, report);
+      *report = checker.Report();
       damaged = checker.errors_of_deep_reads();
+    } else {
+      report->errors_left = checker.Report().errors + damaged;
+      checker.Describe(report);
     }
-    report->errors_left = checker.errors() + (pass == 1 ? 0 : damaged);
-    checker.Describe(report);
     const bool delete_leaked = !keep_objects && !checker.leaked().empty();
     if (checker.repairs().empty() && !delete_leaked) return {};
     RETURN_IF_ERROR(Apply(commit, checker));
@@ -105,7 +100,12 @@ Status Checker::Run() {
   CheckSuper();
   RETURN_IF_ERROR(ScanEntries());
   CheckReachability();
-  CheckInodes();
+  for (auto& [number, facts] : inodes_) {
+    const InodeId id(number);
+    CheckLinks(id, facts);
+    CheckPrimaryParent(id, facts);
+    CheckAttributes(id, facts);
+  }
   CheckLoans();
   CheckPartitions();
   CheckSpace();
@@ -136,6 +136,22 @@ meta::Inode* Checker::EditInode(InodeId id) {
     it->second.id = id;
   }
   return &it->second;
+}
+
+Checker::ObjectCounts Checker::CountObjects() const {
+  ObjectCounts counts;
+  for (const auto& [id, object] : object_facts_) {
+    counts.in_use += object.needed();
+    counts.found += object.needed() && object.listed_in_store;
+    counts.freed += !object.needed() && object.freed;
+  }
+  return counts;
+}
+
+FsckReport Checker::Report() const {
+  FsckReport report{.findings = findings_, .counts = counts_, .errors = errors_, .errors_left = errors_};
+  Describe(&report);
+  return report;
 }
 
 void Checker::Describe(FsckReport* report) const {
@@ -184,17 +200,13 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
       ASSIGN_OR_RETURN(highest, HighestObjectId(*objects));
     }
     if (!checker.has_super()) {
-      CopyFindings(checker, &report);
-      report.errors_left = report.errors;
-      checker.Describe(&report);
       RETURN_IF_ERROR(dir->MarkClean());
-      return report;
+      return checker.Report();
     }
   }
   ASSIGN_OR_RETURN(
       auto store,
       OfflineStore::Open(disk, *dir, {.write = options.repair, .truncate_at_corruption = options.repair}));
-  report.journal_batches = store->recovery().batches;
   const std::string& cut = store->recovery().corruption;
   if (options.repair) {
     // The discarded part of the journal may have referenced objects that now look leaked. Protect them at
@@ -216,10 +228,9 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   } else {
     Checker checker(store->view(), *objects, DepthOf(options.deep), options.progress);
     RETURN_IF_ERROR(checker.Run());
-    CopyFindings(checker, &report);
-    report.errors_left = report.errors;
-    checker.Describe(&report);
+    report = checker.Report();
   }
+  report.journal_batches = store->recovery().batches;
   RETURN_IF_ERROR(dir->MarkClean());
   return report;
 }
@@ -232,9 +243,7 @@ Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects
                   [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
-  FsckReport report;
-  CopyFindings(checker, &report);
-  checker.Describe(&report);
+  FsckReport report = checker.Report();
   report.leaked = report.leaked_bytes = 0;
   for (const Finding& found : checkpoint.findings) {
     ++report.counts[found.kind];

@@ -106,9 +106,8 @@ class Checker {
   // then drop that partition's files. Call it after Run, for a cluster.
   Status CheckComplete() const;
 
-  const std::vector<Finding>& findings() const { return findings_; }  // At most FsckReport::kMaxFindings.
-  const std::map<std::string, uint64_t>& counts() const { return counts_; }  // All findings, by kind.
-  uint64_t errors() const { return errors_; }
+  // Returns the findings and the totals of this pass.
+  FsckReport Report() const;
   uint64_t errors_of_deep_reads() const { return deep_errors_; }
   // Without a superblock, the metadata is missing rather than damaged, and must not be used for a repair.
   bool has_super() const { return super_.has_value(); }
@@ -123,18 +122,13 @@ class Checker {
     }
     return n;
   }
-  uint64_t objects_in_use() const {
-    return std::ranges::count_if(object_facts_, [](const auto& c) { return c.second.needed(); });
-  }
-  bool found_any_in_use() const {
-    return std::ranges::any_of(object_facts_,
-                               [](const auto& c) { return c.second.needed() && c.second.listed_in_store; });
-  }
+  struct ObjectCounts {
+    uint64_t in_use = 0;
+    uint64_t found = 0;  // In use, and listed by the store.
+    uint64_t freed = 0;
+  };
+  ObjectCounts CountObjects() const;
   FsId object_fs() const { return object_fs_; }
-  uint64_t objects_freed() const {
-    return std::ranges::count_if(object_facts_,
-                                 [](const auto& c) { return c.second.freed && !c.second.needed(); });
-  }
   // Stores the totals in `report`.
   void Describe(FsckReport* report) const;
 
@@ -142,7 +136,6 @@ class Checker {
   // fsck_scan.cc: parses every record and collects the facts.
   Status ScanAll();
   void ScanPair(std::string_view key, std::string_view value);
-  void ScanExtent(const meta::ParsedKey& key, std::string_view raw_key, std::string_view value);
   void CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user);
   void CountVersion(const meta::ChunkRecord& record, PartitionId partition);
   void CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& record, std::string_view raw_key);
@@ -155,7 +148,6 @@ class Checker {
   void CheckSuper();
   void CheckReachability();
   bool Reaches(InodeId dir);
-  void CheckInodes();
   void CheckLinks(InodeId id, const InodeFacts& facts);
   void CountPrimaryName(const meta::ParsedKey& key, InodeId child_id, InodeFacts* child);
   void CheckPrimaryParent(InodeId id, const InodeFacts& facts);

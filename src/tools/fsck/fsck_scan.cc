@@ -81,8 +81,12 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kDentry:
       if (!meta::DecodeDentry(value)) malformed("dentry");
       return;  // ScanEntries checks it once all inodes are known.
-    case KeyKind::kChunk:
-      return ScanExtent(key, raw_key, value);
+    case KeyKind::kChunk: {
+      const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
+      if (!record) return malformed("extent");
+      if (record->in_object()) CountObjectUse(*record, key.partition, key.inode);
+      return CheckRecord(key, *record, raw_key);
+    }
     case KeyKind::kXattr:
       if (!meta::IsWellFormed(key, value)) malformed("xattr");
       return;
@@ -184,16 +188,6 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       return;
     }
   }
-}
-
-void Checker::ScanExtent(const meta::ParsedKey& key, std::string_view raw_key, std::string_view value) {
-  auto record = meta::DecodeChunk(key.inode, key.sequence, value);
-  if (!record) {
-    AddFinding(Level::kRepairable, "value", fmt::format("malformed extent record of inode {}", key.inode));
-    return Drop(raw_key);
-  }
-  if (record->in_object()) CountObjectUse(*record, key.partition, key.inode);
-  CheckRecord(key, *record, raw_key);
 }
 
 void Checker::CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user) {

@@ -286,15 +286,6 @@ void Checker::CheckReachability() {
   }
 }
 
-void Checker::CheckInodes() {
-  for (auto& [number, facts] : inodes_) {
-    const InodeId id(number);
-    CheckLinks(id, facts);
-    CheckPrimaryParent(id, facts);
-    CheckAttributes(id, facts);
-  }
-}
-
 void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
   const bool named = facts.names > 0 || id == kRootInode;
   if (named && facts.orphan) {

@@ -66,8 +66,9 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
 // Adds `old` to the report, and deletes the objects if `options` says so.
 Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old, object::ObjectStore& objects,
                        const GcOptions& options, GcReport* report) {
-  report->in_use = checker.objects_in_use();
-  report->waiting = checker.objects_freed();
+  const Checker::ObjectCounts counts = checker.CountObjects();
+  report->in_use = counts.in_use;
+  report->waiting = counts.freed;
   std::vector<object::ObjectName> remove;
   for (const GcObject& object : old) {
     ++report->found;
@@ -141,7 +142,7 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   ASSIGN_OR_RETURN(std::vector<GcObject> old,
                    OldEnough(checker, clock, objects, options, kMaxCommitDelay, &report));
   std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.object_fs(); });
-  if (!old.empty() && checker.objects_in_use() > 0 && !checker.found_any_in_use()) {
+  if (const auto counts = checker.CountObjects(); !old.empty() && counts.in_use > 0 && counts.found == 0) {
     return Fail(Code::kInvalid,
                 "the data store has objects, but none that the metadata references; check that it is not the "
                 "store of another file system");
