@@ -69,6 +69,8 @@ void AddTrashCommand(Command& parent);
 void AddUmountCommand(Command& parent);
 void AddVersionCommand(Command& parent);
 void AddWarmupCommand(Command& parent);
+// Adds ls, cp, cat and rm.
+void AddFileCommands(Command& parent);
 
 // Replaces this process with curvefs-SERVER from the same directory as this program. The servers are separate
 // programs because of the Go runtime; see ADR 0005. Returns an exit code only on failure, which it reports as

@@ -68,6 +68,7 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Use a file system",
               {AddMountCommand, AddUmountCommand, AddInfoCommand, AddQuotaCommand, AddSnapshotCommand,
                AddCloneCommand, AddTrashCommand, AddWarmupCommand, AddCompactCommand});
+  add_section("Use files without a mount", {AddFileCommands});
   add_section("Examine a mount", {AddStatsCommand, AddProfileCommand, AddTraceCommand, AddLocksCommand,
                                   AddDoctorCommand, AddBenchCommand});
   add_section("Check, back up and restore",

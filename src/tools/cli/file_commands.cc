@@ -1,0 +1,303 @@
+// `curvefs ls`, `cp`, `cat` and `rm`, which use libcurvefs and need no mount.
+#include <signal.h>
+
+#include <cerrno>
+#include <map>
+#include <span>
+
+#include "common/base/printable.h"
+#include "common/base/uuid.h"
+#include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/file_path.h"
+#include "tools/cli/fs_source.h"
+#include "tools/cli/output.h"
+#include "tools/cli/table.h"
+
+namespace curvefs::cli {
+namespace {
+
+struct FileArgs {
+  std::vector<std::string> operands, options;
+  std::string mds, standalone;
+  bool recursive = false, long_format = false, json = false;
+};
+
+// The clients of one command, one for each file system.
+class FileClients {
+ public:
+  enum Access { kRead, kWrite, kCreate };  // kCreate also creates a missing standalone file system.
+
+  explicit FileClients(const FileArgs& args) : args_(args) {}
+
+  // The first URL of a file system determines the access of its client.
+  Result<FilePath> OpenUrl(const std::string& text, Access access) {
+    ASSIGN_OR_RETURN(FileUrl url, ParseFileUrl(text, args_.mds));
+    if (url.source.empty()) {
+      url.source = args_.standalone;
+      if (url.source.empty())
+        return Fail(Code::kInvalid, fmt::format("'{}' names no file system; add --standalone DIR", text));
+      if (access == kWrite && !IsStandaloneDir(url.source))
+        return Fail(Code::kNotFound, fmt::format("{} holds no CurveFS file system", url.source));
+    }
+    if (!clients_.contains(url.source)) {
+      std::vector<const char*> options;
+      for (const std::string& option : args_.options) options.push_back(option.c_str());
+      if (access == kRead) options.push_back("read-only");
+      options.push_back(nullptr);
+      curvefs_t* client = nullptr;
+      if (const int error = curvefs_connect(url.source.c_str(), options.data(), nullptr, &client))
+        return Fail(error == -EINVAL ? Code::kInvalid : Code::kIo, curvefs_last_error());
+      clients_[url.source] = client;
+    }
+    return FilePath{clients_[url.source], url.path, text};
+  }
+
+  Result<FilePath> OpenUrlOrLocal(const std::string& text, Access access) {
+    if (text.contains("://")) return OpenUrl(text, access);
+    return FilePath{nullptr, text, text};
+  }
+
+  // Fails if a change could not be made durable.
+  Status Disconnect() {
+    Status status;
+    for (const auto& [source, client] : clients_) {
+      if (curvefs_disconnect(client) != 0)
+        status = Status(Code::kIo, fmt::format("{}: {}", source, curvefs_last_error()));
+    }
+    clients_.clear();
+    return status;
+  }
+
+ private:
+  const FileArgs& args_;
+  std::map<std::string, curvefs_t*> clients_;
+};
+
+Status RefuseFile(const FilePath& file, std::string_view reason) {
+  return {Code::kNotPermitted, fmt::format("{} {}", ToPrintable(file.name), reason)};
+}
+
+// Returns, for example, "drwxr-xr-x".
+std::string SymbolicMode(mode_t mode) {
+  std::string text(1, "?pc?d?b?-?l?s???"[(mode & S_IFMT) >> 12]);
+  for (unsigned bit = 0; bit < 9; ++bit) text += (mode & (0400u >> bit)) != 0 ? "rwx"[bit % 3] : '-';
+  if (mode & S_ISUID) text[3] = text[3] == 'x' ? 's' : 'S';
+  if (mode & S_ISGID) text[6] = text[6] == 'x' ? 's' : 'S';
+  if (mode & S_ISVTX) text[9] = text[9] == 'x' ? 't' : 'T';
+  return text;
+}
+
+using ListVisitor =
+    std::function<Status(const FilePath&, const std::string& relative_path, const struct stat&)>;
+
+Status VisitDirectory(const FilePath& dir, const std::string& prefix, bool recursive,
+                      const ListVisitor& visit) {
+  ASSIGN_OR_RETURN(const FilePath::Entries entries, dir.ListDirectory());
+  for (const auto& [name, st] : entries) {
+    RETURN_IF_ERROR(visit(dir.Child(name), prefix + name, st));
+    if (recursive && S_ISDIR(st.st_mode))
+      RETURN_IF_ERROR(VisitDirectory(dir.Child(name), prefix + name + "/", recursive, visit));
+  }
+  return {};
+}
+
+Status RunLs(FileClients& clients, const FileArgs& args) {
+  Json json = Json::array();
+  const Table::Column text{"", Table::kLeft}, number{"", Table::kRight};
+  Table table({text, number, number, number, text, text});
+  const ListVisitor show = [&](const FilePath& file, const std::string& path,
+                               const struct stat& st) -> Status {
+    if (!args.json && !args.long_format) {
+      Print("{}\n", ToPrintable(path));
+      return {};
+    }
+    std::string target;
+    if (S_ISLNK(st.st_mode)) {
+      ASSIGN_OR_RETURN(target, file.ReadLink());
+    }
+    const Timestamp modified = Timestamp::From(st.st_mtim.tv_sec, static_cast<uint32_t>(st.st_mtim.tv_nsec));
+    if (args.json) {
+      json.push_back({{"path", path},
+                      {"mode", SymbolicMode(st.st_mode)},
+                      {"uid", st.st_uid},
+                      {"gid", st.st_gid},
+                      {"bytes", st.st_size},
+                      {"modified_ns", modified.ns}});
+      if (!target.empty()) json.back()["target"] = target;
+    } else {
+      table.AddRow(SymbolicMode(st.st_mode), st.st_uid, st.st_gid, st.st_size,
+                   LocalTimeText(modified, "%Y-%m-%d %H:%M:%S"),
+                   ToPrintable(target.empty() ? path : path + " -> " + target));
+    }
+    return {};
+  };
+  ASSIGN_OR_RETURN(const FilePath top, clients.OpenUrl(args.operands.front(), FileClients::kRead));
+  ASSIGN_OR_RETURN(const auto top_stat, top.Stat(/*follow_link=*/top.name.ends_with('/')));
+  RETURN_IF_ERROR(S_ISDIR(top_stat.st_mode) ? VisitDirectory(top, "", args.recursive, show)
+                                            : show(top, top.BaseName(), top_stat));
+  args.json ? PrintJson(json) : table.Print();
+  return {};
+}
+
+Status RunCat(FileClients& clients, const FileArgs& args) {
+  const auto print = [](std::string_view data) {
+    return std::fwrite(data.data(), 1, data.size(), stdout) == data.size()
+               ? Status()
+               : FromErrno(errno, "standard output");
+  };
+  for (const std::string& url : args.operands) {
+    ASSIGN_OR_RETURN(const FilePath file, clients.OpenUrl(url, FileClients::kRead));
+    RETURN_IF_ERROR(file.ReadFile(print));
+  }
+  return {};
+}
+
+Status RemoveFileTree(const FilePath& file, bool is_directory) {
+  if (is_directory) {
+    ASSIGN_OR_RETURN(const FilePath::Entries entries, file.ListDirectory());
+    for (const auto& [name, st] : entries)
+      RETURN_IF_ERROR(RemoveFileTree(file.Child(name), S_ISDIR(st.st_mode)));
+  }
+  return file.Remove(is_directory);
+}
+
+Status RunRm(FileClients& clients, const FileArgs& args) {
+  for (const std::string& url : args.operands) {
+    ASSIGN_OR_RETURN(const FilePath file, clients.OpenUrl(url, FileClients::kWrite));
+    if (file.BaseName() == ".")
+      return RefuseFile(file, "cannot be removed, because it is the root, '.' or '..'");
+    ASSIGN_OR_RETURN(const auto st, file.Stat(/*follow_link=*/false));
+    if (S_ISDIR(st.st_mode) && !args.recursive)
+      return RefuseFile(file, "is a directory; add -r to remove it");
+    RETURN_IF_ERROR(RemoveFileTree(file, S_ISDIR(st.st_mode)));
+  }
+  return {};
+}
+
+// One file system can be reached through several addresses and through mounts. These have no device number in
+// common, so the change time stands in for it.
+bool IsSameFile(const FilePath& a, const FilePath& b) {
+  const auto x = a.Stat(/*follow_link=*/true), y = b.Stat(/*follow_link=*/false);
+  if (!x || !y || x->st_ino != y->st_ino) return false;
+  if (a.client == b.client) return x->st_dev == y->st_dev;
+  return x->st_ctim.tv_sec == y->st_ctim.tv_sec && x->st_ctim.tv_nsec == y->st_ctim.tv_nsec;
+}
+
+// Copies a file or a link under a temporary name, so that a failure leaves an existing target intact.
+Status ReplaceWithCopy(const FilePath& from, mode_t mode, const FilePath& to) {
+  const FilePath temporary{to.client,
+                           to.path.substr(0, to.path.rfind('/') + 1) + ".curvefs-copy-" + NewUuid(), to.name};
+  Status status;
+  if (S_ISLNK(mode)) {
+    ASSIGN_OR_RETURN(const std::string target, from.ReadLink());
+    status = temporary.CreateLink(target);
+  } else {
+    status = temporary.CreateFile(from, mode & 0777);  // The copy has a new owner, so it must not be setuid.
+  }
+  if (status.ok()) status = temporary.RenameTo(to);
+  if (!status.ok()) (void)temporary.Remove(/*is_directory=*/false);
+  return status;
+}
+
+// `mode` is that of `from`. `top` is the target of the outermost call.
+Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const FilePath& top) {
+  const auto existing = to.Stat(/*follow_link=*/false);
+  if (!existing && existing.error().code() != Code::kNotFound) return existing.error();
+  if (existing && (existing->st_mode & S_IFMT) != (mode & S_IFMT))
+    return RefuseFile(to, "exists and has another file type than the source");
+  if (existing && IsSameFile(from, to)) return RefuseFile(to, "is the same file as the source");
+  if (S_ISREG(mode) || S_ISLNK(mode)) return ReplaceWithCopy(from, mode, to);
+  if (!S_ISDIR(mode)) return RefuseFile(from, "is a special file, which cannot be copied");
+  if (IsSameFile(from, top)) return RefuseFile(top, "is inside the directory that is being copied");
+  if (!existing) RETURN_IF_ERROR(to.CreatePrivateDirectory());
+  ASSIGN_OR_RETURN(const FilePath::Entries entries, from.ListDirectory());
+  for (const auto& [name, st] : entries)
+    RETURN_IF_ERROR(CopyFileTree(from.Child(name), st.st_mode, to.Child(name), top));
+  return existing ? Status() : to.SetMode(mode & 07777);
+}
+
+Status RunCp(FileClients& clients, const FileArgs& args) {
+  const auto sources = std::span(args.operands).first(args.operands.size() - 1);
+  if (sources.empty()) return {Code::kInvalid, "expected a source and a target"};
+  ASSIGN_OR_RETURN(const FilePath target, clients.OpenUrlOrLocal(args.operands.back(), FileClients::kCreate));
+  const auto existing = target.Stat(/*follow_link=*/true);
+  if (!existing && existing.error().code() != Code::kNotFound) return existing.error();
+  const bool into_directory = existing && S_ISDIR(existing->st_mode);
+  for (const std::string& source : sources) {
+    ASSIGN_OR_RETURN(const FilePath from, clients.OpenUrlOrLocal(source, FileClients::kRead));
+    ASSIGN_OR_RETURN(const auto st, from.Stat(/*follow_link=*/!args.recursive || source.ends_with('/')));
+    if (S_ISDIR(st.st_mode) && !args.recursive) return RefuseFile(from, "is a directory; add -r to copy it");
+    if (!into_directory && (sources.size() > 1 || (target.name.ends_with('/') && !S_ISDIR(st.st_mode))))
+      return RefuseFile(target, "is not a directory");
+    const FilePath to = into_directory ? target.Child(from.BaseName()) : target;
+    RETURN_IF_ERROR(CopyFileTree(from, st.st_mode, to, to));
+  }
+  return {};
+}
+
+// Call it after the command's own options have been added.
+void SetFileAction(Command& command, const std::shared_ptr<FileArgs>& args,
+                   Status (*run)(FileClients&, const FileArgs&), const std::string& description) {
+  command.SetDescription(description +
+                         "\n\nA URL is curvefs://HOST:PORT,.../NAME/PATH, curvefs://NAME/PATH with --mds, or "
+                         "curvefs:///PATH with --standalone. The command stops at the first error.");
+  command.BeginSection("Connection");
+  AddMdsAddressOption(command, &args->mds);
+  command.AddOption("--standalone", "DIR", &args->standalone,
+                    "Directory of an unmounted standalone file system.");
+  command
+      .AddOption("-o", "NAME=VALUE", &args->options,
+                 "An option of 'curvefs mount', such as token-file=FILE. Can be repeated.")
+      .Repeated();
+  command.SetAction([args, run] {
+    // Defer SIGPIPE until the sessions have ended. Otherwise other clients would wait for their leases.
+    sigset_t deferred, previous;
+    sigemptyset(&deferred);
+    sigaddset(&deferred, SIGPIPE);
+    ::pthread_sigmask(SIG_BLOCK, &deferred, &previous);
+    FileClients clients(*args);
+    const Status status = run(clients, *args);
+    const Status disconnected = clients.Disconnect();
+    ::pthread_sigmask(SIG_SETMASK, &previous, nullptr);
+    return status.ok() ? disconnected : status;
+  });
+}
+
+}  // namespace
+
+void AddFileCommands(Command& parent) {
+  auto args = std::make_shared<FileArgs>();
+  Command& ls = parent.AddCommand("ls", "List a directory");
+  ls.AddPositional("URL", &args->operands, "A directory or a file.").Required();
+  ls.AddFlag("-l,--long", &args->long_format, "Also show the mode, uid, gid, size and modification time.");
+  ls.AddFlag("-R,--recursive", &args->recursive, "Also list the subdirectories.");
+  AddJsonFlag(ls, &args->json);
+  SetFileAction(ls, args, &RunLs, "Paths are sorted, and relative to the directory.");
+  ls.AddExample("curvefs ls -l curvefs://10.0.0.1:8300/home/project");
+
+  Command& cp = parent.AddCommand("cp", "Copy files into, out of or between file systems");
+  cp.AddPositional("PATH", &args->operands,
+                   "The sources, followed by the target. Each is a URL or a local path.")
+      .Required()
+      .Repeated();
+  cp.AddFlag("-r,--recursive", &args->recursive, "Copy directories, and copy symbolic links as links.");
+  SetFileAction(cp, args, &RunCp,
+                "If the target is a directory, the sources are copied into it. Existing files are replaced "
+                "atomically. Permissions are retained, but owners, times and hard links are not.");
+  cp.AddExample("curvefs cp -r project curvefs://10.0.0.1:8300/home/");
+  cp.AddExample("curvefs cp --standalone /srv/fs curvefs:///notes.txt .");
+
+  Command& cat = parent.AddCommand("cat", "Print files");
+  cat.AddPositional("URL", &args->operands, "The files to print.").Required().Repeated();
+  SetFileAction(cat, args, &RunCat, "Symbolic links are followed.");
+  cat.AddExample("curvefs cat curvefs://home/notes.txt --mds 10.0.0.1:8300");
+
+  Command& rm = parent.AddCommand("rm", "Remove files or directories");
+  rm.AddPositional("URL", &args->operands, "The files to remove.").Required().Repeated();
+  rm.AddFlag("-r,--recursive", &args->recursive, "Remove directories with all that they contain.");
+  SetFileAction(rm, args, &RunRm, "A symbolic link is removed, not its target.");
+  rm.AddExample("curvefs rm -r curvefs://10.0.0.1:8300/home/project");
+}
+
+}  // namespace curvefs::cli

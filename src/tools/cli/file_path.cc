@@ -1,0 +1,154 @@
+#include "tools/cli/file_path.h"
+
+#include <unistd.h>
+
+#include <cerrno>
+#include <climits>
+#include <cstdio>
+#include <filesystem>
+#include <memory>
+#include <span>
+#include <vector>
+
+#include "common/base/format.h"
+#include "common/base/printable.h"
+
+namespace curvefs::cli {
+namespace {
+
+// `result` is that of a library function or, for a local file, of a system call.
+Status CheckFileCall(const FilePath& file, ssize_t result) {
+  if (result >= 0) return {};
+  const int error = file.client ? static_cast<int>(-result) : errno;
+  const Status status = FromErrno(error, ToPrintable(file.name));
+  // EIO has many causes, which only the library's message distinguishes.
+  if (!file.client || error != EIO) return status;
+  return {status.code(), fmt::format("{} ({})", status.message(), ToPrintable(curvefs_last_error()))};
+}
+
+// Opens the file, calls `use`, and closes it. Returns the first error.
+Status WithOpenFile(const FilePath& file, int flags, const std::function<Status(int fd)>& use) {
+  const char* path = file.path.c_str();
+  const int fd =
+      file.client ? curvefs_open(file.client, path, flags, 0600) : ::open(path, flags | O_CLOEXEC, 0600);
+  RETURN_IF_ERROR(CheckFileCall(file, fd));
+  const Status used = use(fd);
+  const Status closed = CheckFileCall(file, file.client ? curvefs_close(file.client, fd) : ::close(fd));
+  return used.ok() ? closed : used;
+}
+
+}  // namespace
+
+FilePath FilePath::Child(const std::string& entry) const {
+  const auto below = [&](const std::string& dir) { return dir + (dir.ends_with('/') ? "" : "/") + entry; };
+  return {client, below(path), below(name)};
+}
+
+std::string FilePath::BaseName() const {
+  const std::string trimmed = path.substr(0, path.find_last_not_of('/') + 1);
+  const std::string last = trimmed.substr(trimmed.rfind('/') + 1);
+  return last.empty() || last == ".." ? "." : last;
+}
+
+Result<struct stat> FilePath::Stat(bool follow_link) const {
+  struct stat st{};
+  const int result = client ? (follow_link ? curvefs_stat : curvefs_lstat)(client, path.c_str(), &st)
+                            : ::fstatat(AT_FDCWD, path.c_str(), &st, follow_link ? 0 : AT_SYMLINK_NOFOLLOW);
+  RETURN_IF_ERROR(CheckFileCall(*this, result));
+  return st;
+}
+
+Result<FilePath::Entries> FilePath::ListDirectory() const {
+  Entries entries;
+  if (!client) {
+    std::error_code error;
+    for (std::filesystem::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) {
+      const std::string entry = it->path().filename().string();
+      ASSIGN_OR_RETURN(entries[entry], Child(entry).Stat(/*follow_link=*/false));
+    }
+    if (error) return Fail(FromErrno(error.value(), ToPrintable(name)));
+    return entries;
+  }
+  const auto read_entries = [&](int fd) -> Status {
+    std::vector<curvefs_dirent> batch(256);
+    while (const ssize_t count =
+               curvefs_readdir(client, fd, batch.data(), batch.size(), CURVEFS_READDIR_STAT)) {
+      RETURN_IF_ERROR(CheckFileCall(*this, count));
+      for (const curvefs_dirent& found : std::span(batch).first(static_cast<size_t>(count))) {
+        const std::string entry = found.name;
+        // A server must not be able to direct a copy out of its target directory.
+        if (entry.empty() || entry == ".." || entry.contains('/'))
+          return {Code::kCorrupt, fmt::format("{} has an entry with an invalid name", ToPrintable(name))};
+        entries[entry] = found.st;
+      }
+    }
+    return {};
+  };
+  RETURN_IF_ERROR(WithOpenFile(*this, O_RDONLY | O_DIRECTORY, read_entries));
+  return entries;
+}
+
+Result<std::string> FilePath::ReadLink() const {
+  char target[PATH_MAX];
+  const ssize_t size = client ? curvefs_readlink(client, path.c_str(), target, sizeof target)
+                              : ::readlink(path.c_str(), target, sizeof target);
+  RETURN_IF_ERROR(CheckFileCall(*this, size));
+  return std::string(target, static_cast<size_t>(size));
+}
+
+Status FilePath::ReadFile(const Sink& sink) const {
+  return WithOpenFile(*this, O_RDONLY, [&](int fd) -> Status {
+    constexpr size_t kBytes = 1 << 20;
+    const auto buffer = std::make_unique_for_overwrite<char[]>(kBytes);
+    while (const ssize_t size =
+               client ? curvefs_read(client, fd, buffer.get(), kBytes) : ::read(fd, buffer.get(), kBytes)) {
+      RETURN_IF_ERROR(CheckFileCall(*this, size));
+      RETURN_IF_ERROR(sink(std::string_view(buffer.get(), static_cast<size_t>(size))));
+    }
+    return {};
+  });
+}
+
+Status FilePath::CreateFile(const FilePath& source, mode_t mode) const {
+  return WithOpenFile(*this, O_WRONLY | O_CREAT | O_EXCL, [&](int fd) -> Status {
+    const auto append = [&](std::string_view data) -> Status {
+      while (!data.empty()) {
+        const ssize_t size = client ? curvefs_write(client, fd, data.data(), data.size())
+                                    : ::write(fd, data.data(), data.size());
+        RETURN_IF_ERROR(CheckFileCall(*this, size));
+        data.remove_prefix(static_cast<size_t>(size));
+      }
+      return {};
+    };
+    RETURN_IF_ERROR(source.ReadFile(append));
+    RETURN_IF_ERROR(CheckFileCall(*this, client ? curvefs_fchmod(client, fd, mode) : ::fchmod(fd, mode)));
+    return CheckFileCall(*this, client ? curvefs_fsync(client, fd) : ::fsync(fd));
+  });
+}
+
+Status FilePath::CreateLink(const std::string& target) const {
+  return CheckFileCall(*this, client ? curvefs_symlink(client, target.c_str(), path.c_str())
+                                     : ::symlink(target.c_str(), path.c_str()));
+}
+
+Status FilePath::CreatePrivateDirectory() const {
+  return CheckFileCall(*this,
+                       client ? curvefs_mkdir(client, path.c_str(), 0700) : ::mkdir(path.c_str(), 0700));
+}
+
+Status FilePath::SetMode(mode_t mode) const {
+  return CheckFileCall(*this,
+                       client ? curvefs_chmod(client, path.c_str(), mode) : ::chmod(path.c_str(), mode));
+}
+
+Status FilePath::RenameTo(const FilePath& target) const {
+  return CheckFileCall(target, client ? curvefs_rename(client, path.c_str(), target.path.c_str(), 0)
+                                      : ::rename(path.c_str(), target.path.c_str()));
+}
+
+Status FilePath::Remove(bool is_directory) const {
+  return CheckFileCall(*this, client ? (is_directory ? curvefs_rmdir : curvefs_unlink)(client, path.c_str())
+                                     : ::unlinkat(AT_FDCWD, path.c_str(), is_directory ? AT_REMOVEDIR : 0));
+}
+
+}  // namespace curvefs::cli

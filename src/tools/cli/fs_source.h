@@ -1,0 +1,33 @@
+// Resolves the ways in which a command line names a file system: a name in a cluster, a URL, a mount point or
+// a standalone directory. The result is a source, which is either mds://ADDRESSES/NAME or a path.
+//
+// In all functions, `mds` is the value of --mds, and may be empty. Addresses in a URL or of a mount override
+// it.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "common/base/status.h"
+
+namespace curvefs::cli {
+
+inline constexpr std::string_view kFileUrlScheme = "curvefs://";
+
+struct FileUrl {
+  std::string source;  // Empty for curvefs:///PATH.
+  std::string path;    // Absolute. Only the root ends with a slash.
+};
+// Parses curvefs://HOST:PORT[,HOST:PORT...]/NAME/PATH, curvefs://NAME/PATH or curvefs:///PATH. Returns
+// kInvalid for anything else.
+Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds);
+
+// The meaning of a word without a slash that could be both a file system name and an existing relative path.
+enum class Prefer { kName, kPath };
+
+// Returns the source of the cluster file system that `text` names, or else `text` itself. Contacts no server.
+Result<std::string> ResolveSource(const std::string& text, const std::string& mds, Prefer prefer);
+
+bool IsStandaloneDir(const std::string& path);
+
+}  // namespace curvefs::cli

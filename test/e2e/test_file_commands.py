@@ -1,0 +1,73 @@
+"""The commands that reach a file system without a mount. No test here needs /dev/fuse."""
+import json
+import os
+
+import pytest
+
+from harness.util import OPERATION_FAILED, USAGE_ERROR
+
+
+@pytest.fixture
+def tree(box):
+    box.mkdir("tree/sub", 0o750)
+    box.write("tree/note", "a note").chmod(0o4751)
+    (box / "tree/sub/large").write_bytes(os.urandom(2_500_000))
+    (box / "tree/link").symlink_to("sub")
+    return box / "tree"
+
+
+@pytest.fixture
+def run(box, tree):
+    """Runs a command on a standalone file system that has a copy of `tree`."""
+    def run_command(*args, **options):
+        return box.curvefs(*args, "--standalone", box / "fs", **options)
+
+    run_command("cp", "-r", tree, "curvefs:///")
+    return run_command
+
+
+def test_cp_retains_data_links_and_permissions(box, run, tree):
+    run("cp", "-r", "curvefs:///tree", "curvefs:///copy")
+    run("cp", "-r", "curvefs:///copy", box / "out")
+    box.run("diff", "-r", "--no-dereference", tree, box / "out")
+    assert [(box / "out" / name).stat().st_mode & 0o7777 for name in ("note", "sub")] == [0o751, 0o750]
+    run("cp", box.write("short", "new"), "curvefs:///copy/note")
+    assert run("cat", "curvefs:///copy/note", "curvefs:///tree/note").stdout == "newa note"
+
+
+def test_failed_cp_leaves_the_target_intact(run, tree):
+    run("cp", "curvefs:///tree/note", "curvefs:///tree/sub/..", code=OPERATION_FAILED, says="same file")
+    run("cp", "/proc/self/mem", "curvefs:///tree/note", code=OPERATION_FAILED)  # Reading address 0 fails.
+    run("cp", "curvefs:///tree/note", tree / "sub/large/x", code=OPERATION_FAILED, says="Not a directory")
+    run("cp", "-r", tree, "curvefs:///tree/note", code=OPERATION_FAILED, says="another file type")
+    run("cp", "-r", "curvefs:///tree", "curvefs:///tree/sub", code=OPERATION_FAILED, says="is inside")
+    assert run("cat", "curvefs:///tree/note").stdout == "a note"
+    assert run("ls", "curvefs:///tree").stdout.split() == ["link", "note", "sub"]
+
+
+def test_ls_formats(run):
+    assert run("ls", "-R", "curvefs:///tree").stdout.split() == ["link", "note", "sub", "sub/large"]
+    run("ls", "-l", "curvefs:///tree", says=["link -> sub", "drwxr-x--- .* sub"])
+    [row] = json.loads(run("ls", "--json", "curvefs:///tree/note").stdout)
+    assert (row["path"], row["mode"], row["bytes"]) == ("note", "-rwxr-x--x", 6)
+
+
+def test_rm_removes_only_what_is_named(run):
+    run("rm", "curvefs:///tree", code=OPERATION_FAILED, says="add -r")
+    for url in ("curvefs:///", "curvefs:///tree/.."):
+        run("rm", "-r", url, code=OPERATION_FAILED, says="cannot be removed")
+    run("rm", "-r", "curvefs:///tree/link/")
+    assert run("ls", "-R", "curvefs:///tree").stdout.split() == ["note", "sub", "sub/large"]
+    run("rm", "-r", "curvefs:///tree")
+    run("ls", "curvefs:///tree", code=OPERATION_FAILED, says="No such file")
+
+
+@pytest.mark.parametrize("url, message", [("file", "not a URL"), ("curvefs://host:1", "not a URL"),
+                                          ("curvefs://home/file", "CURVEFS_MDS"), ("curvefs:///file", "--standalone")])
+def test_incomplete_url_is_a_usage_error(box, url, message):
+    box.curvefs("rm", url, code=USAGE_ERROR, says=message)
+
+
+def test_cp_between_file_systems(box, run, cluster, cluster_fs):
+    run("cp", "-r", "curvefs:///tree", f"curvefs://{cluster.mds}/{cluster_fs.name}")
+    assert cluster.curvefs("cat", f"curvefs://{cluster_fs.name}/tree/note").stdout == "a note"
