@@ -10,8 +10,8 @@ from harness import disks
 from harness.s3 import SECRET_KEY, WITHOUT_KEYS
 from harness.sandbox import ANY_FAILURE
 from harness.util import (FSCK_ERRORS_LEFT, KIB, MIB, MOUNT_FAILED, OPERATION_FAILED, USAGE_ERROR,
-                          directory_usage, files_below, has_data, mode_of, opened, raises_errno, sample_tree,
-                          total_space, wait_until, write_in_synced_pieces, write_synced)
+                          directory_usage, files_below, has_data, mode_of, opened, raises_errno, require_fuse,
+                          sample_tree, total_space, wait_until, write_in_synced_pieces, write_synced)
 
 
 @pytest.fixture(scope="module")
@@ -183,6 +183,15 @@ def test_new_leader_recomputes_directory_usage(box, private_cluster):
     private_cluster.kill(leader)
     assert directory_usage(b / "tree", "rfiles") == files
     private_cluster.start(leader)
+
+
+def test_mount_accepts_a_name_and_commands_accept_its_mount_point(box, cluster_fs):
+    require_fuse()
+    path = box.mkdir("by-name")
+    cluster_fs.curvefs("mount", cluster_fs.name, path)
+    assert box.json("fs", "info", path)["name"] == cluster_fs.name
+    box.curvefs("fsck", path, says="clean")
+    box.curvefs("umount", path)
 
 
 def test_fsck_rejects_cluster_option_for_a_directory(box):

@@ -71,3 +71,19 @@ def test_incomplete_url_is_a_usage_error(box, url, message):
 def test_cp_between_file_systems(box, run, cluster, cluster_fs):
     run("cp", "-r", "curvefs:///tree", f"curvefs://{cluster.mds}/{cluster_fs.name}")
     assert cluster.curvefs("cat", f"curvefs://{cluster_fs.name}/tree/note").stdout == "a note"
+
+
+def test_commands_accept_a_name_or_a_url(box, cluster, cluster_fs):
+    name = cluster_fs.name
+    cluster.curvefs("snapshot", "create", name, "first")
+    for target in ([name, "--mds", cluster.mds], [cluster_fs.url], [f"curvefs://{cluster.mds}/{name}"]):
+        assert box.json("fs", "info", *target)["name"] == name
+        assert [row["name"] for row in box.json("snapshot", "list", *target)] == ["first"]
+        box.curvefs("fsck", *target, says="clean")
+    cluster.curvefs("fsck", f"curvefs://{name}/dir", code=USAGE_ERROR, says="whole file system")
+
+
+def test_commands_prefer_a_standalone_directory_to_a_name(box, run):
+    box.curvefs("snapshot", "create", "fs", "first", cwd=box.path, env={"CURVEFS_MDS": "127.0.0.1:1"})
+    run("rm", "curvefs:///tree/note")
+    assert run("cat", "curvefs:///.snapshots/first/tree/note").stdout == "a note"

@@ -17,13 +17,11 @@ namespace curvefs::cli {
 namespace {
 
 struct TokenArgs : MdsArgs {
-  std::string fs;
   admin::CreateTokenOptions options;
   uint32_t id = 0;
 };
 
 struct KeysArgs : MdsArgs {
-  std::string fs;
   std::optional<std::string> s3_ca;
   bool read_only = false, maintenance = false;
 

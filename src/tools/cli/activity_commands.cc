@@ -27,7 +27,7 @@ struct TopArgs : MdsArgs {
 };
 
 struct ClientArgs : MdsArgs {
-  std::string fs, id;
+  std::string id;
 };
 
 struct EventsArgs : MdsArgs {

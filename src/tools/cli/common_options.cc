@@ -1,5 +1,7 @@
 #include "tools/cli/common_options.h"
 
+#include "tools/cli/fs_source.h"
+
 namespace curvefs::cli {
 
 void AddJsonFlag(Command& command, bool* json) {
@@ -7,7 +9,7 @@ void AddJsonFlag(Command& command, bool* json) {
 }
 
 void AddFsNameArgument(Command& command, std::string* name) {
-  command.AddPositional("NAME", name, "Name of the file system.").Required();
+  command.AddPositional("NAME", name, "Name, URL or mount point of the file system.").Required();
 }
 
 void AddMdsAddressOption(Command& command, std::string* addresses) {
@@ -42,6 +44,19 @@ void AddMdsOptions(Command& command, MdsArgs* args) {
   AddMdsAddressOption(command, &args->cluster.mds);
   command.AddOption("--timeout", "TIME", &args->cluster.timeout, "How long to wait for the cluster.");
   AddTlsOptions(command, &args->cluster.tls);
+}
+
+Status ResolveFsName(MdsArgs* args) {
+  constexpr std::string_view kScheme = "mds://";
+  ASSIGN_OR_RETURN(const std::string source, ResolveSource(args->fs, args->cluster.mds, Prefer::kName));
+  if (const size_t slash = source.rfind('/'); source.starts_with(kScheme) && slash >= kScheme.size()) {
+    args->cluster.mds = source.substr(kScheme.size(), slash - kScheme.size());
+    args->fs = source.substr(slash + 1);
+  } else if (!source.empty() && IsStandaloneDir(source)) {
+    return {Code::kInvalid,
+            fmt::format("{} is a standalone file system, but this command needs a cluster", source)};
+  }
+  return {};
 }
 
 void AddLiveOptions(Command& command, Duration* interval, uint64_t* count) {

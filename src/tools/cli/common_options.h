@@ -16,6 +16,7 @@ namespace curvefs::cli {
 struct MdsArgs {
   admin::ClusterOptions cluster{.on_warning = PrintWarning};
   bool json = false;
+  std::string fs;  // The file system that the command works on, if any.
 };
 
 // The variables that these functions receive must outlive parsing.
@@ -28,12 +29,16 @@ void AddS3CaOption(Command& command, config::ValueSink path);
 // Adds --json, and then a section with --mds, --timeout and the TLS options.
 void AddMdsOptions(Command& command, MdsArgs* args);
 
+// If `args->fs` is a URL or a mount point, replaces it and the MDS addresses with those that it refers to.
+Status ResolveFsName(MdsArgs* args);
+
 // Adds the MDS options, and an action that calls `run` with a connection to the cluster. Call it after the
 // command's own options have been added.
 template <typename Args>
 void SetMdsAction(Command& command, std::shared_ptr<Args> args, Status (*run)(admin::Cluster&, const Args&)) {
   AddMdsOptions(command, args.get());
   command.SetAction([args, run]() -> Status {
+    RETURN_IF_ERROR(ResolveFsName(args.get()));
     ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args->cluster));
     return run(cluster, *args);
   });

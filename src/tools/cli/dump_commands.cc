@@ -15,6 +15,7 @@
 #include "tools/backup/dump.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/import_target.h"
 #include "tools/cli/output.h"
 #include "tools/fsck/cluster_tools.h"
@@ -23,7 +24,7 @@ namespace curvefs::cli {
 namespace {
 
 struct DumpArgs {
-  std::string dir, file = "-", engine, data;
+  std::string dir, file = "-", engine, data, mds;
   tools::ClusterAccess access;
 };
 
@@ -133,7 +134,8 @@ Result<std::string> ResolveDumpSource(const std::string& source) {
   return fs::IsClusterSource(source) ? source : fs::ResolveStandaloneDir(source);
 }
 
-int RunDump(DumpArgs args) {
+Result<int> RunDump(DumpArgs args) {
+  ASSIGN_OR_RETURN(args.dir, ResolveSource(args.dir, args.mds, Prefer::kPath));
   const auto dir = ResolveDumpSource(args.dir);
   if (!dir) return config::ReportError("dump", dir.error(), kExitUsage);
   args.dir = *dir;
@@ -173,10 +175,14 @@ void AddDumpCommand(Command& parent) {
       "A standalone file system must not be mounted; a cluster file system may be in use. The dump has a "
       "header line, one line per record and an end line. "
       "Names that are not UTF-8 are encoded in base64. File data that is stored in objects is not included.");
-  command.AddPositional("DIR", &args->dir, "Directory of a standalone file system, or mds://ADDRESSES/NAME.")
+  command
+      .AddPositional(
+          "FS", &args->dir,
+          "The name, URL or mount point of a cluster file system, or the directory of a standalone one.")
       .Required();
   command.AddPositional("FILE", &args->file, "Output file, or - for standard output.");
   command.BeginSection("For a cluster");
+  AddMdsAddressOption(command, &args->mds);
   command.AddOption("--token-file", "FILE", &args->access.token_file,
                     "File with a token that has write access. Default: CURVEFS_TOKEN.");
   AddS3CaOption(command, &args->access.s3_ca);

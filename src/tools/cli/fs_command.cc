@@ -22,22 +22,19 @@
 namespace curvefs::cli {
 namespace {
 
-struct FsArgs : MdsArgs {
-  std::string name;
-};
-struct AbandonArgs : FsArgs {
+struct AbandonArgs : MdsArgs {
   uint32_t partition = 0;
   bool confirmed = false;
 };
-struct FsCreateArgs : FsArgs {
+struct FsCreateArgs : MdsArgs {
   admin::CreateFsOptions options;
   std::string compress = "none", passphrase_file, rsa_key_file;
   bool no_wait = false;
 };
-struct FsUpdateArgs : FsArgs {
+struct FsUpdateArgs : MdsArgs {
   admin::UpdateFsOptions options;
 };
-struct FsDeleteArgs : FsArgs {
+struct FsDeleteArgs : MdsArgs {
   admin::DeleteFsOptions options;
   bool confirmed = false;
 };
@@ -168,7 +165,7 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
   ASSIGN_OR_RETURN(options.codecs.secret,
                    fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                   std::getenv(fs::kPassphraseVariable)));
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFs(cluster, args.name, options));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFs(cluster, args.fs, options));
   const std::string token_step =
       fs.require_token()
           ? fmt::format("create a token with: curvefs fs token create {0} --out {0}.token\n", fs.fs_name())
@@ -204,8 +201,8 @@ Status RunFsList(admin::Cluster& cluster, const MdsArgs& args) {
   return {};
 }
 
-Status RunFsInfo(admin::Cluster& cluster, const FsArgs& args) {
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.name));
+Status RunFsInfo(admin::Cluster& cluster, const MdsArgs& args) {
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.fs));
   const auto backlog = admin::BacklogReader(cluster).Read(fs.fs_id());
   PrintFs(fs, args.json, fs.state() == proto::FS_INITED ? &backlog : nullptr);
   return {};
@@ -214,19 +211,19 @@ Status RunFsInfo(admin::Cluster& cluster, const FsArgs& args) {
 Status RunFsUpdate(admin::Cluster& cluster, const FsUpdateArgs& args) {
   admin::UpdateFsOptions options = args.options;
   options.store.data = options.store.data.transform(fs::AbsoluteStoreUrl);
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::UpdateFs(cluster, args.name, options));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::UpdateFs(cluster, args.fs, options));
   PrintFs(fs, args.json);
   return {};
 }
 
 Status RunFsDelete(admin::Cluster& cluster, const FsDeleteArgs& args) {
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::FindFsToDelete(cluster, args.name));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::FindFsToDelete(cluster, args.fs));
   const std::string store = fs::DataStoreText(fs);
   if (!args.confirmed) {
     return {Code::kInvalid,
             fmt::format("this permanently deletes file system '{}' (uuid {}, data in {}) and all "
                         "its files; add --yes to confirm",
-                        args.name, fs.uuid(), store)};
+                        args.fs, fs.uuid(), store)};
   }
   std::optional<ProgressLine> progress(std::in_place, "deleting");
   admin::DeleteFsOptions options = args.options;
@@ -248,8 +245,8 @@ Status RunFsDelete(admin::Cluster& cluster, const FsDeleteArgs& args) {
   return {};
 }
 
-Status RunPartitionList(admin::Cluster& cluster, const FsArgs& args) {
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.name));
+Status RunPartitionList(admin::Cluster& cluster, const MdsArgs& args) {
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.fs));
   ASSIGN_OR_RETURN(const auto all, admin::ListPartitions(cluster, fs.fs_id()));
   Json json = Json::array();
   Table table({{"PARTITION", Table::kRight},
@@ -273,15 +270,15 @@ Status RunPartitionList(admin::Cluster& cluster, const FsArgs& args) {
 }
 
 Status RunPartitionAbandon(admin::Cluster& cluster, const AbandonArgs& args) {
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.name));
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.fs));
   if (!args.confirmed) {
     return {Code::kInvalid,
             fmt::format("this permanently gives up all files in partition {} of '{}' and in the other "
                         "partitions of its copyset; add --yes to confirm",
-                        args.partition, args.name)};
+                        args.partition, args.fs)};
   }
   RETURN_IF_ERROR(admin::AbandonPartition(cluster, fs, args.partition));
-  const std::string source = fmt::format("mds://{}/{}", cluster.options().mds, args.name);
+  const std::string source = fmt::format("mds://{}/{}", cluster.options().mds, args.fs);
   const auto report = tools::RunClusterFsck(Disk::Posix(), source,
                                             {.tls = cluster.options().tls, .cluster = cluster.options().name},
                                             {.repair = true});
@@ -353,7 +350,7 @@ void AddFsCreateCommand(Command& parent) {
       "S3 credentials are read from the environment or ~/.aws/credentials, by this command and by each "
       "mount. To let the MDS distribute them instead, see 'curvefs help fs keys'. If the command is "
       "interrupted, repeat it.");
-  command.AddPositional("NAME", &args->name, "Name of the file system: letters, digits, '-', '_' and '.'.")
+  command.AddPositional("NAME", &args->fs, "Name of the file system: letters, digits, '-', '_' and '.'.")
       .Required();
   command.AddOption(
       "--data", "URL", &options.store.data,
@@ -405,7 +402,7 @@ void AddFsUpdateCommand(Command& parent) {
   command.SetDescription(
       "The file system can remain mounted. Mounts pick up new settings within ten seconds, and new "
       "partitions within a minute.");
-  AddFsNameArgument(command, &args->name);
+  AddFsNameArgument(command, &args->fs);
   AddLimitOptions(command, &options.limits);
   command.AddOption(
       "--partitions", "N", &options.partitions,
@@ -438,7 +435,7 @@ void AddFsUpdateCommand(Command& parent) {
 void AddFsDeleteCommand(Command& parent) {
   auto args = std::make_shared<FsDeleteArgs>();
   Command& command = parent.AddCommand("delete", "Delete a file system that is not mounted");
-  AddFsNameArgument(command, &args->name);
+  AddFsNameArgument(command, &args->fs);
   command.AddFlag("--yes", &args->confirmed, "Confirm the deletion. Without it, nothing is deleted.");
   command.AddFlag("--data", &args->options.delete_data,
                   "Also delete the objects. This machine needs access to the data store.");
@@ -460,9 +457,9 @@ void AddFsCommand(Command& parent) {
   SetMdsAction(list, std::make_shared<MdsArgs>(), &RunFsList);
   list.AddExample("curvefs fs list --mds 10.0.0.1:8300");
 
-  auto info_args = std::make_shared<FsArgs>();
+  auto info_args = std::make_shared<MdsArgs>();
   Command& info = group.AddCommand("info", "Show the settings, mounts and maintenance of a file system");
-  AddFsNameArgument(info, &info_args->name);
+  AddFsNameArgument(info, &info_args->fs);
   SetMdsAction(info, info_args, &RunFsInfo);
   AddClusterNameOption(info, &info_args->cluster.name);
   info.AddExample("curvefs fs info home --mds 10.0.0.1:8300");
@@ -479,9 +476,9 @@ void AddPartitionCommand(Command& parent) {
   Command& group =
       parent.AddCommand("partition", "List the metadata partitions of a file system, or give up a lost one");
   group.AddExample(kExample);
-  auto args = std::make_shared<FsArgs>();
+  auto args = std::make_shared<MdsArgs>();
   Command& list = group.AddCommand("list", "List the partitions with their inode ranges and copysets");
-  AddFsNameArgument(list, &args->name);
+  AddFsNameArgument(list, &args->fs);
   SetMdsAction(list, args, &RunPartitionList);
   list.AddExample(kExample);
 
@@ -492,7 +489,7 @@ void AddPartitionCommand(Command& parent) {
       "everywhere. Files and directories that only the lost partition referred to move to /lost+found. A "
       "replica "
       "that reappears later is destroyed. If the file system needs a token, set CURVEFS_TOKEN.");
-  AddFsNameArgument(abandon, &lost->name);
+  AddFsNameArgument(abandon, &lost->fs);
   abandon.AddPositional("PARTITION", &lost->partition, "The id of the partition.").Required();
   abandon.AddFlag("--yes", &lost->confirmed, "Confirm that the partition's files are to be given up.");
   SetMdsAction(abandon, lost, &RunPartitionAbandon);

@@ -10,6 +10,7 @@
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 #include "tools/fsck/cluster_tools.h"
@@ -24,7 +25,7 @@ constexpr char kClusterSection[] = "Cluster file systems";
 
 // The file system that a command works on.
 struct TargetArgs {
-  std::string source;
+  std::string source, mds;
   tools::ClusterAccess access;
   Command* command = nullptr;
 
@@ -46,10 +47,11 @@ void AddTargetArguments(Command& command, TargetArgs* args) {
   args->command = &command;
   command
       .AddPositional("FS", &args->source,
-                     "The directory of an unmounted standalone file system, or a cluster file system as "
-                     "mds://HOST:PORT,.../NAME.")
+                     "The name, URL or mount point of a cluster file system, or the directory of an "
+                     "unmounted standalone one.")
       .Required();
   command.BeginSection(kClusterSection);
+  AddMdsAddressOption(command, &args->mds);
   AddClusterNameOption(command, &args->access.cluster);
   command.AddOption("--token-file", "FILE", &args->access.token_file,
                     "File with a read-write token, if the file system requires one. Alternatively, set "
@@ -145,7 +147,8 @@ Result<tools::FsckReport> CheckTarget(FsckArgs args) {
   return tools::Fsck(Disk::Posix(), dir, args.options);
 }
 
-int RunFsck(FsckArgs args) {
+Result<int> RunFsck(FsckArgs args) {
+  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
   auto secret = fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                std::getenv(fs::kPassphraseVariable));
   if (!secret) return config::ReportError("fsck", secret.error(), kExitUsage);
@@ -206,7 +209,8 @@ Result<tools::GcReport> CollectTarget(GcArgs args) {
   return tools::Gc(Disk::Posix(), Clock::System(), dir, args.options);
 }
 
-int RunGc(const GcArgs& args) {
+Result<int> RunGc(GcArgs args) {
+  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
   const auto report = CollectTarget(args);
   if (!report) return ReportToolError("gc", report.error());
   if (args.json) {
@@ -217,7 +221,8 @@ int RunGc(const GcArgs& args) {
   return kExitOk;
 }
 
-Status RunTakeover(const TargetArgs& args) {
+Status RunTakeover(TargetArgs args) {
+  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
   if (args.is_cluster()) {
     RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), args.source, args.access));
   } else {

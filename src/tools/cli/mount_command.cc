@@ -15,13 +15,15 @@
 #include "common/base/memory.h"
 #include "common/config/config.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 
 namespace curvefs::cli {
 namespace {
 
 struct MountArgs {
   std::vector<std::string> operands;  // [SOURCE] MNT
-  std::string standalone, cluster, mount_point;
+  std::string standalone, cluster, mds, mount_point;
   bool foreground = false, upgrade = false;
   std::vector<std::string> option_lists;
   config::OptionValues flags;
@@ -71,11 +73,13 @@ void AddMountCommand(Command& parent) {
       "Every option from the section General onward can also be given as -o NAME=VALUE, or in the "
       "environment, such as CURVEFS_CACHE_SIZE for --cache-size.");
   command
-      .AddPositional("[SOURCE] MNT", &args->operands,
-                     "SOURCE is a cluster file system, mds://HOST:PORT[,HOST:PORT...]/NAME. Omit it with "
-                     "--standalone. MNT is an existing directory.")
+      .AddPositional(
+          "[SOURCE] MNT", &args->operands,
+          "SOURCE is mds://HOST:PORT[,HOST:PORT...]/NAME, only NAME with --mds, or the directory of an "
+          "existing standalone file system. Omit it with --standalone. MNT is an existing directory.")
       .Required()
       .Values(1, 2);
+  AddMdsAddressOption(command, &args->mds);
   command.AddOption("--standalone", "DIR", &args->standalone,
                     "Mount the standalone file system in DIR. It is created if DIR is missing or empty.");
   command.AddFlag("-f,--foreground", &args->foreground,
@@ -105,9 +109,16 @@ void AddMountCommand(Command& parent) {
         return Fail(Code::kInvalid, "--upgrade takes only the mount point; to change options, mount again");
       return MountExitCode(mount::Upgrade(args->mount_point));
     }
-    if (has_source) args->cluster = args->operands.front();
-    if (has_source != args->standalone.empty() || (has_source && !fs::IsClusterSource(args->cluster)))
-      return Fail(Code::kInvalid, "expected either '--standalone DIR MNT' or 'mds://HOST:PORT/NAME MNT'");
+    const Status usage(Code::kInvalid,
+                       "expected '--standalone DIR MNT', 'mds://HOST:PORT/NAME MNT', or 'NAME MNT' with "
+                       "--mds or CURVEFS_MDS");
+    if (has_source != args->standalone.empty()) return Fail(usage);
+    if (has_source) {
+      ASSIGN_OR_RETURN(const std::string source,
+                       ResolveSource(args->operands.front(), args->mds, Prefer::kName));
+      if (!fs::IsClusterSource(source) && !IsStandaloneDir(source)) return Fail(usage);
+      (fs::IsClusterSource(source) ? args->cluster : args->standalone) = source;
+    }
     return RunMount(*args, kExitUsage);
   });
 }

@@ -14,7 +14,7 @@ namespace curvefs::cli {
 namespace {
 
 struct RecoveryKeyArgs : MdsArgs {
-  std::string fs, file;
+  std::string file;
   bool confirmed = false;
 };
 

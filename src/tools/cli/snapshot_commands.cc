@@ -1,4 +1,4 @@
-// `curvefs snapshot`, `curvefs backup`, `curvefs clone` and `curvefs trash`. The mount process does the work.
+// `curvefs snapshot`, `curvefs backup`, `curvefs clone` and `curvefs trash`. They run control commands.
 #include <fcntl.h>
 #include <sys/stat.h>
 
@@ -6,13 +6,17 @@
 #include <filesystem>
 
 #include "client/control/control_client.h"
+#include "client/control/control_commands.h"
+#include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
+#include "client/library/session.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -20,7 +24,7 @@ namespace curvefs::cli {
 namespace {
 
 struct SnapshotArgs {
-  std::string path, name, other;
+  std::string path, name, other, mds;
   std::optional<uint64_t> hourly, daily, weekly, backups, id;
   std::optional<std::string> every, since;
   bool all = false, json = false;
@@ -55,37 +59,75 @@ Json RowsToJson(const std::vector<fs::ControlFields>& rows) {
   return json;
 }
 
-// Runs a command, shows its counts as progress, and appends its other progress lines to `rows`, which may be
-// null.
+using ProgressHandler = std::function<void(const fs::ControlFields&)>;
+
+// Shows the counts of a command in `line`, and appends its other progress lines to `rows`, which may be null.
+ProgressHandler CollectProgress(ProgressLine* line, std::vector<fs::ControlFields>* rows) {
+  return [line, rows](const fs::ControlFields& fields) {
+    if (fields.contains("done")) return line->ShowCount(NumberIn(fields, "done"), 0, "records");
+    if (rows != nullptr) rows->push_back(fields);
+  };
+}
+
 Result<fs::ControlFields> CallMount(const fs::ControlClient& mount, const fs::ControlRequest& request,
                                     const std::string& activity,
                                     std::vector<fs::ControlFields>* rows = nullptr) {
-  ProgressLine progress(activity);
-  return mount.Call(request, [&](const fs::ControlFields& fields) {
-    if (fields.contains("done")) return progress.ShowCount(NumberIn(fields, "done"), 0, "records");
-    if (rows != nullptr) rows->push_back(fields);
-  });
+  ProgressLine line(activity);
+  return mount.Call(request, CollectProgress(&line, rows));
 }
 
-Result<fs::ControlFields> CallMount(const SnapshotArgs& args, const fs::ControlRequest& request,
-                                    const std::string& activity,
-                                    std::vector<fs::ControlFields>* rows = nullptr) {
-  ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(args.path));
-  return CallMount(mount, request, activity, rows);
+// Receives the progress of a command that runs in this process.
+class InProcessReply : public vfs::ControlReply {
+ public:
+  explicit InProcessReply(ProgressHandler handler) : handler_(std::move(handler)) {}
+
+  bool Send(std::string_view text) override {
+    const auto line = fs::DecodeControlLine(text);
+    if (line) handler_(line->fields);
+    return line.has_value();
+  }
+  bool cancelled() const override { return false; }
+  bool opened_for_writing() const override { return true; }
+
+ private:
+  const ProgressHandler handler_;
+};
+
+// Runs a command in the mount that contains `args.path`, or else opens the file system that it names.
+Result<fs::ControlFields> CallFileSystem(const SnapshotArgs& args, const fs::ControlRequest& request,
+                                         const std::string& activity,
+                                         std::vector<fs::ControlFields>* rows = nullptr) {
+  const auto mount = fs::ControlClient::For(args.path);
+  if (mount) return CallMount(*mount, request, activity, rows);
+  // Do not bypass a mount that is unusable, because it may have restrictions or unwritten data.
+  if (fs::FindMount(fs::AbsolutePath(args.path))) return Fail(mount.error());
+  ASSIGN_OR_RETURN(const std::string source, ResolveSource(args.path, args.mds, Prefer::kPath));
+  if (!fs::IsClusterSource(source) && !IsStandaloneDir(source)) return Fail(mount.error());
+
+  std::vector<std::string> options;
+  if (request.command.ends_with("_list")) options.emplace_back("read-only");
+  ASSIGN_OR_RETURN(const auto settings, library::MakeClientSettings(source, options, /*identity=*/nullptr));
+  ProgressLine line(activity);
+  ASSIGN_OR_RETURN(const auto session, library::Session::Open(settings, /*parent=*/nullptr));
+  InProcessReply reply(CollectProgress(&line, rows));
+  fs::ControlProgress progress(reply);
+  auto result = fs::RunControlCommand(session->context().file_system, request, progress);
+  if (const Status closed = session->Close(); result && !closed.ok()) return Fail(closed);
+  return result;
 }
 
 Status RunSnapshotCreate(const SnapshotArgs& args) {
-  ASSIGN_OR_RETURN(
-      const auto created,
-      CallMount(args, {"snapshot_create", {{"name", Base64Encode(args.name)}}}, "creating the snapshot"));
+  ASSIGN_OR_RETURN(const auto created,
+                   CallFileSystem(args, {"snapshot_create", {{"name", Base64Encode(args.name)}}},
+                                  "creating the snapshot"));
   PrintResult(args.json, FieldsToJson(created), fmt::format("created the snapshot '{}'\n", args.name));
   return {};
 }
 
 Status RunSnapshotDelete(const SnapshotArgs& args) {
-  ASSIGN_OR_RETURN(
-      const auto deleted,
-      CallMount(args, {"snapshot_delete", {{"name", Base64Encode(args.name)}}}, "deleting the snapshot"));
+  ASSIGN_OR_RETURN(const auto deleted,
+                   CallFileSystem(args, {"snapshot_delete", {{"name", Base64Encode(args.name)}}},
+                                  "deleting the snapshot"));
   PrintResult(args.json, FieldsToJson(deleted), fmt::format("deleted the snapshot '{}'\n", args.name));
   return {};
 }
@@ -93,7 +135,7 @@ Status RunSnapshotDelete(const SnapshotArgs& args) {
 Status RunSnapshotList(const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(
-      admin::StatusOnly(CallMount(args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
+      admin::StatusOnly(CallFileSystem(args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
   Table table({{"NAME"}, {"CREATED"}, {"RETAINED", Table::kRight}, {"UNIQUE", Table::kRight}});
   for (const auto& row : rows)
     table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"), SizeIn(row, "retained_bytes"),
@@ -104,12 +146,12 @@ Status RunSnapshotList(const SnapshotArgs& args) {
 
 Status RunSnapshotDiff(const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallMount(args,
-                                              {"snapshot_diff",
-                                               {{"old", Base64Encode(args.name)},
-                                                {"new", Base64Encode(args.other)},
-                                                {"present", args.other.empty()}}},
-                                              "comparing", &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(args,
+                                                   {"snapshot_diff",
+                                                    {{"old", Base64Encode(args.name)},
+                                                     {"new", Base64Encode(args.other)},
+                                                     {"present", args.other.empty()}}},
+                                                   "comparing", &rows)));
   if (args.json) PrintJson(RowsToJson(rows));
   for (size_t i = 0; !args.json && i < rows.size(); ++i)
     Print("{} {}\n", TextIn(rows[i], "change"), PathIn(rows[i]));
@@ -131,7 +173,7 @@ Status RunSchedule(const SnapshotArgs& args) {
       return {Code::kInvalid, "--every must be 'off' or at least 1s"};
     changes["backup_interval_s"] = static_cast<uint64_t>(every / std::chrono::seconds(1));
   }
-  ASSIGN_OR_RETURN(const auto schedule, CallMount(args, {"schedule", changes}, "updating the schedule"));
+  ASSIGN_OR_RETURN(const auto schedule, CallFileSystem(args, {"schedule", changes}, "updating the schedule"));
   const uint64_t interval = NumberIn(schedule, "backup_interval_s");
   PrintResult(
       args.json, FieldsToJson(schedule),
@@ -143,7 +185,7 @@ Status RunSchedule(const SnapshotArgs& args) {
 }
 
 Status RunBackupCreate(const SnapshotArgs& args) {
-  ASSIGN_OR_RETURN(const auto backup, CallMount(args, {"backup_create", {}}, "backing up"));
+  ASSIGN_OR_RETURN(const auto backup, CallFileSystem(args, {"backup_create", {}}, "backing up"));
   PrintResult(args.json, FieldsToJson(backup),
               fmt::format("created backup {} with {} in {}\n", NumberIn(backup, "id"),
                           CountOf(NumberIn(backup, "inodes"), "inode"), SizeIn(backup, "stored_bytes")));
@@ -155,7 +197,7 @@ Result<std::vector<fs::ControlFields>> ShowBackups(const SnapshotArgs& args,
   const bool verify = request.contains("verify");
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(admin::StatusOnly(
-      CallMount(args, {"backup_list", request}, verify ? "verifying" : "listing the backups", &rows)));
+      CallFileSystem(args, {"backup_list", request}, verify ? "verifying" : "listing the backups", &rows)));
   Table table({{"BACKUP"}, {"CREATED"}, {"INODES", Table::kRight}, {"SIZE", Table::kRight}, {"STATE"}});
   for (const auto& row : rows) {
     const std::string state = row.contains("error") ? "unusable: " + TextIn(row, "error")
@@ -177,7 +219,8 @@ Status RunBackupList(const SnapshotArgs& args) {
 Status RunBackupVerify(const SnapshotArgs& args) {
   std::vector<fs::ControlFields> all;
   if (!args.id && !args.all)
-    RETURN_IF_ERROR(admin::StatusOnly(CallMount(args, {"backup_list", {}}, "listing the backups", &all)));
+    RETURN_IF_ERROR(
+        admin::StatusOnly(CallFileSystem(args, {"backup_list", {}}, "listing the backups", &all)));
   std::erase_if(all, [](const auto& row) { return row.contains("incomplete"); });
   fs::ControlFields request{{"verify", true}};
   if (args.id || !all.empty()) request["id"] = args.id ? *args.id : NumberIn(all.back(), "id");
@@ -324,13 +367,24 @@ Status RunTrashRestore(const SnapshotArgs& args) {
 // Adds a command whose first argument is a path.
 Command& AddPathCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& args, const std::string& name,
                         std::string summary, Status (*run)(const SnapshotArgs&), std::string example,
-                        std::string path_name = "MNT",
-                        std::string path_help = "A mount point, or any path in a mount.") {
+                        std::string path_name, std::string path_help) {
   Command& command = parent.AddCommand(name, std::move(summary));
   command.AddPositional(std::move(path_name), &args->path, std::move(path_help)).Required();
   AddJsonFlag(command, &args->json);
   command.AddExample(std::move(example));
   command.SetAction([args, run] { return run(*args); });
+  return command;
+}
+
+// Adds a command whose first argument is a file system.
+Command& AddWholeFsCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& args,
+                           const std::string& name, std::string summary, Status (*run)(const SnapshotArgs&),
+                           std::string example) {
+  Command& command = AddPathCommand(
+      parent, args, name, std::move(summary), run, std::move(example), "FS",
+      "Any path in a mount, the name or URL of a cluster file system, or the directory of an unmounted "
+      "standalone one. Without a mount, the CURVEFS_* variables supply the mount options.");
+  AddMdsAddressOption(command, &args->mds);
   return command;
 }
 
@@ -342,29 +396,29 @@ void AddSnapshotCommand(Command& parent) {
   group.SetDescription(
       "A snapshot is one consistent moment of the whole file system. Users read it at MNT/.snapshots/NAME.");
   group.AddExample("curvefs snapshot create /mnt before-upgrade");
-  AddPathCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
-                 "curvefs snapshot create /mnt before-upgrade")
+  AddWholeFsCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
+                    "curvefs snapshot create /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the new snapshot.")
       .Required();
-  AddPathCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
-                 "curvefs snapshot list /mnt")
+  AddWholeFsCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
+                    "curvefs snapshot list /mnt")
       .SetDescription(
           "RETAINED is the data that the snapshot has and the live file system does not. UNIQUE is the part "
           "of it that "
           "no other snapshot or backup has, which deleting the snapshot returns.");
-  AddPathCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
-                 "curvefs snapshot delete /mnt before-upgrade")
+  AddWholeFsCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
+                    "curvefs snapshot delete /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the snapshot.")
       .Required();
-  Command& diff = AddPathCommand(group, args, "diff", "List the paths that have changed since a snapshot",
-                                 &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
+  Command& diff = AddWholeFsCommand(group, args, "diff", "List the paths that have changed since a snapshot",
+                                    &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
   diff.SetDescription(
       "Each path is marked as added (+), removed (-) or modified (M). A rename is a removal and an "
       "addition.");
   diff.AddPositional("OLD", &args->name, "Name of the earlier snapshot.").Required();
   diff.AddPositional("NEW", &args->other, "Name of the later snapshot. Default: the present.");
-  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
-                                     &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
+  Command& schedule = AddWholeFsCommand(group, args, "schedule", "Show or set the schedule of snapshots",
+                                        &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
   schedule.SetDescription(
       "The mounts follow the schedule. A count of 0 stops taking snapshots of that kind, and leaves the "
       "existing ones.");
@@ -380,16 +434,16 @@ void AddBackupCommand(Command& parent) {
       "With a backup, the data store alone is enough for 'curvefs restore'. If the data is in S3, the mounts "
       "create one every hour.");
   group.AddExample("curvefs backup create /mnt");
-  AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
-                 "curvefs backup create /mnt");
-  AddPathCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
+  AddWholeFsCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
+                    "curvefs backup create /mnt");
+  AddWholeFsCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
   Command& verify =
-      AddPathCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
-                     &RunBackupVerify, "curvefs backup verify /mnt");
+      AddWholeFsCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
+                        &RunBackupVerify, "curvefs backup verify /mnt");
   verify.AddOption("--backup", "ID", &args->id, "The backup to check. Default: the newest.");
   verify.AddFlag("--all", &args->all, "Check all backups.");
-  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
-                                     &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
+  Command& schedule = AddWholeFsCommand(group, args, "schedule", "Show or set the schedule of backups",
+                                        &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
   schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");
   schedule.AddOption("--keep", "N", &args->backups,
                      "Number of backups to retain, including manual ones. Default: 24.");
