@@ -102,7 +102,7 @@ def test_periodic_scrub_finds_diverged_replica(box, private_cluster):
     victim = followers_of(fs)[0]
     address = address_of(cluster, victim)
     assert cluster.json("status", "--scrub")["health"] == "healthy"
-    cluster.curvefs("copyset", "snapshot", copyset, "--server", address)
+    cluster.curvefs("copyset", "checkpoint", copyset, "--server", address)
     checkpoint = cluster.dir / victim / f"copysets/{copyset:016x}/store/snapshot"
     wait_until(lambda: b"original value" in checkpoint.read_bytes(), "the checkpoint is written", retry_on=OSError)
     cluster.kill(victim)

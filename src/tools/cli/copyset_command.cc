@@ -149,7 +149,7 @@ Status RunCopysetTransfer(const admin::CopysetAdmin& admin, const CopysetArgs& a
   return PrintDone(args, fmt::format("started transferring leadership to replica {}", args.replica));
 }
 
-Status RunCopysetSnapshot(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+Status RunCopysetCheckpoint(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
   RETURN_IF_ERROR(admin.StartSnapshot(args.copyset));
   return PrintDone(args, "started writing a Raft snapshot");
 }
@@ -329,8 +329,8 @@ void AddCopysetCommand(Command& parent) {
   change.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
   change.AddExample("curvefs copyset change-peers 1 promote 4 --server 10.0.0.1:8200");
 
-  add("snapshot", "Write a Raft snapshot now, so that the log can be truncated", &RunCopysetSnapshot,
-      "curvefs copyset snapshot 1 --server 10.0.0.1:8200");
+  add("checkpoint", "Write a Raft snapshot now, so that the log can be truncated", &RunCopysetCheckpoint,
+      "curvefs copyset checkpoint 1 --server 10.0.0.1:8200");
 
   Command& destroy = add("destroy", "Delete a replica that is no longer a member of its copyset",
                          &RunCopysetDestroy, "curvefs copyset destroy 1 --server 10.0.0.3:8200");

@@ -149,7 +149,7 @@ def _make_cluster(box):
         _fill(box, mount)
         for copyset in fs.copysets():
             for address in fs.replica_addresses(copyset):
-                fs.curvefs("copyset", "snapshot", copyset, "--server", address)
+                fs.curvefs("copyset", "checkpoint", copyset, "--server", address)
         _finish(box, mount)
     etcd = cluster.processes()["etcd1"]["address"]
     cluster.kill(*METASERVERS, "mds1")
