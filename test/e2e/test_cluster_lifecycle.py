@@ -36,6 +36,8 @@ def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
     for number in (1, 2, 3):
         expect_message(cluster.events(), rf"metaserver is online metaserver={number}\b")
     assert [server["health"] for server in cluster.metaservers()] == ["online"] * 3
+    for server in cluster.status()["metaservers"]:
+        assert cluster.process_at(server["address"]) == f"metaserver{server['id']}"
     cluster.curvefs("topology", "list", "metaserver", says="zone2 +online")
 
     cluster.down()

@@ -135,6 +135,15 @@ Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
   return {};
 }
 
+// The MDS assigns ids in the order of registration, and a metaserver locks its directory after it has
+// registered. Starting one after the other therefore gives metaserverN the id N.
+void StartMetaserversInOrder(const std::string& dir, std::vector<ProcessPlan>* processes) {
+  for (ProcessPlan& process : *processes) {
+    if (process.kind == ProcessKind::kMetaserver && process.number > 1)
+      process.start_after = fmt::format("{}/metaserver{}/LOCK", dir, process.number - 1);
+  }
+}
+
 Status RunSupervisor(const std::string& dir, const std::vector<ProcessPlan>& processes,
                      Readiness& readiness) {
   RETURN_IF_ERROR(config::StartLog(dir + "/log/supervisor.log", "info"));
@@ -212,7 +221,8 @@ Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foregr
   ASSIGN_OR_RETURN(const std::string programs, FindServerPrograms());
   ASSIGN_OR_RETURN(const bool existed, HasPlan(dir));
   ASSIGN_OR_RETURN(const ClusterPlan plan, PrepareClusterDir(dir, spec));
-  const auto processes = PlanProcesses(plan, dir, programs);
+  auto processes = PlanProcesses(plan, dir, programs);
+  if (!existed) StartMetaserversInOrder(dir, &processes);
   if (SupervisorStatus(dir)) {
     if (foreground)
       return {Code::kBusy, fmt::format("the cluster in {} is already running in the background", dir)};

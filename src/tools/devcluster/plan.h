@@ -38,7 +38,8 @@ struct ProcessPlan {
   std::string address;               // The HOST:PORT that clients connect to.
   std::string log;                   // The file that receives its output.
   std::vector<uint16_t> ports;
-  uint16_t health = 0;  // For etcd and the console, the port that serves /health over plain HTTP.
+  uint16_t health = 0;           // For etcd and the console, the port that serves /health over plain HTTP.
+  std::string start_after = {};  // If not empty, the first start waits until this file exists.
 };
 // Returns the processes in start order. `programs` is the directory of the CurveFS programs.
 std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,

@@ -30,6 +30,7 @@ using Json = nlohmann::ordered_json;
 constexpr Duration kMinBackoff = std::chrono::milliseconds(500), kMaxBackoff = std::chrono::seconds(10);
 constexpr Duration kBackoffResetUptime = std::chrono::seconds(30);
 constexpr Duration kStopTimeout = std::chrono::seconds(15);  // Of each shutdown phase, until SIGKILL.
+constexpr Duration kStartAfterPollInterval = std::chrono::milliseconds(20);
 constexpr off_t kLogBytes = 10 << 20;
 
 class Supervisor {
@@ -40,7 +41,7 @@ class Supervisor {
   }
 
   Status Run(int signals) {
-    for (Child& child : children_) Start(child);
+    Tick();
     while (!AllStopped()) {
       pollfd wait[] = {{.fd = signals, .events = POLLIN, .revents = 0},
                        {.fd = control_.fd(), .events = POLLIN, .revents = 0}};
@@ -169,7 +170,12 @@ class Supervisor {
     if (phase_ == Phase::kRunning) {
       for (Child& child : children_) {
         if (!child.wanted || child.pid != 0 || child.restart_at > now()) continue;
-        ++child.restarts;
+        if (!child.last_exit.empty()) {
+          ++child.restarts;
+        } else if (!child.plan.start_after.empty() && ::access(child.plan.start_after.c_str(), F_OK) != 0) {
+          child.restart_at = now() + kStartAfterPollInterval;
+          continue;
+        }
         Start(child);
       }
       return;

@@ -21,7 +21,7 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
 
 struct ProcessState {
   std::string name;
-  // "running", "restarting" (it exited and will be started again), "killed" (by SupervisorKill) or "stopping"
+  // "running", "restarting" (it is waiting to be started), "killed" (by SupervisorKill) or "stopping"
   // (the cluster is shutting down).
   std::string state;
   std::string last_exit;  // How it last exited, such as "exit code 3". Empty if it never has.
