@@ -6,7 +6,7 @@
 #include <filesystem>
 
 #include "client/control/control_client.h"
-#include "client/control/control_commands.h"
+#include "client/fs/commands/control_commands.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "client/library/session.h"
