@@ -1,4 +1,4 @@
-curvefs_folder(tools DIRS backup bench fsck gc USES curvefs_fs)
+curvefs_folder(tools DIRS backup bench cluster fsck gc USES curvefs_fs)
 
 curvefs_optimize_lightly()
 curvefs_folder(admin DIRS admin USES curvefs_fs curvefs_config)

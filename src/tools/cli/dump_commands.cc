@@ -18,7 +18,7 @@
 #include "tools/cli/fs_source.h"
 #include "tools/cli/import_target.h"
 #include "tools/cli/output.h"
-#include "tools/fsck/cluster_tools.h"
+#include "tools/cluster/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

@@ -17,7 +17,7 @@
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
 #include "tools/cli/table.h"
-#include "tools/fsck/cluster_tools.h"
+#include "tools/cluster/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

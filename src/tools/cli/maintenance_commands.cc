@@ -13,7 +13,7 @@
 #include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
-#include "tools/fsck/cluster_tools.h"
+#include "tools/cluster/cluster_tools.h"
 #include "tools/fsck/fsck.h"
 #include "tools/gc/gc.h"
 

@@ -16,7 +16,7 @@
 #include "tools/cli/import_target.h"
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
-#include "tools/fsck/cluster_tools.h"
+#include "tools/cluster/cluster_tools.h"
 
 namespace curvefs::cli {
 namespace {

@@ -1,4 +1,4 @@
-#include "tools/fsck/cluster_tools.h"
+#include "tools/cluster/cluster_tools.h"
 
 #include <unistd.h>
 
