@@ -2,7 +2,7 @@ curvefs_folder(data DIRS data USES curvefs_meta curvefs_object)
 curvefs_folder(client DIRS cluster cluster/cache cluster/delegation cluster/mds cluster/rpc cluster/snapshot cluster/space
   USES curvefs_data curvefs_grpc_client curvefs_proto absl::flat_hash_map absl::flat_hash_set absl::inlined_vector
        absl::node_hash_map
-  TEST_USES curvefs_metaserver curvefs_mds_process)
+  TEST_USES curvefs_metaserver curvefs_mds_process curvefs_fake_etcd)
 curvefs_folder(vfs DIRS vfs USES curvefs_client)
 curvefs_folder(fuse DIRS fuse USES curvefs_vfs)
 curvefs_folder(fs DIRS control fs fs/commands host tree USES curvefs_vfs curvefs_copyset TEST_USES curvefs_tools)

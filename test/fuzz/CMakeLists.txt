@@ -49,7 +49,7 @@ if(CURVEFS_RAFT)
   curvefs_fuzz(server_files USES curvefs_metaserver_process curvefs_test_support)
   add_executable(requests_test random_messages.cc mds_requests_test.cc metaserver_requests_test.cc admin_requests_test.cc
                  metaserver_replies_test.cc)
-  target_link_libraries(requests_test PRIVATE curvefs_vfs curvefs_mds curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+  target_link_libraries(requests_test PRIVATE curvefs_vfs curvefs_fake_etcd curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                         GTest::gtest_main)
   add_dependencies(fuzzers requests_test)
   add_test(NAME fuzz_requests COMMAND requests_test)

@@ -12,7 +12,7 @@ file(GLOB sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE
 list(REMOVE_ITEM sources ${world_sources})
 add_executable(sim_test ${sources})
 target_include_directories(sim_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(sim_test PRIVATE curvefs_sim_world curvefs_metaserver_process curvefs_mds GTest::gtest_main)
+target_link_libraries(sim_test PRIVATE curvefs_sim_world curvefs_metaserver_process curvefs_fake_etcd GTest::gtest_main)
 add_test(NAME sim COMMAND sim_test)
 add_test(NAME sim_full COMMAND sim_test --gtest_filter=Random.*)
 add_test(NAME sim_cluster_full COMMAND sim_test --gtest_filter=RandomCluster.*)

@@ -8,9 +8,9 @@
 #include <memory>
 #include <string>
 
-#include "server/mds/etcd/memory_store.h"
 #include "server/mds/mds.h"
 #include "test/sim/metaserver.h"
+#include "test/support/etcd/memory_store.h"
 
 namespace curvefs::sim {
 

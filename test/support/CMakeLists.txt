@@ -12,3 +12,6 @@ target_link_libraries(s3_test_server PRIVATE curvefs_test_support)
 add_library(curvefs_test_etcd STATIC etcd/etcd_cluster.cc)
 target_include_directories(curvefs_test_etcd PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(curvefs_test_etcd PUBLIC curvefs_test_support curvefs_proto PRIVATE CurveFS::grpc)
+# A model of etcd in memory.
+add_library(curvefs_fake_etcd STATIC etcd/memory_store.cc)
+target_link_libraries(curvefs_fake_etcd PUBLIC curvefs_test_support curvefs_mds)

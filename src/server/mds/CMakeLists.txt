@@ -1,4 +1,4 @@
-curvefs_folder(mds DIRS . election etcd ops schedule state USES curvefs_grpc_tls curvefs_proto TEST_USES curvefs_test_etcd)
+curvefs_folder(mds DIRS . election etcd ops schedule state USES curvefs_grpc_tls curvefs_proto TEST_USES curvefs_fake_etcd curvefs_test_etcd)
 
 # The server process: everything in curvefs-mds except its command line.
 curvefs_library(mds_process DIRS process USES curvefs_mds curvefs_http curvefs_grpc_port)

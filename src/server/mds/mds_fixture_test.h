@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "meta/proto/shared_numbers.h"
-#include "server/mds/etcd/memory_store.h"
 #include "server/mds/mds.h"
+#include "test/support/etcd/memory_store.h"
 
 namespace curvefs::mds {
 

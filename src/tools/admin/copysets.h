@@ -52,7 +52,7 @@ class CopysetAdmin {
   Status ChangePeers(uint64_t copyset, PeerChange change, uint64_t replica, const std::string& address) const;
   // Needs the leader. Starts the transfer without waiting for it to complete.
   Status TransferLeader(uint64_t copyset, uint64_t replica) const;
-  // Starts writing a Raft snapshot without waiting for it to complete.
+  // Starts writing a checkpoint without waiting for it to complete.
   Status StartSnapshot(uint64_t copyset) const;
   // Deletes the metaserver's replica. Without `force`, fails if the replica is still a member of the copyset.
   Status Destroy(uint64_t copyset, bool force) const;

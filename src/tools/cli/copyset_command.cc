@@ -151,7 +151,7 @@ Status RunCopysetTransfer(const admin::CopysetAdmin& admin, const CopysetArgs& a
 
 Status RunCopysetCheckpoint(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
   RETURN_IF_ERROR(admin.StartSnapshot(args.copyset));
-  return PrintDone(args, "started writing a Raft snapshot");
+  return PrintDone(args, "started writing a checkpoint");
 }
 
 Status RunCopysetDestroy(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
@@ -329,7 +329,7 @@ void AddCopysetCommand(Command& parent) {
   change.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
   change.AddExample("curvefs copyset change-peers 1 promote 4 --server 10.0.0.1:8200");
 
-  add("checkpoint", "Write a Raft snapshot now, so that the log can be truncated", &RunCopysetCheckpoint,
+  add("checkpoint", "Write a checkpoint now, so that the log can be truncated", &RunCopysetCheckpoint,
       "curvefs copyset checkpoint 1 --server 10.0.0.1:8200");
 
   Command& destroy = add("destroy", "Delete a replica that is no longer a member of its copyset",

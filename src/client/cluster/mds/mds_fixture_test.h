@@ -11,8 +11,8 @@
 #include "common/base/loop.h"
 #include "meta/proto/mds.pb.h"
 #include "meta/proto/topology.pb.h"
-#include "server/mds/etcd/memory_store.h"
 #include "server/mds/process/grpc_service.h"
+#include "test/support/etcd/memory_store.h"
 
 namespace curvefs::client {
 

@@ -10,8 +10,8 @@
 #include <set>
 
 #include "server/mds/etcd/etcd_coordinator.h"
-#include "server/mds/etcd/memory_store.h"
 #include "test/support/etcd/etcd_cluster.h"
+#include "test/support/etcd/memory_store.h"
 #include "test/support/pumped_loop.h"
 
 namespace curvefs::mds {

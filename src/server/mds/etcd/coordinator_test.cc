@@ -8,9 +8,9 @@
 #include <optional>
 
 #include "server/mds/etcd/etcd_coordinator.h"
-#include "server/mds/etcd/memory_store.h"
 #include "test/support/certificates.h"
 #include "test/support/etcd/etcd_cluster.h"
+#include "test/support/etcd/memory_store.h"
 #include "test/support/pumped_loop.h"
 
 namespace curvefs::mds {

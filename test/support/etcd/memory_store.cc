@@ -1,4 +1,4 @@
-#include "server/mds/etcd/memory_store.h"
+#include "test/support/etcd/memory_store.h"
 
 #include <algorithm>
 #include <utility>
