@@ -141,7 +141,7 @@ table() {
   done
   echo
   echo "- PUT requests for $files files of 4 KiB with --inline-max 0: $puts"
-  echo "- peak memory of the mount: $(peak seq) MiB sequential, $(peak small) MiB small files, $(peak back) MiB with --writeback (--cache-size 512 MiB by default)"
+  echo "- peak memory of the mount: $(peak seq) MiB sequential, $(peak small) MiB small files, $(peak back) MiB with --writeback (--memory-cache-size 512 MiB by default)"
   [ "$(errors)" = 0 ] || echo "- rows with errors: $(errors)"
 }
 table | if [ -n "$out" ]; then tee "$out"; else cat; fi

@@ -191,6 +191,7 @@ def test_mount_accepts_a_name_and_commands_accept_its_mount_point(box, cluster_f
     cluster_fs.curvefs("mount", cluster_fs.name, path)
     assert box.json("fs", "info", path)["name"] == cluster_fs.name
     box.curvefs("fsck", path, says="clean")
+    box.curvefs("mount", path, box.mkdir("again"), code=USAGE_ERROR, says="is a mount point")
     box.curvefs("umount", path)
 
 

@@ -25,7 +25,6 @@ constexpr Duration kShutdownRetryInterval = std::chrono::milliseconds(100);
 WriteCache::WriteCache(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
                        Budget& budget, Compactor& compactor, DataCounters& counters)
     : options_(options),
-      index_(index),
       files_(files),
       io_(io),
       budget_(budget),

@@ -53,7 +53,6 @@ class WriteCache {
   void RunFlushThread();
 
   const DataOptions& options_;
-  ChunkIndex& index_;
   FileTable& files_;
   ObjectIo& io_;
   Budget& budget_;

@@ -298,7 +298,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.stack.cache_bytes = c.cache_size;
   o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;
   o.stack.writeback = c.writeback;
-  o.stack.upload_threads = static_cast<uint32_t>(std::max<uint64_t>(c.s3_uploads / 2, 1));
+  o.stack.upload_threads = static_cast<uint32_t>(std::clamp<uint64_t>(c.s3_uploads / 2, 1, 256));
   if (c.is_given("compress")) o.stack.compress = *object::ParseCompression(c.compress);
   o.data.inline_max = c.inline_max;
   o.data.staged_max = c.stage_max;

@@ -117,6 +117,12 @@ void AddMountCommand(Command& parent) {
       ASSIGN_OR_RETURN(const std::string source,
                        ResolveSource(args->operands.front(), args->mds, Prefer::kName));
       if (!fs::IsClusterSource(source) && !IsStandaloneDir(source)) return Fail(usage);
+      // A mount may show only a subdirectory or a snapshot, so mounting its source could reveal more.
+      const std::string& operand = args->operands.front();
+      if (source != operand && !operand.starts_with(kFileUrlScheme) &&
+          source != fmt::format("mds://{}/{}", args->mds, operand))
+        return Fail(Code::kInvalid,
+                    fmt::format("{} is a mount point; use 'mount --bind', or mount {}", operand, source));
       (fs::IsClusterSource(source) ? args->cluster : args->standalone) = source;
     }
     return RunMount(*args, kExitUsage);
