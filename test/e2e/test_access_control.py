@@ -8,7 +8,7 @@ import pytest
 from harness import system
 from harness.cluster import METASERVERS
 from harness.sandbox import ANY_FAILURE
-from harness.util import files_below, has_data, require_programs, wait_until, write_synced
+from harness.util import files_below, has_data, require_fuse, require_programs, wait_until, write_synced
 
 OK, INVALID, NOT_PERMITTED, ACCESS_DENIED, NOT_LEADER, UNAVAILABLE = 0, 6, 11, 12, 24, 25  # MetaStatusCode
 
@@ -60,6 +60,7 @@ def test_mount_defaults_to_nosuid_nodev(cluster_fs):
 
 
 def test_mount8_overrides_the_defaults(box, cluster_fs, mount_helpers):
+    require_fuse()
     path, log = box.mkdir("mnt"), f"log-file={box / 'mnt.log'}"
     fstab = box.write("fstab", f"{cluster_fs.url} {path} curvefs defaults,dev,{log} 0 0\n")
     for args, expected in ((["-t", "curvefs", "-o", f"defaults,{log}", cluster_fs.url], {"nosuid", "nodev"}),

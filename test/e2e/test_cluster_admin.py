@@ -303,6 +303,7 @@ def test_mds_distributes_s3_keys_without_exposing_them(box, cluster, home, s3_fs
 
 
 def test_data_in_s3_is_shared_and_deleted_with_the_file_system(box, cluster, s3, s3_fs):
+    require_fuse()
     helper, path, data = box / "mount.curvefs", box.mkdir("fstab"), os.urandom(9_000_001)
     helper.symlink_to(box.program("curvefs"))
     box.run(helper, s3_fs.url, path, "-o", f"rw,noatime,_netdev,cache-dir={box / 'cache'},log-file={box / 'fstab.log'}")

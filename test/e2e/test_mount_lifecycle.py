@@ -268,6 +268,7 @@ def test_sighup_reopens_the_logs_of_servers(box, cluster):
 
 def test_mount_reports_that_it_cannot_start_threads(box, standalone):
     """A thread's stack has the size of the stack limit, so none fits into the address space."""
+    require_fuse()
     box.run("prlimit", f"--stack={1 << 36}", f"--as={1 << 35}", box.program("curvefs"), "mount", "--foreground",
             "--standalone", box / "fs", box.mkdir("mnt"), code=OPERATION_FAILED, says="failed to start a thread")
 
