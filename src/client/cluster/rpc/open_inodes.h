@@ -54,7 +54,7 @@ class OpenInodes {
   // Counts an open of an inode that a delegation covers. It is reported like one under a lease.
   void OpenDelegated(InodeId inode);
   bool IsOpen(InodeId inode);
-  // Reports an open inode to the leader and waits for the reply, unless the leader has confirmed it already.
+  // Reports whether the inode is open or closed and waits for the reply, unless the leader knows already.
   void ReportNow(InodeId inode);
   // Delays the report of the inodes for which `must_wait` returns true, such as those that the leader does
   // not know yet. Call it before any open. The function must stay valid until Stop().

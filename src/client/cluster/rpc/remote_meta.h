@@ -75,7 +75,7 @@ class RemoteMeta final {
   Result<uint64_t> SessionFor(InodeId inode) { return locks_.SessionFor({&inode, 1}); }
 
   Result<int64_t> HeadroomBytes(InodeId file);
-  // If this mount has the deleted file open, lets the leader charge it to its quotas without delay.
+  // Reports at once whether this mount has the deleted file open. Only then does it count against quotas.
   void ReportOpenOrphan(InodeId file);
 
   Duration AttrTtl(const meta::Inode& inode);
