@@ -86,7 +86,7 @@ std::string StoreMeter::CurrentProblem() const {
     if (at != SteadyTime() && now - at < kStoreErrorLifetime) return errors_[kind];
   }
   if (const Duration stalled = now - progress_at_.load(); in_flight_ > 0 && stalled > kStoreStallTime)
-    return fmt::format("no request has completed for {}s", stalled / std::chrono::seconds(1));
+    return fmt::format("no request has completed for {}", FormatDuration(stalled));
   return {};
 }
 

@@ -118,7 +118,7 @@ def test_fs_update_parses_the_trash_retention(cluster_fs):
     cluster_fs.update("--trash", "1500ms", code=USAGE_ERROR, says="whole seconds")
     cluster_fs.update("--trash", 30, code=USAGE_ERROR, says="unit")
     cluster_fs.update("--trash", "2w", says="14d")
-    assert cluster_fs.info()["trash_s"] == 14 * 86400
+    assert cluster_fs.info()["trash_seconds"] == 14 * 86400
     cluster_fs.update("--trash", 0)
 
 

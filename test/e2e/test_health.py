@@ -205,7 +205,7 @@ def test_expiring_certificate(box):
     box.run("openssl", "x509", "-req", "-in", box / "request.pem", "-copy_extensions", "copy", "-CA", tls / "cluster-ca.pem",
             "-CAkey", tls / "cluster-ca.key", "-days", 2, "-set_serial", 99, "-out", box / "short.pem")
     cluster.restart_with("metaserver1", {"--tls-cert": box / "short.pem"})
-    cluster.wait_for_finding("certificates", object=address_of(cluster, "metaserver1"), cause="expires in 4[78] hours")
+    cluster.wait_for_finding("certificates", object=address_of(cluster, "metaserver1"), cause=r"expires in (2|1\.9\d)d")
 
 
 def test_reinstalled_metaserver_is_rebuilt_at_once(box, private_cluster):

@@ -128,7 +128,7 @@ def test_stats_and_profile(box, any_mount):
         for name in ("operations_per_second", "written_bytes_per_second", "store_put_bytes_per_second"):
             assert any(line[name] > 0 for line in lines), name
         profile, = json_lines(box.curvefs("profile", any_mount, "--json", "--count", 1, "--rows", 100))
-        assert next(row for row in profile["operations"] if row["name"] == "fsync")["store_ns"] > 0
+        assert next(row for row in profile["operations"] if row["name"] == "fsync")["store_seconds"] > 0
         assert any(row["name"].endswith(f"[{pid}]") for row in profile["processes"])
         assert any(row["name"] == "/job/file" for row in profile["paths"])
         box.curvefs("stats", any_mount, "--count", 1, "--interval", "200ms", says="ops/s")
@@ -157,8 +157,8 @@ def test_trace_and_log_attribute_a_wait_to_a_recall(box, cluster_fs):
         acquire_delegation(holder / "dir")
         with system.frozen(holder.pid):
             os.listdir(reader / "dir")
-        line = find(lambda line: line["total_ns"] > 200e6)
-        assert line["recall_ns"] > line["total_ns"] / 2, line
+        line = find(lambda line: line["total_seconds"] > 0.2)
+        assert line["recall_seconds"] > line["total_seconds"] / 2, line
     assert re.search(r"slow operation .*recall=[1-9]", reader.log())
     holder.kill()
 
@@ -211,6 +211,44 @@ def test_long_command_shows_rate_and_remaining_time(box, standalone, s3):
 
 
 # ---- A cluster
+
+
+def assert_json_conventions(value, name, seen):
+    """Checks the rules of docs/reference/commands.md, and adds the names of all fields to `seen`."""
+    seen.add(name)
+    assert not re.search(r"_(ns|us|ms|s)$|(^|[^_])seconds$", name), name
+    if isinstance(value, (dict, list)):
+        for key, item in value.items() if isinstance(value, dict) else ((name, item) for item in value):
+            assert_json_conventions(item, key, seen)
+    elif value is None:
+        pass
+    elif name in ("time", "created", "expires", "modified", "deleted", "nearby_since"):
+        assert re.fullmatch(r"20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z", str(value)), (name, value)
+    elif name.endswith("_seconds"):
+        assert type(value) in (int, float), (name, value)
+    elif name.endswith(("bytes", "size", "capacity")):
+        assert type(value) is int, (name, value)
+
+
+def test_json_has_one_format_for_times_durations_and_sizes(box, cluster, mount):
+    fs = cluster.create_fs(box, "--trash", "1d")
+    shared, seen, once = fs.mount(), set(), ("--count", 1, "--interval", "200ms")
+    for name in ("file", "gone"):
+        write_synced(shared / name, bytes(MIB))
+    (shared / "gone").unlink()
+    fsync(shared)
+    for command in [
+            ("version",), ("status",), ("status", "--operators"), ("events",), ("client", "list"), ("top", *once),
+            ("topology", "list"), ("topology", "list", "metaserver"), ("copyset", "list"), ("fs", "list"),
+            ("fs", "info", fs.name), ("partition", "list", fs.name), ("ls", f"curvefs://{fs.name}/"),
+            ("info", mount, shared / "file"), ("quota", "get", shared), ("compact", shared), ("locks", shared / "file"),
+            ("stats", shared, *once), ("profile", shared, *once), ("trash", "list", shared), ("trash", "restore", shared),
+            ("snapshot", "create", shared, "s"), ("snapshot", "list", shared), ("backup", "create", shared),
+            ("backup", "list", shared), ("backup", "schedule", shared), ("fsck", fs.name)]:
+        assert_json_conventions(fs.json(*command, code=(0, 1)), "", seen)
+    shared.umount()
+    assert_json_conventions(fs.json("fs", "token", "create", fs.name, "--expires", "1h"), "", seen)
+    assert {"time", "created", "expires", "modified", "deleted", "silent_seconds", "backup_interval_seconds"} <= seen
 
 
 def test_top_finds_the_busy_client_and_directory(box, cluster):

@@ -3,11 +3,28 @@
 #include <absl/strings/escaping.h>
 #include <absl/time/time.h>
 
+#include <algorithm>
+#include <cmath>
+#include <utility>
+
 namespace curvefs {
 
-std::string FormatDuration(Duration duration) {
-  if (duration >= std::chrono::seconds(1)) duration = std::chrono::floor<std::chrono::milliseconds>(duration);
-  return duration == Duration::zero() ? "0s" : absl::FormatDuration(absl::FromChrono(duration));
+std::string FormatDuration(std::chrono::duration<double> duration) {
+  // Each unit, with the number of them in the next one.
+  constexpr std::pair<const char*, double> kUnits[] = {{"ns", 1000}, {"us", 1000}, {"ms", 1000}, {"s", 60},
+                                                       {"m", 60},    {"h", 24},    {"d", 1000}};
+  double value = duration.count() * 1e9;
+  if (value == 0) return "0s";
+  for (const auto& [unit, limit] : kUnits) {
+    if (std::abs(value) < std::min(limit - 0.05, 999.5)) return fmt::format("{:.3g}{}", value, unit);
+    value = std::copysign(std::max(std::abs(value) / limit, 1.0), value);
+  }
+  return fmt::format("{:.0f}d", duration / std::chrono::days(1));
+}
+
+std::string FormatTime(Timestamp time, int fraction_digits) {
+  return absl::FormatTime(fmt::format("%Y-%m-%dT%H:%M:%E{}SZ", fraction_digits), absl::FromUnixNanos(time.ns),
+                          absl::UTCTimeZone());
 }
 
 fmt::appender internal::PlainFormatter::Write(std::string_view text, fmt::format_context& context) {

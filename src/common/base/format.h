@@ -12,9 +12,19 @@
 
 namespace curvefs {
 
-// Formats a duration for a message, for example "250ms", "1.5s" or "2h30m". Durations of a second or more are
-// truncated to milliseconds.
-std::string FormatDuration(Duration duration);
+// Rounds a duration to three digits and one unit, such as "250ms", "1.5s" or "2.25h". Options accept this
+// form.
+std::string FormatDuration(std::chrono::duration<double> duration);
+// Formats a point in time as in RFC 3339, in UTC, such as "2026-01-31T17:05:00Z". It is rounded down.
+std::string FormatTime(Timestamp time, int fraction_digits = 0);
+
+// The forms of durations and times in the JSON output of commands.
+inline double InSeconds(std::chrono::duration<double> duration) {
+  return duration.count();
+}
+inline std::string JsonTime(Timestamp time) {
+  return FormatTime(time, 9);
+}
 
 // Lower-case hexadecimal, two digits per byte.
 std::string HexEncode(std::string_view bytes);

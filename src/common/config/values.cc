@@ -1,10 +1,13 @@
 #include "common/config/values.h"
 
+#include <absl/time/time.h>
+
 #include <algorithm>
 #include <array>
 #include <cctype>
 #include <charconv>
 #include <cmath>
+#include <ctime>
 
 #include "common/base/format.h"
 
@@ -39,9 +42,10 @@ Result<uint64_t> ParseSize(std::string_view text) {
     for (std::string_view name : kSizeUnits) {
       const std::string base(name);
       if (unit == base || unit == base + "b" || (!base.empty() && unit == base + "ib")) {
-        double bytes = number * factor;
+        const double bytes = base.empty() ? number : std::round(number * factor);
         // A double cannot represent every integer above 2^53.
         if (number > 0x1p53 || bytes > 0x1p62 || bytes != std::floor(bytes)) break;
+        if (bytes == 0 && number != 0) break;  // 0 often means no limit.
         return static_cast<uint64_t>(bytes);
       }
       factor *= 1024;
@@ -64,11 +68,10 @@ std::string FormatSize(uint64_t bytes) {
 
 std::string RoundedSize(uint64_t bytes) {
   static constexpr std::array<const char*, 6> kNames = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-  if (bytes < 1024) return fmt::format("{} B", bytes);
   size_t unit = 0;
   auto value = static_cast<double>(bytes);
   for (; value >= 1024 && unit + 1 < kNames.size(); ++unit) value /= 1024;
-  return fmt::format("{:.1f} {}", value, kNames[unit]);
+  return fmt::format("{:g}{}", std::round(value * 10) / 10, kNames[unit]);
 }
 
 Result<uint64_t> ParseCount(std::string_view text) {
@@ -126,6 +129,20 @@ std::string FormatExactDuration(Duration duration) {
     if (duration.count() % u.ns == 0) return fmt::format("{}{}", duration.count() / u.ns, u.name);
   }
   return {};
+}
+
+Result<Timestamp> ParsePastTime(const std::string& text, Timestamp now) {
+  if (const auto age = ParseDuration(text)) return Timestamp{now.ns - age->count()};
+  if (absl::Time time; absl::ParseTime(absl::RFC3339_full, text, &time, nullptr))
+    return Timestamp{absl::ToUnixNanos(time)};
+  for (const char* format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {
+    std::tm parts{.tm_isdst = -1};
+    const char* end = ::strptime(text.c_str(), format, &parts);
+    if (end != nullptr && *end == '\0') return Timestamp::From(std::mktime(&parts), 0);
+  }
+  return Fail(
+      Code::kInvalid,
+      fmt::format("'{}' is neither an age such as 10m nor a time such as 2026-01-31T17:05:00Z", text));
 }
 
 Result<bool> ParseBool(std::string_view text) {

@@ -31,8 +31,17 @@ TEST(Values, FormattedSizesRoundTrip) {
     EXPECT_EQ(*ParseSize(FormatSize(bytes)), bytes);
   }
   EXPECT_EQ(FormatSize(65536), "64KiB");
-  EXPECT_EQ(RoundedSize(1536), "1.5 KiB");
-  EXPECT_EQ(RoundedSize(12), "12 B");
+  EXPECT_EQ(RoundedSize(1536), "1.5KiB");
+  EXPECT_EQ(RoundedSize(12), "12B");
+  EXPECT_EQ(RoundedSize(65537), "64KiB");
+  EXPECT_EQ(*ParseSize(RoundedSize(1330)), 1331u);
+}
+
+TEST(Values, ParsesPastTimes) {
+  EXPECT_EQ(ParsePastTime("1970-01-01T01:00:02.5+01:00", {})->ns, 2'500'000'000);
+  EXPECT_EQ(ParsePastTime("1us", {3000})->ns, 2000);
+  EXPECT_TRUE(ParsePastTime("2026-01-31 17:05", {}));
+  EXPECT_FALSE(ParsePastTime("yesterday", {}));
 }
 
 TEST(Values, ParsesAndFormatsDurations) {

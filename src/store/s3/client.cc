@@ -258,8 +258,8 @@ bool Client::HandleAttempt(Request* r, const Credentials& used) {
       r->exchange.took > stall * 3 / 2 && r->exchange.active > stall / 2 && r->attempts < kMaxSlowAttempts;
   if ((RetryTimeLeft(*r) > Duration(0) || r->slow) && Wait(Duration(0))) return true;
   RecordTimeout(*r);
-  r->status = {r->status.code(), fmt::format("{} (tried {} times in {} s)", r->status.message(), r->attempts,
-                                             tried / std::chrono::seconds(1))};
+  r->status = {r->status.code(), fmt::format("{} (tried {} times in {})", r->status.message(), r->attempts,
+                                             FormatDuration(tried))};
   LogAvailability(*r, true);
   return false;
 }

@@ -48,10 +48,6 @@ HealthCheck& AddCheck(Diagnosis* diagnosis, std::string name, std::string eviden
   return diagnosis->checks.emplace_back(HealthCheck{std::move(name), std::move(evidence)});
 }
 
-std::string RoundedTime(Duration time) {
-  return fmt::format("{:.1f} ms", std::chrono::duration<double, std::milli>(time).count());
-}
-
 void ExamineMachine(Diagnosis* diagnosis) {
   utsname system{};
   ::uname(&system);
@@ -140,7 +136,7 @@ void ExamineProbe(const fs::ControlFields& probe, Diagnosis* diagnosis) {
     const Duration took(fs::FieldOr<uint64_t>(probe, name + "_ns", 0));
     std::string error = fs::FieldOr<std::string>(probe, name + "_error", "");
     HealthCheck& check =
-        AddCheck(diagnosis, name, error.empty() ? "a probe took " + RoundedTime(took) : "a probe failed");
+        AddCheck(diagnosis, name, error.empty() ? "a probe took " + FormatDuration(took) : "a probe failed");
     if (error.empty() && store) error = fs::FieldOr<std::string>(probe, "store_problem", "");
     const char* object = store ? "the data store" : "the metadata";
     if (!error.empty()) {
@@ -155,7 +151,8 @@ void ExamineProbe(const fs::ControlFields& probe, Diagnosis* diagnosis) {
     // S3 rejects requests that are signed more than 15 minutes off.
     if (const auto skew_s = fs::FieldOr<uint64_t>(probe, "store_clock_skew_s", 0); store && skew_s > 60)
       check.findings.push_back({Severity::kWarning, object,
-                                fmt::format("its clock differs from this machine's by {}s", skew_s),
+                                fmt::format("its clock differs from this machine's by {}",
+                                            FormatDuration(std::chrono::seconds(skew_s))),
                                 "synchronize both with NTP"});
   }
 }
@@ -231,12 +228,12 @@ void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
     }
     if (probed.round_trip > kSlowRoundTrip)
       network.findings.push_back({Severity::kWarning, name,
-                                  "connecting and one request took " + RoundedTime(probed.round_trip),
+                                  "connecting and one request took " + FormatDuration(probed.round_trip),
                                   "check the network and its load"});
     slowest = std::max(slowest, probed.round_trip);
     offsets.push_back(probed.clock_offset);
   }
-  network.evidence = fmt::format("{} metaservers reply within {}", offsets.size(), RoundedTime(slowest));
+  network.evidence = fmt::format("{} metaservers reply within {}", offsets.size(), FormatDuration(slowest));
   std::ranges::sort(offsets);
   if (const Duration skew = offsets.empty() ? Duration() : std::chrono::abs(offsets[offsets.size() / 2]);
       skew > std::chrono::seconds(2) + slowest) {

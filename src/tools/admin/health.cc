@@ -197,7 +197,8 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
       ++up;
       if (state.health() == proto::METASERVER_UNSTABLE || state.health() == proto::METASERVER_OFFLINE)
         AddFinding(check, kWarning, name,
-                   fmt::format("it runs, but the MDS has had no heartbeat for {}s", state.silent_ms() / 1000),
+                   fmt::format("it runs, but the MDS has had no heartbeat for {}",
+                               FormatDuration(std::chrono::milliseconds(state.silent_ms()))),
                    "read its log, and check its --mds option");
     }
   }
@@ -344,8 +345,7 @@ void CheckClocks(const ClusterReport& report, HealthCheck* check) {
     const Duration skew = offset - median.clock_offset;
     if (std::chrono::abs(skew) <= kMaxClockSkew + uncertainty + median.round_trip / 2) return;
     AddFinding(check, kWarning, name,
-               fmt::format("its clock is {} {} those of the servers",
-                           FormatDuration(std::chrono::round<std::chrono::seconds>(std::chrono::abs(skew))),
+               fmt::format("its clock is {} {} those of the servers", FormatDuration(std::chrono::abs(skew)),
                            skew.count() > 0 ? "ahead of" : "behind"),
                "synchronize it with NTP; file times, token expiry and the trash depend on it");
   };
@@ -372,7 +372,8 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     if (left_s > kCertificateWarningSeconds) return;
     AddFinding(check, left_s < 0 ? kError : kWarning, name,
                left_s < 0 ? "its certificate or CA has expired"
-                          : fmt::format("its certificate or CA expires in {} hours", left_s / 3600),
+                          : fmt::format("its certificate or CA expires in {}",
+                                        FormatDuration(std::chrono::seconds(left_s))),
                "install a new one, and restart the process");
   };
   for (const ServerFacts& server : RepliedServers(report))
@@ -381,7 +382,8 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     examine(MountName(mount), entry.report().certificate_expires_s());
   });
   check->evidence =
-      least_s ? fmt::format("the first expires in {} days", *least_s / 86'400) : "TLS is not in use";
+      least_s ? fmt::format("the first expires in {}", FormatDuration(std::chrono::seconds(*least_s)))
+              : "TLS is not in use";
 }
 
 void CheckStores(const ClusterReport& report, HealthCheck* check) {
@@ -423,11 +425,11 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
     if (entry.silent_ms() > kMountSilenceMs) {
       if (entry.report().writes_back())
-        AddFinding(
-            check, kUnknown, MountName(mount),
-            fmt::format("it uses write-back and has not reported for {}s; {} were pending then",
-                        entry.silent_ms() / 1000, config::RoundedSize(entry.report().pending_upload_bytes())),
-            "check that machine; if the mount has died, mount again with the same --cache-dir");
+        AddFinding(check, kUnknown, MountName(mount),
+                   fmt::format("it uses write-back and has not reported for {}; {} were pending then",
+                               FormatDuration(std::chrono::milliseconds(entry.silent_ms())),
+                               config::RoundedSize(entry.report().pending_upload_bytes())),
+                   "check that machine; if the mount has died, mount again with the same --cache-dir");
       return;
     }
     if (!entry.has_report()) in_use.emplace(fs.fs_id(), mount.host(), "");
@@ -487,8 +489,9 @@ void CheckBackups(const ClusterReport& report, HealthCheck* check) {
     if (interval == 0 || usage.backup_age_s() <= 2 * interval) return;
     AddFinding(
         check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
-        fmt::format("no backup has been completed for {} s, although one is due every {} s",
-                    usage.backup_age_s(), interval),
+        fmt::format("no backup has been completed for {}, although one is due every {}",
+                    FormatDuration(std::chrono::seconds(usage.backup_age_s())),
+                    FormatDuration(std::chrono::seconds(interval))),
         "run 'curvefs backup create MNT' on a read-write mount of the whole file system, and check its log");
   });
   check->evidence = "no automatic backup is overdue";
@@ -503,7 +506,8 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
       oldest_ms = std::max(oldest_ms, age_ms);
       if (age_ms <= limit_ms) return;
       AddFinding(check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
-                 fmt::format("{} for {} s", cause, age_ms / 1000), "{}", action);
+                 fmt::format("{} for {}", cause, FormatDuration(std::chrono::milliseconds(age_ms))), "{}",
+                 action);
     };
     examine(usage.oldest_transaction_ms(), kStuckMs, "a prepared transaction has held its locks",
             "make all of its copysets available; if the transaction remains, run 'curvefs fsck --repair'");
@@ -512,7 +516,8 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
     examine(usage.oldest_pin_ms(), kStuckPinMs, "a client has pinned a view of the metadata",
             "stop the fsck, gc or dump that uses it, or revoke its token");
   });
-  check->evidence = fmt::format("the oldest transaction, recall or pin is {} s old", oldest_ms / 1000);
+  check->evidence = fmt::format("the oldest transaction, recall or pin is {} old",
+                                FormatDuration(std::chrono::milliseconds(oldest_ms)));
 }
 
 void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directory, HealthCheck* check) {

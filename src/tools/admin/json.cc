@@ -140,7 +140,7 @@ std::string OperatorGoal(const proto::OperatorState& op) {
 }
 
 Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
-  Json json{{"grace_period_left_ms", r.grace_period_left_ms()},
+  Json json{{"grace_period_left_seconds", InSeconds(std::chrono::milliseconds(r.grace_period_left_ms()))},
             {"operators", Json::array()},
             {"events", Json::array()}};
   for (const auto& op : r.operator_()) {
@@ -153,11 +153,13 @@ Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
                                  {"lead_metaserver", op.lead_metaserver()},
                                  {"step", op.step()},
                                  {"step_at", op.step_at()},
-                                 {"age_ms", op.age_ms()},
-                                 {"left_ms", op.left_ms()}});
+                                 {"age_seconds", InSeconds(std::chrono::milliseconds(op.age_ms()))},
+                                 {"left_seconds", InSeconds(std::chrono::milliseconds(op.left_ms()))}});
   }
   for (const auto& e : r.event())
-    json["events"].push_back({{"age_ms", e.age_ms()}, {"warning", e.warning()}, {"text", e.text()}});
+    json["events"].push_back({{"age_seconds", InSeconds(std::chrono::milliseconds(e.age_ms()))},
+                              {"warning", e.warning()},
+                              {"text", e.text()}});
   return json;
 }
 
@@ -169,20 +171,20 @@ Json ClientToJson(const ClientInfo& c) {
           {"address", c.address},
           {"pid", c.pid},
           {"version", c.report.version()},
-          {"silent_ms", c.silent_ms},
+          {"silent_seconds", InSeconds(std::chrono::milliseconds(c.silent_ms))},
           {"open_files", c.open_files},
           {"locks", c.locks},
           {"delegations", c.delegations},
           {"operations_per_second", c.report.operations_per_second()},
           {"read_bytes_per_second", c.report.read_bytes_per_second()},
           {"written_bytes_per_second", c.report.written_bytes_per_second()},
-          {"mean_latency_us", c.report.mean_latency_us()},
+          {"mean_latency_seconds", c.report.mean_latency_us() / 1e6},
           {"pending_upload_bytes", c.report.pending_upload_bytes()},
           {"store_error", c.report.store_error()}};
 }
 
 Json EventToJson(const proto::Event& e) {
-  return {{"number", e.number()}, {"time_ms", e.time_ns() / 1'000'000},
+  return {{"number", e.number()}, {"time", JsonTime({e.time_ns()})},
           {"kind", e.kind()},     {"warning", e.warning()},
           {"text", e.text()},     {"actor", e.actor()}};
 }

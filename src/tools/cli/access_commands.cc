@@ -1,7 +1,6 @@
 // `curvefs fs token` and `curvefs fs keys`.
 #include <charconv>
 #include <cstdio>
-#include <ctime>
 #include <memory>
 
 #include "client/fs/fs_info.h"
@@ -31,15 +30,6 @@ struct KeysArgs : MdsArgs {
   }
 };
 
-std::string FormatUtcTime(int64_t seconds) {
-  const auto time = static_cast<std::time_t>(seconds);
-  std::tm tm{};
-  char text[32] = "";
-  (void)::gmtime_r(&time, &tm);
-  (void)std::strftime(text, sizeof text, "%Y-%m-%d %H:%M:%SZ", &tm);
-  return text;
-}
-
 config::ValueSink IdSink(std::optional<uint32_t>* id) {
   return config::ValueSink([id](const std::string& text) -> Status {
     if (text.empty()) return {};
@@ -61,14 +51,18 @@ std::string TokenAccessText(const proto::FsToken& token) {
   if (token.expires_s() == 0) return text + ", never expires";
   return fmt::format("{}, {} {}", text,
                      token.expires_s() <= Clock::System().Wall().sec() ? "expired" : "expires",
-                     FormatUtcTime(token.expires_s()));
+                     FormatTime(Timestamp::From(token.expires_s(), 0)));
 }
 
 Json TokenToJson(const proto::FsToken& token) {
-  Json json = {{"id", token.token_id()},       {"read_only", token.read_only()},
-               {"created", token.created_s()}, {"expires", token.expires_s()},
-               {"subdir", token.subdir()},     {"confined", token.confined()},
+  Json json = {{"id", token.token_id()},
+               {"read_only", token.read_only()},
+               {"created", JsonTime(Timestamp::From(token.created_s(), 0))},
+               {"expires", nullptr},
+               {"subdir", token.subdir()},
+               {"confined", token.confined()},
                {"comment", token.comment()}};
+  if (token.expires_s() != 0) json["expires"] = JsonTime(Timestamp::From(token.expires_s(), 0));
   json["squash"] = !token.has_squash() ? "none" : token.squash().all() ? "all" : "root";
   if (token.has_squash()) {
     json["anon_uid"] = token.squash().uid();
@@ -103,7 +97,8 @@ Status RunTokenList(admin::Cluster& cluster, const TokenArgs& args) {
   Table table({{"ID", Table::kRight}, {"CREATED"}, {"ACCESS"}, {"COMMENT"}});
   for (const auto& token : all.token()) {
     json.push_back(TokenToJson(token));
-    table.AddRow(token.token_id(), FormatUtcTime(token.created_s()), TokenAccessText(token), token.comment());
+    table.AddRow(token.token_id(), FormatTime(Timestamp::From(token.created_s(), 0)), TokenAccessText(token),
+                 token.comment());
   }
   if (args.json || !all.token().empty()) {
     args.json ? PrintJson(json) : table.Print();

@@ -60,14 +60,14 @@ Json LoadToJson(const admin::ClusterLoad& load) {
                                 {"leader", c.leader},
                                 {"reads_per_second", c.reads_per_second},
                                 {"mutations_per_second", c.mutations_per_second},
-                                {"mean_latency_us", c.mean_latency_us}});
+                                {"mean_latency_seconds", c.mean_latency_us / 1e6}});
   }
   return json;
 }
 
 std::string LoadToText(const admin::ClusterLoad& load) {
   constexpr auto kRight = Table::kRight;
-  const auto latency = [](double us) { return RoundedDuration(Duration(static_cast<int64_t>(us * 1000))); };
+  const auto latency = [](double us) { return FormatDuration(Duration(static_cast<int64_t>(us * 1000))); };
   Table clients({{"CLIENT"},
                  {"FS"},
                  {"OPS/S", kRight},
@@ -130,7 +130,7 @@ Status RunClientList(admin::Cluster& cluster, const ClientArgs& args) {
     table.AddRow(c.id, c.fs, c.address.empty() ? "-" : c.address,
                  c.report.version().empty() ? "-" : c.report.version(),
                  c.pid == 0 ? "-" : std::to_string(c.pid), c.open_files, c.locks, c.delegations,
-                 RoundedMilliseconds(c.silent_ms), ClientLocation(c));
+                 FormatDuration(std::chrono::milliseconds(c.silent_ms)), ClientLocation(c));
   }
   args.json ? PrintJson(json) : table.Print();
   return {};
@@ -159,8 +159,7 @@ Status RunEvents(admin::Cluster& cluster, const EventsArgs& args) {
     Json json = Json::array();
     for (const proto::Event& e : events) {
       if (!args.json) {
-        Print("{} {} {:10}  {}{}\n", LocalTimeText({e.time_ns()}, "%Y-%m-%d %H:%M:%S"),
-              e.warning() ? '!' : ' ', e.kind(), e.text(),
+        Print("{} {} {:10}  {}{}\n", FormatTime({e.time_ns()}), e.warning() ? '!' : ' ', e.kind(), e.text(),
               e.actor().empty() ? "" : " (by " + e.actor() + ")");
       } else if (args.follow) {
         PrintJsonLine(admin::EventToJson(e));

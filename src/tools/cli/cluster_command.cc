@@ -49,8 +49,7 @@ class StartPrinter final : public devcluster::StartObserver {
 
   void OnOutcome(size_t index, Outcome outcome, Duration elapsed) override {
     if (args_.json) return;
-    states_[index] = outcome == Outcome::kReady
-                         ? fmt::format("ready after {:.1f} s", std::chrono::duration<double>(elapsed).count())
+    states_[index] = outcome == Outcome::kReady    ? "ready after " + FormatDuration(elapsed)
                      : outcome == Outcome::kKilled ? "killed"
                                                    : "failed";
     const std::string rows = FormatProcesses();

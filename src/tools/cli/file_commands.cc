@@ -123,11 +123,10 @@ Status RunLs(FileClients& clients, const FileArgs& args) {
                       {"uid", st.st_uid},
                       {"gid", st.st_gid},
                       {"bytes", st.st_size},
-                      {"modified_ns", modified.ns}});
+                      {"modified", JsonTime(modified)}});
       if (!target.empty()) json.back()["target"] = target;
     } else {
-      table.AddRow(SymbolicMode(st.st_mode), st.st_uid, st.st_gid, st.st_size,
-                   LocalTimeText(modified, "%Y-%m-%d %H:%M:%S"),
+      table.AddRow(SymbolicMode(st.st_mode), st.st_uid, st.st_gid, st.st_size, FormatTime(modified),
                    ToPrintable(target.empty() ? path : path + " -> " + target));
     }
     return {};

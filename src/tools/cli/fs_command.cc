@@ -55,7 +55,7 @@ Json FsToJson(const proto::FsInfo& fs) {
             {"data", fs::DataStoreText(fs)},
             {"capacity", fs.capacity()},
             {"inodes", fs.inodes()},
-            {"trash_s", fs.trash_s()},
+            {"trash_seconds", fs.trash_s()},
             {"block_size", fs.block_size()},
             {"chunk_size", fs.chunk_size()},
             {"token", fs.require_token()},

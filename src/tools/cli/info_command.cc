@@ -106,9 +106,10 @@ Result<Json> DescribeMountedFs(const std::string& path) {
     constexpr std::string_view kPrefix = "fs.";
     const size_t equals = line.find(" = ");
     if (!line.starts_with(kPrefix) || equals == line.npos) continue;
-    std::string value = line.substr(equals + 3);
-    if (value.size() >= 2 && value.front() == '"') value = value.substr(1, value.size() - 2);
-    json[line.substr(kPrefix.size(), equals - kPrefix.size())] = value;
+    const std::string value = line.substr(equals + 3);
+    json[line.substr(kPrefix.size(), equals - kPrefix.size())] =
+        value.starts_with('"') ? Json(value.substr(1, value.size() - 2))
+                               : Json::parse(value, nullptr, /*allow_exceptions=*/false);
   }
   return json;
 }

@@ -76,9 +76,9 @@ Json StatsBetween(MountStats& before, MountStats& now, double seconds) {
   // A miss in memory goes to the disk cache, if there is one.
   const double reads = grown("data_read_hits") + grown("data_read_misses");
   return {
-      {"time_ms", Clock::System().Wall().ns / 1'000'000},
+      {"time", JsonTime(Clock::System().Wall())},
       {"operations_per_second", grown("operation_count") / seconds},
-      {"mean_latency_us", ratio(grown("operation_microseconds"), grown("operation_count"))},
+      {"mean_latency_seconds", ratio(grown("operation_microseconds") / 1e6, grown("operation_count"))},
       {"read_bytes_per_second", grown("operation_read_bytes") / seconds},
       {"written_bytes_per_second", grown("operation_written_bytes") / seconds},
       {"metadata_requests_per_second",
@@ -99,7 +99,7 @@ Json StatsBetween(MountStats& before, MountStats& now, double seconds) {
 
 void PrintStatsLine(const Json& s, bool with_heading) {
   constexpr const char* kFormat =
-      "{:8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>5} {:>7} {:>6} {:>6} {:>6} {:>8} {:>5} {:>4} {:>6}\n";
+      "{:20} {:>7} {:>7} {:>8} {:>8} {:>6} {:>5} {:>7} {:>8} {:>8} {:>6} {:>8} {:>5} {:>4} {:>8}\n";
   if (with_heading) {
     Print(kFormat, "time", "ops/s", "latency", "read/s", "write/s", "meta/s", "cache", "store/s", "get/s",
           "put/s", "errors", "unstored", "deleg", "cpu", "memory");
@@ -108,20 +108,15 @@ void PrintStatsLine(const Json& s, bool with_heading) {
   const auto percent = [&](const char* name) {
     return s[name].is_null() ? "-" : fmt::format("{:.0f}%", 100 * s[name].get<double>());
   };
-  const auto size = [&](const char* name) {
-    double value = s[name].get<double>();
-    const char* unit = "BKMGTP";
-    for (; value >= 1000 && unit[1] != '\0'; ++unit) value /= 1024;
-    return value == 0 ? "0" : fmt::format("{:.{}f}{}", value, value < 10 ? 1 : 0, *unit);
-  };
-  const Json& latency = s["mean_latency_us"];
-  Print(
-      kFormat, LocalTimeText(Clock::System().Wall(), "%H:%M:%S"), number("operations_per_second"),
-      latency.is_null() ? "-" : RoundedDuration(Duration(static_cast<int64_t>(latency.get<double>() * 1000))),
-      size("read_bytes_per_second"), size("written_bytes_per_second"), number("metadata_requests_per_second"),
-      percent("cache_hit_ratio"), number("store_requests_per_second"), size("store_get_bytes_per_second"),
-      size("store_put_bytes_per_second"), number("errors"), size("unstored_bytes"), number("delegations"),
-      percent("cpu_ratio"), size("memory_bytes"));
+  const auto size = [&](const char* name) { return config::RoundedSize(s[name].get<uint64_t>()); };
+  const Json& latency = s["mean_latency_seconds"];
+  Print(kFormat, FormatTime(Clock::System().Wall()), number("operations_per_second"),
+        latency.is_null() ? "-" : FormatDuration(std::chrono::duration<double>(latency.get<double>())),
+        size("read_bytes_per_second"), size("written_bytes_per_second"),
+        number("metadata_requests_per_second"), percent("cache_hit_ratio"),
+        number("store_requests_per_second"), size("store_get_bytes_per_second"),
+        size("store_put_bytes_per_second"), number("errors"), size("unstored_bytes"), number("delegations"),
+        percent("cpu_ratio"), size("memory_bytes"));
 }
 
 Status RunStats(const LiveArgs& args) {
@@ -155,6 +150,12 @@ Status FollowOperations(const std::string& path, Duration duration,
       fs::ControlClient(mount_point).Call({"trace", {{"milliseconds", milliseconds}}}, on_line));
 }
 
+constexpr const char* kTimeParts[] = {"total", "metadata", "store", "recall"};
+
+Duration TimeSpent(const fs::ControlFields& operation, const std::string& part) {
+  return Duration(NumberField(operation, (part + "_ns").c_str()));
+}
+
 void PrintOperation(const fs::ControlFields& f, bool json) {
   const auto error = static_cast<int>(NumberField(f, "errno"));
   const char* error_name = ::strerrorname_np(error);
@@ -164,37 +165,37 @@ void PrintOperation(const fs::ControlFields& f, bool json) {
                                                            : std::to_string(error);
   const std::string operation = TextField(f, "operation");
   const bool transfers = operation == "read" || operation == "write";
+  const Timestamp time{static_cast<int64_t>(NumberField(f, "time_ns"))};
   if (json) {
-    Json line{{"time_ns", NumberField(f, "time_ns")},
+    Json line{{"time", JsonTime(time)},
               {"operation", operation},
               {"path", TextField(f, "path")},
               {"result", result},
               {"process", TextField(f, "process")}};
     if (f.contains("new_path")) line["new_path"] = TextField(f, "new_path");
-    for (const char* name : {"pid", "uid", "total_ns", "metadata_ns", "store_ns", "recall_ns"})
-      line[name] = NumberField(f, name);
+    for (const char* name : {"pid", "uid"}) line[name] = NumberField(f, name);
+    for (const std::string part : kTimeParts) line[part + "_seconds"] = InSeconds(TimeSpent(f, part));
     if (transfers)
       line.update(Json{{"offset", NumberField(f, "offset")}, {"bytes", NumberField(f, "bytes")}});
     return PrintJsonLine(line);
   }
-  const Timestamp time{static_cast<int64_t>(NumberField(f, "time_ns"))};
   std::string details = f.contains("new_path") ? " -> " + TextField(f, "new_path") : "";
   if (transfers)
     details = fmt::format(" offset={} bytes={}", NumberField(f, "offset"), NumberField(f, "bytes"));
-  details += fmt::format(" {} {}", result, RoundedDuration(Duration(NumberField(f, "total_ns"))));
+  details += fmt::format(" {} {}", result, FormatDuration(TimeSpent(f, "total")));
   for (const std::string wait : {"metadata", "store", "recall"}) {
-    if (const Duration waited(NumberField(f, (wait + "_ns").c_str())); waited >= std::chrono::microseconds(1))
-      details += fmt::format(" {}={}", wait, RoundedDuration(waited));
+    if (const Duration waited = TimeSpent(f, wait); waited >= std::chrono::microseconds(1))
+      details += fmt::format(" {}={}", wait, FormatDuration(waited));
   }
-  Print("{}.{:06} {}[{}] {} {}{}\n", LocalTimeText(time, "%H:%M:%S"), time.nsec() / 1000,
-        TextField(f, "process"), NumberField(f, "pid"), operation, TextField(f, "path"), details);
+  Print("{} {}[{}] {} {}{}\n", FormatTime(time, 6), TextField(f, "process"), NumberField(f, "pid"), operation,
+        TextField(f, "path"), details);
 }
 
 Status RunTrace(const LiveArgs& args) {
   bool started = false;
   return FollowOperations(args.path, args.duration, [&](const fs::ControlFields& fields) {
     if (fields.contains("operation")) {
-      if (Duration(NumberField(fields, "total_ns")) >= args.slower_than) PrintOperation(fields, args.json);
+      if (TimeSpent(fields, "total") >= args.slower_than) PrintOperation(fields, args.json);
       return;
     }
     std::fflush(stdout);
@@ -216,14 +217,15 @@ class Profile {
     for (size_t group = 0; group < std::size(kGroups); ++group) {
       Row& row = rows_[group][keys[group]];
       ++row.count;
-      row.max_ns = std::max(row.max_ns, NumberField(f, "total_ns"));
-      for (size_t i = 0; i < std::size(kSums); ++i) row.sums[i] += NumberField(f, kSums[i]);
+      row.bytes += NumberField(f, "bytes");
+      row.max = std::max(row.max, TimeSpent(f, "total"));
+      for (size_t i = 0; i < std::size(kTimeParts); ++i) row.sums[i] += TimeSpent(f, kTimeParts[i]);
     }
   }
 
   void Print(double seconds, size_t max_rows, bool as_json) const {
     constexpr auto kRight = Table::kRight;
-    Json json{{"seconds", seconds}, {"dropped", dropped_}};
+    Json json{{"elapsed_seconds", seconds}, {"dropped", dropped_}};
     std::string text;
     for (size_t group = 0; group < std::size(kGroups); ++group) {
       std::vector<std::pair<std::string, Row>> rows(rows_[group].begin(), rows_[group].end());
@@ -240,12 +242,16 @@ class Profile {
                    {"DATA", kRight},
                    {kGroups[group].second}});
       for (const auto& [name, row] : rows) {
-        list.push_back({{"name", name}, {"count", row.count}, {"max_ns", row.max_ns}});
-        for (size_t i = 0; i < std::size(kSums); ++i) list.back()[kSums[i]] = row.sums[i];
-        const auto time = [](uint64_t ns) { return RoundedDuration(Duration(ns)); };
+        list.push_back({{"name", name},
+                        {"count", row.count},
+                        {"bytes", row.bytes},
+                        {"max_seconds", InSeconds(row.max)}});
+        for (size_t i = 0; i < std::size(kTimeParts); ++i)
+          list.back()[fmt::format("{}_seconds", kTimeParts[i])] = InSeconds(row.sums[i]);
+        const auto time = FormatDuration;
         table.AddRow(RoundedRate(static_cast<double>(row.count) / seconds), time(row.sums[0]),
-                     time(row.sums[0] / row.count), time(row.max_ns), time(row.sums[1]), time(row.sums[2]),
-                     time(row.sums[3]), ByteRate(static_cast<double>(row.sums[4]) / seconds), name);
+                     time(row.sums[0] / row.count), time(row.max), time(row.sums[1]), time(row.sums[2]),
+                     time(row.sums[3]), ByteRate(static_cast<double>(row.bytes) / seconds), name);
       }
       text += (group > 0 ? "\n" : "") + table.ToString();
     }
@@ -258,10 +264,9 @@ class Profile {
  private:
   static constexpr std::pair<const char*, const char*> kGroups[] = {
       {"operations", "OPERATION"}, {"processes", "PROCESS"}, {"paths", "PATH"}};
-  static constexpr const char* kSums[] = {"total_ns", "metadata_ns", "store_ns", "recall_ns", "bytes"};
   struct Row {
-    uint64_t count = 0, max_ns = 0;
-    uint64_t sums[std::size(kSums)] = {};
+    uint64_t count = 0, bytes = 0;
+    Duration max{}, sums[std::size(kTimeParts)] = {};
   };
   std::map<std::string, Row> rows_[std::size(kGroups)];
   uint64_t dropped_ = 0;
@@ -346,10 +351,10 @@ Status RunLocks(const LiveArgs& args) {
              {"client", client.id},
              {"host", client.host},
              {"path", client.path}};
-    if (waited_ms > 0) row["waited_ms"] = waited_ms;
+    if (waited_ms > 0) row["waited_seconds"] = InSeconds(std::chrono::milliseconds(waited_ms));
     json[waiting ? "waiters" : "holders"].push_back(std::move(row));
     table.AddRow(!waiting        ? "held"
-                 : waited_ms > 0 ? "waiting " + RoundedMilliseconds(waited_ms)
+                 : waited_ms > 0 ? "waiting " + FormatDuration(std::chrono::milliseconds(waited_ms))
                                  : "waiting",
                  TextField(lock, "kind"), mode,
                  to_end ? fmt::format("{}-end", begin) : fmt::format("{}-{}", begin, last),
@@ -390,11 +395,11 @@ Status RunBench(const LiveArgs& args) {
                  bytes = static_cast<double>(row.bytes) / seconds;
     json.push_back({{"name", row.name},
                     {"operations", row.operations},
-                    {"seconds", seconds},
+                    {"elapsed_seconds", seconds},
                     {"operations_per_second", operations},
                     {"bytes_per_second", bytes}});
     table.AddRow(row.name, RoundedRate(operations), row.bytes > 0 ? ByteRate(bytes) : "",
-                 RoundedDuration(row.elapsed * options.threads / row.operations), row.operations);
+                 FormatDuration(row.elapsed * options.threads / row.operations), row.operations);
   }
   args.json ? PrintJson(json) : table.Print();
   return {};

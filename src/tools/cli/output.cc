@@ -3,7 +3,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include <ctime>
+#include <cmath>
 
 #include "common/config/values.h"
 
@@ -36,40 +36,12 @@ std::string CountOf(uint64_t count, std::string_view singular, std::string_view 
   return fmt::format("{} {}{}", count, singular, count == 1 ? "" : "s");
 }
 
-std::string RoundedMilliseconds(uint64_t ms) {
-  const uint64_t seconds = ms / 1000;
-  if (seconds == 0) return fmt::format("{}ms", ms);
-  if (seconds < 120) return fmt::format("{}s", seconds);
-  if (seconds < 2 * 3600) return fmt::format("{}m", seconds / 60);
-  return fmt::format("{}h", seconds / 3600);
-}
-
-std::string RoundedDuration(Duration time) {
-  if (time == Duration()) return "0";
-  double value = std::chrono::duration<double, std::micro>(time).count();
-  const char* unit = "us";
-  for (const char* larger : {"ms", "s"}) {
-    if (value < 999.5) break;
-    value /= 1000;
-    unit = larger;
-  }
-  return fmt::format("{:.{}f}{}", value, value < 9.95 ? 1 : 0, unit);
-}
-
 std::string RoundedRate(double per_second) {
   return fmt::format("{:.{}f}", per_second, per_second > 0 && per_second < 0.95 ? 1 : 0);
 }
 
 std::string ByteRate(double bytes_per_second) {
-  return bytes_per_second < 1 ? "0" : config::RoundedSize(static_cast<uint64_t>(bytes_per_second)) + "/s";
-}
-
-std::string LocalTimeText(Timestamp time, const char* format) {
-  const std::time_t seconds = time.sec();
-  std::tm local{};
-  char text[64];
-  return {text,
-          ::localtime_r(&seconds, &local) != nullptr ? std::strftime(text, sizeof text, format, &local) : 0};
+  return config::RoundedSize(static_cast<uint64_t>(bytes_per_second)) + "/s";
 }
 
 ProgressLine::ProgressLine(std::string activity)
@@ -109,7 +81,7 @@ void ProgressLine::Clear() {
 
 std::string ProgressLine::Text(SteadyTime now) const {
   const auto time_text = [](double seconds) {
-    return RoundedMilliseconds(1000 * static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e9)));
+    return FormatDuration(std::chrono::duration<double>(std::ceil(seconds)));
   };
   const std::string elapsed = time_text(std::chrono::duration<double>(now - began_).count()) + " elapsed";
   if (unit_.empty()) return fmt::format("{}, {}", activity_, elapsed);

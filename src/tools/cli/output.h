@@ -38,16 +38,9 @@ void PrintWarning(const std::string& text);
 // Returns, for example, "1 file" or "2 files". `plural` defaults to `singular` followed by "s".
 std::string CountOf(uint64_t count, std::string_view singular, std::string_view plural = "");
 
-// Rounds down to one unit, such as "350ms", "12s", "5m" or "3h".
-std::string RoundedMilliseconds(uint64_t ms);
-
-// Rounds to about three digits, such as "85us", "1.2ms" or "14s".
-std::string RoundedDuration(Duration time);
-// Returns, for example, "0.5", "1200" or "1.5 MiB/s".
+// Returns, for example, "0.5", "1200" or "1.5MiB/s".
 std::string RoundedRate(double per_second);
 std::string ByteRate(double bytes_per_second);
-// `format` is as for strftime(3).
-std::string LocalTimeText(Timestamp time, const char* format);
 
 // Shows on standard error that a command is working, with its rate and its remaining time where they are
 // known. On a terminal, one line is rewritten several times a second. Otherwise a line is printed every 30

@@ -56,7 +56,8 @@ void PrintQuotaTable(const std::vector<fs::ControlFields>& quotas) {
                {quotas.empty() || quotas.front().contains("path") ? "DIRECTORY" : "OWNER"}});
   for (const fs::ControlFields& quota : quotas) {
     const auto number = [&](const char* name) { return fs::FieldOr<uint64_t>(quota, name, 0); };
-    table.AddRow(number("bytes") == 0 ? "-" : config::FormatSize(number("bytes")), number("used_bytes"),
+    table.AddRow(number("bytes") == 0 ? "-" : config::FormatSize(number("bytes")),
+                 config::RoundedSize(number("used_bytes")),
                  number("inodes") == 0 ? "-" : std::to_string(number("inodes")), number("used_inodes"),
                  SubjectText(quota));
   }

@@ -121,8 +121,7 @@ Status RunRestore(RestoreArgs args) {
   ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackup(Disk::Posix(), args.backup));
   progress.reset();
   Print("restoring backup {} of '{}' from {}, with {}\n", backup.manifest.id(),
-        ToPrintable(backup.image.name()),
-        LocalTimeText(Timestamp{backup.manifest.created_ns()}, "%Y-%m-%d %H:%M:%S"),
+        ToPrintable(backup.image.name()), FormatTime(Timestamp{backup.manifest.created_ns()}),
         CountOf(backup.manifest.inodes(), "inode"));
   if (backup.missing_extents > 0)
     PrintWarning("some objects are missing; 'curvefs fsck' lists the files that are affected");

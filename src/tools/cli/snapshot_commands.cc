@@ -40,7 +40,7 @@ std::string PathIn(const fs::ControlFields& fields) {
   return ToPrintable(Base64Decode(TextIn(fields, "path")).value_or("?"));
 }
 std::string TimeIn(const fs::ControlFields& fields, const std::string& name) {
-  return LocalTimeText(Timestamp{static_cast<int64_t>(NumberIn(fields, name))}, "%Y-%m-%d %H:%M:%S");
+  return FormatTime(Timestamp{static_cast<int64_t>(NumberIn(fields, name))});
 }
 std::string SizeIn(const fs::ControlFields& fields, const std::string& name) {
   return fields.contains(name) ? config::RoundedSize(NumberIn(fields, name)) : "-";
@@ -49,6 +49,12 @@ std::string SizeIn(const fs::ControlFields& fields, const std::string& name) {
 Json FieldsToJson(const fs::ControlFields& fields) {
   Json json = Json::object();
   for (const auto& [name, value] : fields) std::visit([&](const auto& v) { json[name] = v; }, value);
+  for (const std::string name : {"created", "deleted", "nearby_since"}) {
+    const Timestamp time{static_cast<int64_t>(NumberIn(fields, name + "_ns"))};
+    if (json.erase(name + "_ns") > 0) json[name] = time.ns == 0 ? Json() : Json(JsonTime(time));
+  }
+  if (json.erase("backup_interval_s") > 0)
+    json["backup_interval_seconds"] = NumberIn(fields, "backup_interval_s");
   if (fields.contains("path")) json["path"] = PathIn(fields);
   return json;
 }
@@ -311,26 +317,12 @@ Status RunTrashEmpty(const SnapshotArgs& args) {
   return {};
 }
 
-// Parses a local time as `trash list` prints it, or an age.
-Result<Timestamp> ParsePastTime(const std::string& text) {
-  if (const auto age = config::ParseDuration(text))
-    return Timestamp{Clock::System().Wall().ns - age->count()};
-  for (const char* format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {
-    tm parts{.tm_isdst = -1};
-    const char* end = ::strptime(text.c_str(), format, &parts);
-    if (end != nullptr && *end == '\0') return Timestamp::From(::mktime(&parts), 0);
-  }
-  return Fail(
-      Code::kInvalid,
-      fmt::format("--since: '{}' is neither an age such as 10m nor a time such as '2026-01-31 17:05:00'",
-                  ToPrintable(text)));
-}
-
 Status RunTrashRestore(const SnapshotArgs& args) {
   if (args.all && args.since) return {Code::kInvalid, "give either --all or --since"};
   fs::ControlRequest request{"trash_restore"};
   if (args.all || args.since) {
-    ASSIGN_OR_RETURN(const Timestamp since, args.all ? Timestamp() : ParsePastTime(*args.since));
+    ASSIGN_OR_RETURN(const Timestamp since,
+                     args.all ? Timestamp() : config::ParsePastTime(*args.since, Clock::System().Wall()));
     request.arguments["since_ns"] = static_cast<uint64_t>(std::max<int64_t>(since.ns, 0));
   }
   ASSIGN_OR_RETURN(const auto result, CallTrash(args, std::move(request)));
@@ -476,7 +468,7 @@ void AddTrashCommand(Command& parent) {
   restore.SetDescription(
       "A deletion is what one process, such as rm -rf, has removed. Existing files are never replaced.");
   restore.AddOption("--since", "TIME", &args->since,
-                    "Restore all deletions since a local time, or of an age such as 10m.");
+                    "Restore all deletions since a time, or of an age such as 10m.");
   restore.AddFlag("--all", &args->all, "Restore all deletions.");
   AddPathCommand(group, args, "empty", "Permanently remove what was deleted at or below a path",
                  &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH", path_help);

@@ -65,7 +65,7 @@ void PrintHealth(const admin::ClusterReport& report, const admin::Health& health
 void PrintOperators(const proto::GetOperatorsResponse& r) {
   if (r.grace_period_left_ms() > 0) {
     Print("the MDS leader was just elected and is collecting heartbeats; scheduling starts in {}\n",
-          RoundedMilliseconds(r.grace_period_left_ms()));
+          FormatDuration(std::chrono::milliseconds(r.grace_period_left_ms())));
   }
   Print("operators in progress: {}\n", r.operator__size());
   for (const auto& op : r.operator_()) {
@@ -73,12 +73,14 @@ void PrintOperators(const proto::GetOperatorsResponse& r) {
           admin::OperatorGoal(op), op.reason());
     Print("    next step: {} ({}); started {} ago, times out in {}\n", op.step().empty() ? "none" : op.step(),
           op.step_at() == 0 ? "no metaserver can run it now" : fmt::format("on metaserver {}", op.step_at()),
-          RoundedMilliseconds(op.age_ms()), RoundedMilliseconds(op.left_ms()));
+          FormatDuration(std::chrono::milliseconds(op.age_ms())),
+          FormatDuration(std::chrono::milliseconds(op.left_ms())));
   }
   Print("recent events of this MDS leader:{}\n", r.event_size() == 0 ? " none" : "");
   Table events({{"", Table::kRight}, {""}, {""}}, 2);
   for (const auto& e : r.event())
-    events.AddRow(RoundedMilliseconds(e.age_ms()) + " ago", e.warning() ? "!" : "", e.text());
+    events.AddRow(FormatDuration(std::chrono::milliseconds(e.age_ms())) + " ago", e.warning() ? "!" : "",
+                  e.text());
   events.Print();
 }
 

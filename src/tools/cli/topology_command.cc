@@ -87,7 +87,7 @@ void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
                     {"zone", m.zone()},
                     {"health", MetaserverHealthName(m)},
                     {"retired", record.retired()},
-                    {"silent_ms", m.silent_ms()},
+                    {"silent_seconds", InSeconds(std::chrono::milliseconds(m.silent_ms()))},
                     {"version", m.version()},
                     {"disk_bytes", m.disk_bytes()},
                     {"disk_free_bytes", m.disk_free_bytes()},
@@ -96,7 +96,9 @@ void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
                     {"leaders", m.leaders()}});
     table.AddRow(record.metaserver_id(), record.address(), m.zone(),
                  fmt::format("{}{}", MetaserverHealthName(m), record.retired() ? ",retired" : ""),
-                 m.health() == proto::METASERVER_UNKNOWN ? "-" : RoundedMilliseconds(m.silent_ms()) + " ago",
+                 m.health() == proto::METASERVER_UNKNOWN
+                     ? "-"
+                     : FormatDuration(std::chrono::milliseconds(m.silent_ms())) + " ago",
                  m.replicas(), m.leaders(), m.sessions(),
                  m.disk_bytes() == 0 ? "-"
                                      : fmt::format("{} of {}", config::RoundedSize(m.disk_free_bytes()),

@@ -164,7 +164,7 @@ Result<Console::SamplePtr> Console::TakeSample() {
   admin::NamespaceInspector inspector(cluster_, report);
   Json& json = sample->json = admin::StatusToJson(
       report, admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector)));
-  json["time_ms"] = report.time.ns / 1'000'000;
+  json["time"] = JsonTime(report.time);
   json["replication"] = admin::CopysetsToJson(report);
   json["clients"] = json["operators"] = Json::array();
   if (report.mds_leader().empty()) return sample;

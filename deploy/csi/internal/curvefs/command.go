@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Cluster names a CurveFS cluster.
@@ -22,9 +23,21 @@ type Cluster struct {
 
 // Token describes an access token.
 type Token struct {
-	ID      uint32 `json:"id"`
-	Created int64  `json:"created"` // Seconds since the epoch.
-	Comment string `json:"comment"`
+	ID      uint32   `json:"id"`
+	Created unixTime `json:"created"`
+	Comment string   `json:"comment"`
+}
+
+// unixTime counts seconds since the epoch. The driver stores it as a number, and the command prints it as in RFC 3339.
+type unixTime int64
+
+func (u *unixTime) UnmarshalJSON(data []byte) error {
+	var t time.Time
+	if t.UnmarshalJSON(data) != nil {
+		return json.Unmarshal(data, (*int64)(u))
+	}
+	*u = unixTime(t.Unix())
+	return nil
 }
 
 // run decodes the output into result, unless that is nil. An error never includes the standard output, which may

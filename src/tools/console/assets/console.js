@@ -74,11 +74,11 @@ function scaled(value, base, units) {
   for (; value >= base && unit + 1 < units.length; unit++) value /= base;
   return `${Number(value.toFixed(value < 10 ? 1 : 0))}${units[unit]}`;
 }
-const bytes = value => scaled(value, 1024, [' B', ' KiB', ' MiB', ' GiB', ' TiB', ' PiB']);
+const bytes = value => scaled(value, 1024, ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']);
 const rate = value => `${bytes(value)}/s`;
 const count = value => Math.round(value).toLocaleString('en-US');
 const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
-const latency = microseconds => scaled(microseconds, 1000, [' µs', ' ms', ' s']);
+const latency = microseconds => scaled(microseconds, 1000, ['us', 'ms', 's']);
 const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);
 
 // Resolves to the entered text, or to null if the user cancels.
@@ -171,14 +171,15 @@ function createCharts() {
 }
 
 function addSample(cluster) {
-  if (!cluster.leader || state.samples.at(-1)?.time === cluster.time_ms) return;
+  const time = Date.parse(cluster.time);
+  if (!cluster.leader || state.samples.at(-1)?.time === time) return;
   const operations = sum(cluster.clients, c => c.operations_per_second);
-  state.samples = state.samples.filter(sample => cluster.time_ms - sample.time <= CHART_SPAN_MS);
+  state.samples = state.samples.filter(sample => time - sample.time <= CHART_SPAN_MS);
   state.samples.push({
-    time: cluster.time_ms, operations,
+    time, operations,
     read: sum(cluster.clients, c => c.read_bytes_per_second),
     written: sum(cluster.clients, c => c.written_bytes_per_second),
-    latency: operations && sum(cluster.clients, c => c.mean_latency_us * c.operations_per_second) / operations,
+    latency: operations && sum(cluster.clients, c => 1e6 * c.mean_latency_seconds * c.operations_per_second) / operations,
   });
 }
 
@@ -230,7 +231,7 @@ function renderOverview(cluster) {
 
   for (const chart of Object.values(charts)) {
     for (const dataset of chart.data.datasets)
-      dataset.data = state.samples.map(s => ({x: (s.time - cluster.time_ms) / 1000, y: s[dataset.key]}));
+      dataset.data = state.samples.map(s => ({x: (s.time - Date.parse(cluster.time)) / 1000, y: s[dataset.key]}));
     chart.update();
   }
 }
@@ -301,7 +302,7 @@ function renderTopology(cluster) {
       : copysetDiagram(cluster, zones)),
     card('Repairs and moves', cluster.operators.length === 0 ? empty('None is in progress.') : table([
       ['Copyset', op => op.copyset], ['Goal', op => op.goal], ['Reason', op => op.reason],
-      ['Next step', op => op.step], ['Age', op => `${Math.round(op.age_ms / 1000)} s`, 'number'],
+      ['Next step', op => op.step], ['Age', op => `${Math.round(op.age_seconds)}s`, 'number'],
     ], cluster.operators))));
 }
 
@@ -393,7 +394,7 @@ function renderFileSystems(cluster) {
 
 function renderClients(cluster) {
   const condition = c => c.store_error ? el('span.pill.error', {title: c.store_error}, 'store error')
-    : c.silent_ms > 15000 ? pill('warning', `silent for ${Math.round(c.silent_ms / 1000)} s`) : pill('ok', 'active');
+    : c.silent_seconds > 15 ? pill('warning', `silent for ${Math.round(c.silent_seconds)}s`) : pill('ok', 'active');
   const clients = [...cluster.clients].sort((a, b) => isMount(b) - isMount(a));
   show('clients', card('Clients', cluster.clients_error ? empty(capitalized(cluster.clients_error))
     : !cluster.leader ? withoutLeader()
@@ -416,7 +417,7 @@ function renderEvents() {
   const filter = byId('event-filter').value.toLowerCase();
   const events = state.events.filter(e => `${e.kind} ${e.text} ${e.actor}`.toLowerCase().includes(filter)).reverse();
   show('event-list', events.length === 0 ? empty('No event matches.') : table([
-    ['Time', e => new Date(e.time_ms).toLocaleString('sv-SE'), 'tight'],
+    ['Time', e => new Date(e.time).toLocaleString('sv-SE'), 'tight'],
     ['Kind', e => pill(e.warning ? 'warning' : 'unknown', e.kind)],
     ['Event', e => e.text], ['Requested by', e => el('span.muted', e.actor)],
   ], events));
