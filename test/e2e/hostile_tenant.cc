@@ -94,6 +94,7 @@ class HostileTenant {
     for (const char* field : {"bytes", "inodes"}) random_.Numbers(field, {0, 0, 0, 0, 100, 1 << 30});
     for (const char* field : {"len", "length"}) random_.Numbers(field, {1, 100, 4096, 1 << 20});
     random_.Numbers("snapshot_id", {0, 0, 1});
+    random_.Numbers("pin", {0, 0, 0, 0, 0, 0, 0, 1});
     random_.Numbers("loan_id", {(uint64_t{1} << 63) + 1});
     random_.Texts("symlink", {"", "", "", "../victim"});
     random_.Texts("transaction", {std::string(16, 'a'), std::string(16, 'b')});

@@ -248,6 +248,8 @@ class FuzzRun final : public HandlersTest {
       MakePlausible(static_cast<proto::ReadDelegatedRequest*>(request.get()));
     if (method.name == "ResumeChanges" && random_.OneIn(2))
       static_cast<proto::ResumeChangesRequest*>(request.get())->set_pin(pin_);
+    if (method.name == "ReadSnapshot")
+      static_cast<proto::ReadSnapshotRequest*>(request.get())->set_pin(random_.OneIn(3) ? pin_ : 0);
     if (method.name == "CaptureSnapshot" && random_.OneIn(2)) {
       auto& capture = *static_cast<proto::UpdateSnapshotsRequest*>(request.get())->mutable_capture();
       capture.set_pin(pin_);
@@ -354,7 +356,7 @@ TEST(MetaserverRequests, SubdirTokenCannotReachOutside) {
   for (const char* call : {"Create", "Link", "Rename", "Unlink", "AppendChunks", "SetQuota",
                            "AcquireDelegation", "ReadDelegated", kDelegatedCreate})
     EXPECT_GT(served[call], 0) << call;
-  for (const char* call : {"GetRecords", "ReadState", "LockForRepair", "CommitTransaction"})
+  for (const char* call : {"GetRecords", "PinState", "LockForRepair", "CommitTransaction"})
     EXPECT_EQ(served[call], 0) << call;
 }
 

@@ -39,7 +39,8 @@ Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotReques
   if (in.range_size() > kMaxSnapshotItems) return TooManySnapshotItems();
   const PartitionId partition(in.header().partition_id());
   std::optional<meta::SnapshotView> snapshot;
-  if (in.snapshot_id() != 0) {
+  const bool pinned = in.pin() != 0;
+  if (in.snapshot_id() != 0 && !pinned) {
     ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
                      meta::GetMarker(applied, partition, SnapshotId(in.snapshot_id())));
     snapshot.emplace(applied.view(), partition, std::move(marker));
@@ -48,9 +49,11 @@ Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotReques
   for (const auto& range : in.range()) {
     using enum meta::KeyKind;
     const meta::KeyKind kind = meta::KindOfKey(range.begin());
-    const std::string all = meta::KindPrefix(applied.fs().fs, partition, kind);
+    const std::string all = pinned ? meta::PartitionPrefix(applied.fs().fs, partition)
+                                   : meta::KindPrefix(applied.fs().fs, partition, kind);
     if (!range.begin().starts_with(all) || range.end() <= range.begin() || range.end() > kv::PrefixEnd(all) ||
-        (!snapshot && kind != kCatalog && kind != kRetained && kind != kVersion && kind != kSuperBlock))
+        (!snapshot && !pinned && kind != kCatalog && kind != kRetained && kind != kVersion &&
+         kind != kSuperBlock))
       return {Code::kInvalid, "the key range is not part of a snapshot of this partition"};
     auto* part = out->add_part();
     part->set_until(range.end());

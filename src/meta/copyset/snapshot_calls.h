@@ -24,7 +24,7 @@ class CloneSource {
   std::optional<meta::SnapshotView> snapshot_;
 };
 
-// `applied` must be the applied state.
+// `applied` must be the applied state, or the pinned state if the request has a pin.
 Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotRequest& in,
                     proto::ReadSnapshotResponse* out);
 Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,

@@ -103,6 +103,9 @@ inline constexpr int kNameHashBytes = 7;
 inline constexpr uint64_t kNameHashMask = (uint64_t{1} << (8 * kNameHashBytes)) - 1;
 
 std::string KindPrefix(FsId fs, PartitionId partition, KeyKind kind);
+inline std::string PartitionPrefix(FsId fs, PartitionId partition) {
+  return KindPrefix(fs, partition, {}).substr(0, kKeyHeader - 1);
+}
 std::string InodePrefix(FsId fs, KeyKind kind, InodeId inode);
 
 inline std::string InodeKey(FsId fs, InodeId inode) {

@@ -70,11 +70,9 @@ enum class MetaCall : uint16_t {
   kCheckUsage,
   kLockForRepair,
   kWriteRecords,
-  kReadRecords,
-  kPinState,
+  kPinState = 311,  // 310 is reserved.
   kResumeChanges,
-  kReadState,
-  kUnpinState,
+  kUnpinState = 314,  // 313 is reserved.
   kListUnderusedPacks,
   kAdvanceStoreGeneration,
   kAcquireDelegation,

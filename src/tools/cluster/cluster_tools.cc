@@ -19,7 +19,7 @@
 #include "store/codec/codec_store.h"
 #include "tools/backup/dump.h"
 #include "tools/fsck/cluster_state.h"
-#include "tools/fsck/exclusive_state.h"
+#include "tools/fsck/repair_lock.h"
 
 namespace curvefs::tools {
 namespace {
@@ -148,17 +148,11 @@ Result<FsckReport> RunClusterFsck(Disk& disk, const std::string& source, const C
                                          "fsck after the uploads have finished",
                                          source, cluster.pending_uploads));
   }
-  if (!options.repair) return FsckCluster(*cluster.state, *cluster.opened.store, options);
-  if (cluster.mds && cluster.mounted) {
+  if (options.repair && cluster.mds && cluster.mounted) {
     return Fail(Code::kBusy, fmt::format("{} is mounted ({}); unmount it everywhere before a repair. {}",
                                          source, cluster.mounts, fs::kDeadMountHint));
   }
-  ASSIGN_OR_RETURN(auto copysets, cluster.state->Copysets());
-  auto state = ExclusiveState::Acquire(std::move(copysets), cluster.state->fs());
-  if (!state && state.error().code() == Code::kBusy)
-    return Fail(Code::kBusy, fmt::format("{} cannot be repaired now: {}", source, state.error().message()));
-  if (!state) return Fail(state.error());
-  return RepairCluster(**state, *cluster.opened.store, options);
+  return FsckCluster(*cluster.state, *cluster.opened.store, options);
 }
 
 Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const ClusterAccess& access,
@@ -178,10 +172,9 @@ Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const Clust
 Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
                          const RecordSource& records) {
   ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
-  ASSIGN_OR_RETURN(auto copysets, cluster.state->Copysets());
-  ASSIGN_OR_RETURN(const auto state, ExclusiveState::Acquire(std::move(copysets), cluster.state->fs()));
+  ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(*cluster.state));
   return ImportRecords(records, cluster.state->fs(),
-                       [&](const kv::WriteBatch& batch) { return state->Write(batch); });
+                       [&](const kv::WriteBatch& batch) { return lock->Write(batch); });
 }
 
 Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
@@ -198,8 +191,8 @@ Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const Cluste
   if (cluster.info.has_s3()) {
     ASSIGN_OR_RETURN(header.url, fs::S3StoreUrl(cluster.info, {.s3_ca = UnlessEmpty(access.s3_ca)}));
   }
-  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, cluster.state->ReadCheckpoint());
-  return WriteDump(*checkpoint.store, cluster.state->fs(), std::move(header), line);
+  ASSIGN_OR_RETURN(const ClusterState::Copy copy, cluster.state->ReadCopy());
+  return WriteDump(*copy.store, cluster.state->fs(), std::move(header), line);
 }
 
 Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access) {

@@ -1,8 +1,9 @@
 #include "tools/fsck/cluster_state.h"
 
+#include <fmt/ranges.h>
+
 #include <algorithm>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "client/cluster/rpc/pause.h"
@@ -19,7 +20,7 @@ namespace curvefs::tools {
 namespace {
 
 using meta::KeyKind;
-using proto::MetaCall;
+using Member = client::ConsistentCut::Member;
 
 constexpr int kAttempts = 8;
 // How long a copyset may pause its mutations. Each further attempt doubles it.
@@ -33,157 +34,95 @@ bool IsRetryable(Code code) {
   return code == Code::kStale || code == Code::kNotFound || code == Code::kUnavailable;
 }
 
-std::set<uint32_t> PartitionsOf(const client::Routes& routes) {
-  std::set<uint32_t> all;
-  for (const auto& partition : routes.partitions) all.insert(partition.id.value);
-  return all;
+// Reads all copysets in parallel, which also keeps their pins from expiring.
+Status ReadPinned(client::ConsistentCut& cut, FsId fs, const client::PageVisitor& visit) {
+  Mutex mu;
+  const auto visit_alone = [&](const auto& page) {
+    const MutexLock lock(mu);
+    return visit(page);
+  };
+  return cut.ForAll([&](Member& member) -> Status {
+    for (const PartitionId partition : member.partitions) {
+      const auto fetch = [&](proto::ReadSnapshotRequest request) {
+        request.mutable_header()->set_partition_id(partition.value);
+        request.set_pin(member.pin);
+        return member.client->Read<proto::ReadSnapshotResponse>(proto::MetaCall::kReadSnapshot, request);
+      };
+      RETURN_IF_ERROR(client::ForEachPage(meta::PartitionPrefix(fs, partition), fetch, visit_alone));
+    }
+    return {};
+  });
+}
+
+// Returns the object that an extent, a loan or a saved version refers to, or 0.
+ObjectId ObjectOfRecord(std::string_view raw, std::string_view value) {
+  meta::ParsedKey key;
+  if (!meta::ParseKey(raw, &key)) return {};
+  if (key.kind == KeyKind::kChunk || key.kind == KeyKind::kLoan)
+    return meta::DecodeChunk(key.inode, key.sequence, value).value_or(meta::ChunkRecord()).object_id;
+  if (key.kind != KeyKind::kVersion) return {};
+  const auto extent = meta::DecodeVersion(raw, value).value_or(meta::Version()).PinnedExtent();
+  return extent ? extent->object_id : ObjectId();
 }
 
 }  // namespace
 
-Status ClusterState::Connect() {
-  std::map<uint64_t, std::string> missing;  // The partitions of each copyset, as text.
-  for (const auto& partition : options_.routes.partitions) {
-    if (clients_.contains(partition.copyset)) continue;
-    std::string& text = missing[partition.copyset];
-    text += fmt::format("{}{}", text.empty() ? "" : ", ", partition.id);
+Result<client::ConsistentCut> ClusterState::Connect() {
+  client::ConsistentCut cut(options_.routes.partitions);
+  for (auto& [copyset, member] : cut.members()) {
+    member.client = clients_[copyset];
+    options_.routes.copysets.try_emplace(copyset);
   }
-  std::map<uint64_t, Result<std::unique_ptr<client::CopysetClient>>> opened;
-  {
-    std::vector<std::jthread> threads;
-    for (const auto& [copyset, partitions] : missing) {
-      client::CopysetClientOptions options = options_.client;
-      options.servers = options_.routes.copysets[copyset];
-      options.copyset = copyset;
-      options.leases = false;
-      threads.emplace_back(
-          [result = &opened[copyset], options] { *result = client::CopysetClient::Open(options); });
-    }
-  }
-  std::string unavailable;
-  for (auto& [copyset, result] : opened) {
-    if (result) {
-      clients_[copyset] = *std::move(result);
-    } else if (IsRetryable(result.error().code())) {
-      unavailable += fmt::format("{}partition {} in copyset {}", unavailable.empty() ? "" : "; ",
-                                 missing[copyset], copyset);
-    } else {
-      return result.error();
-    }
-  }
-  if (unavailable.empty()) return {};
-  return {Code::kUnavailable,
-          fmt::format(
-              "some metadata is unavailable ({}); 'curvefs status' shows why. If all replicas of a copyset "
-              "are lost permanently, use 'curvefs partition abandon'",
-              unavailable)};
-}
-
-Result<std::map<PartitionId, client::CopysetClient*>> ClusterState::Copysets() {
-  RETURN_IF_ERROR(Connect());
-  std::map<PartitionId, client::CopysetClient*> copysets;
-  for (const auto& partition : options_.routes.partitions)
-    copysets[partition.id] = clients_.at(partition.copyset).get();
-  return copysets;
-}
-
-// Pins the state of every copyset. Each copyset pauses its mutations until the last one is pinned, so all
-// pins show the same instant.
-Status ClusterState::Pin(Duration hold, Pins* pins) {
-  for (const auto& partition : options_.routes.partitions)
-    (*pins)[partition.copyset].client = clients_.at(partition.copyset).get();
-  proto::PinStateRequest request;
-  request.set_hold_ms(
-      static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::milliseconds>(hold).count()));
-  Status failure;
-  shortest_tenure_ = Duration::max();
-  for (auto& [copyset, pinned] : *pins) {
-    auto pin = pinned.client->Read<proto::PinStateResponse>(MetaCall::kPinState, request);
-    if (!pin) {
-      failure = pin.error();
-      break;
-    }
-    pinned.pin = pin->pin();
-    shortest_tenure_ = std::min<Duration>(shortest_tenure_, std::chrono::milliseconds(pin->leader_for_ms()));
-  }
-  // Resume the mutations even after a failure.
-  for (auto& [copyset, pinned] : *pins) {
-    if (pinned.pin == 0) continue;
-    proto::ResumeChangesRequest resume;
-    resume.set_pin(pinned.pin);
-    auto resumed = pinned.client->Read<proto::ResumeChangesResponse>(MetaCall::kResumeChanges, resume);
-    if (!resumed && failure.ok()) failure = resumed.error();
-  }
-  return failure;
-}
-
-// Returns kStale if partitions were added during Pin, because the pinned dentries may already point into
-// them.
-Status ClusterState::RefreshRoutes() {
-  if (!options_.find) return {};
-  ASSIGN_OR_RETURN(client::Routes routes, options_.find());
-  const bool more = PartitionsOf(routes) != PartitionsOf(options_.routes);
-  options_.routes = std::move(routes);
-  return more ? Status(Code::kStale, "partitions are being added") : Status();
-}
-
-// Reads all copysets in parallel, which also keeps their pins from expiring.
-Status ClusterState::ReadPages(const Pins& pins, const Sink& sink) {
-  Mutex mu;
-  Status failure;  // Guarded by `mu`, as is `sink`.
-  const auto read = [&](const Pinned& pinned, PartitionId partition) -> Status {
-    proto::ReadStateRequest request;
-    request.mutable_header()->set_partition_id(partition.value);
-    request.set_pin(pinned.pin);
-    do {
-      ASSIGN_OR_RETURN(const auto page,
-                       pinned.client->Read<proto::ReadStateResponse>(MetaCall::kReadState, request));
-      if (auto verified = kv::WriteBatch::Verify(page.records()); !verified) return verified.error();
-      request.set_after(page.last());
-      const MutexLock lock(mu);
-      RETURN_IF_ERROR(failure);
-      RETURN_IF_ERROR(sink(page.records()));
-    } while (!request.after().empty());
+  (void)cut.ForAll([&](Member& member) -> Status {
+    if (member.client) return {};
+    client::CopysetClientOptions options = options_.client;
+    options.servers = options_.routes.copysets.at(member.copyset);
+    options.copyset = member.copyset;
+    options.leases = false;
+    ASSIGN_OR_RETURN(member.client, client::CopysetClient::Open(std::move(options)));
     return {};
-  };
-  {
-    std::vector<std::jthread> threads;
-    for (const auto& pin : pins) {
-      threads.emplace_back([&] {
-        for (const auto& partition : options_.routes.partitions) {
-          const Status s = partition.copyset == pin.first ? read(pin.second, partition.id) : Status();
-          const MutexLock lock(mu);
-          if (failure.ok()) failure = s;
-          if (!failure.ok()) return;
-        }
-      });
-    }
+  });
+  std::vector<std::string> unavailable;
+  for (const auto& [copyset, member] : cut.members()) {
+    clients_[copyset] = member.client;
+    if (member.status.ok()) continue;
+    if (!IsRetryable(member.status.code())) return Fail(member.status);
+    unavailable.push_back(
+        fmt::format("partition {} in copyset {}", fmt::join(member.partitions, ", "), copyset));
   }
-  return failure;
+  if (unavailable.empty()) return cut;
+  return Fail(
+      Code::kUnavailable,
+      fmt::format("some metadata is unavailable ({}); 'curvefs status' shows why. If all replicas of a "
+                  "copyset are lost permanently, use 'curvefs partition abandon'",
+                  fmt::join(unavailable, "; ")));
 }
 
-Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink) {
+// Transactions are not drained, because only a write could end one that its client has abandoned.
+Status ClusterState::Pin(client::ConsistentCut& cut, Duration hold) {
+  RETURN_IF_ERROR(cut.ForAll([&](Member& member) { return member.Pause(hold, /*drain=*/false); }));
+  RETURN_IF_ERROR(cut.ForAll(&Member::Resume));
+  if (!options_.find) return {};
+  ASSIGN_OR_RETURN(options_.routes, options_.find());
+  return cut.CheckCovers(options_.routes.partitions);
+}
+
+Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& begin,
+                             const client::PageVisitor& visit) {
   Duration hold = kFirstHold;
   Status last;
   for (int attempt = 0; attempt < kAttempts; ++attempt, hold *= 2) {
-    RETURN_IF_ERROR(Connect());
+    ASSIGN_OR_RETURN(client::ConsistentCut cut, Connect());
     begin();
-    Pins pins;
-    Duration pause = kAttemptPause;
-    last = Pin(hold, &pins);
-    if (last.ok()) last = RefreshRoutes();
-    if (last.ok() && shortest_tenure_ < min_tenure) {
+    last = Pin(cut, hold);
+    Duration pause = kAttemptPause, tenure = min_tenure;
+    for (const auto& [copyset, member] : cut.members()) tenure = std::min(tenure, member.leader_tenure);
+    if (last.ok() && tenure < min_tenure) {
       last = {Code::kUnavailable, "a leader has just been elected"};
-      pause = min_tenure - shortest_tenure_;
+      pause = min_tenure - tenure;
     }
-    if (last.ok()) last = ReadPages(pins, sink);
-    for (auto& [copyset, pinned] : pins) {
-      if (pinned.pin == 0) continue;
-      proto::UnpinStateRequest unpin;
-      unpin.set_pin(pinned.pin);
-      // A failure is harmless, because the pin expires.
-      (void)pinned.client->Read<proto::UnpinStateResponse>(MetaCall::kUnpinState, unpin);
-    }
+    if (last.ok()) last = ReadPinned(cut, fs(), visit);
+    (void)cut.ForAll(&Member::Unpin);
     if (last.ok() || !IsRetryable(last.code())) return last;
     client::PauseFor(pause);
   }
@@ -193,43 +132,33 @@ Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& b
                       last)};
 }
 
-Result<ClusterState::Checkpoint> ClusterState::ReadCheckpoint() {
-  Checkpoint checkpoint;
-  Seq seq = 0;
-  RETURN_IF_ERROR(ReadAll(
-      Duration(),
-      [&] {
-        checkpoint.store = kv::MakeScratchStore();
-        seq = 0;
-      },
-      [&](std::string_view records) { return checkpoint.store->Apply(records, ++seq); }));
-  RETURN_IF_ERROR(ResolveTransactions(options_.client.fs, Clock::System().Wall(), checkpoint.store.get(),
-                                      &checkpoint.findings));
-  return checkpoint;
+Result<ClusterState::Copy> ClusterState::ReadCopy() {
+  Copy copy;
+  const auto begin = [&] { copy.store = kv::MakeScratchStore(); };
+  RETURN_IF_ERROR(ReadAll(Duration(), begin, [&](const auto& page) -> Status {
+    kv::WriteBatch batch;
+    for (const auto& pair : page.pair()) {
+      if (pair.key().empty() || pair.key().size() > kMaxKey || pair.value().size() > kMaxValue)
+        return {Code::kCorrupt, "a metaserver replied with a record of an invalid size"};
+      batch.Set(pair.key(), pair.value());
+    }
+    return batch.empty() ? Status() : copy.store->Apply(batch.encoded(), copy.store->applied() + 1);
+  }));
+  RETURN_IF_ERROR(ResolveTransactions(fs(), Clock::System().Wall(), copy.store.get(), &copy.findings));
+  return copy;
 }
 
 Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(
     const std::unordered_set<uint64_t>& candidates, Duration min_tenure) {
   std::unordered_set<uint64_t> object_ids;
-  RETURN_IF_ERROR(ReadAll(
-      min_tenure, [&] { object_ids.clear(); },
-      [&](std::string_view records) -> Status {
-        kv::WriteBatch::ForEachTrusted(
-            records, [&](kv::RecordType, std::string_view raw, std::string_view value) {
-              meta::ParsedKey key;
-              if (meta::ParseKey(raw, &key) && key.kind == KeyKind::kVersion) {
-                const auto extent = meta::DecodeVersion(raw, value).value_or(meta::Version()).PinnedExtent();
-                if (extent && candidates.contains(extent->object_id.value))
-                  object_ids.insert(extent->object_id.value);
-              }
-              if (!meta::ParseKey(raw, &key) || (key.kind != KeyKind::kChunk && key.kind != KeyKind::kLoan))
-                return;
-              const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
-              if (record && candidates.contains(record->object_id.value))
-                object_ids.insert(record->object_id.value);
-            });
-        return {};
-      }));
+  const auto begin = [&] { object_ids.clear(); };
+  RETURN_IF_ERROR(ReadAll(min_tenure, begin, [&](const auto& page) {
+    for (const auto& pair : page.pair()) {
+      const ObjectId id = ObjectOfRecord(pair.key(), pair.value());
+      if (id && candidates.contains(id.value)) object_ids.insert(id.value);
+    }
+    return Status();
+  }));
   return object_ids;
 }
 
@@ -242,7 +171,6 @@ Status ResolveTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vect
   std::vector<PendingIntent> intents;
   std::set<std::pair<uint32_t, meta::TransactionId>> committed;  // With the partition of the coordinator.
   std::vector<std::string> decisions;
-  Status failure;
   RETURN_IF_ERROR(store->Scan("", "", [&](std::string_view raw, std::string_view value) {
     meta::ParsedKey key;
     if (!meta::ParseKey(raw, &key)) return true;  // The Checker reports it.

@@ -1,5 +1,5 @@
 // Reads a consistent, point-in-time copy of the metadata of a cluster file system across all its partitions,
-// while the file system is in use. fsck and gc check that copy. See ADR 0016.
+// while the file system is in use. fsck, gc and dump work on that copy. See ADR 0016.
 //
 // The copy is held in a kv::ScratchMemory. Not thread-safe.
 #pragma once
@@ -13,8 +13,8 @@
 #include <unordered_set>
 #include <vector>
 
-#include "client/cluster/mds/mds_routes.h"
-#include "client/cluster/rpc/copyset_client.h"
+#include "client/cluster/snapshot/consistent_cut.h"
+#include "client/cluster/snapshot/snapshot_reader.h"
 #include "common/base/ids.h"
 #include "common/base/status.h"
 #include "meta/kv/store.h"
@@ -31,42 +31,30 @@ class ClusterState {
   };
   explicit ClusterState(Options options) : options_(std::move(options)) {}
 
-  struct Checkpoint {
+  struct Copy {
     std::unique_ptr<kv::KVStore> store;  // Cross-partition transactions in progress have been resolved.
     std::vector<Finding> findings;       // Problems with those transactions.
   };
   // Returns the metadata as of one instant during the call. Returns kUnavailable if a copyset does not reply
   // or no consistent copy could be made. Returns kNotPermitted unless the token has write access, which is
   // needed because mutations are paused briefly.
-  Result<Checkpoint> ReadCheckpoint();
+  Result<Copy> ReadCopy();
   // Returns those of the object ids `candidates` that extents reference at one instant during the call. Waits
   // until every leader has been the leader for at least `min_tenure`.
   Result<std::unordered_set<uint64_t>> ReferencedObjects(const std::unordered_set<uint64_t>& candidates,
                                                          Duration min_tenure = Duration());
   FsId fs() const { return options_.client.fs; }
-  // Returns the client for the copyset of each partition. This object owns the clients.
-  Result<std::map<PartitionId, client::CopysetClient*>> Copysets();
+  // Returns the copysets with their clients. The error names the partitions that are unavailable.
+  Result<client::ConsistentCut> Connect();
 
  private:
-  struct Pinned {
-    client::CopysetClient* client = nullptr;
-    uint64_t pin = 0;
-  };
-  using Pins = std::map<uint64_t, Pinned>;  // Keyed by copyset id.
-  using Sink = std::function<Status(std::string_view records)>;
-
-  // Passes all records to `sink`, which is called by one thread at a time. Calls `begin` before each attempt,
-  // to discard the previous one.
-  Status ReadAll(Duration min_tenure, const std::function<void()>& begin, const Sink& sink);
-  // Connects to the copysets that have no client yet. The error names the partitions that are unavailable.
-  Status Connect();
-  Status Pin(Duration hold, Pins* pins);
-  Status RefreshRoutes();
-  Status ReadPages(const Pins& pins, const Sink& sink);
+  // Passes all records to `visit`, which is called by one thread at a time. Calls `begin` before each
+  // attempt, to discard the previous one.
+  Status ReadAll(Duration min_tenure, const std::function<void()>& begin, const client::PageVisitor& visit);
+  Status Pin(client::ConsistentCut& cut, Duration hold);
 
   Options options_;
-  std::map<uint64_t, std::unique_ptr<client::CopysetClient>> clients_;
-  Duration shortest_tenure_{};  // How long the newest leader had been the leader at the last Pin.
+  std::map<uint64_t, std::shared_ptr<client::CopysetClient>> clients_;  // By copyset id.
 };
 
 // Resolves the cross-partition transactions in a point-in-time copy: applies the committed ones, aborts the

@@ -9,9 +9,9 @@
 #include "meta/copyset/copyset.h"
 #include "meta/model/txn.h"
 #include "tools/fsck/cluster_state.h"
-#include "tools/fsck/exclusive_state.h"
 #include "tools/fsck/fsck_checker.h"
 #include "tools/fsck/offline.h"
+#include "tools/fsck/repair_lock.h"
 
 namespace curvefs::tools {
 namespace {
@@ -69,6 +69,22 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
   }
   return {Code::kCorrupt,
           "the repair did not converge; this is a bug in curvefs, so keep the metadata and report it"};
+}
+
+Result<FsckReport> RepairCluster(ClusterState& state, object::ObjectStore& objects,
+                                 const FsckOptions& options) {
+  ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(state));
+  ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+  meta::VersionKeeper versions;
+  const auto commit = [&](const kv::WriteBatch& batch) -> Status {
+    RETURN_IF_ERROR(lock->Write(batch));
+    return meta::ApplyWithVersions(*copy.store, versions, batch.encoded(), copy.store->applied() + 1);
+  };
+  FsckReport report;
+  RETURN_IF_ERROR(
+      Repair(*copy.store, commit, objects, options, /*keep_objects=*/true, /*is_cluster=*/true, &report));
+  report.leaked = report.leaked_bytes = 0;
+  return report;
 }
 
 Result<uint64_t> HighestObjectId(object::ObjectStore& objects) {
@@ -237,30 +253,20 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
 
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects,
                                const FsckOptions& options) {
-  CURVEFS_CHECK(!options.repair);
-  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
-  Checker checker(*checkpoint.store, objects, DepthOf(options.deep), options.progress,
+  if (options.repair) return RepairCluster(state, objects, options);
+  ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+  Checker checker(*copy.store, objects, DepthOf(options.deep), options.progress,
                   [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   FsckReport report = checker.Report();
   report.leaked = report.leaked_bytes = 0;
-  for (const Finding& found : checkpoint.findings) {
+  for (const Finding& found : copy.findings) {
     ++report.counts[found.kind];
     report.errors += found.level != Finding::Level::kNote;
   }
-  report.findings.insert(report.findings.begin(), checkpoint.findings.begin(), checkpoint.findings.end());
+  report.findings.insert(report.findings.begin(), copy.findings.begin(), copy.findings.end());
   report.errors_left = report.errors;
-  return report;
-}
-
-Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
-                                 const FsckOptions& options) {
-  FsckReport report;
-  auto commit = [&](const kv::WriteBatch& batch) { return state.Commit(batch); };
-  RETURN_IF_ERROR(
-      Repair(state.view(), commit, objects, options, /*keep_objects=*/true, /*is_cluster=*/true, &report));
-  report.leaked = report.leaked_bytes = 0;
   return report;
 }
 

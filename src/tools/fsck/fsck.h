@@ -15,7 +15,6 @@
 namespace curvefs::tools {
 
 class ClusterState;
-class ExclusiveState;
 
 struct FsckOptions {
   bool repair = false;  // If false, nothing is modified.
@@ -58,11 +57,8 @@ struct FsckReport {
 Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& options,
                         object::ObjectStore* objects = nullptr);
 
-// Checks a cluster file system, which may be in use. `options.repair` must be false. Unreferenced objects are
-// left to gc. Returns the errors of ClusterState::ReadCheckpoint.
+// Checks a cluster file system, which may be in use unless `options.repair` is set. Unreferenced objects are
+// left to gc. Returns the errors of ClusterState::ReadCopy and RepairLock.
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options);
-// Repairs a cluster file system. Deletes no objects. Returns the errors of ExclusiveState::Commit.
-Result<FsckReport> RepairCluster(ExclusiveState& state, object::ObjectStore& objects,
-                                 const FsckOptions& options);
 
 }  // namespace curvefs::tools

@@ -127,8 +127,8 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
 
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options) {
-  ASSIGN_OR_RETURN(const ClusterState::Checkpoint checkpoint, state.ReadCheckpoint());
-  Checker checker(*checkpoint.store, objects, Checker::Depth::kNames, options.progress);
+  ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+  Checker checker(*copy.store, objects, Checker::Depth::kNames, options.progress);
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   if (!checker.has_super() || checker.metadata_errors() > 0) {

@@ -51,7 +51,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& dir, cons
 // Like Gc, for a cluster file system, which may be in use. An object counts as garbage only if it is
 // unreferenced both before and after the store is listed. One that compaction has written must also be
 // older than kMaxCommitDelay. Also returns the errors of
-// ClusterState::ReadCheckpoint.
+// ClusterState::ReadCopy.
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options);
 

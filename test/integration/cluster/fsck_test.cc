@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <array>
 #include <filesystem>
 #include <fstream>
 #include <memory>
@@ -17,7 +16,7 @@
 #include "store/object_store.h"
 #include "test/integration/cluster/cluster.h"
 #include "test/support/memory_object_store.h"
-#include "tools/fsck/exclusive_state.h"
+#include "tools/fsck/cluster_state.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -163,23 +162,14 @@ TEST_F(FsckTest, RepairsAcrossPartitions) {
   damage.mutable_part()->set_writes(std::string(writes.encoded()));
   (void)Call<proto::CommitTransactionResponse>("CommitTransaction", damage, true, 2);
 
-  std::array<std::unique_ptr<client::CopysetClient>, 2> clients;
-  for (uint64_t i = 0; i < 2; ++i) {
-    client::CopysetClientOptions options;
-    options.servers = cluster->servers().addresses();
-    options.copyset = i + 1;
-    options.fs = FsId(1);
-    options.leases = false;
-    auto client = client::CopysetClient::Open(std::move(options));
-    ASSERT_TRUE(client);
-    clients[i] = *std::move(client);
-  }
+  tools::ClusterState::Options options;
+  options.client.fs = FsId(1);
+  options.routes.partitions = {{.id = PartitionId(0), .copyset = 1}, {.id = kFar, .copyset = 2}};
+  options.routes.copysets[1] = options.routes.copysets[2] = cluster->servers().addresses();
+  tools::ClusterState state(options);
   auto store = object::MakeMemoryObjectStore();
   for (const uint64_t errors : {1, 0}) {
-    auto owned = tools::ExclusiveState::Acquire(
-        {{PartitionId(0), clients[0].get()}, {kFar, clients[1].get()}}, FsId(1));
-    ASSERT_TRUE(owned) << owned.error().ToString();
-    const auto report = tools::RepairCluster(**owned, *store, {.repair = true});
+    const auto report = tools::FsckCluster(state, *store, {.repair = true});
     ASSERT_TRUE(report) << report.error().ToString();
     EXPECT_EQ(report->errors > 0, errors > 0);
     EXPECT_EQ(report->repaired > 0, errors > 0);

@@ -1,9 +1,6 @@
 #include "client/cluster/snapshot/cluster_snapshots.h"
 
-#include <thread>
-
-#include "client/cluster/request_context.h"
-#include "common/base/format.h"
+#include "client/cluster/snapshot/consistent_cut.h"
 
 namespace curvefs::client {
 namespace {
@@ -13,51 +10,6 @@ using proto::MetaCall;
 // How long one attempt waits for delegations and transactions to end, and how long it may pause mutations.
 constexpr Duration kDrainTime = std::chrono::seconds(3);
 constexpr Duration kMaxCutPause = std::chrono::milliseconds(500);
-
-struct CutMember {
-  CopysetSessionPtr session;
-  std::vector<PartitionId> partitions;
-  uint64_t pin = 0;
-  Status status;
-};
-using CutMembers = std::map<uint64_t, CutMember>;  // By copyset.
-
-// Runs `step` for all copysets in parallel, and returns the first error.
-Status ForAllMembers(CutMembers& members, Duration limit, const std::function<Status(CutMember&)>& step) {
-  {
-    std::vector<std::jthread> threads;
-    for (auto& [copyset, member] : members) {
-      threads.emplace_back([&, &member = member] {
-        const MetadataTimeLimit time_limit(limit);
-        member.status = step(member);
-      });
-    }
-  }
-  for (const auto& [copyset, member] : members) {
-    if (!member.status.ok())
-      return {member.status.code(), fmt::format("copyset {}: {}", copyset, member.status)};
-  }
-  return {};
-}
-
-Status PauseMember(CutMember& member, Duration pause) {
-  proto::PinStateRequest request;
-  request.set_hold_ms(static_cast<uint32_t>(pause / std::chrono::milliseconds(1)));
-  request.set_drain(true);
-  ASSIGN_OR_RETURN(const auto response,
-                   member.session->client->Read<proto::PinStateResponse>(MetaCall::kPinState, request));
-  member.pin = response.pin();
-  return {};
-}
-
-Status UnpinMember(CutMember& member) {
-  proto::UnpinStateRequest request;
-  request.set_pin(std::exchange(member.pin, 0));
-  // After a failure, the pause expires.
-  if (request.pin() != 0)
-    (void)member.session->client->Read<proto::UnpinStateResponse>(MetaCall::kUnpinState, request);
-  return {};
-}
 
 }  // namespace
 
@@ -88,39 +40,37 @@ Result<proto::UpdateSnapshotsResponse> ClusterSnapshots::UpdateSnapshots(
 // all of them pause, and each resumes when it has proposed its markers.
 Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret) {
   ASSIGN_OR_RETURN(const auto partitions, meta_.router().FetchPartitions());
-  CutMembers members;
-  for (const Routes::Partition& partition : partitions)
-    members[partition.copyset].partitions.push_back(partition.id);
-  Status s = ForAllMembers(members, kDrainTime, [&](CutMember& member) -> Status {
-    ASSIGN_OR_RETURN(member.session, meta_.router().SessionFor(member.partitions.front()));
-    RETURN_IF_ERROR(PauseMember(member, Duration()));
-    return UnpinMember(member);
-  });
-  if (s.ok())
-    s = ForAllMembers(members, kMaxCutPause,
-                      [](CutMember& member) { return PauseMember(member, kMaxCutPause); });
-  if (s.ok()) {
-    s = ForAllMembers(members, kDrainTime, [&](CutMember& member) {
-      proto::UpdateSnapshotsRequest request;
-      auto& capture = *request.mutable_capture();
-      capture.set_snapshot_id(id.value);
-      capture.set_secret(secret);
-      capture.set_pin(std::exchange(member.pin, 0));
-      for (const PartitionId partition : member.partitions) capture.add_partition_id(partition.value);
-      const auto captured =
-          member.session->client->Read<proto::UpdateSnapshotsResponse>(MetaCall::kCaptureSnapshot, request);
-      return captured ? Status() : captured.error();
-    });
-  }
+  using Member = ConsistentCut::Member;
+  const auto drain = [&](Member& member) -> Status {
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(member.partitions.front()));
+    member.client = {session, session->client.get()};
+    RETURN_IF_ERROR(member.Pause(Duration(), /*drain=*/true));
+    return member.Unpin();
+  };
+  const auto pause = [](Member& member) { return member.Pause(kMaxCutPause, /*drain=*/true); };
+  const auto add_markers = [&](Member& member) {
+    proto::UpdateSnapshotsRequest request;
+    auto& capture = *request.mutable_capture();
+    capture.set_snapshot_id(id.value);
+    capture.set_secret(secret);
+    capture.set_pin(std::exchange(member.pin, 0));
+    for (const PartitionId partition : member.partitions) capture.add_partition_id(partition.value);
+    const auto captured =
+        member.client->Read<proto::UpdateSnapshotsResponse>(MetaCall::kCaptureSnapshot, request);
+    return captured ? Status() : captured.error();
+  };
+  ConsistentCut cut(partitions);
+  Status s = cut.ForAll(drain, kDrainTime);
+  if (s.ok()) s = cut.ForAll(pause, kMaxCutPause);
+  if (s.ok()) s = cut.ForAll(add_markers, kDrainTime);
   if (!s.ok()) {
-    (void)ForAllMembers(members, kMaxCutPause, &UnpinMember);
+    (void)cut.ForAll(&Member::Unpin, kMaxCutPause);
     if (meta_.router().stopped() || s.code() == Code::kNotPermitted || s.code() == Code::kAccessDenied)
       return s;
     return {Code::kStale, s.message()};
   }
-  // The snapshot may have dentries that point into a partition that was added in the meantime.
   ASSIGN_OR_RETURN(const auto now, meta_.router().FetchPartitions());
-  return now.size() == partitions.size() ? Status() : Status(Code::kStale, "partitions are being added");
+  return cut.CheckCovers(now);
 }
 
 Result<proto::CloneEntriesResponse> ClusterSnapshots::CloneEntries(proto::CloneEntriesRequest request) {

@@ -11,20 +11,34 @@ Status MalformedSnapshotPage() {
 
 }  // namespace
 
-Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
-                     const std::function<Status(std::string_view key, std::string_view value)>& visit) {
+Status ForEachPage(
+    const std::string& prefix,
+    const std::function<Result<proto::ReadSnapshotResponse>(proto::ReadSnapshotRequest)>& fetch,
+    const PageVisitor& visit) {
   proto::ReadSnapshotRequest request;
-  request.set_snapshot_id(snapshot.value);
   auto& range = *request.add_range();
-  range.set_begin(meta::KindPrefix(client.context().fs, partition, kind));
-  range.set_end(kv::PrefixEnd(range.begin()));
+  range.set_begin(prefix);
+  range.set_end(kv::PrefixEnd(prefix));
   while (range.begin() < range.end()) {
-    ASSIGN_OR_RETURN(const auto page, client.ReadSnapshot(partition, request));
+    ASSIGN_OR_RETURN(const auto page, fetch(request));
     if (page.part_size() != 1 || page.part(0).until() <= range.begin()) return MalformedSnapshotPage();
-    for (const auto& pair : page.part(0).pair()) RETURN_IF_ERROR(visit(pair.key(), pair.value()));
+    RETURN_IF_ERROR(visit(page.part(0)));
     range.set_begin(page.part(0).until());
   }
   return {};
+}
+
+Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
+                     const std::function<Status(std::string_view key, std::string_view value)>& visit) {
+  const auto fetch = [&](proto::ReadSnapshotRequest request) {
+    request.set_snapshot_id(snapshot.value);
+    return client.ReadSnapshot(partition, std::move(request));
+  };
+  const std::string prefix = meta::KindPrefix(client.context().fs, partition, kind);
+  return ForEachPage(prefix, fetch, [&](const auto& page) -> Status {
+    for (const auto& pair : page.pair()) RETURN_IF_ERROR(visit(pair.key(), pair.value()));
+    return {};
+  });
 }
 
 std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotId snapshot,

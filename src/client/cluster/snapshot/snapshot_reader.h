@@ -12,6 +12,14 @@
 
 namespace curvefs::client {
 
+// Visits the records whose keys start with `prefix`, page by page. `fetch` selects the state and sends the
+// request.
+using PageVisitor = std::function<Status(const proto::ReadSnapshotResponse::Part&)>;
+Status ForEachPage(
+    const std::string& prefix,
+    const std::function<Result<proto::ReadSnapshotResponse>(proto::ReadSnapshotRequest)>& fetch,
+    const PageVisitor& visit);
+
 // Visits all records of one kind in a partition, in key order and without caching, until `visit` fails. With
 // snapshot 0, it reads the live records that describe snapshots. Needs a token for the whole file system.
 Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
@@ -36,7 +44,7 @@ class SnapshotReader {
   Result<std::vector<meta::DirEntry>> List(SnapshotId snapshot, meta::ReadDirOp op);
 
  private:
-  using Page = proto::ReadRecordsResponse::Part;
+  using Page = proto::ReadSnapshotResponse::Part;
   using Range = std::pair<std::string, std::string>;
 
   class View final : public kv::View {

@@ -249,18 +249,18 @@ TEST_F(HandleOwnerTest, PinIsInvisibleToOtherTokens) {
   hold.set_hold_ms(5'000);
   const uint64_t pin = As<proto::PinStateResponse>(admin, "PinState", hold).pin();
   proto::ResumeChangesRequest resume;
-  proto::ReadStateRequest read;
+  proto::ReadSnapshotRequest read;
   proto::UnpinStateRequest unpin;
   resume.set_pin(pin);
   read.set_pin(pin);
   unpin.set_pin(pin);
   EXPECT_EQ(Try(reader, "ResumeChanges", resume), Code::kNotFound);
-  EXPECT_EQ(Try(reader, "ReadState", read), Code::kNotFound);
+  EXPECT_EQ(Try(reader, "ReadSnapshot", read), Code::kNotFound);
   EXPECT_EQ(Try(reader, "UnpinState", unpin), Code::kOk) << "as for a pin that does not exist";
   EXPECT_EQ(Try(admin, "ResumeChanges", resume), Code::kOk);
-  EXPECT_EQ(Try(admin, "ReadState", read), Code::kOk);
+  EXPECT_EQ(Try(admin, "ReadSnapshot", read), Code::kOk);
   EXPECT_EQ(Try(admin, "UnpinState", unpin), Code::kOk);
-  EXPECT_EQ(Try(admin, "ReadState", read), Code::kNotFound);
+  EXPECT_EQ(Try(admin, "ReadSnapshot", read), Code::kNotFound);
 }
 
 TEST_F(HandleOwnerTest, UsageRepairNeedsWriteAccess) {

@@ -71,8 +71,8 @@ std::vector<Row> Table() {
   return {
       {{"GetRecords", "PrepareTransaction", "CommitTransaction", "FinishTransaction", "ResolveTransaction",
         "ForgetTransaction", "ConcludeTransaction", "ListTransactions", "LendRange", "BorrowRange",
-        "LockForRepair", "WriteRecords", "ReadRecords", "PinState", "ResumeChanges", "ReadState",
-        "UnpinState", "UpdateSnapshots", "UnInitSpace"},
+        "LockForRepair", "WriteRecords", "PinState", "ResumeChanges", "UnpinState", "UpdateSnapshots",
+        "UnInitSpace"},
        kUnrestricted},
       {{"ListFreed", "DropFreed", "ReturnLoans", "ListUnderusedPacks", "ListFragmentedChunks", "CheckUsage",
         "ListTrash", "Undelete", "DropTombstones", "PeekInode"},
@@ -121,7 +121,7 @@ std::vector<Row> Table() {
         {"inode_id", kListedInode}}},
       {{"ReadSnapshot"},
        kAll,
-       {{"snapshot_id", kValue}, {"range", kSnapshotRanges}, {"proof", kSnapshotRanges}}},
+       {{"snapshot_id", kValue}, {"range", kSnapshotRanges}, {"proof", kSnapshotRanges}, {"pin", kUnset}}},
       {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
       {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration"}, kAll},

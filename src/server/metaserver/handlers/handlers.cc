@@ -20,7 +20,6 @@
 #include "server/metaserver/handlers/repair.h"
 #include "server/metaserver/handlers/sessions.h"
 #include "server/metaserver/handlers/snapshots.h"
-#include "server/metaserver/handlers/state.h"
 #include "server/metaserver/handlers/transactions.h"
 #include "server/metaserver/handlers/usage.h"
 #include "server/metaserver/handlers/volume_space.h"
@@ -75,10 +74,8 @@ constexpr auto kHandWrittenMethods = std::to_array<MetaMethod>({
     {to_underlying(MetaCall::kCheckUsage), "CheckUsage", false, &calls::CheckUsage},
     {to_underlying(MetaCall::kLockForRepair), "LockForRepair", true, &calls::LockForRepair},
     {to_underlying(MetaCall::kWriteRecords), "WriteRecords", true, &calls::WriteRecords},
-    {to_underlying(MetaCall::kReadRecords), "ReadRecords", false, &calls::ReadRecords},
     {to_underlying(MetaCall::kPinState), "PinState", true, &calls::PinState},
     {to_underlying(MetaCall::kResumeChanges), "ResumeChanges", false, &calls::ResumeChanges},
-    {to_underlying(MetaCall::kReadState), "ReadState", false, &calls::ReadState},
     {to_underlying(MetaCall::kUnpinState), "UnpinState", false, &calls::UnpinState},
     {to_underlying(MetaCall::kListUnderusedPacks), "ListUnderusedPacks", false, &calls::ListUnderusedPacks},
     {to_underlying(MetaCall::kAdvanceStoreGeneration), "AdvanceStoreGeneration", true,
@@ -131,7 +128,7 @@ void ListTrash(const MetaTarget& at, std::string_view bytes, ReplyCallback reply
 
 constexpr uint16_t kFirstMethodNumber = to_underlying(MetaCall::kGetDentry);
 
-// Returns the table, indexed by number - kFirstMethodNumber. A hand-written row overrides a generated one.
+// Returns the table, sorted by number. A hand-written row overrides a generated one.
 std::vector<MetaMethod> BuildMethodTable() {
   std::vector<MetaMethod> table;
   const auto add = [&table](const MetaMethod& method) {
@@ -147,7 +144,7 @@ std::vector<MetaMethod> BuildMethodTable() {
   });
   for (const MetaMethod& method : kHandWrittenMethods) add(method);
   add({to_underlying(MetaCall::kListTrash), "ListTrash", false, &ListTrash});
-  for (const MetaMethod& method : table) CURVEFS_CHECK(method.run != nullptr);
+  std::erase_if(table, [](const MetaMethod& method) { return method.run == nullptr; });  // Reserved numbers.
   return table;
 }
 
@@ -160,8 +157,8 @@ std::span<const MetaMethod> MetaMethods() {
 
 const MetaMethod* FindMetaMethod(uint16_t number) {
   const auto methods = MetaMethods();
-  const auto index = static_cast<size_t>(number - kFirstMethodNumber);
-  return number >= kFirstMethodNumber && index < methods.size() ? &methods[index] : nullptr;
+  const auto it = std::ranges::lower_bound(methods, number, {}, &MetaMethod::number);
+  return it != methods.end() && it->number == number ? &*it : nullptr;
 }
 
 const MetaMethod* FindMetaMethod(std::string_view name) {

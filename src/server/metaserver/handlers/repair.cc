@@ -1,8 +1,5 @@
 #include "server/metaserver/handlers/repair.h"
 
-#include <algorithm>
-#include <chrono>
-
 #include "common/base/bytes.h"
 #include "common/base/limits.h"
 #include "meta/model/keys.h"
@@ -11,10 +8,6 @@
 
 namespace curvefs::metaserver::calls {
 namespace {
-
-constexpr int kMaxRanges = 100;
-
-// ---- Writing
 
 // The holder may write the records of the file system, but not its super block, sessions or transactions.
 bool MayWrite(meta::KeyKind kind) {
@@ -99,52 +92,6 @@ ReplyCallback ThenRefresh(const MetaTarget& target, ReplyCallback reply, uint64_
   };
 }
 
-// ---- Reading
-
-class RangeReader {
- public:
-  RangeReader(const meta::Reader& reader, proto::ReadRecordsResponse* out) : reader_(reader), out_(out) {}
-
-  Status Read(const proto::ReadRecordsRequest::Range& range) {
-    const FsId fs = reader_.fs().fs;
-    if (range.begin().size() < meta::kKeyHeader || range.begin() >= range.end() ||
-        range.end() > kv::PrefixEnd(range.begin().substr(0, meta::kKeyHeader)) ||
-        range.begin().substr(0, 4) !=
-            meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kInode).substr(0, 4))
-      return {Code::kInvalid, "invalid key range: it must lie within one record kind of this file system"};
-    auto* part = out_->add_part();
-    part->set_until(range.end());
-    return reader_.view().Scan(range.begin(), range.end(), [&](std::string_view key, std::string_view value) {
-      if (bytes_ >= kMaxListedBytes) {
-        part->set_until(key.data(), key.size());
-        return false;
-      }
-      auto* pair = part->add_pair();
-      pair->set_key(key.data(), key.size());
-      pair->set_value(value.data(), value.size());
-      bytes_ += key.size() + value.size();
-      return true;
-    });
-  }
-
- private:
-  const meta::Reader& reader_;
-  proto::ReadRecordsResponse* out_;
-  size_t bytes_ = 0;
-};
-
-Status ServeReadRecords(const MetaTarget& target, const meta::Reader& reader,
-                        const proto::ReadRecordsRequest& in, proto::ReadRecordsResponse* out) {
-  const uint64_t session = in.header().session_id();
-  RETURN_IF_ERROR(TouchSession(target, in.header()));
-  if (!target.copyset->repair_locks().IsHolder(target.fs, session))
-    return {Code::kStale, "the session does not hold the repair lock"};
-  if (in.range_size() > kMaxRanges) return TooManyItems("ranges", kMaxRanges);
-  RangeReader ranges(reader, out);
-  for (const auto& range : in.range()) RETURN_IF_ERROR(ranges.Read(range));
-  return {};
-}
-
 }  // namespace
 
 void LockForRepair(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
@@ -173,10 +120,6 @@ void WriteRecords(const MetaTarget& at, std::string_view bytes, ReplyCallback re
   };
   RunMutation<proto::WriteRecordsRequest, proto::WriteRecordsResponse>(
       write, at, bytes, ThenRefresh(at, std::move(reply)), kControlRequest);
-}
-
-void ReadRecords(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeReadRecords, target, bytes, std::move(reply), kControlRequest);
 }
 
 }  // namespace curvefs::metaserver::calls

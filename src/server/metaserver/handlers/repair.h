@@ -9,6 +9,5 @@ namespace curvefs::metaserver::calls {
 
 void LockForRepair(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 void WriteRecords(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void ReadRecords(const MetaTarget& target, std::string_view request, ReplyCallback reply);
 
 }  // namespace curvefs::metaserver::calls

@@ -110,22 +110,23 @@ TEST_F(RepairLockTest, SilentHolderIsFencedOnceAnotherSessionWaits) {
   EXPECT_EQ(Write(holder, CreateBatch("late")), Code::kFenced);
 }
 
-TEST_F(RepairLockTest, HolderReadsRecordRanges) {
+TEST_F(RepairLockTest, OnlyTheHolderReadsAPinnedState) {
   const uint64_t dir = MakeDir(1, "d");
   for (int i = 0; i < 20; ++i) MakeFile(dir, "f" + std::to_string(i));
-  proto::ReadRecordsRequest read;
+  proto::ReadSnapshotRequest read;
   const std::string names = meta::InodePrefix(kFs, meta::KeyKind::kDentry, InodeId(dir));
   read.add_range()->set_begin(names);
   read.mutable_range(0)->set_end(kv::PrefixEnd(names));
-  EXPECT_EQ(Try(holder, "ReadRecords", read), Code::kStale);
   ASSERT_EQ(Lock(holder), Code::kOk);
-  EXPECT_EQ(Try(other, "ReadRecords", read), Code::kStale);
-  const auto all = As<proto::ReadRecordsResponse>(holder, "ReadRecords", read);
+  EXPECT_EQ(Try(other, "PinState", proto::PinStateRequest()), Code::kUnavailable);
+  read.set_pin(As<proto::PinStateResponse>(holder, "PinState", proto::PinStateRequest()).pin());
+  EXPECT_EQ(Try(other, "ReadSnapshot", read), Code::kUnavailable);
+  const auto all = As<proto::ReadSnapshotResponse>(holder, "ReadSnapshot", read);
   ASSERT_EQ(all.part_size(), 1) << all.header().message();
   EXPECT_EQ(all.part(0).pair_size(), 20);
   EXPECT_EQ(all.part(0).until(), kv::PrefixEnd(names));
   read.mutable_range(0)->set_end("\xff");
-  EXPECT_EQ(Try(holder, "ReadRecords", read), Code::kInvalid);
+  EXPECT_EQ(Try(holder, "ReadSnapshot", read), Code::kInvalid);
 }
 
 TEST_F(RepairLockTest, RejectsRecordsThatTheHolderMayNotWrite) {

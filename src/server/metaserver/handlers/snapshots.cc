@@ -12,6 +12,29 @@ namespace {
 // A snapshot never changes, so neither transactions nor delegations concern it.
 constexpr RequestMode kSnapshotRequest{.txn_locks = TxnLocks::kSkip, .on_delegation = OnDelegation::kIgnore};
 
+PinOwner OwnerOf(const MetaTarget& target) {
+  return {.fs = target.fs, .principal = target.principal};
+}
+
+Status PinExpiredError() {
+  return {Code::kNotFound,
+          "the pinned metadata view no longer exists: the leader changed, the view was idle for a minute, "
+          "or too much was modified since; run the command again"};
+}
+
+// Runs as a linearizable read, which proves that no other replica has led since the pin was created.
+Status ServeResumeChanges(const MetaTarget& target, const meta::Reader&,
+                          const proto::ResumeChangesRequest& in, proto::ResumeChangesResponse*) {
+  Status s = target.copyset->pins().Resume(in.pin(), OwnerOf(target));
+  return s.code() == Code::kNotFound ? PinExpiredError() : s;
+}
+
+Status ServeUnpinState(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
+                       proto::UnpinStateResponse*) {
+  target.copyset->pins().Drop(in.pin(), OwnerOf(target));
+  return {};
+}
+
 // Confines the reads of one request to the directory `top` as it was in the snapshot.
 //
 // An inode is inside if its ancestors in this partition lead to `top`, or to an inode for which the client
@@ -86,6 +109,11 @@ class SnapshotSubtree {
 
 Status ServeReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
                          const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
+  if (in.pin() != 0) {
+    RETURN_IF_ERROR(CheckMayCall(target, proto::PinStateRequest()));
+    const kv::View* pinned = target.copyset->FindPinnedState(in.pin(), OwnerOf(target));
+    return pinned != nullptr ? metaserver::ReadSnapshot({*pinned, reader.fs()}, in, out) : PinExpiredError();
+  }
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
   if (!target.subdir || in.snapshot_id() == 0) return metaserver::ReadSnapshot(reader, in, out);
@@ -112,6 +140,34 @@ Status EvaluateUpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsReque
 
 }  // namespace
 
+void PinState(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
+  MetaTarget target = at;
+  auto request = Decode<proto::PinStateRequest>(target, bytes, reply);
+  if (!request) return;
+  if (request->drain()) {
+    if (const Status s = target.copyset->Drain(target.fs); !s.ok()) return reply(FailureOf(target, s));
+  }
+  target.copyset->PinState(
+      OwnerOf(target), request->header().session_id(), std::chrono::milliseconds(request->hold_ms()),
+      [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
+        if (!pin) return reply(FailureOf(target, pin.error()));
+        proto::PinStateResponse response;
+        response.set_pin(*pin);
+        response.set_leader_for_ms(static_cast<uint64_t>(
+            std::chrono::duration_cast<std::chrono::milliseconds>(target.copyset->sessions().time_as_leader())
+                .count()));
+        reply(response.SerializeAsString());
+      });
+}
+
+void ResumeChanges(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeResumeChanges, target, bytes, std::move(reply), kUncheckedRequest);
+}
+
+void UnpinState(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+  RunAtLeader(&ServeUnpinState, target, bytes, std::move(reply), kUncheckedRequest);
+}
+
 void ReadSnapshot(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
   RunAtLeader(&ServeReadSnapshot, target, bytes, std::move(reply), kSnapshotRequest);
 }
@@ -127,7 +183,7 @@ void CaptureSnapshot(const MetaTarget& at, std::string_view bytes, ReplyCallback
   MetaTarget target = at;
   const auto request = Decode<proto::UpdateSnapshotsRequest>(target, bytes, reply);
   if (!request) return;
-  const PinOwner owner{target.fs, target.principal};
+  const PinOwner owner = OwnerOf(target);
   const auto capture = [target, request, owner](meta::Txn& txn) -> Result<std::string> {
     if (!request->has_capture()) return Fail(Code::kInvalid, "the request has no snapshot");
     for (const uint32_t partition : request->capture().partition_id())

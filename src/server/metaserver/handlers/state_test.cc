@@ -1,7 +1,6 @@
 // Tests reading a pinned view of a file system while it is being modified.
 #include <set>
 
-#include "meta/kv/write_batch.h"
 #include "meta/model/keys.h"
 #include "server/metaserver/handlers/handlers_fixture_test.h"
 
@@ -22,33 +21,31 @@ class StateTest : public HandlersTest {
     request.set_pin(pin);
     return CodeOf(Call<proto::ResumeChangesResponse>("ResumeChanges", request));
   }
-  proto::ReadStateResponse Page(uint64_t pin, const std::string& after = "", uint32_t partition = 0) {
-    proto::ReadStateRequest request;
+  proto::ReadSnapshotResponse Page(uint64_t pin, const std::string& begin = "") {
+    const std::string prefix = meta::PartitionPrefix(FsId(now), PartitionId(0));
+    proto::ReadSnapshotRequest request;
     request.set_pin(pin);
-    request.set_after(after);
-    request.mutable_header()->set_partition_id(partition);
-    return Call<proto::ReadStateResponse>("ReadState", request);
+    request.add_range()->set_begin(begin.empty() ? prefix : begin);
+    request.mutable_range(0)->set_end(kv::PrefixEnd(prefix));
+    return Call<proto::ReadSnapshotResponse>("ReadSnapshot", request);
   }
   // Returns the names of all dentries in the view.
   std::set<std::string> Names(uint64_t pin, int* pages) {
     std::set<std::string> names;
-    std::string after;
-    do {
-      const auto page = Page(pin, after);
-      EXPECT_EQ(CodeOf(page), Code::kOk) << page.header().message();
-      EXPECT_TRUE(kv::WriteBatch::Verify(page.records()).has_value());
-      kv::WriteBatch::ForEachTrusted(page.records(),
-                                     [&](kv::RecordType, std::string_view raw, std::string_view) {
-                                       meta::ParsedKey key;
-                                       ASSERT_TRUE(meta::ParseKey(raw, &key));
-                                       EXPECT_EQ(key.fs, FsId(now));
-                                       if (key.kind == meta::KeyKind::kDentry) {
-                                         EXPECT_TRUE(names.emplace(key.name).second);
-                                       }
-                                     });
-      after = page.last();
-      ++*pages;
-    } while (!after.empty());
+    for (std::string begin; begin != meta::PartitionPrefix(FsId(now), PartitionId(1)); ++*pages) {
+      const auto page = Page(pin, begin);
+      EXPECT_EQ(page.part_size(), 1) << page.header().message();
+      if (page.part_size() != 1) break;
+      for (const auto& pair : page.part(0).pair()) {
+        meta::ParsedKey key;
+        EXPECT_TRUE(meta::ParseKey(pair.key(), &key));
+        EXPECT_EQ(key.fs, FsId(now));
+        if (key.kind == meta::KeyKind::kDentry) {
+          EXPECT_TRUE(names.emplace(key.name).second);
+        }
+      }
+      begin = page.part(0).until();
+    }
     return names;
   }
 };
@@ -84,6 +81,7 @@ TEST_F(StateTest, PinnedViewIgnoresLaterMutations) {
   EXPECT_GE(pages, 2);
 
   EXPECT_EQ(CodeOf(Page(pin, "a foreign key")), Code::kInvalid);
+  EXPECT_EQ(CodeOf(Page(pin, meta::SessionKey(0))), Code::kInvalid);
   EXPECT_EQ(CodeOf(Page(pin + 1)), Code::kNotFound);
   ASSERT_TRUE(Format(2, "second").ok());
   now = 2;

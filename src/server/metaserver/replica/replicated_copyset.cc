@@ -268,10 +268,10 @@ Status ReplicatedCopyset::Drain(FsId fs) {
   return s;
 }
 
-void ReplicatedCopyset::PinState(PinOwner owner, Duration max_pause,
+void ReplicatedCopyset::PinState(PinOwner owner, uint64_t session, Duration max_pause,
                                  std::function<void(Result<uint64_t>)> done) {
   if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
-  if (Status s = repair_lock_table_.Admit(owner.fs, 0); !s.ok()) return done(Fail(s));
+  if (Status s = repair_lock_table_.Admit(owner.fs, session); !s.ok()) return done(Fail(s));
   delegation_table_.ExcludeTenants();
   if (Status s = delegation_table_.RecallAll(owner.fs); !s.ok()) return done(Fail(s));
   const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());

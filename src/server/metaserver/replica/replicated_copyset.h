@@ -161,7 +161,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   Status Drain(FsId fs);
   // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
   // resulting state. See ReadViews. Fails with kUnavailable while delegations are being recalled.
-  void PinState(PinOwner owner, Duration max_pause, std::function<void(Result<uint64_t>)> done);
+  void PinState(PinOwner owner, uint64_t session, Duration max_pause,
+                std::function<void(Result<uint64_t>)> done);
   // See ReadViews::Find.
   const kv::View* FindPinnedState(uint64_t pin, PinOwner owner) {
     return pins_.Find(pin, owner, clock_.Steady());
