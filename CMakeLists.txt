@@ -109,6 +109,9 @@ function(curvefs_library name)
   curvefs_use_headers(curvefs_${name} common_headers)
 endfunction()
 
+# The programs of the tests that have no label (docs/testing.md). `make test` builds only these.
+add_custom_target(quick-tests)
+
 # Defines the program NAME_test from the *_test.cc files in DIRS (default: the current directory), and registers it with
 # CTest as NAME. PROTO names a file below src whose generated classes only this test needs.
 function(curvefs_test name)
@@ -140,7 +143,23 @@ function(curvefs_test name)
   endif()
   target_link_libraries(${name}_test PRIVATE ${ARG_USES} curvefs_test_support GTest::gtest_main)
   add_test(NAME ${name} COMMAND ${name}_test)
+  add_dependencies(quick-tests ${name}_test)
   set_tests_properties(${name} PROPERTIES TIMEOUT 600)
+endfunction()
+
+# Moves the cases of the test NAME that match the GoogleTest patterns into the test NAME_LABEL, which has that label.
+function(curvefs_label_cases name label)
+  if(NOT CURVEFS_TESTS)
+    return()
+  endif()
+  list(JOIN ARGN : filter)
+  add_test(NAME ${name}_${label} COMMAND ${name}_test --gtest_filter=${filter})
+  set_tests_properties(${name}_${label} PROPERTIES LABELS ${label} TIMEOUT 600)
+  set_property(TARGET ${name}_test APPEND_STRING PROPERTY LABELED_CASES :${filter})
+  get_property(labeled TARGET ${name}_test PROPERTY LABELED_CASES)
+  set_tests_properties(${name} PROPERTIES ENVIRONMENT GTEST_FILTER=-${labeled})
+  # Concurrent runs of one program would write their reports to the same file.
+  set_tests_properties(${name} ${name}_${label} PROPERTIES RESOURCE_LOCK ${name}_test)
 endfunction()
 
 # Defines a library and its test. Arguments after TEST_USES are linked only by the test.

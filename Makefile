@@ -2,8 +2,8 @@
 #
 #   make            Build curvefs, curvefs-mds, curvefs-metaserver and libcurvefs.so in build/release.
 #   make demo       Build, then demonstrate a standalone file system and a cluster.
-#   make test       Build and run the tests. The last line is "N passed, N failed".
-#   make test-full  Also run the sanitizers, the fuzzers and the long random and crash tests.
+#   make test       Build and run the quick tests. The last line is "N passed, N failed".
+#   make test-full  Also run the long tests, the simulators, the sanitizers and the fuzzers.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
 #   make package    Build Debian packages, a relocatable tarball and the OCI images in build/package.
 #   make deps       Install the build dependencies. The targets above do this as needed.
@@ -41,11 +41,11 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter lint package kubernetes gateways,$(EXTRA_TESTS))
-	@scripts/test.sh unit e2e python $(EXTRA_TESTS)
+	@scripts/deps.sh build test $(filter long lint package kubernetes gateways,$(EXTRA_TESTS))
+	@scripts/test.sh $(EXTRA_TESTS) unit e2e python
 
 test-full:
-	@scripts/deps.sh build test lint package kubernetes gateways full
+	@scripts/deps.sh build test long lint package kubernetes gateways full
 	@scripts/test.sh full
 
 # The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.

@@ -7,6 +7,7 @@
 #   demo    to run the demo's cluster
 #   python  to build the Python package, in addition to build
 #   test    to build and run the tests of `make test`
+#   long    for the long tests and the benchmarks, in addition to build and test
 #   lint    for the format check and the lock analysis
 #   package for `make package` and the tests of its results
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
@@ -21,9 +22,10 @@ build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxh
 run=(fuse3)
 python=(python3-dev python3-pip python3-venv)
 demo=(etcd-server)
-test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync sqlite3 git
-      util-linux curl etcd-server etcd-client iproute2 fio dbench stress-ng gcc make binutils e2fsprogs procps openssl postgresql
-      nbdkit faketime prometheus chromium chromium-driver python3-selenium fonts-liberation zsh fish man-db python3-protobuf xz-utils)
+test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync git
+      util-linux curl etcd-server iproute2 gcc make binutils e2fsprogs procps openssl groff-base python3-protobuf xz-utils)
+long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit faketime prometheus chromium chromium-driver python3-selenium
+      fonts-liberation zsh fish)
 lint=(clang-19 clang-format-19)
 package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
 kubernetes=(python3-grpcio python3-yaml python3-venv)
@@ -37,12 +39,13 @@ for group in "$@"; do
     demo) wanted+=("${demo[@]}") ;;
     python) wanted+=("${python[@]}") ;;
     test) wanted+=("${test[@]}" "${python[@]}") ;;
+    long) wanted+=("${long[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, lint, package, kubernetes, gateways or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, package, kubernetes, gateways or full" >&2; exit 2 ;;
   esac
 done
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the Python package with pip, and installs it in build/venv with the packages that its tests need.
-# With the argument "full", it also installs the libraries that only `make test-full` needs.
+# With the argument "long" or "full", it also installs the libraries for that tier of tests (docs/testing.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

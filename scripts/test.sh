@@ -6,13 +6,14 @@
 #   unit       C++ unit and integration tests, in the release build
 #   e2e        end-to-end tests on real mounts (pytest)
 #   python     builds the Python package, and tests it on real clusters
+#   long       adds the long tests to the three groups above, which otherwise run only the quick ones
 #   lint       formatting, source rules, documentation links and clang's lock analysis
 #   nemesis    one minute of random faults in a cluster
 #   libraries  unit tests of the libraries that parse untrusted input, under AddressSanitizer
 #   mutation   the tests that inject bugs into Raft and the MDS, under AddressSanitizer
 #   asan, tsan all unit tests under a sanitizer, including the mutation tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
-#   slow       the long runs of the C++ and end-to-end tests, and the Python package with Zarr, Dask and other libraries
+#   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
 #   kubernetes the CSI driver and the Helm charts
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
@@ -24,8 +25,16 @@ cd "$(dirname "$0")/.." || exit 1
 jobs=${JOBS:-$(nproc)}
 python=${PYTHON:-/usr/bin/python3}
 results=$(mktemp -d)
-trap 'rm -rf "$results"' EXIT
+trap 'jobs -p | xargs -r kill; rm -rf "$results"' EXIT
 export TSAN_OPTIONS="suppressions=$PWD/test/tsan.supp${TSAN_OPTIONS:+ $TSAN_OPTIONS}"
+
+[ $# -gt 0 ] || set -- unit e2e python
+case " $* " in
+  *" long "* | *" slow "* | *" full "*) long=yes ;;
+  *) long= ;;
+esac
+markers="not (full or nemesis or kubernetes or gateways)"
+[ "$long" ] || markers+=" and not long"
 
 # check NAME COMMAND...: runs a command that counts as one test.
 check() {
@@ -59,7 +68,7 @@ run_ctest() {
 # [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
   local out
-  build release curvefs-programs e2e-tools || return
+  build release curvefs-programs e2e-tools ${long:+hostile_tenant} || return
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
   "$python" -m pytest "${tests:-test/e2e}" --build-dir build/release --junitxml "$out/pytest.xml" "$@"
@@ -73,16 +82,20 @@ check_format() {
 run_group() {
   case $1 in
     unit)
+      if [ ! "$long" ]; then
+        build release curvefs-programs quick-tests && run_ctest release -LE "long|real|full"
+        return
+      fi
       build release all || return
       run_ctest release -LE "full|real"
       # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.
       run_ctest release -L real -LE full -j 3
       ;;
-    e2e) run_pytest ;;
+    e2e) run_pytest -m "$markers" ;;
     python)
-      check "install the Python package" scripts/setup_python.sh
-      check "type hints of the Python package" build/venv/bin/mypy python/curvefs
-      python=build/venv/bin/python tests=test/e2e/python run_pytest
+      check "install the Python package" scripts/setup_python.sh ${long:+long}
+      [ ! "$long" ] || check "type hints of the Python package" build/venv/bin/mypy python/curvefs
+      python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers"
       ;;
     nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
     lint)
@@ -90,11 +103,14 @@ run_group() {
       check "source rules" "$python" scripts/lint/tidy.py .
       check "source rules detect bad samples" "$python" scripts/lint/tidy.py --self-test
       check "lock analysis detects bad samples" sh scripts/lint/lock_analysis_self_test.sh .
-      build release curvefs-programs && check "lock analysis" "$python" scripts/lint/lock_analysis.py build/release
+      build release curvefs-programs || return
+      # The analysis takes minutes. It uses the CPU time during which the tests of the following groups wait.
+      chrt --idle 0 "$python" scripts/lint/lock_analysis.py build/release >"$results/lock_analysis.log" 2>&1 &
+      lock_analysis=$!
       ;;
     libraries)
       local libraries=(base kv net http proto meta object data fuse client)
-      build asan "${libraries[@]/%/_test}" && run_ctest asan -R "^($(IFS='|' && echo "${libraries[*]}"))\$"
+      build asan "${libraries[@]/%/_test}" && run_ctest asan -R "^($(IFS='|' && echo "${libraries[*]}"))(_long)?\$"
       ;;
     mutation) build asan mds_test sim_test sim_client_test && run_ctest asan -R "_mutation$" ;;
     asan | tsan | debug) build "$1" all && run_ctest "$1" -LE "full|real" ;;
@@ -115,7 +131,7 @@ run_group() {
       ;;
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in unit e2e python lint nemesis asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
+    full) for group in lint unit e2e python nemesis asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2
@@ -123,10 +139,14 @@ run_group() {
   esac
 }
 
-[ $# -gt 0 ] || set -- unit e2e python
 for group in "$@"; do
+  [ "$group" != long ] || continue
   start=$SECONDS
   run_group "$group"
   echo "== $group took $((SECONDS - start)) s"
 done
+if [ "${lock_analysis:-}" ]; then
+  check "lock analysis" wait "$lock_analysis"
+  cat "$results/lock_analysis.log"
+fi
 "$python" scripts/count_tests.py "$results"

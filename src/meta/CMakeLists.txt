@@ -3,3 +3,7 @@ curvefs_folder(kv DIRS kv USES curvefs_base absl::btree rocksdb)
 curvefs_folder(meta DIRS model model/ops USES curvefs_kv PROTO meta/proto/records.proto)
 add_subdirectory(proto)
 curvefs_folder(copyset DIRS copyset USES curvefs_object curvefs_proto absl::flat_hash_map absl::flat_hash_set)
+
+curvefs_label_cases(kv long JournalCrashTest.* *EveryByte OverlayTest.Random* PairMap.*Random*)
+curvefs_label_cases(meta long *.Random* *SnapshotModel.* *.MatchesAPerByteModel)
+curvefs_label_cases(copyset long *.CrashKeepsAPrefix* *.NoRecordSurvives* *UnderRandomOperations*)

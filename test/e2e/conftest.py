@@ -1,8 +1,6 @@
 """Options and shared fixtures of the end-to-end tests, which run the real programs on real mounts.
 
-    python3 -m pytest test/e2e --build-dir build/release                    # the default set
-    python3 -m pytest test/e2e --build-dir build/release -m full -n 0       # the long runs
-    python3 -m pytest test/e2e --build-dir build/release -m "nemesis and not full"
+docs/testing.md explains how to run them.
 
 Most tests need root and /dev/fuse. A test whose prerequisite is missing is skipped. Each worker runs in its
 own mount and network namespaces, and each test has a sandbox (harness/sandbox.py) that cleans up after it.
@@ -48,7 +46,7 @@ def pytest_collection_modifyitems(config, items):
     def is_redundant(item):
         """The slow back ends only run the short form of a test."""
         params = getattr(getattr(item, "callspec", None), "params", {})
-        return params.get("scale") == "long" and any(value in ("radosgw", "rocksdb") for value in params.values())
+        return params.get("scale") == "full" and any(value in ("radosgw", "rocksdb") for value in params.values())
 
     config.hook.pytest_deselected(items=list(filter(is_redundant, items)))
     items[:] = [item for item in items if not is_redundant(item)]
@@ -128,10 +126,10 @@ def module_box(build_dir):
         yield sandbox
 
 
-@pytest.fixture(params=["short", full("long")])
+@pytest.fixture(params=["short", full("full")])
 def scale(request):
-    """Gives a test a short and a long form. `scale(a, b)` is `a` in the short form and `b` in the long one."""
-    return lambda short, long: long if request.param == "long" else short
+    """Gives a test a short and a full form. `scale(a, b)` is `a` in the short form and `b` in the full one."""
+    return lambda small, large: large if request.param == "full" else small
 
 
 @pytest.fixture

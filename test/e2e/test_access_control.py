@@ -87,6 +87,7 @@ def test_subdirectory_token_commits_only_its_own_objects(cluster_fs):
     assert append_chunk(fs, (tenant / "own").stat().st_ino, stolen, tenant_token.read_bytes().strip()) == ACCESS_DENIED
 
 
+@pytest.mark.long
 def test_encrypted_file_system_rejects_plaintext(box, cluster):
     key_option = ["--encrypt-passphrase-file", box.write("passphrase", "a long passphrase")]
     fs = cluster.create_fs(box, *key_option)
@@ -108,6 +109,7 @@ def test_token_changes_are_in_force_when_the_command_returns(cluster, cluster_fs
     mount.detach()
 
 
+@pytest.mark.long
 def test_revocation_fails_until_every_metaserver_confirms_it(box, private_cluster):
     fs = private_cluster.create_fs(box)
     revoke = ["fs", "token", "revoke", fs.name, fs.create_token("token")[0]]

@@ -39,6 +39,7 @@ def backup_ids(mount):
     return [row["id"] for row in mount.box.json("backup", "list", mount)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("passphrase", [None, full("known to all tenants")])
 def test_restore_needs_the_recovery_key_and_stays_protected(box, cluster, s3, passphrase):
     box.env.update(CURVEFS_PASSPHRASE=passphrase)
@@ -98,6 +99,7 @@ def test_forged_backup_is_refused(box, cluster):
     box.curvefs(*with_key, "--backup", older)
 
 
+@pytest.mark.long
 def test_new_key_replaces_the_earlier_backups(box, cluster, scale):
     fs = cluster.create_fs(box)
     with fs.mount() as mount:
@@ -155,6 +157,7 @@ def start_minio_with_policy(box, user):
     return server, mc
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["builtin", full("minio")])
 def test_mount_works_without_deleting_or_reading_backups(box, cluster, kind):
     user = ("mounts", "secret-of-mounts")

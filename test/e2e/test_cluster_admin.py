@@ -83,6 +83,7 @@ def test_killed_mount_does_not_block_its_mount_point(home):
     assert home.info()["mounts"] == [], "the record of the killed mount was not replaced"
 
 
+@pytest.mark.long
 def test_capacity_is_enforced_and_can_be_raised(box, cluster):
     cluster.curvefs("fs", "create", "limited", "--data", f"dir:{box / 'store'}", "--capacity", "16M", says="is ready")
     fs = cluster.fs(box, "limited")
@@ -122,6 +123,7 @@ def test_fs_update_parses_the_trash_retention(cluster_fs):
     cluster_fs.update("--trash", 0)
 
 
+@pytest.mark.long
 def test_running_mounts_start_to_use_the_trash(box, cluster_fs):
     a, b = cluster_fs.mount(), cluster_fs.mount()
     (a / "f").touch()
@@ -172,6 +174,7 @@ def test_directory_quota_applies_to_all_mounts(box, cluster_fs):
     cluster_fs.assert_clean_after_gc()
 
 
+@pytest.mark.long
 def test_new_leader_recomputes_directory_usage(box, private_cluster):
     fs = private_cluster.create_fs(box)
     a, b, entries = fs.mount(), fs.mount(), list(sample_tree().rglob("*"))
@@ -216,6 +219,7 @@ def only_object(cluster_fs):
     return path
 
 
+@pytest.mark.long
 def test_fsck_detects_missing_truncated_and_corrupt_objects(box, cluster_fs, only_object):
     def assert_reports(kind, *options):
         findings = box.json("fsck", cluster_fs.url, *options, code=FSCK_ERRORS_LEFT)["findings"]
@@ -234,6 +238,7 @@ def test_fsck_detects_missing_truncated_and_corrupt_objects(box, cluster_fs, onl
     cluster_fs.assert_clean_after_gc()
 
 
+@pytest.mark.long
 def test_gc_deletes_only_old_unreferenced_objects(box, cluster_fs, only_object):
     # Each directory of the store holds 4096 consecutive object ids. The last one is unused.
     unused_id = int(only_object.parent.name, 16) * 4096 + 4095
@@ -254,6 +259,7 @@ def test_fs_delete_removes_the_data(cluster_fs, only_object):
     cluster_fs.assert_mount_fails(says="was deleted|does not exist")  # The MDS forgets it when the replicas are gone.
 
 
+@pytest.mark.long
 def test_interrupted_fs_delete_can_be_repeated(box, cluster, cluster_fs, only_object):
     delete = ["fs", "delete", cluster_fs.name, "--yes", "--data"]
     with disks.immutable(box, only_object):
@@ -302,6 +308,7 @@ def test_mds_distributes_s3_keys_without_exposing_them(box, cluster, home, s3_fs
     s3_fs.assert_mount_fails(env=without_keys, says=f"fs keys set {s3_fs.name}")
 
 
+@pytest.mark.long
 def test_data_in_s3_is_shared_and_deleted_with_the_file_system(box, cluster, s3, s3_fs):
     require_fuse()
     helper, path, data = box / "mount.curvefs", box.mkdir("fstab"), os.urandom(9_000_001)

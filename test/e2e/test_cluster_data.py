@@ -28,6 +28,7 @@ def encrypted_fs(box, cluster, key_option):
     return cluster.create_fs(box, "--compress", "zstd", *key_option)
 
 
+@pytest.mark.long
 def test_encrypted_file_system_requires_its_passphrase(cluster, encrypted_fs, key_option, wrong_key_option):
     fs = encrypted_fs
     cluster.curvefs("fs", "info", fs.name, says=["compression +zstd", "passphrase"])
@@ -42,6 +43,7 @@ def test_unencrypted_file_system_rejects_a_passphrase(cluster_fs, key_option):
     cluster_fs.assert_mount_fails(*key_option, says="without encryption")
 
 
+@pytest.mark.long
 def test_data_is_compressed_and_encrypted_everywhere(box, cluster, encrypted_fs, key_option):
     a = encrypted_fs.mount(*key_option, "--cache-dir", box / "cache")
     b = encrypted_fs.mount(env={"CURVEFS_PASSPHRASE": PASSPHRASE})
@@ -66,6 +68,7 @@ def test_data_is_compressed_and_encrypted_everywhere(box, cluster, encrypted_fs,
     encrypted_fs.fsck(*key_option)
 
 
+@pytest.mark.long
 def test_deep_fsck_requires_the_passphrase(box, encrypted_fs, key_option, wrong_key_option):
     fs = encrypted_fs
     with fs.mount(*key_option) as mount:
@@ -120,6 +123,7 @@ def test_reader_waits_for_a_pending_upload(cluster_fs):
     assert has_data(reader / "f", data)
 
 
+@pytest.mark.long
 def test_pending_uploads_survive_a_crash_of_the_writer(box, cluster_fs):
     fs, store, data = cluster_fs, cluster_fs.store / "objects", os.urandom(3_000_001)
     writer, reader = mount_with_writeback(fs), fs.mount("--upload-wait", "1s")

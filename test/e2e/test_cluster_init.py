@@ -1,6 +1,8 @@
 """`curvefs cluster init`. The servers run with the generated files, in a network namespace."""
 import os
 
+import pytest
+
 from harness.cluster import Cluster
 from harness.util import (MOUNT_FAILED, OPERATION_FAILED, USAGE_ERROR, files_below, mode_of, require_programs, retry,
                           write_synced)
@@ -45,6 +47,7 @@ def test_generated_cluster_works_and_is_secure(box, network):
         write_synced(mount / "file", b"data")
 
 
+@pytest.mark.long
 def test_restore_into_a_cluster_that_requires_tokens(box, private_cluster):
     cluster = private_cluster
     original = cluster.create_fs(box)

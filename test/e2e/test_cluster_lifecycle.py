@@ -76,6 +76,7 @@ def test_loss_of_the_mds_leader_and_a_metaserver_causes_no_error(box, large_clus
     fs.assert_clean_after_gc()
 
 
+@pytest.mark.long
 def test_metaservers_restart_without_an_mds(box, private_cluster):
     mount = private_cluster.create_fs(box).mount()
     (mount / "before").mkdir()
@@ -86,6 +87,7 @@ def test_metaservers_restart_without_an_mds(box, private_cluster):
     private_cluster.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_data_survives_a_restart_and_a_power_failure(box, large_cluster):
     cluster = large_cluster
     fs = cluster.create_fs(box)
@@ -113,6 +115,7 @@ def test_data_survives_a_restart_and_a_power_failure(box, large_cluster):
     fs.assert_clean_after_gc()
 
 
+@pytest.mark.long
 def test_rolled_back_metaserver_cannot_outvote_synced_changes(box, private_cluster):
     """A metaserver is restored from an old copy while the only other up-to-date replica is down."""
     cluster = private_cluster

@@ -71,6 +71,7 @@ def test_page_cache_is_dropped_only_when_the_file_has_changed(views):
     assert counter_at(b, "vfs_bytes_read") > bytes_read
 
 
+@pytest.mark.long
 def test_access_time_propagates_and_can_be_set(box, views):
     here, there = views[0] / "f", views[1] / "f"
     here.write_text("x")
@@ -248,6 +249,7 @@ def test_long_listing_fetches_attributes_in_batches(box, mounts, views, scale):
 also_partitioned = pytest.mark.parametrize("layout", ["two-mounts", full("sync-metadata"), "four-mounts"])
 
 
+@pytest.mark.long
 @also_partitioned
 def test_dentry_leases_avoid_repeated_lookups(mounts, views):
     deep = views[0].joinpath(*"d" * 10)
@@ -256,6 +258,7 @@ def test_dentry_leases_avoid_repeated_lookups(mounts, views):
     wait_until_cheap(mounts[0], "vfs_calls_lookup", lambda: [os.stat(deep / str(i)) for i in range(20)], 99)
 
 
+@pytest.mark.long
 @also_partitioned
 @pytest.mark.parametrize("separator", ["/", "."], ids=["nested", "in-root"])
 def test_moved_or_removed_directory_disappears_from_the_other_mount(views, separator, scale):
@@ -293,6 +296,7 @@ def test_moved_or_removed_directory_disappears_from_the_other_mount(views, separ
             assert os.listdir(f"{here}a{i}/b/c") == []
 
 
+@pytest.mark.long
 @also_partitioned
 def test_directory_moved_by_the_other_mount_can_be_moved_again(views, scale):
     """The kernel caches the old name, and cannot update it during a rename (src/fuse/directory_aliases.h)."""

@@ -88,6 +88,7 @@ def test_backup_is_restored(box, release):
         assert golden.describe(mount / "tree") == json.loads((box / "expected.json").read_text())
 
 
+@pytest.mark.long
 def test_cluster_is_usable(box, release):
     cluster = Cluster(box)
     golden.unpack(box, release, "cluster")
@@ -123,6 +124,7 @@ def test_newer_volume_is_refused(box):
     fs.assert_mount_fails(says="newer version")
 
 
+@pytest.mark.long
 def test_newer_data_store_is_refused(cluster_fs):
     replace_in(cluster_fs.store / "curvefs.json", r'"curvefs": \d+', '"curvefs": 1000')
     cluster_fs.assert_mount_fails(says="newer version")
@@ -137,6 +139,7 @@ def test_newer_metaserver_directory_is_refused(box, name):
             says="has format 1000.*newer")
 
 
+@pytest.mark.long
 def test_newer_mds_state_is_refused(box, cluster):
     etcd = cluster.processes()["etcd1"]["address"]
     for key, value in ("format", "1000"), ("counter/fs", "a row in a new encoding"):

@@ -4,7 +4,7 @@ import pty
 
 import pytest
 
-from harness.util import require_programs
+from harness.util import long, require_programs
 
 # A partial command line, and the only word that completes it.
 CASES = [("snapsh", "snapshot"), ("fs token rev", "revoke"), ("fs create x --parti", "--partitions"),
@@ -28,7 +28,7 @@ def type_into(box, shell, setup):
     return (box / "results").read_text().split()
 
 
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+@pytest.mark.parametrize("shell", ["bash", long("zsh"), long("fish")])
 def test_completion(box, shell):
     require_programs(shell)
     (box / "only-file").touch()

@@ -94,6 +94,7 @@ class Browser:
             self.driver.save_screenshot(f"{SCREENSHOTS}/{name}.png")
 
 
+@pytest.mark.long
 def test_pages_follow_the_cluster(box, private_cluster):
     cluster, browser = private_cluster, Browser(box)
     address, token = console_of(cluster)

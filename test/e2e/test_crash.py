@@ -54,6 +54,7 @@ def test_synced_data_survives_crashes(box, create_fs, scale):
         shutil.rmtree(fs.dir)
 
 
+@pytest.mark.long
 def test_crash_while_unpacking_and_removing(box, create_fs, writer, scale):
     box.run("tar", "-C", sample_tree("medium"), "-cf", box / "tree.tar", ".")
     fs = create_fs()
@@ -68,6 +69,7 @@ def test_crash_while_unpacking_and_removing(box, create_fs, writer, scale):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_crash_during_frequent_checkpoints(create_fs, writer, scale):
     fs = create_fs()
     fs.mount_options += ["--checkpoint-journal", "1MiB"]
@@ -80,6 +82,7 @@ def test_crash_during_frequent_checkpoints(create_fs, writer, scale):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_full_disk_reports_enospc_and_recovers(box, create_fs, writer):
     disk = disks.ext4_disk(box, "400M")
     fs = create_fs("disk/fs")

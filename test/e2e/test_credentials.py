@@ -58,6 +58,7 @@ def test_refused_role_is_reported(box, standalone, s3):
                                   says="web identity.*AccessDenied: Not authorized")
 
 
+@pytest.mark.long
 def test_long_write_outlasts_its_credentials_and_an_outage_of_their_source(box, standalone, s3):
     service = CredentialService(box, lifetime=3)
     env = environment_for("container", box, service)
@@ -92,6 +93,7 @@ def test_long_write_outlasts_its_credentials_and_an_outage_of_their_source(box, 
     assert hashlib.sha256((standalone.mount(env=env) / "file").read_bytes()).digest() == written
 
 
+@pytest.mark.long
 def test_cluster_mounts_use_their_role_which_the_mds_does_not_store(box, cluster, s3):
     env = environment_for("web-identity", box, CredentialService(box))
     fs = cluster.fs(box, "with-role")

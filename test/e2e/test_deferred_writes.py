@@ -98,6 +98,7 @@ def test_deleted_file_that_the_other_mount_has_open_is_stored(mounts, views):
         assert held.read() == b"new"
 
 
+@pytest.mark.long
 def test_stopped_mount_neither_blocks_nor_overwrites_the_other(box, mounts, views):
     write_until_deferred(mounts[0], views[0], 9)
     (views[0] / "both").write_bytes(b"deferred data")
@@ -424,6 +425,7 @@ def test_background_syncs_leave_small_files_in_packs(mounts, views):
     filesystem.wait_until_cheap(mounts[0], "data_inline_records", write_for_a_second, 1)
 
 
+@pytest.mark.long
 def test_times_do_not_change_when_the_data_is_stored(cluster_fs):
     def times_of(file):
         status = os.stat(file)

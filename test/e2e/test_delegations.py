@@ -64,6 +64,7 @@ def wait_until_idle(mount):
 # ---- Speed and coherence
 
 
+@pytest.mark.long
 @both_layouts
 def test_private_directories_need_few_requests_on_all_mounts(box, fs):
     mounts = [fs.mount() for _ in range(3)]
@@ -173,6 +174,7 @@ def test_only_writer_appends_with_few_requests(fs):
 # ---- Failures of a mount or a server
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("partitions", [full(1), 3])
 def test_killed_holders_leave_a_prefix_of_their_operations(box, fs, scale):
     survivor = fs.mount()
@@ -231,6 +233,7 @@ def uncommitted_files(box, cluster, holder, count, append_to_synced=b""):
     return uncommitted_changes(box, cluster, holder, lambda: write_synced("synced", b"synced"), change)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("partitions", [full(1), 3])
 def test_frozen_holder_delays_only_its_directories_and_reports_its_loss(box, cluster, fs, scale):
     # A blocked lookup holds the kernel's lock on the parent directory, so it gets a mount of its own.
@@ -261,6 +264,7 @@ def test_frozen_holder_delays_only_its_directories_and_reports_its_loss(box, clu
     assert_has_files(there, 5)
 
 
+@pytest.mark.long
 def test_fenced_holder_does_not_serve_its_lost_data(box, cluster, fs):
     holder, other = fs.mount(), fs.mount()
     with contextlib.ExitStack() as stack:
@@ -274,6 +278,7 @@ def test_fenced_holder_does_not_serve_its_lost_data(box, cluster, fs):
         fsync(holder)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restart", ["crash", "upgrade"])
 def test_restart_does_not_hide_what_a_fenced_holder_lost(box, cluster, cluster_fs, restart):
     holder, other = cluster_fs.mount("--commit-interval", "300ms"), cluster_fs.mount()
@@ -308,6 +313,7 @@ def test_frozen_idle_mount_need_not_be_fenced(fs):
     assert idle.counter("meta_sessions") == sessions
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victims", ["leader", full("all")])
 def test_killed_metaservers_lose_no_queued_operation(box, private_cluster, partitions, victims):
     fs = private_cluster.create_fs(box, "--partitions", partitions)
@@ -356,6 +362,7 @@ def test_deferred_data_survives_an_outage_of_the_store(box, fs):
 # ---- Quotas, the trash, tokens and memory
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("option, limit, size, files", [("--inodes", 1003, 0, 1000), ("--bytes", "16M", 64 * KIB, 256)],
                          ids=["inodes", "bytes"])
 def test_quota_is_exact_with_several_holders(box, cluster_fs, option, limit, size, files):
@@ -381,6 +388,7 @@ def test_quota_is_exact_with_several_holders(box, cluster_fs, option, limit, siz
     box.curvefs("quota", "check", mounts[0] / "q", says="counters are correct")
 
 
+@pytest.mark.long
 def test_new_quota_applies_to_a_delegated_directory(box, cluster_fs):
     holder, other = cluster_fs.mount(), cluster_fs.mount()
     (holder / "q/sub").mkdir(parents=True)
@@ -392,6 +400,7 @@ def test_new_quota_applies_to_a_delegated_directory(box, cluster_fs):
     assert len(os.listdir(other / "q/sub")) == 5
 
 
+@pytest.mark.long
 def test_trash_retains_files_that_were_deleted_before_their_commit(box, cluster, partitions):
     fs = cluster.create_fs(box, "--partitions", partitions, "--trash", "1d")
     holder, other, data = fs.mount(), fs.mount(), os.urandom(300_000)
@@ -444,6 +453,7 @@ def test_revoked_token_commits_no_delegated_operation(box, cluster_fs, tenancy):
     tenant.kill()
 
 
+@pytest.mark.long
 def test_metadata_cache_size_bounds_the_records_and_the_queue(cluster_fs):
     holder, other = cluster_fs.mount("--metadata-cache-size", "16MiB"), cluster_fs.mount()
     directory, value, peak = new_directory(holder), os.urandom(32 * KIB), 0
@@ -492,6 +502,7 @@ def test_readers_do_not_invalidate_each_other(box, fs):
     wait_until(cache_survives_the_other_reader, "the cache retains its entries")
 
 
+@pytest.mark.long
 @both_layouts
 def test_cold_read_needs_less_than_half_a_request_per_file(fs):
     with fs.mount() as writer:
@@ -525,6 +536,7 @@ def test_kernel_caches_file_names_until_another_mount_changes_them(fs):
         assert has_data(cached, b"file 0") if name == "replaced" else not cached.exists(), name
 
 
+@pytest.mark.long
 def test_renaming_a_directory_does_not_wait_for_the_leases_of_other_mounts(fs):
     reader, other = fs.mount(), fs.mount()
     times = []

@@ -38,12 +38,14 @@ def test_standalone_demo_reports_a_failed_mount(box, run_demo):
     run_demo("demo.sh", broken, code=ANY_FAILURE, says="simulated failure")
 
 
+@pytest.mark.long
 def test_cluster_demo_succeeds(box, run_demo):
     box.program("curvefs-metaserver")
     require_programs("etcd")
     run_demo("demo_cluster.sh", box.program("curvefs"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script", ["demo.sh", "demo_cluster.sh"])
 def test_demo_uses_the_library_without_dev_fuse(box, run_demo, script):
     require_fuse()  # otherwise the other tests cover this

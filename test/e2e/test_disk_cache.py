@@ -55,6 +55,7 @@ def test_pending_uploads_survive_a_crash(fs, cache):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_umount_waits_for_uploads_and_shows_progress(box, fs, cache):
     mount = fs.mount("--cache-dir", cache, "--writeback")
     with blocked_uploads(fs):
@@ -118,6 +119,7 @@ def test_two_file_systems_share_a_cache_directory(box, fs, cache):
     Standalone(box, "fs2").mount("--cache-dir", cache).umount()
 
 
+@pytest.mark.long
 def test_full_cache_disk_loses_nothing(box, fs):
     disk = disks.ext4_disk(box, "24M")
     with fs.mount("--cache-dir", disk, "--writeback", "--free-space-ratio", 0, "--cache-size", "1G") as mount:
@@ -151,18 +153,21 @@ def test_objects_and_cache_are_compressed_and_encrypted(box, fs, cache, key_opti
     box.curvefs("info", fs.dir, says=["zstd", "encrypt"])
 
 
+@pytest.mark.long
 def test_encrypted_mount_requires_the_passphrase(box, fs, key_option):
     fs.assert_mount_fails(says="is encrypted")
     fs.assert_mount_fails("--encrypt-passphrase-file", box.write("wrong", "wrong\n"), says="passphrase is wrong")
     assert has_data(fs.mount(env={"CURVEFS_PASSPHRASE": PASSPHRASE}) / "text", SECRET)
 
 
+@pytest.mark.long
 def test_only_deep_fsck_requires_the_passphrase(box, fs, key_option):
     box.curvefs("fsck", fs.dir)
     box.curvefs("fsck", "--deep", fs.dir, code=ANY_FAILURE, says="key")
     fs.fsck(*key_option)
 
 
+@pytest.mark.long
 def test_dump_and_load_preserve_encryption(box, fs, key_option):
     copy = Standalone(box, "copy")
     box.curvefs("dump", fs.dir, box / "dump")

@@ -40,6 +40,7 @@ def fs(request, box, standalone, cluster):
     return standalone if request.param == "standalone" else cluster.create_fs(box, "--partitions", 3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [[], ["--subdir", "/top"]], ids=["root", "subdirectory"])
 def test_handles_survive_a_remount(fs, options):
     with fs.mount() as mount:
@@ -83,6 +84,7 @@ def test_token_for_a_subdirectory_confines_handles(cluster_fs):
         pass
 
 
+@pytest.mark.long
 def test_handle_in_a_snapshot_lasts_only_as_long_as_the_mount(box, fs):
     """Each mount numbers the inodes of snapshots in the order of their use."""
     with fs.mount() as mount:
@@ -113,6 +115,7 @@ def test_handle_follows_a_directory_that_another_mount_moves(box, cluster):
         assert os.listdir(fd) == ["c"]
 
 
+@pytest.mark.long
 def test_handle_is_stale_after_another_mount_deletes_the_file(cluster_fs):
     here, there = cluster_fs.mount(), cluster_fs.mount()
     (there / "file").touch()

@@ -8,6 +8,8 @@ import shutil
 import signal
 import struct
 
+import pytest
+
 from harness import system
 from harness.cluster import METASERVERS, Cluster
 from harness.disks import tmpfs_disk
@@ -37,6 +39,7 @@ def test_healthy_cluster_has_evidence_for_every_check(cluster, cluster_fs):
     cluster.curvefs("ok-to-stop", "no-such-host", code=OPERATION_FAILED)
 
 
+@pytest.mark.long
 def test_replica_behind_a_firewall_lags(box, network):
     cluster = Cluster(box).up_small()
     fs = cluster.create_fs(box)
@@ -69,6 +72,7 @@ def test_replica_behind_a_firewall_lags(box, network):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_lost_quorum(box, private_cluster):
     cluster = private_cluster
     cluster.create_fs(box)
@@ -92,6 +96,7 @@ def replace_in_raft_checkpoint(path, old, new):
     path.write_bytes(data + struct.pack("<Q", xxh3(data, len(data))))
 
 
+@pytest.mark.long
 def test_periodic_scrub_finds_diverged_replica(box, private_cluster):
     cluster = private_cluster
     fs = cluster.create_fs(box)
@@ -128,6 +133,7 @@ def test_nearly_full_disk(box, private_cluster):
     private_cluster.wait_for_finding("disk-space", object=listen, cause=r"9\d% full")
 
 
+@pytest.mark.long
 def test_etcd_down_and_wiped(box, private_cluster):
     cluster = private_cluster
     cluster.create_fs(box)
@@ -146,6 +152,7 @@ def test_no_metaservers(box, private_cluster):
     box.curvefs("status", "--mds", address, code=BROKEN, says="no metaserver is registered")
 
 
+@pytest.mark.long
 def test_different_configuration_and_skewed_clock(box, private_cluster):
     require_programs("faketime")
     cluster = private_cluster
@@ -160,6 +167,7 @@ def test_different_configuration_and_skewed_clock(box, private_cluster):
     cluster.wait_for_finding("clock-skew", object=address_of(cluster, "metaserver3"), cause="ahead of")
 
 
+@pytest.mark.long
 def test_store_errors_and_dead_write_back_client(box, private_cluster, s3):
     cluster, route = private_cluster, Forwarder(box, s3.endpoint)
     fs = cluster.create_fs(box, *s3.options, data="s3://bucket/health")
@@ -182,6 +190,7 @@ def test_store_errors_and_dead_write_back_client(box, private_cluster, s3):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_quotas_near_their_limit(box, cluster):
     fs = cluster.create_fs(box, "--capacity", "20MiB")
     mount = fs.mount()
@@ -195,6 +204,7 @@ def test_quotas_near_their_limit(box, cluster):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_expiring_certificate(box):
     require_programs("openssl")
     cluster = Cluster(box).up_small("--tls")
@@ -208,6 +218,7 @@ def test_expiring_certificate(box):
     cluster.wait_for_finding("certificates", object=address_of(cluster, "metaserver1"), cause=r"expires in (2|1\.9\d)d")
 
 
+@pytest.mark.long
 def test_reinstalled_metaserver_is_rebuilt_at_once(box, private_cluster):
     cluster = private_cluster
     fs = cluster.create_fs(box)

@@ -10,11 +10,11 @@ import pytest
 
 from harness import system
 from harness.filesystem import Standalone, acquire_delegation
-from harness.util import (OPERATION_FAILED, opened, partition_of, raises_errno, require_programs, wait_until,
+from harness.util import (OPERATION_FAILED, long, opened, partition_of, raises_errno, require_programs, wait_until,
                           write_synced)
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def pair(request, box):
     """Two views of one file system. In a cluster they are different mounts."""
     require_programs("chattr", "lsattr")

@@ -75,6 +75,7 @@ def read_hostile_tree(root):
                     assert error.errno == errno.EIO
 
 
+@pytest.mark.long
 @pytest.mark.timeout(3600)
 def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     fs = private_cluster.create_fs(box, "--partitions", 3, "--trash", "1d", "--require-token")

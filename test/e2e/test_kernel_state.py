@@ -65,6 +65,7 @@ LOCKS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", LOCKS)
 def test_locks_exclude_when_released_by_close(box, cluster_mount, kind, scale):
     first, second, rounds = cluster_mount(), cluster_mount(), scale(25, 100)
@@ -176,6 +177,7 @@ def write_direct(path, fd):
         yield
 
 
+@pytest.mark.long
 def test_attributes_cover_dirty_data(directory):
     for prepare in size_by_ftruncate, size_by_fallocate, size_before_open, size_then_punch, size_then_empty:
         for write in write_buffered, write_mapped, write_direct:
@@ -263,6 +265,7 @@ def test_df_counts_bytes_in_use_standalone(box, shared_s3, options, total_bytes)
     assert_df_counts_bytes_in_use(mount_standalone(box, shared_s3, *options), total_bytes)
 
 
+@pytest.mark.long
 def test_df_counts_bytes_in_use_in_a_cluster(box, cluster, shared_s3):
     fs = cluster.create_fs(box, "--partitions", 2, *shared_s3.options, data="s3://bucket/df")
     with fs.mount() as mount:

@@ -36,6 +36,7 @@ def test_example_builds_with_pkg_config_and_writes_to_a_cluster(box, prefix, clu
     box.run(box / "hello", cluster_fs.url, "read-only", code=1, says="open /example/greeting: Read-only file system")
 
 
+@pytest.mark.long
 def test_example_builds_with_cmake_and_creates_a_standalone_file_system(box, prefix, standalone):
     box.run("cmake", "-S", EXAMPLES, "-B", box / "build", f"-DCMAKE_PREFIX_PATH={prefix}")
     box.run("cmake", "--build", box / "build")

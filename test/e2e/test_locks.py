@@ -160,6 +160,7 @@ def test_fcntl_conformance(box, views):
     box.run(box.program("test/posix/posix_conformance"), views[0], "--filter", "fcntl")
 
 
+@pytest.mark.long
 @also_on_four_mounts
 @pytest.mark.parametrize("kind", LOCK_FUNCTIONS)
 def test_counter_under_a_lock_loses_no_increment(box, views, kind, scale):
@@ -181,6 +182,7 @@ def test_counter_under_a_lock_loses_no_increment(box, views, kind, scale):
     assert (views[0] / "f").read_text() == str(4 * rounds)
 
 
+@pytest.mark.long
 def test_counters_in_one_page_under_separate_locks(box, views, scale):
     rounds = scale(40, 500)
 
@@ -197,6 +199,7 @@ def test_counters_in_one_page_under_separate_locks(box, views, scale):
     assert sum(struct.unpack("4q", (views[0] / "f").read_bytes())) == 8 * rounds
 
 
+@pytest.mark.long
 def test_file_that_grows_under_a_lock_is_read_to_its_end(box, views, scale):
     """The first eight bytes of the file hold its length."""
     def work(view, writes):
@@ -240,6 +243,7 @@ def test_lock_reveals_writes_of_the_previous_holder(views):
         assert os.pread(a, 2, 0) == b"ba"
 
 
+@pytest.mark.long
 def test_open_with_o_creat_succeeds_while_others_unlink(box, views, scale):
     def work(view):
         for _ in range(scale(60, 300)):
@@ -249,6 +253,7 @@ def test_open_with_o_creat_succeeds_while_others_unlink(box, views, scale):
     join_all([box.fork(work, view) for view in views])
 
 
+@pytest.mark.long
 @also_on_four_mounts
 def test_lock_file_created_with_o_excl_excludes(box, views, scale):
     rounds, distinct = scale(10, 30), list(dict.fromkeys(views))
@@ -293,11 +298,13 @@ def assert_appends_are_whole_and_ordered(box, views, make_line, count):
             assert [line for line in lines if line.startswith(b"%d " % writer)] == expected[writer]
 
 
+@pytest.mark.long
 @also_on_four_mounts
 def test_appends_of_varied_sizes_are_whole_and_ordered(box, views, scale):
     assert_appends_are_whole_and_ordered(box, views, lambda i: b"%d " % i + b"x" * (i * 137 % 3000), scale(20, 60))
 
 
+@pytest.mark.long
 def test_bursts_of_small_appends_are_whole_and_ordered(box, views, scale):
     assert_appends_are_whole_and_ordered(box, views, lambda i: b"%d" % i, scale(150, 3000))
 
@@ -313,6 +320,7 @@ def test_append_follows_completed_append_of_another_mount(views, scale):
     assert (views[0] / "f").read_text() == ("a" * 100 + "b" * 100) * turns
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("layout", ["two-mounts", full("four-mounts")])
 def test_contended_appends_are_batched(box, views, scale):
     count = scale(20, 500)
@@ -336,6 +344,7 @@ def test_contended_appends_are_batched(box, views, scale):
     assert counter_at(views[0], "data_flushes") - before < scale(math.inf, 3000)
 
 
+@pytest.mark.long
 @also_on_four_mounts
 def test_sqlite_with_a_writer_on_each_mount(box, views, scale):
     rows, distinct = scale(8, 25), list(dict.fromkeys(views))
@@ -359,6 +368,7 @@ def test_sqlite_with_a_writer_on_each_mount(box, views, scale):
         assert query(view, "pragma integrity_check") == [("ok",)]
 
 
+@pytest.mark.long
 def test_transaction_whose_read_lock_expired_cannot_overwrite_a_later_one(box):
     require_programs("sqlite3")
     fs = MetaserverGroup(box, session_timeout="3s").fs(box)

@@ -15,7 +15,7 @@ from harness.cluster import MetaserverGroup, uncommitted_changes
 from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
 from harness.sandbox import ANY_FAILURE
-from harness.util import (DEADLINE, GUEST, KIB, MIB, directory_usage, fsync, has_data, opened, partition_of,
+from harness.util import (DEADLINE, GUEST, KIB, MIB, directory_usage, fsync, has_data, long, opened, partition_of,
                           raises_errno, retry, wait_until, write_synced)
 
 OLD, NEW = b"o" * 300 * KIB, b"n" * 300 * KIB
@@ -31,7 +31,7 @@ def wait_until_nothing_is_buffered(mount):
                "the write cache is empty", retry_on=OSError)
 
 
-@pytest.fixture(params=["standalone-crash", "crash", "fence"])
+@pytest.fixture(params=["standalone-crash", long("crash"), long("fence")])
 def lose(request, box):
     """lose(prepare, change) returns a mount and a directory in which it has lost what `change` did."""
     def on_standalone(prepare, change):
@@ -150,6 +150,7 @@ def test_older_directory_that_comes_back_reports_the_loss(standalone):
             fsync(mount / "logs")
 
 
+@pytest.mark.long
 def test_lost_name_passes_to_a_file_that_another_mount_creates_later(box, cluster):
     fs = cluster.create_fs(box)
     mount, other = fs.mount(), fs.mount()
@@ -185,6 +186,7 @@ def test_umount_reports_the_failed_writeback_of_a_mapping_without_a_descriptor(b
     mount.umount(code=ANY_FAILURE, says="/file")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lose", ["eviction"], indirect=True)
 def test_evicted_mount_reports_its_loss(lose):
     mount, directory = lose(lambda: write_synced("file", OLD), lambda: append("file", NEW))
@@ -245,6 +247,7 @@ def test_each_open_descriptor_reports_a_loss_once(standalone):
     fsync(mount / "file")
 
 
+@pytest.mark.long
 def test_failed_write_does_not_overwrite_what_another_mount_wrote_later(box, cluster, s3):
     fs = cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
     failing, other = fs.mount("--s3-timeout", "1s"), fs.mount()
@@ -259,6 +262,7 @@ def test_failed_write_does_not_overwrite_what_another_mount_wrote_later(box, clu
         assert has_data(mount / "left", OLD * 4)
 
 
+@pytest.mark.long
 def test_failed_commit_does_not_arrive_after_a_network_partition(box, network):
     fs = MetaserverGroup(box).fs(box)
     isolated, other = fs.mount("--allow-other", "--sync-metadata", "--timeout", "2s", foreground=True,
@@ -282,6 +286,7 @@ def test_failed_commit_does_not_arrive_after_a_network_partition(box, network):
     assert has_data(other / "file", NEW) and retry((isolated / "file").read_bytes, "the mount is connected") == NEW
 
 
+@pytest.mark.long
 def test_fsync_does_not_wait_for_an_unrelated_copyset(box, private_cluster):
     cluster = private_cluster
     fs = cluster.create_fs(box, "--partitions", 2)
@@ -310,6 +315,7 @@ def test_fsync_does_not_wait_for_an_unrelated_copyset(box, private_cluster):
     mount.kill()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["standalone", "cluster_fs"])
 def test_quota_never_discards_a_write_that_succeeded(request, box, kind):
     fs = request.getfixturevalue(kind)

@@ -51,6 +51,7 @@ def assert_files_intact(fs, files, *mount_options):
         assert [name for name, data in files.items() if not has_data(mount / name, data)] == []
 
 
+@pytest.mark.long
 def test_space_is_freed_without_a_mount(box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3, "--require-token")
     _, token = fs.create_token("mount")
@@ -68,6 +69,7 @@ def test_space_is_freed_without_a_mount(box, cluster):
     fs.fsck("--token-file", token)
 
 
+@pytest.mark.long
 def test_trash_expires_and_packs_shrink_without_a_mount(box, cluster):
     fs, files = cluster.create_fs(box, "--trash", "1h"), {f"{i}": os.urandom(50 * KIB) for i in range(200)}
     with fs.mount() as mount:
@@ -115,6 +117,7 @@ def test_damaged_files_do_not_stop_the_service(box, cluster):
     assert fs.info()["maintenance"]["by"] == "server" and metric(cluster, "errors_total") == errors
 
 
+@pytest.mark.long
 def test_mounts_take_over_if_servers_cannot_reach_the_store(box, cluster):
     fs = cluster.create_fs(box)
     wait_until(lambda: fs.info()["maintenance"]["by"] == "server", "a service has the file system")
@@ -130,6 +133,7 @@ def test_mounts_take_over_if_servers_cannot_reach_the_store(box, cluster):
 STEPS = {"read": "^GET .*/objects/", "write": "^PUT .*/objects/", "delete": "^(POST .*delete|DELETE .*/objects/0)"}
 
 
+@pytest.mark.long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("step", [full("read"), "write", full("delete")])
 def test_worker_may_be_killed_at_any_step(box, private_cluster, s3, step):

@@ -51,6 +51,7 @@ def start_blocked(box, mount, *command, **options):
     return process
 
 
+@pytest.mark.long
 @short_sessions
 def test_deleted_files_are_purged_unless_another_mount_has_them_open(fs, group):
     data = os.urandom(30_000_000)
@@ -70,6 +71,7 @@ def test_deleted_files_are_purged_unless_another_mount_has_them_open(fs, group):
         assert reader.read() == b"retained"
 
 
+@pytest.mark.long
 def test_closed_files_survive_a_power_failure_of_the_data_store(box):
     disk = disks.ext4_disk(box, "512M")
     fs = MetaserverGroup(box, store=box.mkdir("disk/store")).fs(box)
@@ -97,6 +99,7 @@ def test_lock_survives_leader_failover(fs, group):
     group.start(leader)
 
 
+@pytest.mark.long
 @short_sessions
 def test_lock_of_a_killed_mount_expires_with_its_session(box, fs):
     a, b = fs.mount(), fs.mount()
@@ -108,6 +111,7 @@ def test_lock_of_a_killed_mount_expires_with_its_session(box, fs):
     wait_until(lambda: not is_locked(a / "f"), "the lock expires")
 
 
+@pytest.mark.long
 def test_process_exit_waits_for_a_new_leader_to_store_its_data(box, fs, group):
     a, b = fs.mount(), fs.mount()
     leader = group.leader()
@@ -163,6 +167,7 @@ def test_leader_failover_under_load_causes_no_error_or_loss(box, fs, group, scal
     load.verify(b / "load")
 
 
+@pytest.mark.long
 def test_outage_of_all_metaservers_allows_kill_and_umount(box, fs, group):
     a, b = fs.mount(), fs.mount()
     (a / "f").write_text("before")
@@ -181,6 +186,7 @@ def test_outage_of_all_metaservers_allows_kill_and_umount(box, fs, group):
     fs.mount()
 
 
+@pytest.mark.long
 def test_second_sigterm_stops_a_mount_with_blocked_requests(box, fs, group):
     mount = fs.mount()
     (mount / "f").touch()
@@ -197,6 +203,7 @@ def test_second_sigterm_stops_a_mount_with_blocked_requests(box, fs, group):
     fs.mount()
 
 
+@pytest.mark.long
 def test_timeout_option_fails_calls_during_an_outage(fs, group):
     b = fs.mount()
     a = retry(lambda: fs.mount("--timeout", "2s"), "the mount starts within its timeout")
@@ -208,6 +215,7 @@ def test_timeout_option_fails_calls_during_an_outage(fs, group):
     assert (b / "d").is_dir()
 
 
+@pytest.mark.long
 @short_sessions
 def test_fenced_mount_cannot_write_under_its_lost_lock(fs):
     first, second = fs.mount(), fs.mount()

@@ -17,8 +17,8 @@ import pytest
 from harness import system
 from harness.filesystem import Standalone, acquire_delegation
 from harness.s3 import SECRET_KEY
-from harness.util import (DEADLINE, GUEST, MIB, OPERATION_FAILED, fsync, opened, raises_errno,
-                          require_programs, wait_until, write_synced)
+from harness.util import (DEADLINE, GUEST, MIB, OPERATION_FAILED, fsync, long, opened, raises_errno, require_programs,
+                          wait_until, write_synced)
 
 MONITORING = Path(__file__).resolve().parents[2] / "deploy/monitoring"
 
@@ -72,6 +72,7 @@ def expressions():
     return [query.replace("$__rate_interval", "1m").replace("$instance", ".*") for query in queries], rules
 
 
+@pytest.mark.long
 def test_dashboards_and_alerts_with_prometheus(box, private_cluster):
     require_programs("prometheus", "promtool")
     cluster, (mount_port, port) = private_cluster, system.free_ports(2)
@@ -116,7 +117,7 @@ def test_metrics_port_in_use_fails_the_mount(box, standalone):
 # ---- One mount
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def any_mount(request):
     return request.getfixturevalue("standalone" if request.param == "standalone" else "cluster_fs").mount()
 
@@ -149,6 +150,7 @@ def test_trace_shows_path_process_and_result(box, any_mount):
             code=OPERATION_FAILED)
 
 
+@pytest.mark.long
 def test_trace_and_log_attribute_a_wait_to_a_recall(box, cluster_fs):
     holder, reader = cluster_fs.mount(), cluster_fs.mount("--slow-operation", "200ms")
     (holder / "dir").mkdir()
@@ -193,6 +195,7 @@ def test_doctor_writes_a_bundle_without_secrets(box, cluster, s3):
     mount.detach()
 
 
+@pytest.mark.long
 def test_long_command_shows_rate_and_remaining_time(box, standalone, s3):
     data = ["--data", "s3://bucket/progress", *s3.options]
     with standalone.mount(*data) as mount:
@@ -314,6 +317,7 @@ def test_eviction_releases_locks_and_fences_the_client(box, cluster):
     assert client["id"] in fs.json("events", "--kind", "eviction")[-1]["text"]
 
 
+@pytest.mark.long
 def test_event_log_names_the_actor_and_survives_a_failover(box, private_cluster):
     cluster = private_cluster
     fs = cluster.create_fs(box)

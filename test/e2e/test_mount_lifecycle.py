@@ -14,8 +14,8 @@ from harness.filesystem import Standalone
 from harness.messages import expect_message, mentions
 from harness.s3 import UNREACHABLE_ENDPOINT, WITHOUT_KEYS
 from harness.sandbox import ANY_FAILURE
-from harness.util import (DEADLINE, MIB, MOUNT_FAILED, OPERATION_FAILED, files_below, fsync, mode_of, raises_errno,
-                          read_log, require_fuse, require_programs, require_root, wait_until)
+from harness.util import (DEADLINE, MIB, MOUNT_FAILED, OPERATION_FAILED, files_below, fsync, long, mode_of,
+                          raises_errno, read_log, require_fuse, require_programs, require_root, wait_until)
 
 OTHER_UID = 54321
 INTO_MOUNT_POINT = "leads into the mount point"
@@ -27,7 +27,7 @@ def shared_fs(cluster, module_box):
     return cluster.create_fs(module_box)
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def fs(request, box):
     require_fuse()
     if request.param == "standalone":

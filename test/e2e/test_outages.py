@@ -97,6 +97,7 @@ def kill_and_expect_exit(*processes):
         process.wait(DEADLINE)
 
 
+@pytest.mark.long
 def test_killed_processes_exit_while_the_store_is_frozen(box, fs, s3):
     options, data = ["--memory-cache-size", "16MiB", *LONG_TIMEOUT, "--threads", 4], os.urandom(MIB)
     with fs.mount(*options) as mount:
@@ -136,6 +137,7 @@ def test_killed_processes_exit_while_the_store_is_frozen(box, fs, s3):
     assert has_data(mount / "mapped", b"m" * (12 * MIB))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fs", ["standalone", "cluster"], indirect=True)
 def test_killed_writer_loses_nothing(box, fs, s3):
     with fs.mount("--memory-cache-size", "16MiB", *LONG_TIMEOUT) as mount, frozen(s3.pid):
@@ -148,6 +150,7 @@ def test_killed_writer_loses_nothing(box, fs, s3):
         assert [i for i in range(accepted) if file.read(MIB) != bytes([i % 251]) * MIB] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fs", ["cluster"], indirect=True)
 def test_killed_appender_exits(box, fs, s3):
     mount = fs.mount(*LONG_TIMEOUT)
@@ -222,6 +225,7 @@ def test_lost_upload_is_reported(box, fs, s3, writeback):
     mount.umount(code=ANY_FAILURE, says="lost from the write-back cache")
 
 
+@pytest.mark.long
 def test_killed_processes_exit_while_the_servers_are_frozen(box, private_cluster, s3):
     mount = private_cluster.create_fs(box, "--partitions", 2, *s3.options, data="s3://bucket/fs").mount()
     servers = [pid for name, pid in private_cluster.pids().items() if not name.startswith("etcd")]

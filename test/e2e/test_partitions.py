@@ -42,6 +42,7 @@ def test_retire_warns_if_no_other_metaserver_can_take_the_replicas(cluster, part
     assert cluster.json("topology", "list") == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("layout", ["four-mounts"])
 def test_git_repository_is_shared_by_four_mounts(box, views):
     require_programs("git")
@@ -63,6 +64,7 @@ def test_git_repository_is_shared_by_four_mounts(box, views):
     assert int(git(views[2], "rev-list", "--count", "HEAD")) == 8
 
 
+@pytest.mark.long
 def test_renames_between_partitions_survive_a_killed_mount_and_leader(box, private_cluster, scale):
     cluster = private_cluster
     cluster.replace_mds("--session-time", "10s")  # the killed mount's record expires after this time
@@ -103,6 +105,7 @@ def test_renames_between_partitions_survive_a_killed_mount_and_leader(box, priva
     assert box.json("fsck", "--repair", fs.url)["errors"] == 0
 
 
+@pytest.mark.long
 def test_file_system_grows_as_its_partitions_fill_up(box, private_cluster):
     cluster = private_cluster
     cluster.replace_mds("--heartbeat-interval", "300ms", "--copyset-records", 600)

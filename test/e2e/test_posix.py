@@ -3,7 +3,7 @@ import shutil
 
 import pytest
 
-from harness.util import full
+from harness.util import full, long
 
 
 @pytest.fixture
@@ -11,7 +11,7 @@ def conformance(box):
     return box.program("test/posix/posix_conformance")
 
 
-@pytest.mark.parametrize("engine, trash", [("memory", "0s"), ("memory", "1d"), full("rocksdb", "1d")])
+@pytest.mark.parametrize("engine, trash", [("memory", "0s"), long("memory", "1d"), full("rocksdb", "1d")])
 def test_standalone(conformance, box, standalone, engine, trash):
     with standalone.mount("--meta-engine", engine, "--trash", trash) as mount:
         (mount / "work").mkdir()

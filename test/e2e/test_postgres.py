@@ -64,6 +64,7 @@ class Database:
         return [self.server.pid, *(pid for pid in system.all_pids() if system.parent_of(pid) == self.server.pid)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mode", ["standalone", full("cluster")])
 def test_postgres_recovers_after_a_crash_of_the_mount(programs, box, standalone, mode, scale):
     fs = standalone if mode == "standalone" else Cluster(box).up().create_fs(box)

@@ -142,22 +142,26 @@ def test_git(box, work, run, scale):
     check_git(box, work, run, scale)
 
 
+@pytest.mark.long
 @on_both_engines
 @pytest.mark.parametrize("journal_mode", JOURNAL_MODES)
 def test_sqlite_with_concurrent_writers(box, work, scale, journal_mode):
     check_sqlite(box, work, scale, journal_mode)
 
 
+@pytest.mark.long
 @on_s3
 def test_tar_round_trip_on_s3(any_s3, box, work, run, scale):
     check_tar(box, work, run, scale)
 
 
+@pytest.mark.long
 @on_s3
 def test_git_on_s3(any_s3, box, work, run, scale):
     check_git(box, work, run, scale)
 
 
+@pytest.mark.long
 @on_s3
 @pytest.mark.parametrize("journal_mode", JOURNAL_MODES)
 def test_sqlite_on_s3(any_s3, box, work, scale, journal_mode):
@@ -285,6 +289,7 @@ FIO_JOBS = {
 }
 
 
+@pytest.mark.long
 @on_both_engines
 @pytest.mark.parametrize("job", FIO_JOBS)
 def test_fio_verifies_its_writes(box, work, job, scale):
@@ -293,6 +298,7 @@ def test_fio_verifies_its_writes(box, work, job, scale):
             "--verify_fatal=1", "--do_verify=1", "--randrepeat=1", "--eta=never", *FIO_JOBS[job].split())
 
 
+@pytest.mark.long
 def test_dbench(box, work, scale):
     require_programs("dbench")
     loads = glob.glob("/usr/share/dbench/client.txt*") + glob.glob("/usr/share/doc/dbench/client.txt*")
@@ -330,6 +336,7 @@ def run_stressors(box, work, names, instances, seconds):
         pytest.skip(f"stress-ng does not support {', '.join(names)} here")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("names", [BASIC_STRESSORS[i::8] for i in range(8)], ids="-".join)
 def test_stress_ng_briefly(box, work, names):
     run_stressors(box, work, names, instances=1, seconds=1)

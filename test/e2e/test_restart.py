@@ -21,13 +21,13 @@ from harness.cluster import MetaserverGroup
 from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS
-from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, opened, require_programs, wait_until,
+from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, long, opened, require_programs, wait_until,
                           write_synced)
 
 NO_BACKGROUND_SYNC = ["--commit-interval", "60s"]
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def fs(request, box):
     if request.param == "standalone":
         return request.getfixturevalue("standalone")
@@ -102,6 +102,7 @@ def test_open_files_mappings_and_working_directories_survive(box, fs, restart):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_options_and_the_mounted_directory_survive(box, fs, restart):
     with fs.mount() as whole:
         (whole / "top").mkdir()
@@ -117,6 +118,7 @@ def test_options_and_the_mounted_directory_survive(box, fs, restart):
     assert os.listdir(mount) == ["file"]
 
 
+@pytest.mark.long
 def test_encrypted_mount_restarts_without_its_passphrase_file(box, standalone, restart):
     passphrase = box.write("passphrase", "a long enough secret")
     mount = standalone.mount("--encrypt-passphrase-file", passphrase)
@@ -141,6 +143,7 @@ def test_files_in_snapshots_keep_their_identity(box, fs, restart):
         assert os.pread(second, 100, 0) == b"second"
 
 
+@pytest.mark.long
 def test_snapshot_mount_never_switches_to_a_newer_snapshot(box, cluster_fs, restart):
     live = cluster_fs.mount()
     for name in "ab":
@@ -156,6 +159,7 @@ def test_snapshot_mount_never_switches_to_a_newer_snapshot(box, cluster_fs, rest
     assert outcome((mount / "b").read_bytes) == "ESTALE"
 
 
+@pytest.mark.long
 def test_append_only_handle_stays_restricted(box, mount):
     require_programs("chattr")
     write_synced(mount / "log", b"first")
@@ -169,6 +173,7 @@ def test_append_only_handle_stays_restricted(box, mount):
     box.run("chattr", "-a", mount / "log")
 
 
+@pytest.mark.long
 def test_appender_that_predates_the_append_only_flag_keeps_working(box, fs):
     require_programs("chattr")
     mount = fs.mount()
@@ -198,6 +203,7 @@ def test_upgrade_keeps_unsynced_writes(fs):
     assert (fs.mount() / "file").read_bytes() == b"bc" + b"a" * (MIB - 2) + b"end"
 
 
+@pytest.mark.long
 def test_upgrade_waits_for_commands(box, fs):
     mount = fs.mount()
     for i in range(100):
@@ -218,6 +224,7 @@ def test_upgrade_waits_for_commands(box, fs):
     assert not list(mount.path.glob(".curvefs-clone-*")) and "crash" not in mount.log()
 
 
+@pytest.mark.long
 def test_upgrade_keeps_locks_and_their_waiters(box, cluster_fs):
     upgraded, other = cluster_fs.mount(), cluster_fs.mount()
     with opened(upgraded / "held") as held, opened(other / "awaited") as awaited:
@@ -234,6 +241,7 @@ def test_upgrade_keeps_locks_and_their_waiters(box, cluster_fs):
     assert waiter.wait(DEADLINE) == 0 and contender.wait(DEADLINE) == 0
 
 
+@pytest.mark.long
 def test_fio_and_sqlite_see_no_error_across_upgrades(box, fs):
     require_programs("fio")
     mount = fs.mount()
@@ -261,6 +269,7 @@ def test_fio_and_sqlite_see_no_error_across_upgrades(box, fs):
     assert fio.returncode == 0
 
 
+@pytest.mark.long
 def test_upgrade_switches_to_the_program_that_runs_the_command(box, mount):
     program = shutil.copy(box.program("curvefs"), box / "new-curvefs")
     box.run(program, "mount", "--upgrade", mount)
@@ -270,6 +279,7 @@ def test_upgrade_switches_to_the_program_that_runs_the_command(box, mount):
     assert os.readlink(f"/proc/{mount.pid}/exe") == f"{program} (deleted)"
 
 
+@pytest.mark.long
 def test_upgrade_falls_back_if_the_new_program_cannot_start(box, cluster_fs):
     mount, other = cluster_fs.mount(), cluster_fs.mount()
     program = shutil.copy(box.program("curvefs"), box / "new-curvefs")
@@ -293,6 +303,7 @@ def assert_upgrade_is_refused(box, mount):
     write_synced(mount / "file", b"data")
 
 
+@pytest.mark.long
 def test_upgrade_is_refused_while_the_mds_is_down(box, private_cluster):
     mount = private_cluster.create_fs(box).mount()
     private_cluster.kill("mds1")
@@ -300,6 +311,7 @@ def test_upgrade_is_refused_while_the_mds_is_down(box, private_cluster):
     private_cluster.start("mds1")
 
 
+@pytest.mark.long
 def test_upgrade_of_an_evicted_mount_is_refused(box, cluster_fs):
     mount = cluster_fs.mount()
     (client,) = wait_until(lambda: [row for row in cluster_fs.json("client", "list", cluster_fs.name)
@@ -310,6 +322,7 @@ def test_upgrade_of_an_evicted_mount_is_refused(box, cluster_fs):
     mount.kill()
 
 
+@pytest.mark.long
 def test_upgrade_is_refused_without_the_credentials_or_the_directory(box, standalone, s3):
     keys = box.write("keys", f"[default]\naws_access_key_id={s3.access_key}\naws_secret_access_key={s3.secret_key}\n")
     mount = standalone.mount("--data", "s3://bucket/fs", *s3.options,
@@ -418,6 +431,7 @@ def test_crash_fails_a_descriptor_whose_truncation_may_be_undone(fs):
         os.dup2(0, fd)
 
 
+@pytest.mark.long
 def test_crash_spares_a_descriptor_whose_writes_were_stored_in_the_background(fs):
     mount = fs.mount("--commit-interval", "50ms")
 
@@ -468,6 +482,7 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
         assert sorted(client["pid"] for client in mounts) == sorted([crashed.pid, other.pid])
 
 
+@pytest.mark.long
 def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, cluster_fs):
     require_programs("sqlite3")
     crashed, other = cluster_fs.mount(), cluster_fs.mount()
@@ -483,6 +498,7 @@ def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, c
     assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2"]
 
 
+@pytest.mark.long
 def test_read_lock_that_expired_earlier_still_cannot_be_converted(box, restart):
     fs = MetaserverGroup(box, session_timeout="3s").fs(box)
     expired = fs.mount()
@@ -501,6 +517,7 @@ def test_read_lock_that_expired_earlier_still_cannot_be_converted(box, restart):
         os.dup2(0, fd)
 
 
+@pytest.mark.long
 def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
     fs = MetaserverGroup(box, session_timeout="3s").fs(box)
     expired = fs.mount()
@@ -518,6 +535,7 @@ def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
         os.dup2(0, fd)
 
 
+@pytest.mark.long
 def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster, old_kernel):
     fs = private_cluster.create_fs(box)
     mount = fs.mount("--sync-metadata")
@@ -536,6 +554,7 @@ def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster
         assert os.pread(reader, 10, 0) == b"data"
 
 
+@pytest.mark.long
 def test_crashes_under_load_lose_no_synced_data(box, fs, old_kernel):
     mount = fs.mount()
     stop, synced = threading.Event(), []
@@ -573,6 +592,7 @@ def test_crashes_under_load_lose_no_synced_data(box, fs, old_kernel):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_mount_waits_for_unreachable_servers_after_a_crash(box, private_cluster):
     mount = private_cluster.create_fs(box).mount()
     write_synced(mount / "file", b"data")
@@ -584,6 +604,7 @@ def test_mount_waits_for_unreachable_servers_after_a_crash(box, private_cluster)
     assert reader.join() == b"data"
 
 
+@pytest.mark.long
 def test_mount_waits_for_a_failing_credential_process_after_a_crash(box, standalone, s3):
     keys = box.write("keys", json.dumps({"Version": 1, "AccessKeyId": s3.access_key, "SecretAccessKey": s3.secret_key}))
     config = box.write("config", f"[default]\ncredential_process = cat '{keys}'\n")
@@ -596,6 +617,7 @@ def test_mount_waits_for_a_failing_credential_process_after_a_crash(box, standal
     assert (mount / "file").read_bytes() == b"data"
 
 
+@pytest.mark.long
 def test_crash_loop_stops_and_is_logged(box, standalone, mount):
     (standalone.dir / "curvefs.toml").write_text("damaged")
     system.kill_and_wait(mount.pid)
@@ -607,6 +629,7 @@ def test_crash_loop_stops_and_is_logged(box, standalone, mount):
     mount.detach()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("replaced", [False, True])
 def test_restart_never_continues_on_another_file_system(box, standalone, mount, replaced):
     standalone.dir.rename(box / "moved")

@@ -59,6 +59,7 @@ def test_standalone_copy_needs_a_takeover_which_fences_the_original(box, standal
     copy.fsck()
 
 
+@pytest.mark.long
 def test_running_mount_follows_a_changed_s3_endpoint(box, cluster, s3):
     first = Forwarder(box, s3.endpoint)
     fs = cluster.create_fs(box, "--s3-endpoint", first.endpoint, "--s3-region", s3.region, data="s3://bucket/moved")
@@ -74,6 +75,7 @@ def test_running_mount_follows_a_changed_s3_endpoint(box, cluster, s3):
     box.curvefs("gc", fs.url, "--delete")
 
 
+@pytest.mark.long
 def test_meta_url_verifies_the_data_store(box, cluster, cluster_fs):
     empty, foreign = box.mkdir("empty"), cluster.create_fs(box).store
     for store, cause in ((empty, "curvefs.json is missing"), (foreign, "another file system")):
@@ -86,6 +88,7 @@ def test_meta_url_verifies_the_data_store(box, cluster, cluster_fs):
     assert has_data(cluster_fs.mount() / "old", OLD)
 
 
+@pytest.mark.long
 def test_restored_cluster_needs_a_takeover(box, private_cluster, s3):
     """The copy runs on the original's addresses, before the original has written anything new."""
     cluster, store = private_cluster, box / "store"
@@ -119,6 +122,7 @@ def test_restored_cluster_needs_a_takeover(box, private_cluster, s3):
     cluster.curvefs("fs", "delete", remote.name, "--yes", "--data", says="1 object")  # a restart needs no takeover
 
 
+@pytest.mark.long
 def test_repeated_fs_create_completes_an_interrupted_one(box, cluster):
     fs = cluster.fs(box, "interrupted")
 
@@ -151,6 +155,7 @@ def test_repeated_fs_create_completes_an_interrupted_one(box, cluster):
     assert has_data(fs.mount() / "file", OLD)
 
 
+@pytest.mark.long
 def test_etcd_restore_keeps_revocations_ids_and_replicas(box, private_cluster):
     cluster = private_cluster
 

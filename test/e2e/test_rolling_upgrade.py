@@ -65,6 +65,7 @@ class Servers:
         assert not system.has_exited(self._pids[name])
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_workloads_see_no_error_while_every_server_restarts(old_box, box):
     cluster = Cluster(old_box).up("--tls")

@@ -76,6 +76,7 @@ def test_a_deleted_tree(box, site):
     site.fs.fsck()
 
 
+@pytest.mark.long
 def test_a_disk(site):
     (wait,) = site.runbook("A disk")
     site.cluster.replace_mds("--heartbeat-interval", "500ms")
@@ -85,6 +86,7 @@ def test_a_disk(site):
     site.assert_intact()
 
 
+@pytest.mark.long
 def test_a_majority(site):
     find, recover, retire, finish = site.runbook("A majority")
     survivor, *lost = METASERVERS
@@ -108,6 +110,7 @@ def test_a_majority(site):
     site.assert_intact()
 
 
+@pytest.mark.long
 def test_etcd(site):
     (restore,) = site.runbook("etcd")
     wait_for_state_copies(site.fs)
@@ -124,6 +127,7 @@ def test_etcd(site):
     site.fs.fsck()
 
 
+@pytest.mark.long
 def test_stale_copy_of_the_mds_state_is_refused(box, private_cluster):
     cluster, stale = private_cluster, box.mkdir("stale")
     current = cluster.dir / METASERVERS[0]
@@ -149,6 +153,7 @@ def test_stale_copy_of_the_mds_state_is_refused(box, private_cluster):
     write_synced(fs.mount() / "file", b"data")
 
 
+@pytest.mark.long
 def test_etcd_is_lost_while_all_servers_are_down(box, site):
     site.mount.umount()
     cluster, directory = site.cluster, site.env["DIR"]
@@ -163,6 +168,7 @@ def test_etcd_is_lost_while_all_servers_are_down(box, site):
     site.assert_intact()
 
 
+@pytest.mark.long
 def test_the_whole_cluster(box, site):
     (restore,) = site.runbook("The whole cluster")
     box.curvefs("backup", "create", site.mount)

@@ -85,6 +85,7 @@ def test_fsync_uploads_small_files_when_staging_is_off(box, fs):
     assert [record["kind"] for record in box.json("info", mount / "file")[0]["records"]] == ["object"]
 
 
+@pytest.mark.long
 def test_small_files_that_are_renamed_or_copied_share_objects(box, fs):
     data = os.urandom(20_000)
     (box / "source").write_bytes(data)
@@ -111,6 +112,7 @@ def test_crash_during_uploads(fs, writer, scale):
     fs.assert_no_leaks()
 
 
+@pytest.mark.long
 def test_crash_during_compaction(box, fs, writer, scale):
     size = 24 * MIB
     expected = bytearray(size)
@@ -138,6 +140,7 @@ def test_crash_during_compaction(box, fs, writer, scale):
     fs.assert_no_garbage()
 
 
+@pytest.mark.long
 def test_crash_after_compaction_has_uploaded_an_object(box, fs):
     data = os.urandom(9_000_000)
     with fs.create() as mount:
@@ -154,6 +157,7 @@ def test_crash_after_compaction_has_uploaded_an_object(box, fs):
     assert fs.count_garbage() == 0
 
 
+@pytest.mark.long
 def test_gc_killed_after_the_store_has_deleted_objects(box, fs):
     data = os.urandom(9_000_000)
     with fs.create() as mount:
@@ -170,6 +174,7 @@ def test_gc_killed_after_the_store_has_deleted_objects(box, fs):
     assert has_data(fs.mount() / "f", data)
 
 
+@pytest.mark.long
 def test_gc_killed_at_random_moments_deletes_nothing_in_use(box, fs, writer, scale):
     """The file system is encrypted, and some of its objects are only in the write-back cache."""
     fs.env["CURVEFS_PASSPHRASE"] = "passphrase"
@@ -201,6 +206,7 @@ def test_gc_killed_at_random_moments_deletes_nothing_in_use(box, fs, writer, sca
     fs.assert_no_garbage()
 
 
+@pytest.mark.long
 def test_crash_with_a_full_cache_disk(box, fs):
     options = ["--cache-dir", disks.tmpfs_disk(box, 12, "small"), "--writeback", "--free-space-ratio", 0,
                "--s3-upload-limit", "30MiB"]
@@ -247,6 +253,7 @@ def test_outage_longer_than_the_timeout_loses_no_synced_data(fs, writer):
     fs.assert_no_garbage()
 
 
+@pytest.mark.long
 def test_fsync_fails_during_an_outage_and_succeeds_afterward(fs):
     data = os.urandom(6_000_000)
     fs.create().umount()
@@ -260,6 +267,7 @@ def test_fsync_fails_during_an_outage_and_succeeds_afterward(fs):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_disk_cache_serves_a_mount_while_the_store_is_down(box, fs, scale):
     data, cache = os.urandom(9_000_001), ["--cache-dir", box / "cache"]
     options = [*cache, "--writeback", "--inline-max", 0]
@@ -286,6 +294,7 @@ def test_disk_cache_serves_a_mount_while_the_store_is_down(box, fs, scale):
     assert has_data(mount / "new", data) and has_data(mount / "more", data)
 
 
+@pytest.mark.long
 def test_faulty_requests_are_retried(box, fs, writer, scale):
     """One request in five is delayed, rejected, reset or truncated. In the long form, one gets no response."""
     faults = scale(FaultProxy.QUICK_FAULTS, FaultProxy.ALL_FAULTS)
@@ -317,6 +326,7 @@ def measure_latencies(directory, keep_going):
     return statistics.median(latencies), max(latencies)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [3000, full(100_000), full(1_000_000)])
 def test_mass_deletion_does_not_stall_other_operations(box, fs, count):
     if count > 100_000 and fs.server.name != "builtin":
@@ -375,6 +385,7 @@ def test_mount_rejects_wrong_or_missing_keys(box, existing_fs):
     existing_fs.assert_mount_fails(env={**WITHOUT_KEYS, "HOME": box.path}, says="no S3 credentials found")
 
 
+@pytest.mark.long
 def test_mount_rejects_an_unreachable_endpoint_and_forgets_it(existing_fs):
     existing_fs.assert_mount_fails("--s3-endpoint", UNREACHABLE_ENDPOINT, says="cannot connect")
     mount = existing_fs.mount("--read-only")

@@ -53,6 +53,7 @@ def test_server_with_tls_listens_on_any_address(box, server):
                   "--tls-key", files / "server.key")
 
 
+@pytest.mark.long
 def test_rate_limit_slows_a_mount_without_failing_its_calls(box):
     rate, writers, files = 100, 16, 10
     box.env["CURVEFS_CLIENT_RATE"] = rate

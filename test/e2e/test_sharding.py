@@ -54,6 +54,7 @@ def fill(directory, size, code=errno.EDQUOT):
     return written
 
 
+@pytest.mark.long
 def test_usage_follows_writes_moves_and_failover(box, private_cluster):
     fs = private_cluster.create_fs(box, "--partitions", 3)
     a, b = fs.mount(), fs.mount()
@@ -74,6 +75,7 @@ def test_usage_follows_writes_moves_and_failover(box, private_cluster):
     fs.fsck()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("option, limit, size, files", [("--inodes", 1003, 0, 1000), ("--bytes", "16M", 64 * KIB, 256)],
                          ids=["inodes", "bytes"])
 def test_directory_quota_is_exact_across_partitions(box, sharded_fs, option, limit, size, files):
@@ -95,6 +97,7 @@ def test_directory_quota_is_exact_across_partitions(box, sharded_fs, option, lim
     write_synced(directories[1] / "more", bytes(size))
 
 
+@pytest.mark.long
 def test_moves_cannot_exceed_a_quota(box, sharded_fs):
     mount = sharded_fs.mount()
     inside, outside = spread(mount / "q"), spread(mount / "free")
@@ -130,6 +133,7 @@ def test_move_of_a_directory_is_charged_with_its_current_usage(box, sharded_fs):
         (mount / "q/staging").rename(mount / "staging")
 
 
+@pytest.mark.long
 def test_replacing_a_file_cannot_exceed_a_quota(box, sharded_fs):
     mount = sharded_fs.mount()
     inside, outside = spread(mount / "q"), spread(mount / "free")
@@ -143,6 +147,7 @@ def test_replacing_a_file_cannot_exceed_a_quota(box, sharded_fs):
             (mount / "free" / source / "big").rename(mount / "q" / target / "small")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["files", "directories"])
 def test_concurrent_moves_use_a_quota_exactly(box, sharded_fs, kind):
     mounts = [sharded_fs.mount() for _ in range(3)]
@@ -167,6 +172,7 @@ def test_concurrent_moves_use_a_quota_exactly(box, sharded_fs, kind):
     assert sum(child.join() for child in [box.fork(move, *mover) for mover in movers]) == 10
 
 
+@pytest.mark.long
 def test_quota_holds_while_a_new_leader_counts(box, private_cluster):
     fs = private_cluster.create_fs(box)
     mount = fs.mount()
@@ -264,6 +270,7 @@ def test_subtree_token_works_across_partitions(box, cluster):
     fs.fsck("--token-file", box / "whole.token")
 
 
+@pytest.mark.long
 def test_operations_of_a_subtree_token_run_once_despite_failovers(box, private_cluster):
     fs = private_cluster.create_fs(box, "--partitions", 3)
     whole = fs.mount("--token-file", fs.create_token("whole")[1])
@@ -298,6 +305,7 @@ def test_operations_of_a_subtree_token_run_once_despite_failovers(box, private_c
     fs.fsck("--token-file", box / "whole.token")
 
 
+@pytest.mark.long
 def test_leader_resolves_the_transaction_of_a_stopped_mount(box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3)
     whole = fs.create_token("whole")[1]
@@ -357,6 +365,7 @@ def test_mkdir_and_rename_across_partitions_take_few_requests(sharded_fs):
                                  for i in range(20)) <= 4 + 5
 
 
+@pytest.mark.long
 def test_lost_partition_is_reported_and_can_be_abandoned(box, private_cluster):
     cluster = private_cluster
     fs = cluster.create_fs(box, "--partitions", 3)
@@ -403,6 +412,7 @@ def clone(source, target, offset=0):
         os.fsync(writer.fileno())
 
 
+@pytest.mark.long
 def test_copies_share_objects_between_partitions(box, sharded_fs):
     a, b = sharded_fs.mount(), sharded_fs.mount()
     first, second, third = (name + "/file" for name in spread(a.path))
@@ -421,6 +431,7 @@ def test_copies_share_objects_between_partitions(box, sharded_fs):
     sharded_fs.fsck()
 
 
+@pytest.mark.long
 def test_concurrent_transactions_keep_the_counters_of_their_parent(box, sharded_fs):
     mounts = [sharded_fs.mount() for _ in range(3)]
     (mounts[0] / "data").mkdir()

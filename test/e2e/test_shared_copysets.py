@@ -36,6 +36,7 @@ def records_of(fs):
             for row in fs.json("copyset", "list", "--server", address) if row["copyset"] == copyset]
 
 
+@pytest.mark.long
 def test_tenants_have_their_own_files_limits_and_snapshots(box, cluster):
     first, second = create_neighbors(cluster, box)
     a, b = first.mount(), second.mount()
@@ -89,6 +90,7 @@ def test_token_of_one_tenant_does_not_open_another(box, cluster):
     assert os.listdir(cluster.create_fs(box).mount()) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("files", [200, 2_000], ids=["one-batch", "several-batches"])
 def test_deleting_a_tenant_removes_only_its_records(box, cluster, files):
     doomed, neighbor = create_neighbors(cluster, box)
@@ -106,6 +108,7 @@ def test_deleting_a_tenant_removes_only_its_records(box, cluster, files):
     neighbor.fsck()
 
 
+@pytest.mark.long
 def test_tenants_grow_into_their_own_copysets_and_survive_failures(box):
     cluster = sharing_cluster(box, "--copyset-records", 30_000)  # A tenant may have about 200 files.
     growing = create_neighbors(cluster, box)
@@ -139,6 +142,7 @@ def test_tenants_grow_into_their_own_copysets_and_survive_failures(box):
         fs.fsck()
 
 
+@pytest.mark.long
 def test_status_reports_the_tenants_that_an_etcd_backup_does_not_match(box):
     cluster = sharing_cluster(box)
     kept, deleted = create_neighbors(cluster, box)

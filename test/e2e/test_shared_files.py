@@ -64,6 +64,7 @@ def find_wrong_read(views, size, steps, sync=os.fsync):
     return None
 
 
+@pytest.mark.long
 @buffered_and_direct
 @pytest.mark.parametrize("size", [3000, 200_000, 10_000_000])
 def test_random_operations_match_the_model(views, size, scale):
@@ -75,6 +76,7 @@ def test_model_detects_a_missing_fsync(views):
     assert find_wrong_read(views, 3000, 1000, sync=lambda fd: None)
 
 
+@pytest.mark.long
 @buffered_and_direct
 def test_counters_in_one_page_never_go_back(box, views, scale):
     """Each process increments its own counter, and does things that make the kernel drop the page."""
@@ -209,6 +211,7 @@ def test_direct_readers_see_neither_zeros_nor_truncated_data(box, views, scale):
     assert all(nonempty_reads)
 
 
+@pytest.mark.long
 @direct
 def test_direct_appends_are_whole_when_fcntl_sets_o_append(box, views):
     lines = [byte * 9000 + b"\n" for byte in (b"a", b"b")]

@@ -10,12 +10,12 @@ import pytest
 
 from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
-from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, files_below, fill_tree, has_data, partition_of,
-                          raises_errno, wait_until, write_in_synced_pieces, write_synced)
+from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, files_below, fill_tree, has_data, long,
+                          partition_of, raises_errno, wait_until, write_in_synced_pieces, write_synced)
 from harness.workloads import used_space
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def fs(request, box):
     """A new file system. In a cluster, it has three partitions."""
     if request.param == "standalone":
@@ -175,6 +175,7 @@ def test_snapshot_is_one_moment_of_all_mounts_and_partitions(box, cluster):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_snapshots_keep_permissions_and_subtree_limits(box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3)
     with fs.mount() as mount:
@@ -195,6 +196,7 @@ def test_snapshots_keep_permissions_and_subtree_limits(box, cluster):
         box.curvefs("backup", "create", mount, code=OPERATION_FAILED)
 
 
+@pytest.mark.long
 def test_schedule_takes_snapshots_and_retains_backups(box, fs):
     mount = fs.mount()
     snapshot(mount, "schedule", "--hourly", 2, "--daily", 1)
@@ -211,6 +213,7 @@ def test_schedule_takes_snapshots_and_retains_backups(box, fs):
     wait_until(has_expired_backups, "old backups have expired")
 
 
+@pytest.mark.long
 def test_overdue_backup_is_a_health_warning(box, private_cluster):
     fs = private_cluster.create_fs(box)
     with fs.mount() as mount:
@@ -245,6 +248,7 @@ def test_clone_shares_the_data(box, fs):
     wait_until(lambda: fs.object_count() == 0, "the objects are deleted")
 
 
+@pytest.mark.long
 def test_encrypted_file_system_migrates_to_a_cluster_and_back(box, cluster, s3):
     box.env.update(CURVEFS_PASSPHRASE="correct horse")
     store = ["--from", "s3://bucket/moving", *s3.options]
@@ -281,6 +285,7 @@ def test_encrypted_file_system_migrates_to_a_cluster_and_back(box, cluster, s3):
     third.fsck()
 
 
+@pytest.mark.long
 def test_drill_is_harmless_and_a_damaged_backup_is_refused(box, cluster):
     fs, drill = cluster.create_fs(box, "--partitions", 3), Standalone(box, "drill")
     mount = fs.mount()
@@ -330,6 +335,7 @@ def test_dump_and_load_of_a_cluster(box, cluster):
     copy.fsck()
 
 
+@pytest.mark.long
 def test_space_of_snapshots_counts_on_a_volume(box, standalone):
     box.run("truncate", "-s", "128M", box / "volume")
     mount = standalone.mount("--data", f"volume:{box.path}/volume")

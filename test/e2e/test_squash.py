@@ -8,7 +8,7 @@ import pytest
 
 from harness import system
 from harness.sandbox import ANY_FAILURE
-from harness.util import mode_of, opened, partition_of, raises_errno, require_programs, write_synced
+from harness.util import long, mode_of, opened, partition_of, raises_errno, require_programs, write_synced
 
 ALICE, ANONYMOUS = 1000, 65534
 
@@ -34,7 +34,7 @@ def populate(box, root):
     (root / "tmp/program").chmod(0o711)
 
 
-@pytest.fixture(params=["option", "token"])
+@pytest.fixture(params=["option", long("token")])
 def mount_with(request, box):
     """Returns a function that mounts a populated file system with squashing options."""
     if request.param == "option":

@@ -5,10 +5,10 @@ import os
 import pytest
 
 from harness.control import send_command
-from harness.util import MOUNT_FAILED, OPERATION_FAILED, raises_errno, write_synced
+from harness.util import MOUNT_FAILED, OPERATION_FAILED, long, raises_errno, write_synced
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def fs(request, box):
     if request.param == "standalone":
         fs = request.getfixturevalue("standalone")

@@ -30,6 +30,7 @@ def test_private_keys_are_private(cluster):
     assert mode_of(cluster.dir / "tls/client.key") == mode_of(cluster.dir / "tls/cluster-ca.key") == 0o600
 
 
+@pytest.mark.long
 def test_client_without_a_certificate_is_rejected(box, cluster):
     cluster.curvefs("fs", "list", "--timeout", "2s", env=WITHOUT_TLS, code=OPERATION_FAILED, says="--tls-ca")
     cluster.fs(box, "any").assert_mount_fails(env=WITHOUT_TLS, says="--tls-ca")

@@ -12,10 +12,10 @@ from harness import system
 from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
 from harness.util import (GUEST, MIB, OPERATION_FAILED, create_empty_files, describe_tree, files_below, fill_tree,
-                          has_data, opened, raises_errno, retry, wait_until, write_synced)
+                          has_data, long, opened, raises_errno, retry, wait_until, write_synced)
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", long("cluster")])
 def fs(request, box):
     """A new file system. In a cluster, it has three partitions."""
     if request.param == "standalone":
@@ -272,6 +272,7 @@ def test_hard_links_cannot_carry_files_into_a_full_directory(box, pair):
     box.shell("rm q/2 free/2", cwd=a)
 
 
+@pytest.mark.long
 def test_tenant_cannot_outrun_the_trimming_of_its_trash(box, cluster):
     fs = cluster.create_fs(box, "--trash", "1d")
     whole = fs.mount("--token-file", fs.create_token("whole")[1])

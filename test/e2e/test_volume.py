@@ -28,6 +28,7 @@ def digest_of(path):
         return hashlib.file_digest(file, "sha1").digest()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["loop", full("nbd"), full("image")])
 def test_posix_conformance(box, kind):
     image = image_file(box, 4 * GIB)
@@ -56,6 +57,7 @@ def test_info_shows_where_the_data_is_and_holes_read_as_zeros(box):
     assert has_data(fs.mount() / "file", bytes(MIB) + data + bytes(2 * MIB))
 
 
+@pytest.mark.long
 def test_unsuitable_devices_are_refused_and_left_unchanged(box):
     small, ext4, taken = (image_file(box, size * MIB, name) for size, name in [(8, "small"), (64, "ext4"), (64, "taken")])
     box.run("mkfs.ext4", "-q", "-F", ext4)
@@ -75,6 +77,7 @@ def test_unsuitable_devices_are_refused_and_left_unchanged(box):
     other.assert_mount_fails(says="too small", code=(16, 32))
 
 
+@pytest.mark.long
 def test_full_volume_reports_enospc_and_space_comes_back(box):
     image = image_file(box, 256 * MIB)
     fs = fs_on(box, f"volume:{loop_device(box, image)}")
@@ -113,6 +116,7 @@ def test_fsync_reports_enospc_although_another_descriptor_was_closed_first(box, 
     mount.umount(code=OPERATION_FAILED if how == "mmap" else 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [64 * MIB, full(512 * MIB)])
 def test_full_volume_frees_underused_packs(box, size):
     mount = fs_on(box, f"volume:{image_file(box, size)}").mount()
@@ -122,6 +126,7 @@ def test_full_volume_frees_underused_packs(box, size):
     wait_until(lambda: used_space(mount) < size // 3, "the packs are rewritten", 90)
 
 
+@pytest.mark.long
 def test_refilling_twenty_times_loses_no_capacity(box, scale):
     size = scale(128, 1024) * MIB
     fs = fs_on(box, f"volume:{image_file(box, size)}")
@@ -203,6 +208,7 @@ def test_damaged_block_is_reported(box):
     box.curvefs("fsck", "--deep", fs.dir, code=4, says="/file.*wrong checksum")
 
 
+@pytest.mark.long
 def test_io_errors_are_retried_and_then_reported(box):
     trigger = box / "fail-all"
     flaky = NbdServer(box, image_file(box, 256 * MIB), ["error"], ["error=EIO", "error-rate=20%"])
@@ -230,6 +236,7 @@ def test_io_errors_are_retried_and_then_reported(box):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_lost_connection_loses_nothing(box, scale):
     """The cache filter holds unflushed writes in the server's memory, so killing the server loses them."""
     server = NbdServer(box, image_file(box, 8 * GIB), ["cache", "delay"], ["cache=writeback", "delay-write=2ms"])
@@ -248,6 +255,7 @@ def test_lost_connection_loses_nothing(box, scale):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_synced_data_survives_power_cuts(box, scale):
     """A power cut kills the mount and the NBD server, and drops what the metadata disk has not flushed."""
     server = NbdServer(box, image_file(box, 8 * GIB), ["cache"], ["cache=writeback"])

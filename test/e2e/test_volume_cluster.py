@@ -33,6 +33,7 @@ def directories_in_all_partitions(mount):
     return paths
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["loop", "nbd"])
 def test_two_mounts_verify_each_others_writes(box, cluster, kind, scale):
     require_programs("fio")
@@ -63,6 +64,7 @@ def test_posix_conformance(box, cluster):
     box.run(box.program("test/posix/posix_conformance"), "--here", fs.mount("-o", "suid,dev"), timeout=None)
 
 
+@pytest.mark.long
 def test_reservations_are_recalled_before_enospc(box, cluster):
     image = image_file(box, 256 * MIB)
     fs = cluster.create_fs(box, "--partitions", 3, data=f"volume:{image}")
@@ -98,6 +100,7 @@ def test_files_that_were_closed_survive_a_full_volume(box, cluster):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_full_volume_frees_underused_packs(box, cluster):
     fs = cluster.create_fs(box, data=f"volume:{image_file(box, 128 * MIB)}")
     mount = fs.mount()
@@ -107,6 +110,7 @@ def test_full_volume_frees_underused_packs(box, cluster):
     wait_until(lambda: used_space(mount) < 40 * MIB, "the packs are rewritten", 90)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("rounds", [2, full(20)])
 def test_refilling_loses_no_capacity(box, cluster, rounds):
     fs = cluster.create_fs(box, "--partitions", 3, data=f"volume:{image_file(box, 256 * MIB)}")
@@ -120,6 +124,7 @@ def test_refilling_loses_no_capacity(box, cluster, rounds):
     fs.fsck()
 
 
+@pytest.mark.long
 def test_grow_and_delete(box, cluster):
     image = image_file(box, 64 * MIB)
     device = loop_device(box, image)
@@ -139,6 +144,7 @@ def test_grow_and_delete(box, cluster):
     cluster.create_fs(box, data=f"volume:{device}")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(400)
 def test_frozen_and_killed_mounts_neither_damage_nor_leak_space(box, private_cluster):
     """One mount is frozen, and one killed, while they write. Their space goes to another file."""
@@ -170,6 +176,7 @@ def test_frozen_and_killed_mounts_neither_damage_nor_leak_space(box, private_clu
     fs.fsck()
 
 
+@pytest.mark.long
 def test_metaserver_failures_lose_nothing(box, private_cluster, scale):
     fs = private_cluster.create_fs(box, "--partitions", 3, data=f"volume:{image_file(box, 8 * GIB)}")
     mount, writer = fs.mount(), CrashWriter(box)

@@ -21,3 +21,5 @@ install(EXPORT curvefs-config NAMESPACE curvefs:: DESTINATION lib/cmake/curvefs)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/curvefs-config-version.cmake DESTINATION lib/cmake/curvefs)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/curvefs.pc DESTINATION lib/pkgconfig)
 install(FILES ${CMAKE_SOURCE_DIR}/include/curvefs/curvefs.h DESTINATION include/curvefs)
+
+curvefs_label_cases(library long Library.DecidesLikeKernel*)

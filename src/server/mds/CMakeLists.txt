@@ -4,11 +4,8 @@ curvefs_folder(mds DIRS . election etcd ops schedule state USES curvefs_grpc_tls
 curvefs_library(mds_process DIRS process USES curvefs_mds curvefs_http curvefs_grpc_port)
 
 # Elections on a real etcd have real timeouts, so these tests do not run under the sanitizers.
-if(CURVEFS_TESTS)
-  set_tests_properties(mds PROPERTIES ENVIRONMENT "GTEST_FILTER=-Etcd*:*/etcd")
-  add_test(NAME mds_etcd COMMAND mds_test --gtest_filter=Etcd*:*/etcd)
-  set_tests_properties(mds_etcd PROPERTIES LABELS real TIMEOUT 600)
-  if(CURVEFS_INJECTED_BUGS)
-    add_test(NAME mds_mutation COMMAND mds_test --gtest_filter=*Detects*)
-  endif()
+curvefs_label_cases(mds real Etcd* */etcd)
+curvefs_label_cases(mds long MdsFailures.* ElectionTest.RandomFaults Schedule.Converges* Schedule.TestDetects*)
+if(CURVEFS_TESTS AND CURVEFS_INJECTED_BUGS)
+  add_test(NAME mds_mutation COMMAND mds_test --gtest_filter=*Detects*)
 endif()

@@ -20,6 +20,11 @@ DEADLINE = 90
 FSCK_ERRORS_LEFT, OPERATION_FAILED, USAGE_ERROR, MOUNT_FAILED = 4, 8, 16, 32
 
 
+def long(*values, **options):
+    """Returns a test parameter that `make test` leaves out, and that CI runs."""
+    return pytest.param(*values, marks=pytest.mark.long, **options)
+
+
 def full(*values, **options):
     """Returns a test parameter that only runs in the full set."""
     return pytest.param(*values, marks=pytest.mark.full, **options)

@@ -83,6 +83,7 @@ def test_open_file_survives_remote_unlink(fs, client):
         assert (file.stat().st_nlink, file.read()) == (0, data)
 
 
+@pytest.mark.long
 @with_both_durabilities
 def test_appends_and_locks_are_shared_with_mounts(fs, client):
     mount = fs.mount()
@@ -243,6 +244,7 @@ def test_token_confines_and_squashes_the_client(fs, client):
             confined.chmod("/", 0o700)
 
 
+@pytest.mark.long
 def test_client_survives_failover_and_reports_an_outage(box, private_cluster):
     fs = private_cluster.create_fs(box)
     with curvefs.Client(fs.url) as client, client.open_raw("file", "w") as file:
@@ -302,6 +304,7 @@ def test_child_can_exit_after_its_parent_has_used_rocksdb(box):
     assert box.run(sys.executable, "-c", script, box / "fs").stdout == "7\n"
 
 
+@pytest.mark.long
 def test_close_fails_after_a_loss_that_no_call_has_reported(box, fs):
     def write_and_stop(directory):
         client = curvefs.Client(fs.url, **UNSYNCED)

@@ -8,9 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import fsspec
 import fsspec.generic
-import pandas
-import pyarrow.dataset
-import pyarrow.parquet
 import pytest
 from fsspec.tests import abstract
 
@@ -47,6 +44,7 @@ class Fixtures(abstract.AbstractFixtures):
         return fs.unstrip_protocol(fs_path)
 
 
+@pytest.mark.long
 class TestAbstractSuite(Fixtures, *(suite for name, suite in vars(abstract).items() if name.endswith("Tests"))):
     @pytest.fixture(params=["cluster-path", full("absolute-path")])
     def fs_path(self, request, fs):
@@ -207,7 +205,12 @@ class TestOperations(Fixtures):
             fs.copy(f"{fs_path}/file", f"{fs_path}-{number}/copy")
             assert fs.cat(f"{fs_path}-{number}/copy") == data
 
+    @pytest.mark.long
     def test_pandas_and_pyarrow_read_and_write_parquet(self, box, partitioned_fs, fs, fs_path, url):
+        import pandas  # `make test` collects this file without these libraries.
+        import pyarrow.dataset
+        import pyarrow.parquet
+
         frame = pandas.DataFrame({"number": range(200_000), "label": ["a", "b"] * 100_000})
         frame.to_parquet(f"{url}/one.parquet")
         assert pandas.read_parquet(f"{url}/one.parquet").equals(frame)
@@ -222,6 +225,7 @@ class TestOperations(Fixtures):
         assert parts.to_table(filter=pyarrow.dataset.field("label") == "b").num_rows == 100_000
         assert pandas.read_parquet(f"{url}/parts")["number"].sum() == frame["number"].sum()
 
+    @pytest.mark.long
     @pytest.mark.parametrize("imports", ["curvefs, pyarrow.flight, pyarrow.orc", "pyarrow.flight, pyarrow.orc, curvefs"])
     def test_copies_of_grpc_and_protobuf_in_pyarrow_do_not_clash(self, box, url, imports):
         script = f"""if True:

@@ -3,12 +3,15 @@
 Each test imports its library itself, because `make test` collects this file without them.
 """
 import fsspec
-import pandas
 import pytest
 
 pytestmark = pytest.mark.full
 
-FRAME = pandas.DataFrame({"label": [7, 8] * 5, "number": range(10)})
+
+@pytest.fixture
+def frame():
+    import pandas
+    return pandas.DataFrame({"label": [7, 8] * 5, "number": range(10)})
 
 
 @pytest.fixture(params=["standalone", "cluster"])
@@ -38,38 +41,38 @@ def test_zarr_replaces_a_group(url, shards):
 
 
 @pytest.mark.filterwarnings("ignore:Consolidated metadata")
-def test_xarray_appends_to_a_zarr_store(url):
+def test_xarray_appends_to_a_zarr_store(url, frame):
     import xarray
-    FRAME[:4].to_xarray().to_zarr(url)
-    FRAME[4:].to_xarray().to_zarr(url, append_dim="index")
-    assert xarray.open_zarr(url).equals(FRAME.to_xarray())
+    frame[:4].to_xarray().to_zarr(url)
+    frame[4:].to_xarray().to_zarr(url, append_dim="index")
+    assert xarray.open_zarr(url).equals(frame.to_xarray())
 
 
-def test_dask_overwrites_parquet_and_reads_csv_patterns(url):
+def test_dask_overwrites_parquet_and_reads_csv_patterns(url, frame):
     import dask.dataframe
     for partitions in (3, 2):
-        dask.dataframe.from_pandas(FRAME, partitions).to_parquet(f"{url}/table", overwrite=True)
+        dask.dataframe.from_pandas(frame, partitions).to_parquet(f"{url}/table", overwrite=True)
     dask.dataframe.read_parquet(f"{url}/table").to_csv(f"{url}/*.csv", index=False)
-    assert dask.dataframe.read_csv(f"{url}/*.csv").compute().reset_index(drop=True).equals(FRAME)
+    assert dask.dataframe.read_csv(f"{url}/*.csv").compute().reset_index(drop=True).equals(frame)
 
 
-def test_datasets_loads_streams_and_saves(url, module_box, monkeypatch):
+def test_datasets_loads_streams_and_saves(url, frame, module_box, monkeypatch):
     monkeypatch.setenv("HF_HOME", str(module_box / "huggingface"))
     monkeypatch.setenv("HF_UPDATE_DOWNLOAD_COUNTS", "0")
     import datasets
-    FRAME.to_parquet(f"{url}/part.parquet")
+    frame.to_parquet(f"{url}/part.parquet")
     for streaming in (True, False):
         rows = datasets.load_dataset("parquet", data_files=f"{url}/*.parquet", split="train", streaming=streaming)
-        assert list(rows) == FRAME.to_dict("records")
+        assert list(rows) == frame.to_dict("records")
     rows.save_to_disk(f"{url}/saved")
-    assert list(datasets.load_from_disk(f"{url}/saved")) == FRAME.to_dict("records")
+    assert list(datasets.load_from_disk(f"{url}/saved")) == frame.to_dict("records")
 
 
-def test_duckdb_overwrites_a_partitioned_table(url):
+def test_duckdb_overwrites_a_partitioned_table(url, frame):
     import duckdb
     with duckdb.connect() as database:
         database.register_filesystem(fsspec.filesystem("curvefs"))
-        for rows in (FRAME, FRAME[:1]):
+        for rows in (frame, frame[:1]):
             database.register("input", rows)
             database.sql(f"COPY input TO '{url}/table' (FORMAT parquet, PARTITION_BY (label), OVERWRITE)")
             assert len(database.sql(f"FROM '{url}/table/**/*.parquet'").fetchall()) == len(rows)

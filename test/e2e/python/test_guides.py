@@ -4,6 +4,12 @@ import re
 import sys
 from pathlib import Path
 
+import pytest
+
+from harness.util import require_fuse
+
+pytestmark = pytest.mark.long
+
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
@@ -19,6 +25,7 @@ def test_python_guide_prints_what_its_comments_say(box, cluster):
 
 
 def test_training_guide_reads_a_snapshot_from_the_warm_cache(box, cluster, s3):
+    require_fuse()
     fs = cluster.create_fs(box, *s3.options, "--partitions", 2, data="s3://bucket/datasets")
     box.mkdir("local")
     for number in range(60):

@@ -45,6 +45,7 @@ def test_pool_workers_share_a_client_and_end_their_sessions(fs, method):
         assert len(fs.info()["mounts"]) == 1
 
 
+@pytest.mark.long
 def test_closed_files_survive_a_killed_worker(box, fs):
     def work():
         client.mkdir("out")
@@ -59,6 +60,7 @@ def test_closed_files_survive_a_killed_worker(box, fs):
         assert client.read_files(f"out/{number}" for number in range(20)) == [bytes(100_000)] * 20
 
 
+@pytest.mark.long
 def test_fork_works_while_other_threads_use_the_library(box, fs, scale):
     stop = threading.Event()
 
@@ -102,6 +104,7 @@ def test_child_inherits_only_read_only_files(box, fs):
     assert (mount / "out").read_bytes() == b"parent"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("owner", ["mount", "client"])
 def test_workers_read_the_disk_cache_of_another_process(box, fs, owner):
     def work():

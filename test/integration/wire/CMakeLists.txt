@@ -8,6 +8,7 @@ target_link_libraries(curvefs_test_wire PUBLIC curvefs_metaserver curvefs_raft_e
 add_executable(wire_test wire_test.cc)
 target_link_libraries(wire_test PRIVATE curvefs_test_wire GTest::gtest_main)
 add_test(NAME wire COMMAND wire_test)
+add_dependencies(quick-tests wire_test)
 set_tests_properties(wire PROPERTIES TIMEOUT 600)
 # A benchmark that measures the cost of idle groups.
 add_executable(wire_idle idle_main.cc)

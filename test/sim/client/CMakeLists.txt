@@ -8,5 +8,5 @@ add_test(NAME sim_client_full COMMAND sim_client_test --gtest_filter=RandomMount
 if(CURVEFS_INJECTED_BUGS)
   add_test(NAME sim_client_mutation COMMAND sim_client_test --gtest_filter=DelegationMutation.*)
 endif()
-set_tests_properties(sim_client PROPERTIES TIMEOUT 600)
+set_tests_properties(sim_client PROPERTIES LABELS long TIMEOUT 600)
 set_tests_properties(sim_client_full PROPERTIES TIMEOUT 3600 LABELS full ENVIRONMENT CURVEFS_SIM_SEEDS=100)
