@@ -57,11 +57,10 @@ Result<PathInMount> FindPathInMount(const std::string& path) {
                            [&](const MountEntry& m) { return std::pair(m.id != id, is_read_only(m)); });
   for (const MountEntry& m : mounts) {
     if (m.type == kFsType && m.device == device && m.root == "/")
-      return PathInMount{path,      m.mount_point,       st.st_dev,
-                         st.st_ino, S_ISDIR(st.st_mode), is_read_only(mounts.front())};
+      return PathInMount{m.mount_point, is_read_only(mounts.front())};
   }
   return Fail(Code::kNotSupported,
-              path + " is not in a mounted CurveFS; mount it, and give a path below the mount point");
+              path + " is not in a mounted CurveFS; give a path below a mount point, or a URL");
 }
 
 Result<ControlClient> ControlClient::For(const std::string& path) {
@@ -70,7 +69,7 @@ Result<ControlClient> ControlClient::For(const std::string& path) {
 }
 
 Result<ControlFields> ControlClient::Call(const ControlRequest& request,
-                                          const std::function<void(const ControlFields&)>& progress) const {
+                                          const ProgressHandler& progress) const {
   const std::string name =
       mount_point_ + "/" + std::string(any_user_ ? vfs::kUserControlName : vfs::kControlName);
   int fd = read_only_ ? -1 : ::open(name.c_str(), O_RDWR | O_CLOEXEC);

@@ -11,13 +11,10 @@
 
 namespace curvefs::fs {
 
-// A path, its inode and the mount that contains it.
+// The mount that contains a path.
 struct PathInMount {
-  std::string path;
   std::string mount_point;  // Has the control file, unlike a bind mount of a subdirectory.
-  uint64_t device = 0, inode = 0;
-  bool is_dir = false;
-  bool read_only = false;  // `path` leads through a read-only mount.
+  bool read_only = false;   // The path leads through a read-only mount.
 };
 // Does not follow a symbolic link in the last component. Returns the errors of ControlClient::For.
 Result<PathInMount> FindPathInMount(const std::string& path);
@@ -39,8 +36,7 @@ class ControlClient {
   // Runs a command and blocks until it has finished. Calls `progress`, which may be null, for each progress
   // line. If this process exits, the mount cancels the command. Returns kAccessDenied unless the caller is
   // root or the user who mounted the file system.
-  Result<ControlFields> Call(const ControlRequest& request,
-                             const std::function<void(const ControlFields&)>& progress = nullptr) const;
+  Result<ControlFields> Call(const ControlRequest& request, const ProgressHandler& progress = nullptr) const;
 
  private:
   std::string mount_point_;

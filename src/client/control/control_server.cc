@@ -30,22 +30,15 @@ bool TooDeep(std::string_view text) {
   return false;
 }
 
-template <typename T>
-std::vector<T> ListOf(const WireJson& list) {
-  std::vector<T> out;
-  out.reserve(list.size());
-  for (const WireJson& item : list) out.push_back(item.get<T>());
-  return out;
-}
-
 Result<ControlValue> ValueOf(const std::string& name, const WireJson& j) {
   auto texts = [](const WireJson& item) { return item.is_string(); };
   auto numbers = [](const WireJson& item) { return item.is_number_unsigned(); };
   if (j.is_boolean()) return ControlValue(j.get<bool>());
   if (j.is_number_unsigned()) return ControlValue(j.get<uint64_t>());
   if (j.is_string()) return ControlValue(j.get<std::string>());
-  if (j.is_array() && !j.empty() && std::ranges::all_of(j, numbers)) return ControlValue(ListOf<uint64_t>(j));
-  if (j.is_array() && std::ranges::all_of(j, texts)) return ControlValue(ListOf<std::string>(j));
+  if (j.is_array() && !j.empty() && std::ranges::all_of(j, numbers))
+    return ControlValue(j.get<std::vector<uint64_t>>());
+  if (j.is_array() && std::ranges::all_of(j, texts)) return ControlValue(j.get<std::vector<std::string>>());
   return Fail(
       Code::kInvalid,
       fmt::format("the field '{}' must be an unsigned number, a string, a Boolean, or a list of numbers or "
@@ -124,8 +117,17 @@ Result<ControlLine> DecodeControlLine(std::string_view text) {
   return line;
 }
 
-bool ControlProgress::Report(const ControlFields& fields) {
-  return reply_.Send(EncodeLine("progress", ToJson(fields)));
+Status ControlProgress::Report(const ControlFields& fields) {
+  if (handler_) handler_(fields);
+  return reply_ == nullptr || reply_->Send(EncodeLine("progress", ToJson(fields))) ? Code::kOk
+                                                                                   : Code::kInterrupted;
+}
+
+Status ControlProgress::ReportPeriodically(const std::function<ControlFields()>& fields) {
+  const SteadyTime now = Clock::System().Steady();
+  if (now < next_report_) return CheckCancelled();
+  next_report_ = now + std::chrono::milliseconds(200);
+  return Report(fields());
 }
 
 void ServeControlRequest(

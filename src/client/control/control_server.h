@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "client/vfs/control.h"
+#include "common/base/clock.h"
 #include "common/base/status.h"
 
 namespace curvefs::fs {
@@ -32,6 +33,15 @@ T FieldOr(const ControlFields& fields, const std::string& name, T otherwise) {
   if (found == fields.end()) return otherwise;
   const T* value = std::get_if<T>(&found->second);
   return value != nullptr ? *value : otherwise;
+}
+inline uint64_t NumberIn(const ControlFields& fields, const std::string& name) {
+  return FieldOr<uint64_t>(fields, name, 0);
+}
+inline std::string TextIn(const ControlFields& fields, const std::string& name) {
+  return FieldOr<std::string>(fields, name, "");
+}
+inline bool FlagIn(const ControlFields& fields, const std::string& name) {
+  return FieldOr<bool>(fields, name, false);
 }
 
 struct ControlRequest {
@@ -51,19 +61,33 @@ struct ControlLine {
 // Returns kCorrupt if `line` is malformed.
 Result<ControlLine> DecodeControlLine(std::string_view line);
 
-// Lets a handler send progress lines to the client.
+// Receives the progress lines of a command. May be null.
+using ProgressHandler = std::function<void(const ControlFields&)>;
+
+// Describes the sender of a request to its handler, and delivers progress lines to the sender.
 class ControlProgress {
  public:
-  explicit ControlProgress(vfs::ControlReply& reply) : reply_(reply) {}
-  // Returns false if the client has disconnected. The handler should then stop.
-  bool Report(const ControlFields& fields);
-  bool cancelled() const { return reply_.cancelled(); }
-  std::optional<vfs::ControlUser> user() const { return reply_.user(); }
-  bool opened_for_writing() const { return reply_.opened_for_writing(); }
-  void AllowInterruption() { reply_.AllowInterruption(); }
+  explicit ControlProgress(vfs::ControlReply& reply) : reply_(&reply) {}
+  // The sender is the process that has opened the file system. It has the rights of the user who mounted.
+  explicit ControlProgress(ProgressHandler handler) : handler_(std::move(handler)) {}
+
+  // These return kInterrupted if the sender has disconnected. The handler should then stop.
+  Status Report(const ControlFields& fields);
+  Status CheckCancelled() const { return cancelled() ? Code::kInterrupted : Code::kOk; }
+  // Reports the result of `fields` only a few times per second. Calls must not overlap.
+  Status ReportPeriodically(const std::function<ControlFields()>& fields);
+
+  bool cancelled() const { return reply_ != nullptr && reply_->cancelled(); }
+  std::optional<vfs::ControlUser> user() const { return reply_ != nullptr ? reply_->user() : std::nullopt; }
+  bool opened_for_writing() const { return reply_ == nullptr || reply_->opened_for_writing(); }
+  void AllowInterruption() {
+    if (reply_ != nullptr) reply_->AllowInterruption();
+  }
 
  private:
-  vfs::ControlReply& reply_;
+  vfs::ControlReply* const reply_ = nullptr;
+  const ProgressHandler handler_;
+  SteadyTime next_report_{};
 };
 
 // Decodes `request`, calls `run`, and sends the result or the error.

@@ -36,14 +36,14 @@ Result<ControlFields> TraceOperations(client::MetaClient& meta, vfs::OperationMo
                                       const ControlFields& arguments, ControlProgress& progress) {
   constexpr Duration kMaxSilence = std::chrono::milliseconds(100), kBatchPause = std::chrono::milliseconds(5);
   constexpr size_t kMaxProcesses = 10'000;
-  const auto length = std::chrono::milliseconds(
-      std::min<uint64_t>(FieldOr<uint64_t>(arguments, "milliseconds", 0), UINT32_MAX));
+  const auto length =
+      std::chrono::milliseconds(std::min<uint64_t>(NumberIn(arguments, "milliseconds"), UINT32_MAX));
   const SteadyTime end = length.count() > 0 ? Clock::System().Steady() + length : SteadyTime::max();
   progress.AllowInterruption();
   const auto trace = monitor.StartTrace();
   vfs::PathFinder paths(meta);
   std::unordered_map<uint32_t, TracedProcess> processes;
-  for (uint64_t dropped = 0; progress.Report({{"dropped", dropped}});) {
+  for (uint64_t dropped = 0; progress.Report({{"dropped", dropped}}).ok();) {
     if (Clock::System().Steady() >= end) return ControlFields();
     client::PauseFor(kBatchPause);
     const std::vector<vfs::OperationRecord> records = trace->Take(kMaxSilence, &dropped);
@@ -74,7 +74,7 @@ Result<ControlFields> TraceOperations(client::MetaClient& meta, vfs::OperationMo
       }
       if (r.new_parent) fields["new_path"] = paths.PathOf(r.new_parent, r.new_name);
       paths.Learn(r);
-      if (!progress.Report(fields)) return Fail(Code::kInterrupted);
+      RETURN_IF_ERROR(progress.Report(fields));
     }
   }
   return Fail(Code::kInterrupted);

@@ -37,7 +37,11 @@ class WarmupPool {
       : meta_(meta), cache_(cache), mode_(mode) {
     for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { RunWorker(); });
   }
-  ~WarmupPool() { Finish(/*drop=*/true); }
+  ~WarmupPool() {
+    MutexLock lock(mu_);
+    stop_ = true;
+    work_.NotifyAll();
+  }
 
   // Enqueues an object. Returns false if the queue stayed full for kProgressInterval; the caller then
   // retries.
@@ -66,18 +70,7 @@ class WarmupPool {
     }
     return queue_.empty() && busy_ == 0;
   }
-  void Finish(bool drop) {
-    {
-      MutexLock lock(mu_);
-      if (drop) queue_.clear();
-      stop_ = true;
-    }
-    work_.NotifyAll();
-    for (auto& t : threads_) {
-      if (t.joinable()) t.join();
-    }
-  }
-  // Counts the objects that later ones have evicted again. Call it after Finish.
+  // Counts the objects that later ones have evicted again. Call it once AwaitEmpty has returned true.
   void Recount() {
     MutexLock lock(mu_);
     for (const auto& [name, bytes] : filled_) {
@@ -114,7 +107,7 @@ class WarmupPool {
     RelockableMutexLock lock(mu_);
     while (true) {
       while (!stop_ && queue_.empty()) work_.Wait(mu_);
-      if (queue_.empty()) return;
+      if (stop_) return;
       const WarmupObject item = queue_.front();
       queue_.pop_front();
       ++busy_;
@@ -158,11 +151,11 @@ class WarmupPool {
   uint64_t cached_objects_ CURVEFS_GUARDED_BY(mu_) = 0, cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0,
                            changed_ CURVEFS_GUARDED_BY(mu_) = 0, failed_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::string failure_ CURVEFS_GUARDED_BY(mu_);
-  std::vector<std::thread> threads_;
+  std::vector<std::jthread> threads_;  // The last member, so they are joined first.
 };
 
 // Returns the objects that hold the current data of `file`.
-Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const curvefs::meta::Inode& file) {
+Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const meta::Inode& file) {
   std::vector<WarmupObject> out;
   if (file.length == 0) return out;
   auto records = meta.GetChunkRecords(file.id, 0, file.length);
@@ -191,27 +184,19 @@ Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const curv
 Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
                              const ControlFields& arguments, ControlProgress& progress) {
   if (cache == nullptr) {
-    return Fail(Code::kNotSupported, "this mount has no disk cache; mount it with --cache-dir");
+    return Fail(Code::kNotSupported,
+                "this client has no disk cache; mount with --cache-dir or, without a mount, give -o "
+                "cache-dir=DIR for a cache that is not in use");
   }
   const auto inodes = FieldOr<std::vector<uint64_t>>(arguments, "inodes", {});
   if (inodes.empty()) return Fail(Code::kInvalid, "the command 'warmup' needs the argument 'inodes'");
-  const WarmupMode mode = FieldOr<bool>(arguments, "check", false)   ? WarmupMode::kCheck
-                          : FieldOr<bool>(arguments, "evict", false) ? WarmupMode::kEvict
-                                                                     : WarmupMode::kFill;
+  const WarmupMode mode = FlagIn(arguments, "check")   ? WarmupMode::kCheck
+                          : FlagIn(arguments, "evict") ? WarmupMode::kEvict
+                                                       : WarmupMode::kFill;
   const uint64_t threads =
       std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
   if (mode != WarmupMode::kCheck) cache->AwaitFills();
   WarmupPool pool(meta, *cache, mode, mode == WarmupMode::kFill ? threads : 1);
-  SteadyTime last_report = Clock::System().Steady();
-  uint64_t expected_objects = 0;
-  auto report_progress = [&] {
-    if (progress.cancelled()) return false;
-    if (Clock::System().Steady() - last_report < kProgressInterval) return true;
-    last_report = Clock::System().Steady();
-    ControlFields totals = pool.Totals();
-    totals["expected_objects"] = expected_objects;
-    return progress.Report(totals);
-  };
   // The queue is bounded, so the pool cannot tell how much is left. Small files share objects, and count by
   // their size.
   uint64_t expected_bytes = 0;
@@ -219,35 +204,34 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
     const auto top =
         mode == WarmupMode::kFill ? meta.GetInode(InodeIdOf(id, meta.root())) : Fail(Code::kNotSupported);
     if (!top) continue;
-    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) {
+    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const meta::Inode& at) {
       expected_bytes += at.is_file() ? at.bytes : 0;
-      return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+      return progress.CheckCancelled();
     }));
   }
-  expected_objects = expected_bytes / kBlockSize;
+  const auto totals = [&] {
+    ControlFields fields = pool.Totals();
+    fields["expected_objects"] = uint64_t{expected_bytes / kBlockSize};
+    return fields;
+  };
   for (uint64_t id : inodes) {
     auto top = meta.GetInode(InodeIdOf(id, meta.root()));
     if (!top) {
       if (top.error().code() == Code::kNotFound) continue;
       return Fail(top.error());
     }
-    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const curvefs::meta::Inode& at) -> Status {
-      if (!report_progress()) return Code::kInterrupted;
+    RETURN_IF_ERROR(WalkTree(meta, *top, [&](const std::string&, const meta::Inode& at) -> Status {
+      RETURN_IF_ERROR(progress.ReportPeriodically(totals));
       if (!at.is_file()) return {};
       pool.AddFile();
       ASSIGN_OR_RETURN(const auto objects, ObjectsOf(meta, at));
       for (const WarmupObject& item : objects) {
-        while (!pool.Add(item)) {
-          if (!report_progress()) return Code::kInterrupted;
-        }
+        while (!pool.Add(item)) RETURN_IF_ERROR(progress.ReportPeriodically(totals));
       }
       return {};
     }));
   }
-  while (!pool.AwaitEmpty()) {
-    if (!report_progress()) return Fail(Code::kInterrupted);
-  }
-  pool.Finish(/*drop=*/false);
+  while (!pool.AwaitEmpty()) RETURN_IF_ERROR(progress.ReportPeriodically(totals));
   pool.Recount();
   return pool.Totals();
 }

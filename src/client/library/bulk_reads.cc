@@ -72,12 +72,6 @@ class ReadBatch {
   std::atomic<size_t> next_{0}, threads_{1};
 };
 
-class IgnoredProgress final : public vfs::ControlReply {
- public:
-  bool Send(std::string_view) override { return true; }
-  bool cancelled() const override { return false; }
-};
-
 }  // namespace
 
 std::vector<Result<size_t>> ReadFiles(Context& context, std::span<curvefs_read_request> requests) {
@@ -92,13 +86,12 @@ Status WarmCache(Context& context, const meta::Inode& top) {
         "client that opened that directory first"};
   }
   RETURN_IF_ERROR(context.CheckAccess(top, vfs::kMayRead));
-  IgnoredProgress reply;
-  fs::ControlProgress progress(reply);
+  fs::ControlProgress progress(/*handler=*/nullptr);
   ASSIGN_OR_RETURN(const fs::ControlFields totals,
                    fs::Warmup(context.file_system.meta(), context.file_system.cache(),
                               {{"inodes", std::vector{top.id.value}}}, progress));
-  const auto total = [&](const char* name) { return fs::FieldOr<uint64_t>(totals, name, 0); };
-  const auto failure = fs::FieldOr<std::string>(totals, "failure", "");
+  const auto total = [&](const char* name) { return fs::NumberIn(totals, name); };
+  const auto failure = fs::TextIn(totals, "failure");
   if (!failure.empty() && !failure.contains(CodeName(Code::kNoSpace))) return {Code::kIo, failure};
   if (total("cached_objects") == total("objects")) return {};
   return {Code::kNoSpace, fmt::format("only {} of {} bytes fit into the disk cache; raise cache-size",

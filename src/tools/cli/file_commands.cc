@@ -1,16 +1,14 @@
-// `curvefs ls`, `cp`, `cat` and `rm`, which use libcurvefs and need no mount.
-#include <signal.h>
-
+// `curvefs ls`, `cp`, `cat` and `rm`, which need no mount.
 #include <cerrno>
 #include <map>
 #include <span>
 
+#include "client/host/mount_table.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
-#include "tools/cli/file_path.h"
-#include "tools/cli/fs_source.h"
+#include "tools/cli/connections.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -18,61 +16,18 @@ namespace curvefs::cli {
 namespace {
 
 struct FileArgs {
-  std::vector<std::string> operands, options;
-  std::string mds, standalone;
+  std::vector<std::string> operands;
   bool recursive = false, long_format = false, json = false;
 };
 
-// The clients of one command, one for each file system.
-class FileClients {
- public:
-  enum Access { kRead, kWrite, kCreate };  // kCreate also creates a missing standalone file system.
-
-  explicit FileClients(const FileArgs& args) : args_(args) {}
-
-  // The first URL of a file system determines the access of its client.
-  Result<FilePath> OpenUrl(const std::string& text, Access access) {
-    ASSIGN_OR_RETURN(FileUrl url, ParseFileUrl(text, args_.mds));
-    if (url.source.empty()) {
-      url.source = args_.standalone;
-      if (url.source.empty())
-        return Fail(Code::kInvalid, fmt::format("'{}' names no file system; add --standalone DIR", text));
-      if (access == kWrite && !IsStandaloneDir(url.source))
-        return Fail(Code::kNotFound, fmt::format("{} holds no CurveFS file system", url.source));
-    }
-    if (!clients_.contains(url.source)) {
-      std::vector<const char*> options;
-      for (const std::string& option : args_.options) options.push_back(option.c_str());
-      if (access == kRead) options.push_back("read-only");
-      options.push_back(nullptr);
-      curvefs_t* client = nullptr;
-      if (const int error = curvefs_connect(url.source.c_str(), options.data(), nullptr, &client))
-        return Fail(error == -EINVAL ? Code::kInvalid : Code::kIo, curvefs_last_error());
-      clients_[url.source] = client;
-    }
-    return FilePath{clients_[url.source], url.path, text};
-  }
-
-  Result<FilePath> OpenUrlOrLocal(const std::string& text, Access access) {
-    if (text.contains("://")) return OpenUrl(text, access);
-    return FilePath{nullptr, text, text};
-  }
-
-  // Fails if a change could not be made durable.
-  Status Disconnect() {
-    Status status;
-    for (const auto& [source, client] : clients_) {
-      if (curvefs_disconnect(client) != 0)
-        status = Status(Code::kIo, fmt::format("{}: {}", source, curvefs_last_error()));
-    }
-    clients_.clear();
-    return status;
-  }
-
- private:
-  const FileArgs& args_;
-  std::map<std::string, curvefs_t*> clients_;
-};
+// Refuses a local path outside CurveFS, which is probably a mistyped URL.
+Result<FilePath> RequireCurveFs(Result<FilePath> file) {
+  if (!file) return file;
+  const auto root = file->Root();
+  if (root) return file;
+  return Fail(Code::kInvalid, fmt::format("'{}' is not a URL or a file in a mount ({})",
+                                          ToPrintable(file->name), root.error().message()));
+}
 
 Status RefuseFile(const FilePath& file, std::string_view reason) {
   return {Code::kNotPermitted, fmt::format("{} {}", ToPrintable(file.name), reason)};
@@ -102,7 +57,7 @@ Status VisitDirectory(const FilePath& dir, const std::string& prefix, bool recur
   return {};
 }
 
-Status RunLs(FileClients& clients, const FileArgs& args) {
+Status RunLs(Connections& connections, const FileArgs& args) {
   Json json = Json::array();
   const Table::Column text{"", Table::kLeft}, number{"", Table::kRight};
   Table table({text, number, number, number, text, text});
@@ -131,7 +86,8 @@ Status RunLs(FileClients& clients, const FileArgs& args) {
     }
     return {};
   };
-  ASSIGN_OR_RETURN(const FilePath top, clients.OpenUrl(args.operands.front(), FileClients::kRead));
+  ASSIGN_OR_RETURN(const FilePath top,
+                   RequireCurveFs(connections.Open(args.operands.front(), Connections::kRead)));
   ASSIGN_OR_RETURN(const auto top_stat, top.Stat(/*follow_link=*/top.name.ends_with('/')));
   RETURN_IF_ERROR(S_ISDIR(top_stat.st_mode) ? VisitDirectory(top, "", args.recursive, show)
                                             : show(top, top.BaseName(), top_stat));
@@ -139,37 +95,33 @@ Status RunLs(FileClients& clients, const FileArgs& args) {
   return {};
 }
 
-Status RunCat(FileClients& clients, const FileArgs& args) {
+Status RunCat(Connections& connections, const FileArgs& args) {
   const auto print = [](std::string_view data) {
     return std::fwrite(data.data(), 1, data.size(), stdout) == data.size()
                ? Status()
                : FromErrno(errno, "standard output");
   };
   for (const std::string& url : args.operands) {
-    ASSIGN_OR_RETURN(const FilePath file, clients.OpenUrl(url, FileClients::kRead));
+    ASSIGN_OR_RETURN(const FilePath file, RequireCurveFs(connections.OpenFile(url, Connections::kRead)));
     RETURN_IF_ERROR(file.ReadFile(print));
   }
   return {};
 }
 
-Status RemoveFileTree(const FilePath& file, bool is_directory) {
-  if (is_directory) {
-    ASSIGN_OR_RETURN(const FilePath::Entries entries, file.ListDirectory());
-    for (const auto& [name, st] : entries)
-      RETURN_IF_ERROR(RemoveFileTree(file.Child(name), S_ISDIR(st.st_mode)));
-  }
-  return file.Remove(is_directory);
-}
-
-Status RunRm(FileClients& clients, const FileArgs& args) {
+Status RunRm(Connections& connections, const FileArgs& args) {
   for (const std::string& url : args.operands) {
-    ASSIGN_OR_RETURN(const FilePath file, clients.OpenUrl(url, FileClients::kWrite));
+    ASSIGN_OR_RETURN(FilePath file, connections.OpenFile(url, Connections::kWrite));
+    // With a trailing slash, the path of a symbolic link would name its target.
+    while (file.path.size() > 1 && file.path.ends_with('/')) file.path.pop_back();
+    ASSIGN_OR_RETURN(file, RequireCurveFs(file));
     if (file.BaseName() == ".")
       return RefuseFile(file, "cannot be removed, because it is the root, '.' or '..'");
     ASSIGN_OR_RETURN(const auto st, file.Stat(/*follow_link=*/false));
     if (S_ISDIR(st.st_mode) && !args.recursive)
       return RefuseFile(file, "is a directory; add -r to remove it");
-    RETURN_IF_ERROR(RemoveFileTree(file, S_ISDIR(st.st_mode)));
+    if (S_ISDIR(st.st_mode) && !file.client && fs::FindMount(fs::AbsolutePath(file.path)))
+      return RefuseFile(file, "cannot be removed, because it is a mount point");
+    RETURN_IF_ERROR(file.Remove(S_ISDIR(st.st_mode)));
   }
   return {};
 }
@@ -216,15 +168,15 @@ Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const
   return existing ? Status() : to.SetMode(mode & 07777);
 }
 
-Status RunCp(FileClients& clients, const FileArgs& args) {
+Status RunCp(Connections& connections, const FileArgs& args) {
   const auto sources = std::span(args.operands).first(args.operands.size() - 1);
   if (sources.empty()) return {Code::kInvalid, "expected a source and a target"};
-  ASSIGN_OR_RETURN(const FilePath target, clients.OpenUrlOrLocal(args.operands.back(), FileClients::kCreate));
+  ASSIGN_OR_RETURN(const FilePath target, connections.OpenFile(args.operands.back(), Connections::kCreate));
   const auto existing = target.Stat(/*follow_link=*/true);
   if (!existing && existing.error().code() != Code::kNotFound) return existing.error();
   const bool into_directory = existing && S_ISDIR(existing->st_mode);
   for (const std::string& source : sources) {
-    ASSIGN_OR_RETURN(const FilePath from, clients.OpenUrlOrLocal(source, FileClients::kRead));
+    ASSIGN_OR_RETURN(const FilePath from, connections.OpenFile(source, Connections::kRead));
     ASSIGN_OR_RETURN(const auto st, from.Stat(/*follow_link=*/!args.recursive || source.ends_with('/')));
     if (S_ISDIR(st.st_mode) && !args.recursive) return RefuseFile(from, "is a directory; add -r to copy it");
     if (!into_directory && (sources.size() > 1 || (target.name.ends_with('/') && !S_ISDIR(st.st_mode))))
@@ -237,30 +189,9 @@ Status RunCp(FileClients& clients, const FileArgs& args) {
 
 // Call it after the command's own options have been added.
 void SetFileAction(Command& command, const std::shared_ptr<FileArgs>& args,
-                   Status (*run)(FileClients&, const FileArgs&), const std::string& description) {
-  command.SetDescription(description +
-                         "\n\nA URL is curvefs://HOST:PORT,.../NAME/PATH, curvefs://NAME/PATH with --mds, or "
-                         "curvefs:///PATH with --standalone. The command stops at the first error.");
-  command.BeginSection("Connection");
-  AddMdsAddressOption(command, &args->mds);
-  command.AddOption("--standalone", "DIR", &args->standalone,
-                    "Directory of an unmounted standalone file system.");
-  command
-      .AddOption("-o", "NAME=VALUE", &args->options,
-                 "An option of 'curvefs mount', such as token-file=FILE. Can be repeated.")
-      .Repeated();
-  command.SetAction([args, run] {
-    // Defer SIGPIPE until the sessions have ended. Otherwise other clients would wait for their leases.
-    sigset_t deferred, previous;
-    sigemptyset(&deferred);
-    sigaddset(&deferred, SIGPIPE);
-    ::pthread_sigmask(SIG_BLOCK, &deferred, &previous);
-    FileClients clients(*args);
-    const Status status = run(clients, *args);
-    const Status disconnected = clients.Disconnect();
-    ::pthread_sigmask(SIG_SETMASK, &previous, nullptr);
-    return status.ok() ? disconnected : status;
-  });
+                   Status (*run)(Connections&, const FileArgs&), const std::string& description) {
+  command.SetDescription(description + " The command stops at the first error.");
+  Connections::SetAction(command, [args, run](Connections& connections) { return run(connections, *args); });
 }
 
 }  // namespace
@@ -268,7 +199,7 @@ void SetFileAction(Command& command, const std::shared_ptr<FileArgs>& args,
 void AddFileCommands(Command& parent) {
   auto args = std::make_shared<FileArgs>();
   Command& ls = parent.AddCommand("ls", "List a directory");
-  ls.AddPositional("URL", &args->operands, "A directory or a file.").Required();
+  ls.AddPositional("PATH", &args->operands, kAnyPathHelp).Required();
   ls.AddFlag("-l,--long", &args->long_format, "Also show the mode, uid, gid, size and modification time.");
   ls.AddFlag("-R,--recursive", &args->recursive, "Also list the subdirectories.");
   AddJsonFlag(ls, &args->json);
@@ -288,12 +219,12 @@ void AddFileCommands(Command& parent) {
   cp.AddExample("curvefs cp --standalone /srv/fs curvefs:///notes.txt .");
 
   Command& cat = parent.AddCommand("cat", "Print files");
-  cat.AddPositional("URL", &args->operands, "The files to print.").Required().Repeated();
+  cat.AddPositional("PATH", &args->operands, "URLs, or paths in a mount.").Required().Repeated();
   SetFileAction(cat, args, &RunCat, "Symbolic links are followed.");
   cat.AddExample("curvefs cat curvefs://home/notes.txt --mds 10.0.0.1:8300");
 
   Command& rm = parent.AddCommand("rm", "Remove files or directories");
-  rm.AddPositional("URL", &args->operands, "The files to remove.").Required().Repeated();
+  rm.AddPositional("PATH", &args->operands, "URLs, or paths in a mount.").Required().Repeated();
   rm.AddFlag("-r,--recursive", &args->recursive, "Remove directories with all that they contain.");
   SetFileAction(rm, args, &RunRm, "A symbolic link is removed, not its target.");
   rm.AddExample("curvefs rm -r curvefs://10.0.0.1:8300/home/project");

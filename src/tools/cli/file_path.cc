@@ -1,7 +1,9 @@
 #include "tools/cli/file_path.h"
 
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <climits>
 #include <cstdio>
@@ -10,7 +12,12 @@
 #include <span>
 #include <vector>
 
+#include "client/control/control_client.h"
+#include "client/fs/commands/control_commands.h"
+#include "client/library/client_registry.h"
+#include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
+#include "common/base/limits.h"
 #include "common/base/printable.h"
 
 namespace curvefs::cli {
@@ -96,6 +103,15 @@ Result<std::string> FilePath::ReadLink() const {
   return std::string(target, static_cast<size_t>(size));
 }
 
+Result<std::string> FilePath::ReadAttribute(const std::string& attribute) const {
+  std::string value(kMaxXattrValue, '\0');
+  const ssize_t size =
+      client ? curvefs_lgetxattr(client, path.c_str(), attribute.c_str(), value.data(), value.size())
+             : ::lgetxattr(path.c_str(), attribute.c_str(), value.data(), value.size());
+  RETURN_IF_ERROR(CheckFileCall(*this, size));
+  return value.substr(0, static_cast<size_t>(size));
+}
+
 Status FilePath::ReadFile(const Sink& sink) const {
   return WithOpenFile(*this, O_RDONLY, [&](int fd) -> Status {
     constexpr size_t kBytes = 1 << 20;
@@ -141,14 +157,62 @@ Status FilePath::SetMode(mode_t mode) const {
                        client ? curvefs_chmod(client, path.c_str(), mode) : ::chmod(path.c_str(), mode));
 }
 
-Status FilePath::RenameTo(const FilePath& target) const {
-  return CheckFileCall(target, client ? curvefs_rename(client, path.c_str(), target.path.c_str(), 0)
-                                      : ::rename(path.c_str(), target.path.c_str()));
+Status FilePath::RenameTo(const FilePath& target, unsigned flags) const {
+  return CheckFileCall(target,
+                       client ? curvefs_rename(client, path.c_str(), target.path.c_str(), flags)
+                              : ::renameat2(AT_FDCWD, path.c_str(), AT_FDCWD, target.path.c_str(), flags));
 }
 
 Status FilePath::Remove(bool is_directory) const {
+  if (is_directory && !client) {
+    // This does not follow a link that another user substitutes for a directory meanwhile.
+    std::error_code error;
+    std::filesystem::remove_all(path, error);
+    return error ? FromErrno(error.value(), ToPrintable(name)) : Status();
+  }
+  if (is_directory) {
+    ASSIGN_OR_RETURN(const Entries entries, ListDirectory());
+    for (const auto& [entry, st] : entries) RETURN_IF_ERROR(Child(entry).Remove(S_ISDIR(st.st_mode)));
+  }
   return CheckFileCall(*this, client ? (is_directory ? curvefs_rmdir : curvefs_unlink)(client, path.c_str())
-                                     : ::unlinkat(AT_FDCWD, path.c_str(), is_directory ? AT_REMOVEDIR : 0));
+                                     : ::unlink(path.c_str()));
+}
+
+Status FilePath::Sync() const {
+  return WithOpenFile(*this, O_RDONLY, [&](int fd) {
+    return CheckFileCall(*this, client ? curvefs_fsync(client, fd) : ::fsync(fd));
+  });
+}
+
+Result<FilePath> FilePath::Root() const {
+  if (client) return FilePath{client, "/", "/"};
+  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(path));
+  return Local(found.mount_point);
+}
+
+Result<std::string> FilePath::ReadConfig() const {
+  ASSIGN_OR_RETURN(const FilePath root, Root());
+  std::string text;
+  RETURN_IF_ERROR(root.Child(std::string(vfs::kConfigName)).ReadFile([&](std::string_view part) {
+    text += part;
+    return Status();
+  }));
+  return text;
+}
+
+Result<fs::ControlFields> FilePath::Call(const fs::ControlRequest& request,
+                                         const fs::ProgressHandler& on_progress) const {
+  if (client) {
+    fs::ControlProgress progress(on_progress);
+    return library::FindClient(client)->WithSession([&](library::Session& session) {
+      return fs::RunControlCommand(session.context().file_system, request, progress);
+    });
+  }
+  const bool any_user = std::ranges::any_of(fs::ControlCommands(), [&](const fs::ControlCommand& command) {
+    return command.name == request.command && command.for_all_users;
+  });
+  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(path));
+  return fs::ControlClient(found, any_user).Call(request, on_progress);
 }
 
 }  // namespace curvefs::cli

@@ -6,11 +6,31 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "client/control/control_client.h"
+#include "client/host/fs_dir.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "common/base/format.h"
 
 namespace curvefs::cli {
+namespace {
+
+// The source of a mount is only a label. In a container, for example, that path may hold another file system.
+bool HoldsSourceDir(const fs::MountEntry& mount) {
+  const auto holder = fs::FsDir::ReadLockHolder(Disk::Posix(), mount.source);
+  return holder && holder->mount_point == mount.mount_point;
+}
+
+bool IsMountOf(const fs::MountEntry& mount, const std::string& source) {
+  if (mount.type != fs::kFsType || mount.root != "/") return false;
+  if (!fs::IsClusterSource(source)) return mount.source == fs::AbsolutePath(source) && HoldsSourceDir(mount);
+  const auto a = fs::ParseMountSource(source), b = fs::ParseMountSource(mount.source);
+  if (!a || !b || a->fs.empty() || a->fs != b->fs) return false;
+  const auto text = &net::Address::ToString;
+  return std::ranges::find_first_of(a->servers, b->servers, {}, text, text) != a->servers.end();
+}
+
+}  // namespace
 
 Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds) {
   const Status malformed(Code::kInvalid,
@@ -50,10 +70,44 @@ Result<std::string> ResolveSource(const std::string& text, const std::string& md
   if (!may_be_name || prefer == Prefer::kPath) {
     // The mount table comes first, because lstat would block on a stalled mount.
     if (const auto mounted = fs::FindMount(fs::AbsolutePath(text)))
-      return fs::IsClusterSource(mounted->source) ? mounted->source : text;
+      return fs::IsClusterSource(mounted->source) || HoldsSourceDir(*mounted) ? mounted->source : text;
     if (struct stat st{}; !may_be_name || ::lstat(text.c_str(), &st) == 0 || errno != ENOENT) return text;
   }
   return fmt::format("mds://{}/{}", mds, text);
+}
+
+Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds) {
+  if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text)) {
+    if (text.contains('/') && !IsStandaloneDir(text)) return "";
+    // A mount is not bypassed even if it is unusable, because it may have restrictions or unwritten data.
+    if (fs::FindMount(fs::AbsolutePath(text)) || fs::FindPathInMount(fs::AbsolutePath(text))) return "";
+  }
+  ASSIGN_OR_RETURN(const std::string source, ResolveSource(text, mds, Prefer::kPath));
+  return fs::IsClusterSource(source) || IsStandaloneDir(source) ? source : "";
+}
+
+std::vector<std::string> MountPointsOf(const std::string& source) {
+  std::vector<std::string> points;
+  for (const fs::MountEntry& mount : fs::CurrentMounts()) {
+    if (!IsMountOf(mount, source)) continue;
+    // Another mount may cover this one.
+    if (const auto top = fs::FindMount(mount.mount_point); top && top->id == mount.id)
+      points.push_back(mount.mount_point);
+  }
+  return points;
+}
+
+Result<std::string> ResolveMountPoint(const std::string& text, const std::string& mds) {
+  if (text.empty() || fs::FindMount(fs::AbsolutePath(text))) return text;
+  ASSIGN_OR_RETURN(const std::string source, ResolveUnlessPath(text, mds));
+  if (source.empty()) return text;
+  const std::vector<std::string> points = MountPointsOf(source);
+  if (points.size() == 1) return points.front();
+  if (points.empty())
+    return Fail(Code::kNotFound,
+                fmt::format("this command needs a mount, but {} is not mounted on this machine", source));
+  return Fail(Code::kInvalid,
+              fmt::format("{} has several mounts; give one of {}", source, fmt::join(points, ", ")));
 }
 
 bool IsStandaloneDir(const std::string& path) {

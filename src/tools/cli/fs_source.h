@@ -7,6 +7,7 @@
 
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/base/status.h"
 
@@ -25,8 +26,19 @@ Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds);
 // The meaning of a word without a slash that could be both a file system name and an existing relative path.
 enum class Prefer { kName, kPath };
 
-// Returns the source of the cluster file system that `text` names, or else `text` itself. Contacts no server.
+// Returns the source of the file system that `text` names, or else `text` itself. Contacts no server.
 Result<std::string> ResolveSource(const std::string& text, const std::string& mds, Prefer prefer);
+
+// Like ResolveSource, but returns an empty string if `text` is a path in a mount, or names no file system.
+Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds);
+
+// Returns the mount points of `source` on this machine.
+std::vector<std::string> MountPointsOf(const std::string& source);
+
+// For the commands that need a mount. If `text` is a name, a URL or a standalone directory, returns its mount
+// point, and fails unless this machine has exactly one. Otherwise returns `text`. Does not access a given
+// mount point.
+Result<std::string> ResolveMountPoint(const std::string& text, const std::string& mds);
 
 bool IsStandaloneDir(const std::string& path);
 

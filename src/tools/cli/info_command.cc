@@ -1,22 +1,17 @@
 #include <sys/stat.h>
-#include <sys/xattr.h>
 
-#include <cerrno>
 #include <cstdlib>
 #include <memory>
-#include <optional>
 #include <sstream>
 
-#include "client/control/control_client.h"
 #include "client/host/fs_dir.h"
-#include "client/vfs/virtual_names.h"
 #include "common/base/disk.h"
 #include "common/base/ids.h"
-#include "common/base/limits.h"
 #include "common/config/values.h"
 #include "store/codec/data_key.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/connections.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -34,12 +29,6 @@ struct InfoArgs {
   bool json = false;
 };
 
-std::optional<uint64_t> ReadNumberAttribute(const std::string& path, const std::string& name) {
-  char text[32] = {};
-  if (::lgetxattr(path.c_str(), name.c_str(), text, sizeof text - 1) <= 0) return std::nullopt;
-  return std::strtoull(text, nullptr, 10);
-}
-
 uint64_t NumberField(const Json& json, const char* field) {
   auto found = json.find(field);
   return found != json.end() && found->is_number_unsigned() ? found->get<uint64_t>() : 0;
@@ -50,30 +39,23 @@ std::string TextField(const Json& json, const char* field) {
   return found != json.end() && found->is_string() ? found->get<std::string>() : std::string();
 }
 
-Result<Json> DescribeInode(const std::string& path) {
-  std::string text(kMaxXattrValue, '\0');
-  const ssize_t size = ::lgetxattr(path.c_str(), kInodeAttribute, text.data(), text.size());
-  if (size < 0 && errno != ENODATA && errno != EOPNOTSUPP) return Fail(FromErrno(errno, path));
-  if (size < 0) {
-    return Fail(
-        Code::kNotSupported,
-        fmt::format("{} is not in a mounted CurveFS; give a path below a mount point, or the directory "
-                    "of a standalone file system",
-                    path));
+Result<Json> DescribeInode(const FilePath& file) {
+  const auto text = file.ReadAttribute(kInodeAttribute);
+  if (!text) {
+    const auto root = file.Root();  // Its error explains a path outside CurveFS.
+    return Fail(root ? text.error() : root.error());
   }
-  text.resize(static_cast<size_t>(size));
-  Json inode = Json::parse(text, nullptr, /*allow_exceptions=*/false);
+  Json inode = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
   if (!inode.is_object()) {
     return Fail(
         Code::kCorrupt,
-        fmt::format("{}: the mount's reply is not JSON; it may run another version of curvefs", path));
+        fmt::format("{}: the mount's reply is not JSON; it may run another version of curvefs", file.name));
   }
-  struct stat st{};
-  if (::lstat(path.c_str(), &st) == 0 && S_ISDIR(st.st_mode)) {
+  if (const auto st = file.Stat(/*follow_link=*/false); st && S_ISDIR(st->st_mode)) {
     inode["entries"] = NumberField(inode, "length");
     for (const char* counter : kRecursiveCounters) {
-      if (auto value = ReadNumberAttribute(path, fmt::format("curvefs.dir.{}", counter)))
-        inode[counter] = *value;
+      if (auto value = file.ReadAttribute(fmt::format("curvefs.dir.{}", counter)))
+        inode[counter] = std::strtoull(value->c_str(), nullptr, 10);
     }
   }
   return inode;
@@ -94,12 +76,11 @@ Result<Json> DescribeStandaloneDir(const std::string& path) {
   return json;
 }
 
-// Returns the "fs." entries of the virtual configuration file. Fails unless `path` is the root of a mount.
-Result<Json> DescribeMountedFs(const std::string& path) {
-  ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(path));
-  if (target.inode != kRootInode.value) return Fail(Code::kNotFound);
-  const std::string file = fmt::format("{}/{}", target.mount_point, vfs::kConfigName);
-  ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, kMaxDescriptionBytes));
+// Returns the "fs." entries of the virtual configuration file. Fails unless `file` is the root.
+Result<Json> DescribeOpenFs(const FilePath& file) {
+  ASSIGN_OR_RETURN(const auto st, file.Stat(/*follow_link=*/false));
+  if (st.st_ino != kRootInode.value) return Fail(Code::kNotFound);
+  ASSIGN_OR_RETURN(const std::string text, file.ReadConfig());
   Json json = Json::object();
   std::istringstream lines(text);
   for (std::string line; std::getline(lines, line);) {
@@ -168,7 +149,7 @@ void PrintFsProperties(const Json& json) {
 }
 
 // Prints the description of `path`, or with `json`, appends it to `results`.
-Status DescribePath(const std::string& path, bool json, Json* results) {
+Status DescribePath(Connections& connections, const std::string& path, bool json, Json* results) {
   Json result = {{"path", path}};
   if (const auto dir = DescribeStandaloneDir(path)) {
     result.update(*dir);
@@ -179,8 +160,9 @@ Status DescribePath(const std::string& path, bool json, Json* results) {
   } else if (dir.error().code() != Code::kNotFound && dir.error().code() != Code::kNotDirectory) {
     return dir.error();
   } else {
-    ASSIGN_OR_RETURN(const Json inode, DescribeInode(path));
-    const auto file_system = DescribeMountedFs(path);
+    ASSIGN_OR_RETURN(const FilePath file, connections.Open(path, Connections::kRead));
+    ASSIGN_OR_RETURN(const Json inode, DescribeInode(file));
+    const auto file_system = DescribeOpenFs(file);
     result.update(inode);
     if (file_system) result["file_system"] = *file_system;
     if (!json) {
@@ -193,11 +175,11 @@ Status DescribePath(const std::string& path, bool json, Json* results) {
   return {};
 }
 
-int RunInfo(const InfoArgs& args) {
+int RunInfo(Connections& connections, const InfoArgs& args) {
   int exit_code = kExitOk;
   Json results = Json::array();
   for (const std::string& path : args.paths) {
-    if (const Status s = DescribePath(path, args.json, &results); !s.ok())
+    if (const Status s = DescribePath(connections, path, args.json, &results); !s.ok())
       exit_code = config::ReportError("info", s, kExitFailed);
   }
   if (args.json) PrintJson(results);
@@ -212,15 +194,12 @@ void AddInfoCommand(Command& parent) {
   command.SetDescription(
       "Extents are listed in the order in which they were written. Where they overlap, the later one "
       "applies.");
-  command
-      .AddPositional("PATH", &args->paths,
-                     "Files or directories in a mount, or the directory of a standalone file system.")
-      .Required()
-      .Repeated();
+  command.AddPositional("PATH", &args->paths, kAnyPathHelp).Required().Repeated();
   AddJsonFlag(command, &args->json);
   command.AddExample("curvefs info /mnt/file");
   command.AddExample("curvefs info --json /mnt/a /mnt/b");
-  command.SetActionWithExitCode([args] { return RunInfo(*args); });
+  Connections::SetActionWithExitCode(
+      command, [args](Connections& connections) { return RunInfo(connections, *args); });
 }
 
 }  // namespace curvefs::cli

@@ -23,6 +23,8 @@
 #include "tools/bench/bench.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/connections.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -30,21 +32,13 @@ namespace curvefs::cli {
 namespace {
 
 struct LiveArgs {
-  std::string path;
+  std::string path, mds;
   Duration interval = std::chrono::seconds(1);
   Duration duration{}, slower_than{};
   uint64_t count = 0, rows = 8;
   bool json = false;
   tools::BenchOptions bench;
 };
-
-uint64_t NumberField(const fs::ControlFields& fields, const char* name) {
-  return fs::FieldOr<uint64_t>(fields, name, 0);
-}
-
-std::string TextField(const fs::ControlFields& fields, const char* name) {
-  return fs::FieldOr<std::string>(fields, name, "");
-}
 
 // Unlike fs::FindPathInMount, this follows a symbolic link in the last component, and needs no metaserver if
 // `path` is a mount point.
@@ -153,42 +147,40 @@ Status FollowOperations(const std::string& path, Duration duration,
 constexpr const char* kTimeParts[] = {"total", "metadata", "store", "recall"};
 
 Duration TimeSpent(const fs::ControlFields& operation, const std::string& part) {
-  return Duration(NumberField(operation, (part + "_ns").c_str()));
+  return Duration(NumberIn(operation, (part + "_ns").c_str()));
 }
 
 void PrintOperation(const fs::ControlFields& f, bool json) {
-  const auto error = static_cast<int>(NumberField(f, "errno"));
+  const auto error = static_cast<int>(NumberIn(f, "errno"));
   const char* error_name = ::strerrorname_np(error);
-  const std::string result = NumberField(f, "queued") != 0 ? "queued"
-                             : error == 0                  ? "ok"
-                             : error_name != nullptr       ? error_name
-                                                           : std::to_string(error);
-  const std::string operation = TextField(f, "operation");
+  const std::string result = NumberIn(f, "queued") != 0 ? "queued"
+                             : error == 0               ? "ok"
+                             : error_name != nullptr    ? error_name
+                                                        : std::to_string(error);
+  const std::string operation = TextIn(f, "operation");
   const bool transfers = operation == "read" || operation == "write";
-  const Timestamp time{static_cast<int64_t>(NumberField(f, "time_ns"))};
+  const Timestamp time{static_cast<int64_t>(NumberIn(f, "time_ns"))};
   if (json) {
     Json line{{"time", JsonTime(time)},
               {"operation", operation},
-              {"path", TextField(f, "path")},
+              {"path", TextIn(f, "path")},
               {"result", result},
-              {"process", TextField(f, "process")}};
-    if (f.contains("new_path")) line["new_path"] = TextField(f, "new_path");
-    for (const char* name : {"pid", "uid"}) line[name] = NumberField(f, name);
+              {"process", TextIn(f, "process")}};
+    if (f.contains("new_path")) line["new_path"] = TextIn(f, "new_path");
+    for (const char* name : {"pid", "uid"}) line[name] = NumberIn(f, name);
     for (const std::string part : kTimeParts) line[part + "_seconds"] = InSeconds(TimeSpent(f, part));
-    if (transfers)
-      line.update(Json{{"offset", NumberField(f, "offset")}, {"bytes", NumberField(f, "bytes")}});
+    if (transfers) line.update(Json{{"offset", NumberIn(f, "offset")}, {"bytes", NumberIn(f, "bytes")}});
     return PrintJsonLine(line);
   }
-  std::string details = f.contains("new_path") ? " -> " + TextField(f, "new_path") : "";
-  if (transfers)
-    details = fmt::format(" offset={} bytes={}", NumberField(f, "offset"), NumberField(f, "bytes"));
+  std::string details = f.contains("new_path") ? " -> " + TextIn(f, "new_path") : "";
+  if (transfers) details = fmt::format(" offset={} bytes={}", NumberIn(f, "offset"), NumberIn(f, "bytes"));
   details += fmt::format(" {} {}", result, FormatDuration(TimeSpent(f, "total")));
   for (const std::string wait : {"metadata", "store", "recall"}) {
     if (const Duration waited = TimeSpent(f, wait); waited >= std::chrono::microseconds(1))
       details += fmt::format(" {}={}", wait, FormatDuration(waited));
   }
-  Print("{} {}[{}] {} {}{}\n", FormatTime(time, 6), TextField(f, "process"), NumberField(f, "pid"), operation,
-        TextField(f, "path"), details);
+  Print("{} {}[{}] {} {}{}\n", FormatTime(time, 6), TextIn(f, "process"), NumberIn(f, "pid"), operation,
+        TextIn(f, "path"), details);
 }
 
 Status RunTrace(const LiveArgs& args) {
@@ -200,7 +192,7 @@ Status RunTrace(const LiveArgs& args) {
     }
     std::fflush(stdout);
     if (!std::exchange(started, true)) std::fputs("tracing; press Ctrl-C to stop\n", stderr);
-    if (const uint64_t dropped = NumberField(fields, "dropped"))
+    if (const uint64_t dropped = NumberIn(fields, "dropped"))
       PrintWarning(fmt::format("{} were too fast to be traced", CountOf(dropped, "operation")));
   });
 }
@@ -209,15 +201,15 @@ Status RunTrace(const LiveArgs& args) {
 class Profile {
  public:
   void Add(const fs::ControlFields& f) {
-    dropped_ += NumberField(f, "dropped");
+    dropped_ += NumberIn(f, "dropped");
     if (!f.contains("operation")) return;
-    const std::string keys[] = {TextField(f, "operation"),
-                                fmt::format("{}[{}]", TextField(f, "process"), NumberField(f, "pid")),
-                                TextField(f, "path")};
+    const std::string keys[] = {TextIn(f, "operation"),
+                                fmt::format("{}[{}]", TextIn(f, "process"), NumberIn(f, "pid")),
+                                TextIn(f, "path")};
     for (size_t group = 0; group < std::size(kGroups); ++group) {
       Row& row = rows_[group][keys[group]];
       ++row.count;
-      row.bytes += NumberField(f, "bytes");
+      row.bytes += NumberIn(f, "bytes");
       row.max = std::max(row.max, TimeSpent(f, "total"));
       for (size_t i = 0; i < std::size(kTimeParts); ++i) row.sums[i] += TimeSpent(f, kTimeParts[i]);
     }
@@ -296,9 +288,7 @@ Status RunProfile(const LiveArgs& args) {
 // ---- locks
 
 // Returns the locks that the kernel manages, in the form of the control command. proc(5) describes the file.
-Result<std::vector<fs::ControlFields>> ReadKernelLocks(const std::string& path) {
-  struct stat st{};
-  if (::stat(path.c_str(), &st) != 0) return Fail(FromErrno(errno, path));
+std::vector<fs::ControlFields> ReadKernelLocks(const struct stat& st) {
   const std::string wanted = fmt::format("{:02x}:{:02x}:{}", major(st.st_dev), minor(st.st_dev), st.st_ino);
   std::vector<fs::ControlFields> locks;
   std::ifstream table("/proc/locks");
@@ -321,33 +311,35 @@ Result<std::vector<fs::ControlFields>> ReadKernelLocks(const std::string& path) 
   return locks;
 }
 
-Status RunLocks(const LiveArgs& args) {
-  ASSIGN_OR_RETURN(const fs::PathInMount target, fs::FindPathInMount(fs::AbsolutePath(args.path)));
-  ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(target.mount_point));
+Status RunLocks(Connections& connections, const LiveArgs& args) {
+  ASSIGN_OR_RETURN(FilePath file, connections.Open(args.path, Connections::kRead));
+  if (!file.client) file.path = fs::AbsolutePath(file.path);
+  ASSIGN_OR_RETURN(const FilePath root, file.Root());
+  ASSIGN_OR_RETURN(const auto st, file.Stat(/*follow_link=*/true));
   std::vector<fs::ControlFields> locks;
   // The kernel manages all locks of a standalone file system, and the locks on directories.
-  if (fs::IsClusterSource(mount.source) && !target.is_dir) {
-    RETURN_IF_ERROR(admin::StatusOnly(
-        fs::ControlClient(target).Call({"locks", {{"inode", target.inode}}},
-                                       [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
+  if (!file.client && (S_ISDIR(st.st_mode) ||
+                       !fs::IsClusterSource(fs::FindMount(root.path).value_or(fs::MountEntry()).source))) {
+    locks = ReadKernelLocks(st);
   } else {
-    ASSIGN_OR_RETURN(locks, ReadKernelLocks(args.path));
+    RETURN_IF_ERROR(admin::StatusOnly(file.Call(
+        {"locks", {{"inode", st.st_ino}}}, [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
   }
   Json json{{"holders", Json::array()}, {"waiters", Json::array()}};
   Table table({{"STATE"}, {"KIND"}, {"MODE"}, {"BYTES"}, {"PID", Table::kRight}, {"CLIENT"}, {"MOUNT"}});
   for (const fs::ControlFields& lock : locks) {
-    const admin::ClientInfo client =
-        lock.contains("client") ? admin::ParseSessionOwner(TextField(lock, "client"))
-                                : admin::ClientInfo{.host = fs::HostName(), .path = target.mount_point};
-    const bool waiting = lock.contains("waited_ms"), to_end = NumberField(lock, "last") >= INT64_MAX;
-    const uint64_t begin = NumberField(lock, "begin"), last = NumberField(lock, "last"),
-                   waited_ms = NumberField(lock, "waited_ms");
-    const char* mode = fs::FieldOr<bool>(lock, "write", false) ? "write" : "read";
-    Json row{{"kind", TextField(lock, "kind")},
+    const admin::ClientInfo client = lock.contains("client")
+                                         ? admin::ParseSessionOwner(TextIn(lock, "client"))
+                                         : admin::ClientInfo{.host = fs::HostName(), .path = root.path};
+    const bool waiting = lock.contains("waited_ms"), to_end = NumberIn(lock, "last") >= INT64_MAX;
+    const uint64_t begin = NumberIn(lock, "begin"), last = NumberIn(lock, "last"),
+                   waited_ms = NumberIn(lock, "waited_ms");
+    const char* mode = FlagIn(lock, "write") ? "write" : "read";
+    Json row{{"kind", TextIn(lock, "kind")},
              {"mode", mode},
              {"begin", begin},
              {"last", to_end ? Json() : Json(last)},
-             {"pid", NumberField(lock, "pid")},
+             {"pid", NumberIn(lock, "pid")},
              {"client", client.id},
              {"host", client.host},
              {"path", client.path}};
@@ -356,10 +348,9 @@ Status RunLocks(const LiveArgs& args) {
     table.AddRow(!waiting        ? "held"
                  : waited_ms > 0 ? "waiting " + FormatDuration(std::chrono::milliseconds(waited_ms))
                                  : "waiting",
-                 TextField(lock, "kind"), mode,
+                 TextIn(lock, "kind"), mode,
                  to_end ? fmt::format("{}-end", begin) : fmt::format("{}-{}", begin, last),
-                 NumberField(lock, "pid"), client.id.empty() ? "-" : client.id,
-                 client.host + ":" + client.path);
+                 NumberIn(lock, "pid"), client.id.empty() ? "-" : client.id, client.host + ":" + client.path);
   }
   args.json ? PrintJson(json) : locks.empty() ? Print("{} has no locks\n", args.path) : table.Print();
   return {};
@@ -405,14 +396,18 @@ Status RunBench(const LiveArgs& args) {
   return {};
 }
 
-Command& AddLiveCommand(Command& parent, const char* name, const char* summary,
-                        const std::shared_ptr<LiveArgs>& args, Status (*run)(const LiveArgs&),
-                        const char* positional = "MNT",
-                        const char* help = "A mount point, or a path below one.") {
+Command& AddLiveCommand(
+    Command& parent, const char* name, const char* summary, const std::shared_ptr<LiveArgs>& args,
+    Status (*run)(const LiveArgs&),
+    const char* help = "A path in a mount, or a file system that is mounted once on this machine.") {
   Command& command = parent.AddCommand(name, summary);
-  command.AddPositional(positional, &args->path, help).Required();
+  command.AddPositional("MNT", &args->path, help).Required();
   AddJsonFlag(command, &args->json);
-  command.SetAction([args, run] { return run(*args); });
+  AddMdsAddressOption(command, &args->mds);
+  command.SetAction([args, run]() -> Status {
+    ASSIGN_OR_RETURN(args->path, ResolveMountPoint(args->path, args->mds));
+    return run(*args);
+  });
   return command;
 }
 
@@ -466,16 +461,19 @@ void AddTraceCommand(Command& parent) {
 
 void AddLocksCommand(Command& parent) {
   auto args = std::make_shared<LiveArgs>();
-  AddLiveCommand(parent, "locks", "Show who holds or waits for the locks on a file, on all machines", args,
-                 &RunLocks, "PATH", "A file in a mount.")
-      .AddExample("curvefs locks /mnt/app.db");
+  Command& command =
+      parent.AddCommand("locks", "Show who holds or waits for the locks on a file, on all machines");
+  command.AddPositional("PATH", &args->path, "A file in a mount, or its URL.").Required();
+  AddJsonFlag(command, &args->json);
+  command.AddExample("curvefs locks /mnt/app.db");
+  Connections::SetAction(command, [args](Connections& connections) { return RunLocks(connections, *args); });
 }
 
 void AddBenchCommand(Command& parent) {
   auto args = std::make_shared<LiveArgs>();
   Command& command =
       AddLiveCommand(parent, "bench", "Measure large files, small files and metadata for a minute", args,
-                     &RunBench, "MNT", "A writable directory. It may be in any file system, for comparison.");
+                     &RunBench, "A writable directory. It may be in any file system, for comparison.");
   command.SetDescription(
       "The benchmark writes up to 5 GiB, but at most a quarter of the free space, and removes it afterwards. "
       "The time of a "

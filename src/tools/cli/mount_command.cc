@@ -107,7 +107,8 @@ void AddMountCommand(Command& parent) {
       if (has_source || !args->standalone.empty() || args->foreground || !args->flags.empty() ||
           !args->option_lists.empty())
         return Fail(Code::kInvalid, "--upgrade takes only the mount point; to change options, mount again");
-      return MountExitCode(mount::Upgrade(args->mount_point));
+      ASSIGN_OR_RETURN(const std::string path, ResolveMountPoint(args->mount_point, args->mds));
+      return MountExitCode(mount::Upgrade(path));
     }
     const Status usage(Code::kInvalid,
                        "expected '--standalone DIR MNT', 'mds://HOST:PORT/NAME MNT', or 'NAME MNT' with "

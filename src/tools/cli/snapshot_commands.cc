@@ -5,18 +5,14 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "client/control/control_client.h"
-#include "client/fs/commands/control_commands.h"
-#include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
-#include "client/library/session.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
-#include "tools/cli/fs_source.h"
+#include "tools/cli/connections.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -24,18 +20,12 @@ namespace curvefs::cli {
 namespace {
 
 struct SnapshotArgs {
-  std::string path, name, other, mds;
+  std::string path, name, other;
   std::optional<uint64_t> hourly, daily, weekly, backups, id;
   std::optional<std::string> every, since;
   bool all = false, json = false;
 };
 
-uint64_t NumberIn(const fs::ControlFields& fields, const std::string& name) {
-  return fs::FieldOr<uint64_t>(fields, name, 0);
-}
-std::string TextIn(const fs::ControlFields& fields, const std::string& name) {
-  return fs::FieldOr<std::string>(fields, name, "");
-}
 std::string PathIn(const fs::ControlFields& fields) {
   return ToPrintable(Base64Decode(TextIn(fields, "path")).value_or("?"));
 }
@@ -65,83 +55,48 @@ Json RowsToJson(const std::vector<fs::ControlFields>& rows) {
   return json;
 }
 
-using ProgressHandler = std::function<void(const fs::ControlFields&)>;
-
-// Shows the counts of a command in `line`, and appends its other progress lines to `rows`, which may be null.
-ProgressHandler CollectProgress(ProgressLine* line, std::vector<fs::ControlFields>* rows) {
-  return [line, rows](const fs::ControlFields& fields) {
-    if (fields.contains("done")) return line->ShowCount(NumberIn(fields, "done"), 0, "records");
+// Shows the counts that a command reports, and appends its other progress lines to `rows`.
+Result<fs::ControlFields> CallWithProgress(const FilePath& target, const fs::ControlRequest& request,
+                                           const std::string& activity,
+                                           std::vector<fs::ControlFields>* rows = nullptr) {
+  ProgressLine line(activity);
+  return target.Call(request, [&](const fs::ControlFields& fields) {
+    if (fields.contains("done")) return line.ShowCount(NumberIn(fields, "done"), 0, "records");
     if (rows != nullptr) rows->push_back(fields);
-  };
+  });
 }
 
-Result<fs::ControlFields> CallMount(const fs::ControlClient& mount, const fs::ControlRequest& request,
-                                    const std::string& activity,
-                                    std::vector<fs::ControlFields>* rows = nullptr) {
-  ProgressLine line(activity);
-  return mount.Call(request, CollectProgress(&line, rows));
+Connections::Access AccessFor(const fs::ControlRequest& request) {
+  return request.command.ends_with("_list") ? Connections::kRead : Connections::kWrite;
 }
 
-// Receives the progress of a command that runs in this process.
-class InProcessReply : public vfs::ControlReply {
- public:
-  explicit InProcessReply(ProgressHandler handler) : handler_(std::move(handler)) {}
-
-  bool Send(std::string_view text) override {
-    const auto line = fs::DecodeControlLine(text);
-    if (line) handler_(line->fields);
-    return line.has_value();
-  }
-  bool cancelled() const override { return false; }
-  bool opened_for_writing() const override { return true; }
-
- private:
-  const ProgressHandler handler_;
-};
-
-// Runs a command in the mount that contains `args.path`, or else opens the file system that it names.
-Result<fs::ControlFields> CallFileSystem(const SnapshotArgs& args, const fs::ControlRequest& request,
-                                         const std::string& activity,
+Result<fs::ControlFields> CallFileSystem(Connections& connections, const SnapshotArgs& args,
+                                         const fs::ControlRequest& request, const std::string& activity,
                                          std::vector<fs::ControlFields>* rows = nullptr) {
-  const auto mount = fs::ControlClient::For(args.path);
-  if (mount) return CallMount(*mount, request, activity, rows);
-  // Do not bypass a mount that is unusable, because it may have restrictions or unwritten data.
-  if (fs::FindMount(fs::AbsolutePath(args.path))) return Fail(mount.error());
-  ASSIGN_OR_RETURN(const std::string source, ResolveSource(args.path, args.mds, Prefer::kPath));
-  if (!fs::IsClusterSource(source) && !IsStandaloneDir(source)) return Fail(mount.error());
-
-  std::vector<std::string> options;
-  if (request.command.ends_with("_list")) options.emplace_back("read-only");
-  ASSIGN_OR_RETURN(const auto settings, library::MakeClientSettings(source, options, /*identity=*/nullptr));
-  ProgressLine line(activity);
-  ASSIGN_OR_RETURN(const auto session, library::Session::Open(settings, /*parent=*/nullptr));
-  InProcessReply reply(CollectProgress(&line, rows));
-  fs::ControlProgress progress(reply);
-  auto result = fs::RunControlCommand(session->context().file_system, request, progress);
-  if (const Status closed = session->Close(); result && !closed.ok()) return Fail(closed);
-  return result;
+  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, AccessFor(request)));
+  return CallWithProgress(target, request, activity, rows);
 }
 
-Status RunSnapshotCreate(const SnapshotArgs& args) {
+Status RunSnapshotCreate(Connections& connections, const SnapshotArgs& args) {
   ASSIGN_OR_RETURN(const auto created,
-                   CallFileSystem(args, {"snapshot_create", {{"name", Base64Encode(args.name)}}},
+                   CallFileSystem(connections, args, {"snapshot_create", {{"name", Base64Encode(args.name)}}},
                                   "creating the snapshot"));
   PrintResult(args.json, FieldsToJson(created), fmt::format("created the snapshot '{}'\n", args.name));
   return {};
 }
 
-Status RunSnapshotDelete(const SnapshotArgs& args) {
+Status RunSnapshotDelete(Connections& connections, const SnapshotArgs& args) {
   ASSIGN_OR_RETURN(const auto deleted,
-                   CallFileSystem(args, {"snapshot_delete", {{"name", Base64Encode(args.name)}}},
+                   CallFileSystem(connections, args, {"snapshot_delete", {{"name", Base64Encode(args.name)}}},
                                   "deleting the snapshot"));
   PrintResult(args.json, FieldsToJson(deleted), fmt::format("deleted the snapshot '{}'\n", args.name));
   return {};
 }
 
-Status RunSnapshotList(const SnapshotArgs& args) {
+Status RunSnapshotList(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(
-      admin::StatusOnly(CallFileSystem(args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(
+      CallFileSystem(connections, args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
   Table table({{"NAME"}, {"CREATED"}, {"RETAINED", Table::kRight}, {"UNIQUE", Table::kRight}});
   for (const auto& row : rows)
     table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"), SizeIn(row, "retained_bytes"),
@@ -150,9 +105,9 @@ Status RunSnapshotList(const SnapshotArgs& args) {
   return {};
 }
 
-Status RunSnapshotDiff(const SnapshotArgs& args) {
+Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(args,
+  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(connections, args,
                                                    {"snapshot_diff",
                                                     {{"old", Base64Encode(args.name)},
                                                      {"new", Base64Encode(args.other)},
@@ -164,7 +119,7 @@ Status RunSnapshotDiff(const SnapshotArgs& args) {
   return {};
 }
 
-Status RunSchedule(const SnapshotArgs& args) {
+Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
   fs::ControlFields changes;
   for (const auto& [name, value] : {std::pair("hourly", args.hourly), std::pair("daily", args.daily),
                                     std::pair("weekly", args.weekly), std::pair("backups", args.backups)}) {
@@ -179,7 +134,8 @@ Status RunSchedule(const SnapshotArgs& args) {
       return {Code::kInvalid, "--every must be 'off' or at least 1s"};
     changes["backup_interval_s"] = static_cast<uint64_t>(every / std::chrono::seconds(1));
   }
-  ASSIGN_OR_RETURN(const auto schedule, CallFileSystem(args, {"schedule", changes}, "updating the schedule"));
+  ASSIGN_OR_RETURN(const auto schedule,
+                   CallFileSystem(connections, args, {"schedule", changes}, "updating the schedule"));
   const uint64_t interval = NumberIn(schedule, "backup_interval_s");
   PrintResult(
       args.json, FieldsToJson(schedule),
@@ -190,26 +146,26 @@ Status RunSchedule(const SnapshotArgs& args) {
   return {};
 }
 
-Status RunBackupCreate(const SnapshotArgs& args) {
-  ASSIGN_OR_RETURN(const auto backup, CallFileSystem(args, {"backup_create", {}}, "backing up"));
+Status RunBackupCreate(Connections& connections, const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(const auto backup, CallFileSystem(connections, args, {"backup_create", {}}, "backing up"));
   PrintResult(args.json, FieldsToJson(backup),
               fmt::format("created backup {} with {} in {}\n", NumberIn(backup, "id"),
                           CountOf(NumberIn(backup, "inodes"), "inode"), SizeIn(backup, "stored_bytes")));
   return {};
 }
 
-Result<std::vector<fs::ControlFields>> ShowBackups(const SnapshotArgs& args,
+Result<std::vector<fs::ControlFields>> ShowBackups(Connections& connections, const SnapshotArgs& args,
                                                    const fs::ControlFields& request) {
   const bool verify = request.contains("verify");
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(
-      CallFileSystem(args, {"backup_list", request}, verify ? "verifying" : "listing the backups", &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(connections, args, {"backup_list", request},
+                                                   verify ? "verifying" : "listing the backups", &rows)));
   Table table({{"BACKUP"}, {"CREATED"}, {"INODES", Table::kRight}, {"SIZE", Table::kRight}, {"STATE"}});
   for (const auto& row : rows) {
     const std::string state = row.contains("error") ? "unusable: " + TextIn(row, "error")
                               : verify              ? "verified"
                                                     : "complete";
-    const bool exposed = !row.contains("error") && !fs::FieldOr<bool>(row, "protected", false);
+    const bool exposed = !row.contains("error") && !FlagIn(row, "protected");
     table.AddRow(NumberIn(row, "id"), row.contains("created_ns") ? TimeIn(row, "created_ns") : "-",
                  NumberIn(row, "inodes"), SizeIn(row, "stored_bytes"),
                  state + (exposed ? ", but its objects are not protected" : ""));
@@ -218,19 +174,19 @@ Result<std::vector<fs::ControlFields>> ShowBackups(const SnapshotArgs& args,
   return rows;
 }
 
-Status RunBackupList(const SnapshotArgs& args) {
-  return admin::StatusOnly(ShowBackups(args, {}));
+Status RunBackupList(Connections& connections, const SnapshotArgs& args) {
+  return admin::StatusOnly(ShowBackups(connections, args, {}));
 }
 
-Status RunBackupVerify(const SnapshotArgs& args) {
+Status RunBackupVerify(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> all;
   if (!args.id && !args.all)
-    RETURN_IF_ERROR(
-        admin::StatusOnly(CallFileSystem(args, {"backup_list", {}}, "listing the backups", &all)));
+    RETURN_IF_ERROR(admin::StatusOnly(
+        CallFileSystem(connections, args, {"backup_list", {}}, "listing the backups", &all)));
   std::erase_if(all, [](const auto& row) { return row.contains("incomplete"); });
   fs::ControlFields request{{"verify", true}};
   if (args.id || !all.empty()) request["id"] = args.id ? *args.id : NumberIn(all.back(), "id");
-  ASSIGN_OR_RETURN(const auto rows, ShowBackups(args, request));
+  ASSIGN_OR_RETURN(const auto rows, ShowBackups(connections, args, request));
   if (rows.empty()) return {Code::kNotFound, "there is no such backup; 'curvefs backup create' makes one"};
   const auto bad = std::ranges::count_if(rows, [](const auto& row) { return row.contains("error"); });
   return bad == 0 ? Status()
@@ -238,69 +194,77 @@ Status RunBackupVerify(const SnapshotArgs& args) {
                                                        CountOf(static_cast<uint64_t>(bad), "backup")));
 }
 
-// The mount builds the copy under a temporary name, and the rename makes it appear at once.
-Status RunClone(const SnapshotArgs& args) {
-  std::filesystem::path target = std::filesystem::absolute(args.other).lexically_normal();
-  if (!target.has_filename()) target = target.parent_path();
-  ASSIGN_OR_RETURN(const fs::PathInMount source, fs::FindPathInMount(args.path));
-  ASSIGN_OR_RETURN(const fs::PathInMount parent, fs::FindPathInMount(target.parent_path() / "."));
-  if (source.device != parent.device)
-    return {Code::kCrossDevice, "the source and the target must be in the same mount; use cp between mounts"};
-  if (struct stat st{}; ::lstat(target.c_str(), &st) == 0) return FromErrno(EEXIST, args.other);
+// The client builds the copy under a temporary name, and the rename makes it appear at once.
+Status RunClone(Connections& connections, const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(FilePath target, connections.OpenFile(args.other, Connections::kWrite));
+  ASSIGN_OR_RETURN(const FilePath source, connections.Open(args.path, Connections::kRead));
+  std::filesystem::path path = std::filesystem::absolute(target.path).lexically_normal();
+  if (!path.has_filename()) path = path.parent_path();
+  target.path = path;
+  const FilePath parent{target.client, path.parent_path() / ".", path.parent_path()};
+  ASSIGN_OR_RETURN(const auto from, source.Stat(/*follow_link=*/false));
+  ASSIGN_OR_RETURN(const auto into, parent.Stat(/*follow_link=*/false));
+  if (source.client != parent.client || from.st_dev != into.st_dev)
+    return {Code::kCrossDevice,
+            "the source and the target must be in the same mount, or be URLs of the same file system; "
+            "otherwise use cp"};
+  if (target.Stat(/*follow_link=*/false)) return FromErrno(EEXIST, args.other);
   const std::string name = ".curvefs-clone-" + NewUuid();
   ASSIGN_OR_RETURN(
       const auto cloned,
-      CallMount(fs::ControlClient(parent),
-                {"clone", {{"source", source.inode}, {"parent", parent.inode}, {"name", name}}}, "cloning"));
-  const std::filesystem::path temporary = target.parent_path() / name;
-  std::error_code ignored;
-  if (::renameat2(AT_FDCWD, temporary.c_str(), AT_FDCWD, target.c_str(), RENAME_NOREPLACE) != 0) {
-    const Status failure = FromErrno(errno, "create " + args.other);
-    std::filesystem::remove_all(temporary, ignored);
-    return failure;
+      CallWithProgress(parent, {"clone", {{"source", from.st_ino}, {"parent", into.st_ino}, {"name", name}}},
+                       "cloning"));
+  if (const Status renamed = parent.Child(name).RenameTo(target, RENAME_NOREPLACE); !renamed.ok()) {
+    (void)parent.Child(name).Remove(S_ISDIR(from.st_mode));
+    return renamed;
   }
   // An fsync of the parent would receive the errors that are meant for other programs.
-  const std::filesystem::file_status status = std::filesystem::symlink_status(target, ignored);
-  const bool syncable = is_regular_file(status) || is_directory(status);
-  const int fd = ::open((syncable ? target : target.parent_path()).c_str(), O_RDONLY | O_CLOEXEC);
-  const Status synced = fd >= 0 && ::fsync(fd) == 0 ? Status() : FromErrno(errno, "sync " + args.other);
-  if (fd >= 0) ::close(fd);
-  RETURN_IF_ERROR(synced);
+  RETURN_IF_ERROR((S_ISREG(from.st_mode) || S_ISDIR(from.st_mode) ? target : parent).Sync());
   PrintResult(args.json, FieldsToJson(cloned),
               fmt::format("cloned {}\n", CountOf(NumberIn(cloned, "inodes"), "inode")));
   return {};
 }
 
 // Sends a trash command for a path that need not exist. The paths in `rows` are those that the caller sees.
-Result<fs::ControlFields> CallTrash(const SnapshotArgs& args, fs::ControlRequest request,
+Result<fs::ControlFields> CallTrash(Connections& connections, const SnapshotArgs& args,
+                                    fs::ControlRequest request,
                                     std::vector<fs::ControlFields>* rows = nullptr) {
+  // Inside a mount, a word is a deleted file, even if a file system has that name.
+  const bool is_entry = !args.path.contains('/') && FilePath::Local(".").Root();
+  ASSIGN_OR_RETURN(const FilePath file,
+                   is_entry ? FilePath::Local(args.path) : connections.Open(args.path, AccessFor(request)));
+  if (file.client) {
+    request.arguments["path"] = Base64Encode(std::filesystem::path(file.path).lexically_normal().string());
+    return CallWithProgress(file, request, "reading the trash", rows);
+  }
   std::error_code error;
-  std::filesystem::path path = std::filesystem::absolute(args.path, error);
+  std::filesystem::path path = std::filesystem::absolute(file.path, error);
   if (!error) path = std::filesystem::weakly_canonical(path, error);
   if (error) return Fail(FromErrno(error.value(), args.path));
   std::filesystem::path existing = path;
   while (!std::filesystem::exists(existing, error) && existing.has_relative_path())
     existing = existing.parent_path();
-  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(existing));
+  const FilePath found = FilePath::Local(existing);
+  if (const auto root = found.Root(); !root) return Fail(root.error());
   // The path may lead through a bind mount of a subdirectory.
   while (!fs::FindMount(existing) && existing.has_relative_path()) existing = existing.parent_path();
   ASSIGN_OR_RETURN(const fs::MountEntry via, fs::FindMount(existing));
   const std::string outside = via.mount_point == "/" ? "" : via.mount_point,
                     inside = via.root == "/" ? "" : via.root;
   request.arguments["path"] = Base64Encode(inside + path.string().substr(outside.size()));
-  auto result = CallMount(fs::ControlClient(found, /*any_user=*/true), request, "reading the trash", rows);
+  auto result = CallWithProgress(found, request, "reading the trash", rows);
   for (auto& row : rows != nullptr ? std::span(*rows) : std::span<fs::ControlFields>())
     row["path"] =
         Base64Encode(Base64Decode(TextIn(row, "path")).value_or("").replace(0, inside.size(), outside));
   return result;
 }
 
-Status RunTrashList(const SnapshotArgs& args) {
+Status RunTrashList(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(args, {"trash_list"}, &rows)));
+  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(connections, args, {"trash_list"}, &rows)));
   Table table({{"DELETED"}, {"UID", Table::kRight}, {"SIZE", Table::kRight}, {"PATH"}});
   for (const auto& row : rows) {
-    const bool is_dir = fs::FieldOr<bool>(row, "directory", false);
+    const bool is_dir = FlagIn(row, "directory");
     table.AddRow(TimeIn(row, "deleted_ns"), NumberIn(row, "uid"), is_dir ? "-" : SizeIn(row, "bytes"),
                  PathIn(row) + (is_dir ? "/" : ""));
   }
@@ -309,15 +273,15 @@ Status RunTrashList(const SnapshotArgs& args) {
   return {};
 }
 
-Status RunTrashEmpty(const SnapshotArgs& args) {
-  ASSIGN_OR_RETURN(const auto result, CallTrash(args, {"trash_empty"}));
+Status RunTrashEmpty(Connections& connections, const SnapshotArgs& args) {
+  ASSIGN_OR_RETURN(const auto result, CallTrash(connections, args, {"trash_empty"}));
   PrintResult(
       args.json, FieldsToJson(result),
       fmt::format("removed {} from the trash\n", CountOf(NumberIn(result, "removed"), "entry", "entries")));
   return {};
 }
 
-Status RunTrashRestore(const SnapshotArgs& args) {
+Status RunTrashRestore(Connections& connections, const SnapshotArgs& args) {
   if (args.all && args.since) return {Code::kInvalid, "give either --all or --since"};
   fs::ControlRequest request{"trash_restore"};
   if (args.all || args.since) {
@@ -325,7 +289,7 @@ Status RunTrashRestore(const SnapshotArgs& args) {
                      args.all ? Timestamp() : config::ParsePastTime(*args.since, Clock::System().Wall()));
     request.arguments["since_ns"] = static_cast<uint64_t>(std::max<int64_t>(since.ns, 0));
   }
-  ASSIGN_OR_RETURN(const auto result, CallTrash(args, std::move(request)));
+  ASSIGN_OR_RETURN(const auto result, CallTrash(connections, args, std::move(request)));
   const auto entries = [&](const char* name) { return CountOf(NumberIn(result, name), "entry", "entries"); };
   std::string text = "restored " + entries("restored");
   if (NumberIn(result, "older") > 0)
@@ -358,25 +322,13 @@ Status RunTrashRestore(const SnapshotArgs& args) {
 
 // Adds a command whose first argument is a path.
 Command& AddPathCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& args, const std::string& name,
-                        std::string summary, Status (*run)(const SnapshotArgs&), std::string example,
-                        std::string path_name, std::string path_help) {
+                        std::string summary, Status (*run)(Connections&, const SnapshotArgs&),
+                        std::string example, std::string path_name = "FS") {
   Command& command = parent.AddCommand(name, std::move(summary));
-  command.AddPositional(std::move(path_name), &args->path, std::move(path_help)).Required();
+  command.AddPositional(std::move(path_name), &args->path, kAnyPathHelp).Required();
   AddJsonFlag(command, &args->json);
   command.AddExample(std::move(example));
-  command.SetAction([args, run] { return run(*args); });
-  return command;
-}
-
-// Adds a command whose first argument is a file system.
-Command& AddWholeFsCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& args,
-                           const std::string& name, std::string summary, Status (*run)(const SnapshotArgs&),
-                           std::string example) {
-  Command& command = AddPathCommand(
-      parent, args, name, std::move(summary), run, std::move(example), "FS",
-      "Any path in a mount, the name or URL of a cluster file system, or the directory of an unmounted "
-      "standalone one. Without a mount, the CURVEFS_* variables supply the mount options.");
-  AddMdsAddressOption(command, &args->mds);
+  Connections::SetAction(command, [args, run](Connections& connections) { return run(connections, *args); });
   return command;
 }
 
@@ -388,29 +340,29 @@ void AddSnapshotCommand(Command& parent) {
   group.SetDescription(
       "A snapshot is one consistent moment of the whole file system. Users read it at MNT/.snapshots/NAME.");
   group.AddExample("curvefs snapshot create /mnt before-upgrade");
-  AddWholeFsCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
-                    "curvefs snapshot create /mnt before-upgrade")
+  AddPathCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
+                 "curvefs snapshot create /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the new snapshot.")
       .Required();
-  AddWholeFsCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
-                    "curvefs snapshot list /mnt")
+  AddPathCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
+                 "curvefs snapshot list /mnt")
       .SetDescription(
           "RETAINED is the data that the snapshot has and the live file system does not. UNIQUE is the part "
           "of it that "
           "no other snapshot or backup has, which deleting the snapshot returns.");
-  AddWholeFsCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
-                    "curvefs snapshot delete /mnt before-upgrade")
+  AddPathCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
+                 "curvefs snapshot delete /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the snapshot.")
       .Required();
-  Command& diff = AddWholeFsCommand(group, args, "diff", "List the paths that have changed since a snapshot",
-                                    &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
+  Command& diff = AddPathCommand(group, args, "diff", "List the paths that have changed since a snapshot",
+                                 &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
   diff.SetDescription(
       "Each path is marked as added (+), removed (-) or modified (M). A rename is a removal and an "
       "addition.");
   diff.AddPositional("OLD", &args->name, "Name of the earlier snapshot.").Required();
   diff.AddPositional("NEW", &args->other, "Name of the later snapshot. Default: the present.");
-  Command& schedule = AddWholeFsCommand(group, args, "schedule", "Show or set the schedule of snapshots",
-                                        &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
+  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
+                                     &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
   schedule.SetDescription(
       "The mounts follow the schedule. A count of 0 stops taking snapshots of that kind, and leaves the "
       "existing ones.");
@@ -426,16 +378,16 @@ void AddBackupCommand(Command& parent) {
       "With a backup, the data store alone is enough for 'curvefs restore'. If the data is in S3, the mounts "
       "create one every hour.");
   group.AddExample("curvefs backup create /mnt");
-  AddWholeFsCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
-                    "curvefs backup create /mnt");
-  AddWholeFsCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
+  AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
+                 "curvefs backup create /mnt");
+  AddPathCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
   Command& verify =
-      AddWholeFsCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
-                        &RunBackupVerify, "curvefs backup verify /mnt");
+      AddPathCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
+                     &RunBackupVerify, "curvefs backup verify /mnt");
   verify.AddOption("--backup", "ID", &args->id, "The backup to check. Default: the newest.");
   verify.AddFlag("--all", &args->all, "Check all backups.");
-  Command& schedule = AddWholeFsCommand(group, args, "schedule", "Show or set the schedule of backups",
-                                        &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
+  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
+                                     &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
   schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");
   schedule.AddOption("--keep", "N", &args->backups,
                      "Number of backups to retain, including manual ones. Default: 24.");
@@ -443,35 +395,37 @@ void AddBackupCommand(Command& parent) {
 
 void AddCloneCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
-  Command& command = AddPathCommand(parent, args, "clone", "Copy a tree without copying its data", &RunClone,
-                                    "curvefs clone /mnt/.snapshots/monday/project /mnt/project-monday", "SRC",
-                                    "A file or directory in a mount or in one of its snapshots.");
+  Command& command =
+      AddPathCommand(parent, args, "clone", "Copy a tree without copying its data", &RunClone,
+                     "curvefs clone /mnt/.snapshots/monday/project /mnt/project-monday", "SRC");
   command.SetDescription(
-      "DST appears whole or not at all. Owners, modes, times, extended attributes and hard links are "
+      "SRC may be in a snapshot. DST appears whole or not at all. Owners, modes, times, extended attributes "
+      "and hard links are "
       "preserved. Only root "
       "and the user who mounted the file system can run this command.");
-  command.AddPositional("DST", &args->other, "A new name in the same mount.").Required();
+  command
+      .AddPositional("DST", &args->other, "A new path in the same mount, or a URL in the same file system.")
+      .Required();
 }
 
 void AddTrashCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
   Command& group = parent.AddCommand("trash", "List, restore or purge deleted files");
   group.SetDescription(
-      "Users see the entries that they own, and those that were deleted from their directories.");
+      "PATH need not exist any more. Users see the entries that they own, and those that were deleted from "
+      "their directories.");
   group.AddExample("curvefs trash restore /mnt/project");
-  const char* path_help = "A path in a mount, which need not exist any more.";
   AddPathCommand(group, args, "list", "List what was deleted at or below a path", &RunTrashList,
-                 "curvefs trash list /mnt/project", "PATH", path_help);
-  Command& restore =
-      AddPathCommand(group, args, "restore", "Restore the last deletion at or below a path", &RunTrashRestore,
-                     "curvefs trash restore /mnt/project", "PATH", path_help);
+                 "curvefs trash list /mnt/project", "PATH");
+  Command& restore = AddPathCommand(group, args, "restore", "Restore the last deletion at or below a path",
+                                    &RunTrashRestore, "curvefs trash restore /mnt/project", "PATH");
   restore.SetDescription(
       "A deletion is what one process, such as rm -rf, has removed. Existing files are never replaced.");
   restore.AddOption("--since", "TIME", &args->since,
                     "Restore all deletions since a time, or of an age such as 10m.");
   restore.AddFlag("--all", &args->all, "Restore all deletions.");
   AddPathCommand(group, args, "empty", "Permanently remove what was deleted at or below a path",
-                 &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH", path_help);
+                 &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH");
 }
 
 }  // namespace curvefs::cli

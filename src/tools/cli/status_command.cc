@@ -10,6 +10,7 @@
 #include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -87,7 +88,8 @@ void PrintOperators(const proto::GetOperatorsResponse& r) {
 Result<int> RunMountStatus(const StatusArgs& args) {
   if (args.operators || args.scrub)
     return Fail(Code::kInvalid, "--operators and --scrub apply to a cluster; omit MNT");
-  ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(args.mount_point));
+  ASSIGN_OR_RETURN(const std::string path, ResolveMountPoint(args.mount_point, args.cluster.mds));
+  ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(path));
   ASSIGN_OR_RETURN(const admin::HealthCheck check, admin::CheckLostChanges(mount.mount_point()));
   args.json ? PrintJson({{"checks", admin::ChecksToJson({check})}})
             : PrintChecks({check}, /*max_findings=*/SIZE_MAX);
@@ -129,8 +131,9 @@ Result<int> RunOkToStop(const StopArgs& args) {
 }
 
 Result<int> RunDoctor(const DoctorArgs& args) {
+  ASSIGN_OR_RETURN(const std::string path, ResolveMountPoint(args.mount_point, args.cluster.mds));
   std::optional<ProgressLine> progress(std::in_place, "examining");
-  ASSIGN_OR_RETURN(admin::Diagnosis diagnosis, admin::Diagnose(args.mount_point, args.cluster));
+  ASSIGN_OR_RETURN(admin::Diagnosis diagnosis, admin::Diagnose(path, args.cluster));
   progress.reset();
   Json json{{"version", CURVEFS_VERSION}, {"checks", admin::ChecksToJson(diagnosis.checks)}};
   if (!args.json) PrintChecks(diagnosis.checks);
@@ -164,7 +167,8 @@ void AddStatusCommand(Command& parent) {
       "Exit codes: 0 healthy; 1 degraded (the cluster works, but needs attention); 4 broken (requests fail, "
       "or replicas "
       "differ); 8 no MDS is reachable; 16 usage error.");
-  command.AddPositional("MNT", &args->mount_point, "A mount point.");
+  command.AddPositional("MNT", &args->mount_point,
+                        "A mount point, or a file system that is mounted once on this machine.");
   command.AddFlag("--scrub", &args->scrub,
                   "Compare the replicas of all copysets now, and wait for that until --timeout.");
   command
@@ -210,7 +214,8 @@ void AddDoctorCommand(Command& parent) {
       "store. For a "
       "cluster mount, or with --mds, also checks the network and the cluster.\n\n"
       "Exit codes: 0 no problem; 1 warnings; 4 errors; 8 the check failed; 16 usage error.");
-  command.AddPositional("MNT", &args->mount_point, "A mount point.");
+  command.AddPositional("MNT", &args->mount_point,
+                        "A mount point, or a file system that is mounted once on this machine.");
   command.AddOption("--bundle", "FILE", &args->bundle,
                     "Write the results, the settings, the counters and the end of the mount's log to a new "
                     ".tar.gz file, without secrets.");

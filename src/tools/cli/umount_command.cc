@@ -7,13 +7,15 @@
 #include "common/base/format.h"
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 
 namespace curvefs::cli {
 namespace {
 
 struct UmountArgs {
-  std::string mount_point;
+  std::string mount_point, mds;
   mount::UnmountOptions options;
 };
 
@@ -45,7 +47,10 @@ void AddUmountCommand(Command& parent) {
   auto args = std::make_shared<UmountArgs>();
   Command& command = parent.AddCommand("umount", "Unmount a file system and wait until its data is stored");
   command.SetDescription("Users other than root need fusermount3, from the package fuse3.");
-  command.AddPositional("MNT", &args->mount_point, "The mount point.").Required();
+  command
+      .AddPositional("MNT", &args->mount_point,
+                     "A mount point, or a file system that is mounted once on this machine.")
+      .Required();
   command.AddFlag(
       "--lazy", &args->options.lazy,
       "Detach the mount now, even if it is in use, and do not wait. Its process exits when the last "
@@ -60,7 +65,11 @@ void AddUmountCommand(Command& parent) {
       "0s, there is no limit.");
   command.AddExample("curvefs umount /mnt");
   command.AddExample("curvefs umount /mnt --timeout 30s");
-  command.SetAction([args] { return RunUmount(*args); });
+  AddMdsAddressOption(command, &args->mds);
+  command.SetAction([args]() -> Status {
+    ASSIGN_OR_RETURN(args->mount_point, ResolveMountPoint(args->mount_point, args->mds));
+    return RunUmount(*args);
+  });
 }
 
 int UmountHelperMain(int argc, char** argv) {

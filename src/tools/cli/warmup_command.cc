@@ -3,11 +3,11 @@
 #include <map>
 #include <memory>
 
-#include "client/control/control_client.h"
 #include "client/control/warmup.h"
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/connections.h"
 #include "tools/cli/output.h"
 
 namespace curvefs::cli {
@@ -30,43 +30,43 @@ struct WarmupTotals {
 };
 
 // Sends the paths to their mounts in batches. An invalid path is reported and skipped.
-Status SendWarmupRequests(const WarmupArgs& args, WarmupTotals* totals) {
-  std::map<std::string, std::vector<uint64_t>> inodes_by_mount;
+Status SendWarmupRequests(Connections& connections, const WarmupArgs& args, WarmupTotals* totals) {
+  std::map<FilePath, std::vector<uint64_t>> inodes_by_root;
   std::optional<ProgressLine> progress;
   if (!args.quiet) progress.emplace(args.check ? "checking" : args.evict ? "evicting" : "downloading");
   const auto show_progress = [&](const fs::ControlFields& fields) {
-    const auto counter = [&](const char* name) { return fs::FieldOr<uint64_t>(fields, name, 0); };
+    const auto counter = [&](const char* name) { return NumberIn(fields, name); };
     if (progress)
       progress->ShowCount(
           totals->counters["objects"] + counter("done"),
           totals->counters["objects"] + std::max(counter("objects"), counter("expected_objects")), "objects");
   };
-  const auto flush = [&](const std::string& mount_point) -> Status {
+  const auto flush = [&](const FilePath& root) -> Status {
     std::vector<uint64_t> inodes;
-    inodes.swap(inodes_by_mount[mount_point]);
+    inodes.swap(inodes_by_root[root]);
     if (inodes.empty()) return {};
     const fs::ControlRequest request{"warmup",
                                      {{"inodes", std::move(inodes)},
                                       {"check", args.check},
                                       {"evict", args.evict},
                                       {"threads", args.threads}}};
-    ASSIGN_OR_RETURN(const fs::ControlFields result,
-                     fs::ControlClient(mount_point).Call(request, show_progress));
-    for (const char* name : kWarmupCounters) totals->counters[name] += fs::FieldOr<uint64_t>(result, name, 0);
-    if (totals->first_failure.empty())
-      totals->first_failure = fs::FieldOr<std::string>(result, "failure", "");
+    ASSIGN_OR_RETURN(const fs::ControlFields result, root.Call(request, show_progress));
+    for (const char* name : kWarmupCounters) totals->counters[name] += NumberIn(result, name);
+    if (totals->first_failure.empty()) totals->first_failure = TextIn(result, "failure");
     return {};
   };
   const auto add = [&](const std::string& path) -> Status {
-    const auto target = fs::FindPathInMount(path);
-    if (!target) {
+    ASSIGN_OR_RETURN(const FilePath file, connections.Open(path, Connections::kRead));
+    const auto st = file.Stat(/*follow_link=*/false);
+    const auto root = st ? file.Root() : Fail(st.error());
+    if (!root) {
       totals->has_invalid_path = true;
-      config::ReportError("warmup", target.error(), kExitFailed);
+      config::ReportError("warmup", root.error(), kExitFailed);
       return {};
     }
-    auto& inodes = inodes_by_mount[target->mount_point];
-    inodes.push_back(target->inode);
-    return inodes.size() < kMaxInodesPerRequest ? Status() : flush(target->mount_point);
+    auto& inodes = inodes_by_root[*root];
+    inodes.push_back(st->st_ino);
+    return inodes.size() < kMaxInodesPerRequest ? Status() : flush(*root);
   };
   for (const std::string& path : args.paths) {
     if (path != "-") {
@@ -77,13 +77,13 @@ Status SendWarmupRequests(const WarmupArgs& args, WarmupTotals* totals) {
       if (!line.empty()) RETURN_IF_ERROR(add(line));
     }
   }
-  for (const auto& [mount_point, inodes] : inodes_by_mount) RETURN_IF_ERROR(flush(mount_point));
+  for (const auto& [root, inodes] : inodes_by_root) RETURN_IF_ERROR(flush(root));
   return {};
 }
 
-Result<int> RunWarmup(const WarmupArgs& args) {
+Result<int> RunWarmup(Connections& connections, const WarmupArgs& args) {
   WarmupTotals totals;
-  if (const Status s = SendWarmupRequests(args, &totals); !s.ok())
+  if (const Status s = SendWarmupRequests(connections, args, &totals); !s.ok())
     return config::ReportError("warmup", s, kExitFailed);
   auto& counters = totals.counters;
   Json json;
@@ -107,15 +107,12 @@ void AddWarmupCommand(Command& parent) {
   auto args = std::make_shared<WarmupArgs>();
   Command& command = parent.AddCommand("warmup", "Download files into a mount's disk cache ahead of time");
   command.SetDescription(
-      "The mount must use --cache-dir. The totals count only stored objects, so they exclude buffered writes "
+      "Directories are processed recursively. With -, paths are read from standard input, one per line. A "
+      "mount must use --cache-dir; without a mount, give -o cache-dir=DIR.\n\n"
+      "The totals count only stored objects, so they exclude buffered writes "
       "and small files that are stored in the metadata. Only root and the user who mounted the file system "
       "can run this command.");
-  command
-      .AddPositional("PATH", &args->paths,
-                     "Files in a mount, or directories to process recursively. With -, paths are read from "
-                     "standard input, one per line.")
-      .Required()
-      .Repeated();
+  command.AddPositional("PATH", &args->paths, kAnyPathHelp).Required().Repeated();
   command.AddFlag("--check", &args->check, "Only report how much of the data is cached.");
   command.AddFlag("--evict", &args->evict, "Remove the files from the cache, except for pending uploads.")
       .Excludes("--check");
@@ -126,7 +123,8 @@ void AddWarmupCommand(Command& parent) {
   command.AddExample("curvefs warmup /mnt/dataset");
   command.AddExample("curvefs warmup --check /mnt");
   command.AddExample("find /mnt -name '*.idx' | curvefs warmup --threads 32 -");
-  command.SetActionWithExitCode([args] { return RunWarmup(*args); });
+  Connections::SetActionWithExitCode(
+      command, [args](Connections& connections) { return RunWarmup(connections, *args); });
 }
 
 }  // namespace curvefs::cli

@@ -27,53 +27,48 @@ namespace {
 Result<ControlFields> Compact(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
   client::MetaClient& meta = fs.meta();
   vfs::Vfs& vfs = fs.vfs();
-  const InodeId top = InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), meta.root());
+  const InodeId top = InodeIdOf(NumberIn(arguments, "inode"), meta.root());
   if (!top) return Fail(Code::kInvalid, "the command 'compact' needs the argument 'inode'");
-  ASSIGN_OR_RETURN(curvefs::meta::Inode inode, meta.GetInode(top));
+  ASSIGN_OR_RETURN(meta::Inode inode, meta.GetInode(top));
   uint64_t files = 0, changed = 0, failed = 0;
   Status first;  // The first error. The remaining files are still compacted.
   vfs::ReadCost sum_before, sum_after;
   uint64_t done_bytes = 0, total_bytes = 0;
-  RETURN_IF_ERROR(WalkTree(meta, inode, [&](const std::string&, const curvefs::meta::Inode& at) {
+  RETURN_IF_ERROR(WalkTree(meta, inode, [&](const std::string&, const meta::Inode& at) {
     total_bytes += at.is_file() ? at.bytes : 0;
-    return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+    return progress.CheckCancelled();
   }));
-  SteadyTime next_report{};
   const auto report = [&](uint64_t more_bytes) {
-    if (Clock::System().Steady() < next_report) return !progress.cancelled();
-    next_report = Clock::System().Steady() + std::chrono::milliseconds(200);
-    return progress.Report({{"done_bytes", done_bytes + more_bytes}, {"total_bytes", total_bytes}});
+    return progress.ReportPeriodically(
+        [&] { return ControlFields{{"done_bytes", done_bytes + more_bytes}, {"total_bytes", total_bytes}}; });
   };
-  RETURN_IF_ERROR(
-      WalkTree(meta, inode, [&](const std::string& path, const curvefs::meta::Inode& at) -> Status {
-        if (progress.cancelled()) return Code::kInterrupted;
-        if (!at.is_file()) return {};
-        auto before = vfs.admin().CostOfReading(at.id);
-        Status s = before ? vfs.admin().Compact(
-                                at.id, [&](uint64_t offset) { return report(std::min(offset, at.bytes)); })
-                          : before.error();
-        done_bytes += at.bytes;
-        auto after = s.ok() ? vfs.admin().CostOfReading(at.id) : before;
-        if (s.ok() && !after) s = after.error();
-        if (s.code() == Code::kNotFound) return {};  // The file has been deleted.
-        if (s.code() == Code::kInterrupted) return s;
-        if (!s.ok()) {
-          if (failed++ == 0) first = {s.code(), path + ": " + s.message()};
-          return {};
-        }
-        ++files;
-        sum_before += *before;
-        sum_after += *after;
-        if (*before == *after) return {};
-        ++changed;
-        return progress.Report({{"path", path},
-                                {"objects_before", before->objects},
-                                {"requests_before", before->requests},
-                                {"objects_after", after->objects},
-                                {"requests_after", after->requests}})
-                   ? Status()
-                   : Status(Code::kInterrupted);
-      }));
+  RETURN_IF_ERROR(WalkTree(meta, inode, [&](const std::string& path, const meta::Inode& at) -> Status {
+    if (progress.cancelled()) return Code::kInterrupted;
+    if (!at.is_file()) return {};
+    auto before = vfs.admin().CostOfReading(at.id);
+    Status s = before ? vfs.admin().Compact(
+                            at.id, [&](uint64_t offset) { return report(std::min(offset, at.bytes)).ok(); })
+                      : before.error();
+    done_bytes += at.bytes;
+    auto after = s.ok() ? vfs.admin().CostOfReading(at.id) : before;
+    if (s.ok() && !after) s = after.error();
+    if (s.code() == Code::kNotFound) return {};  // The file has been deleted.
+    if (s.code() == Code::kInterrupted) return s;
+    if (!s.ok()) {
+      if (failed++ == 0) first = {s.code(), path + ": " + s.message()};
+      return {};
+    }
+    ++files;
+    sum_before += *before;
+    sum_after += *after;
+    if (*before == *after) return {};
+    ++changed;
+    return progress.Report({{"path", path},
+                            {"objects_before", before->objects},
+                            {"requests_before", before->requests},
+                            {"objects_after", after->objects},
+                            {"requests_after", after->requests}});
+  }));
   if (failed > 0)
     return Fail(first.code(), fmt::format("{} of {} files could not be compacted; the first error was: {}",
                                           failed, files + failed, first.message()));
@@ -131,11 +126,10 @@ ControlFields OwnerFields(const client::Limit& q) {
 Result<InodeId> QuotaSubject(FileSystem& fs, const ControlFields& arguments) {
   for (const auto& [name, subject] :
        {std::pair("uid", &meta::UserSubject), std::pair("gid", &meta::GroupSubject)}) {
-    if (arguments.contains(name))
-      return subject(static_cast<uint32_t>(FieldOr<uint64_t>(arguments, name, 0)));
+    if (arguments.contains(name)) return subject(static_cast<uint32_t>(NumberIn(arguments, name)));
   }
   ASSIGN_OR_RETURN(meta::Inode dir,
-                   fs.meta().GetInode(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.meta().root())));
+                   fs.meta().GetInode(InodeIdOf(NumberIn(arguments, "inode"), fs.meta().root())));
   if (!dir.is_dir()) return Fail(Code::kNotDirectory, "only directories have quotas");
   return dir.id;
 }
@@ -166,28 +160,24 @@ Result<ControlFields> QuotaOf(FileSystem& fs, InodeId dir) {
 Result<ControlFields> SetQuota(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
   ASSIGN_OR_RETURN(const InodeId subject, QuotaSubject(fs, arguments));
   ASSIGN_OR_RETURN(ControlFields now, QuotaOf(fs, subject));
-  const meta::Quota quota{FieldOr<uint64_t>(arguments, "bytes", FieldOr<uint64_t>(now, "bytes", 0)),
-                          FieldOr<uint64_t>(arguments, "inodes", FieldOr<uint64_t>(now, "inodes", 0))};
+  const meta::Quota quota{FieldOr<uint64_t>(arguments, "bytes", NumberIn(now, "bytes")),
+                          FieldOr<uint64_t>(arguments, "inodes", NumberIn(now, "inodes"))};
   if (IsSnapshotInode(subject)) return Fail(Code::kReadOnly);
   RETURN_IF_ERROR(fs.meta().quotas().SetQuota(subject, quota));
   return QuotaOf(fs, subject);
 }
 
 Result<ControlFields> ListQuotas(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
-  uint64_t n = 0;
   ASSIGN_OR_RETURN(const std::vector<client::Limit> quotas, fs.meta().quotas().ListQuotas());
   for (const client::Limit& q : quotas) {
-    const auto path = PathOf(fs.meta(), q.dir);
-    if (!path) continue;
-    if (!progress.Report(QuotaFields(q, *path))) return Fail(Code::kInterrupted);
-    ++n;
+    if (const auto path = PathOf(fs.meta(), q.dir)) RETURN_IF_ERROR(progress.Report(QuotaFields(q, *path)));
   }
-  return ControlFields{{"quotas", n}};
+  return ControlFields();
 }
 
 // The command "quota_check". Recounts the usage and reports each directory whose counters were wrong.
 Result<ControlFields> CheckQuotas(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
-  const bool repair = FieldOr<bool>(arguments, "repair", false);
+  const bool repair = FlagIn(arguments, "repair");
   ASSIGN_OR_RETURN(client::DirUsage used, fs.vfs().admin().DirectoryUsage(fs.meta().root()));
   ASSIGN_OR_RETURN(std::vector<InodeId> wrong, fs.meta().quotas().CheckUsage(repair));
   for (InodeId dir : wrong) {
@@ -195,12 +185,10 @@ Result<ControlFields> CheckQuotas(FileSystem& fs, const ControlFields& arguments
         meta::IsOwnerSubject(dir)
             ? fmt::format("{} {}", meta::IsGroupSubject(dir) ? "group" : "user", meta::UidOrGidOf(dir))
             : PathOf(fs.meta(), dir).value_or("?");
-    if (!progress.Report({{"inode", dir.value}, {"path", name}})) return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report({{"inode", dir.value}, {"path", name}}));
   }
-  return ControlFields{{"wrong", uint64_t{wrong.size()}},
-                       {"repaired", repair ? uint64_t{wrong.size()} : uint64_t{0}},
-                       {"files", used.files},
-                       {"directories", used.subdirs}};
+  return ControlFields{
+      {"wrong", uint64_t{wrong.size()}}, {"files", used.files}, {"directories", used.subdirs}};
 }
 
 Result<ControlFields> GetQuota(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
@@ -211,9 +199,9 @@ Result<ControlFields> GetQuota(FileSystem& fs, const ControlFields& arguments, C
 Result<ControlFields> ReportOwners(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   ASSIGN_OR_RETURN(const std::vector<client::Limit> owners, OwnerUsage(fs));
   for (const client::Limit& owner : owners) {
-    if (!progress.Report(OwnerFields(owner))) return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report(OwnerFields(owner)));
   }
-  return ControlFields{{"owners", uint64_t{owners.size()}}};
+  return ControlFields();
 }
 
 // The command "remount", sent after the kernel flags have changed. It needs no right, because the flags come
@@ -224,12 +212,12 @@ Result<ControlFields> NoteRemount(FileSystem& fs, const ControlFields&, ControlP
   return ControlFields{};
 }
 
-// The command "locks". Reports each holder and waiter of the locks on the argument "inode". Fails with
-// kNotSupported on a standalone file system, whose locks the kernel manages.
+// The command "locks". Reports each holder and waiter of the locks on the argument "inode". Reports
+// none on a standalone file system, whose locks the kernel manages.
 Result<ControlFields> ReportLocks(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
+  if (!fs.is_cluster()) return ControlFields();
   const client::MetadataTimeLimit limit(std::chrono::seconds(10));
-  ASSIGN_OR_RETURN(const auto locks,
-                   fs.meta().ListLocks(InodeIdOf(FieldOr<uint64_t>(arguments, "inode", 0), fs.root())));
+  ASSIGN_OR_RETURN(const auto locks, fs.meta().ListLocks(InodeIdOf(NumberIn(arguments, "inode"), fs.root())));
   for (const auto& [lock, client, waited] : locks) {
     const char* kind = lock.kind == meta::LockKind::kRange   ? "fcntl"
                        : lock.kind == meta::LockKind::kWhole ? "flock"
@@ -238,7 +226,7 @@ Result<ControlFields> ReportLocks(FileSystem& fs, const ControlFields& arguments
                          {"begin", lock.begin},       {"last", lock.last},
                          {"pid", uint64_t{lock.pid}}, {"client", client}};
     if (waited) fields["waited_ms"] = static_cast<uint64_t>(*waited / std::chrono::milliseconds(1));
-    if (!progress.Report(fields)) return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report(fields));
   }
   return ControlFields();
 }
@@ -275,8 +263,7 @@ Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, Control
 
 Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   for (const auto& [path, cause, reported] : fs.vfs().admin().ListLosses(/*find_paths=*/true)) {
-    if (!progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}))
-      return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}));
   }
   return ControlFields();
 }

@@ -15,20 +15,12 @@ namespace {
 
 // Paths are in base64, because JSON cannot hold bytes that are not UTF-8.
 Result<std::string> PathArgument(const ControlFields& arguments, const std::string& name) {
-  return Base64Decode(FieldOr<std::string>(arguments, name, ""));
+  return Base64Decode(TextIn(arguments, name));
 }
 
-Status ReportOrStop(ControlProgress& progress, const ControlFields& fields) {
-  return progress.Report(fields) ? Status() : Status(Code::kInterrupted);
-}
-
-// Reports "done" a few times per second.
 BackupProgress CountReporter(ControlProgress& progress) {
-  return [&progress, next = SteadyTime()](uint64_t done) mutable -> Status {
-    const SteadyTime now = Clock::System().Steady();
-    if (now < next) return progress.cancelled() ? Code::kInterrupted : Code::kOk;
-    next = now + std::chrono::milliseconds(200);
-    return ReportOrStop(progress, {{"done", done}});
+  return [&progress](uint64_t done) {
+    return progress.ReportPeriodically([done] { return ControlFields{{"done", done}}; });
   };
 }
 
@@ -66,7 +58,7 @@ Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields&, Control
       fields["retained_bytes"] = (*spaces)[SnapshotId(snapshot.id())].retained_bytes;
       fields["unique_bytes"] = (*spaces)[SnapshotId(snapshot.id())].unique_bytes;
     }
-    RETURN_IF_ERROR(ReportOrStop(progress, fields));
+    RETURN_IF_ERROR(progress.Report(fields));
   }
   return ControlFields();
 }
@@ -87,7 +79,7 @@ Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& argument
   SnapshotService& service = fs.snapshots();
   ASSIGN_OR_RETURN(const std::string old_name, PathArgument(arguments, "old"));
   ASSIGN_OR_RETURN(const std::string new_name, PathArgument(arguments, "new"));
-  const bool present = FieldOr<bool>(arguments, "present", false);
+  const bool present = FlagIn(arguments, "present");
   ASSIGN_OR_RETURN(const auto top, fs.snapshot_meta().OriginOf(fs.root()));
   ASSIGN_OR_RETURN(const proto::Snapshot from, client::FindSnapshot(service.client(), old_name));
   ASSIGN_OR_RETURN(const proto::Snapshot to, present ? service.Create("", proto::Snapshot::TEMPORARY)
@@ -95,7 +87,7 @@ Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& argument
   const Status compared = client::DiffSnapshots(
       service.client(), top.inode, SnapshotId(from.id()), SnapshotId(to.id()),
       [&](char change, const std::string& path) {
-        return ReportOrStop(progress, {{"change", std::string(1, change)}, {"path", Base64Encode(path)}});
+        return progress.Report({{"change", std::string(1, change)}, {"path", Base64Encode(path)}});
       });
   if (present)
     RETURN_IF_ERROR(service.Delete([&](const proto::Snapshot& other) { return other.id() == to.id(); }));
@@ -120,7 +112,7 @@ Result<ControlFields> SetSchedule(FileSystem& fs, const ControlFields& arguments
       s.set_weekly(count("weekly", s.weekly()));
       s.set_backups(count("backups", s.backups()));
       if (arguments.contains("backup_interval_s"))
-        s.set_backup_interval_s(FieldOr<uint64_t>(arguments, "backup_interval_s", 0));
+        s.set_backup_interval_s(NumberIn(arguments, "backup_interval_s"));
     }));
   }
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(service.client()));
@@ -152,14 +144,14 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
     fields["protected"] = std::ranges::any_of(catalog.snapshot(), [&](const proto::Snapshot& s) {
       return s.backup_id() == id && s.state() == proto::Snapshot::READY;
     });
-    if (manifest && FieldOr<bool>(arguments, "verify", false)) {
+    if (manifest && FlagIn(arguments, "verify")) {
       const auto missing = VerifyBackup(site.store, *manifest, site.keys, CountReporter(progress));
       if (!missing && missing.error().code() != Code::kCorrupt) return Fail(missing.error());
       if (!missing) fields["error"] = missing.error().message();
       if (missing && *missing > 0)
         fields["error"] = fmt::format("the objects of {} extents are missing", *missing);
     }
-    RETURN_IF_ERROR(ReportOrStop(progress, fields));
+    RETURN_IF_ERROR(progress.Report(fields));
   }
   return ControlFields();
 }
@@ -168,9 +160,9 @@ Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& argument
                                    ControlProgress& progress) {
   ASSIGN_OR_RETURN(const uint64_t inodes,
                    CloneTree(*fs.snapshot_meta().CopyWithPrivileges(), fs.snapshots().client(), fs.vfs(),
-                             InodeIdOf(FieldOr<uint64_t>(arguments, "source", 0), fs.root()),
-                             InodeIdOf(FieldOr<uint64_t>(arguments, "parent", 0), fs.root()),
-                             FieldOr<std::string>(arguments, "name", ""), CountReporter(progress)));
+                             InodeIdOf(NumberIn(arguments, "source"), fs.root()),
+                             InodeIdOf(NumberIn(arguments, "parent"), fs.root()), TextIn(arguments, "name"),
+                             CountReporter(progress)));
   return ControlFields{{"inodes", inodes}};
 }
 

@@ -23,7 +23,7 @@ std::optional<vfs::ControlUser> TrashUser(const FileSystem& fs, const ControlPro
 }
 
 Result<TrashIndex> LoadTrash(FileSystem& fs, const ControlFields& arguments, ControlProgress& progress) {
-  ASSIGN_OR_RETURN(std::string path, Base64Decode(FieldOr<std::string>(arguments, "path", "")));
+  ASSIGN_OR_RETURN(std::string path, Base64Decode(TextIn(arguments, "path")));
   while (path.ends_with('/')) path.pop_back();
   TrashIndex index(fs.meta(), TrashUser(fs, progress), std::move(path));
   RETURN_IF_ERROR(index.Load([&] { return progress.cancelled(); }));
@@ -41,12 +41,11 @@ Result<ControlFields> TrashList(FileSystem& fs, const ControlFields& arguments, 
     // On a standalone mount, a deleted file can still have dirty data.
     const meta::Inode inode =
         fs.meta().shared() ? entry->inode : fs.vfs().GetAttr(entry->inode.id).value_or(entry->inode);
-    if (!progress.Report({{"path", Base64Encode(entry->path)},
-                          {"directory", inode.is_dir()},
-                          {"uid", uint64_t{inode.uid}},
-                          {"bytes", inode.is_dir() ? 0 : inode.length},
-                          {"deleted_ns", static_cast<uint64_t>(entry->id().time.ns)}}))
-      return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report({{"path", Base64Encode(entry->path)},
+                                     {"directory", inode.is_dir()},
+                                     {"uid", uint64_t{inode.uid}},
+                                     {"bytes", inode.is_dir() ? 0 : inode.length},
+                                     {"deleted_ns", static_cast<uint64_t>(entry->id().time.ns)}}));
   }
   return ControlFields();
 }
@@ -55,13 +54,12 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
                                    ControlProgress& progress) {
   ASSIGN_OR_RETURN(TrashIndex index, LoadTrash(fs, arguments, progress));
   std::optional<Timestamp> since;
-  if (arguments.contains("since_ns"))
-    since = {static_cast<int64_t>(FieldOr<uint64_t>(arguments, "since_ns", 0))};
+  if (arguments.contains("since_ns")) since = {static_cast<int64_t>(NumberIn(arguments, "since_ns"))};
   const uint64_t losses = fs.vfs().CountLosses();
   ASSIGN_OR_RETURN(const TrashIndex::Restored restored,
                    index.Restore(since, [&](InodeId inode, std::string_view name) {
                      fs.vfs().kernel_cache().NoteExternalChange(inode, name);
-                     return progress.cancelled() ? Status(Code::kInterrupted) : Status();
+                     return progress.CheckCancelled();
                    }));
   RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));
   return ControlFields{
@@ -80,7 +78,7 @@ Result<ControlFields> TrashEmpty(FileSystem& fs, const ControlFields& arguments,
     const size_t n = std::min<size_t>(left.size(), meta::kMaxTrashEntriesPerOp);
     ASSIGN_OR_RETURN(const uint64_t dropped, client::DropFromTrash(fs.meta(), left.first(n)));
     left = left.subspan(n);
-    if (!progress.Report({{"done", removed += dropped}})) return Fail(Code::kInterrupted);
+    RETURN_IF_ERROR(progress.Report({{"done", removed += dropped}}));
   }
   RETURN_IF_ERROR(fs.vfs().SyncMetadata(losses));
   return ControlFields{{"removed", removed}};

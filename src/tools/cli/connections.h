@@ -1,0 +1,42 @@
+// Resolves the arguments of a command to FilePaths. A path in a mount is reached through that mount. Any
+// other file system is opened in this process, with the identity and the credentials of the caller.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "tools/cli/commands.h"
+#include "tools/cli/file_path.h"
+
+namespace curvefs::cli {
+
+// The help for an argument of Connections::Open.
+inline constexpr char kAnyPathHelp[] =
+    "A path in a mount, a URL, or the name or the standalone directory of a file system.";
+
+// The library clients of one command, one for each file system. Not thread-safe.
+class Connections {
+ public:
+  // The first argument that names a file system determines the access of its client.
+  enum Access { kRead, kWrite, kCreate };  // kCreate also creates a missing standalone file system.
+
+  // Adds --mds, --standalone and -o, and an action that calls `run` and then disconnects.
+  static void SetAction(Command& command, std::function<Status(Connections&)> run);
+  static void SetActionWithExitCode(Command& command, std::function<Result<int>(Connections&)> run);
+
+  // Accepts a URL or a local path. The file need not exist.
+  Result<FilePath> OpenFile(const std::string& text, Access access);
+  // Also accepts a name or a standalone directory, which stand for the root of that file system.
+  Result<FilePath> Open(const std::string& text, Access access);
+
+ private:
+  Result<FilePath> Connect(const std::string& source, Access access, FilePath file);
+
+  std::string mds_, standalone_;
+  std::vector<std::string> options_;
+  std::map<std::string, curvefs_t*> clients_;  // By source.
+};
+
+}  // namespace curvefs::cli
