@@ -4,7 +4,6 @@
 
 #include <cstdio>
 #include <cstdlib>
-#include <map>
 #include <optional>
 #include <string>
 #include <utility>
@@ -33,21 +32,6 @@ namespace curvefs::cmd {
 namespace {
 
 using metaserver::MetaServer;
-
-// Parses "1=HOST:PORT,2=HOST:PORT".
-Result<std::map<metaserver::MetaserverId, net::Address>> ParseJoin(const std::string& text) {
-  std::map<metaserver::MetaserverId, net::Address> peers;
-  for (const std::string& item : config::SplitList(text)) {
-    const size_t equals = item.find('=');
-    const uint64_t id = config::ParseCount(item.substr(0, equals)).value_or(0);
-    if (equals == item.npos || id == 0 || id > UINT32_MAX)
-      return Fail(Code::kInvalid, fmt::format("--join: '{}' is not ID=HOST:PORT", item));
-    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
-    if (!peers.emplace(id, address).second)
-      return Fail(Code::kInvalid, fmt::format("--join lists ID {} twice", id));
-  }
-  return peers;
-}
 
 // Returns the address of an auxiliary service: `text`, or by default the port `step` above `listen`. Returns
 // nullopt if `text` is "off".
@@ -114,10 +98,6 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   ASSIGN_OR_RETURN(options.advertise, AdvertisedAddress(config, options.listen));
   options.report = MakeServerReport(config);
   options.copyset.scrub_interval = config.scrub_interval;
-  ASSIGN_OR_RETURN(options.peers, ParseJoin(config.join));
-  for (const auto& [id, address] : options.peers) {
-    if (options.id == 0 && options.listen.port != 0 && address == options.listen) options.id = id;
-  }
   options.cluster = config.cluster;
   options.has_mds = !config.mds.empty();
   ASSIGN_OR_RETURN(options.tls, net::LoadTls(TlsOf(config)));
@@ -199,14 +179,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
   ASSIGN_OR_RETURN(auto options, ToServerOptions(config, engine));
   ASSIGN_OR_RETURN(auto mds, MakeMdsOptions(config));
   if (!mds.mds.empty()) {
-    ASSIGN_OR_RETURN(const metaserver::MetaserverId id, metaserver::Heartbeats::Identify(mds));
-    if (options.id != 0 && options.id != id) {
-      return Fail(Code::kInvalid,
-                  fmt::format("the MDS has registered this metaserver with ID {}, but --id or "
-                              "--join gives it ID {}",
-                              id, options.id));
-    }
-    options.id = id;
+    ASSIGN_OR_RETURN(options.id, metaserver::Heartbeats::Identify(mds));
     ASSIGN_OR_RETURN(options.rollback.mds, metaserver::MakeMdsWitness(mds));
   }
   ASSIGN_OR_RETURN(s.server, MetaServer::Start(std::move(options)));

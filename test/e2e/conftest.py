@@ -219,7 +219,7 @@ def private_cluster(box):
 
 @pytest.fixture(scope="module")
 def metaservers(module_box):
-    """Three metaservers without an MDS that tests share. Their file system is checked after the last test."""
+    """Three metaservers that tests share. Their file system is checked after the last test."""
     group = MetaserverGroup(module_box)
     yield group
     group.fs(module_box).assert_clean_after_gc()

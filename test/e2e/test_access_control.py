@@ -1,16 +1,14 @@
 """Access control in a cluster: default mount flags, forged requests, and confirmed token changes."""
 import hashlib
 import os
-import struct
 
 import pytest
 
 from harness import system
 from harness.cluster import METASERVERS
+from harness.forged_requests import ACCESS_DENIED, INVALID, NOT_PERMITTED, OK, message, send_to_leader
 from harness.sandbox import ANY_FAILURE
-from harness.util import files_below, has_data, require_fuse, require_programs, wait_until, write_synced
-
-OK, INVALID, NOT_PERMITTED, ACCESS_DENIED, NOT_LEADER, UNAVAILABLE = 0, 6, 11, 12, 24, 25  # MetaStatusCode
+from harness.util import files_below, has_data, require_fuse, wait_until, write_synced
 
 
 def restrictions(path):
@@ -18,37 +16,8 @@ def restrictions(path):
     return options & {"nosuid", "nodev"}
 
 
-def varint(value):
-    return bytes([value]) if value < 128 else bytes([value & 127 | 128]) + varint(value >> 7)
-
-
-def message(fields):
-    """Encodes {field number: int or bytes} as a protobuf message."""
-    return b"".join(varint(number << 3) + varint(value) if isinstance(value, int)
-                    else varint(number << 3 | 2) + varint(len(value)) + value for number, value in fields.items())
-
-
 def append_chunk(fs, inode, chunk, token=b""):
-    """Sends AppendChunks to the leader over gRPC, as an attacker would, and returns the status code."""
-    require_programs("curl")
-    header = message({1: fs.info()["id"], 3: fs.copysets()[0], 8: token})
-    request = message({1: header, 2: message({1: inode, 2: message(chunk)})})
-    (fs.box / "request").write_bytes(struct.pack(">BI", 0, len(request)) + request)
-
-    def send(server):
-        fs.box.run("curl", "-sS", "--http2-prior-knowledge", "-H", "content-type: application/grpc",
-                   "-H", "te: trailers", "--data-binary", "@request", "--output", "reply",
-                   f"http://{server['grpc_address']}/curvefs.proto.MetaServerService/AppendChunks")
-        reply = (fs.box / "reply").read_bytes()[5:]
-        # A failure is a header whose first field is the status. The header's length takes one or two bytes.
-        body = reply[2 if reply[1] < 128 else 3:]
-        return body[1] if reply[0] == 0x0A and body[0] == 0x08 else OK
-
-    def send_to_leader():
-        statuses = map(send, fs.cluster.metaservers())
-        return next(([status] for status in statuses if status not in (NOT_LEADER, UNAVAILABLE)), None)
-
-    return wait_until(send_to_leader, "a leader serves the request")[0]
+    return send_to_leader(fs, "AppendChunks", {2: message({1: inode, 2: message(chunk)})}, token)
 
 
 def test_mount_defaults_to_nosuid_nodev(cluster_fs):

@@ -36,7 +36,6 @@ def test_encrypted_file_system_requires_its_passphrase(cluster, encrypted_fs, ke
     fs.assert_mount_fails(says="is encrypted")
     fs.assert_mount_fails(*wrong_key_option, says="passphrase")
     fs.assert_mount_fails(*key_option, "--compress", "lz4", says="--compress")
-    fs.without_mds(store=fs.store / "objects").assert_mount_fails(says="only the MDS")
 
 
 def test_unencrypted_file_system_rejects_a_passphrase(cluster_fs, key_option):

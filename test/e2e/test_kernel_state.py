@@ -259,7 +259,7 @@ def assert_df_counts_bytes_in_use(mount, total_bytes):
     wait_for_usage(0)
 
 
-@pytest.mark.parametrize("options, total_bytes", [([], UNLIMITED), (["--capacity", "1G", "--no-kernel-write-cache"], GIB)],
+@pytest.mark.parametrize("options, total_bytes", [([], UNLIMITED), (["--capacity", "1G"], GIB)],
                          ids=["unlimited", "limited"])
 def test_df_counts_bytes_in_use_standalone(box, shared_s3, options, total_bytes):
     assert_df_counts_bytes_in_use(mount_standalone(box, shared_s3, *options), total_bytes)

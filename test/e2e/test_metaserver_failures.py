@@ -1,4 +1,4 @@
-"""Two mounts while metaservers, a mount or the data store fail. The metaservers run without an MDS."""
+"""Two mounts while metaservers, a mount or the data store fail."""
 import errno
 import fcntl
 import os

@@ -152,7 +152,7 @@ def test_trace_shows_path_process_and_result(box, any_mount):
 
 @pytest.mark.long
 def test_trace_and_log_attribute_a_wait_to_a_recall(box, cluster_fs):
-    holder, reader = cluster_fs.mount(), cluster_fs.mount("--slow-operation", "200ms")
+    holder, reader = cluster_fs.mount(), cluster_fs.mount()
     (holder / "dir").mkdir()
     fsync(holder)
     with tracing(box, reader) as find:

@@ -76,15 +76,15 @@ def test_running_mount_follows_a_changed_s3_endpoint(box, cluster, s3):
 
 
 @pytest.mark.long
-def test_meta_url_verifies_the_data_store(box, cluster, cluster_fs):
+def test_data_option_verifies_the_data_store(box, cluster, cluster_fs):
     empty, foreign = box.mkdir("empty"), cluster.create_fs(box).store
     for store, cause in ((empty, "curvefs.json is missing"), (foreign, "another file system")):
-        wrong = cluster_fs.without_mds(store)
-        wrong.assert_mount_fails(says=cause)
-        box.curvefs("fsck", *wrong.target, "--repair", code=OPERATION_FAILED, says=cause)
-        box.curvefs("gc", *wrong.target, "--delete", code=OPERATION_FAILED, says=cause)
+        wrong = ["--data", f"dir:{store}"]
+        cluster_fs.assert_mount_fails(*wrong, says=cause)
+        box.curvefs("fsck", cluster_fs.url, *wrong, "--repair", code=OPERATION_FAILED, says=cause)
+        box.curvefs("gc", cluster_fs.url, *wrong, "--delete", code=OPERATION_FAILED, says=cause)
     assert os.listdir(empty) == []
-    write_file(cluster_fs.without_mds(), "old", OLD)
+    write_file(cluster_fs, "old", OLD)
     assert has_data(cluster_fs.mount() / "old", OLD)
 
 

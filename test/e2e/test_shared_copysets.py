@@ -8,6 +8,7 @@ import time
 import pytest
 
 from harness.cluster import METASERVERS, Cluster
+from harness.forged_requests import NOT_PERMITTED, OK, send_to_leader
 from harness.util import (KIB, OPERATION_FAILED, create_empty_files, directory_usage, partition_of, raises_errno,
                           retry, wait_until, write_synced)
 
@@ -80,13 +81,9 @@ def test_token_of_one_tenant_does_not_open_another(box, cluster):
     tokens = [fs.create_token(fs.name)[1] for fs in (first, second)]
     write_synced(second.mount("--token-file", tokens[1]) / "secret", b"secret")
 
-    # A meta:// URL bypasses the MDS, so that only the metaservers check the token.
-    servers = ",".join(second.replica_addresses(second.copysets()[0]))
-    url = [f"meta://{servers}/{second.copysets()[0]}/{second.info()['id']}", "--data", f"dir:{second.store}",
-           "--cluster", cluster.name]
-    second.curvefs("fsck", *url, code=OPERATION_FAILED, says="needs a token")
-    second.curvefs("fsck", *url, "--token-file", tokens[0], code=OPERATION_FAILED, says="not valid for file system")
-    second.curvefs("fsck", *url, "--token-file", tokens[1])
+    # These requests bypass the MDS, so that only the metaservers check the token.
+    secrets = [b"", *(path.read_bytes().strip() for path in tokens)]
+    assert [send_to_leader(second, "GetInode", {2: 1}, token) for token in secrets] == [NOT_PERMITTED, NOT_PERMITTED, OK]
     assert os.listdir(cluster.create_fs(box).mount()) == []
 
 
@@ -153,11 +150,13 @@ def test_status_reports_the_tenants_that_an_etcd_backup_does_not_match(box):
     cluster.start("etcd1")
     retry(lambda: cluster.curvefs("fs", "delete", deleted.name, "--yes"), "the MDS serves requests")
     young = cluster.create_fs(box).info()
-    url = f"meta://{','.join(kept.replica_addresses(kept.copysets()[0]))}/{kept.copysets()[0]}"
+    copyset = kept.copysets()[0]
+    server = kept.replica_addresses(copyset)[0]
 
     def is_dropped(fs_id):
-        return "does not hold" in kept.curvefs("fsck", f"{url}/{fs_id}", "--data", f"dir:{box.path}",
-                                               "--cluster", cluster.name, code=None).output
+        """With a wrong UUID, the command changes nothing."""
+        return "does not hold" in kept.curvefs("copyset", "drop-fs", copyset, fs_id, "--uuid", "another",
+                                               "--server", server, "--cluster", cluster.name, code=None).output
 
     wait_until(lambda: is_dropped(kept.info()["id"] + 1), "the copyset drops the deleted file system")
     cluster.custom_mds.kill()

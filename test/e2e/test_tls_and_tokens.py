@@ -8,6 +8,7 @@ import pytest
 
 from harness import system
 from harness.cluster import Cluster
+from harness.forged_requests import ACCESS_DENIED, NOT_PERMITTED, OK, READ_ONLY, send_to_all, send_to_leader
 from harness.util import (OPERATION_FAILED, USAGE_ERROR, fsync, mode_of, opened, raises_errno, read_log,
                           require_programs, retry, wait_until)
 
@@ -203,19 +204,20 @@ def test_token_for_a_missing_subdirectory_does_not_mount(protected):
     protected.assert_mount_fails("--token-file", path, says="/not/there")
 
 
-def test_metaservers_enforce_tokens_on_clients_that_bypass_the_mds(cluster, protected, tokens):
-    for server in cluster.metaservers():
-        protected.without_mds(servers=[server["address"]]).assert_mount_fails(says="needs a token")
-    direct = protected.without_mds()
-    with direct.mount(env=token_environment(tokens["reader"])) as mount:
-        assert (mount / "f").read_text() == "outside"
-        with pytest.raises(OSError):
-            (mount / "new").mkdir()
-    with direct.mount("--token-file", tokens["docs"]) as mount:
-        assert (mount / "team/docs/f").read_text() == "inside"
-        for forbidden in ((mount / "f").read_text, lambda: os.listdir(mount / "team"), lambda: os.chmod(mount, 0o777)):
-            with raises_errno(errno.EACCES):
-                forbidden()
+def test_metaservers_enforce_tokens_on_clients_that_bypass_the_mds(protected, tokens):
+    with protected.mount("--token-file", tokens["reader"]) as mount:
+        inodes = {path: os.stat(mount / path).st_ino for path in (".", "f", "team", "team/docs/f")}
+
+    def send(role, method, path, fields):
+        return send_to_leader(protected, method, {2: inodes[path], **fields}, tokens[role].read_bytes().strip())
+
+    assert list(send_to_all(protected, "GetInode", {2: inodes["."]})) == [NOT_PERMITTED] * 3
+    assert send("reader", "ListChunks", "f", {4: 100}) == OK
+    assert send("reader", "Create", ".", {3: b"new", 4: 0o40755}) == READ_ONLY
+    assert send("docs", "ListChunks", "team/docs/f", {4: 100}) == OK
+    assert send("docs", "ListChunks", "f", {4: 100}) == ACCESS_DENIED
+    assert send("docs", "ReadDir", "team", {4: 100}) == ACCESS_DENIED
+    assert send("docs", "UpdateInode", ".", {3: 0o777}) == ACCESS_DENIED
 
 
 def test_revocation_cuts_off_only_the_mounts_of_that_token(protected, tokens):

@@ -17,7 +17,7 @@ class Backend {
  public:
   struct Store {
     OpenedObjects opened;
-    std::optional<StackOwner> owner;  // If unset, the store is used without codecs or a disk cache.
+    std::optional<StackOwner> owner;  // Always set.
     std::optional<DataKey> new_key;   // The data key of an encrypted file system that is being created.
     bool read_only = false;           // The token allows only reads.
     meta::Squash squash;              // The users that the token squashes.

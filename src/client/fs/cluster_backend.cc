@@ -1,5 +1,5 @@
-// The backend of a cluster file system. With an mds:// source, the MDS locates the metadata and the data
-// store and records the mount. With a meta:// source, the file system consists of one copyset.
+// The backend of a cluster file system. The MDS locates the metadata and the data store, and records the
+// mount.
 #include <unistd.h>
 
 #include <algorithm>
@@ -17,7 +17,6 @@
 #include "client/fs/backend.h"
 #include "client/fs/cluster_data.h"
 #include "client/fs/cluster_generation.h"
-#include "client/fs/find_copyset.h"
 #include "client/fs/volume_space.h"
 #include "client/host/mount_identity.h"
 #include "client/host/mount_source.h"
@@ -52,187 +51,6 @@ class ClusterBackend final : public Backend {
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
     tls_ = options.cluster.tls;
-    return source_.by_name() ? OpenStoreByName(options) : OpenStoreByCopyset(options);
-  }
-
-  Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
-                      const DataStack& stack) override {
-    opened_ = &opened;
-    objects_ = stack.objects.get();
-    cache_ = stack.cache;
-    read_only_ = options.vfs.read_only;
-
-    client::ClusterMetaOptions to;
-    if (session_) {
-      RETURN_IF_ERROR(OpenWritebackRegistry(options));
-      RETURN_IF_ERROR(FetchRoutes(options));
-      to.find = [this] { return client::FindRoutes(*mds_, fs_.value); };
-      to.token_propagation = kTokenPropagationTime;
-    }
-    to.client.cluster = options.cluster.name;
-    ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(options.cluster.tls));
-    to.client.fs = fs_;
-    to.client.owner = options.cluster.session_owner;
-    to.client.token = options.cluster.token;
-    to.client.timeout = options.cluster.timeout;
-    to.delegations = {.enabled = options.cluster.delegations && !read_only_,
-                      .memory_bytes = options.cluster.metadata_cache_bytes};
-    to.client.on_session = options.on_session;
-    if (options.restart) to.predecessor = options.restart->predecessor;
-    to.routes = std::move(initial_routes_);
-    ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
-
-    snapshots_.emplace(*meta_);
-    InodeId top = options.restart ? options.restart->live_root : kRootInode;
-    if (session_ && !options.restart) {
-      const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());
-      if (!found) {
-        return {found.error().code(),
-                fmt::format("the token is for the directory {}, but {}", session_->subdir(), found.error())};
-      }
-      top = *found;
-    }
-    meta_->SetRoot(top);
-    meta_->SetConfined(confined());
-    if (const auto inode = meta_->GetInode(top); !inode) {
-      return {inode.error().code(),
-              fmt::format("cannot read the root directory of {}: {}", name(), inode.error())};
-    }
-    if (!read_only_) opened.ownership->Start(/*advance_now=*/true);
-    ASSIGN_OR_RETURN(layout_, meta_->FetchLayout());
-    if (opened.volume != nullptr) {
-      ASSIGN_OR_RETURN(space_, AttachClusterSpace(*meta_, session_->fs(), opened, read_only_));
-      if (!read_only_) space_->Start();
-    }
-    if (session_ && layout_ != Layout{session_->fs().block_size(), session_->fs().chunk_size()}) {
-      return {Code::kNotSupported,
-              fmt::format("the metaservers and the MDS report different block or chunk sizes for {}; check "
-                          "that all servers run the same version of curvefs",
-                          name())};
-    }
-    return {};
-  }
-
-  void SetRoot(InodeId top) override { meta_->SetRoot(top); }
-
-  Status ConfigureVfs(FileSystemOptions* options) override {
-    options->data.layout = layout_;
-    options->data.reservation = space_;
-    options->data.compact_existing_data = !read_only_;
-    if (registry_) options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
-    options->vfs.gather_appends = options->cluster.delegations;
-    options->vfs.stats_text = [this] {
-      return opened_->stats_text() + (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
-    };
-    options->vfs.store_close = true;  // Close-to-open consistency.
-    return {};
-  }
-
-  void AttachVfs(vfs::Vfs& vfs) override {
-    vfs_ = &vfs;
-    (void)vfs.GetAttr(
-        meta_->root());  // Caches the root, so that the virtual files work without the metaservers.
-    if (session_) {
-      {
-        const MutexLock lock(mu_);
-        attached_ = true;
-      }
-      ApplySettings(session_->fs());
-    }
-    if (read_only_) return;
-    std::function<Result<client::CacheRounds>()> rounds;
-    if (registry_) rounds = [this] { return registry_->OtherCacheRounds(); };
-    freed_ = std::make_unique<client::FreedObjectsThread>(*meta_, *objects_, kFreedObjectsInterval,
-                                                          std::move(rounds), deletion_paused_);
-  }
-
-  std::string uuid() const override { return description_.uuid; }
-  std::string name() const override { return source_.ToString(); }
-  std::string ConfigText() const override {
-    return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
-  }
-  bool expires_trash() const override {
-    return session_ && !session_->confined() && !session_->squash().enabled();
-  }
-  bool maintained_by_service() const override { return maintained_by_service_; }
-  client::MetaClient& meta() override { return *meta_; }
-  client::SnapshotClient& snapshots() override { return *snapshots_; }
-  bool confined() const override { return session_ && session_->confined(); }
-  proto::FsImage Image() override {
-    const MutexLock lock(mu_);
-    return image_;
-  }
-  std::string RecoveryKey() override { return session_ ? session_->recovery_key() : ""; }
-  std::vector<client::HeldLock> HeldLocks() override {
-    std::vector<client::HeldLock> all;
-    for (const auto& [copyset, session] : meta_->router().OpenSessions())
-      std::ranges::move(session->meta->locks().All(), std::back_inserter(all));
-    return all;
-  }
-
-  Status CheckRestartable() override {
-    if (const auto tls = net::LoadTls(tls_); !tls) return tls.error();
-    if (!session_) return {};
-    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = source_.servers, .tls = tls_}));
-    proto::GetFsInfoRequest request;
-    request.set_fs_id(fs_.value);
-    ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
-    RETURN_IF_ERROR(session_->CheckAdmission());
-    if (info.fs().has_volume()) return {};  // A device may not allow a second user.
-    const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
-    return store ? Status() : store.error();
-  }
-
-  Status ShutdownMetadata() override {
-    Status finished = meta_->Finish();
-    CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
-    freed_.reset();
-    // Queued operations may still need the reservation. It is then reclaimed after the session has ended.
-    if (space_ && finished.ok()) space_->Finish(/*reclaim=*/false);
-    return finished;
-  }
-
-  Status OnUploadsFinished() override {
-    if (!read_only_) registry_->ReportProgress(*cache_);
-    return {};
-  }
-
-  void GiveUp() override {
-    CancelRequests();
-    if (registry_) registry_->Stop();
-  }
-
-  void DetachVfs() override {
-    {
-      const MutexLock lock(mu_);
-      attached_ = false;
-    }
-    if (meta_) CancelRequests();  // The vfs waits for a deferred flush that is in progress.
-    if (registry_) registry_->Stop();
-    if (mds_) mds_->Stop();
-    freed_.reset();
-  }
-
-  void CloseMetadata() override {
-    session_.reset();
-    if (space_) space_->Stop();
-    meta_.reset();
-  }
-
- private:
-  Result<Store> OpenStoreByCopyset(const FileSystemOptions& options) {
-    const FileSystemOptions::Cluster& cluster = options.cluster;
-    ASSIGN_OR_RETURN(FoundCopyset found, FindCopyset(disk_, source_, cluster.name, cluster.tls, cluster.token,
-                                                     options.objects, options.vfs.read_only));
-    fs_ = found.fs;
-    initial_routes_ = std::move(found.routes);
-    config_text_ = fmt::format("fs.data = \"{}{}\"\n", kDirectoryData, found.directory);
-    Store store;
-    store.opened = std::move(found.opened);
-    return store;
-  }
-
-  Result<Store> OpenStoreByName(const FileSystemOptions& options) {
     const FileSystemOptions::Cluster& cluster = options.cluster;
     ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers, .tls = cluster.tls}));
     auto on_refresh = [this, overrides = options.objects](const proto::FsInfo& fs) {
@@ -288,6 +106,166 @@ class ClusterBackend final : public Backend {
     return store;
   }
 
+  Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
+                      const DataStack& stack) override {
+    opened_ = &opened;
+    objects_ = stack.objects.get();
+    cache_ = stack.cache;
+    read_only_ = options.vfs.read_only;
+
+    RETURN_IF_ERROR(OpenWritebackRegistry(options));
+    client::ClusterMetaOptions to;
+    ASSIGN_OR_RETURN(to.routes, client::FindRoutes(*mds_, fs_.value));
+    ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers,
+                                                      .tls = tls_,
+                                                      .timeout = kRouteRefreshTimeout,
+                                                      .silence = kRouteRefreshTimeout}));
+    to.find = [this] { return client::FindRoutes(*mds_, fs_.value); };
+    to.token_propagation = kTokenPropagationTime;
+    to.client.cluster = options.cluster.name;
+    ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(options.cluster.tls));
+    to.client.fs = fs_;
+    to.client.owner = options.cluster.session_owner;
+    to.client.token = options.cluster.token;
+    to.client.timeout = options.cluster.timeout;
+    to.delegations = {.enabled = options.cluster.delegations && !read_only_,
+                      .memory_bytes = options.cluster.metadata_cache_bytes};
+    to.client.on_session = options.on_session;
+    if (options.restart) to.predecessor = options.restart->predecessor;
+    ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
+
+    snapshots_.emplace(*meta_);
+    InodeId top = options.restart ? options.restart->live_root : kRootInode;
+    if (!options.restart) {
+      const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());
+      if (!found) {
+        return {found.error().code(),
+                fmt::format("the token is for the directory {}, but {}", session_->subdir(), found.error())};
+      }
+      top = *found;
+    }
+    meta_->SetRoot(top);
+    meta_->SetConfined(confined());
+    if (const auto inode = meta_->GetInode(top); !inode) {
+      return {inode.error().code(),
+              fmt::format("cannot read the root directory of {}: {}", name(), inode.error())};
+    }
+    if (!read_only_) opened.ownership->Start(/*advance_now=*/true);
+    ASSIGN_OR_RETURN(layout_, meta_->FetchLayout());
+    if (opened.volume != nullptr) {
+      ASSIGN_OR_RETURN(space_, AttachClusterSpace(*meta_, session_->fs(), opened, read_only_));
+      if (!read_only_) space_->Start();
+    }
+    if (layout_ != Layout{session_->fs().block_size(), session_->fs().chunk_size()}) {
+      return {Code::kNotSupported,
+              fmt::format("the metaservers and the MDS report different block or chunk sizes for {}; check "
+                          "that all servers run the same version of curvefs",
+                          name())};
+    }
+    return {};
+  }
+
+  void SetRoot(InodeId top) override { meta_->SetRoot(top); }
+
+  Status ConfigureVfs(FileSystemOptions* options) override {
+    options->data.layout = layout_;
+    options->data.reservation = space_;
+    options->data.compact_existing_data = !read_only_;
+    options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
+    options->vfs.gather_appends = options->cluster.delegations;
+    options->vfs.stats_text = [this] {
+      return opened_->stats_text() + (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
+    };
+    options->vfs.store_close = true;  // Close-to-open consistency.
+    return {};
+  }
+
+  void AttachVfs(vfs::Vfs& vfs) override {
+    vfs_ = &vfs;
+    // Caches the root, so that the virtual files work without the metaservers.
+    (void)vfs.GetAttr(meta_->root());
+    {
+      const MutexLock lock(mu_);
+      attached_ = true;
+    }
+    ApplySettings(session_->fs());
+    if (read_only_) return;
+    auto rounds = [this] { return registry_->OtherCacheRounds(); };
+    freed_ = std::make_unique<client::FreedObjectsThread>(*meta_, *objects_, kFreedObjectsInterval,
+                                                          std::move(rounds), deletion_paused_);
+  }
+
+  std::string uuid() const override { return description_.uuid; }
+  std::string name() const override { return source_.ToString(); }
+  std::string ConfigText() const override {
+    return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
+  }
+  bool expires_trash() const override { return !session_->confined() && !session_->squash().enabled(); }
+  bool maintained_by_service() const override { return maintained_by_service_; }
+  client::MetaClient& meta() override { return *meta_; }
+  client::SnapshotClient& snapshots() override { return *snapshots_; }
+  bool confined() const override { return session_->confined(); }
+  proto::FsImage Image() override {
+    const MutexLock lock(mu_);
+    return image_;
+  }
+  std::string RecoveryKey() override { return session_->recovery_key(); }
+  std::vector<client::HeldLock> HeldLocks() override {
+    std::vector<client::HeldLock> all;
+    for (const auto& [copyset, session] : meta_->router().OpenSessions())
+      std::ranges::move(session->meta->locks().All(), std::back_inserter(all));
+    return all;
+  }
+
+  Status CheckRestartable() override {
+    if (const auto tls = net::LoadTls(tls_); !tls) return tls.error();
+    ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = source_.servers, .tls = tls_}));
+    proto::GetFsInfoRequest request;
+    request.set_fs_id(fs_.value);
+    ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
+    RETURN_IF_ERROR(session_->CheckAdmission());
+    if (info.fs().has_volume()) return {};  // A device may not allow a second user.
+    const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
+    return store ? Status() : store.error();
+  }
+
+  Status ShutdownMetadata() override {
+    Status finished = meta_->Finish();
+    CancelRequests();  // The remaining steps must not wait for unreachable metaservers.
+    freed_.reset();
+    // Queued operations may still need the reservation. It is then reclaimed after the session has ended.
+    if (space_ && finished.ok()) space_->Finish(/*reclaim=*/false);
+    return finished;
+  }
+
+  Status OnUploadsFinished() override {
+    if (!read_only_) registry_->ReportProgress(*cache_);
+    return {};
+  }
+
+  void GiveUp() override {
+    CancelRequests();
+    registry_->Stop();
+  }
+
+  void DetachVfs() override {
+    {
+      const MutexLock lock(mu_);
+      attached_ = false;
+    }
+    if (meta_) CancelRequests();  // The vfs waits for a deferred flush that is in progress.
+    if (registry_) registry_->Stop();
+    if (mds_) mds_->Stop();
+    freed_.reset();
+  }
+
+  void CloseMetadata() override {
+    session_.reset();
+    if (space_) space_->Stop();
+    meta_.reset();
+  }
+
+ private:
   std::function<proto::MountReport()> MakeReporter(const FileSystemOptions& options) {
     proto::MountReport fixed;
     fixed.set_version(options.cluster.version);
@@ -314,16 +292,6 @@ class ClusterBackend final : public Backend {
                                                       .dirs = options.stack.cache_dirs,
                                                       .session = [this] { return session_->id(); }}));
     if (cache_ != nullptr && !read_only_) registry_->StartReporting(*cache_);
-    return {};
-  }
-
-  // Fetches the first routes, and replaces `mds_` with a client for later refreshes.
-  Status FetchRoutes(const FileSystemOptions& options) {
-    ASSIGN_OR_RETURN(initial_routes_, client::FindRoutes(*mds_, fs_.value));
-    ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers,
-                                                      .tls = options.cluster.tls,
-                                                      .timeout = kRouteRefreshTimeout,
-                                                      .silence = kRouteRefreshTimeout}));
     return {};
   }
 
@@ -362,7 +330,7 @@ class ClusterBackend final : public Backend {
   void CancelRequests() {
     meta_->Stop();
     if (space_) space_->CancelWaits();
-    if (mds_) mds_->Stop();
+    mds_->Stop();
   }
 
   Disk& disk_;
@@ -372,7 +340,6 @@ class ClusterBackend final : public Backend {
   ObjectsOptions objects_options_;
   FsId fs_;
   FsDescription description_;
-  client::Routes initial_routes_;
   Layout layout_;
   std::string config_text_;
   bool read_only_ = false;
@@ -389,7 +356,7 @@ class ClusterBackend final : public Backend {
   proto::FsImage image_ CURVEFS_GUARDED_BY(mu_);
   bool attached_ CURVEFS_GUARDED_BY(mu_) = false;  // The session thread may use `meta_` and `vfs_`.
 
-  // `mds_`, `registry_` and `session_` are null for a meta:// source. The first two outlive the data stack.
+  // `mds_` and `registry_` outlive the data stack.
   std::unique_ptr<client::MdsClient> mds_;
   std::unique_ptr<client::WritebackRegistry> registry_;
   std::unique_ptr<client::ClusterMeta> meta_;

@@ -90,7 +90,6 @@ Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsI
             fmt::format("{} is not empty (it contains '{}'); use an empty directory for the data", directory,
                         entries.front())};
   Json j{{"curvefs", 1}, {"uuid", StoreUuidOf(fs)}, {"name", fs.fs_name()}};
-  if (fs.has_codes()) j["coded"] = true;
   RETURN_IF_ERROR(disk.MakeDir(directory + kObjects));
   // link(2) fails if the target exists, so only one of several concurrent claims succeeds.
   const std::string temporary = directory + kMarker + "." + StoreUuidOf(fs);
@@ -111,21 +110,6 @@ Result<OpenedObjects> OpenClusterVolume(const proto::FsInfo& fs, const ObjectsOp
 }
 
 }  // namespace
-
-Result<std::string> FindStoreRoot(Disk& disk, const std::string& path) {
-  ASSIGN_OR_RETURN(bool marked, disk.Exists(path + kMarker));
-  if (marked) return path;
-  const auto normal = (std::filesystem::path(path) / ".").lexically_normal().parent_path();
-  const std::string parent = normal.parent_path().string();
-  if (normal.filename() == "objects") {
-    ASSIGN_OR_RETURN(marked, disk.Exists(parent + kMarker));
-  }
-  if (marked) return parent;
-  return Fail(Code::kNotFound,
-              fmt::format("{}{} is missing, so this is not the data store of the file system; give the right "
-                          "directory with --data dir:PATH, and check that its disk is mounted",
-                          path, kMarker));
-}
 
 Result<StoreUrl> S3StoreUrl(const proto::FsInfo& fs, ObjectsOptions options) {
   StoreUrl url;
@@ -287,7 +271,6 @@ Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto:
             "into a directory PATH that all clients can reach, and give dir:PATH"};
   if (marked) return {};
   Json j{{"curvefs", 1}, {"uuid", image.uuid()}, {"name", image.name()}};
-  if (!image.wrapped_key().empty() || image.compression() != "none") j["coded"] = true;
   return disk.WriteFileAtomically(directory + kMarker,
                                   j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
 }
@@ -304,20 +287,6 @@ Result<FsDescription> DescriptionOf(const proto::FsInfo& fs) {
                     fs.fs_name(), fs.codes().compression()));
   description.compress = *compress;
   return description;
-}
-
-Status CheckNoCodecs(Disk& disk, const std::string& directory) {
-  // Appending "." gives "a/objects" and "a/objects/" the same parent.
-  const auto objects = (std::filesystem::path(directory) / ".").lexically_normal().parent_path();
-  const std::string marker = objects.parent_path().string() + kMarker;
-  auto text = disk.ReadWholeFile(marker, kMaxMarker);
-  if (!text) return text.error().code() == Code::kNotFound ? Status() : text.error();
-  const Json j = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
-  if (!j.is_object() || !j.contains("coded")) return {};
-  return {Code::kNotSupported,
-          fmt::format("the objects in {} are compressed or encrypted (see {}), and only the MDS has the "
-                      "settings; mount the file system by name, as mds://HOST:PORT/NAME",
-                      directory, marker)};
 }
 
 Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& objects,

@@ -47,10 +47,6 @@ Result<proto::FsImage> ImageOf(const proto::FsInfo& fs);
 // Gives a directory with a copy of the objects of a standalone file system the marker that a cluster needs.
 Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto::FsImage& image);
 
-// Returns kNotSupported if the objects in `directory` are compressed or encrypted. A client without an MDS
-// cannot learn the codec settings.
-Status CheckNoCodecs(Disk& disk, const std::string& directory);
-
 // Deletes all objects of `fs`, which must not be in use, and returns their number. Calls `progress` after
 // each batch. Other files stay, and `*foreign` receives their number. May be repeated after a failure.
 Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& objects,
@@ -58,9 +54,5 @@ Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, object::ObjectStore& 
 
 // Returns the location of the store as in --data.
 std::string DataStoreText(const proto::FsInfo& fs);
-
-// Returns the directory with curvefs.json that `dir:PATH` refers to, which is PATH or, if PATH is the
-// `objects` subdirectory, its parent. Returns kNotFound if neither contains the marker.
-Result<std::string> FindStoreRoot(Disk& disk, const std::string& path);
 
 }  // namespace curvefs::fs

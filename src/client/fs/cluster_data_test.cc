@@ -74,16 +74,5 @@ TEST(ClusterCodecs, RejectsUnknownCompression) {
   EXPECT_EQ(DescriptionOf(fs).error().code(), Code::kNotSupported);
 }
 
-TEST(ClusterCodecs, ClientWithoutMdsRejectsEncodedObjects) {
-  SimDisk disk;
-  ASSERT_TRUE(disk.MakeDir("/data").ok());
-  EXPECT_TRUE(CheckNoCodecs(disk, "/data/objects").ok()) << "no marker";
-  disk.SetContent("/data/curvefs.json", R"({"curvefs": 1, "uuid": "x", "name": "home"})");
-  EXPECT_TRUE(CheckNoCodecs(disk, "/data/objects").ok());
-  disk.SetContent("/data/curvefs.json", R"({"curvefs": 1, "uuid": "x", "name": "home", "coded": true})");
-  for (const char* path : {"/data/objects", "/data/objects/", "/data/./objects"})
-    EXPECT_EQ(CheckNoCodecs(disk, path).code(), Code::kNotSupported) << path;
-}
-
 }  // namespace
 }  // namespace curvefs::fs

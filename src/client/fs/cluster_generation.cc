@@ -96,9 +96,7 @@ using Replicas = std::vector<ReplicaPoll::Replica>;
 class ClusterGeneration final : public MetadataGeneration {
  public:
   ClusterGeneration(ClusterGenerationOptions options, net::ClientOptions connection)
-      : options_(std::move(options)),
-        connection_(std::move(connection)),
-        route_{.copyset = options_.copyset, .servers = options_.metaservers} {}
+      : options_(std::move(options)), connection_(std::move(connection)) {}
 
   Result<State> Advance(uint64_t store_generation, uint32_t step, bool wait) override {
     return CallLeader(wait, [&](const Replicas& replicas) -> Result<uint64_t> {
@@ -172,7 +170,7 @@ class ClusterGeneration final : public MetadataGeneration {
       known = route_;
     }
     const bool have_route = !known.servers.empty();
-    if (options_.mds.empty() || (have_route && !locate)) return known;
+    if (have_route && !locate) return known;
     ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = options_.mds,
                                                                 .tls = options_.tls,
                                                                 .timeout = kAttemptTimeout,

@@ -16,12 +16,9 @@
 namespace curvefs::fs {
 
 struct ClusterGenerationOptions {
-  std::string name;  // The source (mds://... or meta://...), for messages.
+  std::string name;  // The source, for messages.
   FsId fs;
-  // The MDS addresses, used to locate the copyset. If empty, `copyset` and `metaservers` give its location.
-  std::vector<net::Address> mds;
-  uint64_t copyset = 0;
-  std::vector<net::Address> metaservers;
+  std::vector<net::Address> mds;  // Used to locate the copyset.
   std::string cluster;
   net::TlsFiles tls;
   std::string token;  // Needed only to advance the generation, if the file system requires a token.

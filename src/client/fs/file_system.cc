@@ -76,14 +76,10 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   }
   read_only_ = options.vfs.read_only || store.read_only || !opened_.writable.ok();
   options.vfs.read_only = read_only_;
-  if (store.owner) {
-    const StackUse use = read_only_ ? StackUse::kMountReadOnly : StackUse::kMount;
-    ASSIGN_OR_RETURN(stack_, MakeDataStack(disk, *store.owner, std::move(opened_.store), options.stack, use,
-                                           store.new_key));
-    if (stack_.cache == nullptr) options.stack.cache_dirs.clear();  // A borrowed cache is not this client's.
-  } else {
-    stack_.objects = std::move(opened_.store);
-  }
+  const StackUse use = read_only_ ? StackUse::kMountReadOnly : StackUse::kMount;
+  ASSIGN_OR_RETURN(
+      stack_, MakeDataStack(disk, *store.owner, std::move(opened_.store), options.stack, use, store.new_key));
+  if (stack_.cache == nullptr) options.stack.cache_dirs.clear();  // A borrowed cache is not this client's.
   RETURN_IF_ERROR(backend_->OpenMetadata(options, opened_, stack_));
   const auto top = options.restart
                        ? options.restart->live_root

@@ -52,7 +52,7 @@ struct FileSystemOptions {
     metaserver::CopysetOptions copyset;  // Open overrides `engine` and `read_only`.
   };
 
-  // Used only if the source is mds://... or meta://....
+  // Used only if the source is mds://....
   struct Cluster {
     std::string name;           // The cluster name that the metaservers were started with, if any.
     net::TlsFiles tls;          // Either all three files or none.
@@ -77,8 +77,8 @@ struct FileSystemOptions {
     client::Predecessor predecessor;
   };
 
-  ObjectsOptions objects;  // The data store. A meta:// source requires `objects.data` to be dir:PATH.
-  DataStackOptions stack;  // Compression, encryption and the disk cache. Ignored for a meta:// source.
+  ObjectsOptions objects;  // The data store.
+  DataStackOptions stack;  // Compression, encryption and the disk cache.
   data::DataOptions data;
   vfs::VfsOptions vfs;   // Open prepends the settings of the file system to `vfs.config_text`.
   std::string subdir;    // The path of the top directory. It cannot lead out of the directory of a token.
@@ -143,7 +143,7 @@ class FileSystem {
   Result<std::optional<Timestamp>> ProbeStore();
 
   bool is_cluster() const { return is_cluster_; }
-  std::string uuid() const;  // Empty for a meta:// source.
+  std::string uuid() const;
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.

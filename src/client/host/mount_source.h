@@ -1,11 +1,6 @@
-// The name of a cluster file system on the command line and in fstab. It has one of two forms:
-//
-//   mds://HOST:PORT[,HOST:PORT...]/NAME      The MDS locates the metadata and the data.
-//   meta://HOST:PORT[,HOST:PORT...]/COPYSET  One copyset, without an MDS. For tests and emergencies.
-//   meta://HOST:PORT[,HOST:PORT...]/COPYSET/FS_ID  Likewise, for one file system in a shared copyset.
+// The name of a cluster file system on the command line and in fstab: mds://HOST:PORT[,HOST:PORT...]/NAME.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -16,16 +11,13 @@
 namespace curvefs::fs {
 
 struct MountSource {
-  std::vector<net::Address> servers;  // The MDS or metaserver addresses.
-  std::string fs;                     // The file system name. Empty for meta://.
-  uint64_t copyset = 0;               // Set only for meta://.
-  uint32_t tenant = 0;                // The FS_ID of a meta:// source, or 0.
+  std::vector<net::Address> servers;  // The MDS addresses.
+  std::string fs;                     // The file system name.
 
-  bool by_name() const { return !fs.empty(); }
   std::string ToString() const;
 };
 
-// Returns true if `text` starts with mds:// or meta://.
+// Returns true if `text` starts with mds://.
 bool IsClusterSource(std::string_view text);
 // Returns kInvalid if `text` is malformed.
 Result<MountSource> ParseMountSource(std::string_view text);

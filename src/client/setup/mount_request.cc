@@ -105,17 +105,8 @@ Status CheckClusterOptions(const MountRequest& r) {
                         "with 'curvefs fs create' or 'curvefs fs update'",
                         option)};
   }
-  ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
-  if (source.by_name()) return CheckCacheDirs(r);
-  for (const char* option : {"cache-dir", "writeback", "upload-wait", "compress", "encrypt-passphrase-file",
-                             "encrypt-rsa-key", "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
-    if (!r.config.is_given(option)) continue;
-    return {Code::kInvalid,
-            fmt::format("--{} needs an MDS and cannot be used with {}; mount the file system by "
-                        "name, as mds://HOST:PORT/NAME",
-                        option, r.cluster)};
-  }
-  return {};
+  if (const auto source = fs::ParseMountSource(r.cluster); !source) return source.error();
+  return CheckCacheDirs(r);
 }
 
 // Rejects the options that do not apply to a standalone file system.

@@ -87,7 +87,6 @@ struct MetaserverConfig {
   uint64_t id = 0;
   std::string listen = "127.0.0.1:8200";
   std::string advertise;
-  std::string join;
   std::string grpc_listen;
   std::string metrics;
   std::string metrics_scheme = "http";

@@ -104,11 +104,7 @@ std::vector<Option> MakeMetaserverTable() {
        }},
       {kTestSettings,
        {
-           Text("join", &C::join, "ID=HOST:PORT,...",
-                "IDs and addresses of the metaservers. The list may include this one."),
-           Count("id", &C::id, 0, UINT32_MAX,
-                 "Permanent ID of this metaserver. With 0, the ID comes from the data directory, or from the "
-                 "--join entry whose address equals --listen."),
+           Count("id", &C::id, 0, UINT32_MAX, "ID of a new metaserver that runs without --mds."),
            Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
                 "Time between scrubs, which verify that the replicas of a copyset have the same state."),
            Count("client-rate", &C::client_rate, 0, 1'000'000'000,

@@ -1,37 +1,11 @@
 #include "tools/admin/copysets.h"
 
-#include <vector>
-
 #include "common/base/format.h"
-#include "common/base/hash.h"
-#include "common/config/values.h"
 #include "tools/admin/cluster.h"
 
 namespace curvefs::admin {
-namespace {
 
 using client::AdminCall;
-
-struct InitialPeer {
-  uint64_t replica = 0;
-  std::string address;
-};
-
-Result<std::vector<InitialPeer>> ParsePeers(const std::string& text) {
-  std::vector<InitialPeer> peers;
-  for (const std::string& item : config::SplitList(text)) {
-    const size_t equals = item.find('=');
-    const uint64_t id = config::ParseCount(item.substr(0, equals)).value_or(0);
-    if (equals == item.npos || id == 0)
-      return Fail(Code::kInvalid, fmt::format("--peers: '{}' is not REPLICA=HOST:PORT", item));
-    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item.substr(equals + 1)));
-    peers.push_back({id, address.ToString()});
-  }
-  if (peers.empty()) return Fail(Code::kInvalid, "--peers must list at least one replica");
-  return peers;
-}
-
-}  // namespace
 
 Result<client::AdminClient> CopysetAdmin::Connect(const std::string& server) const {
   return client::AdminClient::To(server, options_.cluster, options_.tls, options_.timeout);
@@ -77,41 +51,6 @@ Result<proto::CopysetStatus> CopysetAdmin::GetStatus(uint64_t copyset) const {
 
 Result<proto::GetStateDigestResponse> CopysetAdmin::GetDigest(uint64_t copyset) const {
   return Call<proto::GetStateDigestResponse>(AdminCall::kDigest, copyset, proto::GetStateDigestRequest());
-}
-
-Status CopysetAdmin::Create(uint64_t copyset, const CopysetSpec& spec) const {
-  ASSIGN_OR_RETURN(const auto peers, ParsePeers(spec.peers));
-  proto::CreateCopysetRequest create;
-  *create.mutable_header() = MakeHeader(copyset);
-  create.set_fs_id(spec.fs_id);
-  // The seed depends only on the arguments, so a repeated call sends identical requests.
-  create.set_hash_seed(Xxh3(fmt::format("{}:{}", copyset, spec.peers)));
-  for (const InitialPeer& peer : peers) {
-    auto* member = create.add_peer();
-    member->set_replica_id(peer.replica);
-    member->set_address(peer.address);
-  }
-  for (const InitialPeer& peer : peers) {
-    ASSIGN_OR_RETURN(client::AdminClient server, Connect(peer.address));
-    create.set_replica_id(peer.replica);
-    RETURN_IF_ERROR(StatusOnly(server.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, create)));
-  }
-  if (!spec.format) return {};
-
-  proto::FormatCopysetRequest format;
-  *format.mutable_header() = MakeHeader(copyset);
-  format.set_fs_id(spec.fs_id);
-  format.set_fs_name(spec.fs_name);
-  // Try each replica in turn until the first election has finished.
-  Status status;
-  for (const SteadyTime end = Clock::System().Steady() + options_.timeout; Clock::System().Steady() < end;) {
-    for (const InitialPeer& peer : peers) {
-      ASSIGN_OR_RETURN(client::AdminClient server, Connect(peer.address));
-      status = StatusOnly(server.Call<proto::FormatCopysetResponse>(AdminCall::kFormat, format));
-      if (status.code() != Code::kNotLeader) return status;
-    }
-  }
-  return status;
 }
 
 Status CopysetAdmin::ChangePeers(uint64_t copyset, PeerChange change, uint64_t replica,

@@ -24,13 +24,6 @@ struct CopysetAdminOptions {
   std::string copyset_uuid;
 };
 
-struct CopysetSpec {
-  std::string peers;  // The initial replicas: REPLICA=HOST:PORT,REPLICA=HOST:PORT,...
-  uint32_t fs_id = 1;
-  bool format = false;  // Whether to create the root directory of a new file system in the copyset.
-  std::string fs_name = "curvefs";
-};
-
 enum class PeerChange { kAddLearner, kPromote, kRemove };
 
 // Each method opens its own connections. Methods that need the leader return kNotLeader if `server` is not
@@ -45,8 +38,6 @@ class CopysetAdmin {
   // Returns a hash of the replica's state. Replicas with the same applied index have the same digest.
   Result<proto::GetStateDigestResponse> GetDigest(uint64_t copyset) const;
 
-  // Creates a replica on each metaserver in `spec.peers`, and ignores `server`. The call is idempotent.
-  Status Create(uint64_t copyset, const CopysetSpec& spec) const;
   // Needs the leader. For kAddLearner with a nonempty `address`, first creates the replica on that
   // metaserver.
   Status ChangePeers(uint64_t copyset, PeerChange change, uint64_t replica, const std::string& address) const;

@@ -159,8 +159,7 @@ void ExamineProbe(const fs::ControlFields& probe, Diagnosis* diagnosis) {
 
 void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosis* diagnosis) {
   const std::string& path = entry.mount_point;
-  if (const auto source = fs::ParseMountSource(entry.source);
-      source && source->by_name() && cluster->mds.empty()) {
+  if (const auto source = fs::ParseMountSource(entry.source); source && cluster->mds.empty()) {
     for (const net::Address& address : source->servers)
       cluster->mds += (cluster->mds.empty() ? "" : ",") + address.ToString();
   }

@@ -13,7 +13,7 @@ namespace {
 struct CopysetArgs {
   std::string fs_uuid;
   admin::CopysetAdminOptions options;
-  admin::CopysetSpec spec;
+  uint32_t fs_id = 0;
   uint64_t copyset = 0, replica = 0;
   std::string change, address, mds, dir;
   bool json = false, force = false, accept_data_loss = false;
@@ -125,13 +125,6 @@ Status RunCopysetStatus(const admin::CopysetAdmin& admin, const CopysetArgs& arg
   return {};
 }
 
-Status RunCopysetCreate(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.Create(args.copyset, args.spec));
-  return PrintDone(args,
-                   fmt::format("created copyset {}{}", args.copyset,
-                               args.spec.format ? fmt::format(" with file system {}", args.spec.fs_id) : ""));
-}
-
 Status RunCopysetChangePeers(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
   const bool add = args.change == "add", promote = args.change == "promote";
   const auto change = add       ? admin::PeerChange::kAddLearner
@@ -162,9 +155,8 @@ Status RunCopysetDestroy(const admin::CopysetAdmin& admin, const CopysetArgs& ar
 }
 
 Status RunCopysetDropFs(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.DropFileSystem(args.copyset, args.spec.fs_id, args.fs_uuid));
-  return PrintDone(args,
-                   fmt::format("deleted file system {} from copyset {}", args.spec.fs_id, args.copyset));
+  RETURN_IF_ERROR(admin.DropFileSystem(args.copyset, args.fs_id, args.fs_uuid));
+  return PrintDone(args, fmt::format("deleted file system {} from copyset {}", args.fs_id, args.copyset));
 }
 
 Status RunCopysetDigest(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
@@ -275,8 +267,8 @@ void AddCopysetCommand(Command& parent) {
   Command& group =
       parent.AddCommand("copyset", "Inspect and repair copysets, the Raft groups that store metadata");
   group.SetDescription(
-      "The MDS normally creates copysets and moves their replicas. These commands are for diagnosis, for "
-      "recovery, and for clusters without an MDS.");
+      "The MDS normally creates copysets and moves their replicas. These commands are for diagnosis and for "
+      "recovery.");
   group.AddExample("curvefs copyset list --mds 10.0.0.1:8300");
   group.AddExample("curvefs copyset status 1 --server 10.0.0.1:8200");
   const auto add = [&](const char* name, const char* summary, CopysetAction run,
@@ -296,18 +288,6 @@ void AddCopysetCommand(Command& parent) {
   add("digest", "Print a hash of a replica's state", &RunCopysetDigest,
       "curvefs copyset digest 1 --server 10.0.0.1:8200")
       .SetDescription("Replicas with the same applied index must have the same digest.");
-
-  Command& create =
-      add("create", "Create a copyset on all of its metaservers", &RunCopysetCreate,
-          "curvefs copyset create 1 --peers 1=10.0.0.1:8200,2=10.0.0.2:8200,3=10.0.0.3:8200 --format");
-  create
-      .AddOption("--peers", "REPLICA=HOST:PORT,...", &args->spec.peers,
-                 "IDs of the initial replicas, and the addresses of their metaservers.")
-      .Required();
-  create.AddOption("--fs", "ID", &args->spec.fs_id, "ID of the file system that the copyset belongs to.")
-      .InRange(1, UINT32_MAX);
-  create.AddFlag("--format", &args->spec.format, "Also create the root directory of a new file system.");
-  create.AddOption("--name", "NAME", &args->spec.fs_name, "With --format, the name of the file system.");
 
   Command& transfer = add("transfer", "Transfer the leadership to another replica", &RunCopysetTransfer,
                           "curvefs copyset transfer 1 2 --server 10.0.0.1:8200");
@@ -344,7 +324,7 @@ void AddCopysetCommand(Command& parent) {
       std::string("'curvefs status' shows such file systems, which can remain after an etcd restore. Use "
                   "'curvefs fs delete' for all others. ") +
       kNeedsLeader);
-  drop.AddPositional("FS_ID", &args->spec.fs_id, "ID of the file system.").Required().InRange(1, UINT32_MAX);
+  drop.AddPositional("FS_ID", &args->fs_id, "ID of the file system.").Required().InRange(1, UINT32_MAX);
   drop.AddOption("--uuid", "UUID", &args->fs_uuid, "UUID of the file system, as a confirmation.").Required();
 
   AddOfflineCopysetCommands(group, args);

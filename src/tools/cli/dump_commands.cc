@@ -82,8 +82,6 @@ Result<uint64_t> LoadByImport(const DumpArgs& args, const std::string& first_lin
   ImportTarget target{.engine = args.engine};
   if (fs::IsClusterSource(args.dir)) {
     ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(args.dir));
-    if (!source.by_name())
-      return Fail(Code::kNotSupported, "give the new file system as mds://ADDRESSES/NAME");
     target.cluster = {.tls = args.access.tls, .name = args.access.cluster, .on_warning = PrintWarning};
     for (const net::Address& server : source.servers)
       target.cluster.mds += (target.cluster.mds.empty() ? "" : ",") + server.ToString();

@@ -130,7 +130,7 @@ TEST_F(HelpTest, TestSettingsAreAcceptedButNotListed) {
   EXPECT_TRUE(Parse("mount /mnt --stage-max 0").error.ok());
   ForEachCommand([](Command& command) {
     const std::string help = command.Help(/*all=*/true);
-    for (const char* word : {"--stage-max", "--join", "--unstable-after", "meta://"})
+    for (const char* word : {"--stage-max", "--client-rate", "--unstable-after"})
       EXPECT_FALSE(help.contains(word)) << word;
   });
 }

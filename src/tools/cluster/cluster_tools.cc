@@ -10,7 +10,6 @@
 #include "client/cluster/mds/mds_session.h"
 #include "client/fs/cluster_data.h"
 #include "client/fs/cluster_generation.h"
-#include "client/fs/find_copyset.h"
 #include "client/fs/fs_info.h"
 #include "client/host/mount_identity.h"
 #include "client/host/mount_table.h"
@@ -27,13 +26,13 @@ namespace {
 constexpr Duration kToolRequestTimeout = std::chrono::seconds(30);
 
 struct OpenedCluster {
-  std::unique_ptr<client::MdsClient> mds;  // Null for a meta:// source.
+  std::unique_ptr<client::MdsClient> mds;
   std::unique_ptr<ClusterState> state;
   fs::OpenedObjects opened;
-  proto::FsInfo info;  // Empty for a meta:// source.
+  proto::FsInfo info;
   std::string token;
   bool encrypted = false;
-  bool mounted = true;          // Also true if there is no MDS to ask.
+  bool mounted = false;
   std::string mounts;           // For messages.
   std::string pending_uploads;  // The write-back caches with pending uploads, for messages.
 };
@@ -77,15 +76,6 @@ Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const Clu
   objects.data = UnlessEmpty(fs::AbsoluteStoreUrl(access.data));
   objects.s3_ca = UnlessEmpty(access.s3_ca);
   OpenedCluster cluster;
-  if (!source.by_name()) {
-    ASSIGN_OR_RETURN(fs::FoundCopyset found, fs::FindCopyset(disk, source, access.cluster, access.tls,
-                                                             options.client.token, objects, read_only));
-    options.client.fs = found.fs;
-    options.routes = std::move(found.routes);
-    cluster.opened = std::move(found.opened);
-    cluster.state = std::make_unique<ClusterState>(std::move(options));
-    return cluster;
-  }
   ASSIGN_OR_RETURN(cluster.mds, client::MdsClient::Create({.servers = source.servers, .tls = access.tls}));
   ASSIGN_OR_RETURN(const proto::FsInfo info, fs::FindFs(*cluster.mds, source.fs));
   if (info.state() != proto::FS_INITED) {
@@ -148,7 +138,7 @@ Result<FsckReport> RunClusterFsck(Disk& disk, const std::string& source, const C
                                          "fsck after the uploads have finished",
                                          source, cluster.pending_uploads));
   }
-  if (options.repair && cluster.mds && cluster.mounted) {
+  if (options.repair && cluster.mounted) {
     return Fail(Code::kBusy, fmt::format("{} is mounted ({}); unmount it everywhere before a repair. {}",
                                          source, cluster.mounts, fs::kDeadMountHint));
   }
@@ -180,7 +170,6 @@ Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAcc
 Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
                              const std::function<Status(const std::string&)>& line) {
   ASSIGN_OR_RETURN(const fs::MountSource parsed, fs::ParseMountSource(source));
-  if (!parsed.by_name()) return Fail(Code::kNotSupported, "a dump needs an mds:// source");
   ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
   DumpHeader header{.from_cluster = true};
   ASSIGN_OR_RETURN(header.image, fs::ImageOf(cluster.info));

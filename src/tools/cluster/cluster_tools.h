@@ -1,5 +1,5 @@
 // Entry points of fsck, gc and takeover for a cluster file system. They connect to the cluster and open the
-// data store without mounting the file system. `source` is mds://... or meta://...
+// data store without mounting the file system. `source` is mds://...
 // (client/host/mount_source.h). All functions block, and return the errors of fs::OpenDataStore.
 #pragma once
 

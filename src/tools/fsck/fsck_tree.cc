@@ -111,11 +111,9 @@ Status Checker::ScanEntries() {
 
 Status Checker::CheckComplete() const {
   if (incomplete_.empty()) return {};
-  return {
-      Code::kUnavailable,
-      fmt::format("the metadata is incomplete: {}, which was not read; give the file system as mds://..., "
-                  "and if etcd was restored, start all metaservers first",
-                  incomplete_)};
+  return {Code::kUnavailable, fmt::format("the metadata is incomplete: {}, which was not read; if etcd was "
+                                          "restored, start all metaservers first",
+                                          incomplete_)};
 }
 
 // Preserves the data of a file whose inode record is lost. Extents sort before dentries, so the file also

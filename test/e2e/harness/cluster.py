@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import socket
 import tempfile
 import time
 from pathlib import Path
@@ -178,36 +179,41 @@ class ClusterFileSystem(FileSystem):
         path = self.box / f"{name}.token"
         return self.json("fs", "token", "create", self.name, "--out", path, *options)["id"], path
 
-    def without_mds(self, store=None, servers=None):
-        """Returns a handle that names the metaservers directly, with a meta:// URL."""
-        servers = servers or [server["address"] for server in self.cluster.metaservers()]
-        args = [f"meta://{','.join(servers)}/{self.copysets()[0]}", "--data", f"dir:{store or self.store}",
-                "--cluster", self.cluster.name]
-        return FileSystem(self.box, args, args, self.env)
-
 
 class MetaserverGroup:
-    """Three metaservers without an MDS, which hold one copyset with one file system.
+    """A cluster with one file system, whose metaservers the test runs itself, without the maintenance service.
 
-    The servers are numbered 1 to 3. Data objects are stored in the directory `store`.
+    The metaservers are numbered 1 to 3. Data objects are stored in the directory `store`.
     """
 
     def __init__(self, box, session_timeout="30s", store=None):
+        require_programs("etcd")
         self._program = box.program("curvefs-metaserver")
         self.box, self.session_timeout = box, session_timeout
         self.store = store or box.mkdir("store")
-        self._addresses = {i + 1: f"127.0.0.1:{port}" for i, port in enumerate(system.free_ports(3))}
-        self._peers = ",".join(f"{number}={address}" for number, address in self._addresses.items())
+        etcd, peer, self._mds, *others = (f"127.0.0.1:{port}" for port in system.free_ports(9))
+        self._addresses, self._grpc = dict(enumerate(others[:3], 1)), dict(enumerate(others[3:], 1))
+        box.spawn("etcd", "--data-dir", box / "etcd", "--listen-client-urls", f"http://{etcd}",
+                  "--advertise-client-urls", f"http://{etcd}", "--listen-peer-urls", f"http://{peer}",
+                  "--heartbeat-interval", 10, "--election-timeout", 100, log="etcd")
+        retry(lambda: socket.create_connection(tuple(etcd.split(":"))).close(), "etcd listens")
+        box.spawn(box.program("curvefs-mds"), "--etcd", etcd, "--listen", self._mds, "--metrics", "off", log="mds")
+        retry(lambda: self._json("fs", "list"), "the MDS serves requests")
         self.processes = {}
         self.start(1, 2, 3)
-        retry(lambda: box.curvefs("copyset", "create", 1, "--server", self._addresses[1], "--peers", self._peers,
-                                  "--fs", 1, "--format"), "the copyset is created")
+        wait_until(lambda: [row["health"] for row in self._json("topology", "list", "metaserver")] == ["online"] * 3,
+                   "the metaservers have registered")
+        self._json("fs", "create", "fs", "--data", f"dir:{self.store}", "--partitions", 1)
+
+    def _json(self, *args):
+        return self.box.json(*args, "--mds", self._mds)
 
     def start(self, *numbers):
         for number in numbers:
             self.processes[number] = self.box.spawn(
                 self._program, "--dir", self.box / f"metaserver{number}", "--listen", self._addresses[number],
-                "--join", self._peers, "--grpc-listen", "off", "--metrics", "off",
+                "--grpc-listen", self._grpc[number], "--metrics", "off", "--mds", self._mds,
+                "--zone", f"zone{number}", "--host-name", f"host{number}", "--maintenance", "false",
                 "--session-timeout", self.session_timeout, log=f"metaserver{number}")
 
     def kill(self, *numbers):
@@ -219,13 +225,13 @@ class MetaserverGroup:
         """Waits until a running server is the leader, and returns its number."""
         def find():
             address = self._addresses[min(self.processes)]
-            number = self.box.json("copyset", "status", 1, "--server", address)[0]["leader"] & 0xFFFFFFFF
-            return number in self.processes and number
+            (replica,) = self.box.json("copyset", "list", "--server", address)
+            return next((n for n in self.processes if self._addresses[n] == replica["leader_address"]), None)
         return wait_until(find, "the copyset has a leader", retry_on=AssertionError)
 
     def fs(self, box):
         """Returns a handle of the file system whose mounts belong to the sandbox `box`."""
-        args = [f"meta://{','.join(self._addresses.values())}/1", "--data", f"dir:{self.store}"]
+        args = [f"mds://{self._mds}/fs"]
         fs = FileSystem(box, args, args)
         fs.mount_options, fs.foreground = ["-o", "suid,dev"], True
         return fs

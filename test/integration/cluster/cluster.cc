@@ -41,7 +41,11 @@ Status Cluster::CreateCopysets(uint64_t first, uint64_t last) {
       request.set_replica_id(i + 1);
       request.set_fs_id(1);
       request.set_hash_seed(id);
-      for (size_t j = 0; j < client_->servers(); ++j) request.add_peer()->set_replica_id(j + 1);
+      for (size_t j = 0; j < client_->servers(); ++j) {
+        proto::CopysetPeer* peer = request.add_peer();
+        peer->set_replica_id(j + 1);
+        peer->set_address(servers_.addresses()[j].ToString());
+      }
       auto made = Admin<proto::CreateCopysetResponse>(i, "CreateCopyset", request);
       if (!made) return made.error();
     }

@@ -1,4 +1,4 @@
-// Tests of `curvefs fsck` and `curvefs gc` against metaserver processes.
+// Tests of fsck and gc against metaserver processes.
 #include "tools/fsck/fsck.h"
 
 #include <gtest/gtest.h>
@@ -17,6 +17,7 @@
 #include "test/integration/cluster/cluster.h"
 #include "test/support/memory_object_store.h"
 #include "tools/fsck/cluster_state.h"
+#include "tools/gc/gc.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -61,13 +62,26 @@ class FsckTest : public testing::Test {
     request.set_mode(S_IFREG | 0644);
     return Call<proto::CreateResponse>("Create", request, true).inode().inode_id();
   }
-  std::string Curvefs(const std::string& command, int* code, const std::vector<std::string>& options = {}) {
-    std::string place = "meta://";
-    for (const net::Address& address : cluster->servers().addresses())
-      place += (place.ends_with('/') ? "" : ",") + address.ToString();
-    std::vector<std::string> words{CURVEFS_PROGRAM, command, place + "/1", "--data", "dir:" + objects};
-    words.insert(words.end(), options.begin(), options.end());
-    return RunProgram(words, code);
+  // Returns a state whose routes have only partition 0.
+  std::unique_ptr<tools::ClusterState> Connect() {
+    tools::ClusterState::Options options;
+    options.client.fs = FsId(1);
+    options.client.timeout = kCallLimit;
+    options.routes.partitions.push_back({.id = PartitionId(0), .copyset = 1, .grows = true});
+    options.routes.copysets[1] = cluster->servers().addresses();
+    options.find = [routes = options.routes] { return routes; };
+    return std::make_unique<tools::ClusterState>(std::move(options));
+  }
+  std::unique_ptr<object::ObjectStore> Store() { return object::MakeDirectoryStore(Disk::Posix(), objects); }
+  tools::FsckReport Check() { return tools::FsckCluster(*Connect(), *Store(), {}).value(); }
+  Status Repair() {
+    const auto report = tools::FsckCluster(*Connect(), *Store(), {.repair = true});
+    return report ? Status() : report.error();
+  }
+  Status Gc() {
+    const auto report =
+        tools::GcCluster(*Connect(), Clock::System(), *Store(), {.remove = true, .older_than = Duration()});
+    return report ? Status() : report.error();
   }
 
   const std::string root =
@@ -78,13 +92,11 @@ class FsckTest : public testing::Test {
 
 TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {
   const uint64_t file = Make("file");
-  int code = -1;
-  std::string output = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 0) << output;
-  EXPECT_NE(output.find("1 directory, 1 file,"), output.npos) << output;
-  EXPECT_NE(output.find("clean"), output.npos) << output;
-  output = Curvefs("gc", &code);
-  EXPECT_EQ(code, 0) << output;
+  const tools::FsckReport clean = Check();
+  EXPECT_EQ(clean.errors, 0u);
+  EXPECT_EQ(clean.directories, 1u);
+  EXPECT_EQ(clean.files, 1u);
+  EXPECT_TRUE(Gc().ok());
 
   // Damage the inode with a raw transaction.
   const std::string key = meta::InodeKey(FsId(1), InodeId(file));
@@ -102,19 +114,17 @@ TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {
   damage.set_transaction(std::string(16, 't'));
   damage.mutable_part()->set_writes(std::string(writes.encoded()));
   (void)Call<proto::CommitTransactionResponse>("CommitTransaction", damage, true);
-  output = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 4) << output;
-  EXPECT_NE(
-      output.find("link-count: inode " + std::to_string(file) + " (/file) has link count 3, should be 1"),
-      output.npos)
+  const tools::FsckReport damaged = Check();
+  EXPECT_GT(damaged.errors, 0u);
+  std::string output;
+  for (const tools::Finding& finding : damaged.findings) output += finding.kind + ": " + finding.what + "\n";
+  EXPECT_TRUE(
+      output.contains("link-count: inode " + std::to_string(file) + " (/file) has link count 3, should be 1"))
       << output;
-  output = Curvefs("gc", &code);
-  EXPECT_EQ(code, 4) << "gc must refuse damaged metadata: " << output;
+  EXPECT_EQ(Gc().code(), Code::kCorrupt) << "gc must refuse damaged metadata";
 
-  output = Curvefs("fsck", &code, {"--repair"});
-  EXPECT_EQ(code, 1) << output;
-  output = Curvefs("fsck", &code);
-  EXPECT_EQ(code, 0) << output;
+  EXPECT_TRUE(Repair().ok());
+  EXPECT_EQ(Check().errors, 0u);
   proto::GetInodeRequest now;
   now.set_inode_id(file);
   EXPECT_EQ(Call<proto::GetInodeResponse>("GetInode", now, false).inode().nlink(), 1u);
@@ -122,15 +132,11 @@ TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {
 }
 
 TEST_F(FsckTest, GcLeavesTheObjectsOfAnotherFileSystem) {
-  int code = -1;
-  (void)Curvefs("fsck", &code);  // Claims the empty directory.
-  ASSERT_EQ(code, 0);
-  std::filesystem::create_directories(objects + "/objects/0");
-  const std::string theirs = objects + "/objects/0/5_0_0_2_9";
+  std::filesystem::create_directories(objects + "/0");
+  const std::string theirs = objects + "/0/5_0_0_2_9";
   std::ofstream(theirs) << "x";
-  const std::string output = Curvefs("gc", &code, {"--delete", "--older-than", "0s", "--idle"});
-  EXPECT_EQ(code, 0) << output;
-  EXPECT_TRUE(std::filesystem::exists(theirs)) << output;
+  EXPECT_TRUE(Gc().ok());
+  EXPECT_TRUE(std::filesystem::exists(theirs));
 }
 
 // A directory in partition 1 has lost its dentry. The repair links it into /lost+found, which is in partition
@@ -176,13 +182,9 @@ TEST_F(FsckTest, RepairsAcrossPartitions) {
     EXPECT_EQ(report->errors_left, 0u);
     EXPECT_EQ(report->directories, 3u);
   }
-  // A meta:// source shows only one partition, so the directory would appear to be missing.
-  for (const auto& [command, option] : {std::pair{"fsck", "--repair"}, {"gc", "--delete"}}) {
-    int code = 0;
-    const std::string output = Curvefs(command, &code, {option});
-    EXPECT_NE(code, 0);
-    EXPECT_NE(output.find("partition 1, which was not read"), output.npos) << output;
-  }
+  // The routes of a restored MDS can lack a partition, so the directory would appear to be missing.
+  for (const Status& refusal : {Repair(), Gc()})
+    EXPECT_TRUE(refusal.message().contains("partition 1, which was not read")) << refusal.ToString();
   proto::LookupRequest look;
   look.set_parent_inode_id(kRootInode.value);
   look.set_name("lost+found");

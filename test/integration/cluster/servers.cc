@@ -64,11 +64,16 @@ Servers::~Servers() {
 }
 
 Status Servers::Start(size_t i, const std::vector<std::string>& more) {
-  std::string join;
-  for (size_t j = 0; j < addresses_.size(); ++j)
-    join += (j ? "," : "") + std::to_string(j + 1) + "=" + addresses_[j].ToString();
-  std::vector<std::string> args = {program_, "--dir", dir(i),          "--listen", addresses_[i].ToString(),
-                                   "--join", join,    "--grpc-listen", "off",      "--metrics",
+  std::vector<std::string> args = {program_,
+                                   "--dir",
+                                   dir(i),
+                                   "--listen",
+                                   addresses_[i].ToString(),
+                                   "--id",
+                                   std::to_string(i + 1),
+                                   "--grpc-listen",
+                                   "off",
+                                   "--metrics",
                                    "off"};
   args.insert(args.end(), flags_.begin(), flags_.end());
   args.insert(args.end(), more.begin(), more.end());

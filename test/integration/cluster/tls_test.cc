@@ -6,7 +6,9 @@
 #include <fstream>
 #include <thread>
 
+#include "client/cluster/rpc/admin_client.h"
 #include "common/base/clock.h"
+#include "meta/proto/copyset.pb.h"
 #include "test/integration/cluster/servers.h"
 #include "test/support/certificates.h"
 
@@ -36,6 +38,30 @@ class TlsTest : public testing::Test {
     args.insert(args.begin(), {CURVEFS_PROGRAM, "copyset"});
     args.insert(args.end(), tls.begin(), tls.end());
     return RunProgram(args, code);
+  }
+  template <typename Response, typename Request>
+  Status CallCopyset(size_t i, const net::TlsFiles& tls, client::AdminCall call, Request request) {
+    request.mutable_header()->set_copyset_id(1);
+    request.set_fs_id(1);
+    ASSIGN_OR_RETURN(auto server, client::AdminClient::To(Address(i), "", tls, std::chrono::seconds(10)));
+    const auto reply = server.template Call<Response>(call, request);
+    return reply ? Status() : reply.error();
+  }
+  Status CreateReplica(size_t i, const net::TlsFiles& tls) {
+    proto::CreateCopysetRequest request;
+    request.set_replica_id(i + 1);
+    request.set_hash_seed(1);
+    for (size_t j = 0; j < 3; ++j) {
+      proto::CopysetPeer* peer = request.add_peer();
+      peer->set_replica_id(j + 1);
+      peer->set_address(Address(j));
+    }
+    return CallCopyset<proto::CreateCopysetResponse>(i, tls, client::AdminCall::kCreate, request);
+  }
+  Status FormatCopyset(size_t i) {
+    proto::FormatCopysetRequest request;
+    request.set_fs_name("test");
+    return CallCopyset<proto::FormatCopysetResponse>(i, mine, client::AdminCall::kFormat, request);
   }
   // Repeats the command until it succeeds and prints `text`.
   bool PrintsEventually(const std::vector<std::string>& args, const std::string& text) {
@@ -75,17 +101,18 @@ TEST_F(TlsTest, ReplicatesWithSharedAuthority) {
     const Status s = servers->Start(i, Flags(mine));
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
-  const std::string peers = "1=" + Address(0) + ",2=" + Address(1) + ",3=" + Address(2);
-  int code = 0;
-  const std::string made = Copyset({"create", "1", "--peers", peers, "--format"}, Flags(mine), &code);
-  ASSERT_EQ(code, 0) << made;
-  const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(20);
+  for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(CreateReplica(i, mine).ok());
+  const SteadyTime end = Clock::System().Steady() + std::chrono::seconds(30);
+  for (size_t i = 0; !FormatCopyset(i % 3).ok(); ++i) ASSERT_LT(Clock::System().Steady(), end);
   while (!(Digest(0) == Digest(1) && Digest(1) == Digest(2))) ASSERT_LT(Clock::System().Steady(), end);
   EXPECT_EQ(Digest(0).find("applied 1,"), std::string::npos) << "the format should be applied: " << Digest(0);
 
   // A client certificate permits queries but no administration.
   const std::vector<std::string> mounts = Flags(own->Issue("client", false, net::Authority::Use::kClient));
-  std::string refused = Copyset({"create", "2", "--peers", peers}, mounts, &code);
+  EXPECT_EQ(CreateReplica(0, own->Issue("mount", false, net::Authority::Use::kClient)).code(),
+            Code::kNotPermitted);
+  int code = 0;
+  std::string refused = Copyset({"destroy", "1", "--server", Address(0)}, mounts, &code);
   EXPECT_EQ(code, 8) << refused;
   EXPECT_NE(refused.find("valid only for mounts"), refused.npos) << refused;
   const std::string listed = Copyset({"list", "--server", Address(0)}, mounts, &code);
@@ -109,13 +136,9 @@ TEST_F(TlsTest, RefusesAMetaserverOfAnotherAuthority) {
     ASSERT_TRUE(s.ok()) << s.ToString();
   }
   // The two servers that trust each other form a majority.
-  const std::string peers = "1=" + Address(0) + ",2=" + Address(1) + ",3=" + Address(2);
-  for (size_t i = 0; i < 2; ++i) {
-    int code = 0;
-    const std::string output = Copyset({"create", "1", "--peers", peers}, Flags(mine), &code);
-    EXPECT_EQ(code, 8) << output;
-    EXPECT_NE(output.find("certificate"), output.npos) << output;
-  }
+  for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(CreateReplica(i, i == 2 ? foreign : mine).ok());
+  const Status refused = CreateReplica(2, mine);
+  EXPECT_TRUE(refused.message().contains("certificate")) << refused.ToString();
   EXPECT_TRUE(PrintsEventually({"status", "1", "--server", Address(0), "--json"},
                                "\"leader_address\": \"127.0.0.1:"));
   EXPECT_TRUE(LogContains(0, "metaserver=3") || LogContains(0, "process 3"));

@@ -229,11 +229,9 @@ TEST_F(MdsCluster, ExportsLeadershipMetric) {
 TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
   const auto ports = FreePorts(6);
   std::vector<std::string> listen, grpc;
-  std::string join;
   for (size_t i = 0; i < 3; ++i) {
     listen.push_back("127.0.0.1:" + std::to_string(ports[i]));
     grpc.push_back("127.0.0.1:" + std::to_string(ports[3 + i]));
-    join += (i != 0 ? "," : "") + std::to_string(i + 1) + "=" + listen[i];
   }
   MakeTopology(listen, grpc);
   proto::CreateFsRequest create;
@@ -245,8 +243,9 @@ TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
     if (i == 2) processes_->Kill(leader_);
     const std::string dir = dir_ + "/metaserver" + std::to_string(i + 1);
     std::filesystem::create_directories(dir);
-    auto line = processes_->Start(3 + i, {CURVEFS_METASERVER, "--dir", dir, "--listen", listen[i], "--join",
-                                          join, "--grpc-listen", grpc[i], "--metrics", "off"});
+    auto line =
+        processes_->Start(3 + i, {CURVEFS_METASERVER, "--dir", dir, "--listen", listen[i], "--id",
+                                  std::to_string(i + 1), "--grpc-listen", grpc[i], "--metrics", "off"});
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
   }
   proto::MountFsRequest mount;

@@ -197,7 +197,6 @@ void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetS
   std::string value;
   if (hosted.copyset->store().Get(meta::SuperBlockKey(fs), &value).ok()) {
     const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
-    response.set_super_uuid(super.uuid);
     response.set_store_generation(super.store_generation);
   }
   reply(response.SerializeAsString());

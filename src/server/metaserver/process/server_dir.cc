@@ -233,9 +233,7 @@ Status ServerDir::LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine
   } else {
     if (id == 0 || id > UINT32_MAX) {
       return {Code::kInvalid,
-              fmt::format("{} is a new directory and needs a metaserver id; pass --id, or a --listen address "
-                          "that is listed in --join",
-                          dir_)};
+              fmt::format("{} is a new directory and needs a metaserver id; register it with --mds", dir_)};
     }
     id_ = id;
     engine_ = engine.value_or(MetaEngine::kMemory);
