@@ -103,7 +103,7 @@ def main():
     report("Clone", f"{copies * seed / seconds:,.0f} files/s")
     measure_creation(root, options.files)
     report("Backup", f"{options.files / timed('backup', 'create', root):,.0f} files/s")
-    target = ["--standalone", base / "restored"] if options.standalone else ["--mds", mds, "--name", "restored"]
+    target = ["--standalone", base / "restored"] if options.standalone else ["--mds", mds, "restored"]
     report("Restore", f"{options.files / timed('restore', '--from', store, *target):,.0f} files/s")
 
 

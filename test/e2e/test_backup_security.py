@@ -69,7 +69,7 @@ def test_restore_needs_the_recovery_key_and_stays_protected(box, cluster, s3, pa
     with alone.mount() as mount:
         (mount / "secret").rename(mount / "renamed")
         box.curvefs("backup", "create", mount)
-    copy.curvefs(*restore, "--name", copy.name, "--recovery-key-file", key)
+    copy.curvefs(*restore, copy.name, "--recovery-key-file", key)
     copy.assert_mount_fails(code=ANY_FAILURE, says="requires a token")
     assert save_key(copy).read_text().strip() == key.read_text() and copy.info()["recovery_key_confirmed"]
     assert (copy.mount("--token-file", copy.create_token("copy")[1]) / "renamed").read_text() == "password"

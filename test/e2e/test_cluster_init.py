@@ -56,7 +56,7 @@ def test_restore_into_a_cluster_that_requires_tokens(box, private_cluster):
         box.curvefs("backup", "create", mount)
     cluster.replace_mds("--require-tokens", "true")
     cluster.wait_until_healthy()
-    cluster.curvefs("restore", "--from", f"dir:{original.store}", "--mds", cluster.mds, "--name", "copy",
+    cluster.curvefs("restore", "--from", f"dir:{original.store}", "--mds", cluster.mds, "copy",
                     says="this new one has full access")
     copy = cluster.fs(box, "copy")
     assert copy.info()["token"] and not original.info()["token"]

@@ -259,7 +259,7 @@ def test_encrypted_file_system_migrates_to_a_cluster_and_back(box, cluster, s3):
         expected = describe_tree(mount / "tree")
         box.curvefs("backup", "create", mount)
     second.curvefs("restore", *store, env={"CURVEFS_PASSPHRASE": "wrong"}, code=ANY_FAILURE, says="passphrase")
-    second.curvefs("restore", *store, "--name", second.name, "--takeover")
+    second.curvefs("restore", *store, second.name, "--takeover")
     with first.mount(says="curvefs takeover") as mount, raises_errno(errno.EROFS):
         (mount / "new").mkdir()
 
@@ -310,8 +310,9 @@ def test_drill_is_harmless_and_a_damaged_backup_is_refused(box, cluster):
         box.curvefs("backup", "verify", mount, code=OPERATION_FAILED, says="cannot be restored")
 
     before = {path: path.stat().st_mtime_ns for path in files_below(fs.store)}
-    box.curvefs(*restore, "--standalone", drill.dir, "--backup", older)
-    cluster.curvefs(*restore, "--name", "drill", "--backup", older)
+    restored = box.json(*restore, drill.dir, "--backup", older)
+    assert restored["backup"] == older and restored["created"].endswith("Z") and restored["writable"]
+    cluster.curvefs(*restore, "drill", "--backup", older)
     for copy in drill, cluster.fs(box, "drill"):
         with copy.mount() as mount:
             assert describe_tree(mount / "tree") == expected
@@ -330,7 +331,8 @@ def test_dump_and_load_of_a_cluster(box, cluster):
         expected = describe_tree(mount / "tree")
         box.write("dump", fs.curvefs("dump", fs.url).stdout)
         assert snapshot(mount, "list") == []
-    fs.curvefs("load", box / "dump", copy.url, "--data", f"dir:{fs.store}")
+    loaded = fs.json("load", box / "dump", copy.name, "--data", f"dir:{fs.store}")
+    assert loaded["source"].endswith(f"/{copy.name}") and loaded["records"] > 0 and not loaded["writable"]
     assert describe_tree(copy.mount() / "tree") == expected
     copy.fsck()
 

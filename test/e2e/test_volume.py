@@ -188,7 +188,7 @@ def test_restored_metadata_cannot_write_until_takeover(box):
     box.curvefs("load", box / "dump", restored.dir)
     with restored.mount() as mount, raises_errno(errno.EROFS):
         write_synced(mount / "new", data)
-    box.curvefs("takeover", restored.dir)
+    assert box.json("takeover", restored.dir)["writable"]
     with restored.mount() as mount:
         write_synced(mount / "new", data)
         assert has_data(mount / "file", data)

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include <sstream>
 #include <thread>
 
 #include "client/fs/file_system.h"
@@ -311,15 +312,10 @@ TEST_F(DataStackTest, DumpAndLoadPreserveCodecs) {
   Write("file", large_);
   const FsDescription before = fs_->dir()->description();
   Close();
-  std::vector<std::string> lines;
-  auto dumped =
-      tools::Dump(disk_, "/fs", [&](const std::string& line) { return lines.push_back(line), Status(); });
-  ASSERT_TRUE(dumped) << dumped.error().ToString();
-  size_t next = 0;
-  auto loaded = tools::Load(
-      disk_, "/loaded",
-      [&](std::string* line) { return next < lines.size() && (*line = lines[next++], true); }, "");
-  ASSERT_TRUE(loaded) << loaded.error().ToString();
+  std::stringstream dump;
+  ASSERT_TRUE(tools::Dump(disk_, "/fs", dump).ok());
+  const Status loaded = tools::ImportStandalone(disk_, "/loaded", tools::OpenDump(dump).value());
+  ASSERT_TRUE(loaded.ok()) << loaded.ToString();
   auto text = disk_.ReadWholeFile("/loaded/curvefs.toml");
   ASSERT_TRUE(text);
   auto after = ParseDescription(*text, "x");

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <cstdlib>
+#include <sstream>
 #include <thread>
 
 #include "client/fs/file_system.h"
@@ -281,21 +282,10 @@ TEST_F(ObjectsTest, FsckChecksObjectsInBucket) {
 
 TEST_F(ObjectsTest, DumpRecordsStore) {
   CreateFs();
-  std::vector<std::string> lines;
-  ASSERT_TRUE(tools::Dump(disk_, "/fs", [&](const std::string& line) {
-    lines.push_back(line);
-    return Status();
-  }));
-  size_t next = 0;
-  auto loaded = tools::Load(
-      disk_, "/loaded",
-      [&](std::string* line) {
-        if (next == lines.size()) return false;
-        *line = lines[next++];
-        return true;
-      },
-      "");
-  ASSERT_TRUE(loaded) << loaded.error().ToString();
+  std::stringstream dump;
+  ASSERT_TRUE(tools::Dump(disk_, "/fs", dump).ok());
+  const Status loaded = tools::ImportStandalone(disk_, "/loaded", tools::OpenDump(dump).value());
+  ASSERT_TRUE(loaded.ok()) << loaded.ToString();
   ExpectWorks({}, "/loaded");
   ExpectNotOwner("/loaded");
 }

@@ -1,6 +1,9 @@
 #include "tools/backup/dump.h"
 
+#include <algorithm>
+#include <istream>
 #include <nlohmann/json.hpp>
+#include <ostream>
 #include <utility>
 
 #include "client/fs/data_stack.h"
@@ -9,11 +12,9 @@
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "meta/copyset/space.h"
-#include "meta/model/delegation.h"
 #include "meta/model/keys.h"
 #include "meta/model/records.h"
 #include "meta/model/volume_space.h"
-#include "tools/backup/import.h"
 #include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
@@ -35,539 +36,358 @@ constexpr KindName kKinds[] = {
     {KeyKind::kQuota, "quota"}, {KeyKind::kPartition, "partition"}, {KeyKind::kSuperBlock, "super"},
     {KeyKind::kSpace, "space"}, {KeyKind::kVolume, "volume"},       {KeyKind::kTombstone, "tombstone"}};
 
-void PutBytes(Json* j, const std::string& field, std::string_view bytes) {
-  if (IsPrintableUtf8(bytes)) {
-    (*j)[field] = bytes;
-  } else {
-    (*j)[field + "_base64"] = Base64Encode(bytes);
-  }
-}
-
-// Reads the fields of one line. A missing field is zero or empty. status() returns the first type error.
+// Maps variables to the fields of one line, in either direction, so that one function describes each format.
+// When reading, a missing field is zero or empty, and status() returns the first invalid one.
 class Fields {
  public:
-  explicit Fields(const Json& json) : json_(json) {}
+  enum Direction { kRead, kWrite };
+  enum Presence { kAlways, kIfSet };  // Whether a zero or empty value is written.
+  using NumberPairs = std::vector<std::pair<uint64_t, uint64_t>>;
 
-  uint64_t Number(const char* field) {
-    auto found = json_.find(field);
-    if (found == json_.end()) return 0;
-    if (found->is_number_unsigned()) return found->get<uint64_t>();
-    if (found->is_number_integer()) return static_cast<uint64_t>(found->get<int64_t>());
-    return Wrong(field), 0;
+  Fields(Json& json, Direction direction) : json_(json), reading_(direction == kRead) {}
+
+  template <std::integral T>
+  void Map(const char* field, T& value, Presence presence = kAlways) {
+    if (!reading_) {
+      if (value || presence == kAlways) json_[field] = value;
+      return;
+    }
+    value = T();
+    if (!json_.contains(field)) return;
+    const Json& found = json_[field];
+    const bool valid = std::is_same_v<T, bool> ? found.is_boolean()
+                                               : found.is_number_integer() &&
+                                                     (sizeof(T) == 8 || found.get<uint64_t>() <= UINT32_MAX);
+    if (Require(field, valid)) value = found.get<T>();
   }
-  // Reads an array of pairs of numbers.
-  std::vector<std::pair<uint64_t, uint64_t>> Pairs(const char* field) {
-    std::vector<std::pair<uint64_t, uint64_t>> pairs;
-    auto found = json_.find(field);
-    if (found == json_.end()) return pairs;
-    for (const Json& j : *found) {
-      if (!j.is_array() || j.size() != 2 || !j[0].is_number_unsigned() || !j[1].is_number_unsigned())
-        return Wrong(field), pairs;
-      pairs.emplace_back(j[0].get<uint64_t>(), j[1].get<uint64_t>());
+  void Map(const std::string& field, std::string& bytes, Presence presence = kAlways) {
+    const bool plain = reading_ ? json_.contains(field) : IsPrintableUtf8(bytes);
+    const std::string name = plain ? field : field + "_base64";
+    if (!reading_) {
+      if (!bytes.empty() || presence == kAlways) json_[name] = plain ? bytes : Base64Encode(bytes);
+      return;
+    }
+    bytes.clear();
+    if (!json_.contains(name) || !Require(field, json_[name].is_string())) return;
+    json_[name].get_to(bytes);
+    if (plain) return;
+    if (auto decoded = Base64Decode(bytes); Require(field, decoded.has_value())) bytes = *std::move(decoded);
+  }
+  // Writes `pairs`, or returns those that it has read.
+  NumberPairs MapPairs(const char* field, NumberPairs pairs) {
+    if (!reading_) {
+      for (const auto& [first, second] : pairs) json_[field].push_back({first, second});
+      return pairs;
+    }
+    pairs.clear();
+    if (!json_.contains(field)) return pairs;
+    for (const Json& j : json_[field]) {
+      if (Require(field,
+                  j.is_array() && j.size() == 2 && j[0].is_number_unsigned() && j[1].is_number_unsigned()))
+        pairs.emplace_back(j[0].get<uint64_t>(), j[1].get<uint64_t>());
     }
     return pairs;
   }
-  // Reads an array of [offset, length] pairs.
-  VolumeExtents Extents(const char* field) {
-    VolumeExtents extents;
-    for (const auto& [offset, length] : Pairs(field)) extents.push_back({offset, length});
-    if (!std::ranges::all_of(extents, &VolumeExtent::IsValid)) return Wrong(field), VolumeExtents();
-    return extents;
+  // Records an error unless `valid`, which it returns.
+  bool Require(std::string_view field, bool valid) {
+    if (!valid && status_.ok())
+      status_ = {Code::kInvalid, fmt::format("field '{}' has an invalid value", field)};
+    return valid;
   }
-  VolumeLocation Location() {
-    return {Number("volume_owner"), Number("volume_data_bytes"), Extents("volume_extents")};
-  }
-  uint32_t Number32(const char* field) {
-    uint64_t value = Number(field);
-    if (value > ~uint32_t{0}) Wrong(field);
-    return static_cast<uint32_t>(value);
-  }
-  bool Flag(const char* field) {
-    auto found = json_.find(field);
-    if (found == json_.end()) return false;
-    if (found->is_boolean()) return found->get<bool>();
-    return Wrong(field), false;
-  }
-  Timestamp Time(const char* field) { return {static_cast<int64_t>(Number(field))}; }
-  std::string Bytes(const std::string& field) {
-    if (auto found = json_.find(field); found != json_.end()) {
-      if (found->is_string()) return found->get<std::string>();
-      return Wrong(field), std::string();
-    }
-    auto encoded = json_.find(field + "_base64");
-    if (encoded == json_.end()) return {};
-    auto bytes = encoded->is_string() ? Base64Decode(encoded->get<std::string>()) : Fail(Code::kInvalid);
-    if (!bytes) Wrong(field);
-    return bytes ? *std::move(bytes) : std::string();
-  }
+  bool reading() const { return reading_; }
   const Status& status() const { return status_; }
 
  private:
-  void Wrong(const std::string& field) {
-    if (status_.ok()) status_ = {Code::kInvalid, fmt::format("field '{}' has an invalid value", field)};
-  }
-  const Json& json_;
+  Json& json_;
+  const bool reading_;
   Status status_;
 };
+constexpr auto kIfSet = Fields::kIfSet;
 
-template <typename T>
-void Put(Json* j, const char* field, T value) {
-  if (value != T{}) (*j)[field] = value;
+void MapExtents(Fields& f, const char* field, VolumeExtents& extents) {
+  Fields::NumberPairs pairs;
+  for (const VolumeExtent& extent : std::exchange(extents, {}))
+    pairs.emplace_back(extent.offset, extent.length);
+  for (const auto& [offset, length] : f.MapPairs(field, pairs)) extents.push_back({offset, length});
+  if (!f.Require(field, std::ranges::all_of(extents, &VolumeExtent::IsValid))) extents.clear();
 }
 
-void PutExtents(Json* j, const char* field, const VolumeExtents& extents) {
-  for (const VolumeExtent& extent : extents) (*j)[field].push_back({extent.offset, extent.length});
+void MapLocation(Fields& f, VolumeLocation& location) {
+  f.Map("volume_owner", location.owner, kIfSet);
+  f.Map("volume_data_bytes", location.data_bytes, kIfSet);
+  MapExtents(f, "volume_extents", location.extents);
 }
 
-void PutLocation(Json* j, const VolumeLocation& location) {
-  Put(j, "volume_owner", location.owner);
-  Put(j, "volume_data_bytes", location.data_bytes);
-  PutExtents(j, "volume_extents", location.extents);
+// The following functions map the fields of one kind of value, and return its encoding.
+
+std::string MapSpace(Fields& f, uint64_t group, VolumeExtents extents) {
+  MapExtents(f, "extents", extents);
+  extents = ExtentSet(extents).extents();
+  const bool in_group = !extents.empty() && extents.front().offset / meta::kSpaceGroupBytes == group &&
+                        (extents.back().end() - 1) / meta::kSpaceGroupBytes == group;
+  return f.Require("extents", in_group) ? meta::EncodeSpaceGroup(group, extents) : "";
 }
 
-Result<std::string> SpaceFromJson(Fields& f) {
-  const uint64_t group = f.Number32("group");
-  const VolumeExtents extents = ExtentSet(f.Extents("extents")).extents();
-  if (extents.empty() || extents.front().offset / meta::kSpaceGroupBytes != group ||
-      (extents.back().end() - 1) / meta::kSpaceGroupBytes != group)
-    return Fail(Code::kInvalid, "field 'extents' must list blocks of the group");
-  return meta::EncodeSpaceGroup(group, extents);
-}
-
-Status InodeToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
-  ASSIGN_OR_RETURN(meta::Inode i, meta::DecodeInode(key.inode, value));
-  (*j)["mode"] = i.mode;
-  Put(j, "uid", i.uid);
-  Put(j, "gid", i.gid);
-  Put(j, "nlink", i.nlink);
-  Put(j, "length", i.length);
-  (*j)["atime_ns"] = i.atime.ns;
-  (*j)["mtime_ns"] = i.mtime.ns;
-  (*j)["ctime_ns"] = i.ctime.ns;
-  if (i.btime.ns != 0) (*j)["btime_ns"] = i.btime.ns;
-  Put(j, "rdev", i.rdev);
-  Put(j, "parent", i.parent.value);
-  Put(j, "former_home", i.former_parent.value);
-  Put(j, "anchor", i.anchor.value);
-  Put(j, "tombstones", i.tombstones);
-  Put(j, "generation", i.generation);
-  if (!i.symlink.empty()) PutBytes(j, "symlink", i.symlink);
-  Put(j, "version", i.version);
-  Put(j, "flags", i.flags);
-  Put(j, "bytes", i.bytes);
-  return {};
-}
-
-std::string InodeFromJson(InodeId id, Fields& f) {
-  meta::Inode i;
-  i.id = id;
-  i.mode = f.Number32("mode");
-  i.uid = f.Number32("uid");
-  i.gid = f.Number32("gid");
-  i.nlink = f.Number32("nlink");
-  i.length = f.Number("length");
-  i.atime = f.Time("atime_ns");
-  i.mtime = f.Time("mtime_ns");
-  i.ctime = f.Time("ctime_ns");
-  i.btime = f.Time("btime_ns");
-  i.rdev = f.Number32("rdev");
-  i.parent = InodeId(f.Number("parent"));
-  i.former_parent = InodeId(f.Number("former_home"));
-  i.anchor = InodeId(f.Number("anchor"));
-  i.tombstones = f.Number32("tombstones");
-  i.generation = f.Number32("generation");
-  i.symlink = f.Bytes("symlink");
-  i.version = f.Number("version");
-  i.flags = f.Number32("flags");
-  i.bytes = f.Number("bytes");
+std::string MapInode(Fields& f, meta::Inode i) {
+  f.Map("mode", i.mode);
+  f.Map("uid", i.uid, kIfSet);
+  f.Map("gid", i.gid, kIfSet);
+  f.Map("nlink", i.nlink, kIfSet);
+  f.Map("length", i.length, kIfSet);
+  f.Map("atime_ns", i.atime.ns);
+  f.Map("mtime_ns", i.mtime.ns);
+  f.Map("ctime_ns", i.ctime.ns);
+  f.Map("btime_ns", i.btime.ns, kIfSet);
+  f.Map("rdev", i.rdev, kIfSet);
+  f.Map("parent", i.parent.value, kIfSet);
+  f.Map("former_home", i.former_parent.value, kIfSet);
+  f.Map("anchor", i.anchor.value, kIfSet);
+  f.Map("tombstones", i.tombstones, kIfSet);
+  f.Map("generation", i.generation, kIfSet);
+  f.Map("symlink", i.symlink, kIfSet);
+  f.Map("version", i.version, kIfSet);
+  f.Map("flags", i.flags, kIfSet);
+  f.Map("bytes", i.bytes, kIfSet);
   return meta::EncodeInode(i);
 }
 
-Status ChunkToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
-  ASSIGN_OR_RETURN(meta::ChunkRecord c, meta::DecodeChunk(key.inode, key.sequence, value));
-  (*j)["offset"] = c.offset;
-  (*j)["len"] = c.len;
-  if (c.in_object()) {
-    (*j)["chunk"] = c.object_id.value;
-    (*j)["block"] = c.block;
-    Put(j, "compaction", c.compaction);
-    (*j)["object_inode"] = c.object_inode.value;
-    (*j)["object_offset"] = c.object_offset;
-    (*j)["object_size"] = c.object_size;
-    (*j)["digest"] = c.digest;
-    PutLocation(j, c.location);
-  } else if (c.is_inline()) {
-    PutBytes(j, "data", c.inline_data);
-    (*j)["data_crc"] = c.inline_crc;
+std::string MapChunk(Fields& f, InodeId inode, meta::ChunkRecord c) {
+  f.Map("offset", c.offset);
+  f.Map("len", c.len);
+  if (f.reading() || c.in_object()) {
+    f.Map("chunk", c.object_id.value);
+    f.Map("block", c.block);
+    f.Map("compaction", c.compaction, kIfSet);
+    f.Map("object_inode", c.object_inode.value);
+    f.Map("object_offset", c.object_offset);
+    f.Map("object_size", c.object_size);
+    f.Map("digest", c.digest);
+    MapLocation(f, c.location);
   }
-  return {};
-}
-
-std::string ChunkFromJson(InodeId inode, uint64_t sequence, Fields& f) {
-  meta::ChunkRecord c;
-  c.sequence = sequence;
-  c.offset = f.Number("offset");
-  c.len = f.Number("len");
-  c.object_id = ObjectId(f.Number("chunk"));
-  c.block = f.Number32("block");
-  c.compaction = f.Number32("compaction");
-  c.object_inode = InodeId(f.Number("object_inode"));
-  c.object_offset = f.Number("object_offset");
-  c.object_size = f.Number("object_size");
-  c.digest = f.Number32("digest");
-  c.location = f.Location();
-  c.inline_data = f.Bytes("data");
-  c.inline_crc = f.Number32("data_crc");
+  f.Map("data", c.inline_data, kIfSet);
+  f.Map("data_crc", c.inline_crc, kIfSet);
   return meta::EncodeChunk(inode, c);
 }
 
-Status SuperToJson(std::string_view value, Json* j) {
-  ASSIGN_OR_RETURN(meta::SuperBlock s, meta::DecodeSuperBlock(value));
-  (*j)["fs_id"] = s.fs.value;
-  PutBytes(j, "name", s.name);
-  (*j)["uuid"] = UuidText(s.uuid);
-  (*j)["root"] = s.root.value;
-  (*j)["chunk_size"] = s.chunk_size;
-  (*j)["block_size"] = s.block_size;
-  (*j)["created_ns"] = s.created.ns;
-  (*j)["hash_seed"] = s.hash_seed;
-  Put(j, "capacity_bytes", s.capacity_bytes);
-  Put(j, "capacity_inodes", s.capacity_inodes);
-  Put(j, "encrypted", s.encrypted);
-  Put(j, "store_generation", s.store_generation);
-  return {};
+std::string MapSuperBlock(Fields& f, meta::SuperBlock s) {
+  f.Map("fs_id", s.fs.value);
+  f.Map("name", s.name);
+  std::string uuid = UuidText(s.uuid);
+  f.Map("uuid", uuid);
+  s.uuid = UuidBytes(uuid).value_or("");
+  f.Map("root", s.root.value);
+  f.Map("chunk_size", s.chunk_size);
+  f.Map("block_size", s.block_size);
+  f.Map("created_ns", s.created.ns);
+  f.Map("hash_seed", s.hash_seed);
+  f.Map("capacity_bytes", s.capacity_bytes, kIfSet);
+  f.Map("capacity_inodes", s.capacity_inodes, kIfSet);
+  f.Map("encrypted", s.encrypted, kIfSet);
+  f.Map("store_generation", s.store_generation, kIfSet);
+  return f.Require("uuid", !s.uuid.empty()) ? meta::EncodeSuperBlock(s) : "";
 }
 
-Result<std::string> SuperFromJson(Fields& f) {
-  meta::SuperBlock s;
-  s.fs = FsId(f.Number32("fs_id"));
-  s.name = f.Bytes("name");
-  ASSIGN_OR_RETURN(s.uuid, UuidBytes(f.Bytes("uuid")));
-  s.root = InodeId(f.Number("root"));
-  s.chunk_size = f.Number("chunk_size");
-  s.block_size = f.Number("block_size");
-  s.created = f.Time("created_ns");
-  s.hash_seed = f.Number("hash_seed");
-  s.capacity_bytes = f.Number("capacity_bytes");
-  s.capacity_inodes = f.Number("capacity_inodes");
-  s.encrypted = f.Flag("encrypted");
-  s.store_generation = f.Number("store_generation");
-  return meta::EncodeSuperBlock(s);
+std::string MapPack(Fields& f, meta::SharedObject pack) {
+  f.Map("size", pack.size);
+  Fields::NumberPairs users;
+  for (const auto& user : std::exchange(pack.users, {}))
+    users.emplace_back(user.inode.value, user.chunk_index);
+  for (const auto& [inode, index] : f.MapPairs("users", users))
+    pack.users.push_back({InodeId(inode), static_cast<uint32_t>(index)});
+  return meta::EncodeShared(pack);
 }
 
-Status ValueToJson(const meta::ParsedKey& key, std::string_view value, Json* j) {
+// When reading, `value` is empty, so the record starts with its defaults.
+std::string MapValue(Fields& f, const meta::ParsedKey& key, std::string value) {
   switch (key.kind) {
     case KeyKind::kInode:
-      return InodeToJson(key, value, j);
+      return MapInode(f, meta::DecodeInode(key.inode, value).value_or(meta::Inode{.id = key.inode}));
     case KeyKind::kChunk:
-      return ChunkToJson(key, value, j);
+      return MapChunk(f, key.inode,
+                      meta::DecodeChunk(key.inode, key.sequence, value).value_or(meta::ChunkRecord()));
     case KeyKind::kSuperBlock:
-      return SuperToJson(value, j);
+      return MapSuperBlock(f, meta::DecodeSuperBlock(value).value_or(meta::SuperBlock()));
+    case KeyKind::kShared:
+      return MapPack(f, meta::DecodeShared(key.object_id, value).value_or(meta::SharedObject()));
+    case KeyKind::kSpace:
+      return MapSpace(f, key.space_group,
+                      meta::DecodeSpaceGroup(key.space_group, value).value_or(VolumeExtents()));
     case KeyKind::kDentry: {
-      ASSIGN_OR_RETURN(meta::Dentry d, meta::DecodeDentry(value));
-      (*j)["inode"] = d.inode.value;
-      (*j)["type"] = d.type;
-      return {};
+      auto dentry = meta::DecodeDentry(value).value_or(meta::Dentry());
+      f.Map("inode", dentry.inode.value);
+      f.Map("type", dentry.type);
+      return meta::EncodeDentry(dentry);
     }
     case KeyKind::kPartition: {
-      ASSIGN_OR_RETURN(meta::PartitionRecord p, meta::DecodePartition(value));
-      (*j)["next_inode"] = p.next_inode;
-      (*j)["next_chunk"] = p.next_object_id;
-      (*j)["inodes"] = p.inodes;
-      (*j)["bytes"] = p.bytes;
-      Put(j, "sweep_from", p.sweep_from);
-      Put(j, "volume_bytes", p.volume_bytes);
-      return {};
-    }
-    case KeyKind::kSpace: {
-      ASSIGN_OR_RETURN(const VolumeExtents extents, meta::DecodeSpaceGroup(key.space_group, value));
-      PutExtents(j, "extents", extents);
-      return {};
+      auto counters = meta::DecodePartition(value).value_or(meta::PartitionRecord());
+      f.Map("next_inode", counters.next_inode);
+      f.Map("next_chunk", counters.next_object_id);
+      f.Map("inodes", counters.inodes);
+      f.Map("bytes", counters.bytes);
+      f.Map("sweep_from", counters.sweep_from, kIfSet);
+      f.Map("volume_bytes", counters.volume_bytes, kIfSet);
+      return meta::EncodePartition(counters);
     }
     case KeyKind::kVolume: {
-      ASSIGN_OR_RETURN(const meta::VolumeRecord volume, meta::DecodeVolume(value));
-      (*j)["size"] = volume.size;
-      Put(j, "pool_bytes", volume.pool_bytes);
-      Put(j, "external_bytes", volume.external_bytes);
-      return {};
+      auto volume = meta::DecodeVolume(value).value_or(meta::VolumeRecord());
+      f.Map("size", volume.size);
+      f.Map("pool_bytes", volume.pool_bytes, kIfSet);
+      f.Map("external_bytes", volume.external_bytes, kIfSet);
+      return meta::EncodeVolume(volume);
     }
     case KeyKind::kFree: {
-      ASSIGN_OR_RETURN(meta::FreeObject o, meta::DecodeFreeObject(key.object_id, value));
-      (*j)["block"] = o.block;
-      Put(j, "compaction", o.compaction);
-      (*j)["inode"] = o.inode.value;
-      PutLocation(j, o.location);
-      return {};
+      auto object = meta::DecodeFreeObject(key.object_id, value).value_or(meta::FreeObject());
+      f.Map("block", object.block);
+      f.Map("compaction", object.compaction, kIfSet);
+      f.Map("inode", object.inode.value);
+      MapLocation(f, object.location);
+      return meta::EncodeFreeObject(object);
     }
     case KeyKind::kRefs: {
-      ASSIGN_OR_RETURN(const meta::ObjectRefs refs, meta::DecodeRefs(value));
-      (*j)["count"] = refs.count;
-      Put(j, "live", refs.live);
-      return {};
-    }
-    case KeyKind::kShared: {
-      ASSIGN_OR_RETURN(const meta::SharedObject object, meta::DecodeShared(key.object_id, value));
-      (*j)["size"] = object.size;
-      for (const auto& user : object.users) (*j)["users"].push_back({user.inode.value, user.chunk_index});
-      return {};
+      auto refs = meta::DecodeRefs(value).value_or(meta::ObjectRefs());
+      f.Map("count", refs.count);
+      f.Map("live", refs.live, kIfSet);
+      return meta::EncodeRefs(refs);
     }
     case KeyKind::kQuota: {
-      ASSIGN_OR_RETURN(meta::Quota q, meta::DecodeQuota(value));
-      Put(j, "bytes", q.bytes);
-      Put(j, "inodes", q.inodes);
-      return {};
+      auto quota = meta::DecodeQuota(value).value_or(meta::Quota());
+      f.Map("bytes", quota.bytes, kIfSet);
+      f.Map("inodes", quota.inodes, kIfSet);
+      return meta::EncodeQuota(quota);
     }
-    case KeyKind::kXattr:
-    case KeyKind::kOrphan:
-    case KeyKind::kTombstone:
-    case KeyKind::kLink:
-      PutBytes(j, "value", value);
-      return {};
-    default:  // The other kinds are dumped raw.
-      return Code::kNotSupported;
+    default:
+      f.Map("value", value);
+      return value;
   }
 }
 
-Json KeyToJson(const meta::ParsedKey& key) {
-  Json j;
-  for (const KindName& k : kKinds) {
-    if (k.kind == key.kind) j["kind"] = k.name;
-  }
-  j["fs"] = key.fs.value;
-  Put(&j, "partition", key.partition.value);
+// Returns the encoded key. Its kind must be in kKinds.
+std::string MapKey(Fields& f, meta::ParsedKey& key) {
+  std::string name(key.name);
+  f.Map("fs", key.fs.value);
+  f.Map("partition", key.partition.value, kIfSet);
   switch (key.kind) {
     case KeyKind::kTombstone:
-      j["time_ns"] = key.time.ns;
-      [[fallthrough]];
+      f.Map("time_ns", key.time.ns);
+      f.Map("inode", key.inode.value);
+      return meta::TombstoneKey(key.fs, key.inode, key.time);
     case KeyKind::kInode:
     case KeyKind::kOrphan:
     case KeyKind::kQuota:
-      j["inode"] = key.inode.value;
-      break;
+      f.Map("inode", key.inode.value);
+      return meta::InodePrefix(key.fs, key.kind, key.inode);
     case KeyKind::kLink:
-      j["inode"] = key.inode.value;
-      j["parent"] = key.parent.value;
-      PutBytes(&j, "name", key.name);
-      break;
+      f.Map("inode", key.inode.value);
+      f.Map("parent", key.parent.value);
+      f.Map("name", name);
+      return meta::LinkKey(key.fs, key.inode, key.parent, name);
     case KeyKind::kDentry:
-      j["parent"] = key.inode.value;
-      j["hash"] = key.name_hash;
-      PutBytes(&j, "name", key.name);
-      break;
+      f.Map("parent", key.inode.value);
+      f.Map("hash", key.name_hash);
+      f.Map("name", name);
+      return meta::DentryKey(key.fs, key.inode, key.name_hash, name);
     case KeyKind::kXattr:
-      j["inode"] = key.inode.value;
-      PutBytes(&j, "name", key.name);
-      break;
+      f.Map("inode", key.inode.value);
+      f.Map("name", name);
+      return meta::XattrKey(key.fs, key.inode, name);
     case KeyKind::kChunk:
-      j["inode"] = key.inode.value;
-      j["index"] = key.chunk_index;
-      j["sequence"] = key.sequence;
-      break;
+      f.Map("inode", key.inode.value);
+      f.Map("index", key.chunk_index);
+      f.Map("sequence", key.sequence);
+      return meta::ChunkKey(key.fs, key.inode, key.chunk_index, key.sequence);
     case KeyKind::kFree:
+      f.Map("chunk", key.object_id.value);
+      return meta::FreeKey(key.fs, key.partition, key.object_id);
     case KeyKind::kRefs:
+      f.Map("chunk", key.object_id.value);
+      return meta::RefsKey(key.fs, key.partition, key.object_id);
     case KeyKind::kShared:
-      j["chunk"] = key.object_id.value;
-      break;
+      f.Map("chunk", key.object_id.value);
+      return meta::SharedKey(key.fs, key.partition, key.object_id);
     case KeyKind::kSpace:
-      j["owner"] = key.space_owner;
-      j["group"] = key.space_group;
-      break;
+      f.Map("owner", key.space_owner);
+      f.Map("group", key.space_group);
+      return meta::SpaceKey(key.fs, key.partition, key.space_owner, key.space_group);
     default:
-      break;
-  }
-  return j;
-}
-
-Result<Pair> FieldsToPair(KeyKind kind, Fields& f) {
-  const FsId fs(f.Number32("fs"));
-  const PartitionId partition(f.Number32("partition"));
-  const InodeId inode(f.Number("inode"));
-  switch (kind) {
-    case KeyKind::kInode:
-      return Pair{meta::InodeKey(fs, inode), InodeFromJson(inode, f)};
-    case KeyKind::kOrphan:
-      return Pair{meta::OrphanKey(fs, inode), f.Bytes("value")};
-    case KeyKind::kTombstone:
-      return Pair{meta::TombstoneKey(fs, inode, f.Time("time_ns")), f.Bytes("value")};
-    case KeyKind::kLink:
-      return Pair{meta::LinkKey(fs, inode, InodeId(f.Number("parent")), f.Bytes("name")), f.Bytes("value")};
-    case KeyKind::kQuota:
-      return Pair{meta::QuotaKey(fs, inode), meta::EncodeQuota({f.Number("bytes"), f.Number("inodes")})};
-    case KeyKind::kXattr:
-      return Pair{meta::XattrKey(fs, inode, f.Bytes("name")), f.Bytes("value")};
-    case KeyKind::kDentry:
-      return Pair{meta::DentryKey(fs, InodeId(f.Number("parent")), f.Number("hash"), f.Bytes("name")),
-                  meta::EncodeDentry({inode, f.Number32("type")})};
-    case KeyKind::kChunk: {
-      uint64_t sequence = f.Number("sequence");
-      return Pair{meta::ChunkKey(fs, inode, f.Number32("index"), sequence),
-                  ChunkFromJson(inode, sequence, f)};
-    }
-    case KeyKind::kFree: {
-      const ObjectId object_id(f.Number("chunk"));
-      return Pair{meta::FreeKey(fs, partition, object_id),
-                  meta::EncodeFreeObject(
-                      {object_id, f.Number32("block"), f.Number32("compaction"), inode, f.Location()})};
-    }
-    case KeyKind::kRefs:
-      return Pair{meta::RefsKey(fs, partition, ObjectId(f.Number("chunk"))),
-                  meta::EncodeRefs({f.Number("count"), f.Number("live")})};
-    case KeyKind::kShared: {
-      meta::SharedObject object{.object_id = ObjectId(f.Number("chunk")), .size = f.Number("size")};
-      for (const auto& [user, index] : f.Pairs("users"))
-        object.users.push_back({InodeId(user), static_cast<uint32_t>(index)});
-      return Pair{meta::SharedKey(fs, partition, object.object_id), meta::EncodeShared(object)};
-    }
-    case KeyKind::kPartition:
-      return Pair{
-          meta::PartitionKey(fs, partition),
-          meta::EncodePartition({f.Number("next_inode"), f.Number("next_chunk"), f.Number("inodes"),
-                                 f.Number("bytes"), f.Number("sweep_from"), f.Number("volume_bytes")})};
-    case KeyKind::kSpace: {
-      ASSIGN_OR_RETURN(std::string value, SpaceFromJson(f));
-      return Pair{meta::SpaceKey(fs, partition, f.Number("owner"), f.Number32("group")), std::move(value)};
-    }
-    case KeyKind::kVolume:
-      return Pair{meta::VolumeKey(fs),
-                  meta::EncodeVolume({f.Number("size"), f.Number("pool_bytes"), f.Number("external_bytes")})};
-    case KeyKind::kSuperBlock: {
-      ASSIGN_OR_RETURN(std::string value, SuperFromJson(f));
-      return Pair{meta::SuperBlockKey(fs), std::move(value)};
-    }
-    default:
-      return Fail(Code::kInvalid);
+      return meta::KindPrefix(key.fs, key.partition, key.kind);
   }
 }
 
-Result<Json> ParseLine(std::string_view line) {
-  Json j = Json::parse(line, nullptr, /*allow_exceptions=*/false);
-  if (j.is_discarded() || !j.is_object()) return Fail(Code::kInvalid, "not a JSON object");
-  return j;
-}
-
-Result<Pair> PairFromObject(const Json& j) {
-  Fields f(j);
-  const std::string kind = f.Bytes("kind");
+Result<Pair> PairFromObject(Json& j) {
+  if (!j.is_object()) return Fail(Code::kInvalid, "not a JSON object");
+  Fields f(j, Fields::kRead);
+  std::string kind;
+  f.Map("kind", kind);
+  Pair pair;
   if (kind == "raw") {
-    Pair pair{f.Bytes("key"), f.Bytes("value")};
+    f.Map("key", pair.key);
+    f.Map("value", pair.value);
+  } else {
+    const auto* known = std::ranges::find(kKinds, kind, &KindName::name);
+    if (known == std::end(kKinds)) return Fail(Code::kInvalid, fmt::format("unknown record kind '{}'", kind));
+    meta::ParsedKey key{.kind = known->kind};
+    pair.key = MapKey(f, key);
+    pair.value = MapValue(f, key, "");
+  }
+  RETURN_IF_ERROR(f.status());
+  return pair;
+}
+
+Status MapHeader(Fields& f, Original& original) {
+  uint64_t version = kDumpVersion;
+  f.Map("curvefs_dump", version);
+  if (version > kDumpVersion)
+    return {Code::kUnsupportedVersion, "the dump was written by a newer curvefs; load it with that version"};
+  f.Require("curvefs_dump", version != 0);
+  bool cluster = !original.standalone_dump;
+  f.Map("cluster", cluster, kIfSet);
+  original.standalone_dump = !cluster;
+  fs::FsDescription& d = original.description;
+  f.Map("uuid", d.uuid);
+  f.Map("name", d.name);
+  if (!cluster) {
+    f.Require("uuid", UuidBytes(d.uuid).has_value());
+    std::string engine(EngineName(d.engine)), compress(object::CompressionName(d.compress));
+    f.Map("engine", engine);
+    f.Map("compress", compress);
     RETURN_IF_ERROR(f.status());
-    return pair;
+    ASSIGN_OR_RETURN(d.engine, fs::ParseEngine(engine));
+    ASSIGN_OR_RETURN(d.compress, object::ParseCompression(compress.empty() ? "none" : compress));
+    f.Map("wrapped_key", d.wrapped_key, kIfSet);
+    // A directory that is loaded from the dump is a copy, and does not own a shared data store.
+    f.Map("store_generation", d.store_generation, kIfSet);
+    if (d.store_generation != 0) f.Map("directory_id", d.directory_id);
   }
-  for (const KindName& k : kKinds) {
-    if (kind != k.name) continue;
-    ASSIGN_OR_RETURN(Pair pair, FieldsToPair(k.kind, f));
-    RETURN_IF_ERROR(f.status());
-    return pair;
-  }
-  return Fail(Code::kInvalid, fmt::format("unknown record kind '{}'", kind));
+  f.Map("data", d.url.data, kIfSet);
+  f.Map("s3_endpoint", d.url.s3_endpoint, kIfSet);
+  f.Map("s3_region", d.url.s3_region, kIfSet);
+  f.Map("s3_style", d.url.s3_style, kIfSet);
+  f.Map("s3_ca", d.url.s3_ca, kIfSet);
+  f.Map("s3_sse", d.url.s3_sse, kIfSet);
+  f.Map("s3_storage_class", d.url.s3_storage_class, kIfSet);
+  std::string image = Base64Encode(original.image.SerializeAsString());
+  f.Map("image", image, kIfSet);
+  f.Require("image", original.image.ParseFromString(Base64Decode(image).value_or("")));
+  return f.status();
 }
 
-}  // namespace
-
-std::string PairToJson(std::string_view key, std::string_view value) {
-  meta::ParsedKey parsed;
-  if (meta::ParseKey(key, &parsed)) {
-    Json j = KeyToJson(parsed);
-    if (ValueToJson(parsed, value, &j).ok()) {
-      auto back = PairFromObject(j);
-      if (back && back->key == key && back->value == value) return j.dump();
-    }
-  }
-  Json j;
-  j["kind"] = "raw";
-  j["key_base64"] = Base64Encode(key);
-  j["value_base64"] = Base64Encode(value);
-  return j.dump();
+Json ParseLine(std::string_view line) {
+  return Json::parse(line, nullptr, /*allow_exceptions=*/false);
 }
 
-Result<Pair> PairFromJson(std::string_view line) {
-  ASSIGN_OR_RETURN(Json j, ParseLine(line));
-  return PairFromObject(j);
-}
-
-namespace {
-
-Result<uint64_t> WriteLines(const kv::View& view, FsId fs, DumpHeader described, Json header,
-                            const std::function<Status(const std::string&)>& line) {
-  const fs::StoreUrl& url = described.url;
-  if (!url.data.empty()) header["data"] = url.data;
-  if (url.in_s3()) {
-    header["s3_endpoint"] = url.s3_endpoint;
-    header["s3_region"] = url.s3_region;
-    header["s3_style"] = url.s3_style;
-    PutBytes(&header, "s3_ca", url.s3_ca);
-    header["s3_sse"] = url.s3_sse;
-    header["s3_storage_class"] = url.s3_storage_class;
-  }
-  // Damaged metadata without a super block can be dumped, but loaded only into a directory.
-  std::string encoded;
-  if (const auto super = view.Get(meta::SuperBlockKey(fs), &encoded).ok() ? meta::DecodeSuperBlock(encoded)
-                                                                          : Fail(Code::kNotFound)) {
-    fs::DescribeImage(*super, &described.image);
-    RETURN_IF_ERROR(metaserver::ForEachPartition(view, [&](FsId owner, PartitionId partition) {
-      if (owner == fs) described.image.set_partitions(partition.value + 1);
-      return true;
-    }));
-    header["image"] = Base64Encode(described.image.SerializeAsString());
-  }
-  RETURN_IF_ERROR(line(header.dump()));
-  uint64_t pairs = 0;
-  Status failure;
-  RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {
-    failure = line(PairToJson(key, value));
-    ++pairs;
-    return failure.ok();
-  }));
-  RETURN_IF_ERROR(failure);
-  Json end;
-  end["kind"] = "end";
-  end["pairs"] = pairs;
-  RETURN_IF_ERROR(line(end.dump()));
-  return pairs;
-}
-
-fs::StoreUrl UrlIn(Fields& f) {
-  return {f.Bytes("data"),  f.Bytes("s3_endpoint"), f.Bytes("s3_region"),       f.Bytes("s3_style"),
-          f.Bytes("s3_ca"), f.Bytes("s3_sse"),      f.Bytes("s3_storage_class")};
-}
-
-}  // namespace
-
-Result<uint64_t> WriteDump(const kv::View& view, FsId fs, DumpHeader described,
-                           const std::function<Status(const std::string&)>& line) {
-  Json header{{"curvefs_dump", kDumpVersion}, {"cluster", true}, {"uuid", described.image.uuid()}};
-  PutBytes(&header, "name", described.image.name());
-  return WriteLines(view, fs, std::move(described), std::move(header), line);
-}
-
-Result<DumpHeader> ParseDumpHeader(const std::string& line) {
-  const auto json = ParseLine(line);
-  const Status malformed(Code::kInvalid, "line 1: not the header of a complete dump");
-  if (!json) return Fail(malformed);
-  Fields f(*json);
-  if (f.Number("curvefs_dump") > kDumpVersion)
-    return Fail(Code::kUnsupportedVersion,
-                "the dump was written by a newer curvefs; load it with that version");
-  DumpHeader header{.url = UrlIn(f), .from_cluster = json->contains("cluster")};
-  const std::string image = Base64Decode(f.Bytes("image")).value_or("");
-  if (!f.status().ok() || image.empty() || !header.image.ParseFromString(image)) return Fail(malformed);
-  return header;
-}
-
-Result<uint64_t> ReadDumpRecords(const std::function<bool(std::string*)>& next, const fs::RecordSink& sink) {
+Status ReadDumpRecords(std::istream& in, const fs::RecordSink& sink) {
   std::string line;
   for (uint64_t pairs = 0;; ++pairs) {
     const auto wrong = [&](const std::string& what) {
-      return Fail(Code::kInvalid, fmt::format("line {}: {}", pairs + 2, what));
+      return Status(Code::kInvalid, fmt::format("line {}: {}", pairs + 2, what));
     };
-    if (!next(&line)) return wrong("the dump is truncated: its end line is missing");
-    const auto j = ParseLine(line);
-    if (!j) return wrong(j.error().message());
-    if (Fields(*j).Bytes("kind") == "end") {
-      if (Fields(*j).Number("pairs") == pairs) return pairs;
+    if (!std::getline(in, line)) return wrong("the dump is truncated: its end line is missing");
+    Json j = ParseLine(line);
+    if (j.is_object() && j["kind"] == "end") {
+      if (j["pairs"] == pairs) return {};
       return wrong("the dump is incomplete: the number of records does not match its end line");
     }
-    const auto pair = PairFromObject(*j);
+    const auto pair = PairFromObject(j);
     if (!pair) return wrong(pair.error().message());
     if (pair->key.empty() || pair->key.size() > kMaxKey || pair->value.size() > kMaxValue)
       return wrong("key or value too long");
@@ -575,78 +395,76 @@ Result<uint64_t> ReadDumpRecords(const std::function<bool(std::string*)>& next, 
   }
 }
 
-Result<uint64_t> Dump(Disk& disk, const std::string& path,
-                      const std::function<Status(const std::string&)>& line) {
-  fs::DirLockHolder user{.command = "dump"};
-  ASSIGN_OR_RETURN(auto dir,
-                   fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, /*read_only=*/true));
-  ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {}));
-  fs::WarnIfUploadsPending(disk, *dir);
-  const fs::FsDescription& d = dir->description();
-  Json header;
-  header["curvefs_dump"] = kDumpVersion;
-  header["uuid"] = d.uuid;
-  PutBytes(&header, "name", d.name);
-  header["engine"] = EngineName(d.engine);
-  if (d.compress != object::Compression::kNone) header["compress"] = object::CompressionName(d.compress);
-  if (!d.wrapped_key.empty()) header["wrapped_key"] = d.wrapped_key;
-  // A directory that is loaded from the dump is a copy, and does not own a shared data store.
-  if (d.store_generation != 0) {
-    header["store_generation"] = d.store_generation;
-    header["directory_id"] = d.directory_id;
+}  // namespace
+
+std::string PairToJson(std::string_view key, std::string_view value) {
+  meta::ParsedKey parsed;
+  const bool well_formed = meta::ParseKey(key, &parsed);
+  const auto* known = std::ranges::find(kKinds, parsed.kind, &KindName::kind);
+  if (well_formed && known != std::end(kKinds)) {
+    Json j{{"kind", known->name}};
+    Fields f(j, Fields::kWrite);
+    MapKey(f, parsed);
+    MapValue(f, parsed, std::string(value));
+    const auto back = PairFromObject(j);
+    if (back && back->key == key && back->value == value) return j.dump();
   }
-  DumpHeader described{.url = d.url};
-  fs::DescribeImage(d, &described.image);
-  ASSIGN_OR_RETURN(const bool has_recovery_key, disk.Exists(path + fs::kRecoveryKeyFile));
-  described.image.set_require_token(has_recovery_key);
-  ASSIGN_OR_RETURN(const uint64_t pairs,
-                   WriteLines(store->view(), FsId(1), std::move(described), std::move(header), line));
-  RETURN_IF_ERROR(dir->MarkClean());
-  return pairs;
+  return Json{{"kind", "raw"}, {"key_base64", Base64Encode(key)}, {"value_base64", Base64Encode(value)}}
+      .dump();
 }
 
-Result<uint64_t> Load(Disk& disk, const std::string& path, const std::function<bool(std::string*)>& next,
-                      std::string_view engine) {
-  std::string line;
-  const auto wrong = [](const std::string& what) { return Fail(Code::kInvalid, "line 1: " + what); };
-  if (!next(&line)) return wrong("the dump is empty");
-  auto header = ParseLine(line);
-  if (!header) return wrong("not the header of a dump: " + header.error().message());
-  Fields f(*header);
-  const uint64_t version = f.Number("curvefs_dump");
-  if (version == 0) return wrong("not the header of a dump");
-  if (version > kDumpVersion)
-    return Fail(Code::kUnsupportedVersion,
-                "the dump was written by a newer curvefs; load it with that version");
-  fs::FsDescription fresh;
-  fresh.uuid = f.Bytes("uuid");
-  fresh.name = f.Bytes("name");
-  ASSIGN_OR_RETURN(fresh.engine, fs::ParseEngine(engine.empty() ? f.Bytes("engine") : std::string(engine)));
-  fresh.url = UrlIn(f);
-  if (header->contains("compress")) {
-    ASSIGN_OR_RETURN(fresh.compress, object::ParseCompression(f.Bytes("compress")));
-  }
-  if (header->contains("wrapped_key")) fresh.wrapped_key = f.Bytes("wrapped_key");
-  fresh.store_generation = f.Number("store_generation");
-  fresh.directory_id = f.Bytes("directory_id");
-  fresh.state = fs::FsDescription::State::kLoading;
-  if (!f.status().ok() || !UuidBytes(fresh.uuid)) return wrong("not the header of a dump");
+Result<Pair> PairFromJson(std::string_view line) {
+  Json j = ParseLine(line);
+  return PairFromObject(j);
+}
 
-  fs::DirLockHolder user{.command = "load"};
-  ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, fresh, user,
-                                             /*read_only=*/false));
-  ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = true}));
+Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& out) {
+  std::string encoded;
+  if (const auto super = view.Get(meta::SuperBlockKey(fs), &encoded).ok() ? meta::DecodeSuperBlock(encoded)
+                                                                          : Fail(Code::kNotFound)) {
+    fs::DescribeImage(*super, &header.image);
+    RETURN_IF_ERROR(metaserver::ForEachPartition(view, [&](FsId owner, PartitionId partition) {
+      if (owner == fs) header.image.set_partitions(partition.value + 1);
+      return true;
+    }));
+  } else {
+    header.image.Clear();
+  }
+  Json first;
+  Fields f(first, Fields::kWrite);
+  RETURN_IF_ERROR(MapHeader(f, header));
+  out << first.dump() << '\n';
   uint64_t pairs = 0;
-  const auto records = [&](const fs::RecordSink& sink) -> Status {
-    ASSIGN_OR_RETURN(pairs, ReadDumpRecords(next, sink));
-    return {};
-  };
-  RETURN_IF_ERROR(
-      ImportRecords(records, FsId(), [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
-  RETURN_IF_ERROR(store->Finish());
-  RETURN_IF_ERROR(dir->MarkReady());
-  RETURN_IF_ERROR(dir->MarkClean());
-  return pairs;
+  RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {
+    ++pairs;
+    return static_cast<bool>(out << PairToJson(key, value) << '\n');
+  }));
+  out << Json{{"kind", "end"}, {"pairs", pairs}}.dump() << '\n';
+  return out.flush() ? Status() : FromErrno(errno != 0 ? errno : EIO, "write the dump");
+}
+
+Status Dump(Disk& disk, const std::string& path, std::ostream& out) {
+  ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, {.command = "dump"},
+                                             /*read_only=*/true));
+  ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {}));
+  fs::WarnIfUploadsPending(disk, *dir);
+  Original header{.description = dir->description(), .standalone_dump = true};
+  fs::DescribeImage(header.description, &header.image);
+  ASSIGN_OR_RETURN(const bool has_recovery_key, disk.Exists(path + fs::kRecoveryKeyFile));
+  header.image.set_require_token(has_recovery_key);
+  RETURN_IF_ERROR(WriteDump(store->view(), FsId(1), std::move(header), out));
+  return dir->MarkClean();
+}
+
+Result<Original> OpenDump(std::istream& in) {
+  std::string line;
+  if (!std::getline(in, line)) return Fail(Code::kInvalid, "the dump is empty");
+  Json first = ParseLine(line);
+  if (!first.contains("curvefs_dump")) return Fail(Code::kInvalid, "line 1: not the header of a dump");
+  Original original{.records = [&in](const fs::RecordSink& sink) { return ReadDumpRecords(in, sink); }};
+  Fields f(first, Fields::kRead);
+  RETURN_IF_ERROR(MapHeader(f, original));
+  return original;
 }
 
 }  // namespace curvefs::tools

@@ -6,16 +6,12 @@
 // printable UTF-8 is written in base64, and its name gets the suffix "_base64".
 #pragma once
 
-#include <cstdint>
-#include <functional>
+#include <iosfwd>
 #include <string>
 #include <string_view>
 
-#include "client/host/fs_dir.h"
-#include "client/tree/backup.h"
-#include "common/base/disk.h"
-#include "common/base/status.h"
 #include "meta/kv/view.h"
+#include "tools/backup/import.h"
 
 namespace curvefs::tools {
 
@@ -26,29 +22,13 @@ struct Pair {
 std::string PairToJson(std::string_view key, std::string_view value);
 Result<Pair> PairFromJson(std::string_view line);  // Returns kInvalid if `line` is malformed.
 
-// Calls `line` with each line of the dump, without the newline, and returns the number of pairs. Returns
-// kNotFound if `dir` holds no file system, kBusy if it is in use, and kCorrupt if it cannot be read.
-Result<uint64_t> Dump(Disk& disk, const std::string& dir,
-                      const std::function<Status(const std::string&)>& line);
+// Writes a dump of `view`. `header` needs neither records nor the parts of the image that they determine.
+Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& out);
+// Dumps a standalone file system. Returns kNotFound if `dir` holds none, kBusy if it is in use, and kCorrupt
+// if it cannot be read.
+Status Dump(Disk& disk, const std::string& dir, std::ostream& out);
 
-// Creates a file system in the missing or empty directory `dir`, and returns the number of pairs. `next`
-// supplies the lines and returns false at the end. A non-empty `engine` overrides the engine in the dump. A
-// dump contains no objects, so DIR/objects must be copied separately.
-Result<uint64_t> Load(Disk& disk, const std::string& dir, const std::function<bool(std::string*)>& next,
-                      std::string_view engine);
-
-// What a dump says about its file system, for moving it between a directory and a cluster
-// (tools/backup/import.h).
-struct DumpHeader {
-  proto::FsImage image;
-  fs::StoreUrl url;
-  bool from_cluster = false;
-};
-// Writes a dump of `view`. It fills in the parts of the image that the records determine.
-Result<uint64_t> WriteDump(const kv::View& view, FsId fs, DumpHeader header,
-                           const std::function<Status(const std::string&)>& line);
-// These read the first line of a dump, and the following ones. They return kInvalid for a malformed dump.
-Result<DumpHeader> ParseDumpHeader(const std::string& line);
-Result<uint64_t> ReadDumpRecords(const std::function<bool(std::string*)>& next, const fs::RecordSink& sink);
+// Reads the header. The records can be read once, while `in` exists. A malformed line gives kInvalid.
+Result<Original> OpenDump(std::istream& in);
 
 }  // namespace curvefs::tools

@@ -2,11 +2,14 @@
 
 #include <gtest/gtest.h>
 
+#include <sstream>
+
 #include "client/fs/file_system.h"
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "meta/model/keys.h"
 #include "meta/model/records.h"
+#include "meta/model/volume_space.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::tools {
@@ -67,6 +70,11 @@ TEST(Dump, EveryKindRoundTripsInItsFields) {
   ExpectRoundTrip(meta::SharedKey(fs, PartitionId(3), ObjectId(5)),
                   meta::EncodeShared({ObjectId(5), 1000, {{InodeId(7), 0}, {InodeId(9), 3}}}), "shared");
   ExpectRoundTrip(meta::PartitionKey(fs, PartitionId(3)), meta::EncodePartition({1, 2, 3, 4}), "partition");
+  ExpectRoundTrip(meta::TombstoneKey(fs, id, Timestamp{9}), "\x08\x01", "tombstone");
+  ExpectRoundTrip(meta::LinkKey(fs, id, kRootInode, "name"), "", "link");
+  ExpectRoundTrip(meta::QuotaKey(fs, id), meta::EncodeQuota({1, 2}), "quota");
+  const VolumeExtents extents{{kVolumeBlockBytes, kVolumeBlockBytes}};
+  ExpectRoundTrip(meta::SpaceKey(fs, PartitionId(3), 4, 0), meta::EncodeSpaceGroup(0, extents), "space");
   meta::SuperBlock super;
   super.fs = fs;
   super.name = "n\xff";
@@ -129,32 +137,24 @@ class DumpOfAFileSystem : public ::testing::Test {
   }
   std::vector<std::string> DumpLines(const std::string& dir) {
     std::vector<std::string> lines;
-    auto pairs = Dump(disk_, dir, [&](const std::string& line) {
-      lines.push_back(line);
-      return Status();
-    });
-    EXPECT_TRUE(pairs) << pairs.error().ToString();
-    EXPECT_EQ(*pairs + 2, lines.size());
+    std::stringstream dump;
+    const Status s = Dump(disk_, dir, dump);
+    EXPECT_TRUE(s.ok()) << s.ToString();
+    for (std::string line; std::getline(dump, line);) lines.push_back(line);
     return lines;
   }
-  Result<uint64_t> LoadLines(const std::vector<std::string>& lines, const std::string& dir,
-                             std::string_view engine = "") {
-    size_t at = 0;
-    return Load(
-        disk_, dir,
-        [&](std::string* line) {
-          if (at == lines.size()) return false;
-          *line = lines[at++];
-          return true;
-        },
-        engine);
+  Status LoadLines(const std::vector<std::string>& lines, const std::string& dir) {
+    std::stringstream dump;
+    for (const std::string& line : lines) dump << line << '\n';
+    ASSIGN_OR_RETURN(const Original original, OpenDump(dump));
+    return ImportStandalone(disk_, dir, original);
   }
   SimDisk disk_;
 };
 
 TEST_F(DumpOfAFileSystem, LoadReproducesFileSystem) {
   auto lines = DumpLines("/fs");
-  ASSERT_TRUE(LoadLines(lines, "/copy"));
+  ASSERT_TRUE(LoadLines(lines, "/copy").ok());
   EXPECT_EQ(DumpLines("/copy"), lines);
   auto fs = fs::FileSystem::Open(disk_, Clock::System(), "/copy", {});
   ASSERT_TRUE(fs) << fs.error().ToString();
@@ -164,30 +164,30 @@ TEST_F(DumpOfAFileSystem, LoadReproducesFileSystem) {
 
 TEST_F(DumpOfAFileSystem, LoadRefusesNonEmptyDirectory) {
   auto lines = DumpLines("/fs");
-  EXPECT_EQ(LoadLines(lines, "/fs").error().code(), Code::kExists);
+  EXPECT_EQ(LoadLines(lines, "/fs").code(), Code::kExists);
   disk_.SetContent("/other/file", "x");
   ASSERT_TRUE(disk_.MakeDir("/other").ok());
-  EXPECT_EQ(LoadLines(lines, "/other").error().code(), Code::kExists);
+  EXPECT_EQ(LoadLines(lines, "/other").code(), Code::kExists);
 }
 
 TEST_F(DumpOfAFileSystem, LoadRefusesDamagedDumpAndResultIsNotMountable) {
   const auto lines = DumpLines("/fs");
   auto cut = lines;
   cut.pop_back();
-  EXPECT_EQ(LoadLines(cut, "/cut").error().code(), Code::kInvalid);
+  EXPECT_EQ(LoadLines(cut, "/cut").code(), Code::kInvalid);
   auto mounted = fs::FileSystem::Open(disk_, Clock::System(), "/cut", {});
   ASSERT_FALSE(mounted);
   EXPECT_NE(mounted.error().message().find("load"), std::string::npos);
-  EXPECT_EQ(LoadLines(lines, "/cut").error().code(), Code::kExists);
+  EXPECT_EQ(LoadLines(lines, "/cut").code(), Code::kExists);
 
   auto missing = lines;
   missing.erase(missing.begin() + 3);
-  EXPECT_EQ(LoadLines(missing, "/missing").error().code(), Code::kInvalid);
+  EXPECT_EQ(LoadLines(missing, "/missing").code(), Code::kInvalid);
   auto newer = lines;
   newer[0].replace(newer[0].find(":1,"), 3, ":2,");
-  EXPECT_EQ(LoadLines(newer, "/newer").error().code(), Code::kUnsupportedVersion);
-  EXPECT_EQ(LoadLines({}, "/empty").error().code(), Code::kInvalid);
-  EXPECT_EQ(LoadLines({"{}"}, "/odd").error().code(), Code::kInvalid);
+  EXPECT_EQ(LoadLines(newer, "/newer").code(), Code::kUnsupportedVersion);
+  EXPECT_EQ(LoadLines({}, "/empty").code(), Code::kInvalid);
+  EXPECT_EQ(LoadLines({"{}"}, "/odd").code(), Code::kInvalid);
 }
 
 }  // namespace

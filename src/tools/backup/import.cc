@@ -45,6 +45,23 @@ Result<fs::FsDescription> DescriptionOfImage(const proto::FsImage& image) {
   return description;
 }
 
+Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
+  meta::SuperBlock super{.fs = FsId(1),
+                         .name = image.name(),
+                         .chunk_size = image.chunk_size(),
+                         .block_size = image.block_size(),
+                         .created = Clock::System().Wall(),
+                         .hash_seed = image.hash_seed(),
+                         .capacity_bytes = image.capacity_bytes(),
+                         .capacity_inodes = image.capacity_inodes(),
+                         .encrypted = !image.wrapped_key().empty(),
+                         .original_fs = FsId(image.object_fs_id())};
+  ASSIGN_OR_RETURN(super.uuid, UuidBytes(image.uuid()));
+  kv::WriteBatch batch;
+  batch.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
+  return store.Commit(batch);
+}
+
 Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOptions& options,
                           OpenedBackup* backup) {
   ASSIGN_OR_RETURN(backup->manifest, listed.manifest);
@@ -112,33 +129,24 @@ Status ImportRecords(const RecordSource& records, FsId fs,
   return batch.empty() ? Status() : commit(batch);
 }
 
-Status ImportStandalone(Disk& disk, const std::string& path, const proto::FsImage& image, fs::StoreUrl url,
-                        metaserver::MetaEngine engine, const std::string& recovery_key,
-                        const RecordSource& records) {
-  ASSIGN_OR_RETURN(fs::FsDescription description, DescriptionOfImage(image));
-  const bool own_objects = url.data.starts_with(fs::kDirectoryData);
-  if (!own_objects) description.url = url;
-  description.engine = engine;
+Status ImportStandalone(Disk& disk, const std::string& path, const Original& original,
+                        const std::string& recovery_key) {
+  const fs::StoreUrl& url = original.description.url;
+  const bool unchanged = original.standalone_dump;
+  const bool own_objects = !unchanged && url.data.starts_with(fs::kDirectoryData);
+  fs::FsDescription description = original.description;
+  if (!unchanged) {
+    ASSIGN_OR_RETURN(description, DescriptionOfImage(original.image));
+    if (!own_objects) description.url = url;
+    description.engine = original.description.engine;
+  }
   description.state = fs::FsDescription::State::kLoading;
-  meta::SuperBlock super{.fs = FsId(1),
-                         .name = image.name(),
-                         .chunk_size = image.chunk_size(),
-                         .block_size = image.block_size(),
-                         .created = Clock::System().Wall(),
-                         .hash_seed = image.hash_seed(),
-                         .capacity_bytes = image.capacity_bytes(),
-                         .capacity_inodes = image.capacity_inodes(),
-                         .encrypted = !image.wrapped_key().empty(),
-                         .original_fs = FsId(image.object_fs_id())};
-  ASSIGN_OR_RETURN(super.uuid, UuidBytes(image.uuid()));
   ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, description,
-                                                   {.command = "restore"}, /*read_only=*/false));
+                                                   {.command = "load"}, /*read_only=*/false));
   ASSIGN_OR_RETURN(const auto store, OfflineStore::Open(disk, *dir, {.write = true}));
-  kv::WriteBatch first;
-  first.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
-  RETURN_IF_ERROR(store->Commit(first));
-  RETURN_IF_ERROR(
-      ImportRecords(records, super.fs, [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
+  if (!unchanged) RETURN_IF_ERROR(WriteSuperBlock(original.image, *store));
+  RETURN_IF_ERROR(ImportRecords(original.records, unchanged ? FsId() : FsId(1),
+                                [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
   RETURN_IF_ERROR(store->Finish());
   if (own_objects)
     RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));

@@ -16,17 +16,26 @@ namespace curvefs::tools {
 // Passes all records of the original to the sink, and returns its first error.
 using RecordSource = std::function<Status(const fs::RecordSink&)>;
 
+// The file system that a dump or a backup describes.
+struct Original {
+  proto::FsImage image;  // Empty in a dump of damaged metadata without a super block.
+  fs::FsDescription description;
+  // If set, a new directory gets `description` and the super block unchanged. Otherwise both are made from
+  // `image`, and only the data store and the engine come from `description`.
+  bool standalone_dump = false;
+  RecordSource records;
+};
+
 // Passes the records to `commit` in batches. Unless `fs` is 0, they get that file system id, and the super
 // block is omitted. Skips malformed records with a warning, or returns kCorrupt if one is indispensable.
 Status ImportRecords(const RecordSource& records, FsId fs,
                      const std::function<Status(const kv::WriteBatch&)>& commit);
 
-// Creates a standalone file system in the missing or empty directory `dir`. If `url.data` is dir:PATH, the
-// objects in PATH/objects are linked or else copied into `dir`. After a failure, `dir` cannot be mounted.
-// `recovery_key`, which may be empty, protects its backups.
-Status ImportStandalone(Disk& disk, const std::string& dir, const proto::FsImage& image, fs::StoreUrl url,
-                        metaserver::MetaEngine engine, const std::string& recovery_key,
-                        const RecordSource& records);
+// Creates a standalone file system in the missing or empty directory `dir`. If the data store is dir:PATH,
+// the objects in PATH/objects are linked or else copied into `dir`. After a failure, `dir` cannot be mounted.
+// `recovery_key` protects its backups.
+Status ImportStandalone(Disk& disk, const std::string& dir, const Original& original,
+                        const std::string& recovery_key = "");
 
 // A backup that has been verified.
 struct OpenedBackup {

@@ -1,13 +1,22 @@
-// `curvefs fsck`, `curvefs gc` and `curvefs takeover`, which open a standalone or cluster file system without
+// `curvefs fsck`, `gc`, `dump` and `takeover`, which open a standalone or cluster file system without
 // mounting it.
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <iostream>
 #include <memory>
 
 #include "client/fs/objects.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
+#include "common/base/private_path.h"
 #include "common/config/values.h"
+#include "tools/backup/dump.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
@@ -28,6 +37,7 @@ struct TargetArgs {
   std::string source, mds;
   tools::ClusterAccess access;
   Command* command = nullptr;
+  bool json = false;
 
   bool is_cluster() const { return fs::IsClusterSource(source); }
 };
@@ -35,12 +45,15 @@ struct TargetArgs {
 struct FsckArgs : TargetArgs {
   tools::FsckOptions options;
   std::string passphrase_file, rsa_key_file;
-  bool json = false;
 };
 
 struct GcArgs : TargetArgs {
   tools::GcOptions options;
-  bool json = false, idle = false;
+  bool idle = false;
+};
+
+struct DumpArgs : TargetArgs {
+  std::string file = "-";
 };
 
 void AddTargetArguments(Command& command, TargetArgs* args) {
@@ -63,14 +76,18 @@ void AddTargetArguments(Command& command, TargetArgs* args) {
   AddTlsOptions(command, &args->access.tls);
 }
 
-// Returns kInvalid if the command line has an option that applies only to a cluster.
-Result<std::string> ResolveStandaloneTarget(const TargetArgs& args) {
+// Replaces `args.source` by a cluster's URL or an absolute directory. Returns kInvalid if a directory comes
+// with an option that applies only to a cluster.
+Status ResolveTarget(TargetArgs& args) {
+  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
+  if (args.is_cluster()) return {};
   for (const config::Argument& argument : args.command->arguments()) {
     if (!argument.given || argument.section != kClusterSection) continue;
-    return Fail(Code::kInvalid, fmt::format("{} applies only to a cluster file system (mds://HOST:PORT/NAME)",
-                                            argument.name()));
+    return {Code::kInvalid,
+            fmt::format("{} applies only to a cluster file system (mds://HOST:PORT/NAME)", argument.name())};
   }
-  return fs::ResolveStandaloneDir(args.source);
+  ASSIGN_OR_RETURN(args.source, fs::ResolveStandaloneDir(args.source));
+  return {};
 }
 
 // Corruption that prevents a complete check counts as errors in the file system.
@@ -143,12 +160,11 @@ Result<tools::FsckReport> CheckTarget(FsckArgs args) {
   ProgressLine progress("checking");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
   if (args.is_cluster()) return tools::RunClusterFsck(Disk::Posix(), args.source, args.access, args.options);
-  ASSIGN_OR_RETURN(const std::string dir, ResolveStandaloneTarget(args));
-  return tools::Fsck(Disk::Posix(), dir, args.options);
+  return tools::Fsck(Disk::Posix(), args.source, args.options);
 }
 
 Result<int> RunFsck(FsckArgs args) {
-  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
+  RETURN_IF_ERROR(ResolveTarget(args));
   auto secret = fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                std::getenv(fs::kPassphraseVariable));
   if (!secret) return config::ReportError("fsck", secret.error(), kExitUsage);
@@ -205,12 +221,11 @@ Result<tools::GcReport> CollectTarget(GcArgs args) {
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
   if (args.is_cluster())
     return tools::RunClusterGc(Disk::Posix(), args.source, args.access, args.options, args.idle);
-  ASSIGN_OR_RETURN(const std::string dir, ResolveStandaloneTarget(args));
-  return tools::Gc(Disk::Posix(), Clock::System(), dir, args.options);
+  return tools::Gc(Disk::Posix(), Clock::System(), args.source, args.options);
 }
 
 Result<int> RunGc(GcArgs args) {
-  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
+  RETURN_IF_ERROR(ResolveTarget(args));
   const auto report = CollectTarget(args);
   if (!report) return ReportToolError("gc", report.error());
   if (args.json) {
@@ -222,18 +237,58 @@ Result<int> RunGc(GcArgs args) {
 }
 
 Status RunTakeover(TargetArgs args) {
-  ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
-  if (args.is_cluster()) {
-    RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), args.source, args.access));
-  } else {
-    ASSIGN_OR_RETURN(const std::string dir, ResolveStandaloneTarget(args));
-    RETURN_IF_ERROR(fs::TakeOverStore(Disk::Posix(), dir));
-  }
-  Print(
-      "{} owns its data store now; other copies can only read.\n"
-      "Mount it again to write. 'curvefs fsck' lists the files whose data the former owner has deleted.\n",
-      args.source);
+  RETURN_IF_ERROR(ResolveTarget(args));
+  RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(Disk::Posix(), args.source, args.access)
+                                    : fs::TakeOverStore(Disk::Posix(), args.source));
+  PrintResult(args.json, {{"source", args.source}, {"writable", true}},
+              fmt::format("{} owns its data store now; other copies can only read.\nMount it again to write. "
+                          "'curvefs fsck' lists the files whose data the former owner has deleted.",
+                          args.source));
   return {};
+}
+
+Status DumpToStream(const DumpArgs& args, std::ostream& out) {
+  return args.is_cluster() ? tools::DumpCluster(Disk::Posix(), args.source, args.access, out)
+                           : tools::Dump(Disk::Posix(), args.source, out);
+}
+
+Status DumpToPath(const DumpArgs& args, const std::string& path) {
+  std::ofstream file(path, std::ios::binary | std::ios::trunc);
+  return file ? DumpToStream(args, file) : FromErrno(errno, "open " + path);
+}
+
+// Replaces a regular file atomically, so that the previous dump survives a failure. Anything else, such as a
+// pipe or a tape, is written directly.
+Status DumpToFile(const DumpArgs& args, const std::string& path) {
+  if (!IsDescriptorPath(path)) RETURN_IF_ERROR(CheckTrustedPath(path));
+  struct stat st{};
+  const bool exists = ::lstat(path.c_str(), &st) == 0;
+  if (exists && !S_ISREG(st.st_mode)) return DumpToPath(args, path);
+
+  // The dump contains names and small files. O_EXCL ensures that no other user has prepared the file.
+  const std::string temporary = path + ".tmp";
+  (void)::unlink(temporary.c_str());
+  const int fd = ::open(temporary.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
+  if (fd < 0) return FromErrno(errno, "create " + temporary);
+  if (exists && st.st_uid == ::geteuid()) (void)::fchmod(fd, st.st_mode & 07777);
+  ::close(fd);
+
+  Disk& disk = Disk::Posix();
+  Status status = DumpToPath(args, temporary);
+  if (status.ok()) {
+    const auto file = disk.Open(temporary, Disk::Mode::kReadWrite);
+    status = file ? (*file)->Sync() : file.error();
+  }
+  if (status.ok()) status = disk.Rename(temporary, path);
+  if (status.ok()) status = disk.SyncDir(std::filesystem::absolute(path).parent_path().string());
+  if (!status.ok()) (void)::unlink(temporary.c_str());
+  return status;
+}
+
+Result<int> RunDump(DumpArgs args) {
+  RETURN_IF_ERROR(ResolveTarget(args));
+  const Status status = args.file == "-" ? DumpToStream(args, std::cout) : DumpToFile(args, args.file);
+  return status.ok() ? int{kExitOk} : config::ReportError("dump", status, kExitFailed);
 }
 
 }  // namespace
@@ -284,6 +339,20 @@ void AddGcCommand(Command& parent) {
   command.SetActionWithExitCode([args] { return RunGc(*args); });
 }
 
+void AddDumpCommand(Command& parent) {
+  auto args = std::make_shared<DumpArgs>();
+  Command& command = parent.AddCommand("dump", "Export the metadata of a file system as JSON Lines");
+  command.SetDescription(
+      "A standalone file system must not be mounted; a cluster file system may be in use. The dump has a "
+      "header line, one line per record and an end line. "
+      "Names that are not UTF-8 are encoded in base64. File data that is stored in objects is not included.");
+  AddTargetArguments(command, args.get());
+  command.AddPositional("FILE", &args->file, "Output file, or - for standard output.");
+  command.AddExample("curvefs dump /srv/fs /backup/meta.jsonl");
+  command.AddExample("curvefs dump /srv/fs | grep '\"kind\":\"dentry\"'");
+  command.SetActionWithExitCode([args] { return RunDump(*args); });
+}
+
 void AddTakeoverCommand(Command& parent) {
   auto args = std::make_shared<TargetArgs>();
   Command& command =
@@ -292,6 +361,7 @@ void AddTakeoverCommand(Command& parent) {
       "Only one copy of a file system's metadata may write to the data store or delete from it. After this "
       "command, that is FS, and all other copies, including those that are mounted, can only read. Do not "
       "use it in a restore drill: a copy can be read without it.");
+  AddJsonFlag(command, &args->json);
   AddTargetArguments(command, args.get());
   command.AddExample("curvefs takeover /srv/restored");
   command.AddExample("curvefs takeover mds://10.0.0.1:8300/home");

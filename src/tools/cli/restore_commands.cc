@@ -1,8 +1,12 @@
-// `curvefs restore` and `curvefs restore-mds`.
+// `curvefs restore` and `curvefs load`, which differ only in where the records come from, and `curvefs
+// restore-mds`.
+#include <fstream>
+#include <iostream>
 #include <thread>
 
 #include "client/fs/cluster_data.h"
 #include "client/host/mount_source.h"
+#include "client/host/mount_table.h"
 #include "client/host/token_file.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
@@ -11,9 +15,10 @@
 #include "meta/proto/shared_numbers.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
+#include "tools/backup/dump.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
-#include "tools/cli/import_target.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
 #include "tools/cluster/cluster_tools.h"
@@ -21,36 +26,71 @@
 namespace curvefs::cli {
 namespace {
 
-void PrintOwnership(const ImportTarget& target, const std::string& source) {
-  if (target.takeover)
-    return Print("it now owns {}; the original can no longer modify it\n", *target.store.data);
-  Print("it is read-only until it takes over {} from the original: curvefs takeover {}\n", *target.store.data,
-        source);
+// The new file system. It is in the cluster unless `dir` is set, and an empty `fs` means the original's name.
+struct ImportArgs : MdsArgs {
+  std::string dir, engine;
+  fs::ObjectsOptions store;
+  bool takeover = false;
+  std::string recovery_key;  // That of the original. If it is empty and one is needed, a new one is created.
+  Json result = Json::object();
+
+  // Adds `fields` to the result, or prints `text`.
+  void Report(const Json& fields, std::string_view text) {
+    json ? result.update(fields) : Print("{}\n", text);
+  }
+};
+
+Status ResolveDestination(ImportArgs& args) {
+  if (!args.dir.empty() && !args.fs.empty()) return {Code::kInvalid, "give either FS or --standalone"};
+  ASSIGN_OR_RETURN(const std::string source, ResolveSource(args.fs, args.cluster.mds, Prefer::kName));
+  if (fs::IsClusterSource(source)) return ResolveFsName(&args);
+  if (!source.empty()) args.dir = source;
+  if (args.dir.empty())
+    return args.cluster.mds.empty() ? Status(Code::kInvalid, "give the destination as FS, or with --mds")
+                                    : Status();
+  ASSIGN_OR_RETURN(args.dir, fs::ResolveStandaloneDir(args.dir));
+  return {};
 }
 
-Status ImportIntoDirectory(const ImportTarget& target, const proto::FsImage& image,
-                           const tools::RecordSource& records) {
-  ASSIGN_OR_RETURN(const std::string dir, fs::ResolveStandaloneDir(target.dir));
-  ASSIGN_OR_RETURN(const auto engine, fs::ParseEngine(target.engine.empty() ? "memory" : target.engine));
-  const bool own_objects = target.store.data->starts_with(fs::kDirectoryData);
-  fs::StoreUrl url{.data = *target.store.data};
-  if (!own_objects) {
-    ASSIGN_OR_RETURN(url, fs::ResolveStoreUrl({}, /*fresh=*/true, target.store, dir));
+void ReportOwnership(ImportArgs& args, const std::string& source) {
+  const std::string& data = *args.store.data;
+  args.Report(
+      {{"data", data}, {"writable", args.takeover}},
+      args.takeover
+          ? fmt::format("it now owns {}; the original can no longer modify it", data)
+          : fmt::format("it is read-only until it takes over {} from the original: curvefs takeover {}", data,
+                        source));
+}
+
+Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
+  if (!args.engine.empty()) {
+    ASSIGN_OR_RETURN(original.description.engine, fs::ParseEngine(args.engine));
   }
-  std::string key = target.recovery_key;
-  if (key.empty() && image.require_token()) {
-    ASSIGN_OR_RETURN(key, net::NewRecoveryKey());
+  const bool shared_store = args.store.data && !args.store.data->starts_with(fs::kDirectoryData);
+  std::string key = args.recovery_key;
+  if (!original.standalone_dump) {
+    original.description.url = {.data = *args.store.data};
+    if (shared_store) {
+      ASSIGN_OR_RETURN(original.description.url,
+                       fs::ResolveStoreUrl({}, /*fresh=*/true, args.store, args.dir));
+    }
+    if (key.empty() && original.image.require_token()) {
+      ASSIGN_OR_RETURN(key, net::NewRecoveryKey());
+    }
   }
-  RETURN_IF_ERROR(tools::ImportStandalone(Disk::Posix(), dir, image, url, engine, key, records));
-  if (key != target.recovery_key)
+  RETURN_IF_ERROR(tools::ImportStandalone(Disk::Posix(), args.dir, original, key));
+  if (key != args.recovery_key)
     PrintWarning(fmt::format(
-        "restoring its backups will need the new recovery key in {}{}; copy that to another machine", dir,
-        fs::kRecoveryKeyFile));
-  if (target.takeover && !own_objects) RETURN_IF_ERROR(fs::TakeOverStore(Disk::Posix(), dir));
-  Print("created the file system in {}\n", dir);
-  if (image.trash_s() > 0) Print("the original had a trash; mount it with --trash {}s\n", image.trash_s());
-  if (own_objects) Print("it has its own copy of the objects, and is independent of the original\n");
-  if (!own_objects) PrintOwnership(target, dir);
+        "restoring its backups will need the new recovery key in {}{}; copy that to another machine",
+        args.dir, fs::kRecoveryKeyFile));
+  if (args.takeover && shared_store) RETURN_IF_ERROR(fs::TakeOverStore(Disk::Posix(), args.dir));
+  args.Report({{"source", args.dir}, {"writable", true}}, "created the file system in " + args.dir);
+  if (const uint64_t trash = original.image.trash_s(); trash > 0)
+    args.Report({{"trash_seconds", trash}},
+                fmt::format("the original had a trash; mount it with --trash {}s", trash));
+  if (shared_store) ReportOwnership(args, args.dir);
+  if (!shared_store && args.store.data && !args.json)
+    Print("it has its own copy of the objects, and is independent of the original\n");
   return {};
 }
 
@@ -71,68 +111,139 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
   return tools::ImportIntoCluster(Disk::Posix(), source, *access, records);
 }
 
-Status ImportIntoNewClusterFs(const ImportTarget& target, const proto::FsImage& image,
-                              const tools::RecordSource& records) {
-  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(target.cluster));
-  const std::string name = target.name.empty() ? image.name() : target.name;
-  const std::string source = fmt::format("mds://{}/{}", target.cluster.mds, name);
+// After a failure, the file system is deleted again, without its data.
+Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original) {
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
+  const std::string name = args.fs.empty() ? original.image.name() : args.fs;
+  const std::string source = fmt::format("mds://{}/{}", args.cluster.mds, name);
   tools::ClusterAccess access{
-      .tls = target.cluster.tls, .cluster = target.cluster.name, .s3_ca = target.store.s3_ca.value_or("")};
-  ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFsForImport(cluster, name, image, target.store));
-  if (const Status s = FillClusterFs(cluster, fs, records, source, target.recovery_key, &access); !s.ok()) {
+      .tls = args.cluster.tls, .cluster = args.cluster.name, .s3_ca = args.store.s3_ca.value_or("")};
+  ASSIGN_OR_RETURN(const proto::FsInfo fs,
+                   admin::CreateFsForImport(cluster, name, original.image, args.store));
+  if (const Status s = FillClusterFs(cluster, fs, original.records, source, args.recovery_key, &access);
+      !s.ok()) {
     if (!admin::DeleteFs(cluster, fs, {}))
       PrintWarning(fmt::format(
           "'{0}' is incomplete; remove it with 'curvefs fs delete {0} --yes', without --data", name));
     return s;
   }
-  Print("created the file system {}\n", source);
+  args.Report({{"source", source}}, "created the file system " + source);
   if (!access.token.empty())
-    Print("tokens are not restored; this new one has full access: {}\n", access.token);
-  if (admin::UsesRecoveryKey(fs) && target.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
-  if (target.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), source, access));
-  PrintOwnership(target, source);
+    args.Report({{"token", access.token}},
+                "tokens are not restored; this new one has full access: " + access.token);
+  if (admin::UsesRecoveryKey(fs) && args.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
+  if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), source, access));
+  ReportOwnership(args, source);
   return {};
 }
 
-struct RestoreArgs {
-  ImportTarget target{.cluster = {.on_warning = PrintWarning}};
+// Creates the file system, and prints what the operator must know next. `total_records` is 0 if unknown.
+Status ImportFileSystem(ImportArgs& args, tools::Original original, uint64_t total_records) {
+  const proto::FsImage& image = original.image;
+  if (!image.s3_sse().empty()) args.store.s3_sse = image.s3_sse();
+  if (!image.s3_storage_class().empty()) args.store.s3_storage_class = image.s3_storage_class();
+  uint64_t records = 0;
+  original.records = [&, read = original.records](const fs::RecordSink& sink) {
+    ProgressLine progress("loading");
+    return read([&](std::string_view key, std::string_view value) {
+      if (++records % 4096 == 0) progress.ShowCount(records, total_records, "records");
+      return sink(key, value);
+    });
+  };
+  RETURN_IF_ERROR(args.dir.empty() ? ImportIntoNewClusterFs(args, original)
+                                   : ImportIntoDirectory(args, original));
+  args.Report({{"records", records}}, "loaded " + CountOf(records, "record"));
+  if (args.json) PrintJson(args.result);
+  return {};
+}
+
+struct LoadArgs : ImportArgs {
+  std::string file;
+};
+
+Status LoadDump(LoadArgs& args) {
+  std::ifstream file;
+  if (args.file != "-") file.open(args.file, std::ios::binary);
+  if (!file) return FromErrno(errno, "open " + args.file);
+  ASSIGN_OR_RETURN(tools::Original original, tools::OpenDump(file.is_open() ? file : std::cin));
+  const fs::StoreUrl& url = original.description.url;
+  // A dump lacks the recovery key, so the backups in S3 need a new one.
+  if (original.image.require_token() && url.in_s3()) original.standalone_dump = false;
+  if (!args.dir.empty() && original.standalone_dump) {
+    if (args.store.data)
+      return {Code::kNotSupported, "--data applies only to moving a file system into or out of a cluster"};
+  } else if (original.image.uuid().empty()) {
+    return {Code::kInvalid, "line 1: not the header of a complete dump"};
+  } else if (!args.store.data && url.data.empty()) {
+    return {Code::kNotFound,
+            "the original has its objects in its own directory; copy them to PATH/objects, and give "
+            "--data dir:PATH"};
+  }
+  const auto unless_empty = [](const std::string& text) {
+    return text.empty() ? std::nullopt : std::optional(text);
+  };
+  args.store = {.data = unless_empty(args.store.data ? fs::AbsoluteStoreUrl(*args.store.data) : url.data),
+                .s3_endpoint = unless_empty(url.s3_endpoint),
+                .s3_region = unless_empty(url.s3_region),
+                .s3_style = unless_empty(url.s3_style),
+                .s3_ca = unless_empty(url.s3_ca)};
+  return ImportFileSystem(args, original, 0);
+}
+
+Result<int> RunLoad(LoadArgs args) {
+  RETURN_IF_ERROR(ResolveDestination(args));
+  if (args.store.data == "") args.store.data.reset();
+  Status s = LoadDump(args);
+  if (s.code() == Code::kInvalid) s = {s.code(), fmt::format("{}: {}", args.file, s.message())};
+  return s.ok() ? int{kExitOk} : config::ReportError("load", s, kExitFailed);
+}
+
+struct RestoreArgs : ImportArgs {
   tools::OpenBackupOptions backup;
   std::string passphrase_file, rsa_key_file, recovery_key_file;
 };
 
 Status RunRestore(RestoreArgs args) {
-  ImportTarget& target = args.target;
-  if (!target.store.data) return {Code::kInvalid, "--from is required; give s3://BUCKET/PREFIX or dir:PATH"};
-  if (target.dir.empty() && target.cluster.mds.empty())
-    return {Code::kInvalid, "give the destination with --mds or --standalone"};
-  target.store.data = fs::AbsoluteStoreUrl(*target.store.data);
+  if (!args.store.data) return {Code::kInvalid, "--from is required; give s3://BUCKET/PREFIX or dir:PATH"};
+  RETURN_IF_ERROR(ResolveDestination(args));
+  args.store.data = fs::AbsoluteStoreUrl(*args.store.data);
   ASSIGN_OR_RETURN(args.backup.secret, fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                                       std::getenv(fs::kPassphraseVariable)));
   if (!args.recovery_key_file.empty()) {
-    ASSIGN_OR_RETURN(target.recovery_key, fs::ReadRecoveryKey(args.recovery_key_file));
-    args.backup.recovery_key = target.recovery_key;
+    ASSIGN_OR_RETURN(args.recovery_key, fs::ReadRecoveryKey(args.recovery_key_file));
+    args.backup.recovery_key = args.recovery_key;
   }
   std::optional<ProgressLine> progress(std::in_place, "verifying the backup");
-  args.backup.store = target.store;
+  args.backup.store = args.store;
   args.backup.progress = [&](uint64_t records) {
     progress->ShowCount(records, 0, "records");
     return Status();
   };
   ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackup(Disk::Posix(), args.backup));
   progress.reset();
-  Print("restoring backup {} of '{}' from {}, with {}\n", backup.manifest.id(),
-        ToPrintable(backup.image.name()), FormatTime(Timestamp{backup.manifest.created_ns()}),
-        CountOf(backup.manifest.inodes(), "inode"));
+  const proto::BackupManifest& manifest = backup.manifest;
+  const Timestamp created{manifest.created_ns()};
+  args.Report({{"backup", manifest.id()},
+               {"created", JsonTime(created)},
+               {"inodes", manifest.inodes()},
+               {"missing_extents", backup.missing_extents}},
+              fmt::format("restoring backup {} of '{}' from {}, with {}", manifest.id(),
+                          ToPrintable(backup.image.name()), FormatTime(created),
+                          CountOf(manifest.inodes(), "inode")));
   if (backup.missing_extents > 0)
     PrintWarning("some objects are missing; 'curvefs fsck' lists the files that are affected");
-  return ImportFileSystem(target, backup.image, [&](const fs::RecordSink& sink) {
-    ProgressLine restoring("restoring");
-    uint64_t records = 0;
-    return backup.ReadRecords([&](std::string_view key, std::string_view value) {
-      if (++records % 4096 == 0) restoring.ShowCount(records, backup.manifest.records(), "records");
-      return sink(key, value);
-    });
-  });
+  const auto records = [&](const fs::RecordSink& sink) { return backup.ReadRecords(sink); };
+  return ImportFileSystem(args, {.image = backup.image, .records = records}, manifest.records());
+}
+
+void AddImportOptions(Command& command, ImportArgs* args) {
+  command.AddOption("--meta-engine", "ENGINE", &args->engine,
+                    "For a directory: memory or rocksdb. Default: the one in a dump, or else memory.");
+  AddJsonFlag(command, &args->json);
+  command.BeginSection("Cluster");
+  AddMdsAddressOption(command, &args->cluster.mds);
+  AddClusterNameOption(command, &args->cluster.name);
+  AddTlsOptions(command, &args->cluster.tls);
 }
 
 struct RestoreMdsArgs : MdsArgs {
@@ -162,31 +273,37 @@ Status RunRestoreMds(admin::Cluster& cluster, const RestoreMdsArgs& args) {
 
 }  // namespace
 
-Status ImportFileSystem(const ImportTarget& given, const proto::FsImage& image,
-                        const tools::RecordSource& records) {
-  ImportTarget target = given;
-  if (!image.s3_sse().empty()) target.store.s3_sse = image.s3_sse();
-  if (!image.s3_storage_class().empty()) target.store.s3_storage_class = image.s3_storage_class();
-  return target.dir.empty() ? ImportIntoNewClusterFs(target, image, records)
-                            : ImportIntoDirectory(target, image, records);
+void AddLoadCommand(Command& parent) {
+  auto args = std::make_shared<LoadArgs>();
+  Command& command = parent.AddCommand("load", "Create a file system from a dump");
+  command.SetDescription(
+      "A dump contains no objects. If the original stored them in its own directory, copy its objects "
+      "subdirectory into the new one.");
+  command.AddPositional("FILE", &args->file, "Output of 'curvefs dump', or - for standard input.").Required();
+  command.AddPositional("FS", &args->fs, "A new name or URL, or a missing or empty directory.").Required();
+  command.AddOption("--data", "URL", &args->store.data,
+                    "The data store, if it has moved or was inside a standalone directory.");
+  AddImportOptions(command, args.get());
+  command.AddExample("curvefs load /backup/meta.jsonl /srv/new && cp -a /srv/fs/objects/. /srv/new/objects/");
+  command.AddExample("curvefs dump /srv/fs | curvefs load --meta-engine rocksdb - /srv/new",
+                     "Convert the metadata to another engine.");
+  command.SetActionWithExitCode([args] { return RunLoad(*args); });
 }
 
 void AddRestoreCommand(Command& parent) {
   auto args = std::make_shared<RestoreArgs>();
-  ImportTarget& target = args->target;
   Command& command = parent.AddCommand("restore", "Create a file system from a backup in a data store");
   command.SetDescription(
       "Only the data store is needed, and its objects are not copied. Without --takeover, the new file "
       "system is read-only and "
       "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.");
-  command.AddOption("--from", "URL", &target.store.data, "The data store: s3://BUCKET/PREFIX or dir:PATH.");
+  command.AddPositional("FS", &args->fs,
+                        "A new name or URL, or a missing or empty directory. Default: the original name.");
+  command.AddOption("--from", "URL", &args->store.data, "The data store: s3://BUCKET/PREFIX or dir:PATH.");
   command.AddOption("--backup", "ID", &args->backup.id, "The backup to restore. Default: the newest.");
-  command.AddOption("--standalone", "DIR", &target.dir,
+  command.AddOption("--standalone", "DIR", &args->dir,
                     "Restore into this missing or empty directory instead of a cluster.");
-  command.AddOption("--meta-engine", "ENGINE", &target.engine,
-                    "With --standalone: memory or rocksdb. Default: memory.");
-  command.AddOption("--name", "NAME", &target.name, "Name in the cluster. Default: that of the original.");
-  command.AddFlag("--takeover", &target.takeover,
+  command.AddFlag("--takeover", &args->takeover,
                   "Make the new file system the owner of the data store, and the original read-only.");
   command.AddFlag("--allow-missing-objects", &args->backup.allow_missing_objects,
                   "Restore even if some file data is missing from the store.");
@@ -197,17 +314,14 @@ void AddRestoreCommand(Command& parent) {
                     "Private RSA key (PEM) of an encrypted file system.");
   command.AddOption("--recovery-key-file", "FILE", &args->recovery_key_file,
                     "File with the recovery key of a file system that requires tokens.");
+  AddImportOptions(command, args.get());
   command.BeginSection("S3");
-  command.AddOption("--s3-endpoint", "URL", &target.store.s3_endpoint,
+  command.AddOption("--s3-endpoint", "URL", &args->store.s3_endpoint,
                     "Address of the S3 service. Default: AWS.");
-  command.AddOption("--s3-region", "REGION", &target.store.s3_region, "Region of the bucket.");
-  command.AddOption("--s3-style", "STYLE", &target.store.s3_style,
+  command.AddOption("--s3-region", "REGION", &args->store.s3_region, "Region of the bucket.");
+  command.AddOption("--s3-style", "STYLE", &args->store.s3_style,
                     "How requests address the bucket, as for 'curvefs fs create'.");
-  AddS3CaOption(command, &target.store.s3_ca);
-  command.BeginSection("Cluster");
-  AddMdsAddressOption(command, &target.cluster.mds);
-  AddClusterNameOption(command, &target.cluster.name);
-  AddTlsOptions(command, &target.cluster.tls);
+  AddS3CaOption(command, &args->store.s3_ca);
   command.AddExample("curvefs restore --from s3://bucket/home --standalone /tmp/drill",
                      "Try the newest backup.");
   command.AddExample("curvefs restore --from s3://bucket/home --mds mds1:6700 --takeover",

@@ -167,21 +167,22 @@ Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAcc
                        [&](const kv::WriteBatch& batch) { return lock->Write(batch); });
 }
 
-Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
-                             const std::function<Status(const std::string&)>& line) {
+Status DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access, std::ostream& out) {
   ASSIGN_OR_RETURN(const fs::MountSource parsed, fs::ParseMountSource(source));
   ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
-  DumpHeader header{.from_cluster = true};
+  Original header;
+  ASSIGN_OR_RETURN(header.description, fs::DescriptionOf(cluster.info));
   ASSIGN_OR_RETURN(header.image, fs::ImageOf(cluster.info));
   if (cluster.encrypted) {
     ASSIGN_OR_RETURN(*header.image.mutable_wrapped_key(), FetchWrappedKey(parsed, access, cluster.token));
   }
-  header.url = {.data = fs::DataStoreText(cluster.info)};
+  header.description.url = {.data = fs::DataStoreText(cluster.info)};
   if (cluster.info.has_s3()) {
-    ASSIGN_OR_RETURN(header.url, fs::S3StoreUrl(cluster.info, {.s3_ca = UnlessEmpty(access.s3_ca)}));
+    ASSIGN_OR_RETURN(header.description.url,
+                     fs::S3StoreUrl(cluster.info, {.s3_ca = UnlessEmpty(access.s3_ca)}));
   }
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, cluster.state->ReadCopy());
-  return WriteDump(*copy.store, cluster.state->fs(), std::move(header), line);
+  return WriteDump(*copy.store, cluster.state->fs(), std::move(header), out);
 }
 
 Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access) {

@@ -46,7 +46,6 @@ Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAcc
                          const RecordSource& records);
 
 // Like Dump, for a cluster file system, which may be in use. The dump shows one instant.
-Result<uint64_t> DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
-                             const std::function<Status(const std::string&)>& line);
+Status DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access, std::ostream& out);
 
 }  // namespace curvefs::tools
