@@ -4,6 +4,7 @@ Worker threads make a change on one mount and check it at once on the other, who
 threads poll a modification time that only grows.
 """
 import contextlib
+import functools
 import itertools
 import os
 import random
@@ -176,7 +177,7 @@ class LeaseCheck:
         else:
             self._signal_metaserver(name, kill=fault == "kill", seconds=0 if fault == "kill" else 1.5)
 
-    def run_on_both_mounts(self, seconds, max_delay=6):
+    def run_on_both_mounts(self, seconds, faults=True, max_delay=6):
         """`max_delay` is the time in seconds that a stopped, idle mount may hold up the other."""
         with contextlib.ExitStack() as stack:
             for worker in range(WORKERS):
@@ -191,7 +192,8 @@ class LeaseCheck:
             with self._threads(*itertools.product((self._work, self._watch), range(WORKERS))):
                 while time.monotonic() < end and not self.problems:
                     time.sleep(self.rng.uniform(1, 3))
-                    self._inject_fault(max_delay)
+                    if faults:
+                        self._inject_fault(max_delay)
                 time.sleep(1)
 
     def run_on_one_mount(self):
@@ -237,3 +239,20 @@ def test_delegations_lose_nothing_despite_server_faults(box, seed, partitions):
     assert check.problems == []
     assert check.mounts[0].counter("delegation_operations") >= 100
     assert check.mounts[0].counter("delegation_lost_operations") == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("call", ["stat", "listdir"])
+def test_check_detects_stale_caches(box, seed, call):
+    """Puts a cache of attributes or of listings, which nothing invalidates, in front of the second mount."""
+    check = LeaseCheck(box, seed)
+    uncached = getattr(os, call)
+    cached = functools.cache(uncached)
+
+    def read(path, **options):
+        return (cached if str(path).startswith(f"{check.mounts[1]}/w") else uncached)(path, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, call, read)
+        check.run_on_both_mounts(DEADLINE, faults=False)
+    assert any(problem.endswith(f"is not visible on {check.mounts[1]}") for problem in check.problems), check.problems
