@@ -5,6 +5,7 @@ docs/testing.md explains how to run them.
 Most tests need root and /dev/fuse. A test whose prerequisite is missing is skipped. Each worker runs in its
 own mount and network namespaces, and each test has a sandbox (harness/sandbox.py) that cleans up after it.
 """
+import collections
 import contextlib
 import os
 import random
@@ -50,6 +51,10 @@ def pytest_collection_modifyitems(config, items):
 
     config.hook.pytest_deselected(items=list(filter(is_redundant, items)))
     items[:] = [item for item in items if not is_redundant(item)]
+    # Files with mostly long tests start first, so that the workers finish at about the same time.
+    total = collections.Counter(item.path for item in items)
+    long = collections.Counter(item.path for item in items if item.get_closest_marker("long"))
+    items.sort(key=lambda item: -long[item.path] / total[item.path])
     for item in items:
         if item.get_closest_marker("full") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(FULL_TIMEOUT))

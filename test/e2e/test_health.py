@@ -99,6 +99,7 @@ def replace_in_raft_checkpoint(path, old, new):
 @pytest.mark.long
 def test_periodic_scrub_finds_diverged_replica(box, private_cluster):
     cluster = private_cluster
+    cluster.replace_mds("--heartbeat-interval", "500ms")  # Each step of a rebuild takes one heartbeat.
     fs = cluster.create_fs(box)
     with fs.mount() as mount:
         create_empty_files(mount, 5000)  # several slices
@@ -221,6 +222,7 @@ def test_expiring_certificate(box):
 @pytest.mark.long
 def test_reinstalled_metaserver_is_rebuilt_at_once(box, private_cluster):
     cluster = private_cluster
+    cluster.replace_mds("--heartbeat-interval", "500ms")  # Each step of a rebuild takes one heartbeat.
     fs = cluster.create_fs(box)
     mount = fs.mount()
     write_synced(mount / "file", b"data")
