@@ -97,8 +97,9 @@ def test_a_majority(site):
     site.fs.fsck()  # This leaves the survivor time to receive the last changes.
     lost_ids = [server["id"] for server in site.cluster.metaservers() if server["address"] != address]
     site.destroy(*lost)
-    # The MDS fails over too, so the lost metaservers never report to it. Each step of a rebuild takes one heartbeat.
-    site.cluster.replace_mds("--heartbeat-interval", "500ms")
+    # The MDS fails over too, so the lost metaservers never report to it. Each step of a rebuild takes one heartbeat,
+    # and a new metaserver receives replicas after three times --unstable-after.
+    site.cluster.replace_mds("--heartbeat-interval", "500ms", "--unstable-after", "6s")
     find()
     site.cluster.kill(survivor)
     for copyset, replica in replicas.items():
