@@ -1,5 +1,6 @@
 #include "cmd/mds_program.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <string>
@@ -68,7 +69,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   }
   if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster must not be empty");
   options.mds.prefix = config.cluster + "/";
-  options.mds.session_time = config.session_time;
+  options.mds.session_time = std::max<Duration>(3 * config.unstable_after, std::chrono::seconds(10));
   if (!config.master_key_file.empty()) {
     ASSIGN_OR_RETURN(options.mds.master_key, ReadMasterKey(config.master_key_file));
   }
@@ -80,22 +81,18 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   options.mds.share_copysets_after = config.share_copysets_after;
   options.mds.require_tokens = config.require_tokens;
   heartbeat.stable_after = 3 * config.unstable_after;
-  if (heartbeat.interval >= heartbeat.unstable_after || heartbeat.unstable_after >= heartbeat.offline_after)
+  if (heartbeat.interval >= heartbeat.unstable_after)
+    return Fail(Code::kInvalid, "heartbeats are too rare to tell a running metaserver from a silent one");
+  if (heartbeat.offline_after <= heartbeat.unstable_after)
     return Fail(Code::kInvalid,
-                "--heartbeat-interval must be less than --unstable-after, which must be less than "
-                "--offline-after");
+                "--offline-after must be more than " + FormatDuration(heartbeat.unstable_after));
   options.mds.election.election_timeout = config.election_timeout;
   options.mds.election.lease_time = config.lease_time;
   options.mds.election.periodic_get_time = config.periodic_get_time;
   options.mds.election.get_timeout = config.get_timeout;
   options.settings = {{"version", CURVEFS_VERSION},
                       {"--cluster", config.cluster},
-                      {"--session-time", FormatDuration(config.session_time)},
-                      {"--heartbeat-interval", FormatDuration(config.heartbeat_interval)},
-                      {"--unstable-after", FormatDuration(config.unstable_after)},
                       {"--offline-after", FormatDuration(config.offline_after)},
-                      {"--copyset-records", std::to_string(config.copyset_records)},
-                      {"--share-copysets-after", std::to_string(config.share_copysets_after)},
                       {"--require-tokens", config.require_tokens ? "true" : "false"},
                       {"--master-key-file",
                        options.mds.master_key ? "key " + options.mds.master_key->Fingerprint() : "none"}};

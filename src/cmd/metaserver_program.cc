@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <optional>
@@ -113,7 +114,8 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   if (!config.read_lease) options.lease_drift.reset();
   options.group.checkpoint_entries = config.checkpoint_entries;
   options.checkpoint_bytes_per_second = config.checkpoint_rate;
-  options.log.journal.segment_bytes = config.log_segment;
+  // 64 MiB by default. Frequent checkpoints can free the log only if its files are small.
+  options.log.journal.segment_bytes = std::clamp<uint64_t>(config.checkpoint_entries / 1'500, 1, 64) << 20;
   options.client_rate = config.client_rate;
   options.make_engine = engine.make_engine;
   options.start_thread = engine.start_thread;

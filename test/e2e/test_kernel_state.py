@@ -46,12 +46,11 @@ def mount_standalone(box, server, *options):
     return Standalone(box).mount("--data", f"s3://bucket/{box.path.name}", *server.options, *options)
 
 
-@pytest.fixture(params=["standalone", "standalone-no-kernel-write-cache", "cluster"])
+@pytest.fixture(params=["standalone", "cluster"])
 def directory(request, box, shared_s3):
     if request.param == "cluster":
         return request.getfixturevalue("cluster_mount")()
-    options = ["--capacity", "1G", "--no-kernel-write-cache"] if request.param != "standalone" else []
-    return mount_standalone(box, shared_s3, *options).path
+    return mount_standalone(box, shared_s3).path
 
 
 def write_lock(start=0, length=0):

@@ -67,7 +67,7 @@ def test_git_repository_is_shared_by_four_mounts(box, views):
 @pytest.mark.long
 def test_renames_between_partitions_survive_a_killed_mount_and_leader(box, private_cluster, scale):
     cluster = private_cluster
-    cluster.replace_mds("--session-time", "10s")  # the killed mount's record expires after this time
+    cluster.replace_mds("--heartbeat-interval", "500ms", "--unstable-after", "4s")  # a mount's record lasts 12 s
     fs = cluster.create_fs(box, "--partitions", 3, "--trash", "1d")
     survivor, victim = fs.mount(), fs.mount()
     RenameStorm.create_directories(survivor)

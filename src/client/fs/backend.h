@@ -38,7 +38,7 @@ class Backend {
                               const DataStack& stack) = 0;
   // Changes the result of meta().root() to the directory `top`, which is below the current one.
   virtual void SetRoot(InodeId top) = 0;
-  // Sets the vfs and data cache options that depend on the mode. Runs after TuneForS3 and TuneForEncryption.
+  // Sets the vfs and data cache options that depend on the mode.
   virtual Status ConfigureVfs(FileSystemOptions* options) = 0;
   // Starts background work. `vfs` remains valid until DetachVfs returns.
   virtual void AttachVfs(vfs::Vfs& /*vfs*/) {}

@@ -190,9 +190,6 @@ TEST_F(DataStackTest, EncryptedFileSystemHasNoFileDataInMetadata) {
   fs_->vfs().Release(file->entry.inode.id, file->opened.handle);
   for (const auto& [path, content] : disk_.Files()) EXPECT_FALSE(content.contains(secret)) << path;
   EXPECT_EQ(Read("small"), secret);
-  Close();
-  options_.data.inline_max = 64 << 10;
-  EXPECT_EQ(TryOpen().code(), Code::kInvalid);
 }
 
 // The object is already durable on the cache disk, so fsync itself has nothing to flush.

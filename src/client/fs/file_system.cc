@@ -40,7 +40,7 @@ Result<std::unique_ptr<FileSystem>> FileSystem::Open(std::string source, FileSys
 Result<std::unique_ptr<FileSystem>> FileSystem::Open(Disk& disk, const Clock& clock, std::string source,
                                                      FileSystemOptions options,
                                                      std::unique_ptr<object::ObjectStore> store) {
-  std::unique_ptr<FileSystem> fs(new FileSystem(options.slow_operation));
+  std::unique_ptr<FileSystem> fs(new FileSystem());
   fs->is_cluster_ = IsClusterSource(source);
   if (fs->is_cluster_) {
     ASSIGN_OR_RETURN(fs->backend_, MakeClusterBackend(disk, source, fs->meters_));
@@ -96,7 +96,10 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
     TuneForVolume(space.total_bytes, &options.data);
   }
-  if (store.encrypted) RETURN_IF_ERROR(TuneForEncryption(&options.data));
+  if (store.encrypted) {
+    options.data.encrypted = true;
+    options.data.inline_max = options.data.staged_max = 0;  // The metadata is not encrypted.
+  }
   RETURN_IF_ERROR(backend_->ConfigureVfs(&options));
   options.vfs.config_text =
       backend_->ConfigText() + (read_only_ ? "fs.read_only = true\n" : "") + options.vfs.config_text;
@@ -140,7 +143,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   return {};
 }
 
-FileSystem::FileSystem(Duration slow_operation) : meters_(slow_operation) {}
+FileSystem::FileSystem() = default;
 
 FileSystem::~FileSystem() {
   if (backend_ == nullptr) return;

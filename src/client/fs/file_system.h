@@ -84,7 +84,6 @@ struct FileSystemOptions {
   std::string subdir;    // The path of the top directory. It cannot lead out of the directory of a token.
   std::string snapshot;  // If not empty, this snapshot is opened, read-only, instead of the live file system.
   meta::Squash squash;   // A token can add to this; see FileSystem::squash().
-  Duration slow_operation{};  // See OperationMonitor.
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
   // Returns whether the kernel has marked the superblock read-only. May be null, and runs on any thread.
@@ -162,7 +161,7 @@ class FileSystem {
   metaserver::Copyset* copyset();
 
  private:
-  explicit FileSystem(Duration slow_operation);
+  FileSystem();
   Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
   Status FinishUploads();
 

@@ -13,14 +13,12 @@
 namespace curvefs::fs {
 
 struct MountMeters {
-  explicit MountMeters(Duration slow_operation) : operations(slow_operation) {}
-
   // Returns the lines that these meters and the process add to .curvefs.stats.
   std::string StatsText() const;
   // Returns the Prometheus metrics. `stats` is the content of .curvefs.stats.
   std::string MetricsText(std::string_view stats) const;
 
-  vfs::OperationMonitor operations;
+  vfs::OperationMonitor operations{/*slow=*/std::chrono::seconds(1)};
   object::StoreMeter store;
 };
 

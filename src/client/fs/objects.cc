@@ -475,17 +475,6 @@ void TuneForVolume(uint64_t bytes, data::DataOptions* options) {
   options->reserve_bytes = object::WorkingSpaceBytes(bytes);
 }
 
-Status TuneForEncryption(data::DataOptions* options) {
-  if ((options->inline_max != 0 && options->inline_max != kDefaultInlineMax) ||
-      (options->staged_max != 0 && options->staged_max != kStagedInlineMax))
-    return {Code::kInvalid,
-            "an encrypted file system cannot store file data in its metadata, which is not encrypted; omit "
-            "--stage-max and --inline-max"};
-  options->inline_max = options->staged_max = 0;
-  options->encrypted = true;
-  return {};
-}
-
 Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description, const StoreUrl& url,
                                     const ObjectsOptions& options, ObjectsUse use,
                                     std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {

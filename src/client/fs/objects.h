@@ -122,8 +122,5 @@ Status TakeOverStore(Disk& disk, const std::string& path);
 void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options);
 // Adjusts the data cache to a volume of `bytes`, whose writes are synchronous and bypass the page cache.
 void TuneForVolume(uint64_t bytes, data::DataOptions* options);
-// Disables inline data, because the metadata is not encrypted. Returns kInvalid if --inline-max or
-// --stage-max asks for inline data.
-Status TuneForEncryption(data::DataOptions* options);
 
 }  // namespace curvefs::fs

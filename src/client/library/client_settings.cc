@@ -16,8 +16,8 @@ namespace curvefs::library {
 namespace {
 
 // These configure the kernel, or the handling of its requests.
-constexpr auto kMountOnlyOptions = std::to_array<std::string_view>(
-    {"allow-other", "threads", "no-kernel-write-cache", "direct-io", "metrics", "slow-operation"});
+constexpr auto kMountOnlyOptions =
+    std::to_array<std::string_view>({"allow-other", "threads", "direct-io", "metrics"});
 
 Result<config::OptionValues> ParseOptions(const std::vector<std::string>& options) {
   config::OptionValues values;
@@ -45,7 +45,6 @@ void ApplyLibraryDefaults(config::MountConfig* config) {
   if (!config->is_given("sync-metadata")) config->sync_metadata = true;
   if (!config->is_given("timeout")) config->timeout = std::chrono::seconds(60);
   if (!config->is_given("log-level")) config->log_level = "warn";
-  config->no_kernel_write_cache = true;
 }
 
 // umask(2) can read the mask only by changing it, which would affect other threads.

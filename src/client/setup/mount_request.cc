@@ -294,7 +294,6 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.data.inline_max = c.inline_max;
   o.data.staged_max = c.stage_max;
   o.data.flush_age = c.commit_interval;
-  o.slow_operation = c.slow_operation;
   o.vfs.read_only = c.read_only;
   o.subdir = c.subdir;
   o.snapshot = c.snapshot;
@@ -306,7 +305,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.vfs.dir_atime = (c.kernel_flags & MS_NODIRATIME) == 0;
   o.vfs.trash = c.trash;
   o.vfs.sync_close = c.sync_close;
-  o.vfs.kernel_times = !c.no_kernel_write_cache && !r.is_cluster();
+  o.vfs.kernel_times = !r.mount_point.empty() && !r.is_cluster();
   o.vfs.atime = c.atime == "noatime"  ? vfs::VfsOptions::Atime::kNoatime
                 : c.atime == "strict" ? vfs::VfsOptions::Atime::kStrict
                                       : vfs::VfsOptions::Atime::kRelatime;

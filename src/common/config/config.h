@@ -47,7 +47,6 @@ struct MountConfig {
   Duration trash = Duration();
   std::string atime = "relatime";
   uint64_t threads = 0;
-  bool no_kernel_write_cache = false;
   bool allow_other = false;
   bool root_squash = false, all_squash = false;
   uint64_t anon_uid = 65534, anon_gid = 65534;
@@ -69,7 +68,6 @@ struct MountConfig {
   uint64_t s3_download_limit = 0;
   Duration s3_timeout = std::chrono::seconds(60);
   std::string metrics;
-  Duration slow_operation = std::chrono::seconds(1);
   std::string log_file;
   std::string log_level = "info";
 
@@ -101,7 +99,6 @@ struct MetaserverConfig {
   Duration session_timeout = std::chrono::seconds(30);
   bool read_lease = true;
   uint64_t checkpoint_entries = 100'000;
-  uint64_t log_segment = 64 << 20;
   uint64_t checkpoint_rate = 64 << 20;
   uint64_t client_rate = 100'000;
   Duration scrub_interval = std::chrono::hours(6);
@@ -128,7 +125,6 @@ struct MdsConfig {
   Duration lease_time = std::chrono::seconds(10);
   Duration periodic_get_time = std::chrono::seconds(2);
   Duration get_timeout = std::chrono::seconds(10);
-  Duration session_time = std::chrono::seconds(60);
   Duration heartbeat_interval = std::chrono::seconds(5);
   Duration unstable_after = std::chrono::seconds(20);
   Duration offline_after = std::chrono::minutes(10);

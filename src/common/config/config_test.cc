@@ -127,6 +127,11 @@ TEST(Config, ReferencePageHasAtMost95OptionsAndNoTestSettings) {
   EXPECT_LE(listed, 95);
 }
 
+TEST(Config, TextShowsTestSettingOnlyWhenSet) {
+  EXPECT_FALSE(ConfigText(MountConfig()).contains("stage-max"));
+  EXPECT_TRUE(ConfigText(*Make({}, {"stage-max=0"}, {})).contains("stage-max"));
+}
+
 TEST(Config, RateLimitIsOnByDefault) {
   EXPECT_EQ(MetaserverConfig().client_rate, 100'000u);
 }

@@ -72,14 +72,11 @@ std::vector<Option> MakeMdsTable() {
        }},
       {kTestSettings,
        {
-           Time("session-time", &C::session_time, 1'000, 86'400'000,
-                "A mount that does not renew its session for this long is considered dead, and its record is "
-                "removed."),
            Time("heartbeat-interval", &C::heartbeat_interval, 50, 600'000,
                 "How often metaservers report their replicas, and how often the schedulers run."),
            Time("unstable-after", &C::unstable_after, 100, 3'600'000,
                 "A metaserver that sends no heartbeat for this long receives no new replicas. Must be "
-                "greater than --heartbeat-interval."),
+                "greater than --heartbeat-interval. The record of a silent mount lasts three times as long."),
            Count("copyset-records", &C::copyset_records, 100, uint64_t{1} << 40,
                  "A copyset is full at this many records; a small file needs three. The MDS then creates "
                  "another copyset for new directories. A file system starts to spread at an eighth of this "

@@ -112,8 +112,8 @@ std::vector<Option> MakeMetaserverTable() {
                  "requests are delayed, not rejected, so that one mount cannot starve the others. A mount "
                  "never has more than 1,024 requests in flight."),
            Count("checkpoint-entries", &C::checkpoint_entries, 100, uint64_t{1} << 40,
-                 "Write a checkpoint of a copyset when its log has grown by this many entries."),
-           Size("log-segment", &C::log_segment, kMiB, uint64_t{1} << 30, "Size of one Raft log file."),
+                 "Write a checkpoint of a copyset when its log has grown by this many entries. The size of a "
+                 "log file is proportional to it."),
        }},
   });
 }

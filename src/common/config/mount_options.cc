@@ -179,11 +179,6 @@ std::vector<Option> MakeMountTable() {
        {
            Count("threads", &C::threads, 0, 256,
                  "Number of threads that serve FUSE requests. 0 chooses it from the number of CPUs."),
-           Switch("no-kernel-write-cache", &C::no_kernel_write_cache,
-                  "Make the kernel forward each write immediately instead of batching writes in its page "
-                  "cache."),
-           Time("slow-operation", &C::slow_operation, 0, 3'600'000,
-                "Log each operation that takes longer than this. 0 disables that."),
            Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
                 "Store files up to this size in the metadata instead of in objects. 0 disables this. "
                 "Encrypted file systems never store data inline."),
@@ -315,6 +310,7 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
 std::string ConfigText(const MountConfig& config) {
   std::string text;
   for (const Option& option : MountOptionTable()) {
+    if (option.hidden() && !config.is_given(std::string(option.name))) continue;
     const bool unquoted = option.kind == OptionKind::kSwitch || option.kind == OptionKind::kCount ||
                           option.kind == OptionKind::kRatio;
     text += fmt::format("mount.{0} = {1}{2}{1}\n", option.name, unquoted ? "" : "\"",

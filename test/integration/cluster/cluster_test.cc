@@ -26,7 +26,7 @@ class ClusterTest : public testing::Test {
   // Small log segments and frequent Raft checkpoints make it likely that a fault interrupts a rotation or a
   // checkpoint.
   explicit ClusterTest(std::vector<std::string> more = {}) {
-    std::vector<std::string> flags = {"--log-segment", "1MiB", "--checkpoint-entries", "2000"};
+    std::vector<std::string> flags = {"--checkpoint-entries", "2000"};
     flags.insert(flags.end(), more.begin(), more.end());
     cluster = std::make_unique<Cluster>(CURVEFS_METASERVER, root, flags);
   }

@@ -127,7 +127,7 @@ Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest&
     return {Code::kExists,
             fmt::format(
                 "metaserver {} already has the address {}; if it has been removed permanently, retry when "
-                "it has sent no heartbeat for the MDS's --unstable-after time",
+                "it has sent no heartbeat for 20s",
                 other->metaserver_id(), request.address())};
   }
   proto::Metaserver& metaserver = *response->mutable_metaserver();
@@ -183,7 +183,7 @@ Status DeleteMetaserver(StateTxn& txn, const OpContext& context,
   if (row != nullptr && !row->token().empty() && !row->address().empty() && !context.silent.contains(id))
     return {Code::kBusy,
             fmt::format("metaserver {} is running and would register itself again; stop it, and retry when "
-                        "it has sent no heartbeat for the MDS's --unstable-after time",
+                        "it has sent no heartbeat for 20s",
                         id)};
   return Delete<proto::Metaserver>(txn, MetaserverKey(id), "metaserver");
 }
