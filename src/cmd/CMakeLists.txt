@@ -14,12 +14,11 @@ endfunction()
 
 add_dependencies(curvefs-programs libcurvefs)
 curvefs_program(curvefs SOURCES curvefs_main.cc USES curvefs_cli)
-curvefs_program(curvefs-mds SOURCES curvefs_mds_main.cc mds_program.cc shutdown_signals.cc
+curvefs_program(curvefs-mds SOURCES mds_main.cc server_program.cc
                 USES curvefs_config curvefs_mds_process)
 if(CURVEFS_RAFT)
   curvefs_program(curvefs-metaserver
-                  SOURCES curvefs_metaserver_main.cc helper_process.cc metaserver_program.cc recover.cc shutdown_signals.cc
-                          state_dump.cc
+                  SOURCES metaserver_main.cc helper_process.cc offline.cc server_program.cc
                   USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
   # With glibc's malloc, short-lived objects scatter over the holes between the long-lived pages of the memory engine,
   # and requests get slower as the state grows. A sanitizer brings its own allocator.

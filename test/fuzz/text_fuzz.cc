@@ -5,7 +5,7 @@
 
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
-#include "common/config/config_file.h"
+#include "common/config/config.h"
 #include "common/config/values.h"
 #include "common/net/token.h"
 #include "meta/kv/write_batch.h"

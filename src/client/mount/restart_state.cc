@@ -32,16 +32,6 @@ struct PairList {
   }
 };
 
-// Calls `visit` with the pointer to the option's field.
-template <typename Visit>
-void VisitField(const config::Option& option, Visit visit) {
-  std::visit(
-      [&](auto member) {
-        if constexpr (std::is_invocable_v<decltype(member), MountConfig&>) visit(member);
-      },
-      option.member);
-}
-
 void ValueToWire(uint64_t value, proto::MountState::Option* out) {
   out->set_number(value);
 }
@@ -102,14 +92,15 @@ std::string EncodeMountState(const MountState& state) {
   const MountConfig defaults;
   for (const config::Option& option : config::MountOptionTable()) {
     const std::string name(option.name);
-    VisitField(option, [&](auto member) {
+    const auto save = [&](auto member) {
       if (!r.config.is_given(name) && r.config.*member == defaults.*member) return;
       proto::MountState::Option* saved = out.add_option();
       saved->set_name(name);
       saved->set_given(r.config.is_given(name));
       saved->set_from_environment(r.config.from_environment.contains(name));
       ValueToWire(r.config.*member, saved);
-    });
+    };
+    std::visit(save, option.member.pointer);
   }
   out.set_kernel_flags(r.config.kernel_flags);
   out.set_token(state.credentials.token);
@@ -146,7 +137,7 @@ Result<MountState> DecodeMountState(const std::string& bytes) {
           Code::kUnsupportedVersion,
           fmt::format("the running mount uses --{}, which this program does not support", saved.name()));
     }
-    VisitField(*option, [&](auto member) { ValueFromWire(saved, &(r.config.*member)); });
+    std::visit([&](auto member) { ValueFromWire(saved, &(r.config.*member)); }, option->member.pointer);
     if (saved.given()) r.config.given.insert(saved.name());
     if (saved.from_environment()) r.config.from_environment.insert(saved.name());
   }

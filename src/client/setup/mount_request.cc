@@ -94,12 +94,12 @@ Status CheckDir(const MountRequest& r) {
 // Rejects the options that do not apply to a cluster file system.
 Status CheckClusterOptions(const MountRequest& r) {
   for (const std::string_view option : kLocalMetadataOptions) {
-    if (!r.config.is_given(std::string(option))) continue;
+    if (!r.config.is_given(option)) continue;
     return {Code::kInvalid, fmt::format("--{} applies only to --standalone, but {} is a cluster file system",
                                         option, r.cluster)};
   }
   for (const std::string_view option : kMdsManagedOptions) {
-    if (!r.config.is_given(std::string(option))) continue;
+    if (!r.config.is_given(option)) continue;
     return {Code::kInvalid,
             fmt::format("--{} applies only to --standalone; for a cluster file system, set it "
                         "with 'curvefs fs create' or 'curvefs fs update'",
@@ -112,7 +112,7 @@ Status CheckClusterOptions(const MountRequest& r) {
 // Rejects the options that do not apply to a standalone file system.
 Status CheckStandaloneOptions(const MountRequest& r) {
   for (const std::string_view option : kClusterOnlyOptions) {
-    if (!r.config.is_given(std::string(option))) continue;
+    if (!r.config.is_given(option)) continue;
     return {
         Code::kInvalid,
         fmt::format("--{} applies only to a cluster file system (mds://...), not to --standalone", option)};
@@ -182,8 +182,7 @@ Status CheckOptions(const MountRequest& r) {
   if ((r.config.is_given("anon-uid") || r.config.is_given("anon-gid")) && !r.config.root_squash &&
       !r.config.all_squash)
     return {Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash"};
-  if (r.config.cache_dir.empty() && r.config.is_given("cache-size") &&
-      !r.config.from_environment.contains("cache-size")) {
+  if (r.config.cache_dir.empty() && r.config.is_explicit("cache-size")) {
     return {
         Code::kInvalid,
         "--cache-size is the size of the disk cache; give --cache-dir as well, or use --memory-cache-size"};
@@ -243,7 +242,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   fs::FileSystemOptions o;
   if (r.is_cluster()) {
     o.cluster.name = c.cluster;
-    o.cluster.tls = {.ca = c.tls_ca, .cert = c.tls_cert, .key = c.tls_key};
+    o.cluster.tls = c.tls();
     IdentifyClient(r, std::move(client_id), &o.cluster);
     o.cluster.timeout = c.timeout;
     o.cluster.delegations = !IsSynchronous(c);

@@ -225,7 +225,7 @@ Argument& Command::AddPositional(std::string name, ValueSink sink, std::string h
 void Command::AddOptionTable(std::span<const Option> table, bool bare_switches, OptionValues* values) {
   const bool has_basic = std::ranges::any_of(table, &Option::basic);
   for (const Option& option : table) {
-    const std::string name(option.name), default_value = option.Default();
+    const std::string name(option.name), default_value = option.default_value;
     const bool flag = bare_switches && option.kind == OptionKind::kSwitch;
     std::string help(option.help);
     if (!flag && option.kind != OptionKind::kText) help += fmt::format(" Values: {}.", option.Values());

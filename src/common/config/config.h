@@ -1,6 +1,6 @@
 // The options of a mount, a metaserver and an MDS.
 //
-// Each option is declared once, as a row in mount_options.cc, metaserver_options.cc or mds_options.cc. That
+// Each option is declared once, as a row in mount_options.cc or server_options.cc. That
 // row defines the flag --NAME, the key in `-o` lists or in the configuration file, the environment variable
 // CURVEFS_NAME, the valid range, the help text and the entry in docs/reference/configuration.md. The fields
 // of the structs below are documented there. Sizes are in bytes, and ratios are in thousandths.
@@ -23,7 +23,25 @@
 
 namespace curvefs::config {
 
-struct MountConfig {
+// What all three programs have.
+struct Config {
+  std::string cluster;
+  std::string metrics;
+  std::string tls_ca, tls_cert, tls_key;
+  std::string log_file;
+  std::string log_level = "info";
+
+  std::set<std::string> given;             // The names of the options that were set, from any source.
+  std::set<std::string> from_environment;  // The subset of `given` whose value came from the environment.
+
+  bool is_given(std::string_view name) const { return given.contains(std::string(name)); }
+  bool is_explicit(const std::string& name) const {
+    return is_given(name) && !from_environment.contains(name);
+  }
+  net::TlsFiles tls() const { return {.ca = tls_ca, .cert = tls_cert, .key = tls_key}; }
+};
+
+struct MountConfig : Config {
   bool read_only = false;
   std::string subdir;
   std::string snapshot;
@@ -50,12 +68,11 @@ struct MountConfig {
   bool allow_other = false;
   bool root_squash = false, all_squash = false;
   uint64_t anon_uid = 65534, anon_gid = 65534;
-  std::string cluster;
   Duration timeout = Duration();
   uint64_t metadata_cache_size = 256 << 20;
   bool direct_io = false;
   Duration upload_wait = std::chrono::seconds(60);
-  std::string tls_ca, tls_cert, tls_key, token_file;
+  std::string token_file;
   std::string data;
   std::string s3_endpoint;
   std::string s3_region;
@@ -67,31 +84,28 @@ struct MountConfig {
   uint64_t s3_upload_limit = 0;
   uint64_t s3_download_limit = 0;
   Duration s3_timeout = std::chrono::seconds(60);
-  std::string metrics;
-  std::string log_file;
-  std::string log_level = "info";
 
   // The remaining fields are not options.
   uint64_t kernel_flags = 0;  // Flags for mount(2), such as MS_NODEV.
   // Flags that an option such as "suid" cleared explicitly. A default does not set them again.
   uint64_t cleared_kernel_flags = 0;
-  std::set<std::string> given;             // The names of the options that were set, from any source.
-  std::set<std::string> from_environment;  // The subset of `given` whose value came from the environment.
-  bool is_given(const std::string& name) const { return given.contains(name); }
 };
 
-struct MetaserverConfig {
+struct ServerConfig : Config {
+  explicit ServerConfig(std::string address) : listen(std::move(address)) { log_file = "-"; }
+
+  std::string listen, advertise;
+  std::string metrics_scheme = "http";
+  bool insecure = false;
+};
+
+struct MetaserverConfig : ServerConfig {
+  MetaserverConfig() : ServerConfig("127.0.0.1:8200") {}
+
   std::string dir;
   uint64_t id = 0;
-  std::string listen = "127.0.0.1:8200";
-  std::string advertise;
   std::string grpc_listen;
-  std::string metrics;
-  std::string metrics_scheme = "http";
-  std::string cluster;
   std::string mds, pool = "default", zone = "default", host_name;
-  std::string tls_ca, tls_cert, tls_key;
-  bool insecure = false;
   uint64_t loops = 1;
   std::string meta_engine = "memory";
   uint64_t metadata_cache_size = 256 << 20;
@@ -104,21 +118,12 @@ struct MetaserverConfig {
   Duration scrub_interval = std::chrono::hours(6);
   bool maintenance = true;
   uint64_t maintenance_rate = 64 << 20;
-  std::string log_file = "-";
-  std::string log_level = "info";
-
-  std::set<std::string> given, from_environment;  // As in MountConfig.
 };
 
-struct MdsConfig {
+struct MdsConfig : ServerConfig {
+  MdsConfig() : ServerConfig("127.0.0.1:8300") { cluster = "curvefs"; }
+
   std::string etcd;
-  std::string listen = "127.0.0.1:8300";
-  std::string advertise;
-  std::string metrics;
-  std::string metrics_scheme = "http";
-  std::string cluster = "curvefs";
-  std::string tls_ca, tls_cert, tls_key;
-  bool insecure = false;
   std::string etcd_ca, etcd_cert, etcd_key;
   std::string master_key_file;
   Duration election_timeout = std::chrono::seconds(3);
@@ -131,10 +136,6 @@ struct MdsConfig {
   uint64_t copyset_records = 16'000'000;
   uint64_t share_copysets_after = 16;
   bool require_tokens = false;
-  std::string log_file = "-";
-  std::string log_level = "info";
-
-  std::set<std::string> given, from_environment;  // As in MountConfig.
 };
 
 enum class OptionKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };
@@ -145,11 +146,12 @@ inline constexpr std::string_view kTestSettings = "Test settings";
 
 // The declaration of one option.
 struct Option {
-  using Member =
-      std::variant<bool MountConfig::*, uint64_t MountConfig::*, Duration MountConfig::*,
-                   std::string MountConfig::*, bool MetaserverConfig::*, uint64_t MetaserverConfig::*,
-                   Duration MetaserverConfig::*, std::string MetaserverConfig::*, bool MdsConfig::*,
-                   uint64_t MdsConfig::*, Duration MdsConfig::*, std::string MdsConfig::*>;
+  // A field of a struct that derives from Config. Use it only with an object of that struct.
+  struct Member {
+    template <typename T, typename Owner>
+    Member(T Owner::* field) : pointer(static_cast<T Config::*>(field)) {}  // NOLINT: implicit by design.
+    std::variant<bool Config::*, uint64_t Config::*, Duration Config::*, std::string Config::*> pointer;
+  };
 
   std::string_view name;  // Without the leading dashes.
   OptionKind kind;
@@ -161,10 +163,10 @@ struct Option {
   std::string_view help;        // Complete sentences.
   std::string_view group;       // The heading under which the option is listed.
   bool basic = false;           // If a table has basic options, only --help-all lists its other ones.
+  std::string default_value;    // As a user would write it. May be empty.
 
   bool hidden() const { return group == kTestSettings; }
   std::string Environment() const;  // For example, "CURVEFS_COMMIT_INTERVAL".
-  std::string Default() const;      // The default as a user would write it. May be empty.
   std::string Values() const;       // The valid values, such as "0 to 128KiB" or "memory or rocksdb".
 };
 
@@ -181,8 +183,9 @@ using GetEnv = std::function<const char*(const char*)>;
 // Returns null if there is no such option. Underscores in `name` match dashes.
 const Option* FindMountOption(std::string_view name);
 
-// Parses `text` and sets the option. Returns kInvalid, with the valid values, if the text is not one of them.
-Status SetMountOption(MountConfig* config, const Option& option, std::string_view text);
+// Parses `text` and sets the option, which must be from the table of `config`. Returns kInvalid, with the
+// name and the valid values of the option, if the text is not one of them.
+Status SetOption(Config* config, const Option& option, std::string_view text);
 
 // Applies a comma-separated list as in fstab(5). An item is a standard mount option, NAME=VALUE, or the name
 // of a switch. Returns kInvalid for an unknown option or an invalid value.
@@ -198,15 +201,9 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
 Result<MetaserverConfig> MakeMetaserverConfig(const GetEnv& getenv, const OptionValues& flags);
 Result<MdsConfig> MakeMdsConfig(const GetEnv& getenv, const OptionValues& flags);
 
-// Returns the TLS files with which to serve /metrics: none if `scheme` is "http", and otherwise `tls`.
-// Returns kInvalid if the scheme is "https" and `tls` is empty.
-Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls);
-
-// Returns kInvalid if a server without TLS would accept connections from other machines at `host`, which is
-// the host of its option `option`, unless `insecure` is set. A host name other than "localhost" counts as
-// reachable from other machines.
-Status CheckListenerIsSecure(std::string_view option, std::string_view host, const net::TlsFiles& tls,
-                             bool insecure);
+// Parses a server's configuration file, in which a line `NAME = VALUE` has the effect of `--NAME VALUE`.
+// Returns kInvalid unless it is TOML with only strings, numbers and booleans. `path` is for error messages.
+Result<OptionValues> ParseConfigFile(std::string_view text, const std::string& path);
 
 // Returns one line "mount.NAME = VALUE" per option, for the virtual file .curvefs.config.
 std::string ConfigText(const MountConfig& config);

@@ -60,7 +60,7 @@ TEST(Config, EveryOptionCanBeSetByFlagListAndEnvironment) {
 TEST(Config, DefaultsAreWithinTheirRange) {
   for (const Option& option : MountOptionTable()) {
     MountConfig config;
-    EXPECT_TRUE(SetMountOption(&config, option, option.Default()).ok()) << option.name;
+    EXPECT_TRUE(SetOption(&config, option, option.default_value).ok()) << option.name;
   }
 }
 

@@ -11,10 +11,10 @@
 namespace curvefs::config {
 namespace {
 
-std::vector<Option> MakeMountTable() {
+std::vector<row::Group> MountGroups() {
   using namespace row;
   using C = MountConfig;
-  return Table({
+  return {
       {"General",
        {
            Basic(
@@ -193,7 +193,7 @@ std::vector<Option> MakeMountTable() {
                 "How long a read waits for data that a mount with --writeback has not uploaded yet, before "
                 "it fails with EIO."),
        }},
-  });
+  };
 }
 
 // An option of mount(8) that sets or clears flags of mount(2).
@@ -247,7 +247,7 @@ Status ApplyMountOption(MountConfig* config, std::string_view item) {
   }
   for (const OptionAlias& alias : kOptionAliases) {
     if (item != alias.name) continue;
-    RETURN_IF_ERROR(SetMountOption(config, *FindMountOption(alias.option), alias.value));
+    RETURN_IF_ERROR(SetOption(config, *FindMountOption(alias.option), alias.value));
     known = true;
   }
   if (known || std::ranges::find(kIgnoredOptions, item) != kIgnoredOptions.end() || item.starts_with("x-") ||
@@ -263,24 +263,20 @@ Status ApplyMountOption(MountConfig* config, std::string_view item) {
             fmt::format("unknown mount option '{}'{}", item,
                         suggestion.empty() ? "; see 'curvefs mount --help-all'" : suggestion)};
   }
-  if (equals != item.npos) return SetMountOption(config, *option, item.substr(equals + 1));
-  if (option->kind == OptionKind::kSwitch) return SetMountOption(config, *option, "true");
+  if (equals != item.npos) return SetOption(config, *option, item.substr(equals + 1));
+  if (option->kind == OptionKind::kSwitch) return SetOption(config, *option, "true");
   return {Code::kInvalid, fmt::format("mount option '{0}' needs a value: {0}={1}", item, option->value_name)};
 }
 
 }  // namespace
 
 std::span<const Option> MountOptionTable() {
-  static const std::vector<Option> table = MakeMountTable();
+  static const std::vector<Option> table = row::Table(MountConfig(), MountGroups());
   return table;
 }
 
 const Option* FindMountOption(std::string_view name) {
   return FindOption(MountOptionTable(), name);
-}
-
-Status SetMountOption(MountConfig* config, const Option& option, std::string_view text) {
-  return SetOption(config, option, text);
 }
 
 Status ApplyMountOptions(MountConfig* config, std::string_view list) {
@@ -297,11 +293,7 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
   for (const std::string& list : option_lists) {
     if (Status s = ApplyMountOptions(&config, list); !s.ok()) return Fail(s.code(), "-o: " + s.message());
   }
-  for (const auto& [name, text] : flags) {
-    const Option* option = FindMountOption(name);
-    CURVEFS_CHECK(option != nullptr);
-    if (Status s = SetMountOption(&config, *option, text); !s.ok()) return Fail(s.code(), "--" + s.message());
-  }
+  RETURN_IF_ERROR(ApplyFlags(&config, MountOptionTable(), flags));
   if (config.atime == "noatime") config.kernel_flags |= MS_NOATIME;
   if (config.read_only) config.kernel_flags |= MS_RDONLY;
   return config;
@@ -310,7 +302,7 @@ Result<MountConfig> MakeMountConfig(const GetEnv& getenv, const std::vector<std:
 std::string ConfigText(const MountConfig& config) {
   std::string text;
   for (const Option& option : MountOptionTable()) {
-    if (option.hidden() && !config.is_given(std::string(option.name))) continue;
+    if (option.hidden() && !config.is_given(option.name)) continue;
     const bool unquoted = option.kind == OptionKind::kSwitch || option.kind == OptionKind::kCount ||
                           option.kind == OptionKind::kRatio;
     text += fmt::format("mount.{0} = {1}{2}{1}\n", option.name, unquoted ? "" : "\"",

@@ -1,33 +1,33 @@
 #include "common/config/option_table.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_replace.h>
+#include <absl/strings/str_split.h>
+
 #include <algorithm>
-#include <cctype>
 #include <charconv>
-#include <type_traits>
 
 #include "common/base/format.h"
-#include "common/config/config_file.h"
 #include "common/config/text.h"
 #include "common/config/values.h"
-#include "common/net/hello.h"
 
 namespace curvefs::config {
 namespace {
 
 std::string WithDashes(std::string_view name) {
-  std::string dashed(name);
-  std::ranges::replace(dashed, '_', '-');
-  return dashed;
+  return absl::StrReplaceAll(std::string(name), {{"_", "-"}});
 }
 
 std::vector<std::string> ChoicesOf(const Option& option) {
-  std::string list(option.choices);
-  std::ranges::replace(list, '|', ',');
-  return SplitList(list);
+  return absl::StrSplit(std::string(option.choices), '|');
 }
 
-std::string FormatRatio(uint64_t thousandths) {
-  return fmt::format("{}", static_cast<double>(thousandths) / 1000);
+// `number` has the unit of Option::min.
+std::string FormatNumber(OptionKind kind, uint64_t number) {
+  if (kind == OptionKind::kSize) return FormatSize(number);
+  if (kind == OptionKind::kRatio) return fmt::format("{}", static_cast<double>(number) / 1000);
+  if (kind == OptionKind::kDuration) return FormatExactDuration(std::chrono::milliseconds(number));
+  return std::to_string(number);
 }
 
 // Returns thousandths.
@@ -40,12 +40,11 @@ Result<uint64_t> ParseRatio(std::string_view text) {
   return static_cast<uint64_t>(value * 1000 + 0.5);
 }
 
-template <typename Config>
 Status ParseInto(Config* config, const Option& option, std::string_view text) {
   const Status out_of_range(Code::kInvalid, fmt::format("'{}' is out of range", text));
   switch (option.kind) {
     case OptionKind::kSwitch: {
-      ASSIGN_OR_RETURN(config->*std::get<bool Config::*>(option.member), ParseBool(text));
+      ASSIGN_OR_RETURN(config->*std::get<bool Config::*>(option.member.pointer), ParseBool(text));
       return {};
     }
     case OptionKind::kSize:
@@ -55,14 +54,14 @@ Status ParseInto(Config* config, const Option& option, std::string_view text) {
                                        : option.kind == OptionKind::kRatio ? ParseRatio(text)
                                                                            : ParseCount(text));
       if (value < option.min || value > option.max) return out_of_range;
-      config->*std::get<uint64_t Config::*>(option.member) = value;
+      config->*std::get<uint64_t Config::*>(option.member.pointer) = value;
       return {};
     }
     case OptionKind::kDuration: {
       ASSIGN_OR_RETURN(Duration value, ParseDuration(text));
       if (value < std::chrono::milliseconds(option.min) || value > std::chrono::milliseconds(option.max))
         return out_of_range;
-      config->*std::get<Duration Config::*>(option.member) = value;
+      config->*std::get<Duration Config::*>(option.member.pointer) = value;
       return {};
     }
     case OptionKind::kChoice:
@@ -70,7 +69,7 @@ Status ParseInto(Config* config, const Option& option, std::string_view text) {
         return {Code::kInvalid, fmt::format("'{}' is not a valid value", text)};
       [[fallthrough]];
     case OptionKind::kText:
-      config->*std::get<std::string Config::*>(option.member) = text;
+      config->*std::get<std::string Config::*>(option.member.pointer) = text;
       return {};
   }
   return Code::kInvalid;
@@ -110,17 +109,12 @@ Option Basic(Option option) {
   return option;
 }
 
-Option Insecure(Option::Member member) {
-  return Switch("insecure", member,
-                "Allow listening without TLS on an address other than loopback. Every host that can reach "
-                "the server can then administer the cluster, and read, change or delete all metadata.");
-}
-
-std::vector<Option> Table(std::initializer_list<Group> groups) {
+std::vector<Option> Table(const Config& defaults, const std::vector<Group>& groups) {
   std::vector<Option> table;
   for (const Group& group : groups) {
     for (const Option& option : group.options) table.emplace_back(option).group = group.heading;
   }
+  for (Option& option : table) option.default_value = FormatValue(defaults, option);
   return table;
 }
 
@@ -139,30 +133,14 @@ std::string SuggestOption(std::span<const Option> table, std::string_view name) 
   return DidYouMean(WithDashes(name), names);
 }
 
-template <typename Config>
 std::string FormatValue(const Config& config, const Option& option) {
-  return std::visit(
-      [&]<typename T, typename Owner>(T Owner::* member) -> std::string {
-        const T* field = nullptr;
-        if constexpr (std::is_same_v<Owner, Config>) field = &(config.*member);
-        CURVEFS_CHECK(field != nullptr);
-        const T& value = *field;
-        if constexpr (std::is_same_v<T, bool>) {
-          return value ? "true" : "false";
-        } else if constexpr (std::is_same_v<T, uint64_t>) {
-          return option.kind == OptionKind::kSize    ? FormatSize(value)
-                 : option.kind == OptionKind::kRatio ? FormatRatio(value)
-                                                     : std::to_string(value);
-        } else if constexpr (std::is_same_v<T, Duration>) {
-          return FormatExactDuration(value);
-        } else {
-          return value;
-        }
-      },
-      option.member);
+  const auto* member = &option.member.pointer;
+  if (const auto* flag = std::get_if<bool Config::*>(member)) return config.**flag ? "true" : "false";
+  if (const auto* time = std::get_if<Duration Config::*>(member)) return FormatExactDuration(config.**time);
+  if (const auto* text = std::get_if<std::string Config::*>(member)) return config.**text;
+  return FormatNumber(option.kind, config.*std::get<uint64_t Config::*>(*member));
 }
 
-template <typename Config>
 Status SetOption(Config* config, const Option& option, std::string_view text) {
   if (const Status s = ParseInto(config, option, text); !s.ok())
     return {Code::kInvalid, fmt::format("{}: {} (valid: {})", option.name, s.message(), option.Values())};
@@ -171,7 +149,6 @@ Status SetOption(Config* config, const Option& option, std::string_view text) {
   return {};
 }
 
-template <typename Config>
 Status ApplyEnvironment(Config* config, std::span<const Option> table, const GetEnv& getenv) {
   for (const Option& option : table) {
     const std::string variable = option.Environment();
@@ -184,91 +161,24 @@ Status ApplyEnvironment(Config* config, std::span<const Option> table, const Get
   return {};
 }
 
-template <typename Config>
-Result<Config> LoadServerConfig(std::span<const Option> table, const GetEnv& getenv,
-                                const OptionValues& flags) {
-  constexpr std::string_view kConfigFlag = "config";
-  Config config;
-  for (const auto& [flag, path] : flags) {
-    if (flag != kConfigFlag) continue;
-    ASSIGN_OR_RETURN(const OptionValues values, ReadConfigFile(path));
-    for (const auto& [name, text] : values) {
-      const Option* option = FindOption(table, name);
-      if (option == nullptr) {
-        const std::string suggestion = SuggestOption(table, name);
-        return Fail(Code::kInvalid, fmt::format("{}: unknown option '{}'{}", path, name,
-                                                suggestion.empty() ? "; see --help" : suggestion));
-      }
-      if (const Status s = SetOption(&config, *option, text); !s.ok())
-        return Fail(s.code(), fmt::format("{}: {}", path, s.message()));
-    }
-  }
-  RETURN_IF_ERROR(ApplyEnvironment(&config, table, getenv));
+Status ApplyFlags(Config* config, std::span<const Option> table, const OptionValues& flags) {
   for (const auto& [name, text] : flags) {
-    if (name == kConfigFlag) continue;
     const Option* option = FindOption(table, name);
     CURVEFS_CHECK(option != nullptr);
-    if (const Status s = SetOption(&config, *option, text); !s.ok())
-      return Fail(s.code(), "--" + s.message());
-  }
-  return config;
-}
-
-template std::string FormatValue(const MountConfig&, const Option&);
-template Status SetOption(MountConfig*, const Option&, std::string_view);
-template Status ApplyEnvironment(MountConfig*, std::span<const Option>, const GetEnv&);
-template Result<MetaserverConfig> LoadServerConfig(std::span<const Option>, const GetEnv&,
-                                                   const OptionValues&);
-template Result<MdsConfig> LoadServerConfig(std::span<const Option>, const GetEnv&, const OptionValues&);
-
-std::string Option::Environment() const {
-  std::string variable = "CURVEFS_";
-  for (char c : name)
-    variable += c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  return variable;
-}
-
-std::string Option::Default() const {
-  return std::visit([this]<typename T, typename Owner>(T Owner::*) { return FormatValue(Owner(), *this); },
-                    member);
-}
-
-std::string Option::Values() const {
-  switch (kind) {
-    case OptionKind::kSwitch:
-      return "true or false";
-    case OptionKind::kSize:
-      return fmt::format("{} to {}", FormatSize(min), FormatSize(max));
-    case OptionKind::kRatio:
-      return fmt::format("{} to {}", FormatRatio(min), FormatRatio(max));
-    case OptionKind::kCount:
-      return fmt::format("{} to {}", min, max);
-    case OptionKind::kDuration:
-      return fmt::format("{} to {}", FormatExactDuration(std::chrono::milliseconds(min)),
-                         FormatExactDuration(std::chrono::milliseconds(max)));
-    case OptionKind::kChoice:
-      return JoinAlternatives(ChoicesOf(*this));
-    case OptionKind::kText:
-      return "text";
+    if (const Status s = SetOption(config, *option, text); !s.ok()) return {s.code(), "--" + s.message()};
   }
   return {};
 }
 
-Result<net::TlsFiles> MetricsTls(std::string_view scheme, const net::TlsFiles& tls) {
-  if (scheme == "http") return net::TlsFiles();
-  if (!tls.given())
-    return Fail(Code::kInvalid, "--metrics-scheme https needs --tls-ca, --tls-cert and --tls-key");
-  return tls;
+std::string Option::Environment() const {
+  return "CURVEFS_" + absl::AsciiStrToUpper(absl::StrReplaceAll(std::string(name), {{"-", "_"}}));
 }
 
-Status CheckListenerIsSecure(std::string_view option, std::string_view host, const net::TlsFiles& tls,
-                             bool insecure) {
-  if (tls.given() || insecure || net::IsLoopbackHost(host)) return {};
-  return {Code::kInvalid,
-          fmt::format("refusing to listen on '{}' ({}) without authentication, because every host that can "
-                      "reach it would control the cluster; set --tls-ca, --tls-cert and --tls-key ('curvefs "
-                      "cluster init' creates them), or pass --insecure on a trusted network",
-                      host, option)};
+std::string Option::Values() const {
+  if (kind == OptionKind::kSwitch) return "true or false";
+  if (kind == OptionKind::kChoice) return JoinAlternatives(ChoicesOf(*this));
+  if (kind == OptionKind::kText) return "text";
+  return fmt::format("{} to {}", FormatNumber(kind, min), FormatNumber(kind, max));
 }
 
 }  // namespace curvefs::config

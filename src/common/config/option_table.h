@@ -2,7 +2,6 @@
 #pragma once
 
 #include <cstdint>
-#include <initializer_list>
 #include <span>
 #include <string>
 #include <string_view>
@@ -30,15 +29,12 @@ Option Text(std::string_view name, Option::Member member, std::string_view value
 // Sets Option::basic.
 Option Basic(Option option);
 
-// The option --insecure, which the MDS and the metaserver share.
-Option Insecure(Option::Member member);
-
 struct Group {
   std::string_view heading;
   std::vector<Option> options;
 };
-// Concatenates the groups and sets Option::group.
-std::vector<Option> Table(std::initializer_list<Group> groups);
+// Concatenates the groups and sets Option::group and Option::default_value.
+std::vector<Option> Table(const Config& defaults, const std::vector<Group>& groups);
 
 }  // namespace row
 
@@ -47,25 +43,14 @@ const Option* FindOption(std::span<const Option> table, std::string_view name);
 // Returns "; did you mean 'NAME'?" if `table` has an option with a similar name, or else an empty string.
 std::string SuggestOption(std::span<const Option> table, std::string_view name);
 
-// The templates below are instantiated in option_table.cc for the three configuration structs. The options
-// must belong to the table of `Config`.
+// In the following functions, the options must be from the table of `config`.
 
 // Returns the current value of an option as a user would write it.
-template <typename Config>
 std::string FormatValue(const Config& config, const Option& option);
-
-// Parses `text`, sets the option and adds it to `config->given`. Error messages start with the option's name.
-template <typename Config>
-Status SetOption(Config* config, const Option& option, std::string_view text);
-
 // Sets each option whose environment variable is not empty.
-template <typename Config>
 Status ApplyEnvironment(Config* config, std::span<const Option> table, const GetEnv& getenv);
-
-// Implements MakeMetaserverConfig and MakeMdsConfig.
-template <typename Config>
-Result<Config> LoadServerConfig(std::span<const Option> table, const GetEnv& getenv,
-                                const OptionValues& flags);
+// Every name in `flags` must be in `table`.
+Status ApplyFlags(Config* config, std::span<const Option> table, const OptionValues& flags);
 
 // Returns the section of the reference page that lists the standard options of mount(8).
 std::string StandardMountOptionsMarkdown();

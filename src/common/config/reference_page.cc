@@ -16,11 +16,10 @@ std::string OptionTablesMarkdown(std::span<const Option> table) {
       text += fmt::format(
           "\n### {}\n\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n", group);
     }
-    const std::string default_value = option.Default();
     text += fmt::format(
         "| `--{}` | {} | {} | {} |\n", option.name,
         option.kind == OptionKind::kText ? fmt::format("`{}`", option.value_name) : option.Values(),
-        default_value.empty() ? "" : fmt::format("`{}`", default_value), option.help);
+        option.default_value.empty() ? "" : fmt::format("`{}`", option.default_value), option.help);
   }
   return text;
 }

@@ -24,7 +24,7 @@ void PrintMountOptions(const ConfigArgs& args) {
   Json all = Json::array();
   for (const config::Option& option : config::MountOptionTable()) {
     if (option.hidden()) continue;
-    const std::string default_value = option.Default();
+    const std::string default_value = option.default_value;
     if (args.json) {
       all.push_back({{"name", option.name},
                      {"environment", option.Environment()},

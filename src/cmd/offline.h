@@ -1,4 +1,4 @@
-// The offline operations `curvefs copyset recover` and `curvefs copyset restore`. See
+// The operations on the directory of a stopped metaserver. See also
 // server/metaserver/process/unsafe_recovery.h.
 #pragma once
 
@@ -16,5 +16,10 @@ Status Recover(const std::string& dir, const std::string& copyset, const std::st
 // Restores a destroyed replica in the directory of a stopped metaserver, and prints what it did. `uuid` may
 // be empty. Errors as for metaserver::RestoreReplica.
 Status Restore(const std::string& dir, const std::string& copyset, const std::string& uuid);
+
+// Prints the applied index of a replica, and then each key and value in hexadecimal, one pair per line. The
+// state is the Raft checkpoint plus the log entries that the replica knows to be committed. Returns kBusy if
+// a metaserver is using `dir`.
+Status DumpState(const std::string& dir, const std::string& copyset);
 
 }  // namespace curvefs::cmd

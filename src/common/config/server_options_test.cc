@@ -1,5 +1,3 @@
-#include "common/config/config_file.h"
-
 #include <gtest/gtest.h>
 #include <unistd.h>
 

@@ -1,9 +1,8 @@
-#include "cmd/metaserver_program.h"
-
+// The program curvefs-metaserver, which `curvefs metaserver` runs. It is the only one that contains the Go
+// runtime, which must not fork. See ADR 0005.
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <cstdlib>
 #include <optional>
 #include <string>
@@ -11,51 +10,22 @@
 #include <vector>
 
 #include "cmd/helper_process.h"
-#include "cmd/recover.h"
-#include "cmd/shutdown_signals.h"
-#include "cmd/state_dump.h"
-#include "common/base/daemon.h"
+#include "cmd/offline.h"
+#include "cmd/server_program.h"
 #include "common/base/log.h"
-#include "common/base/private_path.h"
-#include "common/config/command_line.h"
-#include "common/config/config.h"
 #include "common/config/exit_code.h"
-#include "common/config/log.h"
 #include "common/config/server_commands.h"
-#include "common/config/values.h"
 #include "common/net/http/http_service.h"
 #include "server/metaserver/process/grpc_service.h"
 #include "server/metaserver/process/heartbeats.h"
 #include "server/metaserver/process/mds_witness.h"
 #include "server/metaserver/process/server.h"
+#include "server/raft/etcd/etcd_engine.h"
 
 namespace curvefs::cmd {
 namespace {
 
 using metaserver::MetaServer;
-
-// Returns the address of an auxiliary service: `text`, or by default the port `step` above `listen`. Returns
-// nullopt if `text` is "off".
-Result<std::optional<net::Address>> ServiceAddress(const std::string& text, const net::Address& listen,
-                                                   uint16_t step) {
-  if (text == "off") return std::nullopt;
-  if (!text.empty()) return net::ParseAddress(text);
-  net::Address address = listen;
-  if (address.port != 0) address.port = static_cast<uint16_t>(address.port + step);
-  return address;
-}
-
-net::TlsFiles TlsOf(const config::MetaserverConfig& config) {
-  return {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
-}
-
-// The HTTP port is exempt, because it serves only metrics and health.
-Status CheckListenersAreSecure(const config::MetaserverConfig& config, const net::Address& listen) {
-  RETURN_IF_ERROR(config::CheckListenerIsSecure("--listen", listen.host, TlsOf(config), config.insecure));
-  ASSIGN_OR_RETURN(const auto grpc, ServiceAddress(config.grpc_listen, listen, 1));
-  if (!grpc) return {};
-  return config::CheckListenerIsSecure("--grpc-listen", grpc->host, TlsOf(config), config.insecure);
-}
 
 Result<net::Address> AdvertisedAddress(const config::MetaserverConfig& config, const net::Address& listen) {
   net::Address address;
@@ -77,7 +47,7 @@ Result<net::Address> AdvertisedAddress(const config::MetaserverConfig& config, c
 
 proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
   proto::ServerReport report;
-  report.set_certificate_expires_s(net::CertificateExpiry(TlsOf(config)));
+  report.set_certificate_expires_s(net::CertificateExpiry(config.tls()));
   auto& settings = *report.mutable_settings();
   settings["version"] = CURVEFS_VERSION;
   settings["--meta-engine"] = config.meta_engine;
@@ -87,28 +57,28 @@ proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
   return report;
 }
 
-Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig& config,
-                                                  const EngineParts& engine) {
+Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig& config) {
   metaserver::ServerOptions options;
   if (config.dir.empty())
     return Fail(Code::kInvalid, "--dir is required; give the data directory of this metaserver");
   options.dir = config.dir;
   options.id = config.id;
   ASSIGN_OR_RETURN(options.listen, net::ParseAddress(config.listen));
-  RETURN_IF_ERROR(CheckListenersAreSecure(config, options.listen));
+  // The HTTP port is exempt, because it serves only metrics and health.
+  RETURN_IF_ERROR(CheckListenerIsSecure(config, "--listen", options.listen.host));
+  ASSIGN_OR_RETURN(const auto grpc, ServiceAddress(config.grpc_listen, options.listen, 1));
+  if (grpc) RETURN_IF_ERROR(CheckListenerIsSecure(config, "--grpc-listen", grpc->host));
   ASSIGN_OR_RETURN(options.advertise, AdvertisedAddress(config, options.listen));
   options.report = MakeServerReport(config);
   options.copyset.scrub_interval = config.scrub_interval;
   options.cluster = config.cluster;
   options.has_mds = !config.mds.empty();
-  ASSIGN_OR_RETURN(options.tls, net::LoadTls(TlsOf(config)));
+  ASSIGN_OR_RETURN(options.tls, net::LoadTls(config.tls()));
   options.loops = config.loops;
   options.tick = config.heartbeat;
   options.copyset.session_timeout = config.session_timeout;
   ASSIGN_OR_RETURN(options.copyset.engine, metaserver::ParseEngine(config.meta_engine));
-  if (config.given.contains("metadata-cache-size") &&
-      !config.from_environment.contains("metadata-cache-size") &&
-      options.copyset.engine != metaserver::MetaEngine::kRocksdb)
+  if (config.is_explicit("metadata-cache-size") && options.copyset.engine != metaserver::MetaEngine::kRocksdb)
     return Fail(Code::kInvalid, "--metadata-cache-size applies only to --meta-engine rocksdb");
   options.meta_memory = config.metadata_cache_size;
   if (!config.read_lease) options.lease_drift.reset();
@@ -117,8 +87,8 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   // 64 MiB by default. Frequent checkpoints can free the log only if its files are small.
   options.log.journal.segment_bytes = std::clamp<uint64_t>(config.checkpoint_entries / 1'500, 1, 64) << 20;
   options.client_rate = config.client_rate;
-  options.make_engine = engine.make_engine;
-  options.start_thread = engine.start_thread;
+  options.make_engine = raft::MakeEtcdEngine;
+  options.start_thread = raft::StartEngineThread;
   return options;
 }
 
@@ -126,18 +96,14 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
 Result<metaserver::MdsOptions> MakeMdsOptions(const config::MetaserverConfig& config) {
   metaserver::MdsOptions options;
   if (config.mds.empty()) return options;
-  for (const std::string& item : config::SplitList(config.mds)) {
-    auto address = net::ParseAddress(item);
-    if (!address) return Fail(Code::kInvalid, "--mds: " + address.error().message());
-    options.mds.push_back(address->ToString());
-  }
+  ASSIGN_OR_RETURN(options.mds, ParseAddressList("--mds", config.mds));
   if (config.grpc_listen == "off") {
     return Fail(
         Code::kInvalid,
         "--grpc-listen cannot be off with --mds, because the MDS reaches the metaserver through gRPC");
   }
   options.dir = config.dir;
-  options.tls = TlsOf(config);
+  options.tls = config.tls();
   options.pool = config.pool;
   options.zone = config.zone;
   options.host_name = config.host_name;
@@ -176,9 +142,9 @@ struct Services {
   std::unique_ptr<metaserver::Heartbeats> heartbeats;
 };
 
-Result<Services> StartAll(const config::MetaserverConfig& config, const EngineParts& engine) {
+Result<Services> StartAll(const config::MetaserverConfig& config) {
   Services s;
-  ASSIGN_OR_RETURN(auto options, ToServerOptions(config, engine));
+  ASSIGN_OR_RETURN(auto options, ToServerOptions(config));
   ASSIGN_OR_RETURN(auto mds, MakeMdsOptions(config));
   if (!mds.mds.empty()) {
     ASSIGN_OR_RETURN(options.id, metaserver::Heartbeats::Identify(mds));
@@ -196,7 +162,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
   const net::Address base{listen.host, configured.port};
   ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, base, 1));
   if (grpc) {
-    ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), TlsOf(config)));
+    ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), config.tls()));
     addresses += "grpc " + net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString() + "\n";
   }
   ASSIGN_OR_RETURN(auto http, ServiceAddress(config.metrics, base, 2));
@@ -204,7 +170,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
     const auto metrics = [server = s.server.get(), helper = s.maintenance.get()] {
       return server->MetricsText() + (helper != nullptr ? helper->metrics() : std::string());
     };
-    ASSIGN_OR_RETURN(const net::TlsFiles tls, config::MetricsTls(config.metrics_scheme, TlsOf(config)));
+    ASSIGN_OR_RETURN(const net::TlsFiles tls, MetricsTls(config));
     ASSIGN_OR_RETURN(s.http, net::HttpService::StartMetrics({*http, tls}, metrics));
     addresses += "http " + net::Address{http->host, static_cast<uint16_t>(s.http->port())}.ToString() + "\n";
   }
@@ -221,21 +187,12 @@ Result<Services> StartAll(const config::MetaserverConfig& config, const EnginePa
   return s;
 }
 
-Result<int> ServeMetaserver(const config::OptionValues& flags, const EngineParts& engine) {
-  auto config = config::MakeMetaserverConfig([](const char* name) { return std::getenv(name); }, flags);
-  if (!config) return config::ReportError("metaserver", config.error(), config::kExitUsage);
-  if (Status s = config::StartLog(config->log_file, config->log_level); !s.ok())
-    return config::ReportError("metaserver", s, config::kExitFailed);
-  InstallShutdownHandlers();
-
-  ASSIGN_OR_RETURN(Services s, StartAll(*config, engine));
+Status ServeMetaserver(const config::MetaserverConfig& config) {
+  ASSIGN_OR_RETURN(Services s, StartAll(config));
   const std::string address = s.server->address().ToString();
   LogInfo("metaserver started",
           {{"metaserver", s.server->id()}, {"path", s.server->dir()}, {"address", address}});
-  std::puts(fmt::format("metaserver {} listens on {}", s.server->id(), address).c_str());
-  std::fflush(stdout);
-
-  AwaitShutdownSignal();
+  AwaitShutdownSignal(fmt::format("metaserver {} listens on {}", s.server->id(), address));
   LogInfo("metaserver is shutting down", {{"metaserver", s.server->id()}});
   if (s.maintenance) s.maintenance->Stop();
   s.heartbeats.reset();
@@ -244,12 +201,10 @@ Result<int> ServeMetaserver(const config::OptionValues& flags, const EngineParts
   s.grpc.reset();
   s.http.reset();
   s.server->Shutdown();
-  s.server.reset();
-  config::StopLog();
-  return config::kExitOk;
+  return {};
 }
 
-Result<int> RunMetaserver(const config::MetaserverArguments& args, const EngineParts& engine) {
+Result<int> RunMetaserver(const config::MetaserverArguments& args) {
   if (!args.dump.empty()) {
     const Status s = DumpState(args.dump[0], args.dump[1]);
     return s.ok() ? int{config::kExitOk} : config::ReportError("metaserver", s, config::kExitFailed);
@@ -262,21 +217,18 @@ Result<int> RunMetaserver(const config::MetaserverArguments& args, const EngineP
     return config::ReportStatus("copyset recover", Recover(args.recover[0], args.recover[1], args.recover[2],
                                                            args.accept_data_loss, args.json));
   }
-  return ServeMetaserver(args.flags, engine);
+  ASSIGN_OR_RETURN(const auto options, config::MakeMetaserverConfig(::getenv, args.flags));
+  return config::ReportStatus("metaserver", RunServer(options, [&] { return ServeMetaserver(options); }));
 }
 
 }  // namespace
+}  // namespace curvefs::cmd
 
-int MetaserverMain(int argc, char** argv, const EngineParts& engine) {
-  ReserveStandardDescriptors();
-  UsePrivateUmask();
-  AllowManyOpenFiles();
+int main(int argc, char** argv) {
+  using namespace curvefs;
   config::MetaserverArguments args;
   config::Command command("metaserver", config::kMetaserverSummary);
   config::DeclareMetaserverCommand(command, &args);
-  command.SetVersion(CURVEFS_VERSION);
-  command.SetActionWithExitCode([&] { return RunMetaserver(args, engine); });
-  return config::RunCommandLine(command, argc, argv);
+  command.SetActionWithExitCode([&] { return cmd::RunMetaserver(args); });
+  return cmd::ServerMain(command, argc, argv);
 }
-
-}  // namespace curvefs::cmd

@@ -1,40 +1,19 @@
-#include "cmd/mds_program.h"
-
+// The program curvefs-mds, which `curvefs mds` runs.
 #include <algorithm>
-#include <cstdio>
 #include <cstdlib>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "cmd/shutdown_signals.h"
-#include "common/base/daemon.h"
+#include "cmd/server_program.h"
 #include "common/base/disk.h"
 #include "common/base/log.h"
-#include "common/base/private_path.h"
-#include "common/config/command_line.h"
-#include "common/config/config.h"
-#include "common/config/exit_code.h"
-#include "common/config/log.h"
 #include "common/config/server_commands.h"
-#include "common/config/values.h"
 #include "common/net/hello.h"
 #include "server/mds/process/server.h"
 
 namespace curvefs::cmd {
 namespace {
-
-Result<std::vector<std::string>> ParseEndpoints(const std::string& text) {
-  std::vector<std::string> endpoints;
-  for (const std::string& item : config::SplitList(text)) {
-    ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(item));
-    endpoints.push_back(address.ToString());
-  }
-  if (endpoints.empty())
-    return Fail(Code::kInvalid,
-                "--etcd is required; give the addresses of the etcd members as HOST:PORT,...");
-  return endpoints;
-}
 
 Result<mds::MasterKey> ReadMasterKey(const std::string& path) {
   constexpr size_t kMaxKeyFileBytes = 4096;
@@ -46,26 +25,24 @@ Result<mds::MasterKey> ReadMasterKey(const std::string& path) {
 
 Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config) {
   mds::MdsServerOptions options;
-  ASSIGN_OR_RETURN(options.etcd.endpoints, ParseEndpoints(config.etcd));
+  ASSIGN_OR_RETURN(options.etcd.endpoints, ParseAddressList("--etcd", config.etcd));
+  if (options.etcd.endpoints.empty())
+    return Fail(Code::kInvalid,
+                "--etcd is required; give the addresses of the etcd members as HOST:PORT,...");
   options.etcd.tls = {config.etcd_ca, config.etcd_cert, config.etcd_key};
-  options.tls = {.ca = config.tls_ca, .cert = config.tls_cert, .key = config.tls_key};
+  options.tls = config.tls();
   ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(config.listen));
-  RETURN_IF_ERROR(config::CheckListenerIsSecure("--listen", listen.host, options.tls, config.insecure));
+  RETURN_IF_ERROR(CheckListenerIsSecure(config, "--listen", listen.host));
   options.listen = listen.ToString();
   if (!config.advertise.empty()) {
     ASSIGN_OR_RETURN(const net::Address advertise, net::ParseAddress(config.advertise));
     options.advertise = advertise.ToString();
   }
-  if (config.metrics != "off") {
-    net::Address metrics = listen;
-    if (!config.metrics.empty()) {
-      ASSIGN_OR_RETURN(metrics, net::ParseAddress(config.metrics));
-    } else if (metrics.port != 0) {
-      ++metrics.port;
-    }
-    options.metrics_host = metrics.host;
-    options.metrics_port = metrics.port;
-    ASSIGN_OR_RETURN(options.metrics_tls, config::MetricsTls(config.metrics_scheme, options.tls));
+  ASSIGN_OR_RETURN(const auto metrics, ServiceAddress(config.metrics, listen, 1));
+  if (metrics) {
+    options.metrics_host = metrics->host;
+    options.metrics_port = metrics->port;
+    ASSIGN_OR_RETURN(options.metrics_tls, MetricsTls(config));
   }
   if (config.cluster.empty()) return Fail(Code::kInvalid, "--cluster must not be empty");
   options.mds.prefix = config.cluster + "/";
@@ -117,46 +94,30 @@ void WarnIfEtcdIsExposed(const config::MdsConfig& config) {
   }
 }
 
-Result<std::unique_ptr<mds::MdsServer>> StartMds(const config::MdsConfig& config) {
+Status ServeMds(const config::MdsConfig& config) {
   ASSIGN_OR_RETURN(auto options, ToMdsServerOptions(config));
   WarnIfEtcdIsExposed(config);
-  return mds::MdsServer::Start(std::move(options));
-}
-
-Result<int> ServeMds(const config::OptionValues& flags) {
-  auto config = config::MakeMdsConfig([](const char* name) { return std::getenv(name); }, flags);
-  if (!config) return config::ReportError("mds", config.error(), config::kExitUsage);
-  if (Status s = config::StartLog(config->log_file, config->log_level); !s.ok())
-    return config::ReportError("mds", s, config::kExitFailed);
-  InstallShutdownHandlers();
-
-  ASSIGN_OR_RETURN(auto server, StartMds(*config));
+  ASSIGN_OR_RETURN(const auto server, mds::MdsServer::Start(std::move(options)));
   LogInfo("MDS started", {{"address", server->address()}});
-  std::printf("mds listens on %s", server->address().c_str());
-  if (server->metrics_port() > 0) std::printf(", metrics on port %d", server->metrics_port());
-  std::printf("\n");
-  std::fflush(stdout);
-
-  AwaitShutdownSignal();
+  std::string ready = "mds listens on " + server->address();
+  if (server->metrics_port() > 0) ready += ", metrics on port " + std::to_string(server->metrics_port());
+  AwaitShutdownSignal(ready);
   LogInfo("MDS is shutting down");
   server->Shutdown();
-  server.reset();
-  config::StopLog();
-  return config::kExitOk;
+  return {};
 }
 
 }  // namespace
+}  // namespace curvefs::cmd
 
-int MdsMain(int argc, char** argv) {
-  ReserveStandardDescriptors();
-  UsePrivateUmask();
-  AllowManyOpenFiles();
+int main(int argc, char** argv) {
+  using namespace curvefs;
   config::OptionValues flags;
   config::Command command("mds", config::kMdsSummary);
   config::DeclareMdsCommand(command, &flags);
-  command.SetVersion(CURVEFS_VERSION);
-  command.SetActionWithExitCode([&] { return ServeMds(flags); });
-  return config::RunCommandLine(command, argc, argv);
+  command.SetAction([&]() -> Status {
+    ASSIGN_OR_RETURN(const auto options, config::MakeMdsConfig(::getenv, flags));
+    return cmd::RunServer(options, [&] { return cmd::ServeMds(options); });
+  });
+  return cmd::ServerMain(command, argc, argv);
 }
-
-}  // namespace curvefs::cmd
