@@ -22,7 +22,6 @@ class Backend {
     bool read_only = false;           // The token allows only reads.
     meta::Squash squash;              // The users that the token squashes.
     bool in_s3 = false;
-    bool encrypted = false;
   };
 
   virtual ~Backend() = default;
@@ -31,8 +30,6 @@ class Backend {
 
   // Locates the file system and opens its data store.
   virtual Result<Store> OpenStore(const FileSystemOptions& options) = 0;
-  // See FileSystem::uuid. Valid after OpenStore.
-  virtual std::string uuid() const = 0;
   // Opens the metadata. `opened` and the objects of `stack` remain valid until CloseMetadata returns.
   virtual Status OpenMetadata(const FileSystemOptions& options, const OpenedObjects& opened,
                               const DataStack& stack) = 0;

@@ -98,8 +98,7 @@ class ClusterBackend final : public Backend {
     store.read_only = session_->read_only();
     store.squash = session_->squash();
     store.in_s3 = fs.has_s3();
-    store.encrypted = !description_.wrapped_key.empty();
-    config_text_ = fmt::format("fs.data = \"{}\"\n{}", DataStoreText(fs), CodecConfigText(description_));
+    config_text_ = fmt::format("fs.data = \"{}\"\n", DataStoreText(fs));
     if (!options.stack.cache_dirs.empty())
       config_text_ +=
           fmt::format("fs.cache = \"{}/{}\"\n", options.stack.cache_dirs.front(), description_.uuid);
@@ -170,12 +169,8 @@ class ClusterBackend final : public Backend {
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.layout = layout_;
     options->data.reservation = space_;
-    options->data.compact_existing_data = !read_only_;
     options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
     options->vfs.gather_appends = options->cluster.delegations;
-    options->vfs.stats_text = [this] {
-      return opened_->stats_text() + (cache_ != nullptr ? CacheStatsText(cache_->stats()) : std::string());
-    };
     options->vfs.store_close = true;  // Close-to-open consistency.
     return {};
   }
@@ -195,7 +190,6 @@ class ClusterBackend final : public Backend {
                                                           std::move(rounds), deletion_paused_);
   }
 
-  std::string uuid() const override { return description_.uuid; }
   std::string name() const override { return source_.ToString(); }
   std::string ConfigText() const override {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);

@@ -1,5 +1,7 @@
 #include "client/fs/data_stack.h"
 
+#include <absl/strings/str_join.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -18,12 +20,6 @@ constexpr std::string_view kMarkLine = "cache_dir ";
 
 std::string MarkPath(const FsDir& dir) {
   return dir.path() + "/writeback";
-}
-
-std::string JoinDirs(const std::vector<std::string>& dirs) {
-  std::string out;
-  for (const std::string& dir : dirs) out += (out.empty() ? "" : ":") + dir;
-  return out;
 }
 
 // Returns the cache directories that DIR/writeback lists, or none if the file does not exist.
@@ -53,7 +49,7 @@ Status CheckMarkedDirs(Disk& disk, const FsDir& dir, const std::vector<std::stri
       return {Code::kInvalid,
               fmt::format("{0} has pending uploads in the cache directories {1}; mount it with "
                           "--cache-dir {1} until they are uploaded",
-                          dir.path(), JoinDirs(marked))};
+                          dir.path(), absl::StrJoin(marked, ":"))};
     }
     const std::string write = d + "/" + dir.description().uuid + "/write";
     ASSIGN_OR_RETURN(const bool there, disk.Exists(write));
@@ -76,7 +72,7 @@ void WarnIfUploadsPending(Disk& disk, const FsDir& dir) {
   LogWarning(
       "the file system has pending uploads; a copy lacks their data until it is mounted with this "
       "--cache-dir",
-      {{"fs", dir.path()}, {"cache_dir", JoinDirs(*dirs)}});
+      {{"fs", dir.path()}, {"cache_dir", absl::StrJoin(*dirs, ":")}});
 }
 
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs) {
@@ -221,7 +217,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     } else if (opened.error().code() == Code::kBusy && options.borrow_busy_cache) {
       Log(options.writeback ? LogLevel::kWarning : LogLevel::kInfo,
           "another client owns the disk cache; this one only reads from it, and writes directly to the store",
-          {{"cache_dir", JoinDirs(dirs)}});
+          {{"cache_dir", absl::StrJoin(dirs, ":")}});
       ASSIGN_OR_RETURN(stack.objects, object::BorrowDiskCache(disk, std::move(stack.objects), dirs, d.uuid));
     } else {
       return Fail(opened.error());
@@ -239,11 +235,6 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
         {.compression = d.compress, .encrypted = !d.wrapped_key.empty(), .key = std::move(data_key)});
   }
   return stack;
-}
-
-std::string CodecConfigText(const FsDescription& fs) {
-  return fmt::format("fs.compress = \"{}\"\nfs.encrypted = {}\n", object::CompressionName(fs.compress),
-                     !fs.wrapped_key.empty());
 }
 
 Result<bool> DrainUploads(object::DiskCacheStore& cache, const std::string& name,

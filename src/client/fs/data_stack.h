@@ -90,9 +90,6 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
                                 std::unique_ptr<object::ObjectStore> store, const DataStackOptions& options,
                                 StackUse use, const std::optional<DataKey>& key = std::nullopt);
 
-// Returns the lines "fs.compress = ..." and "fs.encrypted = ..." of .curvefs.config.
-std::string CodecConfigText(const FsDescription& fs);
-
 // Receives the amount of pending uploads. Returns false to stop waiting and leave them to the next mount.
 using UploadProgress = std::function<bool(uint64_t objects, uint64_t bytes)>;
 

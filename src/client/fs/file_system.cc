@@ -59,6 +59,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
 
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
+  const FsDescription description = store.owner->fs;
+  uuid_ = description.uuid;
   // The kernel's inode ids would refer to unrelated files.
   if (options.restart && !options.restart->uuid.empty() && options.restart->uuid != uuid()) {
     return {Code::kStale,
@@ -96,20 +98,24 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
     TuneForVolume(space.total_bytes, &options.data);
   }
-  if (store.encrypted) {
+  options.data.compact_existing_data = !read_only_;
+  if (!description.wrapped_key.empty()) {
     options.data.encrypted = true;
     options.data.inline_max = options.data.staged_max = 0;  // The metadata is not encrypted.
   }
   RETURN_IF_ERROR(backend_->ConfigureVfs(&options));
   options.vfs.config_text =
-      backend_->ConfigText() + (read_only_ ? "fs.read_only = true\n" : "") + options.vfs.config_text;
+      fmt::format("{}fs.compress = \"{}\"\nfs.encrypted = {}\n{}{}", backend_->ConfigText(),
+                  object::CompressionName(description.compress), options.data.encrypted,
+                  read_only_ ? "fs.read_only = true\n" : "", options.vfs.config_text);
   if (squash_.enabled()) {
     options.vfs.config_text += fmt::format("fs.squash = \"{}\"\nfs.anon_uid = {}\nfs.anon_gid = {}\n",
                                            squash_.all() ? "all" : "root", squash_.uid, squash_.gid);
     options.vfs.kernel_times = false;  // See SessionOptions::squash.
   }
-  options.vfs.stats_text = [this, more = options.vfs.stats_text] {
-    return (more ? more() : "") + meters_.StatsText();
+  options.vfs.stats_text = [this] {
+    return opened_.stats_text() + (stack_.cache != nullptr ? CacheStatsText(stack_.cache->stats()) : "") +
+           meters_.StatsText();
   };
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
   meta_->RestoreParts(options.snapshot_parts, options.on_snapshot_part);
@@ -224,10 +230,6 @@ InodeId FileSystem::root() const {
 
 Status FileSystem::CheckRestartable() {
   return backend_->CheckRestartable();
-}
-
-std::string FileSystem::uuid() const {
-  return backend_->uuid();
 }
 
 InodeId FileSystem::live_root() const {

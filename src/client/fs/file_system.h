@@ -45,7 +45,6 @@ struct FileSystemOptions {
     // is the memory engine and no limits.
     std::optional<metaserver::MetaEngine> engine;
     std::optional<meta::Quota> limits;
-    std::string name;            // The name of a new file system. Defaults to the name of the directory.
     uint64_t seed = 0;           // Seeds the UUID and directory order of a new file system. 0 means random.
     DirLockHolder holder;        // Identifies this process to others that find the directory locked.
     bool sync_metadata = false;  // Namespace and attribute mutations are durable when they return.
@@ -142,7 +141,7 @@ class FileSystem {
   Result<std::optional<Timestamp>> ProbeStore();
 
   bool is_cluster() const { return is_cluster_; }
-  std::string uuid() const;
+  const std::string& uuid() const { return uuid_; }
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.
@@ -165,6 +164,7 @@ class FileSystem {
   Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
   Status FinishUploads();
 
+  std::string uuid_;
   bool is_cluster_ = false;
   bool read_only_ = false;
   meta::Squash squash_;

@@ -187,7 +187,6 @@ std::string LocalMeta::StatsText() {
        }) {
     text += fmt::format("{} {}\n", name, value);
   }
-  if (more_stats_) text += more_stats_();
   return text;
 }
 

@@ -13,11 +13,9 @@ namespace curvefs::fs {
 
 class LocalMeta final : public client::MetaClient, public client::QuotaClient, public client::SnapshotClient {
  public:
-  // `copyset` must outlive this object. `more_stats` returns additional lines for StatsText. If `durable` is
-  // set, namespace and attribute mutations are synced before they return.
-  explicit LocalMeta(metaserver::Copyset& copyset, std::function<std::string()> more_stats = nullptr,
-                     bool durable = false)
-      : copyset_(copyset), more_stats_(std::move(more_stats)), durable_(durable) {}
+  // `copyset` must outlive this object. If `durable` is set, namespace and attribute mutations are synced
+  // before they return.
+  LocalMeta(metaserver::Copyset& copyset, bool durable) : copyset_(copyset), durable_(durable) {}
 
   FsId fs() const override { return copyset_.fs().fs; }
   FsId object_fs() const override { return copyset_.super().object_fs(); }
@@ -72,7 +70,6 @@ class LocalMeta final : public client::MetaClient, public client::QuotaClient, p
 
   metaserver::Copyset& copyset_;
   InodeId root_ = kRootInode;
-  const std::function<std::string()> more_stats_;
   const bool durable_;
 };
 

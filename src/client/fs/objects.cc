@@ -37,6 +37,7 @@ constexpr const char* kMarkerFile = "/curvefs.json";
 constexpr size_t kMaxMarkerBytes = 64 << 10;
 constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
+constexpr uint32_t kMaxDownloads = 128;
 constexpr uint64_t kMaxThreadsPerPool = 128;
 constexpr uint64_t kRemoteReadAheadBytes = 64 << 20;  // Enough for a store in the same region.
 
@@ -83,7 +84,7 @@ Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Locatio
   o.transport.stall_timeout = std::min<Duration>(o.transport.stall_timeout, options.s3_timeout);
   o.transport.ca_file = url.s3_ca;
   o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
-  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kDownload)] = options.s3_downloads;
+  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kDownload)] = kMaxDownloads;
   o.transport.upload_bytes_per_second = options.s3_upload_limit;
   o.transport.download_bytes_per_second = options.s3_download_limit;
   return o;
@@ -459,8 +460,7 @@ void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
   // slots for foreground reads.
   options->put_threads =
       static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMaxThreadsPerPool) - 2);
-  options->ahead_threads =
-      static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_downloads / 2, 1, kMaxThreadsPerPool));
+  options->ahead_threads = kMaxDownloads / 2;
   options->max_readahead_bytes = options->ahead_threads * kBlockSize;
   options->readahead_bytes =
       std::max(options->readahead_bytes, std::min(options->max_readahead_bytes, kRemoteReadAheadBytes));

@@ -25,7 +25,7 @@ struct ObjectsOptions {
   std::optional<std::string> data;  // As in --data.
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   bool s3_sign_payload = true;
-  uint64_t s3_uploads = 16, s3_downloads = 128;         // The maximum number of requests in flight.
+  uint64_t s3_uploads = 16;                             // The maximum number of requests in flight.
   uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
   Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.
   // Provides credentials if this machine has none. Called again when S3 rejects them. May be null.

@@ -1,4 +1,5 @@
 // The backend of a standalone file system: a local directory and one copyset inside this process.
+#include <absl/strings/str_split.h>
 #include <unistd.h>
 
 #include <random>
@@ -31,11 +32,8 @@ uint64_t RandomSeed() {
 
 // Returns the last component of `path`.
 std::string DefaultFsName(const std::string& path) {
-  const size_t last = path.find_last_not_of('/');
-  if (last == std::string::npos) return "curvefs";
-  const size_t slash = path.find_last_of('/', last);
-  const size_t first = slash == std::string::npos ? 0 : slash + 1;
-  return path.substr(first, last - first + 1);
+  const std::vector<std::string> names = absl::StrSplit(path, '/', absl::SkipEmpty());
+  return names.empty() ? "curvefs" : names.back();
 }
 
 class StandaloneBackend final : public Backend {
@@ -57,7 +55,6 @@ class StandaloneBackend final : public Backend {
     if (!description.ready()) RETURN_IF_ERROR(store.opened.writable);
     store.owner.emplace(*dir_);
     store.in_s3 = description.url.in_s3();
-    store.encrypted = !description.wrapped_key.empty();
     return store;
   }
 
@@ -77,12 +74,7 @@ class StandaloneBackend final : public Backend {
       RETURN_IF_ERROR(dir_->MarkReady());
     }
     if (opened.ownership && !read_only) opened.ownership->Start(opened.reached());
-    meta_ = std::make_unique<LocalMeta>(
-        *copyset_,
-        [cache = stack.cache, store_stats = opened.stats_text] {
-          return store_stats() + (cache != nullptr ? CacheStatsText(cache->stats()) : std::string());
-        },
-        options.standalone.sync_metadata);
+    meta_ = std::make_unique<LocalMeta>(*copyset_, options.standalone.sync_metadata);
     return {};
   }
 
@@ -91,7 +83,6 @@ class StandaloneBackend final : public Backend {
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.max_commit_delay = Duration::max();  // gc cannot run while the directory is locked.
     options->data.reservation = space_;
-    options->data.compact_existing_data = !options->vfs.read_only;
     DescribeImage(dir_->description(), &image_);
     ASSIGN_OR_RETURN(const bool has_key, disk_.Exists(path_ + kRecoveryKeyFile));
     if (has_key) {
@@ -103,7 +94,6 @@ class StandaloneBackend final : public Backend {
     return {};
   }
 
-  std::string uuid() const override { return dir_->description().uuid; }
   std::string name() const override { return dir_->path(); }
 
   std::string ConfigText() const override {
@@ -120,7 +110,7 @@ class StandaloneBackend final : public Backend {
           "fs.s3_sse = \"{}\"\nfs.s3_storage_class = \"{}\"\n",
           url.s3_endpoint, url.s3_region, url.s3_style, url.s3_ca, url.s3_sse, url.s3_storage_class);
     }
-    return text + CodecConfigText(d);
+    return text;
   }
 
   bool expires_trash() const override { return expires_trash_; }
@@ -136,7 +126,7 @@ class StandaloneBackend final : public Backend {
     const std::string file = path_ + "/curvefs.toml";
     ASSIGN_OR_RETURN(const std::string text, disk_.ReadWholeFile(file, kMaxBytes));
     ASSIGN_OR_RETURN(const FsDescription found, ParseDescription(text, file));
-    if (found.uuid != uuid())
+    if (found.uuid != dir_->description().uuid)
       return {Code::kStale, fmt::format("{} now contains another file system", path_)};
     if (!found.url.in_s3()) return {};
     ASSIGN_OR_RETURN(const StoreUrl url,
@@ -175,7 +165,7 @@ class StandaloneBackend final : public Backend {
     FsDescription fresh;
     const uint64_t high = SplitMix(&random_);
     fresh.uuid = UuidFromBits(high, SplitMix(&random_));
-    fresh.name = local.name.empty() ? DefaultFsName(path_) : local.name;
+    fresh.name = DefaultFsName(path_);
     fresh.engine = local.engine.value_or(metaserver::MetaEngine::kMemory);
     if (options.objects.data) {
       ASSIGN_OR_RETURN(fresh.url, ResolveStoreUrl({}, /*fresh=*/true, options.objects, path_));

@@ -1,14 +1,13 @@
 #include "client/mount/helper_options.h"
 
+#include <getopt.h>
 #include <mntent.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <array>
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
-#include <string_view>
 
 namespace curvefs::mount {
 namespace {
@@ -20,57 +19,31 @@ struct MountCommand {
   int operands = 0;  // the source and the mount point, as far as they are named
 };
 
-// The flags of mount(8) that take a value, with their short forms.
-struct ValueFlag {
-  std::string_view name;
-  char letter;  // 0: none
-};
-constexpr std::array<ValueFlag, 12> kValueFlags = {{{"options", 'o'},
-                                                    {"fstab", 'T'},
-                                                    {"types", 't'},
-                                                    {"test-opts", 'O'},
-                                                    {"label", 'L'},
-                                                    {"uuid", 'U'},
-                                                    {"namespace", 'N'},
-                                                    {"source", 0},
-                                                    {"target", 0},
-                                                    {"target-prefix", 0},
-                                                    {"options-mode", 0},
-                                                    {"options-source", 0}}};
+// Declares only the flags of mount(8) that take a value, and skips all others.
+MountCommand ParseMountCommand(std::vector<std::string> words) {
+  constexpr int kOperand = 1;  // getopt(3) returns this for a word that is not a flag.
+  std::vector<option> flags = {{"options", required_argument, nullptr, 'o'},
+                               {"fstab", required_argument, nullptr, 'T'},
+                               {"source", required_argument, nullptr, kOperand},
+                               {"target", required_argument, nullptr, kOperand}};
+  for (const char* name : {"types", "test-opts", "label", "uuid", "namespace", "target-prefix",
+                           "options-mode", "options-source"})
+    flags.push_back({name, required_argument, nullptr, 0});
+  flags.push_back({});
+  std::vector<char*> argv;
+  for (std::string& word : words) argv.push_back(word.data());
+  argv.push_back(nullptr);
+  const int argc = static_cast<int>(words.size());
 
-// Returns the flag in `word` that takes a value, or null. Sets *value_at to the position of the value in
-// `word`, or to npos if the value is the next word.
-const ValueFlag* FindValueFlag(std::string_view word, size_t* value_at) {
-  if (word.starts_with("--")) {
-    const size_t equals = word.find('=');
-    *value_at = equals == word.npos ? word.npos : equals + 1;
-    const auto flag = std::ranges::find(kValueFlags, word.substr(0, equals).substr(2), &ValueFlag::name);
-    return flag == kValueFlags.end() ? nullptr : &*flag;
-  }
-  for (size_t i = 1; i < word.size(); ++i) {
-    *value_at = i + 1 == word.size() ? word.npos : i + 1;
-    const auto flag = std::ranges::find(kValueFlags, word[i], &ValueFlag::letter);
-    if (flag != kValueFlags.end()) return &*flag;
-  }
-  return nullptr;
-}
-
-MountCommand ParseMountCommand(const std::vector<std::string>& words) {
   MountCommand command;
-  for (size_t i = 1; i < words.size(); ++i) {
-    if (!words[i].starts_with('-')) {
-      ++command.operands;
-      continue;
-    }
-    size_t value_at = 0;
-    const ValueFlag* flag = FindValueFlag(words[i], &value_at);
-    if (flag == nullptr) continue;
-    if (value_at == std::string::npos && ++i == words.size()) break;
-    const std::string value = value_at == std::string::npos ? words[i] : words[i].substr(value_at);
-    if (flag->name == "options") command.options += "," + value;
-    if (flag->name == "fstab") command.fstab = value;
-    if (flag->name == "source" || flag->name == "target") ++command.operands;
+  optind = 0;
+  for (int flag;
+       (flag = ::getopt_long(argc, argv.data(), "-:o:T:t:O:L:U:N:", flags.data(), nullptr)) != -1;) {
+    if (flag == 'o') command.options += "," + std::string(optarg);
+    if (flag == 'T') command.fstab = optarg;
+    if (flag == kOperand) ++command.operands;
   }
+  command.operands += argc - optind;  // Those after "--".
   return command;
 }
 

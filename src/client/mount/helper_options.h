@@ -13,6 +13,7 @@ namespace curvefs::mount {
 // Returns those of "suid" and "dev" that an invocation of mount(8) specifies for `source` at `mount_point`.
 // `command` is its argument vector, including the program name. As in mount(8), fstab applies only if the
 // command does not name both the source and the mount point. An unreadable fstab contributes nothing.
+// Not thread-safe.
 std::vector<std::string> OptionsRemovedByMount(const std::vector<std::string>& command,
                                                const std::string& source, const std::string& mount_point);
 

@@ -97,8 +97,6 @@ class MountProcess {
   std::optional<Status> UpgradeResult(uint64_t id) const;
   void Signal(int signal) const;  // Best effort.
   int64_t pid() const { return pid_; }
-  // A pidfd, which becomes readable when the process exits.
-  int handle() const { return handle_; }
 
  private:
   friend void AwaitPreviousMounts(const MountResources& resources, bool uploads);
@@ -106,7 +104,7 @@ class MountProcess {
   static std::vector<MountProcess> List(uint32_t owner);
   MountProcess(int64_t pid, int handle, int report) : pid_(pid), handle_(handle), report_(report) {}
   int64_t pid_;
-  int handle_, report_;
+  int handle_, report_;  // `handle_` is a pidfd, which becomes readable when the process exits.
 };
 
 }  // namespace curvefs::mount

@@ -1,5 +1,6 @@
 #include "client/mount/remount.h"
 
+#include <absl/strings/str_split.h>
 #include <signal.h>
 #include <sys/mount.h>
 #include <unistd.h>
@@ -28,10 +29,7 @@ constexpr uint64_t kChangeableFlags = MS_NOSUID | MS_NODEV | MS_NOEXEC;
 constexpr uint64_t kFixedFlags = MS_SYNCHRONOUS | MS_DIRSYNC | MS_NODIRATIME;
 
 std::vector<std::string> Split(const std::string& text, char separator) {
-  std::vector<std::string> parts;
-  std::istringstream in(text);
-  for (std::string part; std::getline(in, part, separator);) parts.push_back(std::move(part));
-  return parts;
+  return absl::StrSplit(text, separator, absl::SkipEmpty());
 }
 
 std::string ReadText(const std::string& path) {

@@ -1,6 +1,5 @@
 #include "client/mount/unmount.h"
 
-#include <poll.h>
 #include <signal.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -75,24 +74,17 @@ Status AwaitSuperblock(uint64_t id, const fs::MountEntry& mount, const MountProc
 // Waits until the process exits, and returns whether it stored all data.
 Status AwaitMountProcess(const MountProcess& process, const std::string& mount_point,
                          const UnmountOptions& options) {
-  constexpr int64_t kProgressIntervalMs = 1000;
+  constexpr Duration kProgressInterval = std::chrono::seconds(1);
   const Clock& clock = Clock::System();
   const SteadyTime deadline = clock.Steady() + options.timeout;
   while (true) {
-    int64_t wait_ms = kProgressIntervalMs;
-    if (options.timeout.count() > 0) {
-      const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - clock.Steady()).count();
-      if (left <= 0) {
-        return {Code::kTimedOut,
-                fmt::format("{} is unmounted, but process {} is still storing its data in the background",
-                            mount_point, process.pid())};
-      }
-      wait_ms = std::min<int64_t>(wait_ms, left);
+    const Duration left = options.timeout.count() > 0 ? deadline - clock.Steady() : kProgressInterval;
+    if (left <= Duration()) {
+      return {Code::kTimedOut,
+              fmt::format("{} is unmounted, but process {} is still storing its data in the background",
+                          mount_point, process.pid())};
     }
-    pollfd exited{process.handle(), POLLIN, 0};
-    const int ready = ::poll(&exited, 1, static_cast<int>(wait_ms));
-    if (ready > 0) break;
-    if (ready < 0 && errno != EINTR) return FromErrno(errno, "poll");
+    if (process.AwaitExit(std::min(left, kProgressInterval))) break;
     if (options.progress) {
       const MountProcess::State state = process.Read();
       options.progress({process.pid(), state.waiting_objects, state.waiting_bytes});

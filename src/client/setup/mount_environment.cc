@@ -25,10 +25,10 @@ std::optional<fs::FsDescription> ReadDescription(Disk& disk, const std::string& 
   return description && description->ready() ? std::optional(*description) : std::nullopt;
 }
 
-Result<config::MountConfig> ResolveMountConfig(
-    Disk& disk, const std::string& dir, const std::function<const char*(const char*)>& getenv,
-    const std::vector<std::string>& option_lists,
-    const std::vector<std::pair<std::string, std::string>>& flags) {
+Result<config::MountConfig> ResolveMountConfig(Disk& disk, const std::string& dir,
+                                               const config::GetEnv& getenv,
+                                               const std::vector<std::string>& option_lists,
+                                               const config::OptionValues& flags) {
   std::set<std::string> ignored;  // names of variables
   const auto ignore = [&](std::string_view option) {
     ignored.insert(config::FindMountOption(option)->Environment());

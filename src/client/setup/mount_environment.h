@@ -6,11 +6,9 @@
 #pragma once
 
 #include <array>
-#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "client/host/fs_dir.h"
@@ -36,8 +34,8 @@ std::optional<fs::FsDescription> ReadDescription(Disk& disk, const std::string& 
 // Like MakeMountConfig, but ignores the variables that do not apply. `dir` is the directory of a standalone
 // file system, which need not exist yet, or empty for a cluster file system. Reads DIR/curvefs.toml.
 Result<config::MountConfig> ResolveMountConfig(Disk& disk, const std::string& dir,
-                                               const std::function<const char*(const char*)>& getenv,
+                                               const config::GetEnv& getenv,
                                                const std::vector<std::string>& option_lists,
-                                               const std::vector<std::pair<std::string, std::string>>& flags);
+                                               const config::OptionValues& flags);
 
 }  // namespace curvefs::setup

@@ -1,5 +1,6 @@
 #include "client/setup/mount_request.h"
 
+#include <absl/strings/str_split.h>
 #include <sys/mount.h>
 #include <unistd.h>
 
@@ -56,18 +57,17 @@ Status CheckCacheDirs(const MountRequest& r) {
                 "--cache-dir names {} directories, but a cluster mount with --writeback can use at most {}",
                 dirs.size(), proto::kMaxCacheDirs)};
   }
-  for (size_t i = 0; i < dirs.size(); ++i) {
-    if (std::find(dirs.begin(), dirs.begin() + static_cast<ptrdiff_t>(i), dirs[i]) !=
-        dirs.begin() + static_cast<ptrdiff_t>(i))
-      return {Code::kInvalid, fmt::format("--cache-dir names {} twice", dirs[i])};
-    if (!r.dir.empty() && IsBelow(dirs[i], r.dir))
+  for (const std::string& dir : dirs) {
+    if (std::ranges::count(dirs, dir) > 1)
+      return {Code::kInvalid, fmt::format("--cache-dir names {} twice", dir)};
+    if (!r.dir.empty() && IsBelow(dir, r.dir))
       return {Code::kInvalid,
-              fmt::format("the cache directory {} is inside DIR; choose a path outside it", dirs[i])};
-    RETURN_IF_ERROR(fs::CheckOutsideMount("the cache directory", dirs[i], r.mount_point));
+              fmt::format("the cache directory {} is inside DIR; choose a path outside it", dir)};
+    RETURN_IF_ERROR(fs::CheckOutsideMount("the cache directory", dir, r.mount_point));
     // The cache uses only the subdirectory that is named after the file system's UUID.
-    const std::filesystem::path below = std::filesystem::path(r.mount_point).lexically_relative(dirs[i]);
+    const std::filesystem::path below = std::filesystem::path(r.mount_point).lexically_relative(dir);
     if (!below.empty() && UuidBytes(below.begin()->string())) {
-      RETURN_IF_ERROR(fs::CheckDisjointFromMount("the cache directory", dirs[i], r.mount_point));
+      RETURN_IF_ERROR(fs::CheckDisjointFromMount("the cache directory", dir, r.mount_point));
     }
   }
   return {};
@@ -91,31 +91,11 @@ Status CheckDir(const MountRequest& r) {
   return CheckCacheDirs(r);
 }
 
-// Rejects the options that do not apply to a cluster file system.
-Status CheckClusterOptions(const MountRequest& r) {
-  for (const std::string_view option : kLocalMetadataOptions) {
-    if (!r.config.is_given(option)) continue;
-    return {Code::kInvalid, fmt::format("--{} applies only to --standalone, but {} is a cluster file system",
-                                        option, r.cluster)};
-  }
-  for (const std::string_view option : kMdsManagedOptions) {
-    if (!r.config.is_given(option)) continue;
-    return {Code::kInvalid,
-            fmt::format("--{} applies only to --standalone; for a cluster file system, set it "
-                        "with 'curvefs fs create' or 'curvefs fs update'",
-                        option)};
-  }
-  if (const auto source = fs::ParseMountSource(r.cluster); !source) return source.error();
-  return CheckCacheDirs(r);
-}
-
-// Rejects the options that do not apply to a standalone file system.
-Status CheckStandaloneOptions(const MountRequest& r) {
-  for (const std::string_view option : kClusterOnlyOptions) {
-    if (!r.config.is_given(option)) continue;
-    return {
-        Code::kInvalid,
-        fmt::format("--{} applies only to a cluster file system (mds://...), not to --standalone", option)};
+Status RejectOptions(const MountRequest& r, std::span<const std::string_view> options,
+                     std::string_view scope) {
+  for (const std::string_view option : options) {
+    if (r.config.is_given(option))
+      return {Code::kInvalid, fmt::format("--{} applies only to {}", option, scope)};
   }
   return {};
 }
@@ -168,14 +148,7 @@ std::string Absolute(const std::string& path) {
 }  // namespace
 
 std::vector<std::string> CacheDirs(const config::MountConfig& c) {
-  std::vector<std::string> dirs;
-  std::string_view list = c.cache_dir;
-  while (!list.empty()) {
-    const size_t end = std::min(list.find(':'), list.size());
-    if (end > 0) dirs.emplace_back(list.substr(0, end));
-    list.remove_prefix(std::min(end + 1, list.size()));
-  }
-  return dirs;
+  return absl::StrSplit(c.cache_dir, ':', absl::SkipEmpty());
 }
 
 Status CheckOptions(const MountRequest& r) {
@@ -188,9 +161,18 @@ Status CheckOptions(const MountRequest& r) {
         "--cache-size is the size of the disk cache; give --cache-dir as well, or use --memory-cache-size"};
   }
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
-  if (r.is_cluster()) return CheckClusterOptions(r);
-  RETURN_IF_ERROR(CheckStandaloneOptions(r));
-  return CheckDir(r);
+  if (!r.is_cluster()) {
+    RETURN_IF_ERROR(
+        RejectOptions(r, kClusterOnlyOptions, "a cluster file system (mds://...), not to --standalone"));
+    return CheckDir(r);
+  }
+  RETURN_IF_ERROR(RejectOptions(r, kLocalMetadataOptions,
+                                "--standalone, but " + r.cluster + " is a cluster file system"));
+  RETURN_IF_ERROR(RejectOptions(
+      r, kMdsManagedOptions,
+      "--standalone; for a cluster file system, set it with 'curvefs fs create' or 'curvefs fs update'"));
+  if (const auto source = fs::ParseMountSource(r.cluster); !source) return source.error();
+  return CheckCacheDirs(r);
 }
 
 Result<Credentials> ReadCredentials(const MountRequest& r, fs::TokenVariable variable) {
