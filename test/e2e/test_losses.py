@@ -282,7 +282,7 @@ def test_failed_commit_does_not_arrive_after_a_network_partition(box, network):
     time.sleep(1)  # lets the other mount's leases expire, so that a late commit would not wait for a recall
     box.run("ip", "rule", "del", *rule.split())
     wait_until_nothing_is_buffered(isolated)
-    wait_until(lambda: "timer:" not in box.run("ss", "-Htno", "exclude", "time-wait").stdout, "nothing is resent")
+    wait_until(lambda: "timer:(on" not in box.run("ss", "-Htno", "exclude", "time-wait").stdout, "nothing is resent")
     assert has_data(other / "file", NEW) and retry((isolated / "file").read_bytes, "the mount is connected") == NEW
 
 

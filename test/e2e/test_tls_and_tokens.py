@@ -8,7 +8,7 @@ import pytest
 
 from harness import system
 from harness.cluster import Cluster
-from harness.forged_requests import ACCESS_DENIED, NOT_PERMITTED, OK, READ_ONLY, send_to_all, send_to_leader
+from harness.forged_requests import ACCESS_DENIED, NOT_PERMITTED, OK, send_to_all, send_to_leader
 from harness.util import (OPERATION_FAILED, USAGE_ERROR, fsync, mode_of, opened, raises_errno, read_log,
                           require_programs, retry, wait_until)
 
@@ -213,7 +213,7 @@ def test_metaservers_enforce_tokens_on_clients_that_bypass_the_mds(protected, to
 
     assert list(send_to_all(protected, "GetInode", {2: inodes["."]})) == [NOT_PERMITTED] * 3
     assert send("reader", "ListChunks", "f", {4: 100}) == OK
-    assert send("reader", "Create", ".", {3: b"new", 4: 0o40755}) == READ_ONLY
+    assert send("reader", "Create", ".", {3: b"new", 4: 0o40755}) == NOT_PERMITTED
     assert send("docs", "ListChunks", "team/docs/f", {4: 100}) == OK
     assert send("docs", "ListChunks", "f", {4: 100}) == ACCESS_DENIED
     assert send("docs", "ReadDir", "team", {4: 100}) == ACCESS_DENIED

@@ -3,7 +3,7 @@ import struct
 
 from harness.util import require_programs, wait_until
 
-OK, INVALID, NOT_PERMITTED, ACCESS_DENIED, READ_ONLY, NOT_LEADER, UNAVAILABLE = 0, 6, 11, 12, 13, 24, 25  # MetaStatusCode
+OK, INVALID, NOT_PERMITTED, ACCESS_DENIED, NOT_LEADER, UNAVAILABLE = 0, 6, 11, 12, 24, 25  # MetaStatusCode
 
 
 def varint(value):
