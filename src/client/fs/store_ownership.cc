@@ -7,6 +7,7 @@
 #include "client/cluster/rpc/pause.h"
 #include "common/base/log.h"
 #include "meta/model/store_generation.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::fs {
 namespace {
@@ -33,56 +34,34 @@ Status AsStoreError(const Status& status) {
   return {Code::kIo, status.message()};
 }
 
-class OwnedStore final : public object::ObjectStore {
+class OwnedStore final : public object::ForwardingStore {
  public:
   OwnedStore(std::unique_ptr<ObjectStore> store, std::shared_ptr<StoreOwnership> ownership)
-      : ownership_(std::move(ownership)), store_(std::move(store)) {}
+      : ForwardingStore(std::move(store)), ownership_(std::move(ownership)) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
     RETURN_IF_ERROR(ownership_->CheckWrite());
-    return store_->Put(name, data);
+    return inner_->Put(name, data);
   }
   Status Delete(const ObjectName& name) override {
     RETURN_IF_ERROR(ownership_->CheckDelete());
-    return store_->Delete(name);
+    return inner_->Delete(name);
   }
   Status DeleteMany(std::span<const ObjectName> names) override {
     constexpr size_t kBatch = 1000;  // a long deletion is checked repeatedly
     Status first_error;
     for (size_t at = 0; at < names.size(); at += kBatch) {
       RETURN_IF_ERROR(ownership_->CheckDelete());
-      Status deleted = store_->DeleteMany(names.subspan(at, std::min(kBatch, names.size() - at)));
+      Status deleted = inner_->DeleteMany(names.subspan(at, std::min(kBatch, names.size() - at)));
       if (first_error.ok()) first_error = std::move(deleted);
     }
     return first_error;
   }
-
-  Status Sync(std::span<const ObjectName> names) override { return store_->Sync(names); }
-  Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
-    return store_->Read(name, digest, offset, out, n);
-  }
-  Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
-    return store_->ReadWhole(name, digest);
-  }
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
-    store_->Prefetch(name, offset, n);
-  }
-  Result<object::ObjectStat> Stat(const ObjectName& name) override { return store_->Stat(name); }
-  Result<Timestamp> WrittenAt(const ObjectName& name) override { return store_->WrittenAt(name); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return store_->List(from, visit, foreign);
-  }
-  Status ListDetails(ObjectId from, const std::function<bool(const object::ObjectDetails&)>& visit,
-                     uint64_t* foreign) override {
-    return store_->ListDetails(from, visit, foreign);
-  }
-  Result<VolumeLocation> Locate(const ObjectName& name) override { return store_->Locate(name); }
-  Result<DiskSpace> Space() override { return store_->Space(); }
+  // The probe must go through Put and Delete of this class.
+  Result<Timestamp> StoreTime() override { return ObjectStore::StoreTime(); }
 
  private:
   const std::shared_ptr<StoreOwnership> ownership_;
-  const std::unique_ptr<ObjectStore> store_;
 };
 
 }  // namespace
