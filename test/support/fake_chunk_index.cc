@@ -78,14 +78,14 @@ Result<std::vector<data::ChunkIndex::Appended>> FakeChunkIndex::Append(std::vect
     if (it == files_.end()) {
       appended.push_back(Fail(Code::kNotFound));
     } else {
-      appended.push_back(Committed{AppendTo(&it->second, std::move(file.records))});
+      appended.push_back(meta::AppendReply{.chunks = AppendTo(&it->second, std::move(file.records))});
     }
   }
   if (lose_code_ != Code::kOk) return Fail(lose_code_, "injected failure: the reply was lost");
   return appended;
 }
 
-std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta::ChunkRecord> records) {
+std::vector<meta::ChunkState> FakeChunkIndex::AppendTo(File* to, std::vector<meta::ChunkRecord> records) {
   File& file = *to;
   std::set<uint32_t> touched, overwritten;
   for (auto& r : records) {
@@ -105,9 +105,9 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
     file.length = std::max(file.length, r.end());
     chunk.push_back(std::move(r));
   }
-  std::vector<data::ChunkLoad> loads;
+  std::vector<meta::ChunkState> loads;
   for (uint32_t index : touched) {
-    data::ChunkLoad load{.chunk_index = index, .overwritten = overwritten.contains(index)};
+    meta::ChunkState load{.chunk_index = index, .overwritten = overwritten.contains(index)};
     for (const auto& r : file.chunks[index]) {
       ++load.records;
       load.live_bytes += r.len;
@@ -118,7 +118,7 @@ std::vector<data::ChunkLoad> FakeChunkIndex::AppendTo(File* to, std::vector<meta
   return loads;
 }
 
-Result<std::vector<Status>> FakeChunkIndex::Replace(std::vector<Replacement> chunks) {
+Result<std::vector<Status>> FakeChunkIndex::Replace(std::vector<meta::ReplaceRequest> chunks) {
   std::lock_guard lock(mu_);
   // Add all new references first, so that an object shared between the chunks is not deleted midway.
   for (const auto& c : chunks) {

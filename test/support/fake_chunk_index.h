@@ -24,7 +24,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
   Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest> files,
                                        const std::function<bool()>& wanted) override;
-  Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
+  Result<std::vector<Status>> Replace(std::vector<meta::ReplaceRequest> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
   Result<ObjectId> AllocateObjectIds(InodeId file, uint32_t n) override;
   bool IsDeferred(InodeId inode) override { return deferred_.contains(inode); }
@@ -58,7 +58,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
     std::map<uint32_t, std::vector<meta::ChunkRecord>> chunks;  // Each list is sorted by sequence.
   };
   object::ObjectName NameOf(const meta::ChunkRecord& r) const;
-  std::vector<data::ChunkLoad> AppendTo(File* file, std::vector<meta::ChunkRecord> records);
+  std::vector<meta::ChunkState> AppendTo(File* file, std::vector<meta::ChunkRecord> records);
   Status ReplaceIn(File* file, const std::vector<meta::ChunkRecord>& before,
                    std::vector<meta::ChunkRecord> after);
   void AddReference(const meta::ChunkRecord& r);

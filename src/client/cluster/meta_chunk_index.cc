@@ -19,30 +19,12 @@ constexpr Duration kRunLifetime = std::chrono::hours(1);
 Result<std::vector<MetaChunkIndex::Appended>> MetaChunkIndex::Append(std::vector<meta::AppendRequest> files,
                                                                      const std::function<bool()>& wanted) {
   const MutationPrecondition precondition(wanted);
-  const auto replies = meta_.AppendChunks(files);
-  if (!replies) {
-    DiscardRunIfDenied(files.front().inode, replies.error());
-    return Fail(replies.error());
-  }
-  std::vector<Appended> appended;
-  appended.reserve(replies->size());
-  for (const Result<meta::AppendReply>& reply : *replies) {
-    if (!reply) {
-      appended.push_back(Fail(reply.error()));
-      continue;
-    }
-    Committed committed{.version = reply->inode.version, .length = reply->inode.length};
-    for (const auto& c : reply->chunks)
-      committed.loads.push_back({c.chunk_index, c.records, c.live_bytes, c.inline_bytes, c.overwritten});
-    appended.push_back(std::move(committed));
-  }
-  return appended;
+  auto replies = meta_.AppendChunks(files);
+  if (!replies) DiscardRunIfDenied(files.front().inode, replies.error());
+  return replies;
 }
 
-Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<Replacement> chunks) {
-  std::vector<meta::ReplaceRequest> requests;
-  requests.reserve(chunks.size());
-  for (auto& c : chunks) requests.push_back({c.inode, std::move(c.before), std::move(c.after)});
+Result<std::vector<Status>> MetaChunkIndex::Replace(std::vector<meta::ReplaceRequest> requests) {
   auto statuses = meta_.ReplaceChunks(requests);
   if (!statuses && !requests.empty()) DiscardRunIfDenied(requests.front().inode, statuses.error());
   return statuses;

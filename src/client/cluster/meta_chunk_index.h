@@ -21,7 +21,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   bool IsDeferred(InodeId inode) override { return meta_.IsDataDeferred(inode); }
   Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest> files,
                                        const std::function<bool()>& wanted) override;
-  Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override;
+  Result<std::vector<Status>> Replace(std::vector<meta::ReplaceRequest> chunks) override;
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
     return meta_.NextUnderusedPacks(max);
   }

@@ -20,15 +20,6 @@
 
 namespace curvefs::data {
 
-// Statistics of one chunk after a mutation. They determine whether the chunk is compacted.
-struct ChunkLoad {
-  uint32_t chunk_index = 0;
-  uint32_t records = 0;
-  uint64_t live_bytes = 0;    // The sum of the records' lengths.
-  uint64_t inline_bytes = 0;  // The part of live_bytes that is inline.
-  bool overwritten = false;   // The mutation overwrote data in objects, which may now be mostly unused.
-};
-
 class ChunkIndex {
  public:
   virtual ~ChunkIndex() = default;
@@ -37,12 +28,7 @@ class ChunkIndex {
   // Returns kNotFound if the inode has been deleted.
   virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
 
-  // The state of a file after an append.
-  struct Committed {
-    std::vector<ChunkLoad> loads;
-    uint64_t version = 0, length = 0;  // As in meta::Inode.
-  };
-  using Appended = Result<Committed>;
+  using Appended = Result<meta::AppendReply>;
   // Adds records to several distinct files. The records become the newest of their chunks, in the given
   // order; their `sequence` is ignored. Older records that they cover completely are removed. Each file's
   // length is raised to at least the end of its last record. The files may share new objects.
@@ -58,17 +44,13 @@ class ChunkIndex {
   // returned, which in turn waits for the data. Called under the file's flush lock.
   virtual bool IsDeferred(InodeId) { return false; }
 
-  struct Replacement {
-    InodeId inode;
-    std::vector<meta::ChunkRecord> before, after;
-  };
   // Commits a compaction of several distinct chunks. In each, replaces the records `before`, which the caller
   // read earlier, by `after`, which hold the same data (see meta/model/replacement.h). The new records may
   // share objects.
   //
   // The result has one entry per chunk. kNotFound and kBusy mean that the chunk was not changed. An error of
   // the whole call means that nothing changed, unless MayHaveHappened() is true for it.
-  virtual Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) = 0;
+  virtual Result<std::vector<Status>> Replace(std::vector<meta::ReplaceRequest> chunks) = 0;
 
   // Returns up to `max` packs of which less than half is still in use. A pack is returned again when more of
   // it becomes unused, and also periodically.

@@ -98,7 +98,7 @@ Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, cons
 
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
                               CompactionGoal goal) {
-  const ChunkLoad load = LoadOf(0, records);
+  const meta::ChunkState load = LoadOf(0, records);
   const bool crowded = goal != CompactionGoal::kSpace && TooManyRecords(load),
              manual = goal == CompactionGoal::kManual;
   const bool packs = !manual || load.live_bytes <= PackThreshold(layout);

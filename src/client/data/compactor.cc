@@ -39,7 +39,7 @@ bool IsSmallFile(const std::vector<meta::ChunkRecord>& records, uint64_t inline_
 }
 
 // Returns true if the chunk consists of staged inline data that is small enough to go into a pack.
-bool IsPackableStagedData(const ChunkLoad& load, const std::vector<meta::ChunkRecord>& records,
+bool IsPackableStagedData(const meta::ChunkState& load, const std::vector<meta::ChunkRecord>& records,
                           const DataOptions& options) {
   return load.inline_bytes > options.inline_max && load.inline_bytes <= PackThreshold(options.layout) &&
          !TooManyRecords(load) && std::ranges::none_of(records, &meta::ChunkRecord::in_object);
@@ -47,14 +47,8 @@ bool IsPackableStagedData(const ChunkLoad& load, const std::vector<meta::ChunkRe
 
 }  // namespace
 
-Compactor::Compactor(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
-                     DataCounters& counters)
-    : options_(options),
-      index_(index),
-      files_(files),
-      io_(io),
-      counters_(counters),
-      repacker_(options, index, files, io, counters, [this] { return stopping(); }) {
+Compactor::Compactor(const DataPart& shared)
+    : DataPart(shared), repacker_(shared, [this] { return stopping(); }) {
   thread_ = Thread([this] { Run(); });
   thread_.SetName("cfs-compact");
 }
@@ -72,8 +66,8 @@ void Compactor::RequestStop() {
   work_.NotifyAll();
 }
 
-void Compactor::OnRecordsAppended(InodeId inode, const std::vector<ChunkLoad>& loads) {
-  for (const ChunkLoad& load : loads) {
+void Compactor::OnRecordsAppended(InodeId inode, const std::vector<meta::ChunkState>& loads) {
+  for (const meta::ChunkState& load : loads) {
     if (!ShouldCompactWhenIdle(load, options_.inline_max)) continue;
     MutexLock lock(mu_);
     const auto known = irreducible_records_.find({inode, load.chunk_index});
@@ -316,8 +310,8 @@ Status Compactor::TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGo
   return {};
 }
 
-Status Compactor::ReplaceOne(ChunkIndex::Replacement replacement) {
-  std::vector<ChunkIndex::Replacement> one;
+Status Compactor::ReplaceOne(meta::ReplaceRequest replacement) {
+  std::vector<meta::ReplaceRequest> one;
   one.push_back(std::move(replacement));
   ASSIGN_OR_RETURN(const auto statuses, index_.Replace(std::move(one)));
   return statuses.front();

@@ -7,12 +7,8 @@
 #include <map>
 #include <vector>
 
-#include "client/data/chunk_index.h"
 #include "client/data/compaction_plan.h"
-#include "client/data/data_counters.h"
-#include "client/data/data_options.h"
-#include "client/data/file_table.h"
-#include "client/data/object_io.h"
+#include "client/data/data_part.h"
 #include "client/data/repacker.h"
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
@@ -20,17 +16,16 @@
 namespace curvefs::data {
 
 // Thread-safe. The constructor's arguments must outlive it.
-class Compactor {
+class Compactor : private DataPart {
  public:
-  Compactor(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
-            DataCounters& counters);
+  explicit Compactor(const DataPart& shared);
   ~Compactor();
 
   // Makes the background thread exit after its current step. Does not wait for it.
   void RequestStop();
 
   // Schedules the chunks that need compaction after a flush.
-  void OnRecordsAppended(InodeId inode, const std::vector<ChunkLoad>& loads);
+  void OnRecordsAppended(InodeId inode, const std::vector<meta::ChunkState>& loads);
   // Schedules a chunk if a read shows that it needs compaction. Its writer may have exited too early to do
   // so.
   void OnRecordsRead(InodeId inode, const std::vector<meta::ChunkRecord>& read);
@@ -76,14 +71,8 @@ class Compactor {
                              const std::vector<Piece>& pieces, const PlannedObject& plan);
   Status MoveToObject(InodeId inode, const std::vector<meta::ChunkRecord>& before,
                       std::vector<meta::ChunkRecord>* after);
-  Status ReplaceOne(ChunkIndex::Replacement replacement);
+  Status ReplaceOne(meta::ReplaceRequest replacement);
 
-  const DataOptions& options_;
-  ChunkIndex& index_;
-  FileTable& files_;
-  ObjectIo& io_;
-  DataCounters& counters_;
-  Clock& clock_ = Clock::System();
   Repacker repacker_;
 
   mutable Mutex mu_;

@@ -1,18 +1,24 @@
 #include "client/data/data_cache.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
-#include "client/data/budget.h"
-#include "client/data/compactor.h"
-#include "client/data/data_counters.h"
-#include "client/data/file_table.h"
-#include "client/data/object_io.h"
-#include "client/data/reader.h"
-#include "client/data/write_cache.h"
+#include "common/base/cancellation.h"
+#include "common/base/format.h"
+#include "common/base/wait_times.h"
 
 namespace curvefs::data {
 namespace {
+
+// A write from a buffer larger than kMaxSharedBuffer is split into pieces, which bounds the budget that one
+// step needs.
+constexpr size_t kWritePiece = 1 << 20;
+constexpr size_t kMaxSharedBuffer = 2 << 20;
+
+// A store that keeps up frees memory sooner than this, so the limit holds in normal operation.
+constexpr Duration kWaitBeforeOverdraft = std::chrono::seconds(1);
+constexpr Duration kShutdownRetryInterval = std::chrono::milliseconds(100);
 
 constexpr uint64_t kMinWriteCache = 8 << 20;  // One block being filled and one being stored.
 
@@ -26,146 +32,314 @@ DataOptions ClampOptions(DataOptions o) {
 
 }  // namespace
 
-// Each part refers only to the parts declared before it, so its threads stop before those are destroyed.
-struct DataCache::Parts {
-  Parts(ChunkIndex& index, object::ObjectStore& objects, DataOptions requested)
-      : options(ClampOptions(std::move(requested))),
-        budget(options.write_cache_bytes, options.overdraft_bytes),
-        io(options, index, objects, counters),
-        files(budget),
-        compactor(options, index, files, io, counters),
-        reader(options, index, files, io, compactor, counters),
-        write_cache(options, index, files, io, budget, compactor, counters) {}
-
-  const DataOptions options;
-  DataCounters counters;
-  Budget budget;
-  ObjectIo io;
-  FileTable files;
-  Compactor compactor;
-  Reader reader;
-  WriteCache write_cache;
-};
-
 DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options)
-    : parts_(std::make_unique<Parts>(index, objects, std::move(options))) {}
+    : options_(ClampOptions(std::move(options))),
+      io_(options_, index, objects, counters_),
+      shared_{options_, index, files_, io_, counters_, clock_} {
+  if (options_.reservation) {
+    options_.reservation->TrackUnstored(
+        [this] { return object::WriteReservation::Unstored{budget_.used(), compactor_.staged_bytes()}; });
+  }
+  for (uint32_t n = 0; n < options_.flush_threads; ++n) {
+    threads_.emplace_back([this] { RunFlushThread(); });
+    threads_.back().SetName(fmt::format("cfs-flush-{}", n % 1000).c_str());
+  }
+}
 
 DataCache::~DataCache() {
-  parts_->compactor.RequestStop();  // It must not start new work while the flush threads are being joined.
+  compactor_.RequestStop();  // It must not start new work while the flush threads are being joined.
+  queue_.Stop();
+  for (auto& t : threads_) t.Join();
+  if (options_.reservation) options_.reservation->TrackUnstored(nullptr);
 }
 
-Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& options) {
-  return parts_->write_cache.Write(inode, offset, std::move(data), options);
+// Dirty data counts as used, so that the writer gets the error now instead of a flush later.
+Status DataCache::CheckSpace(uint64_t more) {
+  const int64_t free = io_.EstimateFreeBytes();
+  const uint64_t needed = options_.reserve_bytes + budget_.used() + more;
+  if (free >= 0 && static_cast<uint64_t>(free) >= needed) return {};
+  return {Code::kNoSpace,
+          fmt::format("the data store has {} bytes free, but unflushed data and the reserve need {}; delete "
+                      "files or add space to the store",
+                      std::max<int64_t>(free, 0), needed)};
 }
 
-FilePtr DataCache::Pin(InodeId inode) {
-  return parts_->files.FindOrCreate(inode);
+Status DataCache::Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& write) {
+  if (data.size == 0) return {Code::kInvalid, fmt::format("cannot write zero bytes to inode {}", inode)};
+  if (offset > options_.layout.max_file_size() || data.size > options_.layout.max_file_size() - offset)
+    return Code::kFileTooBig;
+  const uint64_t stored_bytes = data.is_zero() ? 0 : data.size;
+  // The kernel's writeback must not wait for a metaserver, because a lease recall may be waiting for it.
+  if (!options_.reservation || (write.from_page_cache && options_.reservation->is_remote())) {
+    RETURN_IF_ERROR(CheckSpace(stored_bytes));
+    return WritePieces(inode, offset, data, write);
+  }
+  RETURN_IF_ERROR(options_.reservation->Reserve(PartitionOf(inode), stored_bytes));
+  Status s = WritePieces(inode, offset, data, write);
+  options_.reservation->EndReserve(stored_bytes);
+  return s;
 }
 
-void DataCache::Unpin(FilePtr file) {
-  parts_->files.Release(std::move(file));
+Status DataCache::WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data,
+                              const WriteOptions& write) {
+  if (data.is_zero() || data.buffer->size() <= kMaxSharedBuffer) {
+    RETURN_IF_ERROR(WritePiece(inode, offset, data, write));
+  } else {
+    for (size_t at = 0; at < data.size; at += kWritePiece) {
+      BufferSlice piece = data.Sub(at, std::min(kWritePiece, data.size - at));
+      RETURN_IF_ERROR(WritePiece(inode, offset + at, piece, write));
+    }
+  }
+  counters_.written_bytes.fetch_add(data.size, std::memory_order_relaxed);
+  return {};
 }
 
-bool DataCache::LacksReservedSpace() const {
-  const auto& reservation = parts_->options.reservation;
-  return reservation && !reservation->CoversDirtyData();
+Status DataCache::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data,
+                             const WriteOptions& write) {
+  const FilePtr file = files_.FindOrCreate(inode);
+  // After a quota error, reject writes at once. After kNoSpace, accept them while memory lasts, because space
+  // may be freed in time.
+  if (const Code space_error = file->space_error;
+      space_error == Code::kQuotaExceeded || (space_error != Code::kOk && budget_.under_pressure()))
+    return {space_error, fmt::format("cannot write to inode {}: its earlier writes could not be stored; free "
+                                     "some space or raise the quota",
+                                     inode)};
+  const uint64_t end = offset + data.size;
+  bool overdraw = write.from_page_cache && budget_.overdrawn();
+  std::optional<SteadyTime> overdraw_at;
+  while (true) {
+    uint64_t cost;
+    {
+      MutexLock lock(file->mu);
+      if (file->forgotten) return {};  // The file was deleted while this thread waited.
+      if (write.discards.value_or(file->discards) != file->discards)
+        return {Code::kIo, "earlier writes to the file were lost; see the mount's log"};
+      cost = file->dirty.Cost(offset, data);
+      if (budget_.TryAcquire(cost, overdraw)) {
+        const SteadyTime now = clock_.Steady();
+        if (file->dirty.empty()) file->oldest = now;
+        file->Insert(offset, data, write);
+        queue_.Schedule(file, now + options_.flush_age);
+        const uint64_t block = offset / options_.layout.block_size * options_.layout.block_size;
+        if (end >= block + options_.layout.block_size &&
+            file->dirty.Covers(block, block + options_.layout.block_size))
+          queue_.ScheduleFullBlocks(file);
+        if (budget_.under_pressure()) queue_.WakeOne();
+        return {};
+      }
+    }
+    if (write.from_page_cache && !overdraw) {
+      if (!overdraw_at) overdraw_at = clock_.Steady() + kWaitBeforeOverdraft;
+      overdraw = !WaitForMemory(cost, /*overdraw=*/false, *overdraw_at).ok();
+    } else {
+      RETURN_IF_ERROR(WaitForMemory(cost, overdraw));
+    }
+  }
 }
 
-bool DataCache::IsOverdrawn() const {
-  return parts_->budget.overdrawn();
-}
-
-Status DataCache::WaitUntilWithinLimit() {
-  return IsOverdrawn() ? parts_->write_cache.WaitForMemory(0) : Status();
-}
-
-Result<BufferList> DataCache::Read(InodeId inode, uint64_t offset, size_t n, uint64_t length,
-                                   ReadStream* stream) {
-  return parts_->reader.Read(inode, offset, n, length, stream);
-}
-
-uint64_t DataCache::DirtyEnd(InodeId inode) const {
-  const FilePtr file = parts_->files.Find(inode);
-  return file ? file->GetUncommitted().end : 0;
-}
-
-Status DataCache::Flush(InodeId inode, bool durable_soon) {
-  return parts_->write_cache.Flush(inode, durable_soon ? FlushMode::kDurableSoon : FlushMode::kAll);
-}
-
-bool DataCache::MayStage(uint64_t bytes) const {
-  return parts_->compactor.MayStage(bytes);
-}
-
-Status DataCache::FlushAll() {
-  return parts_->write_cache.FlushAll();
-}
-
-Status DataCache::FlushForShutdown() {
-  return parts_->write_cache.FlushForShutdown();
-}
-
-std::vector<InodeId> DataCache::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
-  return parts_->write_cache.FlushFiles(inodes, urgent);
-}
-
-bool DataCache::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
-  return parts_->write_cache.RunBetweenFlushes(inode, f);
+Status DataCache::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
+  const WaitScope wait(WaitKind::kStore);
+  counters_.waits.fetch_add(1, std::memory_order_relaxed);
+  budget_.BeginWait();
+  queue_.WakeAll();
+  return budget_.Wait(n, overdraw, until);
 }
 
 Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
                               const std::function<Status()>& commit) {
-  return parts_->write_cache.MutateRange(inode, offset, len, commit);
+  FilePtr file = files_.FindOrCreate(inode);
+  const uint64_t end = len > ~uint64_t{0} - offset ? ~uint64_t{0} : offset + len;
+  {
+    // With the store down, a background flush would hold the lock for a whole timeout.
+    constexpr Duration kFlushGrace = std::chrono::seconds(2);
+    MutexLock lock(file->mu);
+    if (offset < end && offset < std::max(file->dirty.end(), file->flushing.end()))
+      file->cancel_flush_at = std::min(file->cancel_flush_at.load(), clock_.Steady() + kFlushGrace);
+  }
+  const bool locked = file->flush_mu.LockUnlessCancelled();
+  file->cancel_flush_at = SteadyTime::max();
+  if (!locked) {
+    files_.Release(std::move(file));
+    return CancelledError();
+  }
+  Status s;
+  {
+    FlushLockGuard flush_lock(file->flush_mu, kAlreadyLocked);
+    {
+      MutexLock lock(file->mu);
+      if (offset < end) file->dirty.Remove(offset, end, &file->discarding);
+    }
+    s = commit();
+    MutexLock lock(file->mu);
+    if (s.ok() || file->forgotten) {
+      file->discarding.Clear();
+      if (file->dirty.empty()) file->space_error = Code::kOk;
+    } else if (!file->discarding.empty()) {
+      file->dirty.InsertUnder(&file->discarding);
+      queue_.Schedule(file, clock_.Steady() + options_.flush_age);
+    }
+  }
+  files_.Release(std::move(file));
+  for (const uint64_t edge : {offset, end}) {  // An object at an edge of the range may now be mostly unused.
+    if (s.ok() && edge % options_.layout.chunk_size != 0 && edge < options_.layout.max_file_size())
+      compactor_.ScheduleCheck(inode, edge);
+  }
+  return s;
 }
 
 void DataCache::Forget(InodeId inode) {
-  parts_->write_cache.Forget(inode);
-  parts_->io.read_cache().Forget(inode);
+  compactor_.Forget(inode);
+  io_.read_cache().Forget(inode);
+  const FilePtr file = files_.Remove(inode);
+  if (file == nullptr) return;
+  // A flush in progress drops its data when it sees this flag or finds that the inode is gone.
+  MutexLock lock(file->mu);
+  file->forgotten = true;
+  file->dirty.Clear();
 }
 
-void DataCache::DropClean() {
-  parts_->io.read_cache().Clear();
+uint64_t DataCache::DirtyEnd(InodeId inode) const {
+  const FilePtr file = files_.Find(inode);
+  return file ? file->GetUncommitted().end : 0;
 }
 
-Result<uint64_t> DataCache::SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
-  return parts_->reader.Seek(inode, offset, length, unit_bytes, /*data=*/true);
-}
-
-Result<uint64_t> DataCache::SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes) {
-  return parts_->reader.Seek(inode, offset, length, unit_bytes, /*data=*/false);
-}
-
-Status DataCache::Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal) {
-  return parts_->compactor.Compact(inode, chunk_index, goal);
-}
-
-void DataCache::FinishCompaction(Duration timeout) {
-  parts_->compactor.Finish(timeout);
-}
-
-Status DataCache::Repack() {
-  return parts_->compactor.Repack();
-}
-
-DataStats DataCache::stats() const {
-  const DataCounters& counters = parts_->counters;
-  DataStats s;
-  s.flushing_bytes = counters.flushing_bytes;
-  const uint64_t used = parts_->budget.used();
-  s.dirty_bytes = used - std::min(used, s.flushing_bytes);
-  s.read_cache_bytes = parts_->io.read_cache().bytes();
-  s.read_bytes = counters.read_bytes;
-  s.read_hits = counters.read_hits;
-  s.read_misses = counters.read_misses;
-  s.written_bytes = counters.written_bytes;
-  s.flushes = counters.flushes;
-  s.flush_failures = counters.flush_failures;
-  s.objects_put = counters.objects_put;
-  s.inline_records = counters.inline_records;
-  s.compactions = counters.compactions;
-  s.refusals = counters.refusals;
-  s.waits = counters.waits;
+Status DataCache::Flush(InodeId inode, bool durable_soon) {
+  FilePtr file = files_.Find(inode);
+  if (file == nullptr) return {};
+  const WaitScope wait(WaitKind::kStore);
+  Status s = flusher_.FlushFile(file, durable_soon ? FlushMode::kDurableSoon : FlushMode::kAll);
+  files_.Release(std::move(file));
   return s;
+}
+
+Status DataCache::FlushAll() {
+  const WaitScope wait(WaitKind::kStore);
+  Status first;
+  std::vector<FilePtr> files = files_.All();
+  const CircuitBreaker::Window window(io_.breaker());
+  for (const FilePtr& file : packer_.FlushSmallFiles(files, window)) {
+    Status s = flusher_.FlushFile(file, window.tripped() ? FlushMode::kNoObjects : FlushMode::kAll);
+    if (!s.ok() && window.tripped()) s = flusher_.FlushFile(file, FlushMode::kNoObjects);
+    if (first.ok()) first = std::move(s);
+    if (!first.ok() && IsCancelled()) break;
+  }
+  for (FilePtr& file : files) files_.Release(std::move(file));
+  if (first.ok() && !window.tripped()) io_.DeleteDeferred();
+  return first;
+}
+
+Status DataCache::FlushForShutdown() {
+  const SteadyTime deadline = clock_.Steady() + options_.final_flush_timeout;
+  const Status first = FlushAll();
+  const auto store_fails = [&] { return !first.ok() && io_.breaker().last_failed(); };
+  const CancellationScope scope([&] { return clock_.Steady() >= deadline && store_fails(); });
+  if (!store_fails()) return first;
+  while (clock_.Steady() < deadline) {
+    SleepFor(kShutdownRetryInterval);
+    if (FlushAll().ok()) return {};
+  }
+  return first;
+}
+
+std::vector<InodeId> DataCache::FlushFiles(std::span<const InodeId> inodes, bool urgent) {
+  constexpr uint64_t kAlwaysStagedBytes = 16 << 10;  // An object for less costs more than the metadata log.
+  constexpr Duration kUploadPatience = std::chrono::seconds(5), kStagingPatience = std::chrono::seconds(1);
+  std::vector<FilePtr> files;
+  uint64_t total_bytes = 0;
+  for (const InodeId inode : inodes) {
+    FilePtr file = files_.Find(inode);
+    const uint64_t bytes = file ? file->GetUncommitted().bytes : 0;
+    total_bytes += bytes;
+    if (bytes > 0) files.push_back(std::move(file));
+  }
+
+  std::vector<FilePtr> left = files;
+  SteadyTime deadline = clock_.Steady() + kUploadPatience;
+  const CancellationScope scope([&] { return clock_.Steady() >= deadline; });
+  const bool stage = (urgent || total_bytes <= kAlwaysStagedBytes) && compactor_.MayStage(total_bytes);
+  if (!stage && !io_.breaker().last_failed()) {
+    left = packer_.FlushSmallFiles(files, CircuitBreaker::Window(io_.breaker()));
+    for (const FilePtr& file : left) ScheduleNow(file);  // The flush threads upload in parallel.
+    std::erase_if(left, [&](const FilePtr& file) {
+      if (file->failures > 0 || IsCancelled() || !flusher_.FlushFile(file, FlushMode::kAll).ok())
+        return false;
+      deadline = clock_.Steady() + kUploadPatience;
+      return true;
+    });
+  }
+
+  deadline = clock_.Steady() + kStagingPatience;
+  std::vector<InodeId> unstored;
+  for (const FilePtr& file : left) {
+    if (compactor_.MayStage(file->GetUncommitted().bytes) &&
+        flusher_.FlushFile(file, FlushMode::kDurableSoon).ok())
+      continue;
+    ScheduleNow(file);
+    unstored.push_back(file->inode);
+  }
+  left.clear();
+  for (FilePtr& file : files) files_.Release(std::move(file));
+  return unstored;
+}
+
+bool DataCache::RunBetweenFlushes(InodeId inode, const std::function<bool()>& f) {
+  FilePtr file = files_.FindOrCreate(inode);
+  bool result = false;
+  if (const std::unique_lock flush_lock(file->flush_mu, std::try_to_lock); flush_lock) result = f();
+  files_.Release(std::move(file));
+  return result;
+}
+
+// Does nothing if the file is waiting for a retry.
+void DataCache::ScheduleNow(const FilePtr& file) {
+  const SteadyTime now = clock_.Steady();
+  {
+    MutexLock lock(file->mu);
+    if (file->dirty.empty() || file->failures > 0) return;
+    file->oldest = std::min(file->oldest, now - options_.flush_age);  // Backdate the write.
+  }
+  queue_.Schedule(file, now);
+}
+
+void DataCache::FlushInBackground(const FilePtr& file, FlushMode mode) {
+  if (mode == FlushMode::kAll && file->failures == 0 && !budget_.under_pressure()) {
+    SteadyTime due;
+    {
+      MutexLock lock(file->mu);
+      if (file->dirty.empty()) return;
+      due = file->oldest + options_.flush_age;
+    }
+    if (due > clock_.Steady()) {  // The file was flushed and written again after it was scheduled.
+      queue_.Schedule(file, due);
+      return;
+    }
+  }
+  // The error is not lost. The data stays dirty and is scheduled again, and the next caller of Flush or the
+  // next writer that waits for memory gets the error.
+  const CancellationScope scope([&] { return clock_.Steady() >= file->cancel_flush_at.load(); });
+  (void)flusher_.FlushFile(file, mode);
+}
+
+void DataCache::FlushGroup(const std::vector<FilePtr>& group) {
+  for (const FilePtr& file : packer_.FlushSmallFiles(group, CircuitBreaker::Window(io_.breaker()))) {
+    if (file->failures == 0)
+      FlushInBackground(file, FlushMode::kAll);  // Otherwise EndFlush has scheduled a retry.
+  }
+}
+
+void DataCache::RunFlushThread() {
+  FlushMode mode = FlushMode::kAll;
+  std::vector<FilePtr> group;
+  while (queue_.Claim(&group, &mode)) {
+    if (group.size() == 1) {
+      FlushInBackground(group.front(), mode);
+    } else {
+      FlushGroup(group);
+    }
+    queue_.Unclaim(group);
+    for (FilePtr& f : group) files_.Release(std::move(f));
+    group.clear();
+  }
 }
 
 }  // namespace curvefs::data

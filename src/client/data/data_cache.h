@@ -9,23 +9,21 @@
 // Memory is bounded. When the write cache is full, Write waits for a flush or fails with the flush's error.
 // If a flush fails, its data becomes dirty again, below any newer writes, and is retried.
 //
-// The work is done by WriteCache, Reader and Compactor, which share a FileTable and an ObjectIo.
+// This class accepts writes and runs the flush threads. FileFlusher, Packer, Reader and Compactor do the I/O.
 //
 // Thread-safe. A file can have any number of concurrent readers and writers; operations on the same bytes
 // take effect in the order in which they get the file's lock. dirty_file.h gives the lock order.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
-#include <memory>
 #include <span>
 #include <vector>
 
-#include "client/data/chunk_index.h"
-#include "client/data/compaction_plan.h"
-#include "client/data/data_options.h"
-#include "client/data/dirty_file.h"
-#include "client/data/read_stream.h"
+#include "client/data/compactor.h"
+#include "client/data/packer.h"
+#include "client/data/reader.h"
 #include "common/base/buffer.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
@@ -33,15 +31,6 @@
 #include "store/object_store.h"
 
 namespace curvefs::data {
-
-// The first three fields are current sizes. The others count since the cache was created.
-struct DataStats {
-  uint64_t dirty_bytes = 0, flushing_bytes = 0, read_cache_bytes = 0;
-  uint64_t read_bytes = 0, read_hits = 0, read_misses = 0, written_bytes = 0;
-  uint64_t flushes = 0, flush_failures = 0, objects_put = 0, inline_records = 0, compactions = 0;
-  uint64_t refusals = 0;  // Flushes whose data was discarded; see DirtyFile::refusal.
-  uint64_t waits = 0;     // How often a writer waited for memory.
-};
 
 class DataCache {
  public:
@@ -55,16 +44,18 @@ class DataCache {
   // is nearly full, and the flush error if the cache is full and cannot be flushed.
   Status Write(InodeId inode, uint64_t offset, BufferSlice data, const WriteOptions& options = {});
   // Returns the file's write buffer, which stays the same object until Unpin or Forget. Never blocks.
-  FilePtr Pin(InodeId inode);
-  void Unpin(FilePtr file);
+  FilePtr Pin(InodeId inode) { return files_.FindOrCreate(inode); }
+  void Unpin(FilePtr file) { files_.Release(std::move(file)); }
   // Returns true while the write cache exceeds its limit. Never blocks.
-  bool IsOverdrawn() const;
+  bool IsOverdrawn() const { return budget_.overdrawn(); }
   // Waits until the write cache is within its limit. Fails like Write.
-  Status WaitUntilWithinLimit();
+  Status WaitUntilWithinLimit() { return IsOverdrawn() ? WaitForMemory(0) : Status(); }
 
   // Returns the bytes [offset, min(offset + n, length)) of a file of `length` bytes. The result may be empty.
   // `stream` tracks the access pattern for read-ahead and may be null.
-  Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
+  Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream) {
+    return reader_.Read(inode, offset, n, length, stream);
+  }
 
   // Returns Uncommitted::end. A file's length is the larger of this value, which must be read first, and the
   // committed length.
@@ -77,7 +68,7 @@ class DataCache {
   Status Flush(InodeId inode, bool durable_soon);
   // Returns true if a `durable_soon` flush of `bytes` would be staged now, and so would not need the object
   // store.
-  bool MayStage(uint64_t bytes) const;
+  bool MayStage(uint64_t bytes) const { return compactor_.MayStage(bytes); }
   // Flushes all files and returns the first error. After two uploads in a row have failed, it stops using the
   // store: it stages what it can and fails for the rest.
   Status FlushAll();
@@ -99,36 +90,69 @@ class DataCache {
 
   // Discards the dirty and cached data of a deleted file.
   void Forget(InodeId inode);
-  // Empties the read cache.
-  void DropClean();
 
   // Returns the first offset >= `offset` that is in data (or in a hole) of a file of `length` bytes. The file
   // is divided into aligned units of `unit_bytes`; a unit is data if any of its bytes is. The end of the file
   // is a hole. kNoSuchExtent: `offset` >= `length`, or no data follows.
-  Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
-  Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1);
+  Result<uint64_t> SeekData(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1) {
+    return reader_.Seek(inode, offset, length, unit_bytes, /*data=*/true);
+  }
+  Result<uint64_t> SeekHole(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes = 1) {
+    return reader_.Seek(inode, offset, length, unit_bytes, /*data=*/false);
+  }
 
   // Rewrites one chunk into fewer and larger objects, none of which is mostly unused. Succeeds if there is
   // nothing to do.
-  Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal = CompactionGoal::kManual);
+  Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal = CompactionGoal::kManual) {
+    return compactor_.Compact(inode, chunk_index, goal);
+  }
 
   // Runs all scheduled compactions now, because the schedule is lost at unmount. This moves staged data to
   // objects and frees truncated and overwritten data. Best effort; returns after about `timeout` at the
   // latest. No compaction starts afterwards.
-  void FinishCompaction(Duration timeout);
+  void FinishCompaction(Duration timeout) { compactor_.Finish(timeout); }
 
   // Moves the live data of underused packs to new packs. This also runs in the background every
   // DataOptions::idle.
-  Status Repack();
+  Status Repack() { return compactor_.Repack(); }
 
   // Returns true if the store reserves space, and some dirty data has none. Its flush may then fail with
   // kNoSpace.
-  bool LacksReservedSpace() const;
-  DataStats stats() const;
+  bool LacksReservedSpace() const { return options_.reservation && !options_.reservation->CoversDirtyData(); }
+  // Returns the memory of the data that is dirty or being flushed.
+  uint64_t unstored_bytes() const { return std::max(budget_.used(), counters_.flushing_bytes.load()); }
+  uint64_t dirty_bytes() const {
+    const uint64_t flushing = counters_.flushing_bytes;
+    return std::max(budget_.used(), flushing) - flushing;
+  }
+  const DataCounters& counters() const { return counters_; }
+  ReadCache& read_cache() { return io_.read_cache(); }
 
  private:
-  struct Parts;
-  std::unique_ptr<Parts> parts_;
+  // Wakes the flush threads and waits until `n` more bytes fit. Fails like Budget::Wait.
+  Status WaitForMemory(uint64_t n, bool overdraw = false, SteadyTime until = SteadyTime::max());
+  Status CheckSpace(uint64_t more);
+  Status WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, const WriteOptions& write);
+  Status WritePiece(InodeId inode, uint64_t offset, const BufferSlice& data, const WriteOptions& write);
+  void ScheduleNow(const FilePtr& file);
+  void FlushInBackground(const FilePtr& file, FlushMode mode);
+  void FlushGroup(const std::vector<FilePtr>& group);
+  void RunFlushThread();
+
+  // Each member refers only to those declared before it, so its threads stop before those are destroyed.
+  const DataOptions options_;
+  Clock& clock_ = Clock::System();
+  DataCounters counters_;
+  Budget budget_{options_.write_cache_bytes, options_.overdraft_bytes};
+  ObjectIo io_;
+  FileTable files_{budget_};
+  const DataPart shared_;
+  Compactor compactor_{shared_};
+  Reader reader_{shared_, compactor_};
+  FlushQueue queue_{options_, budget_};
+  FileFlusher flusher_{shared_, budget_, queue_, compactor_};
+  Packer packer_{shared_, flusher_};
+  std::vector<Thread> threads_;
 };
 
 }  // namespace curvefs::data

@@ -67,7 +67,7 @@ class Model {
         return s.ok() || s.code() == Code::kIo ? std::string() : "compact: " + s.ToString();
       }
       case 7:
-        cache_->DropClean();
+        cache_->read_cache().Clear();
         return {};
       case 8:
       case 9:
@@ -83,7 +83,7 @@ class Model {
     objects_.SetFaults({});
     if (std::string wrong = Check(0, bytes_.size() + 10); !wrong.empty()) return wrong;
     if (Status s = cache_->FlushAll(); !s.ok()) return "final flush: " + s.ToString();
-    cache_->DropClean();
+    cache_->read_cache().Clear();
     if (std::string wrong = Check(0, bytes_.size() + 10); !wrong.empty())
       return "after the final flush: " + wrong;
     cache_.reset();
@@ -100,7 +100,7 @@ class Model {
 
   void CorruptExpectedData() { bytes_[bytes_.size() / 2] ^= 1; }
   bool empty() const { return bytes_.empty(); }
-  DataStats stats() const { return cache_->stats(); }
+  uint64_t unstored_bytes() const { return cache_->unstored_bytes(); }
 
  private:
   static constexpr InodeId kFile{3};
@@ -252,7 +252,7 @@ TEST_P(DataCacheModel, MatchesModel) {
   for (int step = 0; step < 400; ++step) {
     const std::string wrong = model.Step();
     ASSERT_EQ(wrong, "") << "step " << step;
-    ASSERT_LE(model.stats().dirty_bytes + model.stats().flushing_bytes, 16u << 20);
+    ASSERT_LE(model.unstored_bytes(), 16u << 20);
   }
   EXPECT_EQ(model.CheckAll(), "");
 }
@@ -350,8 +350,7 @@ TEST(DataCacheThreads, ReadsAreCurrentDuringFlushesAndCompaction) {
   threads.emplace_back([&] {
     while (writing > 0) {
       EXPECT_TRUE(cache.MutateRange(kFile, 1 << 30, 10, [] { return Status(); }).ok());
-      const DataStats s = cache.stats();
-      if (s.dirty_bytes + s.flushing_bytes > options.write_cache_bytes) ++wrong;
+      if (cache.unstored_bytes() > options.write_cache_bytes) ++wrong;
       std::this_thread::yield();
     }
   });
@@ -401,7 +400,7 @@ TEST(DataCacheThreads, DataSurvivesConcurrentCreationAndDeletionOfFiles) {
       ASSERT_TRUE(list && Text(*list) == bytes);
     }
   }
-  EXPECT_EQ(cache.stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache.dirty_bytes(), 0u);
 }
 
 }  // namespace

@@ -73,7 +73,7 @@ TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
   ASSERT_TRUE(Write(0, bytes).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok() || cache_->Flush(kFile, false).ok());
   EXPECT_EQ(objects_.puts(), 2u);
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   EXPECT_TRUE(Read(0, bytes.size()) == bytes);
   cache_.reset();
   EXPECT_EQ(memory_->Stat(taken).value_or(object::ObjectStat()).digest, *theirs);
@@ -89,9 +89,9 @@ TEST_F(DataCacheTest, WrittenDataIsReadableBeforeAndAfterFlush) {
   EXPECT_FALSE(cache_->IsDirty(kFile));
   EXPECT_EQ(index_.Length(kFile), 300'005u);
   EXPECT_TRUE(Read(0, 1 << 20) == std::string(5, '\0') + bytes);
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   EXPECT_TRUE(Read(1000, 5000) == bytes.substr(995, 5000));
-  EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache_->dirty_bytes(), 0u);
 }
 
 TEST_F(DataCacheTest, DiscardWithdrawsAFlushInProgress) {
@@ -185,7 +185,7 @@ TEST_F(DataCacheTest, ConcurrentWritersOfSmallFileLoseNothing) {
     expected[i % 100] = static_cast<char>('A' + i % 26);
     expected[100 + i % 100] = static_cast<char>('a' + i % 26);
   }
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   EXPECT_EQ(Read(0, 200), expected);
 }
 
@@ -198,7 +198,7 @@ TEST_F(DataCacheTest, NotFoundFromStoreDoesNotDropData) {
   objects_.SetFaults({});
   EXPECT_TRUE(cache_->IsDirty(kFile));
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   EXPECT_TRUE(Read(0, 1 << 20) == Pattern(1 << 20));
 }
 
@@ -256,7 +256,7 @@ TEST_F(DataCacheTest, ObjectsAreSyncedBeforeDurableCommit) {
     }
     ASSERT_TRUE(cache_->Compact(kFile, 0).ok());
     const std::string content = Read(0, 1 << 20);
-    cache_->DropClean();
+    cache_->read_cache().Clear();
     objects_.LoseUnsynced();
     EXPECT_EQ(Read(0, 1 << 20) == content, at_once);
     cache_.reset();
@@ -368,7 +368,7 @@ TEST_F(DataCacheTest, FailedFlushRetainsDataBelowNewerWrites) {
   objects_.SetFaults({});
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   EXPECT_TRUE(Read(0, 100'000) == expected);
-  EXPECT_GE(cache_->stats().flush_failures, 2u);
+  EXPECT_GE(cache_->counters().flush_failures.load(), 2u);
 }
 
 TEST_F(DataCacheTest, FailedCommitDeletesItsObjects) {
@@ -398,7 +398,7 @@ TEST_F(DataCacheTest, ForgetDropsEverything) {
   Start();
   ASSERT_TRUE(Write(0, Pattern(100'000)).ok());
   cache_->Forget(kFile);
-  EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache_->dirty_bytes(), 0u);
   EXPECT_EQ(cache_->DirtyEnd(kFile), 0u);
 }
 
@@ -503,7 +503,7 @@ TEST_F(DataCacheTest, ManyRandomReadsFetchWholeObjectsOnlyIfAllWouldFit) {
   for (uint64_t i = 0; i < 100; ++i) Read(i % 4 * kBlockSize + i * 10'000, 100);
   EXPECT_EQ(objects_.read_bytes(), 100u * 100);
   for (uint64_t i = 0; i < 16; ++i) Read(i % 2 * kBlockSize + i * 10'000, 100);
-  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().read_cache_bytes == 2 * kBlockSize; }));
+  EXPECT_TRUE(test::Eventually([&] { return cache_->read_cache().bytes() == 2 * kBlockSize; }));
 }
 
 TEST_F(DataCacheTest, RepeatedlyCompactedBlockIsFetchedOnce) {
@@ -543,8 +543,8 @@ TEST_F(DataCacheTest, StridedReadsArePrefetched) {
     for (uint64_t part = 0; part < kRun; part += 128 << 10)
       EXPECT_TRUE(Read(at + part, 128 << 10, &forth) == Pattern(kBlockSize).substr(part, 128 << 10));
   }
-  EXPECT_GE(cache_->stats().read_hits, 14u * 4) << "of 20 runs, all but the first few";
-  cache_->DropClean();
+  EXPECT_GE(cache_->counters().read_hits.load(), 14u * 4) << "of 20 runs, all but the first few";
+  cache_->read_cache().Clear();
   ReadStream random;
   uint64_t bytes = objects_.read_bytes();
   for (uint64_t block : {3, 17, 5, 30, 22, 9, 13, 36, 1}) Read(block * kBlockSize, 256 << 10, &random);
@@ -563,7 +563,7 @@ TEST_F(DataCacheTest, SequentiallyReadObjectsAreEvictedFirst) {
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
   ReadStream stream;
   for (uint64_t at = 0; at < kBlocks * kBlockSize; at += kBlockSize / 2) Read(at, kBlockSize / 2, &stream);
-  EXPECT_LE(cache_->stats().read_cache_bytes, 10 * kBlockSize) << "of a limit of 64 blocks";
+  EXPECT_LE(cache_->read_cache().bytes(), 10 * kBlockSize) << "of a limit of 64 blocks";
   EXPECT_LE(objects_.reads(), kBlocks + 1);
 }
 
@@ -578,7 +578,7 @@ TEST_F(DataCacheTest, ReorderedRequestsCountAsSequential) {
   for (uint64_t at = 0; at < kBlocks * kBlockSize; at += 4 * kRequest) {
     for (uint64_t request : {0, 3, 1, 2}) Read(at + request * kRequest, kRequest, &stream);
   }
-  EXPECT_LE(cache_->stats().read_cache_bytes, 10 * kBlockSize);
+  EXPECT_LE(cache_->read_cache().bytes(), 10 * kBlockSize);
   EXPECT_LE(objects_.reads(), kBlocks + 1);
 }
 
@@ -686,12 +686,11 @@ TEST_F(DataCacheTest, MemoryStaysWithinItsLimit) {
   const std::string bytes = Pattern(1 << 20);
   for (uint64_t i = 0; i < 100; ++i) {
     ASSERT_TRUE(Write((i * 37 % 100) << 20, bytes).ok());
-    const DataStats s = cache_->stats();
-    ASSERT_LE(s.dirty_bytes + s.flushing_bytes, 8u << 20);
+    ASSERT_LE(cache_->unstored_bytes(), 8u << 20);
   }
   ASSERT_TRUE(cache_->FlushAll().ok());
   EXPECT_EQ(Length(), 100u << 20);
-  EXPECT_GT(cache_->stats().waits, 0u);
+  EXPECT_GT(cache_->counters().waits.load(), 0u);
 }
 
 TEST_F(DataCacheTest, CompactionLeavesFewRecordsAndTheSameBytes) {
@@ -713,7 +712,7 @@ TEST_F(DataCacheTest, CompactionLeavesFewRecordsAndTheSameBytes) {
   EXPECT_EQ(objects_.reads(), 10u) << "each object once, not each piece";
   EXPECT_EQ(index_.Objects().size(), 1u);
   EXPECT_TRUE(Read(0, 3 << 20) == expected);
-  EXPECT_EQ(cache_->stats().compactions, 1u);
+  EXPECT_EQ(cache_->counters().compactions.load(), 1u);
 }
 
 TEST_F(DataCacheTest, CompactionSkipsUnfragmentedBlocks) {
@@ -750,7 +749,7 @@ TEST_F(DataCacheTest, ObjectsAreNotDeletedWhenCommitOutcomeIsUnknown) {
     index_.LoseReplies(code);
     EXPECT_EQ(cache_->Compact(kFile, 0).code(), code);
     index_.LoseReplies(Code::kOk);
-    cache_->DropClean();
+    cache_->read_cache().Clear();
     EXPECT_TRUE(Read(0, 300'000) == expected);
   }
 }
@@ -808,7 +807,7 @@ TEST_F(DataCacheTest, ChunkIsCompactedUnderContinuousWrites) {
   ASSERT_TRUE(Write(0, Pattern(kBlockSize - 8192)).ok() && cache_->Flush(kFile, false).ok());
   EXPECT_TRUE(test::Eventually([&] {
     EXPECT_TRUE(Write(kBlockSize, Pattern(8192)).ok() && cache_->Flush(kFile, true).ok());
-    return cache_->stats().compactions > 0;
+    return cache_->counters().compactions.load() > 0;
   }));
 }
 
@@ -940,7 +939,7 @@ TEST_F(StalledStoreTest, AllWaitingWritersFailWhenTheFlushFails) {
   std::vector<std::thread> writers;
   for (uint64_t i = 0; i < 16; ++i)
     writers.emplace_back([&, i] { EXPECT_EQ(Write((7 + i) * kMiB, block_).code(), Code::kIo); });
-  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().waits >= 16; }));
+  EXPECT_TRUE(test::Eventually([&] { return cache_->counters().waits.load() >= 16; }));
   objects_.SetFaults({.put_fails = 1});
   objects_.HoldPuts(false);
   for (std::thread& writer : writers) writer.join();
@@ -953,7 +952,7 @@ TEST_F(DataCacheTest, CancelledReaderLeavesSharedReadRunning) {
   const std::string bytes = Pattern(100'000);
   ASSERT_TRUE(Write(0, bytes).ok());
   ASSERT_TRUE(cache_->Flush(kFile, false).ok());
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   objects_.HoldReads(true);
   std::thread first([&] { EXPECT_TRUE(Read(0, bytes.size()) == bytes); });
   objects_.AwaitBlockedReads(1);
@@ -971,7 +970,7 @@ TEST_F(DataCacheTest, ShutdownFlushRetriesUntilTheStoreRecovers) {
   ASSERT_TRUE(Write(0, Pattern(3 << 20)).ok());
   objects_.SetFaults({.put_fails = 1});
   std::thread flusher([&] { EXPECT_TRUE(cache_->FlushForShutdown().ok()); });
-  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().flush_failures > 5; }));
+  EXPECT_TRUE(test::Eventually([&] { return cache_->counters().flush_failures.load() > 5; }));
   objects_.SetFaults({});
   flusher.join();
   EXPECT_EQ(index_.Length(kFile), 3u << 20);

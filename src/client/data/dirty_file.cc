@@ -121,17 +121,17 @@ bool DirtyFile::BeginCommit(meta::AppendRequest* request) {
   return true;
 }
 
-void DirtyFile::EndCommit(const meta::AppendRequest& sent, const ChunkIndex::Committed* committed) {
+void DirtyFile::EndCommit(const meta::AppendRequest& sent, const meta::AppendReply* committed) {
   const MutexLock lock(mu);
   CURVEFS_CHECK(std::exchange(committing_, false));
   commit_ended_.NotifyAll();
   if (committed == nullptr || withdrawn) return;
   if (written_ == sent.written) written_.reset();
   if (attributes_ && *attributes_ == sent.attributes) attributes_.reset();
-  if (expected_length_ && sent.length) expected_length_ = committed->length;
-  if (committed->version == base_version_ + 1) ++base_version_;
-  if (committed->version != own_versions_.to + 1) own_versions_.from = committed->version - 1;
-  own_versions_.to = committed->version;
+  if (expected_length_ && sent.length) expected_length_ = committed->inode.length;
+  if (committed->inode.version == base_version_ + 1) ++base_version_;
+  if (committed->inode.version != own_versions_.to + 1) own_versions_.from = committed->inode.version - 1;
+  own_versions_.to = committed->inode.version;
 }
 
 }  // namespace curvefs::data

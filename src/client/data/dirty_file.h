@@ -95,7 +95,7 @@ struct DirtyFile {
   // if the data that is being flushed has been discarded.
   bool BeginCommit(meta::AppendRequest* request);
   // `sent` is that request, and `committed` is null if it has failed.
-  void EndCommit(const meta::AppendRequest& sent, const ChunkIndex::Committed* committed);
+  void EndCommit(const meta::AppendRequest& sent, const meta::AppendReply* committed);
   void Refuse(Code why) CURVEFS_REQUIRES(mu);
   bool empty() const CURVEFS_REQUIRES(mu) { return dirty.empty() && (flushing.empty() || withdrawn); }
   // Returns `flushing`, which the holder of flush_mu may read without `mu`.

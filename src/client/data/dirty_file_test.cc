@@ -21,7 +21,7 @@ class DirtyFileTest : public testing::Test {
     return request;
   }
   void EndCommit(const meta::AppendRequest& sent, uint64_t version = 1) {
-    const ChunkIndex::Committed committed{.version = version};
+    const meta::AppendReply committed{.inode = {.version = version}};
     file_.EndCommit(sent, &committed);
   }
   static meta::SetAttrOp Times(int64_t ns) {

@@ -100,10 +100,9 @@ void DirtyMap::Remove(uint64_t begin, uint64_t end, DirtyMap* to) {
   if (Cut(begin, end, to)) ShrinkNeighbors(begin, end);
 }
 
-void DirtyMap::CopyOut(Map::iterator it, uint64_t charge) {
-  Extent& e = it->second;
+void DirtyMap::CopyOut(Extent& e, size_t capacity, uint64_t charge) {
   auto fresh = std::make_shared<Backing>(budget_, charge);
-  fresh->buffer = Buffer::Make(e.len);
+  fresh->buffer = Buffer::Make(capacity);
   std::memcpy(fresh->buffer->data(), e.backing->buffer->data() + e.at, e.len);
   fresh->filled = e.len;
   fresh->live = e.len;
@@ -123,7 +122,7 @@ void DirtyMap::ShrinkBuffer(Map::iterator extent) {
     // of its own.
     const uint64_t len = extent->second.len;
     if (len * 4 < size && backing->live > len && budget_->TryAcquire(len + kOverhead))
-      CopyOut(extent, len + kOverhead);
+      CopyOut(extent->second, len, len + kOverhead);
     return;
   }
   if (backing->live * 4 >= size) return;
@@ -136,7 +135,7 @@ void DirtyMap::ShrinkBuffer(Map::iterator extent) {
     const uint64_t charge = it->second.len + kOverhead;
     if (charge > backing->charge) return;  // Copying many tiny extents would save no memory.
     backing->charge -= charge;             // The copy takes over this part of the charge.
-    CopyOut(it, charge);
+    CopyOut(it->second, it->second.len, charge);
   }
 }
 
@@ -147,18 +146,7 @@ void DirtyMap::Insert(uint64_t offset, BufferSlice data) {
   const bool overwrote = Cut(offset, offset + size, nullptr);
   if (d.method == Method::kAppend || d.method == Method::kGrow) {
     const uint64_t start = AppendableEndingAt(offset)->first;
-    if (d.method == Method::kGrow) {
-      Extent& e = extents_.at(start);
-      auto larger = std::make_shared<Backing>(budget_, charge);
-      larger->buffer = Buffer::Make(d.capacity);
-      std::memcpy(larger->buffer->data(), e.backing->buffer->data() + e.at, e.len);
-      larger->filled = e.len;
-      larger->live = e.len;
-      larger->appendable = true;
-      e.backing->live -= e.len;
-      e.backing = std::move(larger);
-      e.at = 0;
-    }
+    if (d.method == Method::kGrow) CopyOut(extents_.at(start), d.capacity, charge);
     const std::shared_ptr<Backing> backing = extents_.at(start).backing;
     std::memcpy(backing->buffer->data() + backing->filled, data.data(), size);
     backing->filled += size;

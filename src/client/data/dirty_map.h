@@ -111,7 +111,7 @@ class DirtyMap {
   void ShrinkNeighbors(uint64_t begin, uint64_t end);
   // Replaces the buffer of `extent` by smaller copies if less than a quarter of it is live.
   void ShrinkBuffer(Map::iterator extent);
-  void CopyOut(Map::iterator extent, uint64_t charge);
+  void CopyOut(Extent& extent, size_t capacity, uint64_t charge);
   Map::const_iterator FirstOverlapping(uint64_t offset) const;
 
   Budget* budget_;

@@ -15,17 +15,17 @@ using meta::Resolve;
 inline constexpr uint64_t kInlineLimitPerChunk = 1 << 20;
 inline constexpr uint32_t kRecordLimitPerChunk = 4096;
 
-ChunkLoad LoadOf(uint32_t chunk_index, const std::vector<meta::ChunkRecord>& records);
+meta::ChunkState LoadOf(uint32_t chunk_index, const std::vector<meta::ChunkRecord>& records);
 
 // Returns true if the chunk has many records relative to its data.
-bool TooManyRecords(const ChunkLoad& load);
+bool TooManyRecords(const meta::ChunkState& load);
 
 // Returns true if the chunk has reached one of the limits above. `left` is the number of records that its
 // last compaction could not remove; it raises the record limit.
-bool ShouldCompactNow(const ChunkLoad& load, uint64_t inline_max, uint32_t left = 0);
+bool ShouldCompactNow(const meta::ChunkState& load, uint64_t inline_max, uint32_t left = 0);
 // Returns true if the chunk should be compacted once writes to it have paused: it has many records, partly
 // overwritten objects, or staged data. Waiting for the pause avoids rewriting a file under random writes
 // continuously.
-bool ShouldCompactWhenIdle(const ChunkLoad& load, uint64_t inline_max);
+bool ShouldCompactWhenIdle(const meta::ChunkState& load, uint64_t inline_max);
 
 }  // namespace curvefs::data

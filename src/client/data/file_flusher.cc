@@ -48,23 +48,13 @@ std::string JoinSegments(const std::vector<Segment>& segments, size_t n) {
 
 }  // namespace
 
-meta::ChunkRecord ZeroRecord(Range range) {
-  meta::ChunkRecord r;
-  r.offset = range.begin;
-  r.len = range.size();
-  return r;
+std::vector<meta::ChunkRecord> ZeroRecords(const Layout& layout, const DirtyMap& map) {
+  std::vector<meta::ChunkRecord> records;
+  for (const Range& part :
+       CutAt(map.Runs(0, map.end(), /*zeros=*/true), layout.chunk_size, layout.chunk_size))
+    records.push_back({.offset = part.begin, .len = part.size()});
+  return records;
 }
-
-FileFlusher::FileFlusher(const DataOptions& options, ChunkIndex& index, ObjectIo& io, Budget& budget,
-                         FlushQueue& queue, Compactor& compactor, DataCounters& counters)
-    : options_(options),
-      index_(index),
-      io_(io),
-      budget_(budget),
-      queue_(queue),
-      compactor_(compactor),
-      counters_(counters),
-      upload_pool_(options.put_threads, "cfs-put") {}
 
 Status FileFlusher::FlushFile(const FilePtr& file, FlushMode mode) {
   if (mode == FlushMode::kDurableSoon) counters_.syncs.fetch_add(1, std::memory_order_relaxed);
@@ -137,9 +127,7 @@ Status FileFlusher::StoreFlushing(DirtyFile& file, FlushMode mode) {
     PendingCommit stored{.file = &file};
     ASSIGN_OR_RETURN(const bool small, MergeSmallFile(file, &stored));
     if (!small) break;
-    std::vector<PendingCommit> one;
-    one.push_back(std::move(stored));
-    Status s = Commit(std::move(one)).front();
+    Status s = CommitFile(std::move(stored));
     if (s.code() != Code::kBusy) return s;
     if (i + 1 == kMaxMergeAttempts)
       return StoreInline(file);  // Stop merging under contention, and add separate records.
@@ -166,38 +154,30 @@ Result<bool> FileFlusher::MergeSmallFile(const DirtyFile& file, PendingCommit* s
     if (r.is_inline())
       std::memcpy(content.data() + p.offset, r.inline_data.data() + (p.offset - r.offset), p.len);
   }
-  for (const Segment& s : file.being_stored().Collect(0, end)) {
-    if (s.bytes.is_zero()) {
-      std::memset(content.data() + s.offset, 0, s.bytes.size);
-    } else {
-      std::memcpy(content.data() + s.offset, s.bytes.data(), s.bytes.size);
-    }
-  }
-  stored->done.push_back({0, end});
+  for (const Segment& s : file.being_stored().Collect(0, end)) CopyOut({s.bytes}, content.data() + s.offset);
   stored->records.push_back(InlineRecord(0, std::move(content)));
   stored->base_fingerprint = meta::FingerprintOf(records);
   return true;
 }
 
 Status FileFlusher::StoreInline(DirtyFile& file) {
-  constexpr uint64_t kAll = ~uint64_t{0};
-  std::vector<meta::ChunkRecord> records;
-  std::vector<Range> done;
-  auto add = [&](meta::ChunkRecord record, Range range) CURVEFS_REQUIRES(file.flush_mu) -> Status {
-    records.push_back(std::move(record));
-    done.push_back(range);
-    if (records.size() < kMaxRecordsPerAppend) return {};
-    return CommitRecords(file, std::exchange(records, {}), std::exchange(done, {}));
-  };
-  const auto zeros =
-      CutAt(file.being_stored().Runs(0, kAll, true), options_.layout.chunk_size, options_.layout.chunk_size);
-  for (const Range& part : zeros) RETURN_IF_ERROR(add(ZeroRecord(part), part));
+  const DirtyMap& map = file.being_stored();
+  std::vector<meta::ChunkRecord> records = ZeroRecords(options_.layout, map);
   for (const Range& part :
-       CutAt(file.being_stored().Runs(0, kAll, false), options_.layout.chunk_size, kMaxInlineRecord)) {
-    std::string bytes = JoinSegments(file.being_stored().Collect(part.begin, part.end), part.size());
-    RETURN_IF_ERROR(add(InlineRecord(part.begin, std::move(bytes)), part));
+       CutAt(map.Runs(0, map.end(), /*zeros=*/false), options_.layout.chunk_size, kMaxInlineRecord))
+    records.push_back(InlineRecord(part.begin, JoinSegments(map.Collect(part.begin, part.end), part.size())));
+  return CommitInBatches(file, records);
+}
+
+// The records must not refer to objects, because a failure deletes only those of the current batch.
+Status FileFlusher::CommitInBatches(DirtyFile& file, std::span<meta::ChunkRecord> records) {
+  while (!records.empty()) {
+    const auto batch = records.first(std::min(records.size(), kMaxRecordsPerAppend));
+    RETURN_IF_ERROR(
+        CommitFile({&file, {std::make_move_iterator(batch.begin()), std::make_move_iterator(batch.end())}}));
+    records = records.subspan(batch.size());
   }
-  return CommitRecords(file, std::move(records), std::move(done));
+  return {};
 }
 
 // Uploads the planned objects in parallel, and commits them in order as they finish. Returns the number of
@@ -236,12 +216,9 @@ Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const Planne
     if (!failure.ok() || end - next < at_least) return;
     const bool late = plan.size() > 1 && clock_.Steady() - uploads[next].began > options_.max_commit_delay;
     std::vector<meta::ChunkRecord> records;
-    std::vector<Range> done;
-    for (; !late && next < end; ++next) {
+    for (; !late && next < end; ++next)
       std::ranges::move(*uploads[next].records, std::back_inserter(records));
-      std::ranges::copy(plan[next].parts, std::back_inserter(done));
-    }
-    failure = CommitRecords(file, std::move(records), std::move(done));
+    if (!records.empty()) failure = CommitFile({&file, std::move(records)});
     if (late || !failure.ok()) stop = true;
   };
   upload_pool_.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
@@ -258,18 +235,10 @@ Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const Planne
 }
 
 Status FileFlusher::StoreObjects(DirtyFile& file) {
-  constexpr uint64_t kAll = ~uint64_t{0};
-  const auto zeros =
-      CutAt(file.being_stored().Runs(0, kAll, true), options_.layout.chunk_size, options_.layout.chunk_size);
-  const auto plan = PlanObjects(options_.layout, file.being_stored().Runs(0, kAll, false));
-  for (size_t i = 0; i < zeros.size(); i += kMaxRecordsPerAppend) {
-    const std::vector<Range> part(
-        zeros.begin() + static_cast<ptrdiff_t>(i),
-        zeros.begin() + static_cast<ptrdiff_t>(std::min(zeros.size(), i + kMaxRecordsPerAppend)));
-    std::vector<meta::ChunkRecord> records;
-    for (const Range& range : part) records.push_back(ZeroRecord(range));
-    RETURN_IF_ERROR(CommitRecords(file, std::move(records), part));
-  }
+  const DirtyMap& map = file.being_stored();
+  auto zeros = ZeroRecords(options_.layout, map);
+  const auto plan = PlanObjects(options_.layout, map.Runs(0, map.end(), /*zeros=*/false));
+  RETURN_IF_ERROR(CommitInBatches(file, zeros));
   size_t round_objects = kMaxObjectsPerRound;
   for (size_t first = 0; first < plan.size();) {
     size_t last = first, records_planned = 0;
@@ -285,22 +254,22 @@ Status FileFlusher::StoreObjects(DirtyFile& file) {
   return {};
 }
 
-Status FileFlusher::CommitRecords(DirtyFile& file, std::vector<meta::ChunkRecord> records,
-                                  std::vector<Range> done) {
-  if (records.empty()) return {};
+Status FileFlusher::CommitFile(PendingCommit commit) {
   std::vector<PendingCommit> stored;
-  stored.push_back({&file, std::move(records), std::move(done)});
+  stored.push_back(std::move(commit));
   return Commit(std::move(stored)).front();
 }
 
 std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
   std::vector<Status> statuses(stored.size(), Status(Code::kNotFound));
   std::vector<std::vector<meta::ChunkRecord>> objects_put(stored.size());
+  std::vector<std::vector<Range>> ranges(stored.size());
   std::vector<meta::AppendRequest> files, sent;  // `sent` has no records.
   std::vector<size_t> positions;                 // The index in `stored` of each entry of `files`.
   uint64_t inline_records = 0;
   for (size_t i = 0; i < stored.size(); ++i) {
     auto& records = stored[i].records;
+    for (const auto& r : records) ranges[i].push_back({r.offset, r.end()});
     std::ranges::copy_if(records, std::back_inserter(objects_put[i]), &meta::ChunkRecord::in_object);
     meta::AppendRequest request{.inode = stored[i].file->inode,
                                 .base_fingerprint = stored[i].base_fingerprint};
@@ -323,9 +292,9 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
     // The other files of a pack are not at fault, so they are retried at once.
     if (failure.code() == Code::kFenced && !wanted()) failure = Code::kBusy;
     for (size_t k = 0; k < positions.size(); ++k) {
-      const PendingCommit& commit = stored[positions[k]];
-      commit.file->EndCommit(sent[k], appended && (*appended)[k] ? &*(*appended)[k] : nullptr);
-      statuses[positions[k]] = appended ? FinishCommit(commit, (*appended)[k]) : failure;
+      DirtyFile& file = *stored[positions[k]].file;
+      file.EndCommit(sent[k], appended && (*appended)[k] ? &*(*appended)[k] : nullptr);
+      statuses[positions[k]] = appended ? FinishCommit(file, ranges[positions[k]], (*appended)[k]) : failure;
     }
     if (failure.ok()) counters_.inline_records.fetch_add(inline_records, std::memory_order_relaxed);
   }
@@ -346,8 +315,8 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
 
 // Frees the memory of the data whose records have been committed. Data that can never be committed would
 // occupy the write cache permanently, so it is discarded, and the flush ends as for a deleted file.
-Status FileFlusher::FinishCommit(const PendingCommit& stored, const ChunkIndex::Appended& appended) {
-  DirtyFile& file = *stored.file;
+Status FileFlusher::FinishCommit(DirtyFile& file, std::span<const Range> ranges,
+                                 const ChunkIndex::Appended& appended) {
   {
     MutexLock lock(file.mu);
     if (!appended) {
@@ -359,10 +328,10 @@ Status FileFlusher::FinishCommit(const PendingCommit& stored, const ChunkIndex::
       return Code::kNotFound;
     }
     const uint64_t before = file.flushing.bytes();
-    for (const Range& range : stored.done) file.flushing.Remove(range.begin, range.end, nullptr);
+    for (const Range& range : ranges) file.flushing.Remove(range.begin, range.end, nullptr);
     counters_.flushing_bytes -= before - file.flushing.bytes();
   }
-  compactor_.OnRecordsAppended(file.inode, appended->loads);
+  compactor_.OnRecordsAppended(file.inode, appended->chunks);
   return {};
 }
 

@@ -11,13 +11,9 @@
 #include <vector>
 
 #include "client/data/budget.h"
-#include "client/data/chunk_index.h"
 #include "client/data/compactor.h"
-#include "client/data/data_counters.h"
-#include "client/data/data_options.h"
-#include "client/data/file_table.h"
+#include "client/data/data_part.h"
 #include "client/data/flush_queue.h"
-#include "client/data/object_io.h"
 #include "client/data/object_plan.h"
 #include "client/data/workers.h"
 
@@ -27,18 +23,17 @@ namespace curvefs::data {
 struct PendingCommit {
   DirtyFile* file = nullptr;
   std::vector<meta::ChunkRecord> records;
-  std::vector<Range> done;                   // The ranges of `flushing` that the records cover.
   std::optional<uint64_t> base_fingerprint;  // The precondition of the commit; see meta::AppendRequest.
 };
 
-// Returns a record that makes `range` read as zeros.
-meta::ChunkRecord ZeroRecord(Range range);
+// Returns the records for the ranges of `map` that read as zeros.
+std::vector<meta::ChunkRecord> ZeroRecords(const Layout& layout, const DirtyMap& map);
 
 // Thread-safe. The constructor's arguments must outlive it.
-class FileFlusher {
+class FileFlusher : private DataPart {
  public:
-  FileFlusher(const DataOptions& options, ChunkIndex& index, ObjectIo& io, Budget& budget, FlushQueue& queue,
-              Compactor& compactor, DataCounters& counters);
+  FileFlusher(const DataPart& shared, Budget& budget, FlushQueue& queue, Compactor& compactor)
+      : DataPart(shared), budget_(budget), queue_(queue), compactor_(compactor) {}
 
   // Acquires flush_mu and runs a complete flush. The Packer calls the following steps itself.
   Status FlushFile(const FilePtr& file, FlushMode mode);
@@ -64,19 +59,15 @@ class FileFlusher {
   Status StoreObjects(DirtyFile& file) CURVEFS_REQUIRES(file.flush_mu);
   Result<size_t> PutAndCommit(DirtyFile& file, std::span<const PlannedObject> plan)
       CURVEFS_REQUIRES(file.flush_mu);
-  Status CommitRecords(DirtyFile& file, std::vector<meta::ChunkRecord> records, std::vector<Range> done)
+  Status CommitInBatches(DirtyFile& file, std::span<meta::ChunkRecord> records)
       CURVEFS_REQUIRES(file.flush_mu);
-  Status FinishCommit(const PendingCommit& stored, const ChunkIndex::Appended& appended);
+  Status CommitFile(PendingCommit commit);
+  Status FinishCommit(DirtyFile& file, std::span<const Range> ranges, const ChunkIndex::Appended& appended);
 
-  const DataOptions& options_;
-  ChunkIndex& index_;
-  ObjectIo& io_;
   Budget& budget_;
   FlushQueue& queue_;
   Compactor& compactor_;
-  DataCounters& counters_;
-  Clock& clock_ = Clock::System();
-  Workers upload_pool_;
+  Workers upload_pool_{options_.put_threads, "cfs-put"};
 };
 
 }  // namespace curvefs::data

@@ -32,20 +32,16 @@ Result<bool> Packer::PrepareMember(Member* member) {
   const auto small = flusher_.MergeSmallFile(*file, &member->stored);
   if (!small) return Fail(flusher_.EndFlush(file, small.error()));
   if (*small) return true;
-  constexpr uint64_t kAll = ~uint64_t{0};
-  member->parts = CutAt(file->being_stored().Runs(0, kAll, false), options_.layout.chunk_size,
-                        options_.layout.block_size);
-  const auto zeros =
-      CutAt(file->being_stored().Runs(0, kAll, true), options_.layout.chunk_size, options_.layout.chunk_size);
+  const DirtyMap& map = file->being_stored();
+  member->parts =
+      CutAt(map.Runs(0, map.end(), /*zeros=*/false), options_.layout.chunk_size, options_.layout.block_size);
+  member->stored.records = ZeroRecords(options_.layout, map);
   for (const Range& part : member->parts) member->bytes += part.size();
-  if (member->parts.size() + zeros.size() > kMaxPartsPerFile ||
+  if (member->parts.size() + member->stored.records.size() > kMaxPartsPerFile ||
       member->bytes > PackThreshold(options_.layout)) {
     RETURN_IF_ERROR(flusher_.EndFlush(file, flusher_.StoreFlushing(*file, FlushMode::kAll)));
     return false;
   }
-  for (const Range& part : zeros) member->stored.records.push_back(ZeroRecord(part));
-  member->stored.done = zeros;
-  std::ranges::copy(member->parts, std::back_inserter(member->stored.done));
   return true;
 }
 

@@ -4,20 +4,16 @@
 
 #include <vector>
 
-#include "client/data/chunk_index.h"
 #include "client/data/circuit_breaker.h"
-#include "client/data/data_options.h"
+#include "client/data/data_part.h"
 #include "client/data/file_flusher.h"
-#include "client/data/file_table.h"
-#include "client/data/object_io.h"
 
 namespace curvefs::data {
 
 // Thread-safe. The constructor's arguments must outlive it.
-class Packer {
+class Packer : private DataPart {
  public:
-  Packer(const DataOptions& options, ChunkIndex& index, ObjectIo& io, FileFlusher& flusher)
-      : options_(options), index_(index), io_(io), flusher_(flusher) {}
+  Packer(const DataPart& shared, FileFlusher& flusher) : DataPart(shared), flusher_(flusher) {}
 
   // Flushes the small files among `all`. Files of different partitions never share a pack. Returns the files
   // that the caller must flush individually: those that are large, are locked by another thread, failed, or
@@ -30,9 +26,6 @@ class Packer {
   Status PutPack(std::vector<Member>& members);
   void StorePack(std::vector<Member> members, std::vector<FilePtr>* left);
 
-  const DataOptions& options_;
-  ChunkIndex& index_;
-  ObjectIo& io_;
   FileFlusher& flusher_;
 };
 

@@ -37,7 +37,7 @@ class PackTest : public testing::Test {
     }
   }
   void ExpectAllReadable() {
-    cache_->DropClean();
+    cache_->read_cache().Clear();
     for (const auto& [file, bytes] : expected_) {
       auto list = cache_->Read(InodeId(file), 0, bytes.size(), bytes.size(), nullptr);
       ASSERT_TRUE(list.has_value()) << list.error().ToString();
@@ -65,7 +65,7 @@ TEST_F(PackTest, ManySmallFilesNeedFewObjectsAndCommits) {
   Start();
   for (uint64_t file = 1; file <= 3000; ++file) Write(file, 4096);
   ASSERT_TRUE(cache_->FlushAll().ok());
-  EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache_->dirty_bytes(), 0u);
   EXPECT_LE(StoredObjects(), 4u) << "12 MB";
   EXPECT_LE(index_.append_calls(), 4u);
   ExpectAllReadable();
@@ -92,7 +92,7 @@ TEST_F(PackTest, BackgroundFlushCreatesPacks) {
   options_.flush_age = std::chrono::milliseconds(400);
   Start();
   for (uint64_t file = 1; file <= 60; ++file) Write(file, 100'000);
-  while (cache_->stats().dirty_bytes > 0) std::this_thread::yield();
+  while (cache_->dirty_bytes() > 0) std::this_thread::yield();
   EXPECT_LE(StoredObjects(), 30u);
   ExpectAllReadable();
 }
@@ -119,10 +119,10 @@ TEST_F(PackTest, FailedPutLeavesAllFilesDirty) {
   objects_.SetFaults({.put_fails = 1});
   EXPECT_EQ(cache_->FlushAll().code(), Code::kIo);
   ExpectAllReadable();
-  EXPECT_GT(cache_->stats().dirty_bytes, 0u);
+  EXPECT_GT(cache_->dirty_bytes(), 0u);
   objects_.SetFaults({});
   EXPECT_TRUE(cache_->FlushAll().ok());
-  EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache_->dirty_bytes(), 0u);
   ExpectAllReadable();
 }
 
@@ -152,7 +152,7 @@ TEST_F(PackTest, DeletedFilesDoNotAffectOthersInPack) {
   for (uint64_t file : {5, 6}) index_.Remove(InodeId(file));
   ASSERT_TRUE(cache_->FlushAll().ok());
   EXPECT_EQ(StoredObjects(), 1u) << "the second pack is unreferenced and must be deleted";
-  EXPECT_EQ(cache_->stats().dirty_bytes, 0u);
+  EXPECT_EQ(cache_->dirty_bytes(), 0u);
 }
 
 TEST_F(PackTest, StagedFilesMoveToOnePack) {
@@ -204,7 +204,7 @@ TEST_F(PackTest, StagedDataIsBoundedDuringOutage) {
   EXPECT_GT(staged, options_.staged_total);
   EXPECT_LE(staged, 2 * options_.staged_total);
   objects_.SetFaults({});
-  EXPECT_TRUE(test::Eventually([&] { return cache_->stats().compactions > 0; }));
+  EXPECT_TRUE(test::Eventually([&] { return cache_->counters().compactions.load() > 0; }));
   ASSERT_TRUE(cache_->FlushAll().ok());
   ExpectAllReadable();
 }
@@ -296,7 +296,7 @@ TEST_F(PackTest, ReadsInCreationOrderPrefetchNextPacks) {
   ASSERT_NO_FATAL_FAILURE(StoreInTens(100, 20'000));
   ASSERT_EQ(StoredObjects(), 10u);
   auto read = [&](uint64_t file) { ASSERT_TRUE(cache_->Read(InodeId(file), 0, 20'000, 20'000, nullptr)); };
-  auto cached = [&] { return cache_->stats().read_cache_bytes / 200'000; };
+  auto cached = [&] { return cache_->read_cache().bytes() / 200'000; };
   for (uint64_t file = 80; file > 60; --file) read(file);
   for (uint64_t file = 1; file <= 12; ++file) read(file);
   while (cached() < 8) std::this_thread::yield();
@@ -344,7 +344,7 @@ TEST_F(PackTest, NewPackSurvivesLostCommitReply) {
   index_.LoseReplies(Code::kIo);
   EXPECT_EQ(cache_->Repack().code(), Code::kIo);
   index_.LoseReplies(Code::kOk);
-  cache_->DropClean();
+  cache_->read_cache().Clear();
   ExpectAllReadable();
 }
 
@@ -452,7 +452,7 @@ TEST_F(FlushFilesTest, RunBetweenFlushesExcludesFlushes) {
   std::thread flusher;
   EXPECT_TRUE(cache_->RunBetweenFlushes(kInode, [&] {
     flusher = std::thread([&] { EXPECT_TRUE(cache_->Flush(kInode, false).ok()); });
-    EXPECT_EQ(cache_->stats().flushing_bytes, 0u);
+    EXPECT_EQ(cache_->counters().flushing_bytes.load(), 0u);
     return true;
   }));
   objects_.AwaitBlockedPuts(1);

@@ -6,12 +6,8 @@
 #include <map>
 #include <vector>
 
-#include "client/data/chunk_index.h"
 #include "client/data/compactor.h"
-#include "client/data/data_counters.h"
-#include "client/data/data_options.h"
-#include "client/data/file_table.h"
-#include "client/data/object_io.h"
+#include "client/data/data_part.h"
 #include "client/data/read_stream.h"
 #include "common/base/buffer.h"
 #include "common/base/clock.h"
@@ -20,16 +16,9 @@
 namespace curvefs::data {
 
 // Thread-safe. The constructor's arguments must outlive it.
-class Reader {
+class Reader : private DataPart {
  public:
-  Reader(const DataOptions& options, ChunkIndex& index, const FileTable& files, ObjectIo& io,
-         Compactor& compactor, DataCounters& counters)
-      : options_(options),
-        index_(index),
-        files_(files),
-        io_(io),
-        compactor_(compactor),
-        counters_(counters) {}
+  Reader(const DataPart& shared, Compactor& compactor) : DataPart(shared), compactor_(compactor) {}
 
   // See DataCache::Read.
   Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
@@ -45,13 +34,7 @@ class Reader {
   void ReadAhead(InodeId inode, Range range, ReadStream& stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);
 
-  const DataOptions& options_;
-  ChunkIndex& index_;
-  const FileTable& files_;
-  ObjectIo& io_;
   Compactor& compactor_;
-  DataCounters& counters_;
-  Clock& clock_ = Clock::System();
 
   // The pack that was read last, and the first and last inode that were read from it in order. Races between
   // readers only affect read-ahead.

@@ -61,7 +61,7 @@ Status Repacker::Add(Batch more, Batch* batch, std::vector<ChunkKey>* left) {
 
 Status Repacker::Collect(InodeId inode, std::vector<meta::ChunkRecord> records,
                          const std::function<bool(const meta::ChunkRecord&)>& select, Batch* batch) {
-  ChunkIndex::Replacement replacement{.inode = inode};
+  meta::ReplaceRequest replacement{.inode = inode};
   for (auto& r : records) {
     if (!select(r)) continue;
     if (batch->size + r.len > options_.layout.block_size || batch->records >= kMaxRecordsMoved) break;
@@ -80,7 +80,7 @@ Status Repacker::Collect(InodeId inode, std::vector<meta::ChunkRecord> records,
 Status Repacker::Store(Batch batch, std::vector<ChunkKey>* left) {
   if (batch.chunks.empty()) return {};
   std::vector<ChunkKey> unchanged;
-  auto chunk_of = [this](const ChunkIndex::Replacement& c) {
+  auto chunk_of = [this](const meta::ReplaceRequest& c) {
     return ChunkKey(c.inode, options_.layout.ChunkOf(c.before.front().offset));
   };
   std::ranges::transform(batch.chunks, std::back_inserter(unchanged), chunk_of);
@@ -104,15 +104,15 @@ Status Repacker::Store(Batch batch, std::vector<ChunkKey>* left) {
 
 // Commits the new records of `moved`, whose data is concatenated in the object `stored`. On entry,
 // `unchanged` lists the chunks of `moved` in the same order. Removes those that were replaced or deleted.
-Status Repacker::ReplaceRecords(std::vector<ChunkIndex::Replacement> moved, const meta::ChunkRecord& stored,
+Status Repacker::ReplaceRecords(std::vector<meta::ReplaceRequest> moved, const meta::ChunkRecord& stored,
                                 std::vector<ChunkKey>* unchanged) {
   std::vector<FilePtr> files;
   std::vector<std::unique_lock<FlushLock>> locks;
-  std::vector<ChunkIndex::Replacement> chunks;
+  std::vector<meta::ReplaceRequest> chunks;
   std::vector<ChunkKey> attempted, others;
   meta::ChunkRecord next = stored;
   for (size_t i = 0; i < moved.size(); ++i) {
-    ChunkIndex::Replacement& c = moved[i];
+    meta::ReplaceRequest& c = moved[i];
     for (auto& r : c.after) r = NextPartRecord(&next, {r.offset, r.end()});
     const bool locked_already = !files.empty() && files.back()->inode == c.inode;
     if (!locked_already) {

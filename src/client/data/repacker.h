@@ -7,11 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/data/chunk_index.h"
-#include "client/data/data_counters.h"
-#include "client/data/data_options.h"
-#include "client/data/file_table.h"
-#include "client/data/object_io.h"
+#include "client/data/data_part.h"
 #include "common/base/buffer.h"
 
 namespace curvefs::data {
@@ -20,25 +16,19 @@ namespace curvefs::data {
 using ChunkKey = std::pair<InodeId, uint32_t>;
 
 // Thread-safe. The constructor's reference arguments must outlive it.
-class Repacker {
+class Repacker : private DataPart {
  public:
   // The records that will move to one new pack, and their data.
   struct Batch {
-    std::vector<ChunkIndex::Replacement> chunks;  // The records in `after` do not name an object yet.
+    std::vector<meta::ReplaceRequest> chunks;  // The records in `after` do not name an object yet.
     BufferList bytes;
     uint64_t size = 0;
     size_t records = 0;
   };
 
   // Repack returns early once `stopping` returns true.
-  Repacker(const DataOptions& options, ChunkIndex& index, FileTable& files, ObjectIo& io,
-           DataCounters& counters, std::function<bool()> stopping)
-      : options_(options),
-        index_(index),
-        files_(files),
-        io_(io),
-        counters_(counters),
-        stopping_(std::move(stopping)) {}
+  Repacker(const DataPart& shared, std::function<bool()> stopping)
+      : DataPart(shared), stopping_(std::move(stopping)) {}
 
   // Moves the live data of underused packs to new packs. Returns the first error.
   Status Repack();
@@ -54,14 +44,9 @@ class Repacker {
   Status Store(Batch batch, std::vector<ChunkKey>* left = nullptr);
 
  private:
-  Status ReplaceRecords(std::vector<ChunkIndex::Replacement> moved, const meta::ChunkRecord& stored,
+  Status ReplaceRecords(std::vector<meta::ReplaceRequest> moved, const meta::ChunkRecord& stored,
                         std::vector<ChunkKey>* unchanged);
 
-  const DataOptions& options_;
-  ChunkIndex& index_;
-  FileTable& files_;
-  ObjectIo& io_;
-  DataCounters& counters_;
   const std::function<bool()> stopping_;
 };
 

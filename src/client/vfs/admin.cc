@@ -97,10 +97,10 @@ std::string Admin::StatsText() {
   line("vfs_bytes_written", c.bytes_written.load(std::memory_order_relaxed));
   line("vfs_inodes_referenced", c.nodes.size());
   line("vfs_lost_paths", c.syncer.ListLosses().size());
-  data::DataStats d = c.data.stats();
-  line("data_dirty_bytes", d.dirty_bytes);
+  const data::DataCounters& d = c.data.counters();
+  line("data_dirty_bytes", c.data.dirty_bytes());
   line("data_flushing_bytes", d.flushing_bytes);
-  line("data_read_cache_bytes", d.read_cache_bytes);
+  line("data_read_cache_bytes", c.data.read_cache().bytes());
   line("data_read_bytes", d.read_bytes);
   line("data_read_hits", d.read_hits);
   line("data_read_misses", d.read_misses);

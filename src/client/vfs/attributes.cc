@@ -272,8 +272,7 @@ Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   VfsCore& c = *core_;
   c.Count(Call::kGetStatFs);
   // Read before the usage, so that data stored in between is not missed.
-  const data::DataStats stats = c.data.stats();
-  const uint64_t dirty_bytes = stats.dirty_bytes + stats.flushing_bytes;
+  const uint64_t dirty_bytes = c.data.unstored_bytes();
   ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
   ASSIGN_OR_RETURN(const client::MetaUsage usage, c.meta.quotas().Usage());
   auto left = [](uint64_t limit, uint64_t used) { return limit > used ? limit - used : 0; };

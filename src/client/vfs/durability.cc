@@ -51,8 +51,7 @@ Status VfsCore::StoreForNextHolder(Node& node) {
 }
 
 bool VfsCore::HasSpaceToDefer() const {
-  const data::DataStats stats = data.stats();
-  return stats.dirty_bytes + stats.flushing_bytes <= kMaxDeferredBytes && !data.LacksReservedSpace();
+  return data.unstored_bytes() <= kMaxDeferredBytes && !data.LacksReservedSpace();
 }
 
 bool VfsCore::TryDefer(InodeId id) {

@@ -395,9 +395,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(*node));
     uint64_t grown = offset + len > inode.length ? offset + len - std::max(offset, inode.length) : 0;
     ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
-    const data::DataStats stats = c.data.stats();
-    if (grown > 0 && grown + stats.dirty_bytes + stats.flushing_bytes > space.free_bytes)
-      return Code::kNoSpace;
+    if (grown > 0 && grown + c.data.unstored_bytes() > space.free_bytes) return Code::kNoSpace;
   }
   auto r = zero && keep_size ? c.meta.GetInode(id)
                              : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});

@@ -231,7 +231,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
                          .trash = c.deletions.Describe(caller, new_parent, new_name)};
   ASSIGN_OR_RETURN(const auto reply, c.RetryAfterLoss([&](const auto& no_loss) -> Result<meta::RenameReply> {
     // A refusal is counted before it frees its memory, so the order of these checks matters.
-    if (c.AnyDirty() || c.data.stats().refusals > 0 || c.nodes.has_losses()) {
+    if (c.AnyDirty() || c.data.counters().refusals > 0 || c.nodes.has_losses()) {
       // The rename itself reports a bad path, with the right precedence.
       const Status prepared = c.PrepareRename(request);
       if (!IsBadPath(prepared)) RETURN_IF_ERROR(prepared);

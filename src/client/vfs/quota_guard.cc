@@ -27,9 +27,8 @@ Result<bool> QuotaGuard::MayBuffer(Node& node, uint64_t length, uint64_t end) {
   ASSIGN_OR_RETURN(const int64_t headroom, meta_.quotas().HeadroomBytes(node.id));
   uint64_t admitted_end = end + kMaxCreditBytes;
   if (headroom != kUnlimitedHeadroom) {
-    const data::DataStats stats = data_.stats();  // Any of the buffered data may count toward the same quota.
-    const int64_t left =
-        std::max<int64_t>(headroom, 0) - static_cast<int64_t>(stats.dirty_bytes + stats.flushing_bytes);
+    // Any of the buffered data may count toward the same quota.
+    const int64_t left = std::max<int64_t>(headroom, 0) - static_cast<int64_t>(data_.unstored_bytes());
     admitted_end =
         length + static_cast<uint64_t>(std::clamp<int64_t>(left / kHeadroomDivisor, 0, kMaxCreditBytes));
   }

@@ -236,10 +236,7 @@ struct VfsCore final : Appender::Target {
   bool ReleaseLocks(Node& node, const std::function<bool(const meta::FileLock&)>& which);
   void NoteLocks(Node& node, HandleId acquired_by = 0);
   // Returns whether any file has dirty data. For MakeEntry(), call it before reading the inode.
-  bool AnyDirty() const {
-    data::DataStats s = data.stats();
-    return s.dirty_bytes + s.flushing_bytes > 0 || appender.any();
-  }
+  bool AnyDirty() const { return data.unstored_bytes() > 0 || appender.any(); }
   // Returns an Entry and takes its reference. `maybe_dirty` means that a flush may have committed a new
   // length since `inode` was read.
   Entry MakeEntry(meta::Inode inode, bool maybe_dirty);

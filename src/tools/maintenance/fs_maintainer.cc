@@ -46,14 +46,12 @@ class FsMaintainer::Index final : public data::ChunkIndex {
     return Fail(Code::kReadOnly);
   }
 
-  Result<std::vector<Status>> Replace(std::vector<Replacement> chunks) override {
-    std::vector<meta::ReplaceRequest> requests;
+  Result<std::vector<Status>> Replace(std::vector<meta::ReplaceRequest> chunks) override {
     uint64_t bytes = 0;
-    for (Replacement& chunk : chunks) {
+    for (const meta::ReplaceRequest& chunk : chunks) {
       for (const meta::ChunkRecord& record : chunk.after) bytes += record.len;
-      requests.push_back({chunk.inode, std::move(chunk.before), std::move(chunk.after)});
     }
-    auto statuses = meta_.ReplaceChunks(requests);
+    auto statuses = meta_.ReplaceChunks(chunks);
     if (statuses)
       owner_.counters_.rewrites += static_cast<uint64_t>(std::ranges::count_if(*statuses, &Status::ok));
     owner_.counters_.rewritten_bytes += bytes;
