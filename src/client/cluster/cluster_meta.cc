@@ -35,7 +35,8 @@ Result<std::unique_ptr<ClusterMeta>> ClusterMeta::Open(ClusterMetaOptions option
 }
 
 ClusterMeta::ClusterMeta(ClusterMetaOptions options)
-    : context_{.fs = options.client.fs, .hash_seed = options.routes.hash_seed},
+    : MetaClient(this),
+      context_{.fs = options.client.fs, .hash_seed = options.routes.hash_seed},
       router_(WithLockHandler(std::move(options), [this](const meta::LockedBy& by, int round) {
         return transactions_.WaitForLock(by, round);
       })) {}
@@ -67,11 +68,6 @@ Status ClusterMeta::Sync() {
     if (Status s = session->meta->delegations().Sync(/*urgent=*/true); first.ok()) first = std::move(s);
   }
   return first;
-}
-
-Status ClusterMeta::SyncPartition(PartitionId partition, bool urgent) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-  return session->meta->delegations().Sync(urgent);
 }
 
 Result<Layout> ClusterMeta::FetchLayout() {
@@ -317,83 +313,13 @@ Result<meta::Inode> ClusterMeta::CreateOpen(const meta::CreateOp& request) {
   return session->meta->CreateOpen(request);
 }
 
-// ---- Open files, locks and leases
+// ---- File data
 
-Duration ClusterMeta::AttrTtl(const meta::Inode& inode) {
-  const auto session = router_.SessionFor(inode.id);
-  return session ? (*session)->meta->AttrTtl(inode) : Duration();
-}
-
-Duration ClusterMeta::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
-  const auto session = router_.SessionFor(dir);
-  return session ? (*session)->meta->NameTtl(dir, name, inode) : Duration();
-}
-
-bool ClusterMeta::IsDelegated(InodeId inode) {
-  const auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->delegations().Covers(inode);
-}
-
-bool ClusterMeta::DeferData(InodeId file, std::optional<uint64_t> version) {
-  // With a limit, close(2) must be able to report that the data does not fit. A tenant must be able to return
-  // its delegations while the store is unreachable.
-  if (quotas_.limits().any() || confined_) return false;
-  const auto session = router_.SessionFor(file);
-  return session && (*session)->meta->delegations().DeferData(file, version);
-}
-
-bool ClusterMeta::IsDataDeferred(InodeId file) {
-  const auto session = router_.SessionFor(file);
-  return session && (*session)->meta->delegations().IsDataDeferred(file);
-}
-
-Status ClusterMeta::NoteAccess(InodeId inode, Timestamp time) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->NoteAccess(inode, time);
-}
 Result<std::vector<meta::ChunkRecord>> ClusterMeta::GetChunkRecords(InodeId inode, uint64_t offset,
                                                                     uint64_t len) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
   return session->meta->GetChunkRecords(inode, offset, len);
 }
-Result<meta::Inode> ClusterMeta::OpenInode(InodeId inode) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->OpenInode(inode);
-}
-void ClusterMeta::NoteClosed(InodeId inode) {
-  if (auto session = router_.SessionFor(inode)) (*session)->meta->NoteClosed(inode);
-}
-Status ClusterMeta::SetLock(InodeId inode, const meta::FileLock& lock) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->SetLock(inode, lock);
-}
-Result<std::optional<meta::FileLock>> ClusterMeta::LockConflict(InodeId inode, const meta::FileLock& wanted) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->LockConflict(inode, wanted);
-}
-Result<std::vector<ListedLock>> ClusterMeta::ListLocks(InodeId inode) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  return session->meta->locks().List(inode);
-}
-bool ClusterMeta::HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-  auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->locks().Holds(inode, which);
-}
-bool ClusterMeta::HasLostLock(InodeId inode) {
-  auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->locks().HasLost(inode);
-}
-Status ClusterMeta::CheckLocks(InodeId inode) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(inode));
-  const auto fence = session->meta->SessionFor(inode);
-  return fence ? Status() : fence.error();
-}
-bool ClusterMeta::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-  auto session = router_.SessionFor(inode);
-  return session && (*session)->meta->locks().Release(inode, which);
-}
-
-// ---- File data
 
 Result<std::vector<Result<meta::AppendReply>>> ClusterMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {

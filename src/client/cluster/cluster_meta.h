@@ -44,6 +44,9 @@ class ClusterMeta final : public MetaClient {
   void SetConfined(bool confined) { confined_ = confined; }
   // Leaves the repacking of underused packs to a maintenance service, or resumes it.
   void PauseRepacking(bool paused) { repacking_paused_ = paused; }
+  // With a limit, close(2) must be able to report that the data does not fit. A tenant must be able to return
+  // its delegations while the store is unreachable.
+  bool MayDeferData() const { return !quotas_.limits().any() && !confined_; }
   const meta::FsContext& context() const { return context_; }
   TransactionClient& transactions() { return transactions_; }
   PartitionRouter& router() { return router_; }
@@ -58,7 +61,6 @@ class ClusterMeta final : public MetaClient {
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& request) override;
-  Status NoteAccess(InodeId inode, Timestamp time) override;
 
   Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
                                                          uint64_t len) override;
@@ -71,30 +73,9 @@ class ClusterMeta final : public MetaClient {
   std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override;
   Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override;
 
-  Result<meta::Inode> OpenInode(InodeId inode) override;
-  void NoteClosed(InodeId inode) override;
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request) override;
-  bool shared() const override { return true; }
-  Duration AttrTtl(const meta::Inode& inode) override;
-  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
-  bool IsDelegated(InodeId inode) override;
-  bool DeferData(InodeId file, std::optional<uint64_t> version) override;
-  bool IsDataDeferred(InodeId file) override;
-  void HandleDeferredData(DeferredDataHandler handler) override {
-    router_.HandleDeferredData(std::move(handler));
-  }
-  void WatchAttributes(AttributeWatcher watcher) override { router_.WatchAttributes(std::move(watcher)); }
-  void WatchLosses(LossWatcher watcher) override { router_.WatchLosses(std::move(watcher)); }
-  Status SetLock(InodeId inode, const meta::FileLock& lock) override;
-  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
-  Result<std::vector<ListedLock>> ListLocks(InodeId inode) override;
-  bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
-  bool HasLostLock(InodeId inode) override;
-  Status CheckLocks(InodeId inode) override;
-  bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override;
   void ReleaseOrphan(InodeId) override {}
   Status Sync() override;
-  Status SyncPartition(PartitionId partition, bool urgent) override;
   ClusterQuotas& quotas() override { return quotas_; }
   std::string StatsText() override;
 

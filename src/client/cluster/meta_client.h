@@ -1,12 +1,12 @@
-// The metadata service as a mount sees it. MetaClient offers five narrow interfaces; code that needs only
-// one of them should depend on that one. fs::LocalMeta implements it on the copyset in the same process, and
-// ClusterMeta by routing to metaservers.
+// The metadata service as a mount sees it. fs::LocalMeta implements MetaClient on the copyset in the same
+// process, and ClusterMeta by routing to metaservers. SnapshotMeta adds the read-only views to either.
 //
 // All methods are thread-safe and block until the operation is acknowledged. An acknowledged mutation is not
 // necessarily durable; see MetaClient::Sync.
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -24,7 +24,7 @@
 
 namespace curvefs::client {
 
-// Executes the operations that have a descriptor (meta/model/ops/operations.h) and tracks open inodes.
+// Executes the operations that have a descriptor (meta/model/ops/operations.h).
 class NamespaceClient {
  public:
   virtual ~NamespaceClient() = default;
@@ -59,71 +59,17 @@ class NamespaceClient {
   // Creates a directory in the given partition, regardless of its parent's partition.
   virtual Result<meta::Inode> CreateIn(PartitionId, const meta::CreateOp& op) { return Execute(op); }
 
-  // Sets the access time after a read. Other mounts may see the update late, and a crash may lose it.
-  virtual Status NoteAccess(InodeId inode, Timestamp time) {
-    auto updated = Execute(meta::SetAttrOp{.inode = inode, .atime = time, .touch_atime = true});
-    return updated ? Status() : updated.error();
-  }
-
-  // Registers one open of an inode, so that it is not purged if another mount removes its last name. Returns
-  // kStale if it is already gone. Each successful call must be matched by NoteClosed.
-  virtual Result<meta::Inode> OpenInode(InodeId inode) { return GetInode(inode); }
-  // Creates a file and opens it like OpenInode. With an empty name, the file is an orphan (O_TMPFILE).
+  // Creates a file and opens it like MetaClient::OpenInode. With an empty name, the file is an orphan
+  // (O_TMPFILE).
   virtual Result<meta::Inode> CreateOpen(const meta::CreateOp& op) = 0;
-  virtual void NoteClosed(InodeId) {}
   // Reports that this mount no longer has the orphan open, so that it can be purged in the background.
   virtual void ReleaseOrphan(InodeId inode) = 0;
-};
-
-// Reads and commits the chunk records that map file data to objects. See meta/model/ops/file_data.h for the
-// rules.
-class ExtentClient {
- public:
-  virtual ~ExtentClient() = default;
-
-  // Returns the records that overlap [offset, offset + len).
-  virtual Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
-                                                                 uint64_t len) = 0;
-  virtual Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
-      const std::vector<meta::AppendRequest>& requests) = 0;
-  virtual Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) = 0;
-  // Returns the next few packs of which less than half is in use, as candidates for repacking.
-  virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
-  // Allocates `n` consecutive object ids and returns the first.
-  virtual Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) = 0;
 };
 
 struct ListedLock {
   meta::FileLock lock;
   std::string client;              // The description of its session; see meta/proto/client_id.h.
   std::optional<Duration> waited;  // Set if the lock is only requested.
-};
-
-// Advisory file locks across mounts. The defaults suit a file system with a single mount, where the kernel's
-// own locks are enough.
-class LockClient {
- public:
-  virtual ~LockClient() = default;
-
-  // Acquires, converts or releases a lock without waiting. Returns kWouldBlock if another owner holds a
-  // conflicting lock, and kNoMemory if there are too many locks.
-  virtual Status SetLock(InodeId, const meta::FileLock&) { return Code::kNotSupported; }
-  // Returns a lock that conflicts with the given one, if any (F_GETLK).
-  virtual Result<std::optional<meta::FileLock>> LockConflict(InodeId, const meta::FileLock&) {
-    return Fail(Code::kNotSupported);
-  }
-  // Returns the holders and the waiters of the file's locks, on all mounts.
-  virtual Result<std::vector<ListedLock>> ListLocks(InodeId) { return Fail(Code::kNotSupported); }
-  // Returns whether this mount holds a lock on the file that matches the predicate.
-  virtual bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
-  // Returns whether this mount has lost a lock on the file, which its owner still relies on. Sends no
-  // request.
-  virtual bool HasLostLock(InodeId) { return false; }
-  // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
-  virtual bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&) { return false; }
-  // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released
-  // nor reacquired it. The file's data must not be modified in that state. Sends no request.
-  virtual Status CheckLocks(InodeId) { return {}; }
 };
 
 // The usage of a whole file system.
@@ -195,11 +141,11 @@ struct AttributeWatcher {
   // become visible before the callback returns. An empty span means all inodes.
   std::function<void(std::span<const InodeId>)> changed;
   // Returns true if none of the names is cached. Otherwise the mutation waits until the watcher calls `done`,
-  // from another thread, or until the time from CoherenceClient::NameTtl has passed.
+  // from another thread, or until the time from MetaClient::NameTtl has passed.
   std::function<bool(const NameRecall&, std::function<void()> done)> names_recalled;
 };
 
-// Commits the current dirty data of files whose commit is deferred (CoherenceClient::DeferData), and returns
+// Commits the current dirty data of files whose commit is deferred (MetaClient::DeferData), and returns
 // those for which that failed. `urgent` means that a caller or another mount is waiting. It runs on a thread
 // of the client, and may block and call the client.
 using DeferredDataHandler = std::function<std::vector<InodeId>(std::span<const InodeId> files, bool urgent)>;
@@ -217,35 +163,77 @@ struct SessionLoss {
 // neither block nor call the client.
 using LossWatcher = std::function<void(const SessionLoss&)>;
 
-// Reports how long cached metadata stays valid while other mounts modify the file system.
-class CoherenceClient {
- public:
-  virtual ~CoherenceClient() = default;
+class ClusterMeta;
+struct CopysetSession;
 
+// The methods that are not virtual concern the mount's session with the inode's copyset. There is no such
+// session for a standalone file system, or for an inode of a snapshot.
+class MetaClient : public NamespaceClient {
+ public:
+  explicit MetaClient(ClusterMeta* cluster = nullptr) : cluster_(cluster) {}
+  ClusterMeta* cluster() const { return cluster_; }  // Null for a standalone file system.
+
+  // Sets the access time after a read. Other mounts may see the update late, and a crash may lose it.
+  Status NoteAccess(InodeId inode, Timestamp time);
+  // Registers one open of an inode, so that it is not purged if another mount removes its last name. Returns
+  // kStale if it is already gone. Each successful call must be matched by NoteClosed.
+  Result<meta::Inode> OpenInode(InodeId inode);
+  void NoteClosed(InodeId inode);
+
+  // ---- The chunk records that map file data to objects. See meta/model/ops/file_data.h for the rules.
+  // Returns the records that overlap [offset, offset + len).
+  virtual Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                                 uint64_t len) = 0;
+  virtual Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) = 0;
+  virtual Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) = 0;
+  // Returns the next few packs of which less than half is in use, as candidates for repacking.
+  virtual std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) = 0;
+  // Allocates `n` consecutive object ids and returns the first.
+  virtual Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) = 0;
+
+  // ---- Advisory locks across mounts. A standalone file system does not support them.
+  // Acquires, converts or releases a lock without waiting. Returns kWouldBlock if another owner holds a
+  // conflicting lock, and kNoMemory if there are too many locks.
+  Status SetLock(InodeId, const meta::FileLock&);
+  // Returns a lock that conflicts with the given one, if any (F_GETLK).
+  Result<std::optional<meta::FileLock>> LockConflict(InodeId, const meta::FileLock&);
+  // Returns the holders and the waiters of the file's locks, on all mounts.
+  Result<std::vector<ListedLock>> ListLocks(InodeId);
+  // Returns whether this mount holds a lock on the file that matches the predicate.
+  bool HoldsLock(InodeId, const std::function<bool(const meta::FileLock&)>&);
+  // Returns whether this mount has lost a lock on the file, which its owner still relies on. Sends no
+  // request.
+  bool HasLostLock(InodeId);
+  // Releases this mount's locks on the file that match the predicate. Returns whether there were any.
+  bool ReleaseLocks(InodeId, const std::function<bool(const meta::FileLock&)>&);
+  // Returns kFenced if this mount has lost a write lock on the file and the lock's owner has neither released
+  // nor reacquired it. The file's data must not be modified in that state. Sends no request.
+  Status CheckLocks(InodeId);
+
+  // ---- How long cached metadata stays valid while other mounts modify the file system
   // Whether other mounts may modify the file system. The other methods matter only if they may.
-  virtual bool shared() const { return false; }
+  bool shared() const { return cluster_ != nullptr && !IsSnapshotInode(root()); }
   // Returns how much longer these attributes stay valid, unless the watcher is notified about the inode or
   // has been since they were requested. Zero means that they must not be cached.
-  virtual Duration AttrTtl(const meta::Inode&) { return Duration(); }
+  Duration AttrTtl(const meta::Inode&);
   // Given (directory, name, inode), returns how much longer the name refers to that inode, unless the watcher
   // is notified about it or has been since it was looked up. Zero means that it must not be cached.
-  virtual Duration NameTtl(InodeId, std::string_view, InodeId) { return Duration(); }
+  Duration NameTtl(InodeId, std::string_view, InodeId);
   // Sets the watcher. Passing an empty one removes it and waits for running callbacks.
-  virtual void WatchAttributes(AttributeWatcher) {}
+  void WatchAttributes(AttributeWatcher);
 
   // Returns whether a delegation covers the inode, so that its mutations probably need no round trip.
-  virtual bool IsDelegated(InodeId) { return false; }
+  bool IsDelegated(InodeId);
   // Tries to make the file's current dirty data count as complete without storing it now. If this returns
   // true, the handler stores it shortly, and before any other mount can access the file. With `version`, it
   // fails if Inode::version differs. Never blocks. The caller must keep flushes of the file from running.
-  virtual bool DeferData(InodeId, std::optional<uint64_t> /*version*/) { return false; }
-  virtual bool IsDataDeferred(InodeId) { return false; }
+  bool DeferData(InodeId, std::optional<uint64_t> version);
+  bool IsDataDeferred(InodeId);
   // Sets the handler. Passing an empty one removes it and waits for running callbacks.
-  virtual void HandleDeferredData(DeferredDataHandler) {}
-};
+  void HandleDeferredData(DeferredDataHandler);
 
-class MetaClient : public NamespaceClient, public ExtentClient, public LockClient, public CoherenceClient {
- public:
+  // ---- Quotas and durability
   // The quotas of the live file system. Do not pass it an inode of a snapshot.
   virtual QuotaClient& quotas() = 0;
   // Like the methods of quotas(), for any inode that this client has returned.
@@ -257,11 +245,17 @@ class MetaClient : public NamespaceClient, public ExtentClient, public LockClien
   virtual Status Sync() = 0;
   // Like Sync, but does not wait for the copysets of other partitions. Unless it is `urgent`, it waits for
   // the regular batches and packs instead of cutting them short.
-  virtual Status SyncPartition(PartitionId, bool /*urgent*/) { return Sync(); }
+  Status SyncPartition(PartitionId partition, bool urgent);
   // Sets the watcher. Passing null removes it and waits for a running call.
-  virtual void WatchLosses(LossWatcher) {}
+  void WatchLosses(LossWatcher watcher);
   // Returns counters for the statistics file, one "name value" pair per line.
   virtual std::string StatsText() = 0;
+
+ private:
+  // Returns null if the inode has no session.
+  Result<std::shared_ptr<CopysetSession>> SessionFor(InodeId inode);
+
+  ClusterMeta* const cluster_;
 };
 
 }  // namespace curvefs::client

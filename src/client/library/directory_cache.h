@@ -2,7 +2,7 @@
 // last component of its path. An entry also records that the client's user may search all directories on the
 // path.
 //
-// It follows the rules of the kernel's caches (client::CoherenceClient): an entry expires with the leases
+// It follows the rules of the kernel's caches (client::MetaClient): an entry expires with the leases
 // that it was derived from, and is invalidated before a recall is acknowledged. Invalidation is coarse: any
 // change, in any client of the process, drops all entries. They are cheap to rebuild from the metadata cache.
 //

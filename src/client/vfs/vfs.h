@@ -202,7 +202,7 @@ class KernelCache {
 
   // Records that these attributes are about to be sent to the kernel, and returns how long it may cache them.
   virtual Duration AttrTtl(const meta::Inode& inode) = 0;
-  // Returns how long the name of `inode` in `dir` may be cached; see CoherenceClient::NameTtl.
+  // Returns how long the name of `inode` in `dir` may be cached; see MetaClient::NameTtl.
   virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
   // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
   virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;

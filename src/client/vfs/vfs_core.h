@@ -224,7 +224,7 @@ struct VfsCore final : Appender::Target {
   // Call before releasing a write lock. Discards what cannot be stored, because it could later overwrite the
   // next holder's writes.
   Status StoreForNextHolder(Node& node);
-  // Tries to defer the commit of the file's dirty data; see CoherenceClient::DeferData.
+  // Tries to defer the commit of the file's dirty data; see MetaClient::DeferData.
   bool TryDefer(InodeId id);
   bool HasSpaceToDefer() const;
   void RecordSessionLoss(const client::SessionLoss& loss);

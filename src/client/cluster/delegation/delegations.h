@@ -84,7 +84,7 @@ class Delegations {
   Result<bool> TryRead(InodeId subject, ReadIf condition,
                        const std::function<void(const meta::Reader&)>& read);
 
-  // These implement the methods of CoherenceClient with similar names. The first two return nullopt if no
+  // These implement the methods of MetaClient with similar names. The first two return nullopt if no
   // delegation covers the inode or the directory.
   std::optional<Duration> AttrTtl(InodeId inode);
   std::optional<Duration> NameTtl(InodeId dir, std::string_view name, InodeId inode);

@@ -31,9 +31,9 @@ class HeldLocks {
   Status Set(InodeId inode, const meta::FileLock& lock);
   // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
-  Result<std::vector<ListedLock>> List(InodeId inode);  // See LockClient::ListLocks.
+  Result<std::vector<ListedLock>> List(InodeId inode);  // See MetaClient::ListLocks.
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
-  bool HasLost(InodeId inode);  // See LockClient::HasLostLock.
+  bool HasLost(InodeId inode);  // See MetaClient::HasLostLock.
   // Releases the locks that `which` selects, atomically with respect to Set. Returns whether there were any.
   bool Release(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);
   // Sends all held locks to a new leader. Locks from an expired session are marked as lost instead.

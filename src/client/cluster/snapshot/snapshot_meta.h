@@ -17,7 +17,7 @@ class SnapshotMeta final : public MetaClient {
  public:
   // Both arguments must outlive this object.
   SnapshotMeta(MetaClient& live, SnapshotClient& client)
-      : live_(live), client_(client), reader_(client), root_(live.root()) {}
+      : MetaClient(live.cluster()), live_(live), client_(client), reader_(client), root_(live.root()) {}
 
   // The pairs that have a partition id, in the order of their ids.
   using Part = std::pair<SnapshotId, PartitionId>;
@@ -50,17 +50,8 @@ class SnapshotMeta final : public MetaClient {
   Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& op) override {
     return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateIn(partition, op);
   }
-  Status NoteAccess(InodeId inode, Timestamp time) override {
-    return IsSnapshotInode(inode) ? Status(Code::kReadOnly) : live_.NoteAccess(inode, time);
-  }
-  Result<meta::Inode> OpenInode(InodeId inode) override {
-    return IsSnapshotInode(inode) ? GetInode(inode) : live_.OpenInode(inode);
-  }
   Result<meta::Inode> CreateOpen(const meta::CreateOp& op) override {
     return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateOpen(op);
-  }
-  void NoteClosed(InodeId inode) override {
-    if (!IsSnapshotInode(inode)) live_.NoteClosed(inode);
   }
   void ReleaseOrphan(InodeId inode) override { live_.ReleaseOrphan(inode); }
 
@@ -81,27 +72,6 @@ class SnapshotMeta final : public MetaClient {
                                                 : live_.AllocateObjectIds(partition, n);
   }
 
-  // A file in a snapshot cannot change, so its locks never conflict.
-  Status SetLock(InodeId inode, const meta::FileLock& lock) override {
-    return IsSnapshotInode(inode) ? Status() : live_.SetLock(inode, lock);
-  }
-  Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& lock) override {
-    return IsSnapshotInode(inode) ? std::nullopt : live_.LockConflict(inode, lock);
-  }
-  Result<std::vector<ListedLock>> ListLocks(InodeId inode) override {
-    return IsSnapshotInode(inode) ? std::vector<ListedLock>() : live_.ListLocks(inode);
-  }
-  bool HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
-    return !IsSnapshotInode(inode) && live_.HoldsLock(inode, which);
-  }
-  bool HasLostLock(InodeId inode) override { return !IsSnapshotInode(inode) && live_.HasLostLock(inode); }
-  bool ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) override {
-    return !IsSnapshotInode(inode) && live_.ReleaseLocks(inode, which);
-  }
-  Status CheckLocks(InodeId inode) override {
-    return IsSnapshotInode(inode) ? Status() : live_.CheckLocks(inode);
-  }
-
   QuotaClient& quotas() override { return live_.quotas(); }
   Result<DirUsage> UsageBelow(InodeId dir) override {
     return IsSnapshotInode(dir)
@@ -112,36 +82,10 @@ class SnapshotMeta final : public MetaClient {
     return live_.LimitsAbove(IsSnapshotInode(inode) ? live_.root() : inode);
   }
 
-  bool shared() const override { return !IsSnapshotInode(root_) && live_.shared(); }
-  Duration AttrTtl(const meta::Inode& inode) override {
-    if (IsTrashInode(inode.id)) return {};
-    return IsSnapshotInode(inode.id) ? kSnapshotTtl : live_.AttrTtl(inode);
-  }
-  Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override {
-    return dir == kSnapshotsDirectory || IsTrashInode(inode) ? Duration()
-           : IsSnapshotInode(inode)                          ? kSnapshotTtl
-                                                             : live_.NameTtl(dir, name, inode);
-  }
-  void WatchAttributes(AttributeWatcher watcher) override { live_.WatchAttributes(std::move(watcher)); }
-  bool IsDelegated(InodeId inode) override { return !IsSnapshotInode(inode) && live_.IsDelegated(inode); }
-  bool DeferData(InodeId file, std::optional<uint64_t> version) override {
-    return !IsSnapshotInode(file) && live_.DeferData(file, version);
-  }
-  bool IsDataDeferred(InodeId file) override { return !IsSnapshotInode(file) && live_.IsDataDeferred(file); }
-  void HandleDeferredData(DeferredDataHandler handler) override {
-    live_.HandleDeferredData(std::move(handler));
-  }
-
   Status Sync() override { return live_.Sync(); }
-  Status SyncPartition(PartitionId partition, bool urgent) override {
-    return partition >= kFirstSnapshotPartition ? Status() : live_.SyncPartition(partition, urgent);
-  }
-  void WatchLosses(LossWatcher watcher) override { live_.WatchLosses(std::move(watcher)); }
   std::string StatsText() override { return live_.StatsText(); }
 
  private:
-  static constexpr Duration kSnapshotTtl = std::chrono::hours(1);
-
   // Executes an operation that has an operand in a snapshot.
   template <typename Op>
   Result<typename Op::Reply> Run(const Op& op);

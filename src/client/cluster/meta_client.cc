@@ -1,0 +1,119 @@
+#include "client/cluster/meta_client.h"
+
+#include "client/cluster/cluster_meta.h"
+#include "client/cluster/snapshot/trash_view.h"
+
+namespace curvefs::client {
+
+constexpr Duration kSnapshotTtl = std::chrono::hours(1);
+
+Result<CopysetSessionPtr> MetaClient::SessionFor(InodeId inode) {
+  if (cluster_ == nullptr || IsSnapshotInode(inode)) return nullptr;
+  return cluster_->router().SessionFor(inode);
+}
+
+Status MetaClient::NoteAccess(InodeId inode, Timestamp time) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  if (session) return session->meta->NoteAccess(inode, time);
+  const auto updated = Execute(meta::SetAttrOp{.inode = inode, .atime = time, .touch_atime = true});
+  return updated ? Status() : updated.error();
+}
+
+Result<meta::Inode> MetaClient::OpenInode(InodeId inode) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  return session ? session->meta->OpenInode(inode) : GetInode(inode);
+}
+
+void MetaClient::NoteClosed(InodeId inode) {
+  if (const auto session = SessionFor(inode).value_or(nullptr)) session->meta->NoteClosed(inode);
+}
+
+Status MetaClient::SetLock(InodeId inode, const meta::FileLock& lock) {
+  if (IsSnapshotInode(inode)) return {};  // The file cannot change, so its locks never conflict.
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  return session ? session->meta->SetLock(inode, lock) : Status(Code::kNotSupported);
+}
+
+Result<std::optional<meta::FileLock>> MetaClient::LockConflict(InodeId inode, const meta::FileLock& wanted) {
+  if (IsSnapshotInode(inode)) return std::nullopt;
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  return session ? session->meta->LockConflict(inode, wanted) : Fail(Code::kNotSupported);
+}
+
+Result<std::vector<ListedLock>> MetaClient::ListLocks(InodeId inode) {
+  if (IsSnapshotInode(inode)) return {};
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  return session ? session->meta->locks().List(inode) : Fail(Code::kNotSupported);
+}
+
+bool MetaClient::HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
+  const auto session = SessionFor(inode).value_or(nullptr);
+  return session && session->meta->locks().Holds(inode, which);
+}
+
+bool MetaClient::HasLostLock(InodeId inode) {
+  const auto session = SessionFor(inode).value_or(nullptr);
+  return session && session->meta->locks().HasLost(inode);
+}
+
+Status MetaClient::CheckLocks(InodeId inode) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
+  if (!session) return {};
+  const auto fence = session->meta->SessionFor(inode);
+  return fence ? Status() : fence.error();
+}
+
+bool MetaClient::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
+  const auto session = SessionFor(inode).value_or(nullptr);
+  return session && session->meta->locks().Release(inode, which);
+}
+
+Duration MetaClient::AttrTtl(const meta::Inode& inode) {
+  if (IsSnapshotInode(inode.id)) return IsTrashInode(inode.id) ? Duration() : kSnapshotTtl;
+  const auto session = SessionFor(inode.id).value_or(nullptr);
+  return session ? session->meta->AttrTtl(inode) : Duration();
+}
+
+Duration MetaClient::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
+  if (dir == kSnapshotsDirectory || IsTrashInode(inode)) return {};
+  if (IsSnapshotInode(inode)) return kSnapshotTtl;
+  const auto session = SessionFor(dir).value_or(nullptr);
+  return session ? session->meta->NameTtl(dir, name, inode) : Duration();
+}
+
+bool MetaClient::IsDelegated(InodeId inode) {
+  const auto session = SessionFor(inode).value_or(nullptr);
+  return session && session->meta->delegations().Covers(inode);
+}
+
+bool MetaClient::DeferData(InodeId file, std::optional<uint64_t> version) {
+  if (cluster_ == nullptr || !cluster_->MayDeferData()) return false;
+  const auto session = SessionFor(file).value_or(nullptr);
+  return session && session->meta->delegations().DeferData(file, version);
+}
+
+bool MetaClient::IsDataDeferred(InodeId file) {
+  const auto session = SessionFor(file).value_or(nullptr);
+  return session && session->meta->delegations().IsDataDeferred(file);
+}
+
+Status MetaClient::SyncPartition(PartitionId partition, bool urgent) {
+  if (partition >= kFirstSnapshotPartition) return {};
+  if (cluster_ == nullptr) return Sync();
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, cluster_->router().SessionFor(partition));
+  return session->meta->delegations().Sync(urgent);
+}
+
+void MetaClient::HandleDeferredData(DeferredDataHandler handler) {
+  if (cluster_ != nullptr) cluster_->router().HandleDeferredData(std::move(handler));
+}
+
+void MetaClient::WatchAttributes(AttributeWatcher watcher) {
+  if (cluster_ != nullptr) cluster_->router().WatchAttributes(std::move(watcher));
+}
+
+void MetaClient::WatchLosses(LossWatcher watcher) {
+  if (cluster_ != nullptr) cluster_->router().WatchLosses(std::move(watcher));
+}
+
+}  // namespace curvefs::client
