@@ -14,7 +14,6 @@ namespace {
 constexpr Duration kPartitionDiscoveryInterval = std::chrono::minutes(1);
 constexpr Duration kBusyPartitionDiscoveryInterval = std::chrono::seconds(4);
 constexpr Duration kPackScanInterval = std::chrono::minutes(1);
-constexpr size_t kInodesPerRequest = 1'000;
 constexpr int kMaxLookupRetries = 100;  // For a name that is replaced continuously.
 
 ClusterMetaOptions WithLockHandler(ClusterMetaOptions options,
@@ -235,13 +234,7 @@ class OperationRunner {
     }
     for (auto& [partition, entries] : missing) {
       ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-      for (size_t at = 0; at < entries.size(); at += kInodesPerRequest) {
-        std::vector<InodeId> ids;
-        for (size_t i = at; i < std::min(at + kInodesPerRequest, entries.size()); ++i)
-          ids.push_back(entries[i]->dentry.inode);
-        ASSIGN_OR_RETURN(auto inodes, session->meta->GetInodes(ids));
-        for (size_t i = 0; i < ids.size(); ++i) entries[at + i]->inode = std::move(inodes[i]);
-      }
+      RETURN_IF_ERROR(session->meta->FetchInodes(entries));
     }
     if (skip_delegated) return {};
     // A request for a single inode recalls its delegation.
@@ -371,61 +364,17 @@ Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t 
 // ---- Statistics
 
 std::string ClusterMeta::StatsText() {
-  CopysetClientCounters sum;
-  LeaseCache::Counters leases;
-  DelegationCounters d;
-  size_t open = 0;
   const auto sessions = router_.OpenSessions();
+  CounterSums sums{{"meta_copysets", sessions.size()}, {"meta_partitions", router_.Partitions().size()}};
+  transactions_.AddCounters(sums);
   for (const auto& [id, session] : sessions) {
-    const CopysetClientCounters c = session->client->counters();
-    sum.calls += c.calls;
-    sum.attempts += c.attempts;
-    sum.not_leader += c.not_leader;
-    sum.unavailable += c.unavailable;
-    sum.unknown += c.unknown;
-    sum.sessions += c.sessions;
-    open += session->meta->open_inodes();
-    const LeaseCache::Counters l = session->client->leases().counters();
-    leases.hits += l.hits;
-    leases.misses += l.misses;
-    leases.recalls += l.recalls;
-    leases.entries += l.entries;
-    d += session->meta->delegations().counters();
+    session->client->AddCounters(sums);
+    session->client->leases().AddCounters(sums);
+    session->meta->delegations().AddCounters(sums);
+    sums["meta_open_inodes"] += session->meta->open_inodes();
   }
-  const TransactionClient::Counters t = transactions_.counters();
   std::string text;
-  auto line = [&](const char* name, uint64_t value) { text += fmt::format("meta_{} {}\n", name, value); };
-  line("calls", sum.calls);
-  line("lease_hits", leases.hits);
-  line("lease_misses", leases.misses);
-  line("lease_recalls", leases.recalls);
-  line("lease_entries", leases.entries);
-  line("attempts", sum.attempts);
-  line("not_leader", sum.not_leader);
-  line("unavailable", sum.unavailable);
-  line("unknown", sum.unknown);
-  line("sessions", sum.sessions);
-  line("open_inodes", open);
-  line("copysets", sessions.size());
-  line("partitions", router_.partition_count());
-  line("transactions", t.transactions);
-  line("lock_waits", t.lock_waits);
-  line("transactions_settled", t.resolved);
-  const std::pair<const char*, uint64_t> delegation_lines[] = {
-      {"held", d.held},
-      {"grants", d.grants},
-      {"refusals", d.refusals},
-      {"recalls", d.recalls},
-      {"recall_microseconds", d.recall_time / std::chrono::microseconds(1)},
-      {"operations", d.operations},
-      {"batches", d.batches},
-      {"queued_operations", d.queued_operations},
-      {"queued_bytes", d.queued_bytes},
-      {"deferred_files", d.deferred_files},
-      {"cached_bytes", d.cached_bytes},
-      {"lost_operations", d.lost_operations},
-  };
-  for (const auto& [name, value] : delegation_lines) text += fmt::format("delegation_{} {}\n", name, value);
+  for (const auto& [name, value] : sums) text += fmt::format("{} {}\n", name, value);
   return text;
 }
 

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -162,6 +163,9 @@ struct SessionLoss {
 // Is called before any mutation or sync can observe the loss. It runs under locks of the client, so it must
 // neither block nor call the client.
 using LossWatcher = std::function<void(const SessionLoss&)>;
+
+// The lines of the statistics file, by name. Each session adds its counters to them.
+using CounterSums = std::map<std::string_view, uint64_t>;
 
 class ClusterMeta;
 struct CopysetSession;

@@ -109,11 +109,6 @@ Result<std::vector<Routes::Partition>> PartitionRouter::FetchPartitions() {
   return std::move(routes.partitions);
 }
 
-size_t PartitionRouter::partition_count() {
-  MutexLock lock(mu_);
-  return routes_.partitions.size();
-}
-
 PartitionId PartitionRouter::PartitionForDirectory(InodeId parent) {
   ++placements_;
   MutexLock lock(mu_);
@@ -157,7 +152,6 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
   delegations.timeout = options.timeout;
   options.max_cached_entries = delegations.memory_bytes / LeaseCache::kBytesPerEntry;
   options.copyset = copyset;
-  options.partition = PartitionId(0);  // Requests for another partition name it in their header.
   if (!first) options.open_timeout = kOpenAttemptTimeout;
   if (options_.find) {
     options.find_servers = [this, copyset]() -> Result<std::vector<net::Address>> {

@@ -32,7 +32,7 @@ struct CopysetSession {
 using CopysetSessionPtr = std::shared_ptr<CopysetSession>;
 
 struct RouterOptions {
-  // The template for each copyset's client. The router sets `servers`, `copyset`, `partition` and
+  // The template for each copyset's client. The router sets `servers`, `copyset` and
   // `find_servers`, and calls `on_session` for the first session with each copyset as well.
   CopysetClientOptions client;
   // Its `memory_bytes` is the limit for all cached metadata and queued operations. The router divides it.
@@ -66,7 +66,6 @@ class PartitionRouter {
   std::vector<Routes::Partition> Partitions();
   // Like Partitions, but asks the MDS first. Fails if it does not reply.
   Result<std::vector<Routes::Partition>> FetchPartitions();
-  size_t partition_count();
   // These call the DirectoryPlacer with the current routes.
   PartitionId PartitionForDirectory(InodeId parent);
   void NoteNewDirectory(InodeId dir);

@@ -19,12 +19,6 @@ namespace curvefs::client {
 
 class TransactionClient {
  public:
-  struct Counters {
-    uint64_t transactions = 0;
-    uint64_t lock_waits = 0;  // Times that a request hit a transaction's lock.
-    uint64_t resolved = 0;    // Times that a coordinator was asked to decide a transaction.
-  };
-
   // `router` and `context` must outlive this object.
   TransactionClient(PartitionRouter& router, const meta::FsContext& context);
 
@@ -76,7 +70,11 @@ class TransactionClient {
   // Ends all current and future waits for locks.
   void Stop() { stopped_ = true; }
 
-  Counters counters() const { return {transactions_, lock_waits_, calls_.resolved()}; }
+  void AddCounters(CounterSums& sums) const {
+    sums["meta_transactions"] += transactions_;
+    sums["meta_lock_waits"] += lock_waits_;
+    sums["meta_transactions_settled"] += calls_.resolved();
+  }
 
  private:
   Status RunTransaction(PartitionId coordinator, meta::Guesses guesses,

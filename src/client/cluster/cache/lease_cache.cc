@@ -64,7 +64,7 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
                                                  header.busy_inode_id().end());
   auto busy = [&](InodeId inode) { return busy_inodes.contains(inode.value); };
   const auto cache_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
-    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) Put(inode);
+    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) inodes_[inode.id] = inode;
   };
   const auto names_of = [&](InodeId dir) CURVEFS_REQUIRES(mu_) {
     return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? &directories_[dir] : nullptr;
@@ -152,17 +152,12 @@ std::optional<LeaseCache::Found> LeaseCache::Lookup(InodeId dir, std::string_vie
   auto it = directories_.find(dir);
   if (it == directories_.end() || !Usable(dir)) return std::nullopt;
   auto entry = it->second.names.find(name);
-  if (entry != it->second.names.end())
-    return Found{.inode = entry->second.inode, .remote = entry->second.remote};
+  if (entry != it->second.names.end()) return entry->second;
   if (!it->second.complete) return std::nullopt;
   return Found{};
 }
 
-void LeaseCache::Put(const meta::Inode& inode) {
-  inodes_[inode.id] = inode;
-}
-
-void LeaseCache::PutName(Directory* directory, std::string_view name, const CachedName& cached) {
+void LeaseCache::PutName(Directory* directory, std::string_view name, const Found& cached) {
   names_ += directory->names.insert_or_assign(std::string(name), cached).second ? 1 : 0;
 }
 
@@ -311,7 +306,7 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   }
   for (const proto::Inode& inode : recall.inode()) {
     Drop(InodeId(inode.inode_id()));
-    if (current) Put(FromWire(inode));
+    if (current) inodes_[InodeId(inode.inode_id())] = FromWire(inode);
   }
   for (const uint64_t dir : recall.empty_dir_inode_id()) {
     DropNames(InodeId(dir));
@@ -319,17 +314,12 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   }
   for (const proto::LeaseName& changed : recall.name()) {
     const InodeId dir(changed.dir_inode_id());
-    SlotOf(name_slots_, dir) = sequence_;
-    auto it = directories_.find(dir);
-    if (it == directories_.end()) {
-      if (!current) continue;
-      it = directories_.try_emplace(dir).first;
-    }
     if (!current) {
       DropNames(dir);
       continue;
     }
-    Directory& directory = it->second;
+    SlotOf(name_slots_, dir) = sequence_;
+    Directory& directory = directories_[dir];
     DropPages(&directory);
     if (changed.inode_id() == 0 && directory.complete) {
       names_ -= directory.names.erase(changed.name());
@@ -388,11 +378,12 @@ void LeaseCache::Resume() {
   floor_ = ++sequence_;
 }
 
-LeaseCache::Counters LeaseCache::counters() const {
+void LeaseCache::AddCounters(CounterSums& sums) const {
   MutexLock lock(mu_);
-  Counters c = counters_;
-  c.entries = inodes_.size() + names_ + records_;
-  return c;
+  sums["meta_lease_hits"] += counters_.hits;
+  sums["meta_lease_misses"] += counters_.misses;
+  sums["meta_lease_recalls"] += counters_.recalls;
+  sums["meta_lease_entries"] += inodes_.size() + names_ + records_;
 }
 
 // ---- MutationGuard

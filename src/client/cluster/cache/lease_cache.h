@@ -159,25 +159,16 @@ class LeaseCache {
   void Pause();
   void Resume();
 
-  struct Counters {
-    uint64_t hits = 0, misses = 0;
-    uint64_t recalls = 0;  // Recalls and updates received from the leader.
-    uint64_t entries = 0;  // The current size of the cache.
-  };
-  Counters counters() const;
+  void AddCounters(CounterSums& sums) const;
 
  private:
-  struct CachedName {
-    InodeId inode;
-    bool remote = false;
-  };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view s) const { return std::hash<std::string_view>()(s); }
   };
   struct Directory {
     bool complete = false;  // `names` lists every entry of the directory.
-    std::unordered_map<std::string, CachedName, Hash, std::equal_to<>> names;
+    std::unordered_map<std::string, Found, Hash, std::equal_to<>> names;
     std::vector<std::shared_ptr<const Page>> pages;
   };
   using Slots = std::array<uint64_t, 2048>;  // One value for each hash of an inode id.
@@ -193,8 +184,7 @@ class LeaseCache {
   void DropExtents(InodeId inode) CURVEFS_REQUIRES(mu_);
   void DropEntries() CURVEFS_REQUIRES(mu_);
   void DropLease() CURVEFS_REQUIRES(mu_);
-  void Put(const meta::Inode& inode) CURVEFS_REQUIRES(mu_);
-  void PutName(Directory* directory, std::string_view name, const CachedName& cached) CURVEFS_REQUIRES(mu_);
+  void PutName(Directory* directory, std::string_view name, const Found& cached) CURVEFS_REQUIRES(mu_);
   void PutPage(Directory* directory, const std::shared_ptr<const Page>& page) CURVEFS_REQUIRES(mu_);
   void PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) CURVEFS_REQUIRES(mu_);
   void DropName(InodeId dir, const std::string& name) CURVEFS_REQUIRES(mu_);
@@ -226,7 +216,9 @@ class LeaseCache {
   std::unordered_map<InodeId, std::vector<std::shared_ptr<const Extents>>> extents_ CURVEFS_GUARDED_BY(mu_);
   // The total weight of the cached records; inline data weighs more.
   size_t records_ CURVEFS_GUARDED_BY(mu_) = 0;
-  Counters counters_ CURVEFS_GUARDED_BY(mu_);
+  struct {
+    uint64_t hits = 0, misses = 0, recalls = 0;  // `recalls` includes the updates from the leader.
+  } counters_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::client

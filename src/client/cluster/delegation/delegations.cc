@@ -543,15 +543,20 @@ void Delegations::OnRecall(const proto::LeaseRecall& recall) {
   }
 }
 
-DelegationCounters Delegations::counters() {
+void Delegations::AddCounters(CounterSums& sums) {
   const MutexLock lock(mu_);
-  DelegationCounters counters = counters_;
-  counters.held = state_.delegations().size();
-  counters.queued_operations = state_.queue().size();
-  counters.queued_bytes = state_.queue().weight();
-  counters.deferred_files = state_.queue().deferred_files();
-  counters.cached_bytes = state_.records().bytes();
-  return counters;
+  sums["delegation_held"] += state_.delegations().size();
+  sums["delegation_queued_operations"] += state_.queue().size();
+  sums["delegation_queued_bytes"] += state_.queue().weight();
+  sums["delegation_deferred_files"] += state_.queue().deferred_files();
+  sums["delegation_cached_bytes"] += state_.records().bytes();
+  sums["delegation_grants"] += counters_.grants;
+  sums["delegation_refusals"] += counters_.refusals;
+  sums["delegation_recalls"] += counters_.recalls;
+  sums["delegation_operations"] += counters_.operations;
+  sums["delegation_batches"] += counters_.batches;
+  sums["delegation_lost_operations"] += counters_.lost_operations;
+  sums["delegation_recall_microseconds"] += counters_.recall_time / std::chrono::microseconds(1);
 }
 
 }  // namespace curvefs::client

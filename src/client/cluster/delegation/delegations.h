@@ -44,21 +44,9 @@ struct DelegationOptions {
 };
 
 struct DelegationCounters {
-  // Current values.
-  uint64_t held = 0, queued_operations = 0, queued_bytes = 0, deferred_files = 0, cached_bytes = 0;
   // Totals. `grants` does not count new directories.
   uint64_t grants = 0, refusals = 0, recalls = 0, operations = 0, batches = 0, lost_operations = 0;
   Duration recall_time{};  // From the arrival of a recall to the commit of the return, summed over all.
-
-  DelegationCounters& operator+=(const DelegationCounters& other) {
-    using C = DelegationCounters;
-    for (uint64_t C::* field :
-         {&C::held, &C::queued_operations, &C::queued_bytes, &C::deferred_files, &C::cached_bytes, &C::grants,
-          &C::refusals, &C::recalls, &C::operations, &C::batches, &C::lost_operations})
-      this->*field += other.*field;
-    recall_time += other.recall_time;
-    return *this;
-  }
 };
 
 class Delegations {
@@ -108,7 +96,7 @@ class Delegations {
 
   // Fails the calls that are waiting. Used during shutdown, together with CopysetClient::Stop.
   void Stop();
-  DelegationCounters counters();
+  void AddCounters(CounterSums& sums);
 
  private:
   using Phase = DelegationState::Phase;

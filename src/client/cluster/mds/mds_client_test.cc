@@ -274,7 +274,7 @@ TEST(MdsRoutesTest, FindRootFollowsMovedMetaserver) {
   route = FindRoot(*client, *fs);
   ASSERT_TRUE(route);
   EXPECT_NE(std::ranges::find(route->servers, (net::Address{"127.0.0.1", 22})), route->servers.end());
-  EXPECT_FALSE(RootRoute({}, {}));
+  EXPECT_FALSE(RoutesOf({}, {}));
 }
 
 TEST(Routes, IncludeOnlyRootAndFormattedPartitions) {

@@ -9,21 +9,6 @@
 
 namespace curvefs::client {
 
-namespace {
-
-Status FetchTopology(MdsClient& mds, uint32_t fs, proto::ListPartitionResponse* partitions,
-                     proto::ListTopologyResponse* topology) {
-  proto::ListPartitionRequest request;
-  request.set_fs_id(fs);
-  ASSIGN_OR_RETURN(*partitions,
-                   mds.Call<proto::ListPartitionResponse>("TopologyService/ListPartition", request));
-  ASSIGN_OR_RETURN(*topology, mds.Call<proto::ListTopologyResponse>("TopologyService/ListTopology",
-                                                                    proto::ListTopologyRequest()));
-  return {};
-}
-
-}  // namespace
-
 Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
                         const proto::ListTopologyResponse& topology) {
   std::map<uint32_t, std::string> addresses;
@@ -62,26 +47,19 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
 }
 
 Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs) {
-  proto::ListPartitionResponse partitions;
-  proto::ListTopologyResponse topology;
-  RETURN_IF_ERROR(FetchTopology(mds, fs, &partitions, &topology));
+  proto::ListPartitionRequest request;
+  request.set_fs_id(fs);
+  ASSIGN_OR_RETURN(const auto partitions,
+                   mds.Call<proto::ListPartitionResponse>("TopologyService/ListPartition", request));
+  ASSIGN_OR_RETURN(const auto topology, mds.Call<proto::ListTopologyResponse>("TopologyService/ListTopology",
+                                                                              proto::ListTopologyRequest()));
   return RoutesOf(partitions, topology);
 }
 
-Result<CopysetRoute> RootRoute(const proto::ListPartitionResponse& partitions,
-                               const proto::ListTopologyResponse& topology) {
-  ASSIGN_OR_RETURN(Routes routes, RoutesOf(partitions, topology));
-  const auto root = std::ranges::find(routes.partitions, PartitionId(0), &Routes::Partition::id);
-  return CopysetRoute{.copyset = root->copyset,
-                      .partition = PartitionId(0),
-                      .servers = std::move(routes.copysets[root->copyset])};
-}
-
 Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs) {
-  proto::ListPartitionResponse partitions;
-  proto::ListTopologyResponse topology;
-  RETURN_IF_ERROR(FetchTopology(mds, fs, &partitions, &topology));
-  return RootRoute(partitions, topology);
+  ASSIGN_OR_RETURN(Routes routes, FindRoutes(mds, fs));
+  const auto root = std::ranges::find(routes.partitions, PartitionId(0), &Routes::Partition::id);
+  return CopysetRoute{.copyset = root->copyset, .servers = std::move(routes.copysets[root->copyset])};
 }
 
 }  // namespace curvefs::client

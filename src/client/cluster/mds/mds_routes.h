@@ -42,10 +42,7 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
 // Fetches the partitions and the topology from the MDS, and calls RoutesOf().
 Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs);
 
-// These two are like RoutesOf() and FindRoutes(), but return only the route of partition 0, which holds the
-// root.
-Result<CopysetRoute> RootRoute(const proto::ListPartitionResponse& partitions,
-                               const proto::ListTopologyResponse& topology);
+// Returns the route of partition 0, which holds the root.
 Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs);
 
 }  // namespace curvefs::client

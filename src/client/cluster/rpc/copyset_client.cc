@@ -98,19 +98,18 @@ Status CopysetClient::MalformedReplyError() {
           "cannot parse a reply from a metaserver; check that it runs the same version of CurveFS"};
 }
 
-CopysetClientCounters CopysetClient::counters() {
-  return {.calls = calls_,
-          .attempts = attempts_,
-          .not_leader = not_leader_,
-          .unavailable = unavailable_,
-          .unknown = unknown_,
-          .sessions = sessions_};
+void CopysetClient::AddCounters(CounterSums& sums) const {
+  sums["meta_calls"] += calls_;
+  sums["meta_attempts"] += attempts_;
+  sums["meta_not_leader"] += not_leader_;
+  sums["meta_unavailable"] += unavailable_;
+  sums["meta_unknown"] += unknown_;
+  sums["meta_sessions"] += sessions_;
 }
 
 void CopysetClient::FillHeader(proto::RequestHeader* header) const {
   header->set_fs_id(options_.fs.value);
   header->set_copyset_id(options_.copyset);
-  if (header->partition_id() == 0) header->set_partition_id(options_.partition.value);
   if (!options_.token.empty()) header->set_token(options_.token);
 }
 

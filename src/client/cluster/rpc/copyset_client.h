@@ -35,7 +35,6 @@ struct CopysetClientOptions {
   std::string cluster;                // The cluster's name, or empty.
   uint64_t copyset = 0;
   FsId fs;
-  PartitionId partition;  // For requests whose header does not name one.
   // Returns the current replica addresses. Called, by one thread at a time, when none of the known replicas
   // responds. It may block for several seconds. kStale means that the copyset no longer exists, and fails the
   // waiting call. May be null.
@@ -54,15 +53,6 @@ struct CopysetClientOptions {
   bool leases = true;             // Whether to request read leases and cache replies in the LeaseCache.
   size_t max_cached_entries = LeaseCache::kDefaultMaxEntries;
   Connector connect;  // If null, the client uses the RPC transport.
-};
-
-struct CopysetClientCounters {
-  uint64_t calls = 0;
-  uint64_t attempts = 0;
-  uint64_t not_leader = 0;   // Attempts that reached a follower.
-  uint64_t unavailable = 0;  // Attempts that a leader rejected without executing them.
-  uint64_t unknown = 0;      // Attempts that timed out and may have been executed.
-  uint64_t sessions = 0;     // Sessions opened.
 };
 
 class CopysetClient {
@@ -90,8 +80,8 @@ class CopysetClient {
     }
   }
   // Like Read(), but requests a read lease and caches the reply if the leader grants one. `describe(response,
-  // &facts)` lists what the response proves, which includes a negative lookup. With `within`, the request is
-  // sent in the session even if leases are disabled.
+  // &facts)` runs for every response and lists what it proves, which includes a negative lookup. With
+  // `within`, the request is sent in the session even if leases are disabled.
   template <typename Response, typename Request, typename Describe>
   Result<Response> ReadAndCache(proto::MetaCall call, Request request, Describe describe,
                                 bool within = false) {
@@ -110,11 +100,9 @@ class CopysetClient {
       if (!result.reply) return Fail(result.reply.error());
       Response response;
       if (!response.ParseFromString(*result.reply)) return Fail(MalformedReplyError());
-      if (response.header().lease_epoch() != 0) {
-        LeaseCache::Facts facts;
-        describe(response, &facts);
-        leases_.Insert(ticket, result.attempt, response.header(), facts);
-      }
+      LeaseCache::Facts facts;
+      describe(response, &facts);
+      leases_.Insert(ticket, result.attempt, response.header(), facts);
       if (Status s = StatusOf(response.header()); !s.ok()) return Fail(std::move(s));
       return response;
     }
@@ -222,7 +210,7 @@ class CopysetClient {
 
   // Fails the calls that are waiting, and limits later calls to one attempt. Used during shutdown.
   void Stop();
-  CopysetClientCounters counters();
+  void AddCounters(CounterSums& sums) const;
 
  private:
   struct Ticket {

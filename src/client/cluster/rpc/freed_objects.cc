@@ -39,21 +39,6 @@ std::vector<proto::FreedObject> DeletionDelay::Admit(std::vector<proto::FreedObj
   return std::exchange(held_, {});
 }
 
-FreedObjectsThread::FreedObjectsThread(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
-                                       FreedObjects::Rounds rounds, const std::atomic<bool>& paused)
-    : meta_(meta), freed_(meta, objects, std::move(rounds)), interval_(interval), paused_(paused) {
-  thread_ = std::thread([this] { Run(); });
-}
-
-FreedObjectsThread::~FreedObjectsThread() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-    wake_.NotifyAll();
-  }
-  thread_.join();
-}
-
 Result<size_t> FreedObjects::DeleteSome() {
   size_t deleted = 0;
   Status failure;
@@ -110,25 +95,17 @@ Status FreedObjects::Release(std::span<const proto::FreedObject> freed) {
   return {};
 }
 
-void FreedObjectsThread::Run() {
-  bool fails = false;
-  for (;;) {
-    const Result<size_t> deleted = paused_ ? 0 : freed_.DeleteSome();
-    meta_.RunMaintenance();
-    if (!deleted && !std::exchange(fails, true))
-      LogWarning("failed to delete freed objects; will retry",
-                 {{"fs", meta_.fs()}, {"error", deleted.error()}});
-    if (deleted && std::exchange(fails, false))
-      LogInfo("deletion of freed objects has resumed", {{"fs", meta_.fs()}});
-    MutexLock lock(mu_);
-    // After a failure, pause long enough for another mount to take over.
-    const SteadyTime until =
-        Clock::System().Steady() + (deleted ? interval_ : std::max(interval_, kRetryDelay));
-    // Continue immediately while there is work.
-    while (!stop_ && (!deleted || *deleted == 0) && Clock::System().Steady() < until)
-      wake_.WaitUntil(mu_, until);
-    if (stop_) return;
-  }
+void FreedObjectsThread::RunRound() {
+  // After a failure, pause long enough for another mount to take over.
+  if (retry_at_ && Clock::System().Steady() < *retry_at_) return task_.Schedule();
+  const Result<size_t> deleted = paused_ ? 0 : freed_.DeleteSome();
+  meta_.RunMaintenance();
+  if (!deleted && !retry_at_)
+    LogWarning("failed to delete freed objects; will retry",
+               {{"fs", meta_.fs()}, {"error", deleted.error()}});
+  if (deleted && retry_at_) LogInfo("deletion of freed objects has resumed", {{"fs", meta_.fs()}});
+  retry_at_ = deleted ? std::nullopt : std::optional(Clock::System().Steady() + kRetryDelay);
+  deleted.value_or(0) > 0 ? task_.FlushNow() : task_.Schedule();
 }
 
 }  // namespace curvefs::client

@@ -11,12 +11,11 @@
 #include <functional>
 #include <map>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "client/cluster/cluster_meta.h"
 #include "common/base/clock.h"
-#include "common/base/mutex.h"
+#include "common/base/deferred_task.h"
 #include "common/base/status.h"
 #include "meta/proto/metaserver.pb.h"
 #include "store/object_store.h"
@@ -85,21 +84,22 @@ class FreedObjectsThread {
  public:
   // Checks for freed objects every `interval`, unless `paused`, which must outlive this object, is set.
   FreedObjectsThread(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
-                     FreedObjects::Rounds rounds, const std::atomic<bool>& paused);
-  // Waits for a deletion in progress.
-  ~FreedObjectsThread();
+                     FreedObjects::Rounds rounds, const std::atomic<bool>& paused)
+      : meta_(meta),
+        freed_(meta, objects, std::move(rounds)),
+        paused_(paused),
+        task_(interval, [this] { RunRound(); }) {
+    task_.FlushNow();
+  }
 
  private:
-  void Run();
+  void RunRound();
 
   ClusterMeta& meta_;
   FreedObjects freed_;
-  const Duration interval_;
   const std::atomic<bool>& paused_;
-  Mutex mu_;
-  CondVar wake_;
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;
+  std::optional<SteadyTime> retry_at_;  // Set if the last deletion has failed.
+  DeferredTask task_;
 };
 
 }  // namespace curvefs::client

@@ -307,11 +307,4 @@ std::vector<HeldLock> HeldLocks::All() {
   return all;
 }
 
-size_t HeldLocks::size() {
-  MutexLock guard(mu_);
-  size_t n = 0;
-  for (const auto& [inode, locks] : held_) n += locks.size();
-  return n;
-}
-
 }  // namespace curvefs::client

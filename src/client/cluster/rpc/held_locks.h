@@ -46,8 +46,6 @@ class HeldLocks {
   // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.
   Result<uint64_t> SessionFor(std::span<const InodeId> files);
 
-  size_t size();
-
  private:
   void MarkLost(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(mu_);
   bool ForgetLost(InodeId inode, meta::FileLock lock);

@@ -209,17 +209,20 @@ Result<meta::Inode> RemoteMeta::LookupLocal(InodeId parent, std::string_view nam
   return WithAccessTime(FromWire(response.inode()));
 }
 
-Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId>& inodes) {
+Status RemoteMeta::FetchInodes(std::span<meta::DirEntry* const> entries) {
+  for (; entries.size() > kMaxInodesPerRequest; entries = entries.subspan(kMaxInodesPerRequest))
+    RETURN_IF_ERROR(FetchInodes(entries.first(kMaxInodesPerRequest)));
   proto::GetInodesRequest request;
-  std::vector<meta::Inode> found(inodes.size());
-  for (size_t i = 0; i < inodes.size(); ++i) {
-    if (auto cached = CachedInode(inodes[i])) {
-      ASSIGN_OR_RETURN(found[i], *std::move(cached));
+  std::vector<meta::DirEntry*> missing;
+  for (meta::DirEntry* entry : entries) {
+    if (auto cached = CachedInode(entry->dentry.inode)) {
+      ASSIGN_OR_RETURN(entry->inode, *std::move(cached));
     } else {
-      request.add_inode_id(inodes[i].value);
+      request.add_inode_id(entry->dentry.inode.value);
+      missing.push_back(entry);
     }
   }
-  if (request.inode_id().empty()) return found;
+  if (missing.empty()) return {};
   auto describe = [](const proto::GetInodesResponse& r, LeaseCache::Facts* facts) {
     for (const proto::Inode& inode : r.inode()) {
       if (inode.inode_id() != 0) facts->inodes.push_back(FromWire(inode));
@@ -228,14 +231,12 @@ Result<std::vector<meta::Inode>> RemoteMeta::GetInodes(const std::vector<InodeId
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.ReadAndCache<proto::GetInodesResponse>(MetaCall::kGetInodes, request, describe));
   if (response.inode_size() != request.inode_id_size())
-    return Fail(Code::kIo, "malformed GetInodes reply from the metaserver: wrong number of inodes");
-  int next = 0;
-  for (meta::Inode& inode : found) {
-    if (inode.id || next == response.inode_size()) continue;
-    inode = FromWire(response.inode(next++));
-    access_.Apply(&inode);
+    return {Code::kIo, "malformed GetInodes reply from the metaserver: wrong number of inodes"};
+  for (int i = 0; meta::DirEntry * entry : missing) {
+    entry->inode = FromWire(response.inode(i++));
+    access_.Apply(&entry->inode);
   }
-  return found;
+  return {};
 }
 
 Result<meta::Inode> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
@@ -271,9 +272,8 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
   request.set_with_inodes(with_inodes);
   request.set_with_extents(with_inodes && prefetch_.WantsExtents(Clock::System().Steady()));
   auto page = std::make_shared<LeaseCache::Page>();
-  auto fill_page = [&](const proto::ReadDirResponse& r) {
+  auto describe = [&](const proto::ReadDirResponse& r, LeaseCache::Facts* facts) {
     page->after = cookie;
-    page->entries.clear();
     page->entries.reserve(static_cast<size_t>(r.dentry_size()));
     for (int i = 0; i < r.dentry_size(); ++i) {
       const proto::Dentry& d = r.dentry(i);
@@ -287,10 +287,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
     // The server shortens a page only because of its size; see ReadDirRequest.
     const auto listed = static_cast<uint32_t>(r.dentry_size());
     page->last = listed < std::min(max, kMaxPageEntries) && r.ByteSizeLong() < kFullPageBytes;
-  };
-  auto describe = [&](const proto::ReadDirResponse& r, LeaseCache::Facts* facts) {
     if (!with_inodes || r.inode_size() != r.dentry_size()) return;  // Leases require attributes.
-    fill_page(r);
     facts->page = page;
     facts->page_of = dir;
     AddExtentFacts(r.extents(), facts);
@@ -299,24 +296,7 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
                    copyset_.ReadAndCache<proto::ReadDirResponse>(MetaCall::kReadDir, request, describe));
   if (with_inodes && response.inode_size() != response.dentry_size())
     return Fail(Code::kIo, "malformed ReadDir reply from the metaserver: attributes are missing");
-  if (!with_inodes || response.header().lease_epoch() == 0) fill_page(response);
   return std::shared_ptr<const LeaseCache::Page>(std::move(page));
-}
-
-// The attributes in a cached page may be outdated. Replaces them with current ones.
-Status RemoteMeta::RefreshInodes(std::vector<meta::DirEntry>* page) {
-  std::vector<meta::DirEntry*> unknown;
-  for (meta::DirEntry& entry : *page) {
-    if (entry.inode.id) unknown.push_back(&entry);  // The caller fetches the others.
-  }
-  for (size_t at = 0; at < unknown.size(); at += kMaxInodesPerRequest) {
-    const size_t n = std::min(kMaxInodesPerRequest, unknown.size() - at);
-    std::vector<InodeId> ids;
-    for (size_t i = 0; i < n; ++i) ids.push_back(unknown[at + i]->dentry.inode);
-    ASSIGN_OR_RETURN(auto inodes, GetInodes(ids));
-    for (size_t i = 0; i < n; ++i) unknown[at + i]->inode = std::move(inodes[i]);
-  }
-  return {};
 }
 
 Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
@@ -352,10 +332,14 @@ Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cooki
     if (!listed.empty()) cookie = listed.back().cookie;
     if (page->last && from + n == page->entries.end()) break;
   }
-  if (with_inodes && from_cache) RETURN_IF_ERROR(RefreshInodes(&listed));
-  if (with_inodes && !from_cache) {
-    for (meta::DirEntry& entry : listed) access_.Apply(&entry.inode);
+  if (!with_inodes) return listed;
+  // The attributes in a cached page may be outdated. The caller fetches those that are missing.
+  std::vector<meta::DirEntry*> outdated;
+  for (meta::DirEntry& entry : listed) {
+    if (!from_cache) access_.Apply(&entry.inode);
+    if (from_cache && entry.inode.id) outdated.push_back(&entry);
   }
+  RETURN_IF_ERROR(FetchInodes(outdated));
   return listed;
 }
 
@@ -437,21 +421,19 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchInParts(InodeId inode, u
 
 // Fetches the records with one request, and caches them if the leader grants a lease.
 Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, uint64_t begin, uint64_t end) {
-  auto content = std::make_shared<LeaseCache::Extents>(LeaseCache::Extents{.begin = begin, .end = end});
   auto request = RequestFor<proto::ListChunksRequest>(inode);
-  request.set_offset(content->begin);
-  request.set_len(content->end - content->begin);
+  request.set_offset(begin);
+  request.set_len(end - begin);
   Result<std::vector<meta::ChunkRecord>> result;
   auto describe = [&](const proto::ListChunksResponse& r, LeaseCache::Facts* facts) {
     result = FromWire(inode, r.chunk());
-    if (!result) return;
-    content->records = *result;
-    facts->extents.emplace_back(inode, content);
+    if (!result || r.header().lease_epoch() == 0) return;
+    facts->extents.emplace_back(inode, std::make_shared<LeaseCache::Extents>(begin, end, *result));
     if (r.has_inode()) facts->inodes.push_back(FromWire(r.inode()));
   };
-  ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::ListChunksResponse>(
-                                            MetaCall::kListChunks, request, describe));
-  if (response.header().lease_epoch() == 0) result = FromWire(inode, response.chunk());
+  const auto response =
+      copyset_.ReadAndCache<proto::ListChunksResponse>(MetaCall::kListChunks, request, describe);
+  if (!response) return Fail(response.error());
   if (!result) return Fail(Code::kIo, result.error().message());
   return result;
 }

@@ -48,9 +48,9 @@ class RemoteMeta final {
   Result<meta::Inode> LookupLocal(InodeId parent, std::string_view name, InodeId* remote);
   // An entry whose inode is in another copyset or delegated may have `inode.id` 0.
   Result<std::vector<meta::DirEntry>> List(InodeId dir, uint64_t cookie, uint32_t max, bool with_inodes);
-  // Fetches up to 1,000 inodes. One that this copyset does not have, or that another mount holds, is returned
-  // with id 0.
-  Result<std::vector<meta::Inode>> GetInodes(const std::vector<InodeId>& inodes);
+  // Sets the attributes of the entries. An inode that this copyset does not have, or that another mount
+  // holds, gets id 0.
+  Status FetchInodes(std::span<meta::DirEntry* const> entries);
   // Calls meta::ReserveInode. The inode counts as open until NoteClosed.
   Result<meta::Inode> Reserve(PartitionId partition, uint32_t mode);
 
@@ -175,7 +175,6 @@ class RemoteMeta final {
                                                             bool with_inodes);
   Result<std::vector<meta::ChunkRecord>> FetchInParts(InodeId inode, uint64_t begin, uint64_t end);
   Result<std::vector<meta::ChunkRecord>> FetchRecords(InodeId inode, uint64_t begin, uint64_t end);
-  Status RefreshInodes(std::vector<meta::DirEntry>* page);
   Result<meta::Inode> WithAccessTime(Result<meta::Inode> inode);
 
   CopysetClient& copyset_;

@@ -41,9 +41,7 @@ Result<SpaceService::Lease> ClusterSpace::CurrentLease(PartitionId partition) {
 }
 
 std::vector<PartitionId> ClusterSpace::Partitions() {
-  std::vector<PartitionId> ids;
-  for (const Routes::Partition& partition : meta_.router().Partitions()) ids.push_back(partition.id);
-  return ids;
+  return meta_.KnownPartitions(/*refresh=*/false);
 }
 
 Result<SpaceService::Listing> ClusterSpace::List(PartitionId partition, bool reclaimable, uint64_t owner) {
