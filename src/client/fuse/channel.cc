@@ -19,6 +19,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <fstream>
 #include <vector>
 
 #include "client/fuse/abi.h"
@@ -254,16 +255,8 @@ Status Channel::Unmount(bool lazy) {
   return status;
 }
 
-bool Channel::RaiseReadAhead(uint32_t kib) const {
-  if (device_ == 0) return false;
-  char path[80];
-  std::snprintf(path, sizeof path, "/sys/class/bdi/%u:%u/read_ahead_kb", major(device_), minor(device_));
-  int fd = ::open(path, O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return false;
-  std::string value = std::to_string(kib);
-  bool ok = ::write(fd, value.data(), value.size()) == static_cast<ssize_t>(value.size());
-  ::close(fd);
-  return ok;
+void Channel::RaiseReadAhead(uint32_t kib) const {
+  std::ofstream(fmt::format("/sys/class/bdi/{}:{}/read_ahead_kb", major(device_), minor(device_))) << kib;
 }
 
 }  // namespace curvefs::fuse

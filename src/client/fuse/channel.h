@@ -67,8 +67,8 @@ class Channel {
   // Returns kBusy if the mount is in use. With `lazy`, detaches it now; it ends when its last user closes it.
   Status Unmount(bool lazy);
 
-  // Sets the kernel's read-ahead size, which INIT can only lower. Requires root. Returns false on failure.
-  bool RaiseReadAhead(uint32_t kib) const;
+  // Sets the kernel's read-ahead size, which INIT can only lower. Does nothing without root.
+  void RaiseReadAhead(uint32_t kib) const;
 
  private:
   Channel(Devices devices, std::string mountpoint, uint64_t device);

@@ -35,10 +35,14 @@ void DirectoryAliases::NoteLookup(int fd, InodeId dir, InodeId parent, std::stri
   const Dentry before = known_[dir].dentry;
   ++known_[dir].lookups;
   Put(dir, {parent, std::string(name)});
-  if (before.first == InodeId() || before.first == parent || stop_) return;
-  if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
-  jobs_.push_back({.fd = fd, .dentry = before, .number = ++submitted_});
-  wake_.NotifyOne();
+  if (before.first == InodeId() || before.first == parent || jobs_.stopped()) return;
+  ++submitted_;
+  jobs_.Run([this, fd, before] {
+    InvalidateName(fd, before.first, before.second);
+    const MutexLock finishing(mu_);
+    ++finished_;
+    done_.NotifyAll();
+  });
   if (!WaitFor(submitted_)) overdue_ = true;
 }
 
@@ -49,8 +53,9 @@ void DirectoryAliases::Await() {
 
 bool DirectoryAliases::WaitFor(uint64_t number) {
   const SteadyTime until = Clock::System().Steady() + kMaxInvalidationWait;
-  while (!stop_ && finished_ < number && Clock::System().Steady() < until) done_.WaitUntil(mu_, until);
-  return stop_ || finished_ >= number;
+  while (!jobs_.stopped() && finished_ < number && Clock::System().Steady() < until)
+    done_.WaitUntil(mu_, until);
+  return jobs_.stopped() || finished_ >= number;
 }
 
 void DirectoryAliases::NoteRename(InodeId parent, std::string_view name, InodeId new_parent,
@@ -70,39 +75,6 @@ void DirectoryAliases::Forget(InodeId inode, uint64_t lookups) {
   if (it->second.lookups > 0) return;
   directories_.erase(it->second.dentry);
   known_.erase(it);
-}
-
-size_t DirectoryAliases::size() const {
-  MutexLock lock(mu_);
-  return known_.size();
-}
-
-void DirectoryAliases::Stop() {
-  std::thread thread;
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-    jobs_.clear();
-    wake_.NotifyAll();
-    done_.NotifyAll();
-    thread = std::move(thread_);
-  }
-  if (thread.joinable()) thread.join();
-}
-
-void DirectoryAliases::Main() {
-  RelockableMutexLock lock(mu_);
-  for (;;) {
-    while (!stop_ && jobs_.empty()) wake_.Wait(mu_);
-    if (stop_) return;
-    const Job job = std::move(jobs_.front());
-    jobs_.pop_front();
-    lock.Unlock();
-    InvalidateName(job.fd, job.dentry.first, job.dentry.second);
-    lock.Lock();
-    finished_ = job.number;
-    done_.NotifyAll();
-  }
 }
 
 }  // namespace curvefs::fuse

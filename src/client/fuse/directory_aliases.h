@@ -13,13 +13,12 @@
 #pragma once
 
 #include <atomic>
-#include <deque>
 #include <map>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 
+#include "client/fuse/job_queue.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
 
@@ -28,8 +27,6 @@ namespace curvefs::fuse {
 // Thread-safe. Uses a few hundred bytes for each directory that the kernel has cached.
 class DirectoryAliases {
  public:
-  ~DirectoryAliases() { Stop(); }
-
   // Call before replying with an entry for `dir`. Counts one lookup reference, and invalidates the old
   // dentry through `fd` if the parent has changed.
   void NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name);
@@ -41,18 +38,11 @@ class DirectoryAliases {
   void AwaitOverdue() {
     if (overdue_.load(std::memory_order_relaxed)) Await();
   }
-  size_t size() const;
 
-  // Joins the thread, which unblocks at the latest when the FUSE connection ends. Idempotent.
-  void Stop();
+  void Stop() { jobs_.Stop(); }
 
  private:
   using Dentry = std::pair<InodeId, std::string>;
-  struct Job {
-    int fd;
-    Dentry dentry;
-    uint64_t number;
-  };
   struct Known {
     Dentry dentry;  // Empty if unknown.
     uint64_t lookups = 0;
@@ -61,17 +51,14 @@ class DirectoryAliases {
   InodeId RemoveDentry(const Dentry& dentry) CURVEFS_REQUIRES(mu_);
   void Await();
   bool WaitFor(uint64_t number) CURVEFS_REQUIRES(mu_);
-  void Main();
 
-  mutable Mutex mu_;
-  CondVar wake_, done_;
+  Mutex mu_;
+  CondVar done_;
   std::map<InodeId, Known> known_ CURVEFS_GUARDED_BY(mu_);
   std::map<Dentry, InodeId> directories_ CURVEFS_GUARDED_BY(mu_);
-  std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   uint64_t submitted_ CURVEFS_GUARDED_BY(mu_) = 0, finished_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::atomic<bool> overdue_{false};
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;  // Started on first use, under `mu_`.
+  JobQueue jobs_{/*max_threads=*/1};
 };
 
 }  // namespace curvefs::fuse

@@ -88,8 +88,7 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   Duration AttrTtl(const meta::Inode&) override { return attr_ttl; }
   Duration NameTtl(InodeId, std::string_view, InodeId) override { return attr_ttl; }
   void WatchAttributes(client::AttributeWatcher w) override { watcher = std::move(w); }
-  void WatchDirectories(std::function<void(InodeId)>) override {}
-  void WatchNames(std::function<void(InodeId, std::string_view)>) override {}
+  void WatchExternalChanges(std::function<void(InodeId, std::string_view)>) override {}
   void NoteExternalChange(InodeId, std::string_view) override {}
 };
 

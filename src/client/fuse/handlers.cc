@@ -217,10 +217,8 @@ void Handlers::On(Exchange& x, const Release& op) {
 }
 
 void Handlers::On(Exchange& x, const Flush& op) {
-  if (!options_.flush_on_close && !options_.shared) {
-    x.reply.Error(ENOSYS);  // The kernel then stops sending FLUSH.
-    return;
-  }
+  if (!options_.flush_on_close && !options_.shared)
+    return x.reply.Error(ENOSYS);  // The kernel then stops sending FLUSH.
   const Status s = vfs_.Flush(x.request.inode, op.handle);
   if (options_.shared && vfs_.ReleaseLocks(x.request.inode, op.lock_owner)) locks_.Wake();
   if (options_.shared) closing_.MarkClosing(x.request.inode, op.handle, ClosingHandles::kAfterFlush);
@@ -230,10 +228,7 @@ void Handlers::On(Exchange& x, const Flush& op) {
 // Advisory locks. Unless the file system is shared, the kernel manages them.
 
 void Handlers::On(Exchange& x, const GetLock& op) {
-  if (!options_.shared) {
-    x.reply.Error(ENOSYS);
-    return;
-  }
+  if (!options_.shared) return x.reply.Error(ENOSYS);
   const auto closing = closing_.List(x.request.inode);
   auto held = vfs_.LockConflict(x.request.inode, op.lock);
   if (held && *held && !closing.empty()) {
@@ -253,10 +248,7 @@ void Handlers::On(Exchange& x, const GetLock& op) {
 }
 
 void Handlers::On(Exchange& x, const SetLock& op) {
-  if (!options_.shared) {
-    x.reply.Error(ENOSYS);
-    return;
-  }
+  if (!options_.shared) return x.reply.Error(ENOSYS);
   closing_.Track(x.request.inode, op.handle);
   // Listed before the attempt, because a RELEASE may complete between the conflict and its report.
   const auto closing = closing_.List(x.request.inode, /*except=*/op.handle);
@@ -280,10 +272,7 @@ void Handlers::On(Exchange& x, const Fsync& op) {
 
 void Handlers::On(Exchange& x, const ControlIoctl& op) {
   const Status s = vfs_.Control(x.request.inode, op.handle, op.part);
-  if (!s.ok()) {
-    x.reply.Error(s.code() == Code::kNotSupported ? ENOTTY : ToErrno(s.code()));
-    return;
-  }
+  if (!s.ok()) return x.reply.Error(s.code() == Code::kNotSupported ? ENOTTY : ToErrno(s.code()));
   x.reply.Structs(fuse_ioctl_out{});
 }
 
@@ -311,10 +300,8 @@ void Handlers::On(Exchange& x, const SetFlags& op) {
   // Kernels before 5.13 forward the ioctl without checking CAP_LINUX_IMMUTABLE.
   if (x.request.caller.uid != 0) return replier_.Fail(x, Code::kNotPermitted);
   const auto set_and_reply = [this, id, op, reply = x.reply] {
-    if (const Status s = vfs_.SetProtection(id, op.protection); !s.ok()) {
-      reply.Error(ToErrno(s.code()));
-      return;
-    }
+    if (const Status s = vfs_.SetProtection(id, op.protection); !s.ok())
+      return reply.Error(ToErrno(s.code()));
     InvalidateAttributes(reply.fd(), ToKernelInode(id));
     reply.Structs(fuse_ioctl_out{});
   };
@@ -330,10 +317,8 @@ void Handlers::On(Exchange& x, const Access&) {
 
 void Handlers::On(Exchange& x, const Fallocate& op) {
   const uint32_t kind = op.mode & ~uint32_t{FALLOC_FL_KEEP_SIZE};
-  if (kind != 0 && kind != FALLOC_FL_ZERO_RANGE && op.mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) {
-    x.reply.Error(EOPNOTSUPP);
-    return;
-  }
+  if (kind != 0 && kind != FALLOC_FL_ZERO_RANGE && op.mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE))
+    return x.reply.Error(EOPNOTSUPP);
   const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, op.mode, op.offset, op.len);
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.

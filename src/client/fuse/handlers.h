@@ -14,12 +14,12 @@ namespace curvefs::fuse {
 // Thread-safe, provided that each thread has its own Workspace. Calls block as long as the Vfs does.
 class Handlers {
  public:
-  // Cache invalidations are sent to `fd`. `vfs` must outlive this object.
-  Handlers(vfs::Vfs& vfs, int fd, HandlerOptions options)
+  // Cache invalidations are sent to `fd`. The references must outlive this object.
+  Handlers(vfs::Vfs& vfs, int fd, const SessionOptions& options)
       : vfs_(vfs),
         options_(options),
         pages_(vfs, fd),
-        recovery_(vfs, pages_, {fd, options.root, options.shared}, options.recovery),
+        recovery_(vfs, pages_, fd, options),
         locks_(vfs, pages_, closing_, unmounted_),
         replier_(vfs.kernel_cache(), fd, options_),
         name_handlers_(vfs, fd, options_, replier_, recovery_) {}
@@ -93,7 +93,7 @@ class Handlers {
   void ReplyXattrValue(const Exchange& x, const Result<std::string>& value, uint32_t size);
 
   vfs::Vfs& vfs_;
-  const HandlerOptions options_;
+  const SessionOptions& options_;
   PageDropper pages_;
   std::atomic<bool> unmounted_{false};
   Recovery recovery_;

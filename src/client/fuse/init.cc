@@ -25,7 +25,7 @@ constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT
 
 }  // namespace
 
-Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy) {
+Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   if (offer.major < FUSE_KERNEL_VERSION || (offer.major == FUSE_KERNEL_VERSION && offer.minor < kOldestMinor))
     return Fail(Code::kUnsupportedVersion,
                 fmt::format("the kernel's FUSE protocol version {}.{} is too old; CurveFS needs 7.28 "
@@ -42,13 +42,13 @@ Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy) {
   }
 
   uint64_t wanted = kWanted;
-  if (policy.writeback_cache) wanted |= FUSE_WRITEBACK_CACHE;
-  if (!policy.posix_acl) wanted &= ~uint64_t{FUSE_POSIX_ACL};
+  if (options.writeback_cache) wanted |= FUSE_WRITEBACK_CACHE;
+  if (!options.mount.default_permissions) wanted &= ~uint64_t{FUSE_POSIX_ACL};  // It would imply them.
   // Let the kernel drop pages when it sees that another mount has changed the mtime or the length.
-  if (policy.shared) wanted = (wanted & ~uint64_t{FUSE_EXPLICIT_INVAL_DATA}) | FUSE_AUTO_INVAL_DATA;
+  if (options.shared) wanted = (wanted & ~uint64_t{FUSE_EXPLICIT_INVAL_DATA}) | FUSE_AUTO_INVAL_DATA;
   // Locks must be visible to other mounts.
-  if (policy.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
-  if (policy.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
+  if (options.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
+  if (options.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
   agreed.flags = offer.flags & wanted;
   agreed.dialect.setxattr_ext = agreed.flags & FUSE_SETXATTR_EXT;
 
@@ -57,7 +57,7 @@ Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy) {
   reply.max_readahead = offer.max_readahead;  // INIT can only lower it; see Channel::RaiseReadAhead().
   reply.max_background = kMaxBackground;
   reply.congestion_threshold = kCongestion;
-  reply.max_write = std::min(policy.max_write, kMaxTransfer);
+  reply.max_write = std::min(options.max_write, kMaxTransfer);
   reply.max_pages = static_cast<uint16_t>((reply.max_write + kPageSize - 1) / kPageSize);
   reply.time_gran = 1;
   return agreed;

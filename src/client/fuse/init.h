@@ -3,6 +3,7 @@
 
 #include "client/fuse/abi.h"
 #include "client/fuse/decode.h"
+#include "client/fuse/options.h"
 #include "common/base/status.h"
 
 namespace curvefs::fuse {
@@ -10,14 +11,6 @@ namespace curvefs::fuse {
 // The limit on background requests (read-ahead and writeback) in flight. The kernel's default of 12 cannot
 // keep eight workers busy.
 inline constexpr uint16_t kMaxBackground = 64;
-
-struct InitPolicy {
-  bool writeback_cache = true;        // The kernel caches written pages and writes them back later.
-  bool cache_directories = true;      // See HandlerOptions.
-  bool shared = false;                // See HandlerOptions.
-  uint32_t max_write = kMaxTransfer;  // In bytes; at most kMaxTransfer.
-  bool posix_acl = true;              // The kernel enforces ACLs. This implies default_permissions.
-};
 
 struct Negotiated {
   fuse_init_out reply{};
@@ -27,6 +20,6 @@ struct Negotiated {
 
 // Enables the wanted features that the kernel offers. Returns kUnsupportedVersion for protocols before 7.28
 // (Linux 4.20).
-Result<Negotiated> Negotiate(const Init& offer, const InitPolicy& policy);
+Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options);
 
 }  // namespace curvefs::fuse

@@ -49,7 +49,7 @@ Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view nam
   if (time == Duration()) return {};
   const SteadyTime now = clock_.Steady();
   const MutexLock lock(mu_);
-  if (stop_ || invalidations_.InvalidatedSince(begun, dir)) return {};
+  if (jobs_.stopped() || invalidations_.InvalidatedSince(begun, dir)) return {};
   if (const auto found = directories_.find(dir);
       found != directories_.end() && now < found->second.contended_until)
     return {};
@@ -68,18 +68,20 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
     const auto found = directories_.find(dir);
     must_expire |= found != directories_.end() && found->second.last_expiry >= now;
   }
-  Job job;
+  std::vector<std::pair<InodeId, std::string>> names;
   for (const auto& [dir, name] : recall.names) {
     invalidations_.Add(dir);
     const auto found = directories_.find(dir);
     if (found == directories_.end()) continue;
     const bool cached = ExpiryOf(dir, name) >= now;
-    if (cached) job.names.emplace_back(dir, name);
+    if (cached) names.emplace_back(dir, name);
     if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
   }
-  if (must_expire || job.names.empty()) return !must_expire;
-  job.done = std::move(done);
-  Post(std::move(job));
+  if (must_expire || names.empty()) return !must_expire;
+  jobs_.Run([this, names = std::move(names), done = std::move(done)] {
+    for (const auto& [dir, name] : names) InvalidateIfCached(dir, name, /*expire_only=*/false);
+    if (done) done();
+  });
   return false;
 }
 
@@ -92,43 +94,14 @@ bool KernelNames::NoteMove(InodeId dir, std::string_view name, InodeId new_dir, 
 }
 
 void KernelNames::Expire(InodeId dir, std::string_view name) {
-  const MutexLock lock(mu_);
-  Post({.names = {{dir, std::string(name)}}, .expire_only = true});
-}
-
-void KernelNames::Post(Job job) {
-  if (stop_) return;
-  if (!std::exchange(started_, true)) thread_ = Thread([this] { Run(); });
-  jobs_.push_back(std::move(job));
-  wake_.NotifyOne();
+  jobs_.Run([this, dir, name = std::string(name)] { InvalidateIfCached(dir, name, /*expire_only=*/true); });
 }
 
 // A name stays recorded until it expires, even after its invalidation. A reply that granted it may still be
 // on its way to the kernel, or a concurrent rename may have moved the dentry here.
-void KernelNames::Run() {
-  RelockableMutexLock lock(mu_);
-  for (;;) {
-    while (!stop_ && jobs_.empty()) wake_.Wait(mu_);
-    if (stop_) return;
-    Job job = std::move(jobs_.front());
-    jobs_.pop_front();
-    const SteadyTime now = clock_.Steady();
-    std::erase_if(job.names, [&](const auto& name)
-                                 CURVEFS_REQUIRES(mu_) { return ExpiryOf(name.first, name.second) < now; });
-    lock.Unlock();
-    for (const auto& [dir, name] : job.names) invalidate_(dir, name, job.expire_only);
-    if (job.done) job.done();
-    lock.Lock();
-  }
-}
-
-void KernelNames::Stop() {
-  {
-    const MutexLock lock(mu_);
-    stop_ = true;
-    wake_.NotifyAll();
-  }
-  thread_.Join();
+void KernelNames::InvalidateIfCached(InodeId dir, std::string_view name, bool expire_only) {
+  if (const MutexLock lock(mu_); ExpiryOf(dir, name) < clock_.Steady()) return;
+  invalidate_(dir, name, expire_only);
 }
 
 }  // namespace curvefs::fuse

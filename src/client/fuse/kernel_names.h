@@ -11,13 +11,13 @@
 
 #include <absl/container/flat_hash_map.h>
 
-#include <deque>
 #include <functional>
 #include <string>
 #include <string_view>
 
 #include "client/cluster/meta_client.h"
 #include "client/fuse/invalidation_log.h"
+#include "client/fuse/job_queue.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
@@ -35,7 +35,6 @@ class KernelNames {
 
   explicit KernelNames(Invalidator invalidate, const Clock& clock = Clock::System())
       : invalidate_(std::move(invalidate)), clock_(clock) {}
-  ~KernelNames() { Stop(); }
 
   // Call at the start of a request, before reading anything for its reply.
   uint64_t Begin() const { return invalidations_.Begin(); }
@@ -52,8 +51,7 @@ class KernelNames {
   // Makes the kernel look the name up again soon. Does not wait.
   void Expire(InodeId dir, std::string_view name);
 
-  // Joins the thread, which unblocks at the latest when the FUSE connection ends. Idempotent.
-  void Stop();
+  void Stop() { jobs_.Stop(); }
 
  private:
   struct Directory {
@@ -61,17 +59,11 @@ class KernelNames {
     SteadyTime last_expiry{};
     SteadyTime contended_until{};
   };
-  struct Job {
-    std::vector<std::pair<InodeId, std::string>> names;
-    bool expire_only = false;
-    std::function<void()> done;
-  };
 
   void Record(InodeId dir, std::string_view name, SteadyTime until) CURVEFS_REQUIRES(mu_);
   SteadyTime ExpiryOf(InodeId dir, std::string_view name) const CURVEFS_REQUIRES(mu_);
   void Prune(SteadyTime now) CURVEFS_REQUIRES(mu_);
-  void Post(Job job) CURVEFS_REQUIRES(mu_);
-  void Run();
+  void InvalidateIfCached(InodeId dir, std::string_view name, bool expire_only);
 
   const Invalidator invalidate_;
   const Clock& clock_;
@@ -81,10 +73,7 @@ class KernelNames {
   SteadyTime last_expiry_ CURVEFS_GUARDED_BY(mu_){};
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
   size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 4096;  // Expired names are removed at this number.
-  CondVar wake_;
-  std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
-  bool started_ CURVEFS_GUARDED_BY(mu_) = false, stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  Thread thread_;  // Started on first use, under `mu_`.
+  JobQueue jobs_{/*max_threads=*/1};
 };
 
 }  // namespace curvefs::fuse

@@ -22,10 +22,7 @@ SteadyTime Now() {
 void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responder reply) {
   MutexLock lock(mu_);
   if (stop_) return;
-  if (std::erase(recent_interrupts_, unique) > 0) {
-    reply.Error(EINTR);
-    return;
-  }
+  if (std::erase(recent_interrupts_, unique) > 0) return reply.Error(EINTR);
   if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
   jobs_.push_back({unique, inode, op, reply, Now() + kFirstPause, kFirstPause});
   wake_.NotifyOne();

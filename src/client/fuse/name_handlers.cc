@@ -35,7 +35,8 @@ void NameHandlers::On(Exchange& x, const Lookup& op) {
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
     const bool cacheable = !vfs_.kernel_cache().MayAppearExternally(x.request.inode, op.name);
-    x.reply.Structs(EncodeNegativeEntry(cacheable ? options_.times : CacheTimes{.entry = {}, .attr = {}}));
+    x.reply.Structs(EncodeNegativeEntry(cacheable ? replier_.CacheTimesWithoutLease()
+                                                  : CacheTimes{.entry = {}, .attr = {}}));
     return;
   }
   // A file handle from outside the mounted directory leads to the root of the file system. The kernel would
@@ -164,13 +165,9 @@ void NameHandlers::On(Exchange& x, const Create& op) {
 
 void NameHandlers::On(Exchange& x, const OpenDir&) {
   // After ENOSYS, the kernel opens all directories without a request and caches their listings.
-  if (options_.cache_directories) {
-    x.reply.Error(ENOSYS);
-    return;
-  }
+  if (options_.cache_directories) return x.reply.Error(ENOSYS);
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return replier_.Fail(x, opened.error());
-  if (opened->attributes_changed) InvalidateAttributes(x.reply.fd(), x.request.inode);
   if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.Release(x.request.inode, opened->handle);
 }
 

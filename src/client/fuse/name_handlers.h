@@ -10,7 +10,7 @@ namespace curvefs::fuse {
 class NameHandlers {
  public:
   // Cache invalidations are sent to `fd`. The references must outlive this object.
-  NameHandlers(vfs::Vfs& vfs, int fd, const HandlerOptions& options, Replier& replier, Recovery& recovery)
+  NameHandlers(vfs::Vfs& vfs, int fd, const SessionOptions& options, Replier& replier, Recovery& recovery)
       : vfs_(vfs), fd_(fd), options_(options), replier_(replier), recovery_(recovery) {}
 
   void On(Exchange& x, const Lookup& op);
@@ -39,7 +39,7 @@ class NameHandlers {
 
   vfs::Vfs& vfs_;
   const int fd_;
-  const HandlerOptions& options_;
+  const SessionOptions& options_;
   Replier& replier_;
   Recovery& recovery_;
   DirectoryAliases aliases_;  // Empty unless the file system is shared.

@@ -11,15 +11,6 @@ void PageDropper::Post(InodeId inode, std::function<void()> reply) {
   });
 }
 
-void PageDropper::Run(Job job) {
-  MutexLock lock(mu_);
-  if (stop_) return;
-  if (threads_.size() <= busy_ + jobs_.size() && threads_.size() < kMaxThreads)
-    threads_.emplace_back([this] { Main(); });
-  jobs_.push_back(std::move(job));
-  wake_.NotifyOne();
-}
-
 void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<void()> reply) {
   Run([this, stale, reply = std::move(reply)] {
     if (stale.ranges.empty()) FlushPages(fd_, stale.inode);
@@ -29,37 +20,6 @@ void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<voi
     vfs_.kernel_cache().NotePagesInvalidated(stale);
     reply();
   });
-}
-
-bool PageDropper::idle() {
-  MutexLock lock(mu_);
-  return jobs_.empty() && busy_ == 0;
-}
-
-void PageDropper::Stop() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-    wake_.NotifyAll();
-  }
-  for (std::thread& thread : threads_) {
-    if (thread.joinable()) thread.join();
-  }
-}
-
-void PageDropper::Main() {
-  for (;;) {
-    RelockableMutexLock lock(mu_);
-    while (!stop_ && jobs_.empty()) wake_.Wait(mu_);
-    if (stop_) return;
-    Job job = std::move(jobs_.front());
-    jobs_.pop_front();
-    ++busy_;
-    lock.Unlock();
-    job();
-    lock.Lock();
-    --busy_;
-  }
 }
 
 }  // namespace curvefs::fuse

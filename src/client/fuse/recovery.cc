@@ -44,7 +44,7 @@ void Recovery::Resume(bool crashed) {
     ++generations_[inode].number;
   }
   // A cluster mount needs no repair, because its kernel caches expire and are revalidated.
-  const bool repair = crashed && !kernel_.shared;
+  const bool repair = crashed && !options_.shared;
   std::vector<InodeId> stale;
   vfs_.Recover(crashed, [&](InodeId inode, uint64_t kernel_length) {
     if (!repair) return;
@@ -54,12 +54,11 @@ void Recovery::Resume(bool crashed) {
   if (!repair) return;
   InvalidateAllNames();
   for (const InodeId id : stale) {
-    const InodeId node = id == kernel_.root ? kRootInode : id;
-    if (!InvalidateAttributes(kernel_.fd, node)) continue;
+    const InodeId node = options_.ToKernelInode(id);
+    if (!InvalidateAttributes(fd_, node)) continue;
     pages_.Post(node, [this, id] {
       // The crash may have undone a truncation.
-      if (const auto inode = vfs_.GetAttr(id); inode && inode->is_file())
-        RaiseLength(kernel_.fd, id, inode->length);
+      if (const auto inode = vfs_.GetAttr(id); inode && inode->is_file()) RaiseLength(fd_, id, inode->length);
     });
   }
 }
@@ -77,7 +76,7 @@ bool Recovery::ReplaceIfShorter(InodeId id, uint64_t kernel_length) {
 }
 
 void Recovery::InvalidateAllNames() {
-  if (InvalidateEveryName(kernel_.fd)) return;
+  if (InvalidateEveryName(fd_)) return;
   // Before Linux 6.16, invalidating a name also drops the unused dentries below it.
   pages_.Run([this] {
     std::vector<std::string> names;
@@ -85,8 +84,8 @@ void Recovery::InvalidateAllNames() {
       if (entry.name != "." && entry.name != "..") names.emplace_back(entry.name);
       return true;
     };
-    (void)vfs_.ReadDir(kernel_.root, 0, /*attributes=*/false, collect, /*accessed=*/false);
-    for (const std::string& name : names) InvalidateName(kernel_.fd, kRootInode, name);
+    (void)vfs_.ReadDir(options_.root, 0, /*attributes=*/false, collect, /*accessed=*/false);
+    for (const std::string& name : names) InvalidateName(fd_, kRootInode, name);
   });
 }
 
@@ -119,7 +118,7 @@ uint64_t Recovery::GenerationFor(InodeId inode) {
 }
 
 void Recovery::NoteFailedPageFlush(InodeId inode, uint64_t end) {
-  if (resumed_ && !kernel_.shared && ReplaceIfShorter(inode, end)) InvalidateAllNames();
+  if (resumed_ && !options_.shared && ReplaceIfShorter(inode, end)) InvalidateAllNames();
 }
 
 }  // namespace curvefs::fuse

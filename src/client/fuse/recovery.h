@@ -8,6 +8,7 @@
 #include <atomic>
 
 #include "client/fuse/decode.h"
+#include "client/fuse/options.h"
 #include "client/fuse/page_dropper.h"
 #include "client/vfs/vfs.h"
 
@@ -15,14 +16,9 @@ namespace curvefs::fuse {
 
 class Recovery {
  public:
-  struct Kernel {
-    int fd = -1;          // For cache invalidations.
-    InodeId root;         // The inode that the kernel knows as node 1.
-    bool shared = false;  // See HandlerOptions.
-  };
-  // The arguments must outlive this object. `table` is VfsOptions::recovery, and may be null.
-  Recovery(vfs::Vfs& vfs, PageDropper& pages, Kernel kernel, vfs::RecoveryTable* table)
-      : vfs_(vfs), pages_(pages), kernel_(kernel), table_(table) {}
+  // The arguments must outlive this object. Cache invalidations are sent to `fd`.
+  Recovery(vfs::Vfs& vfs, PageDropper& pages, int fd, const SessionOptions& options)
+      : vfs_(vfs), pages_(pages), fd_(fd), options_(options), table_(options.recovery) {}
 
   // Calls Vfs::Recover. Call it before any request is served.
   void Resume(bool crashed);
@@ -45,7 +41,8 @@ class Recovery {
 
   vfs::Vfs& vfs_;
   PageDropper& pages_;
-  const Kernel kernel_;
+  const int fd_;
+  const SessionOptions& options_;
   vfs::RecoveryTable* const table_;
   bool resumed_ = false;
   Mutex mu_;

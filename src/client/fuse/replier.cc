@@ -10,10 +10,7 @@
 namespace curvefs::fuse {
 
 void Replier::Fail(const Exchange& x, const Status& status) {
-  if (client::CallerWasInterrupted()) {
-    x.reply.Error(EINTR);
-    return;
-  }
+  if (client::CallerWasInterrupted()) return x.reply.Error(EINTR);
   const Code code = status.code();
   // These requests have no name that could be missing.
   if (options_.shared && (code == Code::kNotFound || code == Code::kStale) &&
@@ -38,10 +35,17 @@ void Replier::ReplyStatus(const Exchange& x, const Status& status) {
   x.reply.Ok();
 }
 
+CacheTimes Replier::CacheTimesWithoutLease() const {
+  CacheTimes times = options_.shared ? CacheTimes{.entry = {}, .attr = {}} : CacheTimes();
+  // A cached dentry would let a squashed user pass through a directory that another user has searched.
+  if (options_.squash.enabled()) times.entry = {};
+  return times;
+}
+
 // Returns how long the kernel may cache the reply to `x`. `name` is the inode's dentry in the request's
 // directory, or empty if the reply has attributes only.
 CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name) {
-  CacheTimes times = options_.times;
+  CacheTimes times = CacheTimesWithoutLease();
   const bool hides_pages = MayHideDirtyPages(inode);
   // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
   const bool refuses_writes =

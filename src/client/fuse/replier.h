@@ -8,33 +8,12 @@
 #include "client/fuse/deleted_inodes.h"
 #include "client/fuse/kernel_attributes.h"
 #include "client/fuse/kernel_names.h"
+#include "client/fuse/options.h"
 #include "client/fuse/reply.h"
 #include "client/fuse/request_buffer.h"
 #include "client/fuse/squasher.h"
-#include "client/vfs/operation_monitor.h"
 
 namespace curvefs::fuse {
-
-struct HandlerOptions {
-  // Lets the kernel open directories without a request and cache their listings. This is correct only if all
-  // changes go through this mount.
-  bool cache_directories = true;
-  // Forwards close(2) to Vfs::Flush(). Otherwise the kernel only writes back the file's pages and reports
-  // errors of that writeback.
-  bool flush_on_close = false;
-  // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
-  bool writeback_cache = true;
-  // Other mounts can modify the file system. The kernel then caches dentries and attributes only while the
-  // mount holds a lease on them, and `times` must be zero.
-  bool shared = false;
-  CacheTimes times;
-  InodeId root = kRootInode;                 // The inode that the kernel knows as node 1.
-  vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the handlers.
-  vfs::RecoveryTable* recovery = nullptr;    // VfsOptions::recovery.
-  meta::Squash squash;  // Requires that the kernel caches no dentries, listings or writes.
-
-  InodeId ToKernelInode(InodeId inode) const { return inode == root ? kRootInode : inode; }
-};
 
 // Per-worker buffers.
 struct Workspace {
@@ -55,7 +34,7 @@ struct Exchange {
 class Replier {
  public:
   // Cache invalidations are sent to `fd`. The references must outlive this object.
-  Replier(vfs::KernelCache& cache, int fd, const HandlerOptions& options)
+  Replier(vfs::KernelCache& cache, int fd, const SessionOptions& options)
       : cache_(cache),
         options_(options),
         attributes_(
@@ -69,6 +48,7 @@ class Replier {
   }
   void Fail(const Exchange& x, const Status& status);
   void ReplyStatus(const Exchange& x, const Status& status);
+  CacheTimes CacheTimesWithoutLease() const;
   CacheTimes CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
 
   // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
@@ -98,7 +78,7 @@ class Replier {
 
  private:
   vfs::KernelCache& cache_;
-  const HandlerOptions& options_;
+  const SessionOptions& options_;
   KernelAttributes attributes_;  // Unused unless the file system is shared.
   KernelNames names_;            // Likewise.
   DeletedInodes deleted_;        // Likewise.

@@ -64,18 +64,18 @@ bool WriteBlockingMessage(int fd, std::span<const iovec> iov) {
 #endif
 }
 
+// Sends a notification. `blocks` means that it waits for kernel locks.
+bool Notify(int fd, int32_t code, bool blocks, iovec body = {}, iovec payload = {}) {
+  fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + body.iov_len + payload.iov_len),
+                         .error = code};
+  const iovec iov[] = {{&header, sizeof header}, body, payload};
+  return blocks ? WriteBlockingMessage(fd, iov) : WriteMessage(fd, iov);
+}
+
 // Returns false if the kernel does not have the inode.
 bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len, bool blocks = false) {
   fuse_notify_inval_inode_out body{.ino = inode.value, .off = offset, .len = len};
-  fuse_out_header header{.len = sizeof header + sizeof body, .error = FUSE_NOTIFY_INVAL_INODE, .unique = 0};
-  iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}};
-  return (blocks ? WriteBlockingMessage(fd, iov) : WriteMessage(fd, iov)) || errno != ENOENT;
-}
-
-bool NotifyWithoutBody(int fd, int32_t code) {
-  fuse_out_header header{.len = sizeof header, .error = code, .unique = 0};
-  const iovec iov{&header, sizeof header};
-  return WriteMessage(fd, {&iov, 1});
+  return Notify(fd, FUSE_NOTIFY_INVAL_INODE, blocks, {&body, sizeof body}) || errno != ENOENT;
 }
 
 thread_local SentReply last_reply;
@@ -270,22 +270,17 @@ void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_o
   fuse_notify_inval_entry_out body{.parent = parent.value,
                                    .namelen = static_cast<uint32_t>(name.size()),
                                    .flags = expire_only ? kExpireOnly : 0};
-  const std::string terminated(name);  // The message includes the zero byte, but `namelen` does not.
-  fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + sizeof body + terminated.size() + 1),
-                         .error = FUSE_NOTIFY_INVAL_ENTRY,
-                         .unique = 0};
-  iovec iov[] = {{&header, sizeof header},
-                 {&body, sizeof body},
-                 {const_cast<char*>(terminated.c_str()), terminated.size() + 1}};
-  WriteBlockingMessage(fd, iov);
+  std::string terminated(name);  // The message includes the zero byte, but `namelen` does not.
+  Notify(fd, FUSE_NOTIFY_INVAL_ENTRY, /*blocks=*/true, {&body, sizeof body},
+         {terminated.data(), terminated.size() + 1});
 }
 
 bool InvalidateEveryName(int fd) {
-  return NotifyWithoutBody(fd, kNotifyIncEpoch);
+  return Notify(fd, kNotifyIncEpoch, /*blocks=*/false);
 }
 
 bool ResendRequests(int fd) {
-  return NotifyWithoutBody(fd, kNotifyResend);
+  return Notify(fd, kNotifyResend, /*blocks=*/false);
 }
 
 // FUSE has no message for this. FUSE_NOTIFY_STORE raises the length before it copies the payload
@@ -294,9 +289,7 @@ bool ResendRequests(int fd) {
 void RaiseLength(int fd, InodeId inode, uint64_t length) {
   if (length == 0) return;
   fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};
-  fuse_out_header header{.len = sizeof header + sizeof body + 1, .error = FUSE_NOTIFY_STORE, .unique = 0};
-  iovec iov[] = {{&header, sizeof header}, {&body, sizeof body}, {nullptr, 1}};
-  WriteBlockingMessage(fd, iov);
+  Notify(fd, FUSE_NOTIFY_STORE, /*blocks=*/true, {&body, sizeof body}, {nullptr, 1});
 }
 
 void FlushPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {

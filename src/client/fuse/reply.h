@@ -73,7 +73,7 @@ class Responder {
   Responder(int fd, uint64_t unique) : fd_(fd), unique_(unique) {}
 
   bool Ok() const { return Send(0, {}); }
-  bool Error(int error) const { return Send(error, {}); }
+  void Error(int error) const { Send(error, {}); }
   bool Bytes(std::string_view bytes) const;
   bool Pieces(const BufferList& list) const;
   // Replies to GETATTR, or with `statx` to STATX.

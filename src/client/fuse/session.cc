@@ -43,46 +43,32 @@ SessionOptions Normalize(SessionOptions options) {
   return options;
 }
 
-CacheTimes CacheTimesOf(const SessionOptions& options) {
-  CacheTimes times = options.shared ? CacheTimes{.entry = {}, .attr = {}} : CacheTimes();
-  // A cached dentry would let a squashed user pass through a directory that another user has searched.
-  if (options.squash.enabled()) times.entry = {};
-  return times;
-}
-
 }  // namespace
 
 Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel)
     : vfs_(vfs),
       options_(Normalize(std::move(options))),
       channel_(std::move(channel)),
-      handlers_(vfs, channel_->fd(),
-                {.cache_directories = options_.cache_directories,
-                 .flush_on_close = options_.flush_on_close,
-                 .writeback_cache = options_.writeback_cache,
-                 .shared = options_.shared,
-                 .times = CacheTimesOf(options_),
-                 .root = options_.root,
-                 .monitor = options_.monitor,
-                 .recovery = options_.recovery,
-                 .squash = options_.squash}),
+      handlers_(vfs, channel_->fd(), options_),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
-                              std::clamp(options_.workers, 1, 256))) {}
+                              std::clamp(options_.workers, 1, 256))) {
+  vfs_.kernel_cache().WatchExternalChanges([this, fd = channel_->fd()](InodeId dir, std::string_view name) {
+    if (!name.empty()) InvalidateName(fd, options_.ToKernelInode(dir), name);
+    InvalidateDirectory(fd, options_.ToKernelInode(dir));
+  });
+  if (options_.shared) vfs_.kernel_cache().WatchAttributes(handlers_.replier().Watcher());
+}
 
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
   ASSIGN_OR_RETURN(auto channel, Channel::Mount(options.mountpoint, Normalize(options).mount));
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
-  session->WatchExternalChanges();
-  session->WatchAttributes();
-  RETURN_IF_ERROR(session->Handshake());  // On failure, the destructor unmounts.
-  uint32_t read_ahead = session->options_.read_ahead_kib;
-  if (read_ahead != 0) session->channel_->RaiseReadAhead(read_ahead);  // Best effort: it requires root.
+  RETURN_IF_ERROR(session->Handshake());               // On failure, the destructor unmounts.
+  session->channel_->RaiseReadAhead(/*kib=*/4 << 10);  // Best effort: it requires root.
   return session;
 }
 
 Result<std::unique_ptr<Session>> Session::Attach(vfs::Vfs& vfs, int fd, SessionOptions options) {
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), Channel::Over(fd)));
-  session->WatchAttributes();
   RETURN_IF_ERROR(session->Handshake());
   return session;
 }
@@ -93,8 +79,6 @@ std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, 
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
   session->agreed_.flags = connection.protocol_flags;
   session->agreed_.dialect.setxattr_ext = (connection.protocol_flags & FUSE_SETXATTR_EXT) != 0;
-  session->WatchExternalChanges();
-  session->WatchAttributes();
   session->handlers_.recovery().Resume(crashed);
   // No request may get a reply before Run(), because the caller can still give up until then.
   session->handlers_.lock_queue().SetPaused(true);
@@ -103,23 +87,8 @@ std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, 
   return session;
 }
 
-void Session::WatchExternalChanges() {
-  const int fd = channel_->fd();
-  vfs_.kernel_cache().WatchDirectories(
-      [this, fd](InodeId dir) { InvalidateDirectory(fd, handlers_.ToKernelInode(dir)); });
-  vfs_.kernel_cache().WatchNames([this, fd](InodeId dir, std::string_view name) {
-    InvalidateName(fd, handlers_.ToKernelInode(dir), name);
-  });
-}
-
-void Session::WatchAttributes() {
-  if (!options_.shared) return;
-  vfs_.kernel_cache().WatchAttributes(handlers_.replier().Watcher());
-}
-
 Session::~Session() {
-  vfs_.kernel_cache().WatchNames(nullptr);
-  vfs_.kernel_cache().WatchDirectories(nullptr);
+  vfs_.kernel_cache().WatchExternalChanges(nullptr);
   vfs_.kernel_cache().WatchAttributes({});
   handlers_.Stop();
   (void)channel_->Unmount(true).ok();
@@ -137,11 +106,7 @@ Status Session::Handshake() {
     const Init* offer = std::get_if<Init>(&request.operation);
     if (offer == nullptr) return {Code::kInvalid, "the kernel's first FUSE request is not INIT"};
     Responder reply(channel_->fd(), request.unique);
-    Result<Negotiated> agreed = Negotiate(*offer, {.writeback_cache = options_.writeback_cache,
-                                                   .cache_directories = options_.cache_directories,
-                                                   .shared = options_.shared,
-                                                   .max_write = options_.max_write,
-                                                   .posix_acl = options_.mount.default_permissions});
+    Result<Negotiated> agreed = Negotiate(*offer, options_);
     if (!agreed) {
       reply.Error(EPROTO);
       return agreed.error();
@@ -168,8 +133,7 @@ Status Session::Run() {
   workers_.clear();
   if (options_.on_disconnect) options_.on_disconnect();
   handlers_.Stop();
-  vfs_.kernel_cache().WatchNames(nullptr);
-  vfs_.kernel_cache().WatchDirectories(nullptr);
+  vfs_.kernel_cache().WatchExternalChanges(nullptr);
   vfs_.kernel_cache().WatchAttributes({});
   if (abort_) channel_->CloseDevice();  // Makes the kernel fail all pending requests.
   return failure_;
@@ -205,13 +169,7 @@ bool MayBlock(const Request& request) {
     return (change->change.what & vfs::SetAttr::kSize) != 0;
   if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) != 0;
   if (const auto* write = std::get_if<Write>(&request.operation)) return write->flags.sync;
-  return std::holds_alternative<Read>(request.operation) ||
-         std::holds_alternative<Fsync>(request.operation) ||
-         std::holds_alternative<FsyncDir>(request.operation) ||
-         std::holds_alternative<SyncFs>(request.operation) ||
-         std::holds_alternative<Fallocate>(request.operation) ||
-         std::holds_alternative<Seek>(request.operation) ||
-         std::holds_alternative<CopyFileRange>(request.operation);
+  return IsOneOf<Read, Fsync, FsyncDir, SyncFs, Fallocate, Seek, CopyFileRange>(request);
 }
 
 // After finding this many requests in a row without waiting, a reader asks for another reader.

@@ -27,29 +27,6 @@
 
 namespace curvefs::fuse {
 
-struct SessionOptions {
-  std::string mountpoint;
-  MountOptions mount;
-  int workers = 8;  // From 1 to 256. More are added while all of them are stalled.
-  // How long a worker polls for the next request before it sleeps. Zero disables polling. See reader_pool.h.
-  std::chrono::microseconds linger{60};
-  bool writeback_cache = true;        // See InitPolicy.
-  bool cache_directories = true;      // See HandlerOptions.
-  bool flush_on_close = false;        // See HandlerOptions. VfsOptions::sync_close and store_close need it.
-  bool shared = false;                // See HandlerOptions. Turns off the two caches above.
-  InodeId root = kRootInode;          // The directory to mount.
-  uint32_t read_ahead_kib = 4 << 10;  // Zero leaves the kernel's default. Takes effect only for root.
-  uint32_t max_write = kMaxTransfer;  // The largest WRITE in bytes.
-  vfs::OperationMonitor* monitor = nullptr;  // See HandlerOptions.
-  // If enabled, the kernel caches no dentries, listings or writes, because the mount must see which user
-  // makes each request.
-  meta::Squash squash;
-  vfs::RecoveryTable* recovery = nullptr;  // VfsOptions::recovery.
-  // Called when the session stops serving, so that the owner of other copies of the descriptors closes them.
-  // May be null.
-  std::function<void()> on_disconnect;
-};
-
 // What another process needs in order to serve a connection.
 struct Connection {
   Devices devices;
@@ -92,13 +69,9 @@ class Session {
   SteadyTime paused_at() const { return paused_at_; }  // The time of the last reply before Quiesce returned.
 
   Connection connection() const { return {channel_->devices(), channel_->device(), agreed_.flags}; }
-  // Returns the negotiated FUSE_* flags.
-  uint64_t protocol_flags() const { return agreed_.flags; }
 
  private:
   Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel);
-  void WatchAttributes();
-  void WatchExternalChanges();
   bool TryPause(SteadyTime deadline);
   // Blocks while the session is paused, and then counts the worker in `engaged_`.
   void Engage();

@@ -96,23 +96,14 @@ void KernelCacheImpl::WatchAttributes(client::AttributeWatcher watcher) {
   core_->meta.WatchAttributes(std::move(watcher));
 }
 
-void KernelCacheImpl::WatchDirectories(std::function<void(InodeId)> watcher) {
+void KernelCacheImpl::WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) {
   MutexLock lock(watcher_mu_);
   watcher_ = std::move(watcher);
 }
 
-void KernelCacheImpl::WatchNames(std::function<void(InodeId, std::string_view)> watcher) {
-  MutexLock lock(name_watcher_mu_);
-  name_watcher_ = std::move(watcher);
-}
-
 void KernelCacheImpl::NoteExternalChange(InodeId dir, std::string_view name) {
-  if (!name.empty()) {
-    MutexLock lock(name_watcher_mu_);
-    if (name_watcher_) name_watcher_(dir, name);
-  }
   MutexLock lock(watcher_mu_);
-  if (watcher_) watcher_(dir);
+  if (watcher_) watcher_(dir, name);
 }
 
 }  // namespace curvefs::vfs

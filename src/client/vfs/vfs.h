@@ -206,11 +206,8 @@ class KernelCache {
   virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
   // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
   virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
-  // Registers a callback for each directory that the Vfs modifies without a request from the kernel. Null
-  // unregisters it and waits for a running call.
-  virtual void WatchDirectories(std::function<void(InodeId)> watcher) = 0;
-  // Likewise, for the (directory, name) of NoteExternalChange.
-  virtual void WatchNames(std::function<void(InodeId, std::string_view)>) = 0;
+  // Registers the callback of NoteExternalChange. Null unregisters it and waits for a running call.
+  virtual void WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) = 0;
   // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
   // be called while serving a request from the kernel. With an empty name, only the attributes of `dir` have
   // changed, and it may be any inode.

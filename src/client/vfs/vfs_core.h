@@ -106,18 +106,13 @@ class KernelCacheImpl final : public KernelCache {
   Duration AttrTtl(const meta::Inode& inode) override;
   Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
   void WatchAttributes(client::AttributeWatcher watcher) override;
-  void WatchDirectories(std::function<void(InodeId)> watcher) override;
-  void WatchNames(std::function<void(InodeId, std::string_view)> watcher) override;
+  void WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) override;
   void NoteExternalChange(InodeId dir, std::string_view name) override;
 
  private:
   VfsCore* const core_;
   Mutex watcher_mu_;  // Held while `watcher_` runs, so that replacing it waits for a running call.
-  std::function<void(InodeId)> watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
-  // Held while `name_watcher_` runs. That waits for the kernel's requests in the directory, which may need
-  // watcher_mu_.
-  Mutex name_watcher_mu_;
-  std::function<void(InodeId, std::string_view)> name_watcher_ CURVEFS_GUARDED_BY(name_watcher_mu_);
+  std::function<void(InodeId, std::string_view)> watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
 };
 
 struct VfsCore final : Appender::Target {
