@@ -210,10 +210,10 @@ def test_first_reader_of_a_new_file_does_not_fetch_attributes_for_each_read(view
         os.write(fd, bytes(MIB))
         os.fsync(fd)
     with opened(views[0] / "f", os.O_RDONLY) as fd:
-        before = counter_at(views[0], "vfs_calls_get_attr")
+        before = counter_at(views[0], "vfs_calls_getattr")
         while os.read(fd, 256):
             pass
-        assert counter_at(views[0], "vfs_calls_get_attr") - before < 2048
+        assert counter_at(views[0], "vfs_calls_getattr") - before < 2048
         info = os.fstat(fd)
         assert info.st_atime_ns >= info.st_mtime_ns
 

@@ -546,7 +546,7 @@ def test_request_in_flight_is_repeated_only_if_that_is_safe(box, private_cluster
         os.posix_fadvise(reader, 0, 0, os.POSIX_FADV_DONTNEED)
         with system.frozen(*(pid for name, pid in private_cluster.pids().items() if "metaserver" in name)):
             children = [box.fork(outcome, os.pread, reader, 10, 0), box.fork(outcome, os.fchmod, directory, 0o700)]
-            wait_until(lambda: mount.counter("vfs_calls_set_attributes") == 1, "the mutation is in flight")
+            wait_until(lambda: mount.counter("vfs_calls_setattr") == 1, "the mutation is in flight")
             system.kill_and_wait(mount.pid)
         read, changed = (child.join() for child in children)
         assert changed == ("ECONNABORTED" if old_kernel else "EIO")

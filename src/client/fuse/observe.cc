@@ -41,7 +41,7 @@ CURVEFS_KIND(ListXattr, kListXattr);
 CURVEFS_KIND(RemoveXattr, kRemoveXattr);
 CURVEFS_KIND(OpenDir, kOpenDir);
 CURVEFS_KIND(ReadDir, kReadDir);
-CURVEFS_KIND(ReleaseDir, kReleaseDir);
+CURVEFS_KIND(ReleaseDir, kRelease);
 CURVEFS_KIND(Fallocate, kFallocate);
 CURVEFS_KIND(Seek, kSeek);
 CURVEFS_KIND(CopyFileRange, kCopyFileRange);

@@ -90,8 +90,8 @@ std::string Admin::StatsText() {
     out.append(name);
     out += fmt::format(" {}\n", value);
   };
-  for (size_t i = 0; i < kCallNames.size(); ++i) {
-    line("vfs_calls_" + std::string(kCallNames[i]), c.calls[i].load(std::memory_order_relaxed));
+  for (size_t i = 0; i < kOperationNames.size(); ++i) {
+    line("vfs_calls_" + std::string(kOperationNames[i]), c.calls[i].load(std::memory_order_relaxed));
   }
   line("vfs_bytes_read", c.bytes_read.load(std::memory_order_relaxed));
   line("vfs_bytes_written", c.bytes_written.load(std::memory_order_relaxed));

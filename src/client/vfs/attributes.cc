@@ -95,14 +95,14 @@ Admin& VfsImpl::admin() {
 }
 
 Result<meta::Inode> VfsImpl::GetAttr(InodeId inode) {
-  core_->Count(Call::kGetAttr);
+  core_->Count(OperationKind::kGetAttr);
   if (inode == core_->meta.root()) return core_->root.GetInode();
   return core_->Attributes(inode);
 }
 
 Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
   VfsCore& c = *core_;
-  c.Count(Call::kSetAttributes);
+  c.Count(OperationKind::kSetAttr);
   RETURN_IF_ERROR(c.CheckWritable(id));
   const NodeRef node = c.nodes.Activate(id);
   RETURN_IF_ERROR(c.appender.Store(*node));
@@ -184,7 +184,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
 
 Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
   VfsCore& c = *core_;
-  c.Count(Call::kSetAttributes);
+  c.Count(OperationKind::kSetAttr);
   RETURN_IF_ERROR(c.CheckWritable(id));
   RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id)));
   const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
@@ -195,7 +195,7 @@ Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
 Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
                          bool create, bool replace, bool kill_sgid) {
   VfsCore& c = *core_;
-  c.Count(Call::kSetXattr);
+  c.Count(OperationKind::kSetXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
   RETURN_IF_ERROR(CheckXattrName(name));
@@ -222,7 +222,7 @@ Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view n
 
 Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kGetXattr);
+  c.Count(OperationKind::kGetXattr);
   if (VirtualFiles::IsVirtual(id)) return Fail(Code::kNoAttribute);
   if (name == kInodeXattr) {
     ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
@@ -252,7 +252,7 @@ Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
 }
 
 Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
-  core_->Count(Call::kListXattr);
+  core_->Count(OperationKind::kListXattr);
   if (VirtualFiles::IsVirtual(inode)) return std::string();
   ASSIGN_OR_RETURN(std::string names, core_->meta.Execute(meta::ListXattrsOp{inode}));
   return caller.uid == 0 ? names : WithoutTrusted(names);
@@ -260,7 +260,7 @@ Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
 
 Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kRemoveXattr);
+  c.Count(OperationKind::kRemoveXattr);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(CheckXattrName(name));
   auto r = c.meta.Execute(meta::RemoveXattrOp{inode, name});
@@ -270,7 +270,7 @@ Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name)
 
 Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
   VfsCore& c = *core_;
-  c.Count(Call::kGetStatFs);
+  c.Count(OperationKind::kStatFs);
   // Read before the usage, so that data stored in between is not missed.
   const uint64_t dirty_bytes = c.data.unstored_bytes();
   ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());

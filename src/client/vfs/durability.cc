@@ -63,7 +63,7 @@ bool VfsCore::TryDefer(InodeId id) {
 
 Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
   VfsCore& c = *core_;
-  c.Count(Call::kFsync);
+  c.Count(OperationKind::kFsync);
   if (c.options.read_only || VirtualFiles::IsVirtual(inode)) return Status();
   RETURN_IF_ERROR(CheckHandle(inode, handle));
   const NodeRef node = c.nodes.Activate(inode);
@@ -75,7 +75,7 @@ Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
 
 Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
   VfsCore& c = *core_;
-  c.Count(Call::kFsyncDir);
+  c.Count(OperationKind::kFsync);
   if (c.options.read_only) return Status();
   RETURN_IF_ERROR(CheckHandle(inode, handle));
   const NodeRef node = c.nodes.Activate(inode);

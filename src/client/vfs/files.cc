@@ -46,28 +46,21 @@ Status CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* 
 Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::string_view name,
                                      uint32_t mode, int flags) {
   VfsCore& c = *core_;
-  c.Count(Call::kCreate);
+  c.Count(OperationKind::kCreate);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   RETURN_IF_ERROR(c.lost_names.Resolve(parent));
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.CreateOpen({.parent = parent,
-                                                         .name = name,
-                                                         .mode = S_IFREG | (mode & 07777),
-                                                         .uid = caller.uid,
-                                                         .gid = caller.gid,
-                                                         .umask = caller.umask}));
+  ASSIGN_OR_RETURN(meta::Inode inode,
+                   c.meta.CreateOpen(NewInode(caller, parent, name, S_IFREG | (mode & 07777))));
   const Opened opened = c.OpenFile(*c.NoteCreated(caller, inode, parent, name, flags), inode, flags);
   return Created{c.MakeEntry(std::move(inode), false), opened};
 }
 
 Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint32_t mode, int flags) {
   VfsCore& c = *core_;
-  c.Count(Call::kTmpFile);
+  c.Count(OperationKind::kCreate);
   RETURN_IF_ERROR(c.CheckWritable(parent));
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.CreateOpen({.parent = parent,
-                                                         .mode = S_IFREG | (mode & 07777),
-                                                         .uid = caller.uid,
-                                                         .gid = caller.gid,
-                                                         .umask = caller.umask}));
+  ASSIGN_OR_RETURN(meta::Inode inode,
+                   c.meta.CreateOpen(NewInode(caller, parent, /*name=*/{}, S_IFREG | (mode & 07777))));
   const Opened opened = c.OpenFile(*c.nodes.Activate(inode.id), inode, flags);
   Entry entry = c.MakeEntry(std::move(inode), false);
   CURVEFS_CHECK(!c.nodes.SetOrphan(entry.inode.id, true));  // The new handle holds a reference.
@@ -76,7 +69,7 @@ Result<Vfs::Created> VfsImpl::TmpFile(const Caller& caller, InodeId parent, uint
 
 Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool kill_suid_gid) {
   VfsCore& c = *core_;
-  c.Count(Call::kOpen);
+  c.Count(OperationKind::kOpen);
   const NodeRef node = c.nodes.Activate(id);
   if (c.virtuals.IsControl(id)) {
     std::optional<ControlUser> user;
@@ -90,9 +83,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
       Release(id, opened.handle);
       return Fail(s);
     }
-    opened.keep_cache = false;
-    opened.direct = true;
-    return opened;
+    return Opened{.handle = opened.handle, .keep_cache = false, .direct = true};
   }
   if (VirtualFiles::IsVirtual(id)) {
     if (Writes(flags) || (flags & O_TRUNC) != 0) return Fail(Code::kAccessDenied);
@@ -101,9 +92,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     Opened opened = c.AddHandle(
         *node, {.flags = flags,
                 .content = BufferSlice::CopyOf(stats ? c.admin.StatsText() : c.options.config_text)});
-    opened.keep_cache = false;
-    opened.direct = true;
-    return opened;
+    return Opened{.handle = opened.handle, .keep_cache = false, .direct = true};
   }
   if ((c.options.read_only || IsSnapshotInode(id)) && (Writes(flags) || (flags & O_TRUNC) != 0))
     return Fail(Code::kReadOnly);
@@ -143,7 +132,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
 
 Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
   VfsCore& c = *core_;
-  c.Count(Call::kRead);
+  c.Count(OperationKind::kRead);
   const NodeRef node = c.nodes.Activate(id);
   const std::optional<Handle> file = node->FindHandle(handle);
   if (VirtualFiles::IsVirtual(id)) {
@@ -206,7 +195,7 @@ Status VfsCore::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::Wr
 Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, BufferSlice data,
                               WriteFlags flags) {
   VfsCore& c = *core_;
-  c.Count(Call::kWrite);
+  c.Count(OperationKind::kWrite);
   if (c.virtuals.IsControl(id)) {
     RETURN_IF_ERROR(c.control.Write(handle, data.view()));
     return data.size;
@@ -312,6 +301,7 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
 
 Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   VfsCore& c = *core_;
+  c.Count(OperationKind::kFlush);
   RETURN_IF_ERROR(CheckHandle(inode, handle));
   const NodeRef node = c.nodes.Activate(inode);
   if (c.meta.shared()) node->WithPages([&](KernelPages& pages) { pages.ConfirmOpen(handle); });
@@ -346,6 +336,7 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
 
 bool VfsImpl::Release(InodeId inode, HandleId handle) {
   VfsCore& c = *core_;
+  c.Count(OperationKind::kRelease);
   const NodeRef node = c.nodes.Find(inode);
   if (!node || !node->FindHandle(handle)) return false;
   const bool is_virtual = VirtualFiles::IsVirtual(inode);
@@ -366,7 +357,7 @@ bool VfsImpl::Release(InodeId inode, HandleId handle) {
 
 Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t offset, uint64_t len) {
   VfsCore& c = *core_;
-  c.Count(Call::kFallocate);
+  c.Count(OperationKind::kFallocate);
   RETURN_IF_ERROR(c.CheckWritable(id));
   if (len == 0) return Code::kInvalid;
   if (offset > c.layout.max_file_size() || len > c.layout.max_file_size() - offset) return Code::kFileTooBig;
@@ -416,7 +407,7 @@ bool VfsCore::CopiesByWriting(const meta::Inode& source) const {
 Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
                                       uint64_t to_offset, uint64_t len) {
   VfsCore& c = *core_;
-  c.Count(Call::kCopyFileRange);
+  c.Count(OperationKind::kCopyFileRange);
   RETURN_IF_ERROR(c.CheckWritable(to));
   if (VirtualFiles::IsVirtual(from)) return Fail(Code::kNotSupported);
   len = std::min(len, kMaxCopy);
@@ -471,7 +462,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
 
 Result<uint64_t> VfsImpl::Seek(InodeId id, uint64_t offset, bool data) {
   VfsCore& c = *core_;
-  c.Count(Call::kSeek);
+  c.Count(OperationKind::kSeek);
   ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
   if (!inode.is_file()) return Fail(Code::kInvalid);
   if (offset >= inode.length) return Fail(Code::kNoSuchExtent);

@@ -12,6 +12,7 @@ namespace curvefs::vfs {
 
 Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   VfsCore& c = *core_;
+  c.Count(OperationKind::kSetLock);
   if (VirtualFiles::IsVirtual(inode)) return Code::kNotSupported;
   const NodeRef node = c.nodes.Activate(inode);
   // A flock belongs to the open file. The kernel reuses its owner token for it; handles are never reused.
@@ -58,6 +59,7 @@ bool VfsCore::ReleaseLocks(Node& node, const std::function<bool(const meta::File
 }
 
 Result<std::optional<meta::FileLock>> VfsImpl::LockConflict(InodeId inode, const meta::FileLock& wanted) {
+  core_->Count(OperationKind::kGetLock);
   if (VirtualFiles::IsVirtual(inode)) return Fail(Code::kNotSupported);
   return core_->meta.LockConflict(inode, wanted);
 }

@@ -11,15 +11,6 @@ namespace {
 constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
 
-meta::CreateOp NewInode(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
-  return {.parent = parent,
-          .name = name,
-          .mode = mode,
-          .uid = caller.uid,
-          .gid = caller.gid,
-          .umask = caller.umask};
-}
-
 }  // namespace
 
 Result<meta::RenameKind> ParseRenameFlags(unsigned flags) {
@@ -41,7 +32,7 @@ Result<meta::RenameKind> ParseRenameFlags(unsigned flags) {
 
 Result<Entry> VfsImpl::Lookup(const Caller&, InodeId parent, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kLookup);
+  c.Count(OperationKind::kLookup);
   if (const auto file = c.VirtualFileOf(parent, name, /*bounded=*/true)) {
     if (VirtualFiles::IsControl(VirtualFiles::IdOf(*file)) && !c.control.enabled())
       return Fail(Code::kNotFound);
@@ -89,6 +80,7 @@ NodeRef VfsCore::NoteCreated(const Caller& caller, const meta::Inode& inode, Ino
 }
 
 Result<Entry> VfsCore::CreateEntry(const Caller& caller, const meta::CreateOp& request) {
+  RETURN_IF_ERROR(CheckNotVirtualName(request.parent, request.name));
   ASSIGN_OR_RETURN(meta::Inode inode, meta.Execute(request));
   NoteCreated(caller, inode, request.parent, request.name, O_EXCL);
   return MakeEntry(std::move(inode), false);
@@ -107,8 +99,7 @@ Status VfsCore::PrepareToPublish(InodeId inode, bool flush) {
 Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
                              uint32_t rdev) {
   VfsCore& c = *core_;
-  c.Count(Call::kMkNod);
-  RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  c.Count(OperationKind::kMkNod);
   auto request = NewInode(caller, parent, name, mode);
   if ((request.mode & S_IFMT) == 0) request.mode |= S_IFREG;
   request.rdev = rdev;
@@ -117,16 +108,14 @@ Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_v
 
 Result<Entry> VfsImpl::MkDir(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
   VfsCore& c = *core_;
-  c.Count(Call::kMkDir);
-  RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  c.Count(OperationKind::kMkDir);
   return c.CreateEntry(caller, NewInode(caller, parent, name, S_IFDIR | (mode & 07777)));
 }
 
 Result<Entry> VfsImpl::Symlink(const Caller& caller, InodeId parent, std::string_view name,
                                std::string_view target) {
   VfsCore& c = *core_;
-  c.Count(Call::kSymlink);
-  RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
+  c.Count(OperationKind::kSymlink);
   auto request = NewInode(caller, parent, name, S_IFLNK | 0777);
   request.symlink = target;
   return c.CreateEntry(caller, request);
@@ -134,7 +123,7 @@ Result<Entry> VfsImpl::Symlink(const Caller& caller, InodeId parent, std::string
 
 Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kLink);
+  c.Count(OperationKind::kLink);
   RETURN_IF_ERROR(c.CheckWritable(inode));
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   const bool dirty = c.AnyDirty();
@@ -163,7 +152,7 @@ Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::s
 
 Status VfsImpl::Unlink(const Caller& caller, InodeId parent, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kUnlink);
+  c.Count(OperationKind::kUnlink);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   const meta::Deletion deletion = c.deletions.Describe(caller, parent, name);
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Execute(meta::UnlinkOp{parent, name, deletion}));
@@ -176,7 +165,7 @@ Status VfsImpl::Unlink(const Caller& caller, InodeId parent, std::string_view na
 
 Status VfsImpl::RmDir(const Caller& caller, InodeId parent, std::string_view name) {
   VfsCore& c = *core_;
-  c.Count(Call::kRmDir);
+  c.Count(OperationKind::kRmDir);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   meta::Deletion deletion = c.deletions.Describe(caller, parent, name);
   if (deletion.time.ns != 0) {
@@ -218,7 +207,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
 Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,
                        std::string_view new_name, meta::RenameKind mode) {
   VfsCore& c = *core_;
-  c.Count(Call::kRename);
+  c.Count(OperationKind::kRename);
   RETURN_IF_ERROR(c.CheckNotVirtualName(parent, name));
   RETURN_IF_ERROR(c.CheckNotVirtualName(new_parent, new_name));
   meta::RenameOp request{.parent = parent,
@@ -253,7 +242,7 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
 
 Result<std::string> VfsImpl::ReadLink(InodeId id) {
   VfsCore& c = *core_;
-  c.Count(Call::kReadLink);
+  c.Count(OperationKind::kReadLink);
   ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
   if (!inode.is_symlink()) return Fail(Code::kInvalid);
   c.UpdateAtime(inode);
@@ -262,7 +251,7 @@ Result<std::string> VfsImpl::ReadLink(InodeId id) {
 
 Result<Opened> VfsImpl::OpenDir(InodeId id) {
   VfsCore& c = *core_;
-  c.Count(Call::kOpenDir);
+  c.Count(OperationKind::kOpenDir);
   ASSIGN_OR_RETURN(const meta::Inode inode, c.meta.OpenInode(id));
   if (inode.is_dir()) return c.AddHandle(*c.nodes.Activate(id), {.flags = O_RDONLY});
   c.meta.NoteClosed(id);
@@ -279,7 +268,7 @@ void VfsImpl::NoteListing(const Caller& caller, InodeId dir) {
 Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,
                         const std::function<bool(const DirEntry&)>& visit, bool accessed) {
   VfsCore& c = *core_;
-  c.Count(Call::kReadDir);
+  c.Count(OperationKind::kReadDir);
   if (cookie < meta::kMaxReservedCookie) {
     ASSIGN_OR_RETURN(meta::Inode dir, c.meta.GetInode(id));
     if (!dir.is_dir()) return Code::kNotDirectory;

@@ -44,19 +44,18 @@ enum class OperationKind : uint8_t {
   kRemoveXattr,
   kOpenDir,
   kReadDir,
-  kReleaseDir,
   kFallocate,
   kSeek,
   kCopyFileRange,
   kGetLock,
   kSetLock,
 };
-inline constexpr auto kOperationNames = std::to_array(
-    {"lookup",          "getattr",     "setattr", "readlink", "symlink",    "mknod",     "mkdir",
-     "unlink",          "rmdir",       "rename",  "link",     "open",       "create",    "read",
-     "write",           "statfs",      "release", "flush",    "fsync",      "setxattr",  "getxattr",
-     "listxattr",       "removexattr", "opendir", "readdir",  "releasedir", "fallocate", "lseek",
-     "copy_file_range", "getlk",       "setlk"});
+inline constexpr auto kOperationNames =
+    std::to_array({"lookup",  "getattr",   "setattr",  "readlink",        "symlink",     "mknod",
+                   "mkdir",   "unlink",    "rmdir",    "rename",          "link",        "open",
+                   "create",  "read",      "write",    "statfs",          "release",     "flush",
+                   "fsync",   "setxattr",  "getxattr", "listxattr",       "removexattr", "opendir",
+                   "readdir", "fallocate", "lseek",    "copy_file_range", "getlk",       "setlk"});
 static_assert(kOperationNames.size() == static_cast<size_t>(OperationKind::kSetLock) + 1);
 
 struct OperationRecord {

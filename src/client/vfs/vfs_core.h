@@ -16,6 +16,7 @@
 #include "client/vfs/deletion_tracker.h"
 #include "client/vfs/lost_names.h"
 #include "client/vfs/node_table.h"
+#include "client/vfs/operation_monitor.h"
 #include "client/vfs/process_info.h"
 #include "client/vfs/quota_guard.h"
 #include "client/vfs/root_cache.h"
@@ -25,45 +26,6 @@
 #include "common/base/mutex.h"
 
 namespace curvefs::vfs {
-
-// The calls that .curvefs.stats counts, and their names there.
-enum class Call : uint8_t {
-  kLookup,
-  kMkNod,
-  kMkDir,
-  kSymlink,
-  kLink,
-  kUnlink,
-  kRmDir,
-  kRename,
-  kReadLink,
-  kOpenDir,
-  kReadDir,
-  kFsyncDir,
-  kGetAttr,
-  kSetAttributes,
-  kSetXattr,
-  kGetXattr,
-  kListXattr,
-  kRemoveXattr,
-  kGetStatFs,
-  kCreate,
-  kTmpFile,
-  kOpen,
-  kRead,
-  kWrite,
-  kFsync,
-  kFallocate,
-  kCopyFileRange,
-  kSeek,
-  kCount_
-};
-inline constexpr std::array<std::string_view, static_cast<size_t>(Call::kCount_)> kCallNames = {
-    "lookup",      "mk_nod",         "mk_dir",          "symlink",   "link",       "unlink",
-    "rm_dir",      "rename",         "read_link",       "open_dir",  "read_dir",   "fsync_dir",
-    "get_attr",    "set_attributes", "set_xattr",       "get_xattr", "list_xattr", "remove_xattr",
-    "get_stat_fs", "create",         "tmp_file",        "open",      "read",       "write",
-    "fsync",       "fallocate",      "copy_file_range", "seek"};
 
 // Files of the root that exist in no directory (virtual_names.h). Each has one fixed inode, so that the
 // kernel can revalidate its dentry without the lock of the root directory, which a stalled operation may
@@ -88,6 +50,15 @@ class VirtualFiles {
   const uint64_t config_bytes_;
   const uint32_t control_uid_;
 };
+
+inline meta::CreateOp NewInode(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode) {
+  return {.parent = parent,
+          .name = name,
+          .mode = mode,
+          .uid = caller.uid,
+          .gid = caller.gid,
+          .umask = caller.umask};
+}
 
 class KernelCacheImpl final : public KernelCache {
  public:
@@ -139,12 +110,12 @@ struct VfsCore final : Appender::Target {
   RootCache root{meta};
   DeletionTracker deletions;
   Appender appender{*this, nodes, /*window=*/std::chrono::milliseconds(5)};  // For a shared file system.
-  std::array<std::atomic<uint64_t>, static_cast<size_t>(Call::kCount_)> calls{};
+  std::array<std::atomic<uint64_t>, kOperationNames.size()> calls{};
   std::atomic<uint64_t> bytes_read{0}, bytes_written{0};
   KernelCacheImpl kernel_cache{this};
   Admin admin{this};
   ControlFiles control;  // Declared last, because running commands use the other members.
-  void Count(Call call) { calls[static_cast<size_t>(call)].fetch_add(1, std::memory_order_relaxed); }
+  void Count(OperationKind call) { calls[static_cast<size_t>(call)].fetch_add(1, std::memory_order_relaxed); }
 
   // ---- Attributes
 
