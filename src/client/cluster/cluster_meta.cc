@@ -358,7 +358,12 @@ std::vector<meta::SharedObject> ClusterMeta::NextUnderusedPacks(uint32_t) {
 
 Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-  return session->meta->AllocateObjectIds(partition, n);
+  proto::AllocateObjectIdsRequest request;
+  request.mutable_header()->set_partition_id(partition.value);
+  request.set_count(n);
+  ASSIGN_OR_RETURN(const auto response, session->client->Mutate<proto::AllocateObjectIdsResponse>(
+                                            proto::MetaCall::kAllocateObjectIds, std::move(request)));
+  return ObjectId(response.chunk_id());
 }
 
 // ---- Statistics

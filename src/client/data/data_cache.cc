@@ -164,7 +164,7 @@ Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
   }
   Status s;
   {
-    FlushLockGuard flush_lock(file->flush_mu, kAlreadyLocked);
+    FlushLockGuard flush_lock(file->flush_mu, std::adopt_lock);
     {
       MutexLock lock(file->mu);
       if (offset < end) file->dirty.Remove(offset, end, &file->discarding);

@@ -59,7 +59,7 @@ std::vector<meta::ChunkRecord> ZeroRecords(const Layout& layout, const DirtyMap&
 Status FileFlusher::FlushFile(const FilePtr& file, FlushMode mode) {
   if (mode == FlushMode::kDurableSoon) counters_.syncs.fetch_add(1, std::memory_order_relaxed);
   if (!file->flush_mu.LockUnlessCancelled()) return CancelledError();
-  FlushLockGuard flush_lock(file->flush_mu, kAlreadyLocked);
+  FlushLockGuard flush_lock(file->flush_mu, std::adopt_lock);
   if (!BeginFlush(*file, mode)) return {};
   return EndFlush(file, StoreFlushing(*file, mode));
 }

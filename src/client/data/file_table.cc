@@ -45,11 +45,8 @@ std::vector<FilePtr> FileTable::All() const {
 FilePtr FileTable::Remove(InodeId inode) {
   Shard& shard = ShardOf(inode);
   MutexLock lock(shard.mu);
-  auto it = shard.files.find(inode);
-  if (it == shard.files.end()) return nullptr;
-  FilePtr file = std::move(it->second);
-  shard.files.erase(it);
-  return file;
+  const auto entry = shard.files.extract(inode);
+  return entry ? entry.mapped() : nullptr;
 }
 
 }  // namespace curvefs::data

@@ -66,13 +66,10 @@ class CURVEFS_CAPABILITY("mutex") FlushLock {
   std::list<Waiter*> waiters_ CURVEFS_GUARDED_BY(mu_);  // Each is on its thread's stack.
 };
 
-struct AlreadyLocked {};
-inline constexpr AlreadyLocked kAlreadyLocked;
-
 // Adopts a FlushLock that the caller holds, and unlocks it on destruction.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] FlushLockGuard {
  public:
-  FlushLockGuard(FlushLock& lock, AlreadyLocked) CURVEFS_REQUIRES(lock) : lock_(lock) {}
+  FlushLockGuard(FlushLock& lock, std::adopt_lock_t) CURVEFS_REQUIRES(lock) : lock_(lock) {}
   ~FlushLockGuard() CURVEFS_RELEASE() { lock_.unlock(); }
   FlushLockGuard(const FlushLockGuard&) = delete;
   FlushLockGuard& operator=(const FlushLockGuard&) = delete;

@@ -26,9 +26,7 @@ struct SessionOptions {
   // Other mounts can modify the file system. This turns off the two caches above, and the kernel caches
   // dentries and attributes only while the mount holds a lease on them.
   bool shared = false;
-  InodeId root = kRootInode;  // The directory to mount, which the kernel knows as node 1.
-  // How long a worker polls for the next request before it sleeps. Zero disables polling. See reader_pool.h.
-  std::chrono::microseconds linger{60};
+  InodeId root = kRootInode;                 // The directory to mount, which the kernel knows as node 1.
   uint32_t max_write = kMaxTransfer;         // The largest WRITE in bytes.
   vfs::OperationMonitor* monitor = nullptr;  // Optional. It must outlive the session.
   // If enabled, the kernel caches no dentries, listings or writes, because the mount must see which user

@@ -23,6 +23,8 @@ namespace {
 const int kWakeSignal = SIGRTMIN + 7;
 
 constexpr auto kStallCheckInterval = std::chrono::milliseconds(200);
+// How long a worker polls for the next request before it sleeps. See reader_pool.h.
+constexpr auto kPollTime = std::chrono::microseconds(60);
 constexpr int kMaxWorkers = 2048;
 
 // Returns whether `error` means that the connection has ended normally.
@@ -120,7 +122,7 @@ Status Session::Handshake() {
 Status Session::Run() {
   const Devices devices = channel_->devices();
   const Lane lane{.fd = devices.blocking >= 0 ? devices.blocking : devices.main,
-                  .nonblocking_fd = options_.linger.count() > 0 ? devices.nonblocking : -1};
+                  .nonblocking_fd = devices.nonblocking};
   handlers_.lock_queue().SetPaused(false);
   MutexLock lock(mu_);
   running_ = std::clamp(options_.workers, 1, 256);
@@ -198,7 +200,7 @@ ssize_t Session::ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* re
       return n;
     }
     queued_in_a_row = 0;
-    for (auto until = std::chrono::steady_clock::now() + options_.linger;
+    for (auto until = std::chrono::steady_clock::now() + kPollTime;
          std::chrono::steady_clock::now() < until;) {
       ::sched_yield();  // Let other runnable threads go first.
       n = buffer.Receive(lane.nonblocking_fd);

@@ -78,11 +78,8 @@ CopysetClient::~CopysetClient() {
   }
   proto::CloseSessionRequest request;
   FillHeader(request.mutable_header());
-  {
-    MutexLock lock(mu_);
-    if (session_ == 0) return;
-    request.mutable_header()->set_session_id(session_);
-  }
+  if (session() == 0) return;
+  request.mutable_header()->set_session_id(session());
   (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
                              request.SerializeAsString(), kCloseSessionTimeout);
 }
@@ -192,16 +189,9 @@ void CopysetClient::ReleaseSequence(const Ticket& ticket) {
 // The copyset's membership may have changed. A newly discovered server is tried next.
 Status CopysetClient::RefreshServers() {
   if (!options_.find_servers || refreshing_.exchange(true)) return {};
-  bool now = false;
   Status status;
-  {
-    MutexLock lock(servers_mu_);
-    if (Clock::System().Steady() - refreshed_at_ >= kMinRefreshInterval) {
-      refreshed_at_ = Clock::System().Steady();
-      now = true;
-    }
-  }
-  if (now) {
+  if (Clock::System().Steady() - refreshed_at_ >= kMinRefreshInterval) {
+    refreshed_at_ = Clock::System().Steady();
     const auto found = options_.find_servers();
     if (!found) status = found.error();
     std::vector<size_t> members;
@@ -352,10 +342,7 @@ Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
   AboutToBlock();
   if (!LockUnlessCancelled(renewing_)) return CancelledError();
   const AdoptedLock renewing(renewing_);
-  {
-    MutexLock lock(mu_);
-    if (session_ != ended) return {};  // Another thread has opened a new session.
-  }
+  if (session() != ended) return {};  // Another thread has opened a new session.
   if (ended != 0) {
     LogWarning("metaserver session expired; opening a new one",
                {{"session", ended}, {"copyset", options_.copyset}});

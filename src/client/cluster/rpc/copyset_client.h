@@ -280,7 +280,7 @@ class CopysetClient {
   // The indexes of the servers that are tried in turn: the last result of `find_servers` (initially the
   // configured servers), plus those learned since. Never empty.
   std::vector<size_t> rotation_ CURVEFS_GUARDED_BY(servers_mu_);
-  SteadyTime refreshed_at_ CURVEFS_GUARDED_BY(servers_mu_){};
+  SteadyTime refreshed_at_{};      // Belongs to the thread that has set `refreshing_`.
   std::atomic<size_t> leader_{0};  // The index of the presumed leader.
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};
 

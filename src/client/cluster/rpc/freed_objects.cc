@@ -76,21 +76,25 @@ Result<size_t> FreedObjects::DeleteSome(CopysetClient& copyset) {
 
 Status FreedObjects::Release(std::span<const proto::FreedObject> freed) {
   std::vector<object::ObjectName> names;
-  std::map<PartitionId, std::vector<ObjectId>> loans;
+  std::map<PartitionId, proto::ReturnLoansRequest> loans;
   for (const proto::FreedObject& object : freed) {
     const ObjectId id(object.chunk_id());
     if (meta::IsLoan(id)) {
-      loans[PartitionId(object.block())].push_back(id);
+      loans[PartitionId(object.block())].add_loan_id(id.value);
     } else {
       names.push_back(
           {id, object.block(), object.compaction(), meta_.object_fs(), InodeId(object.inode_id())});
     }
   }
   if (!names.empty()) RETURN_IF_ERROR(objects_.DeleteMany(names));
-  for (const auto& [lender, ids] : loans) {
+  for (auto& [lender, request] : loans) {
     const auto session = meta_.router().SessionFor(lender);
     if (!session && session.error().code() == Code::kIo) continue;  // The partition has never existed.
-    RETURN_IF_ERROR(session ? (*session)->meta->ReturnLoans(lender, ids) : session.error());
+    if (!session) return session.error();
+    request.mutable_header()->set_partition_id(lender.value);
+    const auto returned =
+        (*session)->client->Mutate<proto::ReturnLoansResponse>(MetaCall::kReturnLoans, request);
+    if (!returned) return returned.error();
   }
   return {};
 }

@@ -162,22 +162,6 @@ void OpenInodes::Close(InodeId inode) {
   it->second.reported&& copyset_.has_quotas() ? close_task_.FlushNow() : close_task_.Schedule();
 }
 
-// Removes a batch of inodes that are still closed, and returns those that the leader may consider open.
-std::vector<InodeId> OpenInodes::TakeClosed(uint64_t* order) {
-  const size_t n = std::min(closed_.size(), kMaxReportedInodes);
-  std::vector<InodeId> taken;
-  taken.reserve(n);
-  for (size_t i = 0; i < n; ++i) {
-    auto it = open_.find(closed_[i]);
-    if (it == open_.end() || it->second.count > 0) continue;
-    if (it->second.reported) taken.push_back(closed_[i]);
-    open_.erase(it);
-  }
-  closed_.erase(closed_.begin(), closed_.begin() + static_cast<ptrdiff_t>(n));
-  *order = ++order_;
-  return taken;
-}
-
 void OpenInodes::ReportClosed() {
   MutexLock report_lock(report_mu_);
   for (;;) {
@@ -185,9 +169,16 @@ void OpenInodes::ReportClosed() {
     {
       MutexLock lock(mu_);
       if (closed_.empty()) return;
-      uint64_t order = 0;
-      for (InodeId inode : TakeClosed(&order)) request.add_inode_id(inode.value);
-      request.set_order(order);
+      const auto batch_end =
+          closed_.begin() + static_cast<ptrdiff_t>(std::min(closed_.size(), kMaxReportedInodes));
+      for (const InodeId inode : std::span(closed_.begin(), batch_end)) {
+        const auto it = open_.find(inode);
+        if (it == open_.end() || it->second.count > 0) continue;
+        if (it->second.reported) request.add_inode_id(inode.value);
+        open_.erase(it);
+      }
+      closed_.erase(closed_.begin(), batch_end);
+      request.set_order(++order_);
     }
     if (request.inode_id_size() == 0) continue;
     auto response = copyset_.CallInSession<proto::CloseInodeResponse>(MetaCall::kCloseInode, request);

@@ -79,7 +79,6 @@ class OpenInodes {
   CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
   void ReportOpened();
   void ReportClosed();
-  std::vector<InodeId> TakeClosed(uint64_t* order) CURVEFS_REQUIRES(mu_);
 
   CopysetClient& copyset_;
   std::function<bool(InodeId)> must_wait_;

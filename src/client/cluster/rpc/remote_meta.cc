@@ -546,25 +546,6 @@ Result<std::vector<meta::SharedObject>> RemoteMeta::ListUnderusedPacks(Partition
   return objects;
 }
 
-Status RemoteMeta::ReturnLoans(PartitionId lender, std::span<const ObjectId> loans) {
-  proto::ReturnLoansRequest request;
-  request.mutable_header()->set_partition_id(lender.value);
-  for (const ObjectId loan : loans) request.add_loan_id(loan.value);
-  const auto returned =
-      copyset_.Mutate<proto::ReturnLoansResponse>(MetaCall::kReturnLoans, std::move(request));
-  return returned ? Status() : returned.error();
-}
-
-Result<ObjectId> RemoteMeta::AllocateObjectIds(PartitionId partition, uint32_t n) {
-  proto::AllocateObjectIdsRequest request;
-  request.mutable_header()->set_partition_id(partition.value);
-  request.set_count(n);
-  ASSIGN_OR_RETURN(
-      const proto::AllocateObjectIdsResponse response,
-      copyset_.Mutate<proto::AllocateObjectIdsResponse>(MetaCall::kAllocateObjectIds, std::move(request)));
-  return ObjectId(response.chunk_id());
-}
-
 // Waits until the leader knows an inode that this mount has created.
 Status RemoteMeta::CommitCreation(InodeId inode) {
   return delegations_.IsUncommitted(inode) ? delegations_.Flush() : Status();

@@ -60,8 +60,6 @@ class RemoteMeta final {
   Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
       const std::vector<meta::AppendRequest>& requests);
   Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests);
-  Status ReturnLoans(PartitionId lender, std::span<const ObjectId> loans);
-  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n);
   // Returns the next few underused packs after `*cursor` and advances it. An empty cursor means the start on
   // entry, and the end on return.
   Result<std::vector<meta::SharedObject>> ListUnderusedPacks(PartitionId partition, std::string* cursor);
