@@ -10,9 +10,9 @@
 #include <random>
 
 #include "client/fuse/channel.h"
-#include "client/fuse/errno.h"
 #include "client/fuse/init.h"
 #include "client/fuse/request_buffer.h"
+#include "common/base/error_numbers.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -7,9 +7,9 @@
 #include <cerrno>
 
 #include "client/cluster/request_context.h"
-#include "client/fuse/errno.h"
 #include "client/fuse/inode_flags.h"
 #include "client/fuse/observe.h"
+#include "common/base/error_numbers.h"
 #include "common/base/limits.h"
 
 namespace curvefs::fuse {

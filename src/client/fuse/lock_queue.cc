@@ -4,7 +4,6 @@
 #include <cerrno>
 
 #include "client/cluster/request_context.h"
-#include "client/fuse/errno.h"
 
 namespace curvefs::fuse {
 namespace {

@@ -18,6 +18,7 @@
 #include "client/fuse/reply.h"
 #include "client/vfs/vfs.h"
 #include "common/base/clock.h"
+#include "common/base/error_numbers.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::fuse {
@@ -86,5 +87,10 @@ class LockQueue {
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, paused_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;  // Started on first use, under `mu_`.
 };
+
+// Like ToErrno(), for fcntl(2) and flock(2), which report an exhausted lock table as ENOLCK.
+inline int LockErrno(const Status& status) {
+  return status.code() == Code::kNoMemory ? ENOLCK : ToErrno(status.code());
+}
 
 }  // namespace curvefs::fuse

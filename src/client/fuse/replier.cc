@@ -4,7 +4,7 @@
 #include <cerrno>
 
 #include "client/cluster/request_context.h"
-#include "client/fuse/errno.h"
+#include "common/base/error_numbers.h"
 #include "common/base/log.h"
 
 namespace curvefs::fuse {
@@ -23,7 +23,12 @@ void Replier::Fail(const Exchange& x, const Status& status) {
   const bool routine = code == Code::kNotFound || code == Code::kExists || code == Code::kNoAttribute ||
                        code == Code::kWouldBlock;
   if (!routine) {
-    Log(IsUnexpected(code) || code == Code::kNoSpace ? LogLevel::kWarning : LogLevel::kDebug,
+    // These are faults of the file system, not of the application.
+    constexpr Code kFaults[] = {
+        Code::kIo,       Code::kCorrupt,  Code::kNotLeader,          Code::kUnavailable,
+        Code::kTimedOut, Code::kNoMemory, Code::kUnsupportedVersion, Code::kFenced,
+        Code::kNoSpace};
+    Log(std::ranges::count(kFaults, code) > 0 ? LogLevel::kWarning : LogLevel::kDebug,
         "file system operation failed",
         {{"fuse_opcode", x.request.opcode}, {"inode", x.request.inode}, {"error", status}});
   }
