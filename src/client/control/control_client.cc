@@ -1,5 +1,6 @@
 #include "client/control/control_client.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
@@ -19,22 +20,8 @@
 namespace curvefs::fs {
 namespace {
 
-class Descriptor {
- public:
-  explicit Descriptor(int fd) : fd_(fd) {}
-  ~Descriptor() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  Descriptor(const Descriptor&) = delete;
-  Descriptor& operator=(const Descriptor&) = delete;
-  int get() const { return fd_; }
-
- private:
-  int fd_;
-};
-
-std::string MountIdOf(const Descriptor& file) {
-  std::ifstream info(fmt::format("/proc/self/fdinfo/{}", file.get()));
+std::string MountIdOf(int fd) {
+  std::ifstream info(fmt::format("/proc/self/fdinfo/{}", fd));
   for (std::string name, value; info >> name >> value;) {
     if (name == "mnt_id:") return value;
   }
@@ -43,13 +30,15 @@ std::string MountIdOf(const Descriptor& file) {
 
 }  // namespace
 
-Result<PathInMount> FindPathInMount(const std::string& path) {
+Result<ControlClient> ControlClient::For(const std::string& path) {
   struct stat st{};
-  const Descriptor file(::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
-  if (file.get() < 0 || ::fstat(file.get(), &st) != 0) return Fail(FromErrno(errno, path));
+  const int fd = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (fd < 0) return Fail(FromErrno(errno, path));
+  const absl::Cleanup close_file = [fd] { ::close(fd); };
+  if (::fstat(fd, &st) != 0) return Fail(FromErrno(errno, path));
   // Compare devices instead of names, because bind mounts and symbolic links also lead into a mount.
   const std::string device = std::to_string(major(st.st_dev)) + ":" + std::to_string(minor(st.st_dev));
-  const std::string id = MountIdOf(file);
+  const std::string id = MountIdOf(fd);
   const auto is_read_only = [](const MountEntry& m) { return m.options.starts_with("ro,"); };
   std::vector<MountEntry> mounts = CurrentMounts();
   // Prefer the mount of the path itself, and then a writable one.
@@ -57,26 +46,20 @@ Result<PathInMount> FindPathInMount(const std::string& path) {
                            [&](const MountEntry& m) { return std::pair(m.id != id, is_read_only(m)); });
   for (const MountEntry& m : mounts) {
     if (m.type == kFsType && m.device == device && m.root == "/")
-      return PathInMount{m.mount_point, is_read_only(mounts.front())};
+      return ControlClient(m.mount_point, is_read_only(mounts.front()));
   }
   return Fail(Code::kNotSupported,
               path + " is not in a mounted CurveFS; give a path below a mount point, or a URL");
 }
 
-Result<ControlClient> ControlClient::For(const std::string& path) {
-  ASSIGN_OR_RETURN(PathInMount found, FindPathInMount(path));
-  return ControlClient(found);
-}
-
-Result<ControlFields> ControlClient::Call(const ControlRequest& request,
-                                          const ProgressHandler& progress) const {
+Result<ControlFields> ControlClient::Call(const ControlRequest& request, const ProgressHandler& progress,
+                                          bool any_user) const {
   const std::string name =
-      mount_point_ + "/" + std::string(any_user_ ? vfs::kUserControlName : vfs::kControlName);
+      mount_point_ + "/" + std::string(any_user ? vfs::kUserControlName : vfs::kControlName);
   int fd = read_only_ ? -1 : ::open(name.c_str(), O_RDWR | O_CLOEXEC);
   const bool by_ioctl = read_only_ || (fd < 0 && errno == EROFS);
   if (by_ioctl) fd = ::open(name.c_str(), O_RDONLY | O_CLOEXEC);
-  const Descriptor file(fd);
-  if (file.get() < 0) {
+  if (fd < 0) {
     if (errno == EACCES)
       return Fail(Code::kAccessDenied,
                   fmt::format("only root and the user who mounted {} may run this command", mount_point_));
@@ -88,15 +71,16 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
                   fmt::format("too many commands are running on {}; try again later", mount_point_));
     return Fail(FromErrno(errno, name));
   }
+  const absl::Cleanup close_file = [fd] { ::close(fd); };
   const std::string line = EncodeControlRequest(request) + "\n";
   for (size_t at = 0; at < line.size();) {
     vfs::ControlPart part;
     ssize_t n = 0;
     if (by_ioctl) {
       part.bytes = static_cast<uint32_t>(line.copy(part.text, sizeof part.text, at));
-      n = ::ioctl(file.get(), vfs::kControlIoctl, &part) == 0 ? static_cast<ssize_t>(part.bytes) : -1;
+      n = ::ioctl(fd, vfs::kControlIoctl, &part) == 0 ? static_cast<ssize_t>(part.bytes) : -1;
     } else {
-      n = ::write(file.get(), line.data() + at, std::min<size_t>(line.size() - at, 64 << 10));
+      n = ::write(fd, line.data() + at, std::min<size_t>(line.size() - at, 64 << 10));
     }
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return Fail(FromErrno(errno, "writing to " + name));
@@ -105,7 +89,7 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request,
   std::string text;
   std::string buffer(64 << 10, '\0');
   while (true) {
-    ssize_t n = ::read(file.get(), buffer.data(), buffer.size());
+    ssize_t n = ::read(fd, buffer.data(), buffer.size());
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EIO) break;  // The handle belongs to an earlier process.
     if (n < 0) return Fail(FromErrno(errno, "reading from " + name));

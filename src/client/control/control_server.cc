@@ -31,18 +31,14 @@ bool TooDeep(std::string_view text) {
 }
 
 Result<ControlValue> ValueOf(const std::string& name, const WireJson& j) {
-  auto texts = [](const WireJson& item) { return item.is_string(); };
   auto numbers = [](const WireJson& item) { return item.is_number_unsigned(); };
   if (j.is_boolean()) return ControlValue(j.get<bool>());
   if (j.is_number_unsigned()) return ControlValue(j.get<uint64_t>());
   if (j.is_string()) return ControlValue(j.get<std::string>());
-  if (j.is_array() && !j.empty() && std::ranges::all_of(j, numbers))
-    return ControlValue(j.get<std::vector<uint64_t>>());
-  if (j.is_array() && std::ranges::all_of(j, texts)) return ControlValue(j.get<std::vector<std::string>>());
+  if (j.is_array() && std::ranges::all_of(j, numbers)) return ControlValue(j.get<std::vector<uint64_t>>());
   return Fail(
       Code::kInvalid,
-      fmt::format("the field '{}' must be an unsigned number, a string, a Boolean, or a list of numbers or "
-                  "of strings",
+      fmt::format("the field '{}' must be an unsigned number, a string, a Boolean, or a list of numbers",
                   name));
 }
 

@@ -3,7 +3,7 @@
 // the client.
 //
 // A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a
-// string, a Boolean, or a list of numbers or of strings. The reply consists of any number of lines
+// string, a Boolean, or a list of numbers. The reply consists of any number of lines
 // {"progress": {...}}, followed by {"result": {...}} or {"error": {"code": N, "message": TEXT}}, where N is a
 // Code from common/base/status.h. Empty lines are keepalives.
 #pragma once
@@ -22,8 +22,7 @@
 
 namespace curvefs::fs {
 
-using ControlValue =
-    std::variant<bool, uint64_t, std::string, std::vector<uint64_t>, std::vector<std::string>>;
+using ControlValue = std::variant<bool, uint64_t, std::string, std::vector<uint64_t>>;
 using ControlFields = std::map<std::string, ControlValue>;
 
 // Returns the field `name`, or `otherwise` if it is missing or has another type.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <deque>
+#include <map>
 #include <set>
 #include <string>
 #include <thread>
@@ -52,15 +53,15 @@ class WarmupPool {
       if (!progress_.WaitUntil(mu_, until) && queue_.size() >= kMaxQueue) return false;
     }
     if (!seen_.insert(item.name.object_id).second) return true;
-    ++objects_;
-    bytes_ += item.bytes;
+    ++totals_["objects"];
+    totals_["bytes"] += item.bytes;
     queue_.push_back(item);
     work_.NotifyOne();
     return true;
   }
   void AddFile() {
     MutexLock lock(mu_);
-    ++files_;
+    ++totals_["files"];
   }
   // Waits up to kProgressInterval. Returns true if all objects have been processed.
   bool AwaitEmpty() {
@@ -75,9 +76,9 @@ class WarmupPool {
     MutexLock lock(mu_);
     for (const auto& [name, bytes] : filled_) {
       if (cache_.IsCached(name)) continue;
-      --cached_objects_;
-      cached_bytes_ -= bytes;
-      if (failed_++ == 0)
+      --totals_["cached_objects"];
+      totals_["cached_bytes"] -= bytes;
+      if (totals_["failed"]++ == 0)
         failure_ = Status(Code::kNoSpace,
                           "an object was evicted again, so the cache may be too small; see --cache-size")
                        .ToString();
@@ -85,15 +86,9 @@ class WarmupPool {
   }
   ControlFields Totals() {
     MutexLock lock(mu_);
-    return {{"files", files_},
-            {"objects", objects_},
-            {"bytes", bytes_},
-            {"done", done_},
-            {"cached_objects", cached_objects_},
-            {"cached_bytes", cached_bytes_},
-            {"changed", changed_},
-            {"failed", failed_},
-            {"failure", failure_}};
+    ControlFields fields(totals_.begin(), totals_.end());
+    fields["failure"] = failure_;
+    return fields;
   }
 
  private:
@@ -125,12 +120,12 @@ class WarmupPool {
       const bool after = mode_ == WarmupMode::kCheck ? before : cache_.IsCached(item.name);
       lock.Lock();
       --busy_;
-      ++done_;
-      changed_ += changed;
-      cached_objects_ += after;
-      cached_bytes_ += after ? item.bytes : 0;
+      ++totals_["done"];
+      totals_["changed"] += changed;
+      totals_["cached_objects"] += after;
+      totals_["cached_bytes"] += after ? item.bytes : 0;
       if (after && mode_ == WarmupMode::kFill) filled_.emplace_back(item.name, item.bytes);
-      if (!s.ok() && failed_++ == 0) failure_ = s.ToString();
+      if (!s.ok() && totals_["failed"]++ == 0) failure_ = s.ToString();
       progress_.NotifyAll();
     }
   }
@@ -146,10 +141,7 @@ class WarmupPool {
       CURVEFS_GUARDED_BY(mu_);  // Names and sizes in bytes.
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  uint64_t files_ CURVEFS_GUARDED_BY(mu_) = 0, objects_ CURVEFS_GUARDED_BY(mu_) = 0,
-                  bytes_ CURVEFS_GUARDED_BY(mu_) = 0, done_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t cached_objects_ CURVEFS_GUARDED_BY(mu_) = 0, cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0,
-                           changed_ CURVEFS_GUARDED_BY(mu_) = 0, failed_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::map<std::string, uint64_t> totals_ CURVEFS_GUARDED_BY(mu_);  // See warmup.h for the names.
   std::string failure_ CURVEFS_GUARDED_BY(mu_);
   std::vector<std::jthread> threads_;  // The last member, so they are joined first.
 };

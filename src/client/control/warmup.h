@@ -12,7 +12,8 @@ namespace curvefs::fs {
 inline constexpr uint64_t kMaxWarmupThreads = 64;
 
 // The arguments are "inodes" (files and tops of trees), the flags "check" and "evict", and "threads"
-// (the number of concurrent reads). The progress lines and the result have these totals:
+// (the number of concurrent reads). The progress lines and the result have these totals, which
+// may be absent if they are 0:
 //
 //   files, objects, bytes         The files that were found, and the objects that they reference.
 //   done                          The objects that have been processed.

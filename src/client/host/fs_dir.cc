@@ -1,5 +1,6 @@
 #include "client/host/fs_dir.h"
 
+#include <absl/strings/str_split.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -22,6 +23,14 @@ namespace {
 constexpr std::string_view kDescriptionFile = "/curvefs.toml";
 constexpr std::string_view kLockFile = "/LOCK";
 constexpr std::array<std::string_view, 3> kStates = {"making", "loading", "ready"};  // Indexed by State.
+constexpr std::pair<const char*, std::string StoreUrl::*> kStoreUrlKeys[] = {
+    {"data", &StoreUrl::data},
+    {"s3_endpoint", &StoreUrl::s3_endpoint},
+    {"s3_region", &StoreUrl::s3_region},
+    {"s3_style", &StoreUrl::s3_style},
+    {"s3_ca", &StoreUrl::s3_ca},
+    {"s3_sse", &StoreUrl::s3_sse},
+    {"s3_storage_class", &StoreUrl::s3_storage_class}};
 
 // A directory counts as empty if it contains only what a new ext4 file system or an interrupted creation
 // leaves.
@@ -49,14 +58,9 @@ std::string FormatLockHolder(const DirLockHolder& user) {
 
 DirLockHolder ParseLockHolder(std::string_view text) {
   DirLockHolder user;
-  while (!text.empty()) {
-    size_t end = std::min(text.find('\n'), text.size());
-    std::string_view line = text.substr(0, end);
-    text.remove_prefix(std::min(end + 1, text.size()));
-    size_t space = line.find(' ');
-    if (space == line.npos) continue;
-    std::string_view key = line.substr(0, space);
-    std::string value(line.substr(space + 1));
+  for (const auto line : absl::StrSplit(std::string(text), '\n')) {
+    const std::pair<std::string, std::string> words = absl::StrSplit(line, absl::MaxSplits(' ', 1));
+    const auto& [key, value] = words;
     if (key == "pid") user.pid = std::strtoll(value.c_str(), nullptr, 10);
     if (key == "command") user.command = value;
     if (key == "mount_point") user.mount_point = value;
@@ -96,14 +100,7 @@ std::string FormatDescription(const FsDescription& d) {
   const StoreUrl& p = d.url;
   if (object::IsVolumeUrl(p.data)) text += "data = " + Quoted(p.data) + "\n";
   if (p.in_s3()) {
-    for (const auto& [key, value] : {std::pair<const char*, const std::string&>{"data", p.data},
-                                     {"s3_endpoint", p.s3_endpoint},
-                                     {"s3_region", p.s3_region},
-                                     {"s3_style", p.s3_style},
-                                     {"s3_ca", p.s3_ca},
-                                     {"s3_sse", p.s3_sse},
-                                     {"s3_storage_class", p.s3_storage_class}})
-      text += std::string(key) + " = " + Quoted(value) + "\n";
+    for (const auto& [key, field] : kStoreUrlKeys) text += fmt::format("{} = {}\n", key, Quoted(p.*field));
   }
   if (d.compress != object::Compression::kNone) {
     text += "compress = " + Quoted(object::CompressionName(d.compress)) + "\n";
@@ -143,13 +140,7 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   d.name = table["name"].value_or(std::string());
   d.chunk_size = table["chunk_size"].value_or(uint64_t{0});
   d.block_size = table["block_size"].value_or(uint64_t{0});
-  d.url.data = table["data"].value_or(std::string());
-  d.url.s3_endpoint = table["s3_endpoint"].value_or(std::string());
-  d.url.s3_region = table["s3_region"].value_or(std::string());
-  d.url.s3_style = table["s3_style"].value_or(std::string());
-  d.url.s3_ca = table["s3_ca"].value_or(std::string());
-  d.url.s3_sse = table["s3_sse"].value_or(std::string());
-  d.url.s3_storage_class = table["s3_storage_class"].value_or(std::string());
+  for (const auto& [key, field] : kStoreUrlKeys) d.url.*field = table[key].value_or(std::string());
   auto compress = object::ParseCompression(table["compress"].value_or(std::string("none")));
   if (!compress) return damaged(compress.error().message());
   d.compress = *compress;

@@ -1,8 +1,9 @@
 #include "client/host/mount_identity.h"
 
+#include <absl/strings/str_split.h>
 #include <unistd.h>
 
-#include <array>
+#include <filesystem>
 #include <fstream>
 #include <random>
 #include <vector>
@@ -20,13 +21,9 @@ std::string ReadFirstLine(const std::string& path) {
 }
 
 std::string PidNamespace() {
-  std::array<char, 128> target{};
-  const ssize_t n = ::readlink("/proc/self/ns/pid", target.data(), target.size());
-  if (n <= 0) return {};
-  std::string digits;
-  for (char c : std::string_view(target.data(), static_cast<size_t>(n))) {
-    if (c >= '0' && c <= '9') digits += c;
-  }
+  std::error_code ignored;
+  std::string digits = std::filesystem::read_symlink("/proc/self/ns/pid", ignored);
+  std::erase_if(digits, [](char c) { return c < '0' || c > '9'; });
   return digits;
 }
 
@@ -37,13 +34,8 @@ std::string ProcessStartTime(const std::string& pid) {
   // zombie counts as exited.
   size_t at = stat.rfind(") ");
   if (at == std::string::npos || stat[at + 2] == 'Z') return {};
-  at += 2;
-  for (int field = 3; field < 22; ++field) {
-    at = stat.find(' ', at);
-    if (at == std::string::npos) return {};
-    ++at;
-  }
-  return stat.substr(at, stat.find(' ', at) - at);
+  const std::vector<std::string> from_third = absl::StrSplit(stat.substr(at + 2), ' ');
+  return from_third.size() > 22 - 3 ? from_third[22 - 3] : "";
 }
 
 }  // namespace
@@ -57,14 +49,7 @@ std::string MountIdentity() {
 }
 
 bool IsDeadMount(std::string_view identity) {
-  std::vector<std::string> parts(1);
-  for (char c : identity) {
-    if (c == '/') {
-      parts.emplace_back();
-    } else {
-      parts.back() += c;
-    }
-  }
+  const std::vector<std::string> parts = absl::StrSplit(std::string(identity), '/');
   if (parts.size() != kIdentityFields) return false;
   const std::string boot = ReadFirstLine("/proc/sys/kernel/random/boot_id");
   if (boot.empty() || parts[1].empty()) return false;

@@ -1,21 +1,17 @@
 #include "client/host/mount_table.h"
 
-#include <dirent.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
-#include <memory>
 #include <sstream>
 
+#include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/private_path.h"
 
@@ -38,19 +34,12 @@ std::string Unescaped(std::string_view text) {
 }
 
 std::string ReadLink(const std::string& path) {
-  char target[PATH_MAX];
-  ssize_t n = ::readlink(path.c_str(), target, sizeof target);
-  return n < 0 ? std::string() : std::string(target, static_cast<size_t>(n));
+  std::error_code ignored;
+  return std::filesystem::read_symlink(path, ignored);
 }
 
 std::vector<std::string> NamesIn(const std::string& path) {
-  std::vector<std::string> names;
-  std::unique_ptr<DIR, int (*)(DIR*)> dir(::opendir(path.c_str()), &::closedir);
-  if (dir == nullptr) return names;
-  while (const dirent* entry = ::readdir(dir.get())) {
-    if (entry->d_name[0] != '.') names.emplace_back(entry->d_name);
-  }
-  return names;
+  return Disk::Posix().List(path).value_or(std::vector<std::string>());
 }
 
 bool IsBelow(const std::string& path, const std::string& top) {
@@ -135,20 +124,13 @@ Result<MountEntry> FindMount(const std::string& mount_point) {
 
 Result<std::string> ResolveStandaloneDir(const std::string& path) {
   std::string dir = AbsolutePath(path);
-  auto mount = FindMount(dir);
-  if (!mount) {
-    RETURN_IF_ERROR(CheckTrustedPath(path));  // `dir` no longer shows the symbolic links
-    return dir;
+  if (const auto mount = FindMount(dir)) {
+    return Fail(Code::kInvalid,
+                fmt::format("{} is a mount point of {}; give the directory of an unmounted file system", dir,
+                            mount->source));
   }
-  if (mount->source.find("://") != std::string::npos)
-    return Fail(
-        Code::kInvalid,
-        fmt::format("{0} is the mount point of a cluster file system; for fsck, gc and takeover, give its "
-                    "source, {1}, instead (other commands need a standalone file system)",
-                    dir, mount->source));
-  return Fail(Code::kInvalid, fmt::format("{0} is a mount point; run 'curvefs umount {0}', then give the "
-                                          "directory of the file system, {1}, instead",
-                                          dir, mount->source));
+  RETURN_IF_ERROR(CheckTrustedPath(path));  // `dir` no longer shows the symbolic links
+  return dir;
 }
 
 std::vector<std::string> ProcessesUsing(const std::string& mount_point, size_t max) {

@@ -186,8 +186,8 @@ Status FilePath::Sync() const {
 
 Result<FilePath> FilePath::Root() const {
   if (client) return FilePath{client, "/", "/"};
-  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(path));
-  return Local(found.mount_point);
+  ASSIGN_OR_RETURN(const auto mount, fs::ControlClient::For(path));
+  return Local(mount.mount_point());
 }
 
 Result<std::string> FilePath::ReadConfig() const {
@@ -211,8 +211,8 @@ Result<fs::ControlFields> FilePath::Call(const fs::ControlRequest& request,
   const bool any_user = std::ranges::any_of(fs::ControlCommands(), [&](const fs::ControlCommand& command) {
     return command.name == request.command && command.for_all_users;
   });
-  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(path));
-  return fs::ControlClient(found, any_user).Call(request, on_progress);
+  ASSIGN_OR_RETURN(const auto mount, fs::ControlClient::For(path));
+  return mount.Call(request, on_progress, any_user);
 }
 
 }  // namespace curvefs::cli

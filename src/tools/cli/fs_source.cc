@@ -80,7 +80,7 @@ Result<std::string> ResolveUnlessPath(const std::string& text, const std::string
   if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text)) {
     if (text.contains('/') && !IsStandaloneDir(text)) return "";
     // A mount is not bypassed even if it is unusable, because it may have restrictions or unwritten data.
-    if (fs::FindMount(fs::AbsolutePath(text)) || fs::FindPathInMount(fs::AbsolutePath(text))) return "";
+    if (fs::FindMount(fs::AbsolutePath(text)) || fs::ControlClient::For(fs::AbsolutePath(text))) return "";
   }
   ASSIGN_OR_RETURN(const std::string source, ResolveSource(text, mds, Prefer::kPath));
   return fs::IsClusterSource(source) || IsStandaloneDir(source) ? source : "";

@@ -40,13 +40,13 @@ struct LiveArgs {
   tools::BenchOptions bench;
 };
 
-// Unlike fs::FindPathInMount, this follows a symbolic link in the last component, and needs no metaserver if
-// `path` is a mount point.
+// Unlike fs::ControlClient::For, this follows a symbolic link in the last component, and needs no metaserver
+// if `path` is a mount point.
 Result<std::string> FindMountPoint(const std::string& path) {
   const std::string absolute = fs::AbsolutePath(path);
   if (fs::FindMount(absolute)) return absolute;
-  ASSIGN_OR_RETURN(const fs::PathInMount found, fs::FindPathInMount(absolute));
-  return found.mount_point;
+  ASSIGN_OR_RETURN(const auto mount, fs::ControlClient::For(absolute));
+  return mount.mount_point();
 }
 
 // ---- stats

@@ -9,8 +9,6 @@
 #include "client/cluster/request_context.h"
 #include "client/control/trace.h"
 #include "client/control/warmup.h"
-#include "client/fs/commands/snapshot_commands.h"
-#include "client/fs/commands/trash_commands.h"
 #include "client/fs/file_system.h"
 #include "client/tree/walk_tree.h"
 #include "common/base/cancellation.h"

@@ -12,4 +12,8 @@ const std::vector<ControlCommand>& ControlCommands();
 Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& request,
                                         ControlProgress& progress);
 
+// The handlers in snapshot_commands.cc and trash_commands.cc. Only RunControlCommand may call them.
+ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SetSchedule, BackupCreate,
+    BackupList, CloneCommand, TrashList, TrashRestore, TrashEmpty;
+
 }  // namespace curvefs::fs

@@ -14,12 +14,8 @@ namespace curvefs::fs {
 namespace {
 
 TEST(ControlWire, RequestRoundTrips) {
-  const ControlRequest request{"do",
-                               {{"n", uint64_t{1} << 63},
-                                {"t", "a\n\"b"},
-                                {"yes", true},
-                                {"ids", std::vector<uint64_t>{1, 2}},
-                                {"names", std::vector<std::string>{"x", ""}}}};
+  const ControlRequest request{
+      "do", {{"n", uint64_t{1} << 63}, {"t", "a\n\"b"}, {"yes", true}, {"ids", std::vector<uint64_t>{1, 2}}}};
   const std::string line = EncodeControlRequest(request);
   EXPECT_EQ(line.find('\n'), std::string::npos);
   auto back = DecodeControlRequest(line);
@@ -153,7 +149,9 @@ std::string AllowedRequests(FileSystem& fs, FakeControlSender sender, InodeId in
     EXPECT_EQ(check("undeclared", true), Code::kInvalid) << command.name;
     allowed.append(" ").append(command.name);
     for (const ControlCommand::Operand& operand : command.operands) {
-      EXPECT_EQ(check(operand.name, std::vector<std::string>()), Code::kInvalid) << command.name;
+      const auto other_kind =
+          operand.kind == ControlCommand::kFlag ? ControlCommand::kNumber : ControlCommand::kFlag;
+      EXPECT_EQ(check(operand.name, SampleOperand(other_kind, inode)), Code::kInvalid) << command.name;
       if (check(operand.name, SampleOperand(operand.kind, inode)) == Code::kOk)
         allowed.append(":").append(operand.name);
     }

@@ -1,9 +1,9 @@
-#include "client/fs/commands/snapshot_commands.h"
-
+// The control commands for snapshots, backups and clones.
 #include <unistd.h>
 
 #include <algorithm>
 
+#include "client/fs/commands/control_commands.h"
 #include "client/fs/file_system.h"
 #include "client/tree/clone_tree.h"
 #include "client/tree/snapshot_service.h"
@@ -12,11 +12,6 @@
 
 namespace curvefs::fs {
 namespace {
-
-// Paths are in base64, because JSON cannot hold bytes that are not UTF-8.
-Result<std::string> PathArgument(const ControlFields& arguments, const std::string& name) {
-  return Base64Decode(TextIn(arguments, name));
-}
 
 BackupProgress CountReporter(ControlProgress& progress) {
   return [&progress](uint64_t done) {
@@ -38,7 +33,7 @@ ControlFields BackupFields(const proto::BackupManifest& manifest) {
 }  // namespace
 
 Result<ControlFields> SnapshotCreate(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
-  ASSIGN_OR_RETURN(const std::string name, PathArgument(arguments, "name"));
+  ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
   RETURN_IF_ERROR(client::CheckSnapshotName(name));
   ASSIGN_OR_RETURN(const proto::Snapshot snapshot, fs.snapshots().Create(name, proto::Snapshot::MANUAL));
   return SnapshotFields(snapshot);
@@ -65,7 +60,7 @@ Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields&, Control
 
 Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& arguments,
                                      ControlProgress& progress) {
-  ASSIGN_OR_RETURN(const std::string name, PathArgument(arguments, "name"));
+  ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
   ASSIGN_OR_RETURN(const proto::Snapshot snapshot, client::FindSnapshot(fs.snapshots().client(), name));
   RETURN_IF_ERROR(
       fs.snapshots().Delete([&](const proto::Snapshot& other) { return other.id() == snapshot.id(); },
@@ -77,8 +72,8 @@ Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& argume
 Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
   SnapshotService& service = fs.snapshots();
-  ASSIGN_OR_RETURN(const std::string old_name, PathArgument(arguments, "old"));
-  ASSIGN_OR_RETURN(const std::string new_name, PathArgument(arguments, "new"));
+  ASSIGN_OR_RETURN(const std::string old_name, Base64Decode(TextIn(arguments, "old")));
+  ASSIGN_OR_RETURN(const std::string new_name, Base64Decode(TextIn(arguments, "new")));
   const bool present = FlagIn(arguments, "present");
   ASSIGN_OR_RETURN(const auto top, fs.snapshot_meta().OriginOf(fs.root()));
   ASSIGN_OR_RETURN(const proto::Snapshot from, client::FindSnapshot(service.client(), old_name));

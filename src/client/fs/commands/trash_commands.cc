@@ -1,10 +1,10 @@
-#include "client/fs/commands/trash_commands.h"
-
+// The control commands for the trash, which every user may send.
 #include <unistd.h>
 
 #include <algorithm>
 
 #include "client/cluster/trash_cursor.h"
+#include "client/fs/commands/control_commands.h"
 #include "client/fs/file_system.h"
 #include "client/tree/trash_index.h"
 #include "common/base/format.h"
