@@ -13,7 +13,8 @@ option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env
+  # With huge pages for its heap, the compiler takes fewer page faults.
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env GLIBC_TUNABLES=glibc.malloc.hugetlb=1
       CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
@@ -30,7 +31,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
 else()
   # Delays GCC's garbage collection until it uses this many KiB, which saves about 10% of the compile time.
-  add_compile_options(--param=ggc-min-heapsize=600000)
+  add_compile_options(--param=ggc-min-heapsize=1200000)
   # In a unity build, GCC mistakes the included .cc files for headers.
   add_compile_options(-Wno-subobject-linkage)
 endif()
@@ -85,6 +86,14 @@ macro(curvefs_optimize_lightly)
   add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
 endmacro()
 
+# The linker keeps the first copy of each template instantiation. This function lists fully optimized libraries first,
+# so that they do not call the copies of lightly optimized ones.
+function(curvefs_link_first target)
+  foreach(library ${ARGN} copyset object meta kv net base proto)
+    target_link_options(${target} PRIVATE $<TARGET_FILE:curvefs_${library}>)
+  endforeach()
+endfunction()
+
 # Sets `result` to the .cc files in the given directories, which are relative to the current one.
 function(curvefs_sources result)
   list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
@@ -127,6 +136,7 @@ function(curvefs_test name)
   if(ARG_PROTO)
     protobuf_generate_cpp(generated generated_header ${CMAKE_SOURCE_DIR}/src/${ARG_PROTO})
     list(APPEND sources ${generated})
+    set_source_files_properties(${generated} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     list(APPEND ARG_USES protobuf::libprotobuf)
   endif()
   add_executable(${name}_test ${sources})

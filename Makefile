@@ -33,9 +33,10 @@ build: deps
 	@scripts/build.sh $(PRESET) curvefs-programs
 
 demo:
-	@scripts/deps.sh build demo
-	@scripts/build.sh $(PRESET) curvefs
+	@CLIENT_ONLY=1 scripts/deps.sh build
+	@CLIENT_ONLY=1 scripts/build.sh $(PRESET) curvefs
 	@scripts/demo.sh $(BUILD)/curvefs
+	@scripts/deps.sh build demo
 	@scripts/build.sh $(PRESET) curvefs-programs
 	@scripts/demo_cluster.sh $(BUILD)/curvefs || [ $$? -eq 77 ]
 

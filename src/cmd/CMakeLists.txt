@@ -14,12 +14,14 @@ endfunction()
 
 add_dependencies(curvefs-programs libcurvefs)
 curvefs_program(curvefs SOURCES curvefs_main.cc USES curvefs_cli)
+curvefs_link_first(curvefs fuse vfs client data fs tools)
 curvefs_program(curvefs-mds SOURCES mds_main.cc server_program.cc
                 USES curvefs_config curvefs_mds_process)
 if(CURVEFS_RAFT)
   curvefs_program(curvefs-metaserver
                   SOURCES metaserver_main.cc helper_process.cc offline.cc server_program.cc
                   USES curvefs_config curvefs_metaserver_process curvefs_raft_etcd)
+  curvefs_link_first(curvefs-metaserver metaserver metaserver_process raft)
   # With glibc's malloc, short-lived objects scatter over the holes between the long-lived pages of the memory engine,
   # and requests get slower as the state grows. A sanitizer brings its own allocator.
   if(NOT CURVEFS_SANITIZE)

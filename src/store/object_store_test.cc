@@ -11,6 +11,7 @@
 #include "store/cache/disk_cache_store.h"
 #include "store/codec/codec_store.h"
 #include "store/object_format.h"
+#include "store/objects_test.h"
 #include "store/s3/store.h"
 #include "test/support/fake_allocator.h"
 #include "test/support/fault_object_store.h"
@@ -22,18 +23,11 @@
 namespace curvefs::object {
 namespace {
 
-ObjectName Name(uint64_t object_id, uint32_t block = 0) {
-  return {ObjectId(object_id), block, 0, FsId(1), InodeId(77)};
-}
-
 std::string RandomBytes(size_t n, uint32_t seed = 1) {
   std::mt19937_64 random(seed);
   std::string s(n, '\0');
   for (auto& c : s) c = static_cast<char>(random());
   return s;
-}
-BufferList One(std::string_view bytes) {
-  return {BufferSlice::CopyOf(bytes)};
 }
 
 Result<std::string> ReadBack(ObjectStore& store, const ObjectName& name, uint32_t digest, uint64_t offset,

@@ -1,9 +1,14 @@
 curvefs_folder(tools DIRS backup bench cluster fsck gc USES curvefs_fs)
 
 curvefs_optimize_lightly()
-curvefs_folder(admin DIRS admin USES curvefs_fs curvefs_config)
-curvefs_folder(maintenance DIRS maintenance USES curvefs_admin)
-curvefs_folder(devcluster DIRS devcluster USES curvefs_admin)
-add_subdirectory(console)
-curvefs_folder(cli DIRS cli USES curvefs_admin curvefs_console curvefs_devcluster curvefs_library curvefs_maintenance curvefs_mount curvefs_tools)
+curvefs_folder(cli DIRS admin cli console devcluster maintenance USES curvefs_library curvefs_mount curvefs_tools)
 target_compile_definitions(curvefs_cli PRIVATE CURVEFS_BUILD_TYPE="${CMAKE_BUILD_TYPE}")
+
+# The web console embeds the files in console/assets and Debian's build of Chart.js.
+find_file(CURVEFS_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js REQUIRED)
+file(GLOB assets CONFIGURE_DEPENDS console/assets/*)
+set_source_files_properties(console/assets.cc PROPERTIES
+  SKIP_UNITY_BUILD_INCLUSION ON
+  SKIP_PRECOMPILE_HEADERS ON
+  OBJECT_DEPENDS "${assets};${CURVEFS_CHART_JS}"
+  COMPILE_DEFINITIONS "ASSET_DIR=\"${CMAKE_CURRENT_SOURCE_DIR}/console/assets/\";CHART_JS=\"${CURVEFS_CHART_JS}\"")

@@ -5,6 +5,7 @@ target_include_directories(curvefs_library PUBLIC ${CMAKE_SOURCE_DIR}/include)
 # libcurvefs.so. It cannot be unloaded, because it installs handlers for fork and exit.
 add_library(libcurvefs SHARED $<TARGET_OBJECTS:curvefs_library>)
 target_link_libraries(libcurvefs PRIVATE curvefs_setup)
+curvefs_link_first(libcurvefs vfs client data fs)
 target_include_directories(libcurvefs INTERFACE $<BUILD_INTERFACE:${CMAKE_SOURCE_DIR}/include> $<INSTALL_INTERFACE:include>)
 set(exports ${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
 target_link_options(libcurvefs PRIVATE LINKER:--version-script=${exports},--as-needed,-z,nodelete)

@@ -11,11 +11,20 @@ foreach(name metaserver backup copyset etcd heartbeat mds monitor mount space to
     DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/metaserver.proto ${CMAKE_CURRENT_SOURCE_DIR}/copyset.proto ${CMAKE_CURRENT_SOURCE_DIR}/topology.proto
             ${CMAKE_CURRENT_SOURCE_DIR}/monitor.proto ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
     VERBATIM)
-  list(APPEND generated ${out}.cc ${out}.h)
-  if(NOT name STREQUAL metaserver)  # The other messages serve no file operations.
-    set_source_files_properties(${out}.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:RelWithDebInfo>:-Og>)
+  if(name STREQUAL metaserver)
+    list(APPEND generated ${out}.cc)
+  else()
+    # Every generated file defines these two static variables.
+    string(APPEND admin_messages "#define schemas ${name}_schemas\n#define file_default_instances ${name}_instances\n"
+           "#include \"meta/proto/${name}.pb.cc\"\n#undef schemas\n#undef file_default_instances\n")
   endif()
+  list(APPEND generated ${out}.h)
 endforeach()
+# The messages that serve no file operations form one lightly optimized translation unit.
+file(CONFIGURE OUTPUT ${generated_dir}/admin_messages.pb.cc CONTENT "${admin_messages}")
+set_source_files_properties(${generated_dir}/admin_messages.pb.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:RelWithDebInfo>:-Og>)
+list(APPEND generated ${generated_dir}/admin_messages.pb.cc)
+set_source_files_properties(${generated} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 curvefs_folder(proto USES curvefs_meta protobuf::libprotobuf)
 target_sources(curvefs_proto PRIVATE ${generated})
 target_include_directories(curvefs_proto SYSTEM PUBLIC ${generated_dir})

@@ -10,6 +10,7 @@
 
 #include "common/base/log.h"
 #include "store/object_format.h"
+#include "store/objects_test.h"
 #include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_object_store.h"
@@ -20,17 +21,11 @@ namespace {
 
 using test::SimDisk;
 
-ObjectName Name(uint64_t object_id) {
-  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
-}
 std::string Bytes(size_t n, uint64_t seed) {
   std::mt19937_64 random(seed);
   std::string s(n, '\0');
   for (auto& c : s) c = static_cast<char>(random());
   return s;
-}
-BufferList One(std::string_view bytes) {
-  return {BufferSlice::CopyOf(bytes)};
 }
 
 class DiskCacheTest : public testing::Test {

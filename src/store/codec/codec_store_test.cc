@@ -11,6 +11,7 @@
 #include <cstdlib>
 #include <random>
 
+#include "store/objects_test.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/golden.h"
 #include "test/support/memory_object_store.h"
@@ -18,9 +19,6 @@
 namespace curvefs::object {
 namespace {
 
-ObjectName Name(uint64_t object_id) {
-  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
-}
 std::string Noise(size_t n, uint64_t seed = 1) {
   std::mt19937_64 random(seed);
   std::string s(n, '\0');
@@ -33,9 +31,6 @@ std::string Text(size_t n) {
     s += "line " + std::to_string(i * i) + " of a log that repeats itself\n";
   s.resize(n);
   return s;
-}
-BufferList One(std::string_view bytes) {
-  return {BufferSlice::CopyOf(bytes)};
 }
 DataKey FixedKey(unsigned char first = 1) {
   std::array<unsigned char, DataKey::kBytes> bytes;

@@ -7,6 +7,7 @@
 #include <random>
 #include <string>
 
+#include "store/objects_test.h"
 #include "store/s3/client.h"
 #include "test/support/s3_server.h"
 
@@ -53,10 +54,6 @@ class S3Test : public testing::Test {
   test::S3Server server_;
   std::unique_ptr<Client> client_ = MakeClient(QuickOptions(server_));
 };
-
-inline BufferList One(std::string_view bytes) {
-  return {BufferSlice::CopyOf(bytes)};
-}
 
 inline bool MessageContains(const Status& s, std::string_view text) {
   return s.message().find(text) != std::string::npos;

@@ -6,6 +6,7 @@
 
 #include "common/base/limits.h"
 #include "store/object_format.h"
+#include "store/objects_test.h"
 #include "store/s3/s3_fixture_test.h"
 #include "store/table_cache.h"
 
@@ -13,10 +14,6 @@ namespace curvefs::object::s3 {
 namespace {
 
 const Location kLocation{"bucket", "fs"};
-
-ObjectName Name(uint64_t object_id) {
-  return {ObjectId(object_id), 0, 0, FsId(1), InodeId(77)};
-}
 
 class S3StoreTest : public S3Test {
  protected:

@@ -12,11 +12,11 @@ namespace {
 using namespace std::chrono_literals;
 using proto::MetaCall;
 
-constexpr InodeId kFile{5};
+constexpr InodeId kReadFile{5};
 
-struct Fixture : FakeCopyset {
-  explicit Fixture(Duration delay) : times(std::make_unique<AccessTimes>(*copyset, delay)) {}
-  ~Fixture() {
+struct AccessTimesFixture : FakeCopyset {
+  explicit AccessTimesFixture(Duration delay) : times(std::make_unique<AccessTimes>(*copyset, delay)) {}
+  ~AccessTimesFixture() {
     copyset->Stop();
     times.reset();
   }
@@ -29,17 +29,17 @@ struct Fixture : FakeCopyset {
 };
 
 TEST(AccessTimes, AreVisibleBeforeTheyAreSent) {
-  Fixture f(1h);
-  EXPECT_EQ(f.Shown(kFile, 7), 7);
-  f.times->Note(kFile, Timestamp{100});
-  EXPECT_EQ(f.Shown(kFile, 7), 100);
-  EXPECT_EQ(f.Shown(kFile, 200), 200) << "another mount read it later";
+  AccessTimesFixture f(1h);
+  EXPECT_EQ(f.Shown(kReadFile, 7), 7);
+  f.times->Note(kReadFile, Timestamp{100});
+  EXPECT_EQ(f.Shown(kReadFile, 7), 100);
+  EXPECT_EQ(f.Shown(kReadFile, 200), 200) << "another mount read it later";
   EXPECT_EQ(f.Shown(InodeId(6), 7), 7);
   EXPECT_EQ(f.Calls(MetaCall::kTouchInodes), 0u);
 }
 
 TEST(AccessTimes, AreSentInBatches) {
-  Fixture f(50ms);
+  AccessTimesFixture f(50ms);
   for (uint64_t i = 1; i <= 500; ++i) f.times->Note(InodeId(i), Timestamp{1});
   f.Await(MetaCall::kTouchInodes, 500);
   EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes).size(), 500u);
@@ -47,7 +47,7 @@ TEST(AccessTimes, AreSentInBatches) {
 }
 
 TEST(AccessTimes, BatchesRespectServerLimit) {
-  Fixture f(1h);
+  AccessTimesFixture f(1h);
   for (uint64_t i = 1; i <= 5'000; ++i) f.times->Note(InodeId(i), Timestamp{1});
   f.times->Finish();
   EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes).size(), 5'000u);
@@ -55,18 +55,18 @@ TEST(AccessTimes, BatchesRespectServerLimit) {
 }
 
 TEST(AccessTimes, FinishSendsPendingUpdates) {
-  Fixture f(1h);
-  f.times->Note(kFile, Timestamp{100});
+  AccessTimesFixture f(1h);
+  f.times->Note(kReadFile, Timestamp{100});
   f.times->Finish();
   EXPECT_EQ(f.InodesOf(MetaCall::kTouchInodes), (std::vector<uint64_t>{5}));
-  EXPECT_EQ(f.Shown(kFile, 7), 7) << "nothing is pending any more";
+  EXPECT_EQ(f.Shown(kReadFile, 7), 7) << "nothing is pending any more";
 }
 
 TEST(AccessTimes, ForgetCancelsPendingUpdate) {
-  Fixture f(1h);
-  f.times->Note(kFile, Timestamp{100});
-  f.times->Forget(kFile);
-  EXPECT_EQ(f.Shown(kFile, 7), 7);
+  AccessTimesFixture f(1h);
+  f.times->Note(kReadFile, Timestamp{100});
+  f.times->Forget(kReadFile);
+  EXPECT_EQ(f.Shown(kReadFile, 7), 7);
   f.times->Finish();
   EXPECT_EQ(f.Calls(MetaCall::kTouchInodes), 0u);
 }

@@ -16,11 +16,11 @@
 namespace curvefs::client {
 namespace {
 
-constexpr Duration kShortPause = std::chrono::milliseconds(50);
-constexpr Duration kLongPause = std::chrono::seconds(1);
-constexpr size_t kMaxServers = 32;  // Configured and hinted servers together.
+constexpr Duration kShortMdsPause = std::chrono::milliseconds(50);
+constexpr Duration kLongMdsPause = std::chrono::seconds(1);
+constexpr size_t kMaxMdsServers = 32;  // Configured and hinted servers together.
 
-proto::ResponseHeader HeaderOf(const std::string& bytes) {
+proto::ResponseHeader MdsHeaderOf(const std::string& bytes) {
   proto::UmountFsResponse any;  // Every response has its header in the same field; parsing skips the rest.
   if (!any.ParseFromString(bytes)) any.mutable_header()->set_status(proto::IO);
   return any.header();
@@ -61,7 +61,7 @@ struct MdsClient::Impl {
     if (!address) return servers.size();
     const auto at =
         static_cast<size_t>(std::ranges::find(servers, *address, &Server::address) - servers.begin());
-    if (at == servers.size() && at < kMaxServers) servers.push_back({*address, ""});
+    if (at == servers.size() && at < kMaxMdsServers) servers.push_back({*address, ""});
     return at;
   }
 
@@ -137,7 +137,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
   const SteadyTime begin = Clock::System().Steady();
   std::optional<SteadyTime> unavailable;  // When an MDS first reported that it is unavailable.
   bool answered = false;
-  Duration pause = kShortPause;
+  Duration pause = kShortMdsPause;
   size_t tried = 0, hints = 0;  // Since the last pause.
   for (;;) {
     size_t at, count;
@@ -150,14 +150,14 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
     }
     const Duration left = options_.timeout - (Clock::System().Steady() - begin);
     auto answer =
-        in.CallServer(address, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortPause)));
+        in.CallServer(address, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortMdsPause)));
     size_t next = (at + 1) % count;
     Status last_error;
     if (!answer) {
       last_error = answer.error();
       if (last_error.code() == Code::kInterrupted) return Fail(std::move(last_error));
     } else {
-      const proto::ResponseHeader header = HeaderOf(*answer);
+      const proto::ResponseHeader header = MdsHeaderOf(*answer);
       last_error = StatusOf(header);
       const bool not_leader = last_error.code() == Code::kNotLeader;
       const bool transient = last_error.code() == Code::kUnavailable || last_error.code() == Code::kTimedOut;
@@ -208,7 +208,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
                               in.DescribeErrors()));
     }
     if (!in.Pause(pause)) return Fail(Code::kInterrupted, "the MDS client is shutting down");
-    pause = std::min<Duration>(2 * pause, kLongPause);
+    pause = std::min<Duration>(2 * pause, kLongMdsPause);
   }
 }
 
@@ -231,7 +231,7 @@ std::vector<MdsProbe> MdsClient::Probe() {
         seen.answers = answer.error();
         return seen;
       }
-      const proto::ResponseHeader header = HeaderOf(*answer);
+      const proto::ResponseHeader header = MdsHeaderOf(*answer);
       const Code code = StatusOf(header).code();
       seen.leads = code == Code::kNotFound || code == Code::kOk;
       seen.leader = seen.leads ? target.ToString() : header.leader().address();
