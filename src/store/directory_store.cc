@@ -103,11 +103,10 @@ class DirectoryStore final : public ObjectStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override;
   Status Delete(const ObjectName& name) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return disk_.ModifiedAt(Path(name)); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return disk_.Space(dir_); }
 
  private:
@@ -382,11 +381,6 @@ Status DirectoryStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   return {};
 }
 
-void DirectoryStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  // Opening the file could block, so only open files are prefetched.
-  if (auto object = open_.Find(name)) object->file->WillNeed(offset, n);
-}
-
 Status DirectoryStore::Delete(const ObjectName& name) {
   open_.Erase(name);
   {
@@ -402,8 +396,7 @@ Result<ObjectStat> DirectoryStore::Stat(const ObjectName& name) {
   return ObjectStat{.size = object->table.data_bytes, .digest = object->table.digest};
 }
 
-Status DirectoryStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                            uint64_t* foreign) {
+Status DirectoryStore::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) {
   uint64_t unknown = 0;
   std::vector<uint64_t> dirs;
   ASSIGN_OR_RETURN(const auto entries, disk_.List(dir_));
@@ -431,7 +424,7 @@ Status DirectoryStore::List(ObjectId from, const std::function<bool(const Object
       }
     }
     std::ranges::sort(names);
-    for (size_t i = 0; i < names.size() && keep_going; ++i) keep_going = visit(names[i]);
+    for (size_t i = 0; i < names.size() && keep_going; ++i) keep_going = visit({.name = names[i]});
   }
   if (foreign != nullptr) *foreign = unknown;
   return {};

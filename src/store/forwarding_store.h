@@ -22,22 +22,14 @@ class ForwardingStore : public ObjectStore {
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
     return inner_->ReadWhole(name, digest);
   }
-  Status Delete(const ObjectName& name) override { return inner_->Delete(name); }
+  Status Delete(const ObjectName& name) final { return DeleteMany(std::span(&name, 1)); }
   Status DeleteMany(std::span<const ObjectName> names) override { return inner_->DeleteMany(names); }
   Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
   Status Sync(std::span<const ObjectName> names) override { return inner_->Sync(names); }
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
-    inner_->Prefetch(name, offset, n);
-  }
   Result<ObjectStat> Stat(const ObjectName& name) override { return inner_->Stat(name); }
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(name); }
   Result<Timestamp> StoreTime() override { return inner_->StoreTime(); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return inner_->List(from, visit, foreign);
-  }
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override {
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override {
     return inner_->ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override { return inner_->Space(); }

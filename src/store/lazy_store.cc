@@ -12,7 +12,7 @@
 namespace curvefs::object {
 
 LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why)
-    : inner_(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
+    : ForwardingStore(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
   prober_ = std::thread([this] {
     ::pthread_setname_np(::pthread_self(), "store-probe");
     RunProbes();
@@ -94,15 +94,6 @@ Result<std::shared_ptr<Buffer>> LazyStore::ReadWhole(const ObjectName& name, uin
   return inner_->ReadWhole(name, digest);
 }
 
-void LazyStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  if (reached()) inner_->Prefetch(name, offset, n);
-}
-
-Status LazyStore::Delete(const ObjectName& name) {
-  RETURN_IF_ERROR(WaitUntilReachable());
-  return inner_->Delete(name);
-}
-
 Status LazyStore::DeleteMany(std::span<const ObjectName> names) {
   RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->DeleteMany(names);
@@ -118,14 +109,7 @@ Result<Timestamp> LazyStore::WrittenAt(const ObjectName& name) {
   return inner_->WrittenAt(name);
 }
 
-Status LazyStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                       uint64_t* foreign) {
-  RETURN_IF_ERROR(WaitUntilReachable());
-  return inner_->List(from, visit, foreign);
-}
-
-Status LazyStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                              uint64_t* foreign) {
+Status LazyStore::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) {
   RETURN_IF_ERROR(WaitUntilReachable());
   return inner_->ListDetails(from, visit, foreign);
 }

@@ -12,7 +12,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
-#include "store/object_store.h"
+#include "store/forwarding_store.h"
 
 namespace curvefs::object {
 
@@ -26,7 +26,7 @@ struct LazyStoreOptions {
 };
 
 // Thread-safe.
-class LazyStore final : public ObjectStore {
+class LazyStore final : public ForwardingStore {
  public:
   // `why` is the error of the caller's own, failed probe.
   LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why);
@@ -40,23 +40,17 @@ class LazyStore final : public ObjectStore {
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override;
-  Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override;
-  Result<VolumeLocation> Locate(const ObjectName& name) override { return inner_->Locate(name); }
-  Result<DiskSpace> Space() override { return inner_->Space(); }
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
+  Result<Timestamp> StoreTime() override { return ObjectStore::StoreTime(); }  // Waits in Put.
 
  private:
   void RunProbes();
   bool Sleep(Duration pause);   // Returns false after GiveUp.
   Status WaitUntilReachable();  // Returns ok once the store may be used.
 
-  const std::unique_ptr<ObjectStore> inner_;
   const LazyStoreOptions options_;
   std::atomic<bool> reached_{false};
 

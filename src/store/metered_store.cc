@@ -36,12 +36,6 @@ class MeteredStore final : public ForwardingStore {
     meter_.End(StoreMeter::kGet, began, whole ? Status() : whole.error(), whole ? (*whole)->size() : 0);
     return whole;
   }
-  Status Delete(const ObjectName& name) override {
-    const SteadyTime began = meter_.Begin();
-    Status s = inner_->Delete(name);
-    meter_.End(StoreMeter::kDelete, began, s, 0);
-    return s;
-  }
   Status DeleteMany(std::span<const ObjectName> names) override {
     const SteadyTime began = meter_.Begin();
     Status s = inner_->DeleteMany(names);

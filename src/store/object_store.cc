@@ -30,9 +30,9 @@ Status ObjectStore::DeleteMany(std::span<const ObjectName> names) {
   return first;
 }
 
-Status ObjectStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                                uint64_t* foreign) {
-  return List(from, [&](const ObjectName& name) { return visit({.name = name}); }, foreign);
+Status ObjectStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+                         uint64_t* foreign) {
+  return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
 }
 
 Result<Timestamp> ObjectStore::WrittenAt(const ObjectName& name) {

@@ -72,6 +72,7 @@ struct ObjectDetails {
   std::optional<uint64_t> size;  // The size of the data. If unset, call Stat.
   Timestamp written;             // If 0, call WrittenAt.
 };
+using ObjectVisitor = std::function<bool(const ObjectDetails&)>;
 
 class ObjectStore {
  public:
@@ -85,7 +86,6 @@ class ObjectStore {
 
   // Returns the location of an object that this store has just Put, which the caller must record and pass to
   // later calls. It is empty unless the store is a volume, which returns kNotFound for other objects.
-  // Wrappers must forward this method.
   virtual Result<VolumeLocation> Locate(const ObjectName&) { return VolumeLocation(); }
 
   // Makes earlier Puts of these objects durable.
@@ -98,15 +98,12 @@ class ObjectStore {
   // Reads and verifies the whole object. Fails like Read.
   virtual Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest);
 
-  // Hints that the range will be read soon. Never blocks, never fails.
-  virtual void Prefetch(const ObjectName& name, uint64_t offset, size_t n) = 0;
-
   // Succeeds if the object does not exist. Pass a location only if the object was never committed: a volume
   // then reuses its space at once. The space of a committed object is released through the metadata.
   virtual Status Delete(const ObjectName& name) = 0;
 
   // Deletes the objects in as few requests as possible, and returns the first error. After an error any of
-  // them may be gone, and the caller may retry all of them. Wrappers must forward this method.
+  // them may be gone, and the caller may retry all of them.
   virtual Status DeleteMany(std::span<const ObjectName> names);
 
   // Returns the size and digest from the object's trailer, without reading its data. Returns kNotFound or
@@ -115,7 +112,7 @@ class ObjectStore {
   Result<uint64_t> Size(const ObjectName& name);
 
   // Returns when the object was written, by the store's clock. Returns kNotFound, or kNotSupported if the
-  // store has no such times. Wrappers must forward this method.
+  // store has no such times.
   virtual Result<Timestamp> WrittenAt(const ObjectName& name);
 
   // Returns the current time by the store's clock, by writing and deleting a small object. Fails like Put and
@@ -124,13 +121,9 @@ class ObjectStore {
 
   // Calls `visit` for each object whose id is at least `from`, in order of id, until it returns false. Skips
   // entries that are not CurveFS objects, and stores their number in *foreign if that is not null.
-  virtual Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                      uint64_t* foreign = nullptr) = 0;
-
-  // Like List, but with the attributes that the listing includes. The default implementation provides only
-  // names. Wrappers must forward this method.
-  virtual Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                             uint64_t* foreign = nullptr);
+  virtual Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign = nullptr) = 0;
+  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
+              uint64_t* foreign = nullptr);
 
   // Returns the free and total bytes of the store.
   virtual Result<DiskSpace> Space() = 0;

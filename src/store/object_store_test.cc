@@ -75,17 +75,13 @@ class TwoStores final : public ObjectStore {
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
     return reader_->Read(name, digest, offset, out, n);
   }
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override {
-    reader_->Prefetch(name, offset, n);
-  }
   Status Delete(const ObjectName& name) override {
     RETURN_IF_ERROR(writer_.Delete(name));
     return reader_->Delete(name);
   }
   Result<ObjectStat> Stat(const ObjectName& name) override { return writer_.Stat(name); }
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return reader_->List(from, visit, foreign);
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override {
+    return reader_->ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override { return reader_->Space(); }
 
@@ -288,8 +284,6 @@ TEST_P(Contract, EnforcesSizeLimits) {
   EXPECT_EQ(ReadBack(*store_, Name(1), *digest, 3, 3).error().code(), Code::kCorrupt) << "past its end";
   EXPECT_EQ(store_->Put(Name(2), {BufferSlice::Zeros(MaxData() + 1)}).error().code(), Code::kTooBig);
   EXPECT_GT(store_->Space()->free_bytes, 0u);
-  store_->Prefetch(Name(1), 0, 5);
-  store_->Prefetch(Name(8), 0, 5);
 }
 
 TEST_P(Contract, ListsInOrderOfObjectId) {

@@ -67,10 +67,6 @@ Status FaultObjectStore::Read(const ObjectName& name, uint32_t digest, uint64_t 
   return base_.Read(name, digest, offset, out, n);
 }
 
-void FaultObjectStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  base_.Prefetch(name, offset, n);
-}
-
 Status FaultObjectStore::Delete(const ObjectName& name) {
   MaybeYield();
   std::lock_guard lock(mu_);
@@ -91,11 +87,6 @@ Status FaultObjectStore::DeleteMany(std::span<const ObjectName> names) {
 
 Result<object::ObjectStat> FaultObjectStore::Stat(const ObjectName& name) {
   return base_.Stat(name);
-}
-
-Status FaultObjectStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                              uint64_t* foreign) {
-  return base_.List(from, visit, foreign);
 }
 
 Result<DiskSpace> FaultObjectStore::Space() {

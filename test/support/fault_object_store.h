@@ -34,17 +34,13 @@ class FaultObjectStore final : public object::ObjectStore {
   Result<uint32_t> Put(const object::ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const object::ObjectName> names) override;
   Status Read(const object::ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  void Prefetch(const object::ObjectName& name, uint64_t offset, size_t n) override;
   Status Delete(const object::ObjectName& name) override;
   Status DeleteMany(std::span<const object::ObjectName> names) override;
   Result<object::ObjectStat> Stat(const object::ObjectName& name) override;
   Result<Timestamp> WrittenAt(const object::ObjectName& name) override {
     return written_at_ ? written_at_(name) : base_.WrittenAt(name);
   }
-  Status List(ObjectId from, const std::function<bool(const object::ObjectName&)>& visit,
-              uint64_t* foreign) override;
-  Status ListDetails(ObjectId from, const std::function<bool(const object::ObjectDetails&)>& visit,
-                     uint64_t* foreign) override {
+  Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
     return base_.ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override;

@@ -51,8 +51,6 @@ class MemoryObjectStore final : public ObjectStore {
     return {};
   }
 
-  void Prefetch(const ObjectName&, uint64_t, size_t) override {}
-
   Status Delete(const ObjectName& name) override {
     WriterLock lock(mu_);
     objects_.erase(name);
@@ -65,8 +63,7 @@ class MemoryObjectStore final : public ObjectStore {
     return ObjectStat{.size = object->data.size(), .digest = object->digest};
   }
 
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override {
     if (foreign != nullptr) *foreign = 0;
     std::vector<ObjectName> names;  // A copy, because `visit` may call this store.
     {
@@ -76,7 +73,7 @@ class MemoryObjectStore final : public ObjectStore {
       for (auto it = objects_.lower_bound(first); it != objects_.end(); ++it) names.push_back(it->first);
     }
     for (const auto& name : names) {
-      if (!visit(name)) break;
+      if (!visit({.name = name})) break;
     }
     return {};
   }

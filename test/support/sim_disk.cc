@@ -134,8 +134,6 @@ class SimDisk::OpenFile final : public File {
     return uint64_t{node_->data.size()};
   }
 
-  void WillNeed(uint64_t, uint64_t) override {}
-
  private:
   Status Usable(bool for_write) const {
     if (epoch_ != disk_->epoch_) return {Code::kIo, path_ + " was opened before the crash"};

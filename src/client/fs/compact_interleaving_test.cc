@@ -37,12 +37,10 @@ class StepStore final : public object::ObjectStore {
     Step(true);
     return base_->Read(name, digest, offset, out, n);
   }
-  void Prefetch(const object::ObjectName&, uint64_t, size_t) override {}
   Status Delete(const object::ObjectName& name) override { return base_->Delete(name); }
   Result<object::ObjectStat> Stat(const object::ObjectName& name) override { return base_->Stat(name); }
-  Status List(ObjectId from, const std::function<bool(const object::ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return base_->List(from, visit, foreign);
+  Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
+    return base_->ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override { return base_->Space(); }
 

@@ -107,9 +107,6 @@ class OptionalDeletionStore final : public object::ForwardingStore {
   OptionalDeletionStore(std::unique_ptr<ObjectStore> inner, std::function<bool()> may_delete)
       : ForwardingStore(std::move(inner)), may_delete_(std::move(may_delete)) {}
 
-  Status Delete(const object::ObjectName& name) override {
-    return may_delete_() ? inner_->Delete(name) : Status();
-  }
   Status DeleteMany(std::span<const object::ObjectName> names) override {
     return may_delete_() ? inner_->DeleteMany(names) : Status();
   }

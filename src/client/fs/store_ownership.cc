@@ -43,10 +43,6 @@ class OwnedStore final : public object::ForwardingStore {
     RETURN_IF_ERROR(ownership_->CheckWrite());
     return inner_->Put(name, data);
   }
-  Status Delete(const ObjectName& name) override {
-    RETURN_IF_ERROR(ownership_->CheckDelete());
-    return inner_->Delete(name);
-  }
   Status DeleteMany(std::span<const ObjectName> names) override {
     constexpr size_t kBatch = 1000;  // a long deletion is checked repeatedly
     Status first_error;
@@ -57,7 +53,7 @@ class OwnedStore final : public object::ForwardingStore {
     }
     return first_error;
   }
-  // The probe must go through Put and Delete of this class.
+  // The probe object must pass the checks above.
   Result<Timestamp> StoreTime() override { return ObjectStore::StoreTime(); }
 
  private:

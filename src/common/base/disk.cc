@@ -225,10 +225,6 @@ class PosixFile final : public File {
     return static_cast<uint64_t>(st.st_size);
   }
 
-  void WillNeed(uint64_t offset, uint64_t n) override {
-    ::posix_fadvise(fd_, static_cast<off_t>(offset), static_cast<off_t>(n), POSIX_FADV_WILLNEED);
-  }
-
   int fd() const { return fd_; }
   void SetCloseOnFork() { close_on_fork_.emplace(fd_); }
 

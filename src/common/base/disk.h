@@ -52,9 +52,6 @@ class File {
   virtual Status Allocate(uint64_t size) = 0;
   virtual Status Truncate(uint64_t size) = 0;
   virtual Result<uint64_t> Size() = 0;
-
-  // A hint that [offset, offset + n) will be read soon. Never blocks for I/O, never fails.
-  virtual void WillNeed(uint64_t offset, uint64_t n) = 0;
 };
 
 struct DiskSpace {

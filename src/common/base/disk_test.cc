@@ -82,7 +82,6 @@ TEST_P(DiskTest, ReadAndWriteAtOffsets) {
   EXPECT_EQ(file->Read(7, out, 20).value(), 3u);
   EXPECT_EQ(file->Read(10, out, 20).value(), 0u);
   EXPECT_EQ(file->Read(1000, out, 20).value(), 0u);
-  file->WillNeed(0, 1 << 20);
   EXPECT_TRUE(file->Write(12, "!").ok());
   EXPECT_EQ(Content("a"), std::string("helloworld\0\0!", 13));
 }

@@ -340,18 +340,6 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name
   return Fetch(name, digest, ~uint64_t{0}, /*whole=*/true);
 }
 
-void DiskCacheStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  ObjectStore* store = inner_.get();
-  {
-    MutexLock lock(mu_);
-    if (const Entry* e = index_.Find(name); e != nullptr && (e->in_read || e->in_write)) {
-      CacheDisk& disk = *shards_[e->disk].disk;
-      store = e->in_write ? &disk.write() : &disk.read();
-    }
-  }
-  store->Prefetch(name, offset, n);
-}
-
 Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
   ObjectStore* written = nullptr;
   {
@@ -378,15 +366,9 @@ Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
   return at;
 }
 
-Status DiskCacheStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                            uint64_t* foreign) {
-  return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
-}
-
 // Merges the pending uploads into the store's listing. For an object that is in both, the store's attributes
 // are omitted, because they may be those of an earlier attempt.
-Status DiskCacheStore::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                                   uint64_t* foreign) {
+Status DiskCacheStore::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) {
   std::vector<ObjectName> pending;
   {
     MutexLock lock(mu_);

@@ -85,16 +85,12 @@ class DiskCacheStore final : public ForwardingStore {
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override;
   // Returns kBusy if the object's upload is in flight and does not finish soon, and kUnavailable if the
   // object was removed from the disks but the store is unreachable. In both cases the caller must retry.
-  Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
 
   // Waits until all pending uploads are done. Periodically calls `keep_going`, if it is set, with the
   // remaining objects and bytes. Returns kInterrupted if that returns false, or if this process cannot

@@ -232,10 +232,6 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
   return s;
 }
 
-Status DiskCacheStore::Delete(const ObjectName& name) {
-  return DeleteMany(std::span(&name, 1));
-}
-
 // Returns true if uploads keep failing. They continue to be retried, so no other request needs to probe the
 // store.
 bool DiskCacheStore::IsStoreUnreachable() {

@@ -26,12 +26,8 @@ class CodecStore final : public ForwardingStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
-  void Prefetch(const ObjectName& name, uint64_t offset, size_t n) override;
-  Status Delete(const ObjectName& name) override;
-  Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override {
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override {
     return inner_->ListDetails(
         from, [&](const ObjectDetails& o) { return visit({.name = o.name, .written = o.written}); }, foreign);
   }
@@ -205,20 +201,6 @@ Result<std::shared_ptr<Buffer>> CodecStore::ReadWhole(const ObjectName& name, ui
   auto out = Buffer::Make(layout->length());
   RETURN_IF_ERROR(DecodeRange(name, *layout, whole, 0, 0, out->data(), layout->length()));
   return out;
-}
-
-void CodecStore::Prefetch(const ObjectName& name, uint64_t offset, size_t n) {
-  // The frame offsets are unknown, but they are at most what they would be without compression.
-  const uint64_t end = std::min<uint64_t>(offset + n, kBlockSize) + kMaxCodecOverhead;
-  inner_->Prefetch(name, 0, static_cast<size_t>(end));
-}
-
-Status CodecStore::Delete(const ObjectName& name) {
-  return inner_->Delete(name);
-}
-
-Status CodecStore::DeleteMany(std::span<const ObjectName> names) {
-  return inner_->DeleteMany(names);
 }
 
 Result<ObjectStat> CodecStore::Stat(const ObjectName& name) {

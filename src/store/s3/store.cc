@@ -75,18 +75,12 @@ class S3Store final : public ObjectStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  void Prefetch(const ObjectName&, uint64_t, size_t) override {}  // S3 has no such hint.
   Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override;
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return ListDetails(from, [&](const ObjectDetails& object) { return visit(object.name); }, foreign);
-  }
-  Status ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                     uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return DiskSpace{kNominalSpace, kNominalSpace}; }
 
  private:
@@ -342,8 +336,7 @@ Result<Timestamp> S3Store::WrittenAt(const ObjectName& name) {
   return found;
 }
 
-Status S3Store::ListDetails(ObjectId from, const std::function<bool(const ObjectDetails&)>& visit,
-                            uint64_t* foreign) {
+Status S3Store::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) {
   const std::string all = location_.Key(kObjects);
   uint64_t unknown = 0;
   bool keep_going = true;

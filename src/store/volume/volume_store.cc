@@ -214,16 +214,15 @@ Result<ObjectStat> VolumeStore::Stat(const ObjectName& name) {
   return ObjectStat{.size = table->data_bytes, .digest = table->digest};
 }
 
-Status VolumeStore::List(ObjectId from, const std::function<bool(const ObjectName&)>& visit,
-                         uint64_t* foreign) {
-  std::vector<ObjectName> names;
+Status VolumeStore::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) {
+  std::vector<ObjectDetails> objects;
   {
     const MutexLock lock(mu_);
     for (auto it = recent_.lower_bound({.object_id = from}); it != recent_.end(); ++it)
-      names.push_back(it->first);
+      objects.push_back({.name = it->first});
   }
   if (foreign != nullptr) *foreign = 0;
-  (void)std::ranges::all_of(names, visit);
+  (void)std::ranges::all_of(objects, visit);
   return {};
 }
 

@@ -56,10 +56,9 @@ class VolumeStore final : public ObjectStore {
   Status Sync(std::span<const ObjectName>) override { return {}; }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
-  void Prefetch(const ObjectName&, uint64_t, size_t) override {}
   Status Delete(const ObjectName& name) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
-  Status List(ObjectId from, const std::function<bool(const ObjectName&)>& visit, uint64_t* foreign) override;
+  Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
   Result<DiskSpace> Space() override;
 
  private:

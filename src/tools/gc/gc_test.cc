@@ -56,12 +56,10 @@ class GcTest : public testing::Test {
     Status Read(const object::ObjectName& n, uint32_t d, uint64_t o, char* out, size_t s) override {
       return base_.Read(n, d, o, out, s);
     }
-    void Prefetch(const object::ObjectName&, uint64_t, size_t) override {}
     Status Delete(const object::ObjectName& n) override { return base_.Delete(n); }
     Result<object::ObjectStat> Stat(const object::ObjectName& n) override { return base_.Stat(n); }
-    Status List(ObjectId from, const std::function<bool(const object::ObjectName&)>& visit,
-                uint64_t* foreign) override {
-      return base_.List(from, visit, foreign);
+    Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
+      return base_.ListDetails(from, visit, foreign);
     }
     Result<DiskSpace> Space() override { return base_.Space(); }
 

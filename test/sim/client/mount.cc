@@ -35,11 +35,9 @@ class StoreClient final : public object::ObjectStore {
     return store_.Delete(name);
   }
   Status Sync(std::span<const object::ObjectName> names) override { return store_.Sync(names); }
-  void Prefetch(const object::ObjectName&, uint64_t, size_t) override {}
   Result<object::ObjectStat> Stat(const object::ObjectName& name) override { return store_.Stat(name); }
-  Status List(ObjectId from, const std::function<bool(const object::ObjectName&)>& visit,
-              uint64_t* foreign) override {
-    return store_.List(from, visit, foreign);
+  Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
+    return store_.ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override { return store_.Space(); }
 
