@@ -115,4 +115,66 @@ class ProtoReader {
   bool ok_ = true;
 };
 
+// The counterpart of ProtoWriter. It lets one "field list" define both the encoder and the decoder:
+//
+//   constexpr auto kQuotaFields = [](auto& io, auto& quota) {
+//     io.Varint(1, quota.bytes);
+//     io.Varint(2, quota.inodes);
+//   };
+//   std::string bytes = EncodeFields(kQuotaFields, quota);
+//   bool ok = DecodeFields(bytes, kQuotaFields, quota);
+//
+// Each call consumes the next field of the input if that has the given number.
+class ProtoDecoder {
+ public:
+  explicit ProtoDecoder(std::string_view data) : reader_(data) { Advance(); }
+
+  template <typename T>
+  void Varint(int field, T& v) {
+    if (field != next_) return;
+    v = static_cast<T>(reader_.number());
+    Advance();
+  }
+  void Fixed64(int field, auto& v) { Varint(field, v); }
+  void Fixed32(int field, auto& v) { Varint(field, v); }
+  void Bytes(int field, auto& v) {
+    if (field != next_) return;
+    v = reader_.bytes();
+    Advance();
+  }
+
+  // Runs the field list until the input ends, which takes one pass if the input has the list's order.
+  bool Run(auto fields, auto&... values) {
+    while (more_) {
+      advanced_ = false;
+      fields(*this, values...);
+      if (!advanced_) Advance();  // The field is unknown.
+    }
+    return reader_.ok();
+  }
+
+ private:
+  void Advance() {
+    more_ = reader_.Next();
+    next_ = more_ ? reader_.field() : 0;
+    advanced_ = true;
+  }
+
+  ProtoReader reader_;
+  int next_ = 0;
+  bool more_ = false, advanced_ = false;
+};
+
+std::string EncodeFields(auto fields, const auto&... values) {
+  std::string out;
+  ProtoWriter writer(&out);
+  fields(writer, values...);
+  return out;
+}
+
+// Returns false if `data` is malformed. The values of absent fields stay unchanged.
+bool DecodeFields(std::string_view data, auto fields, auto&... values) {
+  return ProtoDecoder(data).Run(fields, values...);
+}
+
 }  // namespace curvefs

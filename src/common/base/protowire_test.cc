@@ -48,6 +48,23 @@ TEST(ProtoWireTest, RoundTrip) {
   EXPECT_TRUE(in.ok());
 }
 
+TEST(ProtoWireTest, FieldListDecodesAnyOrderAndSkipsUnknownFields) {
+  const auto fields = [](auto& io, auto& number, auto& text) {
+    io.Fixed64(1, number);
+    io.Bytes(3, text);
+  };
+  std::string bytes = EncodeFields(fields, 0, "first");
+  ProtoWriter(&bytes).Varint(2, 7);
+  bytes += EncodeFields(fields, -5, "last");
+  int64_t number = 0;
+  std::string text;
+  EXPECT_TRUE(DecodeFields(bytes, fields, number, text));
+  EXPECT_EQ(number, -5);
+  EXPECT_EQ(text, "last");
+  bytes.pop_back();
+  EXPECT_FALSE(DecodeFields(bytes, fields, number, text));
+}
+
 TEST(ProtoWireTest, RejectsMalformedInput) {
   for (std::string_view bad :
        {std::string_view("\x08", 1),                                               // no value

@@ -8,80 +8,31 @@
 
 namespace curvefs::net {
 
+constexpr auto kHelloFields = [](auto& io, auto& hello, auto& role) {
+  io.Varint(1, hello.version);
+  io.Varint(2, hello.oldest);
+  io.Varint(3, hello.features);
+  io.Varint(4, hello.needs);
+  io.Varint(5, role);
+  io.Varint(6, hello.sender);
+  io.Varint(7, hello.receiver);
+  io.Fixed64(8, hello.incarnation);
+  io.Bytes(9, hello.cluster);
+  io.Varint(10, hello.max_payload);
+  io.Varint(11, hello.lane);
+  io.Varint(12, hello.lanes);
+  io.Bytes(13, hello.info);
+};
+
 std::string EncodeHello(const Hello& hello) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, hello.version);
-  w.Varint(2, hello.oldest);
-  w.Varint(3, hello.features);
-  w.Varint(4, hello.needs);
-  w.Varint(5, static_cast<uint8_t>(hello.role));
-  w.Varint(6, hello.sender);
-  w.Varint(7, hello.receiver);
-  w.Fixed64(8, hello.incarnation);
-  w.Bytes(9, hello.cluster);
-  w.Varint(10, hello.max_payload);
-  w.Varint(11, hello.lane);
-  w.Varint(12, hello.lanes);
-  w.Bytes(13, hello.info);
-  return out;
+  return EncodeFields(kHelloFields, hello, static_cast<uint8_t>(hello.role));
 }
 
 Result<Hello> DecodeHello(std::string_view bytes) {
   Hello hello{.version = 0, .oldest = 0};
   uint64_t role = 0;
-  bool good = true;
-  auto small = [&](uint64_t v) {
-    good &= v <= UINT32_MAX;
-    return static_cast<uint32_t>(v);
-  };
-  ProtoReader in(bytes);
-  while (in.Next()) {
-    switch (in.field()) {
-      case 1:
-        hello.version = small(in.number());
-        break;
-      case 2:
-        hello.oldest = small(in.number());
-        break;
-      case 3:
-        hello.features = in.number();
-        break;
-      case 4:
-        hello.needs = in.number();
-        break;
-      case 5:
-        role = in.number();
-        break;
-      case 6:
-        hello.sender = in.number();
-        break;
-      case 7:
-        hello.receiver = in.number();
-        break;
-      case 8:
-        hello.incarnation = in.number();
-        break;
-      case 9:
-        hello.cluster = in.bytes();
-        break;
-      case 10:
-        hello.max_payload = small(in.number());
-        break;
-      case 11:
-        hello.lane = small(in.number());
-        break;
-      case 12:
-        hello.lanes = small(in.number());
-        break;
-      case 13:
-        hello.info = in.bytes();
-        break;
-      default:
-        break;
-    }
-  }
-  good &= in.ok() && hello.version > 0 && hello.oldest > 0 && hello.oldest <= hello.version;
+  bool good = DecodeFields(bytes, kHelloFields, hello, role) && hello.version > 0 && hello.oldest > 0 &&
+              hello.oldest <= hello.version;
   good &= role >= 1 && role <= 255 && hello.cluster.size() <= kMaxCluster && hello.info.size() <= kMaxInfo;
   if (!good) return Fail(Code::kCorrupt, "received a malformed handshake message");
   hello.role = static_cast<Role>(role);

@@ -22,22 +22,19 @@ InodeId OwnerOfKey(FsId fs, std::string_view key) {
 }
 
 // DelegationRecord in records.proto.
+constexpr auto kDelegationFields = [](auto& io, auto& delegation) {
+  io.Varint(1, delegation.parent.value);
+  io.Varint(2, delegation.under_quota);
+};
+
 std::string EncodeDelegation(const Delegation& delegation) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, delegation.parent.value);
-  w.Varint(2, delegation.under_quota ? 1 : 0);
-  return out;
+  return EncodeFields(kDelegationFields, delegation);
 }
 
 Result<Delegation> DecodeDelegation(std::string_view value) {
   Delegation delegation;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) delegation.parent = InodeId(r.number());
-    if (r.field() == 2) delegation.under_quota = r.number() != 0;
-  }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed delegation record");
+  if (!DecodeFields(value, kDelegationFields, delegation))
+    return Fail(Code::kCorrupt, "malformed delegation record");
   return delegation;
 }
 

@@ -21,25 +21,21 @@ struct Grant {
   Timestamp issued{};
 };
 
+constexpr auto kGrantFields = [](auto& io, auto& grant) {
+  io.Varint(1, grant.first);
+  io.Fixed64(2, grant.principal);
+  io.Fixed64(3, grant.issued.ns);
+};
+
 void PutGrant(Txn& txn, const Grant& grant) {
-  std::string value;
-  ProtoWriter w(&value);
-  w.Varint(1, grant.first);
-  w.Fixed64(2, grant.principal);
-  w.Fixed64(3, static_cast<uint64_t>(grant.issued.ns));
-  txn.Set(GrantKey(txn.fs().fs, ObjectId(grant.last)), std::move(value));
+  txn.Set(GrantKey(txn.fs().fs, ObjectId(grant.last)), EncodeFields(kGrantFields, grant));
 }
 
 Result<Grant> DecodeGrant(std::string_view key, std::string_view value) {
   Grant grant;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) grant.first = r.number();
-    if (r.field() == 2) grant.principal = r.number();
-    if (r.field() == 3) grant.issued.ns = static_cast<int64_t>(r.number());
-  }
   ParsedKey parsed;
-  if (!r.ok() || !ParseKey(key, &parsed)) return Fail(Code::kCorrupt, "malformed object grant record");
+  if (!DecodeFields(value, kGrantFields, grant) || !ParseKey(key, &parsed))
+    return Fail(Code::kCorrupt, "malformed object grant record");
   grant.last = parsed.object_id.value;
   return grant;
 }

@@ -50,201 +50,92 @@ bool DecodeLocation(std::string_view value, VolumeLocation* location) {
 
 }  // namespace
 
+constexpr auto kInodeFields = [](auto& io, auto& i) {
+  io.Varint(1, i.mode);
+  io.Varint(2, i.uid);
+  io.Varint(3, i.gid);
+  io.Varint(4, i.nlink);
+  io.Varint(5, i.length);
+  io.Fixed64(6, i.atime.ns);
+  io.Fixed64(7, i.mtime.ns);
+  io.Fixed64(8, i.ctime.ns);
+  io.Varint(9, i.rdev);
+  io.Varint(10, i.parent.value);
+  io.Bytes(11, i.symlink);
+  io.Varint(12, i.version);
+  io.Varint(13, i.flags);
+  io.Varint(15, i.bytes);
+  io.Varint(16, i.former_parent.value);
+  io.Fixed64(17, i.btime.ns);
+  io.Varint(18, i.anchor.value);
+  io.Varint(19, i.tombstones);
+  io.Varint(20, i.generation);
+  io.Varint(21, i.restored_since.ns);
+};
+
 std::string EncodeInode(const Inode& i) {
   std::string out;
   out.reserve(96 + i.symlink.size());
   ProtoWriter w(&out);
-  w.Varint(1, i.mode);
-  w.Varint(2, i.uid);
-  w.Varint(3, i.gid);
-  w.Varint(4, i.nlink);
-  w.Varint(5, i.length);
-  w.Fixed64(6, static_cast<uint64_t>(i.atime.ns));
-  w.Fixed64(7, static_cast<uint64_t>(i.mtime.ns));
-  w.Fixed64(8, static_cast<uint64_t>(i.ctime.ns));
-  w.Varint(9, i.rdev);
-  w.Varint(10, i.parent.value);
-  w.Bytes(11, i.symlink);
-  w.Varint(12, i.version);
-  w.Varint(13, i.flags);
-  w.Varint(15, i.bytes);
-  w.Varint(16, i.former_parent.value);
-  w.Fixed64(17, static_cast<uint64_t>(i.btime.ns));
-  w.Varint(18, i.anchor.value);
-  w.Varint(19, i.tombstones);
-  w.Varint(20, i.generation);
-  w.Varint(21, static_cast<uint64_t>(i.restored_since.ns));
+  kInodeFields(w, i);
   return out;
 }
 
 Result<Inode> DecodeInode(InodeId id, std::string_view value) {
   Inode i;
   i.id = id;
-  ProtoReader r(value);
-  while (r.Next()) {
-    switch (r.field()) {
-      case 1:
-        i.mode = U32(r.number());
-        break;
-      case 2:
-        i.uid = U32(r.number());
-        break;
-      case 3:
-        i.gid = U32(r.number());
-        break;
-      case 4:
-        i.nlink = U32(r.number());
-        break;
-      case 5:
-        i.length = r.number();
-        break;
-      case 6:
-        i.atime.ns = static_cast<int64_t>(r.number());
-        break;
-      case 7:
-        i.mtime.ns = static_cast<int64_t>(r.number());
-        break;
-      case 8:
-        i.ctime.ns = static_cast<int64_t>(r.number());
-        break;
-      case 9:
-        i.rdev = U32(r.number());
-        break;
-      case 10:
-        i.parent = InodeId(r.number());
-        break;
-      case 11:
-        i.symlink = r.bytes();
-        break;
-      case 12:
-        i.version = r.number();
-        break;
-      case 13:
-        i.flags = U32(r.number());
-        break;
-      case 15:
-        i.bytes = r.number();
-        break;
-      case 16:
-        i.former_parent = InodeId(r.number());
-        break;
-      case 17:
-        i.btime.ns = static_cast<int64_t>(r.number());
-        break;
-      case 18:
-        i.anchor = InodeId(r.number());
-        break;
-      case 19:
-        i.tombstones = U32(r.number());
-        break;
-      case 20:
-        i.generation = U32(r.number());
-        break;
-      case 21:
-        i.restored_since.ns = static_cast<int64_t>(r.number());
-        break;
-      default:
-        break;
-    }
-  }
-  if (!r.ok() || (i.mode & S_IFMT) == 0) return Fail(Malformed("inode"));
+  if (!DecodeFields(value, kInodeFields, i) || (i.mode & S_IFMT) == 0) return Fail(Malformed("inode"));
   return i;
 }
 
+constexpr auto kDentryFields = [](auto& io, auto& d) {
+  io.Varint(1, d.inode.value);
+  io.Varint(2, d.type);
+};
+
 std::string EncodeDentry(const Dentry& d) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, d.inode.value);
-  w.Varint(2, d.type);
-  return out;
+  return EncodeFields(kDentryFields, d);
 }
 
 Result<Dentry> DecodeDentry(std::string_view value) {
   Dentry d;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) d.inode = InodeId(r.number());
-    if (r.field() == 2) d.type = U32(r.number());
-  }
-  if (!r.ok() || !d.inode) return Fail(Malformed("dentry"));
+  if (!DecodeFields(value, kDentryFields, d) || !d.inode) return Fail(Malformed("dentry"));
   return d;
 }
+
+constexpr auto kChunkFields = [](auto& io, auto& c, auto&& object_inode, auto&& location) {
+  io.Varint(1, c.offset);
+  io.Varint(2, c.len);
+  io.Varint(3, c.object_id.value);
+  io.Varint(4, c.block);
+  io.Varint(5, c.compaction);
+  io.Varint(6, object_inode);
+  io.Varint(7, c.object_offset);
+  io.Varint(8, c.object_size);
+  io.Fixed32(9, c.digest);
+  io.Bytes(10, c.inline_data);
+  io.Fixed32(11, c.inline_crc);
+  io.Bytes(12, location);
+  io.Fixed64(13, c.loan.value);
+  io.Varint(14, c.lender.value);
+};
 
 std::string EncodeChunk(InodeId inode, const ChunkRecord& c) {
   std::string out;
   out.reserve(64 + c.inline_data.size());
   ProtoWriter w(&out);
-  w.Varint(1, c.offset);
-  w.Varint(2, c.len);
-  w.Varint(3, c.object_id.value);
-  w.Varint(4, c.block);
-  w.Varint(5, c.compaction);
-  w.Varint(6, c.object_inode == inode ? 0 : c.object_inode.value);
-  w.Varint(7, c.object_offset);
-  w.Varint(8, c.object_size);
-  w.Fixed32(9, c.digest);
-  w.Bytes(10, c.inline_data);
-  w.Fixed32(11, c.inline_crc);
-  w.Bytes(12, EncodeLocation(c.location));
-  w.Fixed64(13, c.loan.value);
-  w.Varint(14, c.lender.value);
+  kChunkFields(w, c, c.object_inode == inode ? 0 : c.object_inode.value, EncodeLocation(c.location));
   return out;
 }
 
 Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_view value) {
   ChunkRecord c;
   c.sequence = sequence;
-  ProtoReader r(value);
-  while (r.Next()) {
-    switch (r.field()) {
-      case 1:
-        c.offset = r.number();
-        break;
-      case 2:
-        c.len = r.number();
-        break;
-      case 3:
-        c.object_id = ObjectId(r.number());
-        break;
-      case 4:
-        c.block = U32(r.number());
-        break;
-      case 5:
-        c.compaction = U32(r.number());
-        break;
-      case 6:
-        c.object_inode = InodeId(r.number());
-        break;
-      case 7:
-        c.object_offset = r.number();
-        break;
-      case 8:
-        c.object_size = r.number();
-        break;
-      case 9:
-        c.digest = U32(r.number());
-        break;
-      case 10:
-        c.inline_data = r.bytes();
-        break;
-      case 11:
-        c.inline_crc = U32(r.number());
-        break;
-      case 12:
-        if (!DecodeLocation(r.bytes(), &c.location)) return Fail(Malformed("chunk"));
-        break;
-      case 13:
-        c.loan = ObjectId(r.number());
-        break;
-      case 14:
-        c.lender = PartitionId(U32(r.number()));
-        break;
-      default:
-        break;
-    }
-  }
+  std::string_view location;
+  if (!DecodeFields(value, kChunkFields, c, c.object_inode.value, location) ||
+      !DecodeLocation(location, &c.location) || !c.IsValid())
+    return Fail(Malformed("chunk"));
   if (c.in_object() && !c.object_inode) c.object_inode = inode;
-  if (!r.ok() || !c.IsValid()) return Fail(Malformed("chunk"));
   return c;
 }
 
@@ -279,198 +170,123 @@ Result<ChunkExtent> PeekChunk(uint64_t sequence, std::string_view value) {
   return e;
 }
 
+constexpr auto kPartitionFields = [](auto& io, auto& p) {
+  io.Varint(1, p.next_inode);
+  io.Varint(2, p.next_object_id);
+  io.Varint(3, p.inodes);
+  io.Varint(4, p.bytes);
+  io.Varint(5, p.sweep_from);
+  io.Varint(6, p.volume_bytes);
+};
+
 std::string EncodePartition(const PartitionRecord& p) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, p.next_inode);
-  w.Varint(2, p.next_object_id);
-  w.Varint(3, p.inodes);
-  w.Varint(4, p.bytes);
-  w.Varint(5, p.sweep_from);
-  w.Varint(6, p.volume_bytes);
-  return out;
+  return EncodeFields(kPartitionFields, p);
 }
 
 Result<PartitionRecord> DecodePartition(std::string_view value) {
   PartitionRecord p;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) p.next_inode = r.number();
-    if (r.field() == 2) p.next_object_id = r.number();
-    if (r.field() == 3) p.inodes = r.number();
-    if (r.field() == 4) p.bytes = r.number();
-    if (r.field() == 5) p.sweep_from = r.number();
-    if (r.field() == 6) p.volume_bytes = r.number();
-  }
-  if (!r.ok()) return Fail(Malformed("partition"));
+  if (!DecodeFields(value, kPartitionFields, p)) return Fail(Malformed("partition"));
   return p;
 }
 
+constexpr auto kSuperBlockFields = [](auto& io, auto& s) {
+  io.Varint(1, s.fs.value);
+  io.Bytes(2, s.name);
+  io.Bytes(3, s.uuid);
+  io.Varint(4, s.root.value);
+  io.Varint(5, s.chunk_size);
+  io.Varint(6, s.block_size);
+  io.Fixed64(7, s.created.ns);
+  io.Varint(8, s.hash_seed);
+  io.Varint(9, s.capacity_bytes);
+  io.Varint(10, s.capacity_inodes);
+  io.Varint(12, s.encrypted);
+  io.Varint(13, s.store_generation);
+  io.Varint(14, s.original_fs.value);
+};
+
 std::string EncodeSuperBlock(const SuperBlock& s) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, s.fs.value);
-  w.Bytes(2, s.name);
-  w.Bytes(3, s.uuid);
-  w.Varint(4, s.root.value);
-  w.Varint(5, s.chunk_size);
-  w.Varint(6, s.block_size);
-  w.Fixed64(7, static_cast<uint64_t>(s.created.ns));
-  w.Varint(8, s.hash_seed);
-  w.Varint(9, s.capacity_bytes);
-  w.Varint(10, s.capacity_inodes);
-  w.Varint(12, s.encrypted);
-  w.Varint(13, s.store_generation);
-  w.Varint(14, s.original_fs.value);
-  return out;
+  return EncodeFields(kSuperBlockFields, s);
 }
 
 Result<SuperBlock> DecodeSuperBlock(std::string_view value) {
   SuperBlock s;
-  ProtoReader r(value);
-  while (r.Next()) {
-    switch (r.field()) {
-      case 1:
-        s.fs = FsId(U32(r.number()));
-        break;
-      case 2:
-        s.name = r.bytes();
-        break;
-      case 3:
-        s.uuid = r.bytes();
-        break;
-      case 4:
-        s.root = InodeId(r.number());
-        break;
-      case 5:
-        s.chunk_size = r.number();
-        break;
-      case 6:
-        s.block_size = r.number();
-        break;
-      case 7:
-        s.created.ns = static_cast<int64_t>(r.number());
-        break;
-      case 8:
-        s.hash_seed = r.number();
-        break;
-      case 9:
-        s.capacity_bytes = r.number();
-        break;
-      case 10:
-        s.capacity_inodes = r.number();
-        break;
-      case 12:
-        s.encrypted = r.number() != 0;
-        break;
-      case 13:
-        s.store_generation = r.number();
-        break;
-      case 14:
-        s.original_fs = FsId(U32(r.number()));
-        break;
-      default:
-        break;
-    }
-  }
-  if (!r.ok() || !s.fs || s.chunk_size == 0 || s.block_size == 0) return Fail(Malformed("super block"));
+  if (!DecodeFields(value, kSuperBlockFields, s) || !s.fs || s.chunk_size == 0 || s.block_size == 0)
+    return Fail(Malformed("super block"));
   return s;
 }
 
+constexpr auto kFreeObjectFields = [](auto& io, auto& f, auto& location) {
+  io.Varint(1, f.block);
+  io.Varint(2, f.compaction);
+  io.Varint(3, f.inode.value);
+  io.Bytes(4, location);
+};
+
 std::string EncodeFreeObject(const FreeObject& f) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, f.block);
-  w.Varint(2, f.compaction);
-  w.Varint(3, f.inode.value);
-  w.Bytes(4, EncodeLocation(f.location));
-  return out;
+  return EncodeFields(kFreeObjectFields, f, EncodeLocation(f.location));
 }
 
 Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value) {
   FreeObject f;
   f.object_id = object_id;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) f.block = U32(r.number());
-    if (r.field() == 2) f.compaction = U32(r.number());
-    if (r.field() == 3) f.inode = InodeId(r.number());
-    if (r.field() == 4 && !DecodeLocation(r.bytes(), &f.location)) return Fail(Malformed("free object"));
-  }
-  if (!r.ok()) return Fail(Malformed("free object"));
+  std::string_view location;
+  if (!DecodeFields(value, kFreeObjectFields, f, location) || !DecodeLocation(location, &f.location))
+    return Fail(Malformed("free object"));
   return f;
 }
 
+constexpr auto kQuotaFields = [](auto& io, auto& q) {
+  io.Varint(1, q.bytes);
+  io.Varint(2, q.inodes);
+};
+
 std::string EncodeQuota(const Quota& q) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, q.bytes);
-  w.Varint(2, q.inodes);
-  return out;
+  return EncodeFields(kQuotaFields, q);
 }
 
 Result<Quota> DecodeQuota(std::string_view value) {
   Quota q;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) q.bytes = r.number();
-    if (r.field() == 2) q.inodes = r.number();
-  }
-  if (!r.ok()) return Fail(Malformed("quota"));
+  if (!DecodeFields(value, kQuotaFields, q)) return Fail(Malformed("quota"));
   return q;
 }
 
+constexpr auto kTombstoneFields = [](auto& io, auto& t) {
+  io.Varint(1, t.parent.value);
+  io.Bytes(2, t.name);
+  io.Fixed64(3, t.deletion.process);
+  io.Varint(4, t.deletion.uid);
+  io.Fixed64(5, t.parent_mtime.ns);
+  io.Varint(6, t.quota.bytes);
+  io.Varint(7, t.quota.inodes);
+  io.Fixed64(8, t.deletion.listed.ns);
+  io.Varint(9, t.deletion.entries);
+  io.Varint(10, t.deletion.temporary);
+};
+
 std::string EncodeTombstone(const Tombstone& t) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, t.parent.value);
-  w.Bytes(2, t.name);
-  w.Fixed64(3, t.deletion.process);
-  w.Varint(4, t.deletion.uid);
-  w.Fixed64(5, static_cast<uint64_t>(t.parent_mtime.ns));
-  w.Varint(6, t.quota.bytes);
-  w.Varint(7, t.quota.inodes);
-  w.Fixed64(8, static_cast<uint64_t>(t.deletion.listed.ns));
-  w.Varint(9, t.deletion.entries);
-  w.Varint(10, t.deletion.temporary);
-  return out;
+  return EncodeFields(kTombstoneFields, t);
 }
 
 Result<Tombstone> DecodeTombstone(InodeId inode, Timestamp time, std::string_view value) {
   Tombstone t{.inode = inode, .deletion = {.time = time}};
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) t.parent = InodeId(r.number());
-    if (r.field() == 2) t.name = r.bytes();
-    if (r.field() == 3) t.deletion.process = r.number();
-    if (r.field() == 4) t.deletion.uid = U32(r.number());
-    if (r.field() == 5) t.parent_mtime.ns = static_cast<int64_t>(r.number());
-    if (r.field() == 6) t.quota.bytes = r.number();
-    if (r.field() == 7) t.quota.inodes = r.number();
-    if (r.field() == 8) t.deletion.listed.ns = static_cast<int64_t>(r.number());
-    if (r.field() == 9) t.deletion.entries = U32(r.number());
-    if (r.field() == 10) t.deletion.temporary = r.number() != 0;
-  }
-  if (!r.ok() || !t.parent || time.ns <= 0) return Fail(Malformed("tombstone"));
+  if (!DecodeFields(value, kTombstoneFields, t) || !t.parent || time.ns <= 0)
+    return Fail(Malformed("tombstone"));
   return t;
 }
 
+constexpr auto kRefsFields = [](auto& io, auto& refs) {
+  io.Varint(1, refs.count);
+  io.Varint(2, refs.live);
+};
+
 std::string EncodeRefs(const ObjectRefs& refs) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, refs.count);
-  w.Varint(2, refs.live);
-  return out;
+  return EncodeFields(kRefsFields, refs);
 }
 
 Result<ObjectRefs> DecodeRefs(std::string_view value) {
   ObjectRefs refs;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) refs.count = r.number();
-    if (r.field() == 2) refs.live = r.number();
-  }
-  if (!r.ok()) return Fail(Malformed("refs"));
+  if (!DecodeFields(value, kRefsFields, refs)) return Fail(Malformed("refs"));
   return refs;
 }
 

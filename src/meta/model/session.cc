@@ -9,55 +9,42 @@
 
 namespace curvefs::meta {
 
+constexpr auto kSessionFields = [](auto& io, auto& s) {
+  io.Bytes(1, s.owner);
+  io.Fixed64(2, s.opened.ns);
+  io.Varint(3, s.acknowledged);
+  io.Varint(4, s.last);
+  io.Varint(6, s.repair_lock.value);
+  io.Fixed64(7, s.principal);
+};
+
 std::string EncodeSession(const Session& s) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Bytes(1, s.owner);
-  w.Fixed64(2, static_cast<uint64_t>(s.opened.ns));
-  w.Varint(3, s.acknowledged);
-  w.Varint(4, s.last);
-  w.Varint(6, s.repair_lock.value);
-  w.Fixed64(7, s.principal);
-  return out;
+  return EncodeFields(kSessionFields, s);
 }
 
 Result<Session> DecodeSession(std::string_view value) {
   Session s;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) s.owner = r.bytes();
-    if (r.field() == 2) s.opened.ns = static_cast<int64_t>(r.number());
-    if (r.field() == 3) s.acknowledged = r.number();
-    if (r.field() == 4) s.last = r.number();
-    if (r.field() == 6) s.repair_lock = FsId(static_cast<uint32_t>(r.number()));
-    if (r.field() == 7) s.principal = r.number();
-  }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed session record");
+  if (!DecodeFields(value, kSessionFields, s)) return Fail(Code::kCorrupt, "malformed session record");
   return s;
 }
 
+constexpr auto kReplyCacheEntryFields = [](auto& io, auto& o, auto& code, auto& message) {
+  io.Varint(1, code);
+  io.Bytes(2, message);
+  io.Bytes(3, o.reply);
+  io.Varint(4, o.acknowledged);
+};
+
 std::string EncodeReplyCacheEntry(const ReplyCacheEntry& o) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, static_cast<uint64_t>(o.status.code()));
-  w.Bytes(2, o.status.message());
-  w.Bytes(3, o.reply);
-  w.Varint(4, o.acknowledged);
-  return out;
+  return EncodeFields(kReplyCacheEntryFields, o, static_cast<uint64_t>(o.status.code()), o.status.message());
 }
 
 Result<ReplyCacheEntry> DecodeReplyCacheEntry(std::string_view value) {
   ReplyCacheEntry o;
   Code code = Code::kOk;
   std::string message;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) code = static_cast<Code>(r.number());
-    if (r.field() == 2) message = r.bytes();
-    if (r.field() == 3) o.reply = r.bytes();
-    if (r.field() == 4) o.acknowledged = r.number();
-  }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed reply cache record");
+  if (!DecodeFields(value, kReplyCacheEntryFields, o, code, message))
+    return Fail(Code::kCorrupt, "malformed reply cache record");
   o.status = Status(code, std::move(message));
   return o;
 }

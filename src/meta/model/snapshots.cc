@@ -170,26 +170,22 @@ bool SnapshotMarker::Covers(std::string_view key) const {
          GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader) < FirstLaterInode(*this);
 }
 
+constexpr auto kMarkerFields = [](auto& io, auto& marker, auto& counters) {
+  io.Bytes(1, counters);
+  io.Bytes(2, marker.secret);
+  io.Varint(3, marker.highest.value);
+};
+
 std::string EncodeMarker(const SnapshotMarker& marker) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Bytes(1, EncodePartition(marker.counters));
-  w.Bytes(2, marker.secret);
-  w.Varint(3, marker.highest.value);
-  return out;
+  return EncodeFields(kMarkerFields, marker, EncodePartition(marker.counters));
 }
 
 Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value) {
   SnapshotMarker marker{.id = id};
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      ASSIGN_OR_RETURN(marker.counters, DecodePartition(r.bytes()));
-    }
-    if (r.field() == 2) marker.secret = r.bytes();
-    if (r.field() == 3) marker.highest = SnapshotId(static_cast<uint32_t>(r.number()));
-  }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed snapshot record");
+  std::string_view counters;
+  if (!DecodeFields(value, kMarkerFields, marker, counters))
+    return Fail(Code::kCorrupt, "malformed snapshot record");
+  ASSIGN_OR_RETURN(marker.counters, DecodePartition(counters));
   return marker;
 }
 

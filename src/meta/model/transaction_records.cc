@@ -15,33 +15,26 @@ PartitionId Partition(uint64_t v) {
 
 }  // namespace
 
+constexpr auto kLockFields = [](auto& io, auto& lock, auto& id) {
+  io.Bytes(1, id);
+  io.Varint(2, lock.coordinator.value);
+  io.Fixed64(3, lock.since.ns);
+  io.Varint(4, lock.writes);
+};
+
 std::string EncodeLock(const Lock& lock) {
-  std::string out, id;
+  std::string id;
   PutBe(&id, lock.txn.high, 8);
   PutBe(&id, lock.txn.low, 8);
-  ProtoWriter w(&out);
-  w.Bytes(1, id);
-  w.Varint(2, lock.coordinator.value);
-  w.Fixed64(3, static_cast<uint64_t>(lock.since.ns));
-  w.Varint(4, lock.writes);
-  return out;
+  return EncodeFields(kLockFields, lock, id);
 }
 
 Result<Lock> DecodeLock(std::string_view value) {
   Lock lock;
-  bool named = false;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      if (r.bytes().size() != 16) return Fail(MalformedTransactionRecord("lock"));
-      lock.txn = {GetBe(r.bytes().data(), 8), GetBe(r.bytes().data() + 8, 8)};
-      named = true;
-    }
-    if (r.field() == 2) lock.coordinator = Partition(r.number());
-    if (r.field() == 3) lock.since.ns = static_cast<int64_t>(r.number());
-    if (r.field() == 4) lock.writes = r.number() != 0;
-  }
-  if (!r.ok() || !named) return Fail(MalformedTransactionRecord("lock"));
+  std::string_view id;
+  if (!DecodeFields(value, kLockFields, lock, id) || id.size() != 16)
+    return Fail(MalformedTransactionRecord("lock"));
+  lock.txn = {GetBe(id.data(), 8), GetBe(id.data() + 8, 8)};
   return lock;
 }
 

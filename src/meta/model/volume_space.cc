@@ -187,24 +187,20 @@ Status CheckClientOwner(uint64_t owner) {
 // ---- Records
 
 // VolumeRecord in records.proto.
+constexpr auto kVolumeFields = [](auto& io, auto& volume) {
+  io.Varint(1, volume.size);
+  io.Varint(2, volume.pool_bytes);
+  io.Varint(3, volume.external_bytes);
+};
+
 std::string EncodeVolume(const VolumeRecord& volume) {
-  std::string out;
-  ProtoWriter w(&out);
-  w.Varint(1, volume.size);
-  w.Varint(2, volume.pool_bytes);
-  w.Varint(3, volume.external_bytes);
-  return out;
+  return EncodeFields(kVolumeFields, volume);
 }
 
 Result<VolumeRecord> DecodeVolume(std::string_view value) {
   VolumeRecord volume;
-  ProtoReader r(value);
-  while (r.Next()) {
-    if (r.field() == 1) volume.size = r.number();
-    if (r.field() == 2) volume.pool_bytes = r.number();
-    if (r.field() == 3) volume.external_bytes = r.number();
-  }
-  if (!r.ok() || !VolumeExtent{0, volume.size}.IsValid() || volume.size <= kVolumeHeaderBytes)
+  if (!DecodeFields(value, kVolumeFields, volume) || !VolumeExtent{0, volume.size}.IsValid() ||
+      volume.size <= kVolumeHeaderBytes)
     return Fail(MalformedSpaceRecord());
   return volume;
 }
