@@ -82,12 +82,6 @@ Status ValidateStoreUrl(const StoreUrl& url) {
   return {};
 }
 
-std::string ParentOf(const std::string& path) {
-  size_t slash = path.find_last_of('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 }  // namespace
 
 std::string FormatDescription(const FsDescription& d) {
@@ -194,7 +188,7 @@ Result<std::unique_ptr<FsDir>> FsDir::Open(Disk& disk, std::string path, Create 
   }
   if (!exists) {
     RETURN_IF_ERROR(MakePrivateDirectory(disk, name));
-    RETURN_IF_ERROR(disk.SyncDir(ParentOf(name)));
+    RETURN_IF_ERROR(disk.SyncDir(ParentDirectory(name)));
   }
   // There may be millions of objects, so the check stops at the directories that contain them.
   RETURN_IF_ERROR(CheckPrivateDirectory(disk, name, {.skip = "objects"}));

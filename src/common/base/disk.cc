@@ -40,16 +40,11 @@ Status Error(std::string_view what, const std::string& path) {
   return FromErrno(error, std::string(what) + " " + path);
 }
 
-std::string ParentOf(const std::string& path) {
-  size_t slash = path.rfind('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 // Returns `mode` as a umask of 077 would restrict it, because a library cannot set the umask of its process.
 // A default ACL overrides the umask; a shared data directory relies on that (ADR 0035).
 mode_t PrivateMode(const std::string& path, mode_t mode) {
-  return ::getxattr(ParentOf(path).c_str(), "system.posix_acl_default", nullptr, 0) > 0 ? mode : mode & 0700;
+  return ::getxattr(ParentDirectory(path).c_str(), "system.posix_acl_default", nullptr, 0) > 0 ? mode
+                                                                                               : mode & 0700;
 }
 
 // A descriptor that is closed at the end of the scope.
@@ -347,6 +342,12 @@ class PosixDisk final : public Disk {
 
 }  // namespace
 
+std::string ParentDirectory(const std::string& path) {
+  size_t slash = path.rfind('/');
+  if (slash == std::string::npos) return ".";
+  return slash == 0 ? "/" : path.substr(0, slash);
+}
+
 Disk& Disk::Posix() {
   static PosixDisk& disk = *new PosixDisk;  // Never destroyed, because threads use it during exit.
   return disk;
@@ -365,7 +366,7 @@ Status Disk::WriteFileAtomically(const std::string& path, std::string_view conte
     (void)Remove(temporary);
     return written;
   }
-  return SyncDir(ParentOf(path));
+  return SyncDir(ParentDirectory(path));
 }
 
 Result<std::string> Disk::ReadWholeFile(const std::string& path, size_t limit) {

@@ -105,4 +105,7 @@ class Disk {
   Result<std::string> ReadWholeFile(const std::string& path, size_t limit = size_t{1} << 30);
 };
 
+// Returns `path` without its last component, or "." if it has only one.
+std::string ParentDirectory(const std::string& path);
+
 }  // namespace curvefs

@@ -59,8 +59,7 @@ Status Copyset::Recover(const meta::SuperBlock* format) {
     RETURN_IF_ERROR(disk_.MakeDir(dir_ + "/journal"));
     RETURN_IF_ERROR(disk_.MakeDir(dir_ + "/store"));
     RETURN_IF_ERROR(disk_.SyncDir(dir_));
-    const size_t slash = dir_.rfind('/');
-    RETURN_IF_ERROR(disk_.SyncDir(slash == 0 ? "/" : slash == dir_.npos ? "." : dir_.substr(0, slash)));
+    RETURN_IF_ERROR(disk_.SyncDir(ParentDirectory(dir_)));
   }
   auto lock = options_.read_only ? disk_.LockShared(dir_ + "/LOCK") : disk_.Lock(dir_ + "/LOCK");
   if (lock) {

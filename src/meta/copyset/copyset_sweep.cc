@@ -142,15 +142,14 @@ Result<std::set<ObjectId>> Copyset::FindReferencedIds(const meta::Reader& reader
   for (const PartitionId partition : partitions_) {
     for (const meta::KeyKind kind : {meta::KeyKind::kChunk, meta::KeyKind::kLoan}) {
       const std::string begin = meta::KindPrefix(fs_.fs, partition, kind);
-      RETURN_IF_ERROR(reader.view().Scan(begin, kv::PrefixEnd(begin), add));
+      RETURN_IF_ERROR(reader.view().ScanPrefix(begin, add));
     }
     const std::string begin = meta::KindPrefix(fs_.fs, partition, meta::KeyKind::kRetained);
-    RETURN_IF_ERROR(
-        reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
-          if (meta::ParsedKey parsed; meta::ParseKey(key, &parsed) && parsed.object_id >= from)
-            used.insert(parsed.object_id);
-          return true;
-        }));
+    RETURN_IF_ERROR(reader.view().ScanPrefix(begin, [&](std::string_view key, std::string_view) {
+      if (meta::ParsedKey parsed; meta::ParseKey(key, &parsed) && parsed.object_id >= from)
+        used.insert(parsed.object_id);
+      return true;
+    }));
   }
   MutexLock lock(mu_);
   for (const auto& p : freed_) used.insert(p.name.object_id);

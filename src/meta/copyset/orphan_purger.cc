@@ -19,7 +19,7 @@ OrphanPurger::OrphanPurger() = default;
 Status OrphanPurger::EnqueueAll(const kv::View& state, FsId fs, PartitionId partition, size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kOrphan);
   size_t added = 0;
-  return state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
+  return state.ScanPrefix(begin, [&](std::string_view key, std::string_view) {
     meta::ParsedKey parsed;
     if (meta::ParseKey(key, &parsed) && MayPurge({fs, parsed.inode})) {
       queue_.push_back({fs, parsed.inode});

@@ -43,7 +43,7 @@ bool MayNeedCompaction(const meta::Reader& reader, std::vector<meta::ChunkRecord
 
 Status AddToBacklog(const meta::Reader& reader, PartitionId partition, Backlog* backlog) {
   const std::string freed = meta::KindPrefix(reader.fs().fs, partition, meta::KeyKind::kFree);
-  RETURN_IF_ERROR(reader.view().Scan(freed, kv::PrefixEnd(freed), [&](std::string_view, std::string_view) {
+  RETURN_IF_ERROR(reader.view().ScanPrefix(freed, [&](std::string_view, std::string_view) {
     if (backlog->freed_objects == proto::kMaxCountedFreedObjects) return false;
     ++backlog->freed_objects;
     return true;
@@ -57,11 +57,10 @@ Status AddToBacklog(const meta::Reader& reader, PartitionId partition, Backlog* 
   if (partition == PartitionId(0)) (void)reader.view().Get(meta::CatalogKey(reader.fs().fs), &other);
   const std::string orphans = meta::KindPrefix(reader.fs().fs, partition, meta::KeyKind::kOrphan);
   size_t orphans_left = 1'000;
-  RETURN_IF_ERROR(
-      reader.view().Scan(orphans, kv::PrefixEnd(orphans), [&](std::string_view key, std::string_view) {
-        other += key;
-        return --orphans_left > 0;
-      }));
+  RETURN_IF_ERROR(reader.view().ScanPrefix(orphans, [&](std::string_view key, std::string_view) {
+    other += key;
+    return --orphans_left > 0;
+  }));
   backlog->fingerprint ^= Xxh3(freed + meta::EncodePartition(counters) + other);
   return {};
 }
@@ -112,7 +111,7 @@ Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch) {
 Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
                  std::vector<object::ObjectName>* found, size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kFree);
-  return state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
+  return state.ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed)) return true;
     if (auto f = meta::DecodeFreeObject(parsed.object_id, value))

@@ -32,13 +32,12 @@ Result<std::unique_ptr<UsageTree>> NewUsageTree(const kv::View& state, const met
                                           std::move(partitions));
   for (const PartitionId partition : tree->partitions()) {
     const std::string begin = meta::KindPrefix(super.fs, partition, meta::KeyKind::kQuota);
-    RETURN_IF_ERROR(
-        state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-          meta::ParsedKey parsed;
-          auto quota = meta::DecodeQuota(value);
-          if (quota && meta::ParseKey(key, &parsed)) tree->SetQuota(parsed.inode, *quota);
-          return true;
-        }));
+    RETURN_IF_ERROR(state.ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
+      meta::ParsedKey parsed;
+      auto quota = meta::DecodeQuota(value);
+      if (quota && meta::ParseKey(key, &parsed)) tree->SetQuota(parsed.inode, *quota);
+      return true;
+    }));
   }
   return tree;
 }

@@ -15,12 +15,6 @@ constexpr size_t kWindow = 1 << 20;  // Bytes per read or write.
 constexpr uint64_t kWindowsPerSync = 4;
 constexpr char kEndMark = '\xff';
 
-std::string DirOf(const std::string& path) {
-  size_t slash = path.rfind('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 class FileCheckpointWriter final : public CheckpointWriter {
  public:
   FileCheckpointWriter(Disk& disk, std::string path, std::unique_ptr<File> file, uint64_t pairs)
@@ -63,7 +57,7 @@ class FileCheckpointWriter final : public CheckpointWriter {
     file_.reset();
     RETURN_IF_ERROR(disk_.Rename(path_ + ".tmp", path_));
     finished_ = true;
-    return disk_.SyncDir(DirOf(path_));
+    return disk_.SyncDir(ParentDirectory(path_));
   }
 
  private:

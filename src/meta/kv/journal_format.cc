@@ -1,5 +1,6 @@
 #include "meta/kv/journal_format.h"
 
+#include <charconv>
 #include <cstring>
 
 #include "common/base/bytes.h"
@@ -129,14 +130,9 @@ std::string SegmentName(Seq first) {
 
 std::optional<Seq> ParseSegmentName(std::string_view name) {
   if (name.size() != kNamePrefix.size() + kNameDigits + kNameSuffix.size()) return std::nullopt;
-  if (!name.starts_with(kNamePrefix) || !name.ends_with(kNameSuffix)) return std::nullopt;
   Seq first = 0;
-  for (char c : name.substr(kNamePrefix.size(), kNameDigits)) {
-    if (c < '0' || c > '9') return std::nullopt;
-    if (__builtin_mul_overflow(first, Seq{10}, &first)) return std::nullopt;
-    if (__builtin_add_overflow(first, static_cast<Seq>(c - '0'), &first)) return std::nullopt;
-  }
-  if (first == 0) return std::nullopt;
+  std::from_chars(name.data() + kNamePrefix.size(), name.data() + name.size(), first);
+  if (first == 0 || SegmentName(first) != name) return std::nullopt;
   return first;
 }
 

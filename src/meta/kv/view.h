@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -23,6 +24,13 @@ class View {
   // read the store but must not modify it.
   using Visitor = std::function<bool(std::string_view key, std::string_view value)>;
   virtual Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const = 0;
+
+  // Like Get, but an absent key is not an error.
+  Result<std::optional<std::string>> FindValue(std::string_view key) const;
+  // Scans the keys that start with `prefix`.
+  Status ScanPrefix(std::string_view prefix, const Visitor& visit) const;
+  // Returns the first key that starts with `prefix`, or "" if there is none.
+  Result<std::string> FirstKey(std::string_view prefix) const;
 };
 
 // Returns the smallest key that is greater than every key starting with `prefix`, or "" if there is none.

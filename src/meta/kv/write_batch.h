@@ -20,6 +20,9 @@ class WriteBatch {
   // Both abort unless the key has 1 to kMaxKey bytes and the value at most kMaxValue bytes.
   void Set(std::string_view key, std::string_view value);
   void Del(std::string_view key);
+  void Add(RecordType type, std::string_view key, std::string_view value) {
+    type == RecordType::kSet ? Set(key, value) : Del(key);
+  }
 
   bool empty() const { return count_ == 0; }
   uint32_t count() const { return count_; }

@@ -1,5 +1,7 @@
 #include "meta/model/acl.h"
 
+#include <bit>
+
 #include "common/base/bytes.h"
 
 namespace curvefs::meta {
@@ -23,42 +25,23 @@ Result<Acl> ParseAcl(std::string_view value) {
   Acl acl;
   // Entries must be ordered by tag. There must be exactly one owner, group and other entry, and a mask if
   // there is a named user or group.
-  int user_obj = 0, group_obj = 0, other = 0, mask = 0, named = 0;
+  uint32_t tags = 0;  // Each tag is one bit.
+  constexpr uint32_t kNamed = AclEntry::kUser | AclEntry::kGroup;
+  constexpr uint32_t kRequired = AclEntry::kUserObj | AclEntry::kGroupObj | AclEntry::kOther;
   while (r.remaining() > 0) {
     AclEntry e;
     e.tag = r.Le<uint16_t>();
     e.perm = r.Le<uint16_t>();
     e.id = r.Le<uint32_t>();
-    if (e.perm > 7) return Fail(Code::kInvalid);
-    if (!acl.empty()) {
-      const AclEntry& last = acl.back();
-      bool same_named = e.tag == last.tag && (e.tag == AclEntry::kUser || e.tag == AclEntry::kGroup);
-      if (e.tag < last.tag || (e.tag == last.tag && !same_named)) return Fail(Code::kInvalid);
-    }
-    switch (e.tag) {
-      case AclEntry::kUserObj:
-        ++user_obj;
-        break;
-      case AclEntry::kGroupObj:
-        ++group_obj;
-        break;
-      case AclEntry::kOther:
-        ++other;
-        break;
-      case AclEntry::kMask:
-        ++mask;
-        break;
-      case AclEntry::kUser:
-      case AclEntry::kGroup:
-        ++named;
-        break;
-      default:
-        return Fail(Code::kInvalid);
-    }
-    if (e.tag != AclEntry::kUser && e.tag != AclEntry::kGroup) e.id = kNoId;
+    if (e.perm > 7 || !std::has_single_bit(e.tag) || e.tag > AclEntry::kOther) return Fail(Code::kInvalid);
+    const bool named = (e.tag & kNamed) != 0;
+    if (!acl.empty() && (e.tag < acl.back().tag || (e.tag == acl.back().tag && !named)))
+      return Fail(Code::kInvalid);
+    if (!named) e.id = kNoId;
+    tags |= e.tag;
     acl.push_back(e);
   }
-  if (user_obj != 1 || group_obj != 1 || other != 1 || mask > 1 || (named > 0 && mask == 0))
+  if ((tags & kRequired) != kRequired || ((tags & kNamed) != 0 && (tags & AclEntry::kMask) == 0))
     return Fail(Code::kInvalid);
   return acl;
 }
@@ -98,14 +81,8 @@ void ApplyMode(Acl* acl, uint32_t mode) {
 }
 
 void Inherit(Acl* acl, uint32_t* mode) {
-  AclEntry* group = FindEntry(acl, AclEntry::kMask);
-  if (group == nullptr) group = FindEntry(acl, AclEntry::kGroupObj);
-  AclEntry* user = FindEntry(acl, AclEntry::kUserObj);
-  AclEntry* other = FindEntry(acl, AclEntry::kOther);
-  user->perm &= *mode >> 6 & 7;
-  group->perm &= *mode >> 3 & 7;
-  other->perm &= *mode & 7;
-  *mode = (*mode & ~uint32_t{0777}) | uint32_t{user->perm} << 6 | uint32_t{group->perm} << 3 | other->perm;
+  *mode &= ~uint32_t{0777} | ModeOf(*acl);
+  ApplyMode(acl, *mode);
 }
 
 }  // namespace curvefs::meta

@@ -6,6 +6,18 @@
 #include "common/base/limits.h"
 
 namespace curvefs::meta {
+namespace {
+
+// These append one part to a key. A number takes `bytes` bytes.
+std::string WithNumber(std::string&& key, uint64_t number, int bytes) {
+  PutBe(&key, number, bytes);
+  return std::move(key);
+}
+std::string WithName(std::string&& key, std::string_view name) {
+  return std::move(key.append(name));
+}
+
+}  // namespace
 
 std::string KindPrefix(FsId fs, PartitionId partition, KeyKind kind) {
   std::string k;
@@ -17,84 +29,57 @@ std::string KindPrefix(FsId fs, PartitionId partition, KeyKind kind) {
 }
 
 std::string InodePrefix(FsId fs, KeyKind kind, InodeId inode) {
-  std::string k = KindPrefix(fs, PartitionOf(inode), kind);
-  PutBe(&k, inode.value & kInodeCounterMask, 5);
-  return k;
+  return WithNumber(KindPrefix(fs, PartitionOf(inode), kind), inode.value & kInodeCounterMask, 5);
 }
 
 std::string XattrKey(FsId fs, InodeId inode, std::string_view name) {
-  std::string k = InodePrefix(fs, KeyKind::kXattr, inode);
-  k.append(name);
-  return k;
+  return WithName(InodePrefix(fs, KeyKind::kXattr, inode), name);
 }
 
 std::string DentryHashPrefix(FsId fs, InodeId parent, uint64_t name_hash) {
-  std::string k = InodePrefix(fs, KeyKind::kDentry, parent);
-  PutBe(&k, name_hash, kNameHashBytes);
-  return k;
+  return WithNumber(InodePrefix(fs, KeyKind::kDentry, parent), name_hash, kNameHashBytes);
 }
 
 std::string DentryKey(FsId fs, InodeId parent, uint64_t name_hash, std::string_view name) {
-  std::string k = DentryHashPrefix(fs, parent, name_hash);
-  k.append(name);
-  return k;
+  return WithName(DentryHashPrefix(fs, parent, name_hash), name);
 }
 
 std::string ChunkPrefix(FsId fs, InodeId inode, uint32_t chunk_index) {
-  std::string k = InodePrefix(fs, KeyKind::kChunk, inode);
-  PutBe(&k, chunk_index, 4);
-  return k;
+  return WithNumber(InodePrefix(fs, KeyKind::kChunk, inode), chunk_index, 4);
 }
 
 std::string ChunkKey(FsId fs, InodeId inode, uint32_t chunk_index, uint64_t sequence) {
-  std::string k = ChunkPrefix(fs, inode, chunk_index);
-  PutBe(&k, sequence, 8);
-  return k;
+  return WithNumber(ChunkPrefix(fs, inode, chunk_index), sequence, 8);
 }
 
 std::string FreeKey(FsId fs, PartitionId partition, ObjectId object_id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kFree);
-  PutBe(&k, object_id.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kFree), object_id.value, 8);
 }
 
 std::string RefsKey(FsId fs, PartitionId partition, ObjectId object_id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kRefs);
-  PutBe(&k, object_id.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kRefs), object_id.value, 8);
 }
 
 std::string LinkKey(FsId fs, InodeId inode, InodeId parent, std::string_view name) {
-  std::string k = InodePrefix(fs, KeyKind::kLink, inode);
-  PutBe(&k, parent.value, 8);
-  k.append(name);
-  return k;
+  return WithName(WithNumber(InodePrefix(fs, KeyKind::kLink, inode), parent.value, 8), name);
 }
 
 std::string TombstoneKey(FsId fs, InodeId inode, Timestamp time) {
-  std::string k = KindPrefix(fs, PartitionOf(inode), KeyKind::kTombstone);
-  PutBe(&k, static_cast<uint64_t>(time.ns), 8);
-  PutBe(&k, inode.value & kInodeCounterMask, 5);
-  return k;
+  return WithNumber(
+      WithNumber(KindPrefix(fs, PartitionOf(inode), KeyKind::kTombstone), static_cast<uint64_t>(time.ns), 8),
+      inode.value & kInodeCounterMask, 5);
 }
 
 std::string SharedKey(FsId fs, PartitionId partition, ObjectId object_id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kShared);
-  PutBe(&k, object_id.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kShared), object_id.value, 8);
 }
 
 std::string LoanKey(FsId fs, PartitionId lender, ObjectId loan) {
-  std::string k = KindPrefix(fs, lender, KeyKind::kLoan);
-  PutBe(&k, loan.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, lender, KeyKind::kLoan), loan.value, 8);
 }
 
 std::string SpaceKey(FsId fs, PartitionId partition, uint64_t owner, uint64_t group) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kSpace);
-  PutBe(&k, owner, 8);
-  PutBe(&k, group, 4);
-  return k;
+  return WithNumber(WithNumber(KindPrefix(fs, partition, KeyKind::kSpace), owner, 8), group, 4);
 }
 
 std::string PartitionKey(FsId fs, PartitionId partition) {
@@ -105,36 +90,21 @@ std::string SuperBlockKey(FsId fs) {
 }
 
 std::string SessionKey(uint64_t session) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kSession);
-  PutBe(&k, session, 8);
-  return k;
-}
-std::string ReplyCachePrefix(uint64_t session) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kReplyCache);
-  PutBe(&k, session, 8);
-  return k;
+  return WithNumber(KindPrefix(FsId(0), PartitionId(0), KeyKind::kSession), session, 8);
 }
 std::string ReplyCacheKey(uint64_t session, uint64_t sequence) {
-  std::string k = ReplyCachePrefix(session);
-  PutBe(&k, sequence, 8);
-  return k;
+  return WithNumber(SessionPrefix(KeyKind::kReplyCache, session), sequence, 8);
 }
 
 std::string TenantKey(FsId fs) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kTenant);
-  PutBe(&k, fs.value, 4);
-  return k;
+  return WithNumber(KindPrefix(FsId(0), PartitionId(0), KeyKind::kTenant), fs.value, 4);
 }
 
 std::string GrantPrefix(FsId fs) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), KeyKind::kGrant);
-  PutBe(&k, fs.value, 4);
-  return k;
+  return WithNumber(KindPrefix(FsId(0), PartitionId(0), KeyKind::kGrant), fs.value, 4);
 }
 std::string GrantKey(FsId fs, ObjectId last) {
-  std::string k = GrantPrefix(fs);
-  PutBe(&k, last.value, 8);
-  return k;
+  return WithNumber(GrantPrefix(fs), last.value, 8);
 }
 
 std::string LockKey(std::string_view key) {
@@ -146,10 +116,7 @@ std::string LockKey(std::string_view key) {
 
 namespace {
 std::string TransactionKey(FsId fs, PartitionId partition, KeyKind kind, const TransactionId& id) {
-  std::string k = KindPrefix(fs, partition, kind);
-  PutBe(&k, id.high, 8);
-  PutBe(&k, id.low, 8);
-  return k;
+  return WithNumber(WithNumber(KindPrefix(fs, partition, kind), id.high, 8), id.low, 8);
 }
 }  // namespace
 
@@ -161,21 +128,15 @@ std::string DecisionKey(FsId fs, PartitionId coordinator, const TransactionId& i
 }
 
 std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kMarker);
-  PutBe(&k, id.value, 4);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kMarker), id.value, 4);
 }
 
 std::string PinKey(FsId fs, PartitionId partition, ObjectId id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kPin);
-  PutBe(&k, id.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kPin), id.value, 8);
 }
 
 std::string RetainedKey(FsId fs, PartitionId partition, ObjectId id) {
-  std::string k = KindPrefix(fs, partition, KeyKind::kRetained);
-  PutBe(&k, id.value, 8);
-  return k;
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kRetained), id.value, 8);
 }
 
 std::string VersionPrefix(std::string_view key) {
@@ -183,9 +144,7 @@ std::string VersionPrefix(std::string_view key) {
 }
 
 std::string VersionKey(std::string_view key, SnapshotId id) {
-  std::string k = VersionPrefix(key);
-  PutBe(&k, id.value, 5);
-  return k;
+  return WithNumber(VersionPrefix(key), id.value, 5);
 }
 
 PartitionId PartitionOfKey(std::string_view key) {
@@ -193,23 +152,15 @@ PartitionId PartitionOfKey(std::string_view key) {
 }
 
 std::string SessionPrefix(KeyKind kind, uint64_t session) {
-  std::string k = KindPrefix(FsId(0), PartitionId(0), kind);
-  PutBe(&k, session, 8);
-  return k;
+  return WithNumber(KindPrefix(FsId(0), PartitionId(0), kind), session, 8);
 }
 
 std::string DelegationKey(uint64_t session, FsId fs, InodeId inode) {
-  std::string k = SessionPrefix(KeyKind::kDelegation, session);
-  PutBe(&k, fs.value, 4);
-  PutBe(&k, inode.value, 8);
-  return k;
+  return WithNumber(WithNumber(SessionPrefix(KeyKind::kDelegation, session), fs.value, 4), inode.value, 8);
 }
 
 std::string AccountKey(uint64_t session, FsId fs, PartitionId partition) {
-  std::string k = SessionPrefix(KeyKind::kAccount, session);
-  PutBe(&k, fs.value, 4);
-  PutBe(&k, partition.value, 4);
-  return k;
+  return WithNumber(WithNumber(SessionPrefix(KeyKind::kAccount, session), fs.value, 4), partition.value, 4);
 }
 
 bool ParseKey(std::string_view key, ParsedKey* out) {

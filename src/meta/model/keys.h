@@ -13,12 +13,13 @@
 //   'F' freed        object id (8)           The object is waiting to be deleted.
 //   'R' refs         object id (8)           The object's reference count.
 //   'U' pack         object id (8)           The files that were packed into the object.
-//   'H' loan         loan id (8)             An extent that another partition uses. See
-//   meta/model/ops/loans.h. 'L' link         inode counter (5), parent's inode id (8), name       An
-//   additional hard link. 'Q' quota        inode counter (5) 'B' space        owner (8), group (4)    The
-//   owner's blocks in one group of the volume. 'N' volume                               The volume's totals.
-//   Only in partition 0. 'P' partition                            The partition's counters. 'S' super block
-//   Only in partition 0.
+//   'H' loan         loan id (8)             An extent that another partition uses. See ops/loans.h.
+//   'L' link         inode counter (5), parent's inode id (8), name       An additional hard link.
+//   'Q' quota        inode counter (5)
+//   'B' space        owner (8), group (4)    The owner's blocks in one group of the volume.
+//   'N' volume                               The volume's totals. Only in partition 0.
+//   'P' partition                            The partition's counters.
+//   'S' super block                          Only in partition 0.
 //
 // Cross-partition transactions (meta/model/transaction.h) add:
 //
@@ -136,7 +137,6 @@ inline std::string VolumeKey(FsId fs) {
 std::string PartitionKey(FsId fs, PartitionId partition);
 std::string SuperBlockKey(FsId fs);
 std::string SessionKey(uint64_t session);
-std::string ReplyCachePrefix(uint64_t session);
 std::string ReplyCacheKey(uint64_t session, uint64_t sequence);
 std::string TenantKey(FsId fs);
 std::string GrantPrefix(FsId fs);

@@ -53,14 +53,9 @@ bool LockGuard::PartitionHasLocks(std::string_view key) const {
   for (const Known& known : known_) {
     if (known.partition == partition) return known.locks;
   }
-  bool any = false;
-  const std::string begin = KindPrefix(fs_.fs, partition, KeyKind::kLock);
   // If the scan fails, assume that there are locks. Reading the specific lock then reports the error.
-  Status s = view_.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
-    any = true;
-    return false;
-  });
-  any = any || !s.ok();
+  const auto first = view_.FirstKey(KindPrefix(fs_.fs, partition, KeyKind::kLock));
+  const bool any = !first || !first->empty();
   known_.push_back({partition, any});
   return any;
 }
@@ -75,16 +70,13 @@ Status LockGuard::CheckLock(std::string_view key, const std::string& value, bool
 
 Status LockGuard::CheckKey(std::string_view key, bool writing) const {
   if (!IsLockable(key) || !PartitionHasLocks(key)) return {};
-  std::string value;
-  Status s = view_.Get(LockKey(key), &value);
-  if (s.ok()) RETURN_IF_ERROR(CheckLock(key, value, writing));
-  if (!s.ok() && s.code() != Code::kNotFound) return s;
+  ASSIGN_OR_RETURN(auto lock, view_.FindValue(LockKey(key)));
+  if (lock) RETURN_IF_ERROR(CheckLock(key, *lock, writing));
   // A transaction that needs a directory to stay empty locks the prefix of its dentries.
   if (!writing || static_cast<KeyKind>(key[kKeyHeader - 1]) != KeyKind::kDentry || key.size() <= kInodePrefix)
     return {};
-  s = view_.Get(LockKey(key.substr(0, kInodePrefix)), &value);
-  if (s.ok()) return CheckLock(key, value, writing);
-  return s.code() == Code::kNotFound ? Status() : s;
+  ASSIGN_OR_RETURN(lock, view_.FindValue(LockKey(key.substr(0, kInodePrefix))));
+  return lock ? CheckLock(key, *lock, writing) : Status();
 }
 
 Status LockGuard::Get(std::string_view key, std::string* value) const {

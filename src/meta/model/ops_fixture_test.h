@@ -15,7 +15,6 @@
 #include "meta/model/ops/names.h"
 #include "meta/model/ops/operations.h"
 #include "meta/model/ops/rename.h"
-#include "meta/model/ops/truncate.h"
 
 namespace curvefs::meta::ops_test {
 

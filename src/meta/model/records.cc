@@ -223,12 +223,12 @@ constexpr auto kFreeObjectFields = [](auto& io, auto& f, auto& location) {
   io.Bytes(4, location);
 };
 
-std::string EncodeFreeObject(const FreeObject& f) {
+std::string EncodeFreeObject(const ObjectRef& f) {
   return EncodeFields(kFreeObjectFields, f, EncodeLocation(f.location));
 }
 
-Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value) {
-  FreeObject f;
+Result<ObjectRef> DecodeFreeObject(ObjectId object_id, std::string_view value) {
+  ObjectRef f;
   f.object_id = object_id;
   std::string_view location;
   if (!DecodeFields(value, kFreeObjectFields, f, location) || !DecodeLocation(location, &f.location))

@@ -153,17 +153,18 @@ struct SuperBlock {
 std::string EncodeSuperBlock(const SuperBlock& super);
 Result<SuperBlock> DecodeSuperBlock(std::string_view value);
 
-// An object that no record refers to any more and that is waiting to be deleted. For a loan that is waiting
-// to be returned, `block` holds the lender.
-struct FreeObject {
-  ObjectId object_id;  // From the key.
+// The name of an object in the data store.
+struct ObjectRef {
+  ObjectId object_id;
   uint32_t block = 0;
   uint32_t compaction = 0;
   InodeId inode;
   VolumeLocation location;
 };
-std::string EncodeFreeObject(const FreeObject& object);
-Result<FreeObject> DecodeFreeObject(ObjectId object_id, std::string_view value);
+// The record of an object that nothing refers to any more and that is waiting to be deleted. For a loan that
+// is waiting to be returned, `block` holds the lender.
+std::string EncodeFreeObject(const ObjectRef& object);
+Result<ObjectRef> DecodeFreeObject(ObjectId object_id, std::string_view value);
 
 // Limits on the total file length and the number of inodes below a directory.
 struct Quota {

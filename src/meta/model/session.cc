@@ -52,20 +52,13 @@ Result<ReplyCacheEntry> DecodeReplyCacheEntry(std::string_view value) {
 Result<uint64_t> OpenSession(Txn& txn, std::string_view owner, uint64_t salt, uint64_t principal) {
   if (owner.size() > kMaxSessionOwner)
     return Fail(Code::kInvalid, fmt::format("the session's owner exceeds {} bytes", kMaxSessionOwner));
-  Session counter;
-  std::string value;
-  Status s = txn.view().Get(SessionKey(0), &value);
-  if (s.ok()) {
-    ASSIGN_OR_RETURN(counter, DecodeSession(value));
-  } else if (s.code() != Code::kNotFound) {
-    return Fail(s);
-  }
+  ASSIGN_OR_RETURN(const auto stored, txn.view().FindValue(SessionKey(0)));
+  ASSIGN_OR_RETURN(Session counter, DecodeSession(stored.value_or("")));
   ++counter.last;
   txn.Set(SessionKey(0), EncodeSession(counter));
   const uint64_t id = salt + counter.last;
-  s = txn.view().Get(SessionKey(id), &value);  // This also rejects id 0, which is the counter.
-  if (s.ok()) return Fail(Code::kUnavailable, "the new session id is already in use; retry");
-  if (s.code() != Code::kNotFound) return Fail(s);
+  ASSIGN_OR_RETURN(const auto taken, txn.view().FindValue(SessionKey(id)));  // Id 0 is the counter.
+  if (taken) return Fail(Code::kUnavailable, "the new session id is already in use; retry");
   txn.Set(SessionKey(id),
           EncodeSession({.owner = std::string(owner), .opened = txn.now(), .principal = principal}));
   return id;

@@ -39,14 +39,6 @@ std::string VersionsEnd(std::string_view key) {
   return VersionPrefix(key) + '\1';
 }
 
-Result<std::optional<std::string>> FindValue(const kv::View& view, std::string_view key) {
-  std::string value;
-  const Status s = view.Get(key, &value);
-  if (s.code() == Code::kNotFound) return std::nullopt;
-  RETURN_IF_ERROR(s);
-  return value;
-}
-
 // Collects the records that VersionKeeper adds to one batch.
 class VersionWriter {
  public:
@@ -65,7 +57,7 @@ class VersionWriter {
     // A record that was created and deleted between two snapshots leaves nothing behind.
     if (saved == 1 && !absent.empty() && !value) changes_.records.Del(absent);
     if (saved > 0) return {};
-    ASSIGN_OR_RETURN(const std::optional<std::string> old, FindValue(state_, key));
+    ASSIGN_OR_RETURN(const std::optional<std::string> old, state_.FindValue(key));
     if (old == value) return {};
     const std::string encoded = old ? kVersionPresent + *old : std::string(1, kVersionAbsent);
     changes_.records.Set(version_key, encoded);
@@ -74,7 +66,7 @@ class VersionWriter {
   }
 
   Status NotePruned(std::string_view version_key) {
-    ASSIGN_OR_RETURN(const std::optional<std::string> encoded, FindValue(state_, version_key));
+    ASSIGN_OR_RETURN(const std::optional<std::string> encoded, state_.FindValue(version_key));
     if (encoded) CountPin(version_key, *encoded, -1);
     return {};
   }
@@ -85,7 +77,7 @@ class VersionWriter {
 
   // The batch refers to a retained object again.
   Status NoteRevived(std::string_view key) {
-    ASSIGN_OR_RETURN(const std::optional<std::string> retained, FindValue(state_, key));
+    ASSIGN_OR_RETURN(const std::optional<std::string> retained, state_.FindValue(key));
     if (retained) CountRetained(key, *retained, -1);
     return {};
   }
@@ -93,7 +85,7 @@ class VersionWriter {
   Result<VersionKeeper::Changes> Finish() {
     for (const auto& [pin_key, object] : objects_) RETURN_IF_ERROR(UpdatePin(pin_key, object));
     for (const auto& [key, added] : volume_bytes_) {
-      ASSIGN_OR_RETURN(const std::optional<std::string> stored, FindValue(state_, key));
+      ASSIGN_OR_RETURN(const std::optional<std::string> stored, state_.FindValue(key));
       const int64_t bytes = static_cast<int64_t>(DecodePinCount(stored.value_or(""))) + added;
       bytes > 0 ? changes_.records.Set(key, EncodePinCount(static_cast<uint64_t>(bytes)))
                 : changes_.records.Del(key);
@@ -130,7 +122,7 @@ class VersionWriter {
   Status UpdatePin(const std::string& pin_key, const Object& object) {
     ParsedKey parsed;
     if (!ParseKey(pin_key, &parsed) || !parsed.object_id) return {};
-    ASSIGN_OR_RETURN(const std::optional<std::string> stored, FindValue(state_, pin_key));
+    ASSIGN_OR_RETURN(const std::optional<std::string> stored, state_.FindValue(pin_key));
     const int64_t pins = static_cast<int64_t>(DecodePinCount(stored.value_or(""))) + object.pins_added;
     const std::string free_key = WithKind(pin_key, KeyKind::kFree),
                       retained_key = WithKind(pin_key, KeyKind::kRetained);
@@ -145,7 +137,7 @@ class VersionWriter {
     }
     if (!stored) return {};
     changes_.records.Del(pin_key);
-    ASSIGN_OR_RETURN(const std::optional<std::string> retained, FindValue(state_, retained_key));
+    ASSIGN_OR_RETURN(const std::optional<std::string> retained, state_.FindValue(retained_key));
     if (!retained) return {};
     changes_.records.Del(retained_key);
     changes_.records.Set(free_key, *retained);
@@ -190,7 +182,7 @@ Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value) {
 }
 
 Result<SnapshotMarker> GetMarker(const Reader& reader, PartitionId partition, SnapshotId id) {
-  ASSIGN_OR_RETURN(const auto value, FindValue(reader.view(), MarkerKey(reader.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, reader.view().FindValue(MarkerKey(reader.fs().fs, partition, id)));
   if (!value) return Fail(Code::kNotFound, fmt::format("snapshot {} does not exist or has been deleted", id));
   return DecodeMarker(id, *value);
 }
@@ -236,7 +228,7 @@ uint64_t DecodePinCount(std::string_view value) {
 }
 
 Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition) {
-  ASSIGN_OR_RETURN(const auto value, FindValue(reader.view(), PinKey(reader.fs().fs, partition, ObjectId())));
+  ASSIGN_OR_RETURN(const auto value, reader.view().FindValue(PinKey(reader.fs().fs, partition, ObjectId())));
   return DecodePinCount(value.value_or(""));
 }
 

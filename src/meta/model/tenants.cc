@@ -37,7 +37,7 @@ Result<std::vector<Tenant>> ListTenants(const kv::View& state) {
   const std::string begin = KindPrefix(FsId(0), PartitionId(0), KeyKind::kTenant);
   std::vector<Tenant> tenants;
   Status failure;
-  RETURN_IF_ERROR(state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
+  RETURN_IF_ERROR(state.ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
     ParsedKey parsed;
     if (!ParseKey(key, &parsed)) return true;
     auto tenant = DecodeTenant(parsed.delegated_fs, value);
@@ -63,7 +63,7 @@ Result<kv::WriteBatch> PurgeTenant(const kv::View& state, FsId fs, size_t max_re
   kv::WriteBatch batch;
   for (const std::string& prefix : {KindPrefix(fs, PartitionId(0), KeyKind::kMarker), GrantPrefix(fs),
                                     SuperBlockKey(fs).substr(0, sizeof(fs.value))}) {
-    RETURN_IF_ERROR(state.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view key, std::string_view) {
+    RETURN_IF_ERROR(state.ScanPrefix(prefix, [&](std::string_view key, std::string_view) {
       batch.Del(key);
       return --max_records > 0;
     }));

@@ -20,22 +20,14 @@ Status TransactionTooBig() {
   return {Code::kTooBig, "the cross-partition transaction has too many keys or bytes"};
 }
 
-Result<std::optional<std::string>> GetOptional(const kv::View& view, std::string_view key) {
-  std::string value;
-  Status s = view.Get(key, &value);
-  if (s.ok()) return value;
-  if (s.code() == Code::kNotFound) return std::nullopt;
-  return Fail(std::move(s));
-}
-
 Result<std::optional<Intent>> FindIntent(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), IntentKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, txn.view().FindValue(IntentKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeIntent(*value);
 }
 
 Result<std::optional<Decision>> FindDecision(const Txn& txn, PartitionId partition, const TransactionId& id) {
-  ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), DecisionKey(txn.fs().fs, partition, id)));
+  ASSIGN_OR_RETURN(const auto value, txn.view().FindValue(DecisionKey(txn.fs().fs, partition, id)));
   if (!value) return std::nullopt;
   return DecodeDecision(*value);
 }
@@ -201,7 +193,7 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
     }
   }
   for (const Expectation& e : part.expected) {
-    ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), e.key));
+    ASSIGN_OR_RETURN(const auto value, txn.view().FindValue(e.key));
     if (value == e.value) continue;
     const auto current =
         value && keys.parents.contains(e.key) ? DecodeDirectory(e.key, *value) : std::nullopt;
@@ -210,14 +202,10 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
       return Code::kStale;
   }
   for (const std::string& prefix : part.empty) {
-    bool any = false;
     // Scan through the guard, so that an entry that another transaction is about to add is a conflict.
-    Status s = guard.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view, std::string_view) {
-      any = true;
-      return false;
-    });
-    if (!s.ok()) return refused(std::move(s));
-    if (any) return Code::kStale;
+    const auto first = guard.FirstKey(prefix);
+    if (!first) return refused(first.error());
+    if (!first->empty()) return Code::kStale;
   }
   return {};
 }
@@ -275,7 +263,7 @@ void Apply(Txn& txn, std::string_view writes, std::string_view encoded_bases) {
 // Deletes the intent and its locks, except for locks that another transaction has taken since.
 Status Release(Txn& txn, PartitionId partition, const TransactionId& id, const Intent& intent) {
   for (const std::string& key : intent.locked) {
-    ASSIGN_OR_RETURN(const auto value, GetOptional(txn.view(), LockKey(key)));
+    ASSIGN_OR_RETURN(const auto value, txn.view().FindValue(LockKey(key)));
     if (!value) continue;
     ASSIGN_OR_RETURN(const Lock lock, DecodeLock(*value));
     if (lock.txn == id) txn.Del(LockKey(key));
@@ -382,16 +370,15 @@ Status ForEachOf(const Reader& reader, PartitionId partition, KeyKind kind,
                  const std::function<bool(const TransactionId&, const Record&)>& visit) {
   const std::string begin = KindPrefix(reader.fs().fs, partition, kind);
   Status failure;
-  RETURN_IF_ERROR(
-      reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-        ParsedKey parsed;
-        auto record = decode(value);
-        if (!record || !ParseKey(key, &parsed)) {
-          failure = record ? Status(Code::kCorrupt, "malformed key of a transaction record") : record.error();
-          return false;
-        }
-        return visit(parsed.transaction, *record);
-      }));
+  RETURN_IF_ERROR(reader.view().ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
+    ParsedKey parsed;
+    auto record = decode(value);
+    if (!record || !ParseKey(key, &parsed)) {
+      failure = record ? Status(Code::kCorrupt, "malformed key of a transaction record") : record.error();
+      return false;
+    }
+    return visit(parsed.transaction, *record);
+  }));
   return failure;
 }
 

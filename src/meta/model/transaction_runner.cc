@@ -81,11 +81,7 @@ Parts Split(const FetchedView& view, const kv::WriteBatch& batch) {
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
                                    kv::WriteBatch& writes = parts[PartitionOfKey(key)].writes;
                                    written.emplace(key);
-                                   if (type == kv::RecordType::kSet) {
-                                     writes.Set(key, value);
-                                   } else {
-                                     writes.Del(key);
-                                   }
+                                   writes.Add(type, key, value);
                                  });
   for (const auto& [key, value] : view.read()) {
     // An inode that is read but not written is an ancestor. Do not validate it: it changes often, and only

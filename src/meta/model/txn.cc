@@ -27,29 +27,18 @@ Result<Dentry> Reader::GetDentry(InodeId parent, std::string_view name) const {
 }
 
 Result<PartitionRecord> Reader::GetPartition(PartitionId partition) const {
-  std::string value;
-  Status s = view_.Get(PartitionKey(fs_.fs, partition), &value);
-  if (s.code() == Code::kNotFound) return PartitionRecord{};
-  RETURN_IF_ERROR(s);
-  return DecodePartition(value);
+  ASSIGN_OR_RETURN(const auto value, view_.FindValue(PartitionKey(fs_.fs, partition)));
+  return value ? DecodePartition(*value) : PartitionRecord{};
 }
 
 Result<bool> Reader::IsOrphan(InodeId id) const {
-  std::string value;
-  Status s = view_.Get(OrphanKey(fs_.fs, id), &value);
-  if (s.ok()) return true;
-  if (s.code() == Code::kNotFound) return false;
-  return Fail(s);
+  ASSIGN_OR_RETURN(const auto value, view_.FindValue(OrphanKey(fs_.fs, id)));
+  return value.has_value();
 }
 
 Result<bool> Reader::HasEntries(InodeId dir) const {
-  std::string begin = InodePrefix(fs_.fs, KeyKind::kDentry, dir);
-  bool found = false;
-  RETURN_IF_ERROR(view_.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view, std::string_view) {
-    found = true;
-    return false;
-  }));
-  return found;
+  ASSIGN_OR_RETURN(const std::string first, view_.FirstKey(InodePrefix(fs_.fs, KeyKind::kDentry, dir)));
+  return !first.empty();
 }
 
 Status Reader::ScanChunks(InodeId inode, std::string_view begin, std::string_view end, uint64_t from,
@@ -180,28 +169,19 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
 Status Txn::RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child) {
   const std::string key = LinkKey(fs().fs, child->id, parent, name),
                     prefix = InodePrefix(fs().fs, KeyKind::kLink, child->id);
-  std::string value, next;
-  Status found = view().Get(key, &value);
-  if (!found.ok() && found.code() != Code::kNotFound) return found;
-  if (found.ok()) {
+  ASSIGN_OR_RETURN(const auto link, view().FindValue(key));
+  if (link) {
     Del(key);
   } else {
     child->parent = InodeId();
   }
-  RETURN_IF_ERROR(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
-    next = k;
-    return false;
-  }));
+  ASSIGN_OR_RETURN(std::string next, view().FirstKey(prefix));
   if (!child->parent && !next.empty()) {
     ParsedKey parsed;
     if (!ParseKey(next, &parsed)) return {Code::kCorrupt, "malformed link record"};
     child->parent = parsed.parent;
     Del(next);
-    next.clear();
-    RETURN_IF_ERROR(view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view k, std::string_view) {
-      next = k;
-      return false;
-    }));
+    ASSIGN_OR_RETURN(next, view().FirstKey(prefix));
   }
   if (next.empty()) child->flags &= ~uint32_t{kHasLinks};
   return {};
@@ -314,12 +294,9 @@ Status Txn::ShrinkChunk(Inode* inode, const ChunkRecord& old, uint64_t offset, u
 }
 
 Result<ObjectRefs> Txn::Refs(PartitionId partition, const ChunkRecord& record, bool* stored) const {
-  std::string value;
-  Status s = view().Get(RefsKey(fs().fs, partition, record.counted_id()), &value);
-  *stored = s.ok();
-  if (s.ok()) return DecodeRefs(value);
-  if (s.code() != Code::kNotFound) return Fail(std::move(s));
-  return ObjectRefs{.count = 1};
+  ASSIGN_OR_RETURN(const auto value, view().FindValue(RefsKey(fs().fs, partition, record.counted_id())));
+  *stored = value.has_value();
+  return value ? DecodeRefs(*value) : ObjectRefs{.count = 1};
 }
 
 // Only for an object that has several references or is a pack in use.
@@ -335,10 +312,8 @@ Result<bool> Txn::Revive(PartitionId partition, const ChunkRecord& record) {
                               RetainedKey(fs().fs, partition, record.counted_id())};
   bool unreferenced = false;
   for (const std::string& key : keys) {
-    std::string value;
-    const Status s = view().Get(key, &value);
-    if (s.code() != Code::kNotFound) RETURN_IF_ERROR(s);
-    unreferenced |= s.ok();
+    ASSIGN_OR_RETURN(const auto value, view().FindValue(key));
+    unreferenced |= value.has_value();
   }
   if (!unreferenced) return false;
   for (const std::string& key : keys) Del(key);
@@ -374,8 +349,7 @@ Status Txn::ChangeRefs(PartitionId partition, const ChunkRecord& record, int64_t
 }
 
 void Txn::PutFreed(const ObjectRef& o) {
-  Set(FreeKey(fs().fs, PartitionOf(o.inode), o.object_id),
-      EncodeFreeObject({o.object_id, o.block, o.compaction, o.inode, o.location}));
+  Set(FreeKey(fs().fs, PartitionOf(o.inode), o.object_id), EncodeFreeObject(o));
   freed_objects_.push_back(o);
 }
 

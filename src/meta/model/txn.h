@@ -66,15 +66,6 @@ class Reader {
   const FsContext& fs_;
 };
 
-// The name of an object in the data store.
-struct ObjectRef {
-  ObjectId object_id;
-  uint32_t block = 0;
-  uint32_t compaction = 0;
-  InodeId inode;
-  VolumeLocation location;
-};
-
 // What an inode contributes to the usage of its primary parent and of its owners.
 struct UsageShare {
   InodeId primary_parent;  // 0 if the inode has no name.

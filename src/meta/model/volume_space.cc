@@ -65,11 +65,9 @@ class AccountEditor {
 
   Result<ExtentSet*> Load(uint64_t group) {
     if (const auto found = groups_.find(group); found != groups_.end()) return &found->second;
-    std::string value;
-    const Status read = txn_.view().Get(KeyOf(group), &value);
-    if (read.code() == Code::kNotFound) return &groups_[group];
-    RETURN_IF_ERROR(read);
-    ASSIGN_OR_RETURN(const VolumeExtents extents, DecodeSpaceGroup(group, value));
+    ASSIGN_OR_RETURN(const auto value, txn_.view().FindValue(KeyOf(group)));
+    if (!value) return &groups_[group];
+    ASSIGN_OR_RETURN(const VolumeExtents extents, DecodeSpaceGroup(group, *value));
     return &(groups_[group] = ExtentSet(extents));
   }
 
@@ -399,13 +397,11 @@ Status DropFreedObjects(Txn& txn, std::span<const ObjectRef> objects) {
   for (const ObjectRef& object : objects) {
     const PartitionId partition = PartitionOf(object.inode);
     const std::string key = FreeKey(txn.fs().fs, partition, object.object_id);
-    std::string value;
-    const Status read = txn.view().Get(key, &value);
-    if (read.code() == Code::kNotFound) continue;
-    RETURN_IF_ERROR(read);
+    ASSIGN_OR_RETURN(const auto value, txn.view().FindValue(key));
+    if (!value) continue;
     // The space of a malformed record leaks until fsck repairs it.
     for (const VolumeExtent& extent :
-         DecodeFreeObject(object.object_id, value).value_or(FreeObject()).location.extents)
+         DecodeFreeObject(object.object_id, *value).value_or(ObjectRef()).location.extents)
       released[partition].push_back(extent);
     txn.Del(key);
   }

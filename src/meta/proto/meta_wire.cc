@@ -84,11 +84,7 @@ Result<meta::TransactionPart> FromWire(const proto::TransactionPart& in) {
     return Fail(Code::kInvalid, "malformed write batch in a transaction: " + verified.error().message());
   kv::WriteBatch::ForEachTrusted(in.writes(),
                                  [&](kv::RecordType type, std::string_view key, std::string_view value) {
-                                   if (type == kv::RecordType::kSet) {
-                                     part.writes.Set(key, value);
-                                   } else {
-                                     part.writes.Del(key);
-                                   }
+                                   part.writes.Add(type, key, value);
                                  });
   return part;
 }

@@ -17,19 +17,13 @@ namespace {
 constexpr size_t kMaxOrderBytes = 128 << 20;
 constexpr size_t kOpenFiles = 256;  // For each of read/ and write/.
 
-std::string ParentOf(const std::string& path) {
-  const size_t slash = path.find_last_of('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 Status MakeAncestors(Disk& disk, const std::string& path) {
-  const std::string parent = ParentOf(path);
+  const std::string parent = ParentDirectory(path);
   ASSIGN_OR_RETURN(const bool exists, disk.Exists(parent));
   if (exists || parent == path) return {};
   RETURN_IF_ERROR(MakeAncestors(disk, parent));
   RETURN_IF_ERROR(disk.MakeDir(parent));
-  return disk.SyncDir(ParentOf(parent));
+  return disk.SyncDir(ParentDirectory(parent));
 }
 
 // Returns true if the code is no sign of a failing disk.
@@ -99,7 +93,7 @@ Status CacheDisk::MakeDirs(const std::string& dir) {
     ASSIGN_OR_RETURN(const bool there, disk_.Exists(path));
     if (there) continue;
     RETURN_IF_ERROR(MakePrivateDirectory(disk_, path));
-    RETURN_IF_ERROR(disk_.SyncDir(ParentOf(path)));
+    RETURN_IF_ERROR(disk_.SyncDir(ParentDirectory(path)));
   }
   // In a sticky directory, another user may have created `path_` at any time before it existed.
   return CheckPrivateDirectory(disk_, path_, {.follow_link = false, .depth = 1});
@@ -129,7 +123,7 @@ Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string
 
 // Creates the missing directories and takes the lock, unless this object holds it already.
 Status CacheDisk::Acquire() {
-  RETURN_IF_ERROR(MakeDirs(ParentOf(path_)));
+  RETURN_IF_ERROR(MakeDirs(ParentDirectory(path_)));
   if (lock_ != nullptr && HoldsLockFile()) return {};
   auto lock = disk_.Lock(path_ + "/LOCK");
   if (!lock && lock.error().code() == Code::kBusy) {
@@ -182,7 +176,7 @@ void CacheDisk::Recover() {
                           resolved, resolved_path_)};
     }
     RETURN_IF_ERROR(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
-    RETURN_IF_ERROR(MakeAncestors(disk_, ParentOf(path_)));
+    RETURN_IF_ERROR(MakeAncestors(disk_, ParentDirectory(path_)));
     RETURN_IF_ERROR(Acquire());
     ASSIGN_OR_RETURN(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
     return {};
@@ -221,7 +215,7 @@ Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
   if (detached_) return Fail(Code::kIo, fmt::format("the cache directory {} is out of use", path_));
   // Readers may open the file at any time, so it must appear atomically.
   const BufferSlice data{bytes, 0, bytes->size()};
-  Status s = disk_.MakeDir(ParentOf(path));
+  Status s = disk_.MakeDir(ParentDirectory(path));
   if (s.ok()) s = disk_.WriteFileAtomically(path, std::string(data.view()) + MakeTrailer({data}).bytes);
   if (s.ok()) s = disk_.SyncDir(path_ + "/write");
   if (!s.ok()) return Fail(Code::kIo, fmt::format("failed to restore {}: {}", path, s));
@@ -356,7 +350,7 @@ Status CacheDisk::LinkForReading(const ObjectName& name) {
   const std::string from = path_ + "/write/" + path, to = path_ + "/read/" + path;
   Status s = disk_.Link(from, to);
   if (s.code() != Code::kNotFound) return s;
-  RETURN_IF_ERROR(disk_.MakeDir(ParentOf(to)));
+  RETURN_IF_ERROR(disk_.MakeDir(ParentDirectory(to)));
   return disk_.Link(from, to);
 }
 
@@ -369,7 +363,7 @@ Status CacheDisk::RemoveWritten(const ObjectName& name) {
     return s;
   }
   unremoved_.erase(name);
-  removals_.emplace(ParentOf(path_ + "/write/" + DirectoryStorePath(name)), name);
+  removals_.emplace(ParentDirectory(path_ + "/write/" + DirectoryStorePath(name)), name);
   if (removals_.size() <= kMaxUnsyncedRemovals) return {};
   std::set<std::string> dirs;
   for (const auto& removal : removals_) dirs.insert(removal.first);
@@ -400,7 +394,7 @@ Status CacheDisk::SyncRemoved(std::span<const ObjectName> names) {
   if (removals_.empty()) return {};
   std::set<std::string> dirs;
   for (const ObjectName& name : names) {
-    for (std::string dir : {ParentOf(path_ + "/write/" + DirectoryStorePath(name)), DamagedDir()}) {
+    for (std::string dir : {ParentDirectory(path_ + "/write/" + DirectoryStorePath(name)), DamagedDir()}) {
       if (removals_.contains({dir, name})) dirs.insert(std::move(dir));
     }
   }

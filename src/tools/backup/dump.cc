@@ -236,7 +236,7 @@ std::string MapValue(Fields& f, const meta::ParsedKey& key, std::string value) {
       return meta::EncodeVolume(volume);
     }
     case KeyKind::kFree: {
-      auto object = meta::DecodeFreeObject(key.object_id, value).value_or(meta::FreeObject());
+      auto object = meta::DecodeFreeObject(key.object_id, value).value_or(meta::ObjectRef());
       f.Map("block", object.block);
       f.Map("compaction", object.compaction, kIfSet);
       f.Map("inode", object.inode.value);

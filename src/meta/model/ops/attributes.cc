@@ -1,9 +1,8 @@
 #include "meta/model/ops/attributes.h"
 
 #include "meta/model/acl.h"
-#include "meta/model/ops/privileges.h"
+#include "meta/model/ops/file_data.h"
 #include "meta/model/ops/protection.h"
-#include "meta/model/ops/truncate.h"
 
 namespace curvefs::meta {
 namespace {
@@ -184,12 +183,11 @@ Result<std::string> ListXattrs(const Reader& reader, InodeId id) {
   std::string names;
   if ((inode.flags & kHasXattrs) == 0) return names;
   std::string begin = InodePrefix(reader.fs().fs, KeyKind::kXattr, id);
-  RETURN_IF_ERROR(
-      reader.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
-        names.append(key.substr(kInodePrefix));
-        names.push_back('\0');
-        return true;
-      }));
+  RETURN_IF_ERROR(reader.view().ScanPrefix(begin, [&](std::string_view key, std::string_view) {
+    names.append(key.substr(kInodePrefix));
+    names.push_back('\0');
+    return true;
+  }));
   return names;
 }
 

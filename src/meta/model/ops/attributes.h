@@ -59,6 +59,11 @@ struct SetAttrOp {
   Result<Reply> Evaluate(Txn& txn) const { return SetAttributes(txn, *this); }
 };
 
+// Does what Linux does on chown, and on a write or truncate without CAP_FSETID. Clears the set-user-id bit
+// and removes security.capability. Clears the set-group-id bit if the file is group-executable or the caller
+// is not a `group_member`. Has no effect on directories. The caller stores the inode.
+void DropPrivileges(Txn& txn, Inode* inode, bool group_member);
+
 // Raises the access time to at least `time`. As an exception, it succeeds if the inode does not exist.
 Status RaiseAccessTime(Txn& txn, InodeId inode, Timestamp time);
 

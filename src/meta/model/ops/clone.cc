@@ -30,12 +30,11 @@ Result<InodeContents> ReadContents(const Reader& source, InodeId id) {
     contents.bytes += kRecordBytes + extent.inline_data.size();
   if ((inode.flags & kHasXattrs) == 0) return contents;
   const std::string prefix = InodePrefix(source.fs().fs, KeyKind::kXattr, id);
-  RETURN_IF_ERROR(
-      source.view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view key, std::string_view value) {
-        contents.xattrs.emplace_back(key.substr(prefix.size()), value);
-        contents.bytes += kRecordBytes + value.size();
-        return contents.bytes <= kMaxClonedEntryBytes;
-      }));
+  RETURN_IF_ERROR(source.view().ScanPrefix(prefix, [&](std::string_view key, std::string_view value) {
+    contents.xattrs.emplace_back(key.substr(prefix.size()), value);
+    contents.bytes += kRecordBytes + value.size();
+    return contents.bytes <= kMaxClonedEntryBytes;
+  }));
   if (contents.bytes > kMaxClonedEntryBytes) return Fail(Code::kTooBig);
   return contents;
 }

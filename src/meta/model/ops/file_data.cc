@@ -8,9 +8,8 @@
 
 #include "common/base/bytes.h"
 #include "meta/model/extents.h"
-#include "meta/model/ops/privileges.h"
+#include "meta/model/ops/attributes.h"
 #include "meta/model/ops/protection.h"
-#include "meta/model/ops/truncate.h"
 #include "meta/model/replacement.h"
 #include "meta/model/well_formed.h"
 
@@ -61,26 +60,25 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
   uint64_t newest = 0;
   Status failure;
   const std::string begin = ChunkPrefix(txn.fs().fs, inode->id, index);
-  RETURN_IF_ERROR(
-      txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-        newest = GetBe(key.data() + key.size() - 8, 8);
-        auto extent = PeekChunk(newest, value);
-        if (!extent) {
-          failure = extent.error();
-          return false;
-        }
-        auto [from, to] = Uncovered(extent->offset, extent->end(), covered);
-        state.overwritten |= extent->in_object && Overlaps(extent->offset, extent->end(), covered);
-        if (from < to) count(to - from, extent->in_object, extent->is_inline);
-        if (from == extent->offset && to == extent->end()) return true;
-        auto record = DecodeChunk(inode->id, newest, value);
-        if (!record) {
-          failure = record.error();
-          return false;
-        }
-        touched.push_back(*std::move(record));
-        return true;
-      }));
+  RETURN_IF_ERROR(txn.view().ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
+    newest = GetBe(key.data() + key.size() - 8, 8);
+    auto extent = PeekChunk(newest, value);
+    if (!extent) {
+      failure = extent.error();
+      return false;
+    }
+    auto [from, to] = Uncovered(extent->offset, extent->end(), covered);
+    state.overwritten |= extent->in_object && Overlaps(extent->offset, extent->end(), covered);
+    if (from < to) count(to - from, extent->in_object, extent->is_inline);
+    if (from == extent->offset && to == extent->end()) return true;
+    auto record = DecodeChunk(inode->id, newest, value);
+    if (!record) {
+      failure = record.error();
+      return false;
+    }
+    touched.push_back(*std::move(record));
+    return true;
+  }));
   RETURN_IF_ERROR(failure);
   for (const auto& t : touched) {
     auto [from, to] = Uncovered(t.offset, t.end(), covered);
@@ -324,7 +322,8 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
   return statuses;
 }
 
-Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
+// Makes [offset, offset + len) read as zeros. The caller stores the inode.
+static Status ClearRange(Txn& txn, Inode* inode, uint64_t offset, uint64_t len) {
   const uint64_t chunk = txn.fs().chunk_size;
   for (uint64_t at = offset; at < offset + len;) {
     // Skip holes in one step, because they can span billions of chunks.
@@ -548,7 +547,7 @@ Result<bool> PurgeOrphan(Txn& txn, InodeId id, uint32_t max_records) {
   std::vector<std::string> xattrs;
   const std::string begin = InodePrefix(txn.fs().fs, KeyKind::kXattr, id);
   if ((inode.flags & kHasXattrs) != 0) {
-    RETURN_IF_ERROR(txn.view().Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view) {
+    RETURN_IF_ERROR(txn.view().ScanPrefix(begin, [&](std::string_view key, std::string_view) {
       xattrs.emplace_back(key);
       return true;
     }));

@@ -137,6 +137,10 @@ struct CloneRangeOp {
   Result<Reply> Evaluate(Txn& txn) const { return CloneRange(txn, *this); }
 };
 
+// Truncates the file to `length`, removing at most `max_records` records. If that is not enough, leaves the
+// file longer and returns false. Sets inode->length; the caller stores the inode.
+Result<bool> TruncateRecords(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records);
+
 // Removes up to `max_records` chunk records of an orphan, and the inode itself once none are left. Returns
 // false if more calls are needed. If the inode is not an orphan, does nothing and returns true.
 // An orphan that has tombstones is only retired (trash.h).

@@ -65,8 +65,8 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
   } else if (parsed.kind == meta::KeyKind::kOrphan) {
     txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {
-    ASSIGN_OR_RETURN(const meta::FreeObject object, meta::DecodeFreeObject(parsed.object_id, value));
-    txn.PutFreed({object.object_id, object.block, object.compaction, object.inode, object.location});
+    ASSIGN_OR_RETURN(const meta::ObjectRef object, meta::DecodeFreeObject(parsed.object_id, value));
+    txn.PutFreed(object);
   } else {
     txn.Set(key, std::string(value));
   }
