@@ -11,8 +11,8 @@
 #include "common/base/limits.h"
 #include "common/base/mutex.h"
 #include "store/object_format.h"
+#include "store/object_lru.h"
 #include "store/object_store.h"
-#include "store/open_objects.h"
 
 namespace curvefs::object {
 namespace {
@@ -22,8 +22,8 @@ constexpr size_t kMaxOpenFiles = 4096;     // Also at most a quarter of RLIMIT_N
 constexpr size_t kDirectFrom = 512 << 10;  // Objects and reads of this size or more bypass the page cache.
 constexpr size_t kBounce = 128 << 10;      // Unaligned reads up to this size use one bounce buffer.
 constexpr size_t kMaxSuspects = 10'000;    // With more, Sync fails until some are deleted.
-constexpr size_t kZeroBytes = 64 << 10;
-alignas(4096) constinit char zero_bytes[kZeroBytes] = {};  // Never written.
+// Another mount may have deleted an idle file, which occupies space for as long as it is open.
+constexpr Duration kIdleFileTime = std::chrono::seconds(30);
 
 uint64_t DirOf(const ObjectName& name) {
   return name.object_id.value / kObjectsPerDir;
@@ -43,24 +43,6 @@ size_t OpenFilesLimit() {
 bool ParseDir(std::string_view text, uint64_t* dir) {
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), *dir, 16);
   return error == std::errc() && end == text.data() + text.size() && FanOutName(*dir) == text;
-}
-
-// Returns the iovecs for writing `data`. Zero slices point to zero_bytes.
-std::vector<iovec> PiecesOf(const BufferList& data) {
-  std::vector<iovec> pieces;
-  pieces.reserve(data.size() + 2);
-  for (const auto& slice : data) {
-    if (!slice.is_zero()) {
-      if (slice.size > 0) pieces.push_back({const_cast<char*>(slice.data()), slice.size});
-      continue;
-    }
-    for (size_t left = slice.size; left > 0;) {
-      const size_t n = std::min(left, kZeroBytes);
-      pieces.push_back({zero_bytes, n});
-      left -= n;
-    }
-  }
-  return pieces;
 }
 
 // Writes a large object with direct I/O, so that the following sync has little to do. The data is first
@@ -83,7 +65,9 @@ Status WriteLarge(File& file, const BufferList& data, size_t size, const std::st
 }
 
 Status WriteSmall(File& file, const BufferList& data, std::string& trailer) {
-  std::vector<iovec> pieces = PiecesOf(data);
+  std::vector<iovec> pieces;
+  pieces.reserve(data.size() + 1);
+  ForEachPiece(data, [&](const char* bytes, size_t n) { pieces.push_back({const_cast<char*>(bytes), n}); });
   pieces.push_back({trailer.data(), trailer.size()});
   return file.Write(0, pieces);
 }
@@ -95,10 +79,15 @@ Status Damaged(const ObjectName& name, const std::string& what) {
                       name.ToString(), what)};
 }
 
+struct OpenObject {
+  std::unique_ptr<File> file;
+  ChecksumTable table;
+};
+
 class DirectoryStore final : public ObjectStore {
  public:
   DirectoryStore(Disk& disk, std::string dir, size_t open_files, bool replaces)
-      : disk_(disk), dir_(std::move(dir)), replaces_(replaces), open_(open_files) {}
+      : disk_(disk), dir_(std::move(dir)), replaces_(replaces), open_(open_files, kIdleFileTime) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
@@ -127,7 +116,7 @@ class DirectoryStore final : public ObjectStore {
   Disk& disk_;
   const std::string dir_;
   const bool replaces_;  // Put overwrites an existing object.
-  OpenObjects open_;
+  ObjectLru<OpenObject> open_;
 
   // Held while a fan-out directory is created, which happens once per 4096 objects. A thread that syncs a
   // file in a new directory is then sure to see that the root needs a sync too.
@@ -213,11 +202,7 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
   // The file stays open for the sync that follows, and for readers.
   auto object = std::make_shared<OpenObject>();
   object->file = std::move(file);
-  object->table.data_bytes = size;
-  object->table.digest = trailer.digest;
-  object->table.units.resize(UnitsOf(size));
-  std::memcpy(object->table.units.data(), trailer.bytes.data(),
-              object->table.units.size() * sizeof(uint32_t));
+  ASSIGN_OR_RETURN(object->table, ParseTrailer(size + trailer.bytes.size(), trailer.bytes));
   open_.Insert(name, std::move(object));
   return trailer.digest;
 }

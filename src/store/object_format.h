@@ -47,10 +47,12 @@ struct ChecksumTable {
   // Verifies `n` bytes that start at checksum unit `first` and end at the end of a unit or of the data.
   // Returns the object offset of the first damaged unit, or ~0 if there is none.
   uint64_t FindDamage(uint64_t first, const char* bytes, size_t n) const;
+  // Includes the overhead of a cache entry.
+  size_t memory_bytes() const { return units.size() * sizeof(uint32_t) + 320; }
 };
 
-// Parses the trailer of an object file of `file_bytes` bytes. `tail` must hold at least its last
-// min(file_bytes, kMaxTrailerBytes) bytes. Returns kCorrupt or kUnsupportedVersion; the caller adds the
+// Parses the trailer of an object file of `file_bytes` bytes. `tail` must hold the whole trailer, which
+// has at most kMaxTrailerBytes. Returns kCorrupt or kUnsupportedVersion; the caller adds the
 // object's name to the message.
 Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail);
 

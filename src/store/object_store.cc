@@ -1,10 +1,31 @@
 #include "store/object_store.h"
 
+#include <charconv>
 #include <random>
 
 #include "common/base/format.h"
 
 namespace curvefs::object {
+
+std::string ObjectName::ToString() const {
+  return fmt::format("{}_{}_{}_{}_{}", object_id.value, block, compaction, fs.value, inode.value);
+}
+
+Result<ObjectName> ObjectName::Parse(std::string_view text) {
+  ObjectName name;
+  const char *at = text.data(), *const end = at + text.size();
+  const auto read = [&](auto& number) {
+    at = std::from_chars(at, end, number).ptr;
+    if (at != end) ++at;
+  };
+  read(name.object_id.value);
+  read(name.block);
+  read(name.compaction);
+  read(name.fs.value);
+  read(name.inode.value);
+  if (name.object_id && name.ToString() == text) return name;  // Each name has exactly one spelling.
+  return Fail(Code::kInvalid, "not an object name: " + std::string(text.substr(0, 100)));
+}
 
 Status NameConflict(const ObjectName& name) {
   return {Code::kExists,

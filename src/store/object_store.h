@@ -134,6 +134,8 @@ class ObjectStore {
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files = 0);
 // Like MakeDirectoryStore, but Put replaces an existing object.
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
+// A directory store syncs up to this many objects one by one, and more of them with a single syncfs(2).
+inline constexpr size_t kDirectorySyncOneByOne = 16;
 // Returns the path of an object relative to the directory of a directory store.
 std::string DirectoryStorePath(const ObjectName& name);
 

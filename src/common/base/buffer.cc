@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdint>
 #include <cstdlib>
 #include <cstring>
 #include <deque>
@@ -162,13 +163,32 @@ size_t TotalSize(const BufferList& list) {
 }
 
 void CopyOut(const BufferList& list, char* out) {
-  for (const auto& s : list) {
-    if (s.is_zero()) {
-      std::memset(out, 0, s.size);
+  BufferCursor().CopyOut(list, out, SIZE_MAX);
+}
+
+size_t BufferCursor::CopyOut(const BufferList& list, char* out, size_t n) {
+  size_t copied = 0;
+  while (copied < n && slice < list.size()) {
+    const BufferSlice& from = list[slice];
+    const size_t step = std::min(n - copied, from.size - offset);
+    if (from.is_zero()) {
+      std::memset(out + copied, 0, step);
     } else {
-      std::memcpy(out, s.data(), s.size);
+      std::memcpy(out + copied, from.data() + offset, step);
     }
-    out += s.size;
+    copied += step;
+    offset += step;
+    if (offset == from.size) *this = {.slice = slice + 1};
+  }
+  return copied;
+}
+
+void ForEachPiece(const BufferList& list, const std::function<void(const char*, size_t)>& visit) {
+  static char zeros[64 << 10];  // Never written.
+  for (const BufferSlice& slice : list) {
+    const size_t step = slice.is_zero() ? sizeof zeros : slice.size;
+    for (size_t at = 0; at < slice.size; at += step)
+      visit(slice.is_zero() ? zeros : slice.data(), std::min(step, slice.size - at));
   }
 }
 

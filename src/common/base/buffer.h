@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string_view>
 #include <vector>
@@ -51,5 +52,16 @@ using BufferList = std::vector<BufferSlice>;
 size_t TotalSize(const BufferList& list);
 // Copies all bytes of `list` to `out` (TotalSize bytes); zero slices become zeros.
 void CopyOut(const BufferList& list, char* out);
+
+// Calls `visit` for consecutive, non-empty pieces of `list`. Zero slices yield static memory.
+void ForEachPiece(const BufferList& list, const std::function<void(const char*, size_t)>& visit);
+
+// A position in a BufferList, for copying it out in steps.
+struct BufferCursor {
+  size_t slice = 0, offset = 0;
+
+  // Copies the next `n` bytes, or fewer at the end of `list`, and returns their number.
+  size_t CopyOut(const BufferList& list, char* out, size_t n);
+};
 
 }  // namespace curvefs

@@ -2,6 +2,7 @@
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/rand.h>
 
 #include <cstring>
@@ -52,6 +53,16 @@ Result<DataKey> DataKey::Random() {
   if (RAND_priv_bytes(bytes.data(), kBytes) != 1)
     return Fail(Code::kIo, "failed to generate a key: the system's random number generator is unavailable");
   return DataKey(bytes);
+}
+
+DataKey HmacSha256(std::string_view key, std::string_view message) {
+  const ForkGuard guard;
+  std::array<unsigned char, DataKey::kBytes> bytes;
+  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), In(message), message.size(),
+                     bytes.data(), nullptr) != nullptr);
+  const DataKey derived(bytes);
+  OPENSSL_cleanse(bytes.data(), bytes.size());
+  return derived;
 }
 
 void Gcm::Seal(uint64_t counter, std::string_view associated_data, std::string_view plain, char* out) const {

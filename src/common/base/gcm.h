@@ -30,6 +30,9 @@ class DataKey {
   std::array<unsigned char, kBytes> bytes_;
 };
 
+// Derives a key or a tag with HMAC-SHA256 (RFC 2104).
+DataKey HmacSha256(std::string_view key, std::string_view message);
+
 // Thread-safe.
 class Gcm {
  public:

@@ -9,7 +9,6 @@
 #include "common/base/log.h"
 #include "common/base/private_path.h"
 #include "store/object_format.h"
-#include "store/open_objects.h"
 
 namespace curvefs::object {
 namespace {

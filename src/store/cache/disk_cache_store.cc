@@ -250,8 +250,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
         lock.Unlock();
         return Fetch(name, digest, n, whole);
       }
-      if (!shared->status.ok()) return Fail(shared->status);
-      return shared->bytes;
+      return shared->result;
     }
     if (!first) shared = nullptr;  // The read in flight does not match, so this one is not shared.
   }
@@ -274,11 +273,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     MutexLock lock(mu_);
     shared->cancelled = cancelled;
     shared->done = true;
-    if (result) {
-      shared->bytes = *result;
-    } else {
-      shared->status = result.error();
-    }
+    shared->result = result;
     shared_reads_.erase(name);
     changed_.NotifyAll();
   }
@@ -340,13 +335,15 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name
   return Fetch(name, digest, ~uint64_t{0}, /*whole=*/true);
 }
 
+// Returns null unless the object is a pending upload.
+ObjectStore* DiskCacheStore::WriteDirectoryOf(const ObjectName& name) {
+  MutexLock lock(mu_);
+  const Entry* e = index_.Find(name);
+  return e != nullptr && e->in_write ? &shards_[e->disk].disk->write() : nullptr;
+}
+
 Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
-  ObjectStore* written = nullptr;
-  {
-    MutexLock lock(mu_);
-    if (const Entry* e = index_.Find(name); e != nullptr && e->in_write)
-      written = &shards_[e->disk].disk->write();
-  }
+  ObjectStore* written = WriteDirectoryOf(name);
   if (written == nullptr) return inner_->Stat(name);
   auto stat = written->Stat(name);
   if (!stat && stat.error().code() == Code::kNotFound) return inner_->Stat(name);  // Uploaded meanwhile.
@@ -354,12 +351,7 @@ Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
 }
 
 Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
-  ObjectStore* written = nullptr;
-  {
-    MutexLock lock(mu_);
-    if (const Entry* e = index_.Find(name); e != nullptr && e->in_write)
-      written = &shards_[e->disk].disk->write();
-  }
+  ObjectStore* written = WriteDirectoryOf(name);
   if (written == nullptr) return inner_->WrittenAt(name);
   auto at = written->WrittenAt(name);
   if (!at && at.error().code() == Code::kNotFound) return inner_->WrittenAt(name);  // Uploaded meanwhile.

@@ -147,8 +147,7 @@ class DiskCacheStore final : public ForwardingStore {
     uint64_t n = 0;
     bool done = false;
     bool cancelled = false;  // The waiters must read the object themselves.
-    Status status;
-    std::shared_ptr<Buffer> bytes;
+    Result<std::shared_ptr<Buffer>> result;
   };
   struct Fill {
     ObjectName name;
@@ -171,6 +170,7 @@ class DiskCacheStore final : public ForwardingStore {
   Local ReadLocal(const ObjectName& name, const std::function<Status(ObjectStore&)>& read, Status* result);
   Result<std::shared_ptr<Buffer>> Fetch(const ObjectName& name, uint32_t digest, uint64_t n, bool whole);
   Result<uint32_t> PutPending(const ObjectName& name, const BufferList& data, uint16_t shard);
+  ObjectStore* WriteDirectoryOf(const ObjectName& name);
   bool BeginWriteback();
   Status DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store);
   bool IsStoreUnreachable();

@@ -2,13 +2,11 @@
 
 #include <algorithm>
 #include <cstring>
-#include <list>
-#include <unordered_map>
 #include <utility>
 
 #include "common/base/format.h"
-#include "common/base/mutex.h"
 #include "store/forwarding_store.h"
+#include "store/object_lru.h"
 
 namespace curvefs::object {
 namespace {
@@ -34,21 +32,11 @@ class CodecStore final : public ForwardingStore {
 
  private:
   using Layout = std::shared_ptr<const CodedLayout>;
-  struct Key {
-    ObjectName name;
-    uint32_t digest = 0;
-    friend bool operator==(const Key&, const Key&) = default;
+  struct CachedLayout {
+    uint32_t digest;
+    Layout layout;
   };
-  struct KeyHash {
-    size_t operator()(const Key& k) const noexcept {
-      return static_cast<size_t>((k.name.object_id.value ^ k.digest) * 0x9e3779b97f4a7c15u >> 7 ^
-                                 k.name.inode.value);
-    }
-  };
-  using CacheEntry = std::pair<Key, Layout>;
 
-  Layout Find(const Key& key);
-  void CacheLayout(const Key& key, Layout layout);
   Result<Layout> MakeLayout(const ObjectName& name, std::string_view header,
                             const std::function<Result<std::string_view>(size_t)>& index);
   Result<Layout> LoadLayout(const ObjectName& name, uint32_t digest);
@@ -59,28 +47,8 @@ class CodecStore final : public ForwardingStore {
                      uint64_t offset, char* out, size_t n) const;
 
   const CodecOptions options_;
-  Mutex mu_;                                           // A leaf in the lock order.
-  std::list<CacheEntry> lru_ CURVEFS_GUARDED_BY(mu_);  // Most recently used first.
-  std::unordered_map<Key, std::list<CacheEntry>::iterator, KeyHash> layouts_ CURVEFS_GUARDED_BY(mu_);
+  ObjectLru<CachedLayout> layouts_{kMaxLayouts};
 };
-
-CodecStore::Layout CodecStore::Find(const Key& key) {
-  MutexLock lock(mu_);
-  auto it = layouts_.find(key);
-  if (it == layouts_.end()) return nullptr;
-  lru_.splice(lru_.begin(), lru_, it->second);
-  return it->second->second;
-}
-
-void CodecStore::CacheLayout(const Key& key, Layout layout) {
-  MutexLock lock(mu_);
-  if (layouts_.contains(key)) return;
-  lru_.emplace_front(key, std::move(layout));
-  layouts_[key] = lru_.begin();
-  if (lru_.size() <= kMaxLayouts) return;
-  layouts_.erase(lru_.back().first);
-  lru_.pop_back();
-}
 
 // `index(n)` returns the `n` bytes that follow the header.
 Result<CodecStore::Layout> CodecStore::MakeLayout(
@@ -166,8 +134,8 @@ Result<uint32_t> CodecStore::Put(const ObjectName& name, const BufferList& data)
 }
 
 Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
-  const Key key{name, digest};
-  Layout layout = Find(key);
+  const auto cached = layouts_.Find(name);
+  Layout layout = cached != nullptr && cached->digest == digest ? cached->layout : nullptr;
   if (layout == nullptr && (n >= kWholeFrom || offset == 0)) {
     auto bytes = inner_->ReadWhole(name, digest);
     // Damage in another part of the object must not fail this read.
@@ -175,14 +143,14 @@ Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset
     if (bytes) {
       const std::string_view whole((*bytes)->data(), (*bytes)->size());
       ASSIGN_OR_RETURN(layout, LayoutOfWhole(name, whole));
-      CacheLayout(key, layout);
+      layouts_.Insert(name, std::make_shared<CachedLayout>(digest, layout));
       RETURN_IF_ERROR(CheckRange(name, *layout, offset, n));
       return DecodeRange(name, *layout, whole, 0, offset, out, n);
     }
   }
   if (layout == nullptr) {
     ASSIGN_OR_RETURN(layout, LoadLayout(name, digest));
-    CacheLayout(key, layout);
+    layouts_.Insert(name, std::make_shared<CachedLayout>(digest, layout));
   }
   RETURN_IF_ERROR(CheckRange(name, *layout, offset, n));
   if (n == 0) return {};

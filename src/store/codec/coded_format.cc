@@ -2,7 +2,6 @@
 
 #include <lz4.h>
 #include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <openssl/rand.h>
 #include <zstd.h>
 
@@ -27,17 +26,7 @@ uint32_t FramesOf(uint64_t length) {
 }
 
 DataKey KeyOfObject(const DataKey& key, std::string_view salt, std::string_view name) {
-  const ForkGuard guard;
-  std::string message = "curvefs object key 1:";
-  message += salt;
-  message += name;
-  std::array<unsigned char, DataKey::kBytes> out;
-  unsigned n = 0;
-  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), DataKey::kBytes,
-                     reinterpret_cast<const unsigned char*>(message.data()), message.size(), out.data(),
-                     &n) != nullptr &&
-                n == out.size());
-  return DataKey(out);
+  return HmacSha256(key.view(), std::string("curvefs object key 1:").append(salt).append(name));
 }
 
 // Returns the AEAD associated data of a frame or of the index.
@@ -226,25 +215,9 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
   out = header;
   out.resize(header.size() + frames * size_t{4} + tag);
   std::string gathered(std::min<uint64_t>(length, kFrameBytes), '\0'), compressed(kFrameBytes, '\0');
-  auto slice = data.begin();
-  size_t in_slice = 0;
+  BufferCursor cursor;
   for (uint32_t frame = 0; frame < frames; ++frame) {
-    const size_t n = std::min<uint64_t>(kFrameBytes, length - uint64_t{frame} * kFrameBytes);
-    for (size_t have = 0; have < n;) {
-      const size_t take = std::min(n - have, slice->size - in_slice);
-      if (slice->is_zero()) {
-        std::memset(gathered.data() + have, 0, take);
-      } else if (take > 0) {
-        std::memcpy(gathered.data() + have, slice->data() + in_slice, take);
-      }
-      have += take;
-      in_slice += take;
-      if (in_slice == slice->size) {
-        ++slice;
-        in_slice = 0;
-      }
-    }
-    const std::string_view plain(gathered.data(), n);
+    const std::string_view plain(gathered.data(), cursor.CopyOut(data, gathered.data(), gathered.size()));
     const size_t smaller = Compress(compression, plain, compressed.data());
     const std::string_view stored = smaller > 0 ? std::string_view(compressed.data(), smaller) : plain;
     const uint32_t entry = static_cast<uint32_t>(stored.size()) | (smaller > 0 ? 0 : kRawBit);

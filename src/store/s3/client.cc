@@ -525,11 +525,10 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
   std::vector<std::string> left(keys.begin(), keys.end());
   const SteadyTime began = Clock::System().Steady();
   for (size_t attempts = 1;; ++attempts) {
-    const std::string text = DeleteRequest(left);
-    const BufferList body{BufferSlice::CopyOf(text)};
+    const BufferList body{BufferSlice::CopyOf(DeleteRequest(left))};
     Request r(Kind::kDeleteMany, Lane::kControl, "POST", "");
     r.query = {{"delete", ""}};
-    r.headers = {{"Content-MD5", Md5Base64(text)}, {"Content-Type", "application/xml"}};
+    r.headers = {{"Content-MD5", Md5Base64(body)}, {"Content-Type", "application/xml"}};
     r.exchange.body = &body;
     const Credentials used = CurrentCredentials();
     Execute(&r);

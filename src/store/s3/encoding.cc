@@ -2,7 +2,6 @@
 
 #include <absl/strings/ascii.h>
 #include <openssl/evp.h>
-#include <openssl/hmac.h>
 
 #include <algorithm>
 #include <array>
@@ -20,38 +19,19 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kZeroBytes = 64 << 10;
-constexpr char kZeros[kZeroBytes] = {};
-
-class Digest {
- public:
-  explicit Digest(const EVP_MD* kind) : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
+std::string ComputeDigest(const EVP_MD* kind, const BufferList& bytes) {
+  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  {
     const ForkGuard guard;
-    CURVEFS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_.get(), kind, nullptr) == 1);
+    CURVEFS_CHECK(context != nullptr && EVP_DigestInit_ex(context.get(), kind, nullptr) == 1);
   }
-  void Update(const char* data, size_t n) { CURVEFS_CHECK(EVP_DigestUpdate(context_.get(), data, n) == 1); }
-  std::string Finish() {
-    std::string out(EVP_MAX_MD_SIZE, '\0');
-    unsigned int n = 0;
-    CURVEFS_CHECK(EVP_DigestFinal_ex(context_.get(), reinterpret_cast<unsigned char*>(out.data()), &n) == 1);
-    out.resize(n);
-    return out;
-  }
-
- private:
-  std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context_;
-};
-
-template <typename Visit>
-void ForEachPiece(const BufferList& bytes, Visit visit) {
-  for (const auto& slice : bytes) {
-    if (!slice.is_zero()) {
-      visit(slice.data(), slice.size);
-      continue;
-    }
-    for (size_t at = 0; at < slice.size; at += kZeroBytes)
-      visit(kZeros, std::min(slice.size - at, kZeroBytes));
-  }
+  ForEachPiece(bytes, [&](const char* data, size_t n) {
+    CURVEFS_CHECK(EVP_DigestUpdate(context.get(), data, n) == 1);
+  });
+  unsigned char digest[EVP_MAX_MD_SIZE];
+  unsigned int n = 0;
+  CURVEFS_CHECK(EVP_DigestFinal_ex(context.get(), digest, &n) == 1);
+  return std::string(digest, digest + n);
 }
 
 }  // namespace
@@ -88,15 +68,11 @@ std::string UriDecode(std::string_view text) {
 }
 
 std::string Sha256Hex(std::string_view bytes) {
-  Digest digest(EVP_sha256());
-  digest.Update(bytes.data(), bytes.size());
-  return HexEncode(digest.Finish());
+  return Sha256Hex(bytes.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(bytes)});
 }
 
 std::string Sha256Hex(const BufferList& bytes) {
-  Digest digest(EVP_sha256());
-  ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
-  return HexEncode(digest.Finish());
+  return HexEncode(ComputeDigest(EVP_sha256(), bytes));
 }
 
 std::string Crc32cBase64(const BufferList& bytes) {
@@ -107,27 +83,8 @@ std::string Crc32cBase64(const BufferList& bytes) {
   return Base64Encode(big_endian);
 }
 
-std::string Md5Base64(std::string_view bytes) {
-  Digest digest(EVP_md5());
-  digest.Update(bytes.data(), bytes.size());
-  return Base64Encode(digest.Finish());
-}
-
 std::string Md5Base64(const BufferList& bytes) {
-  Digest digest(EVP_md5());
-  ForEachPiece(bytes, [&](const char* data, size_t n) { digest.Update(data, n); });
-  return Base64Encode(digest.Finish());
-}
-
-std::string HmacSha256(std::string_view key, std::string_view text) {
-  const ForkGuard guard;
-  std::string out(EVP_MAX_MD_SIZE, '\0');
-  unsigned int n = 0;
-  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-                     reinterpret_cast<const unsigned char*>(text.data()), text.size(),
-                     reinterpret_cast<unsigned char*>(out.data()), &n) != nullptr);
-  out.resize(n);
-  return out;
+  return Base64Encode(ComputeDigest(EVP_md5(), bytes));
 }
 
 std::string AmzTime(Timestamp time) {

@@ -17,9 +17,7 @@ std::string UriDecode(std::string_view text);
 std::string Sha256Hex(std::string_view bytes);
 std::string Sha256Hex(const BufferList& bytes);
 std::string Crc32cBase64(const BufferList& bytes);
-std::string Md5Base64(std::string_view bytes);
 std::string Md5Base64(const BufferList& bytes);
-std::string HmacSha256(std::string_view key, std::string_view text);  // Returns 32 bytes.
 
 // Formats a time as "20130524T000000Z". The first eight characters are the date.
 std::string AmzTime(Timestamp time);

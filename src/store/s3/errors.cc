@@ -56,20 +56,17 @@ constexpr auto kKnown = std::to_array<Known>({
     {"NoSuchKey", Code::kNotFound, ""},
 });
 
-constexpr std::array<std::string_view, 13> kTransientCodes = {
-    "SlowDown",
-    "InternalError",
-    "ServiceUnavailable",
-    "RequestTimeout",
-    "Throttling",
-    "ThrottlingException",
-    "RequestThrottled",
-    "TooManyRequests",
-    "BadDigest",
-    "RequestLimitExceeded",
-    "OperationAborted",
-    "ConditionalRequestConflict",
-    "XAmzContentSHA256Mismatch"};  // The body was damaged in transit.
+constexpr std::string_view kThrottlingCodes[] = {
+    "SlowDown",         "Throttling",      "ThrottlingException",
+    "RequestThrottled", "TooManyRequests", "RequestLimitExceeded"};
+// The last two mean that the body was damaged in transit.
+constexpr std::string_view kTransientCodes[] = {"InternalError",
+                                                "ServiceUnavailable",
+                                                "RequestTimeout",
+                                                "OperationAborted",
+                                                "ConditionalRequestConflict",
+                                                "BadDigest",
+                                                "XAmzContentSHA256Mismatch"};
 
 const Known* Find(std::string_view code) {
   auto found = std::ranges::find(kKnown, code, &Known::code);
@@ -177,7 +174,8 @@ Failure FailureOf(const Exchange& e) {
 bool MayRetry(const Failure& f) {
   if (f.outcome != Exchange::Outcome::kReplied)
     return f.outcome != Exchange::Outcome::kUntrusted && f.outcome != Exchange::Outcome::kTooLong;
-  if (std::ranges::find(kTransientCodes, f.code) != kTransientCodes.end()) return true;
+  if (std::ranges::count(kThrottlingCodes, f.code) > 0 || std::ranges::count(kTransientCodes, f.code) > 0)
+    return true;
   const bool permanent =
       f.status == 501 || f.status == 505 ||
       f.status == 507;  // Unsupported operation, unsupported HTTP version, and insufficient storage.
@@ -185,18 +183,9 @@ bool MayRetry(const Failure& f) {
 }
 
 ErrorClass ClassOf(const Failure& f) {
-  switch (f.outcome) {
-    case Exchange::Outcome::kReplied:
-      break;
-    case Exchange::Outcome::kTimedOut:
-      return ErrorClass::kTimeOut;
-    default:
-      return ErrorClass::kNetwork;
-  }
-  constexpr std::array<std::string_view, 6> kThrottling = {
-      "SlowDown",         "Throttling",      "ThrottlingException",
-      "RequestThrottled", "TooManyRequests", "RequestLimitExceeded"};
-  if (std::ranges::find(kThrottling, f.code) != kThrottling.end()) return ErrorClass::kThrottled;
+  if (f.outcome == Exchange::Outcome::kTimedOut) return ErrorClass::kTimeOut;
+  if (f.outcome != Exchange::Outcome::kReplied) return ErrorClass::kNetwork;
+  if (std::ranges::count(kThrottlingCodes, f.code) > 0) return ErrorClass::kThrottled;
   switch (f.status) {
     case 404:
     case 412:

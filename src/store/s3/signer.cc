@@ -7,6 +7,7 @@
 #include <map>
 
 #include "common/base/format.h"
+#include "common/base/gcm.h"
 #include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {
@@ -59,9 +60,9 @@ std::string Authorization(const SignableRequest& request, const Credentials& cre
       std::string(kAlgorithm) + "\n" + at + "\n" + scope + "\n" + Sha256Hex(std::string_view(canonical));
   std::string key = "AWS4" + credentials.secret_key;
   for (std::string_view part : {std::string_view(date), region, service, std::string_view("aws4_request")})
-    key = HmacSha256(key, part);
+    key = HmacSha256(key, part).view();
   return fmt::format("{} Credential={}/{}, SignedHeaders={}, Signature={}", kAlgorithm,
-                     credentials.access_key, scope, names, HexEncode(HmacSha256(key, to_sign)));
+                     credentials.access_key, scope, names, HexEncode(HmacSha256(key, to_sign).view()));
 }
 
 }  // namespace curvefs::object::s3

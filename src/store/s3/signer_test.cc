@@ -185,7 +185,7 @@ TEST(Encoding, EncodesUrisAndDigests) {
     EXPECT_EQ(UriDecode(UriEncode(text, false)), text);
   EXPECT_EQ(UriDecode("%4"), "%4");
   EXPECT_EQ(UriDecode("%zz"), "%zz");
-  EXPECT_EQ(Md5Base64("abc"), "kAFQmDzST7DWlj99KOF/cg==");
+  EXPECT_EQ(Md5Base64({BufferSlice::CopyOf("abc")}), "kAFQmDzST7DWlj99KOF/cg==");
   BufferList list{BufferSlice::CopyOf("ab"), BufferSlice::Zeros(100'000), BufferSlice::CopyOf("c")};
   EXPECT_EQ(Sha256Hex(list), Sha256Hex(std::string_view("ab" + std::string(100'000, '\0') + "c")));
   EXPECT_EQ(AmzTime(Timestamp::From(1440938160, 5)), "20150830T123600Z");

@@ -8,7 +8,7 @@
 #include "common/base/format.h"
 #include "common/base/limits.h"
 #include "store/object_format.h"
-#include "store/table_cache.h"
+#include "store/object_lru.h"
 
 namespace curvefs::object::s3 {
 namespace {
@@ -75,7 +75,7 @@ class S3Store final : public ObjectStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  Status Delete(const ObjectName& name) override;
+  Status Delete(const ObjectName& name) override { return DeleteMany(std::span(&name, 1)); }
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
@@ -100,7 +100,7 @@ class S3Store final : public ObjectStore {
 
   const std::shared_ptr<Client> client_;
   const Location location_;
-  TableCache tables_{kTableCacheBytes};
+  ObjectLru<ChecksumTable> tables_{kTableCacheBytes};
 };
 
 struct S3Store::Plan {
@@ -135,33 +135,28 @@ Result<uint32_t> S3Store::Put(const ObjectName& name, const BufferList& data) {
   const Trailer trailer = MakeTrailer(data);
   BufferList body = data;
   body.push_back(BufferSlice::CopyOf(trailer.bytes));
-  const std::string key = Key(name);
-  tables_.Erase(key);
-  const Status s = client_->PutIfAbsent(key, body);
+  tables_.Erase(name);
+  const Status s = client_->PutIfAbsent(Key(name), body);
   if (!s.ok() && s.code() != Code::kExists)
     return Fail(ForApplication(
         {s.code(), fmt::format("failed to store object {}: {}", name.ToString(), s.message())}));
-  auto table = std::make_shared<ChecksumTable>();
-  table->data_bytes = size;
-  table->digest = trailer.digest;
-  table->units.resize(UnitsOf(size));
-  std::memcpy(table->units.data(), trailer.bytes.data(), table->units.size() * sizeof(uint32_t));
+  ASSIGN_OR_RETURN(const ChecksumTable table, ParseTrailer(size + trailer.bytes.size(), trailer.bytes));
   if (s.code() == Code::kExists) {
     // It is ours if the reply to an earlier attempt was lost, or if a crash interrupted a write-back upload.
     const auto existing = FetchTable(name);
     if (!existing && existing.error().code() != Code::kCorrupt)
       return Fail(Code::kIo, existing.error().message());
-    if (!existing || (*existing)->data_bytes != size || (*existing)->units != table->units)
+    if (!existing || (*existing)->data_bytes != size || (*existing)->units != table.units)
       return Fail(NameConflict(name));
   }
-  tables_.Insert(key, std::move(table));
+  tables_.Insert(name, std::make_shared<ChecksumTable>(table), table.memory_bytes());
   return trailer.digest;
 }
 
 // Put is durable, so this only checks existence. An object with a cached checksum table is known to exist.
 Status S3Store::Sync(std::span<const ObjectName> names) {
   for (const auto& name : names) {
-    if (tables_.Find(Key(name)) != nullptr) continue;
+    if (tables_.Find(name) != nullptr) continue;
     auto size = client_->Head(Key(name));
     if (!size) {
       return {Code::kIo,
@@ -174,7 +169,7 @@ Status S3Store::Sync(std::span<const ObjectName> names) {
 Status S3Store::Verify(const ObjectName& name, uint32_t digest, const ChecksumTable& table, const Plan& plan,
                        uint64_t received) {
   if (table.digest != digest) {
-    tables_.Erase(Key(name));
+    tables_.Erase(name);
     return Damaged(name, "its digest does not match the metadata");
   }
   if (plan.offset + plan.n > table.data_bytes) {
@@ -182,14 +177,10 @@ Status S3Store::Verify(const ObjectName& name, uint32_t digest, const ChecksumTa
                                      table.data_bytes));
   }
   const uint64_t wanted = std::min(plan.end, table.data_bytes) - plan.begin;
-  uint64_t at = ~uint64_t{0};
-  if (received < wanted) {
-    at = plan.begin + received;
-  } else {
-    at = FindDamage(table, plan.begin / kChecksumUnit, plan.into, wanted);
-  }
+  const uint64_t at = received < wanted ? plan.begin + received
+                                        : FindDamage(table, plan.begin / kChecksumUnit, plan.into, wanted);
   if (at == ~uint64_t{0}) return {};
-  tables_.Erase(Key(name));  // A repaired object is then picked up without a restart.
+  tables_.Erase(name);  // A repaired object is then picked up without a restart.
   return Damaged(name,
                  fmt::format("{} at offset {}", received < wanted ? "truncated" : "wrong checksum", at));
 }
@@ -201,7 +192,7 @@ Result<S3Store::Table> S3Store::CacheTable(const ObjectName& name, uint64_t tota
     return Fail(WithObjectName(name, parsed.error()));
   }
   auto table = std::make_shared<const ChecksumTable>(*std::move(parsed));
-  tables_.Insert(Key(name), table);
+  tables_.Insert(name, table, table->memory_bytes());
   return table;
 }
 
@@ -261,9 +252,9 @@ Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, c
   if (offset > kMaxObjectData || n > kMaxObjectData - offset) {
     return Damaged(name, fmt::format("a read up to offset {} exceeds the maximum object size", offset + n));
   }
-  Table table = tables_.Find(Key(name));
+  Table table = tables_.Find(name);
   if (table != nullptr && table->digest != digest) {
-    tables_.Erase(Key(name));  // Another process may have replaced the object.
+    tables_.Erase(name);  // Another process may have replaced the object.
     table = nullptr;
   }
   if (n == 0) {
@@ -282,24 +273,18 @@ Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, c
   return perhaps_to_end ? ReadToEnd(name, digest, plan) : ReadWithTail(name, digest, plan);
 }
 
-Status S3Store::Delete(const ObjectName& name) {
-  const std::string key = Key(name);
-  tables_.Erase(key);
-  return ForApplication(client_->Delete(key));
-}
-
 Status S3Store::DeleteMany(std::span<const ObjectName> names) {
   std::vector<std::string> keys;
   keys.reserve(names.size());
   for (const auto& name : names) {
     keys.push_back(Key(name));
-    tables_.Erase(keys.back());
+    tables_.Erase(name);
   }
   return ForApplication(client_->DeleteMany(keys));
 }
 
 Result<ObjectStat> S3Store::Stat(const ObjectName& name) {
-  Table table = tables_.Find(Key(name));
+  Table table = tables_.Find(name);
   if (table == nullptr) {
     ASSIGN_OR_RETURN(table, FetchTable(name));
   }
@@ -308,7 +293,7 @@ Result<ObjectStat> S3Store::Stat(const ObjectName& name) {
 
 // Uses one request, even if the size is unknown.
 Result<std::shared_ptr<Buffer>> S3Store::ReadWhole(const ObjectName& name, uint32_t digest) {
-  if (Table table = tables_.Find(Key(name)); table != nullptr && table->digest == digest) {
+  if (Table table = tables_.Find(name); table != nullptr && table->digest == digest) {
     auto data = Buffer::Make(table->data_bytes);
     RETURN_IF_ERROR(Read(name, digest, 0, data->data(), data->size()));
     return data;

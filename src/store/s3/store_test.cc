@@ -8,7 +8,6 @@
 #include "store/object_format.h"
 #include "store/objects_test.h"
 #include "store/s3/s3_fixture_test.h"
-#include "store/table_cache.h"
 
 namespace curvefs::object::s3 {
 namespace {
@@ -202,21 +201,6 @@ TEST_F(S3StoreTest, DeletesThousandObjectsInOneRequest) {
   EXPECT_TRUE(store_->DeleteMany(names).ok());
   EXPECT_TRUE(server_.Objects().empty());
   EXPECT_EQ(server_.requests(""), 1u);
-}
-
-TEST_F(S3StoreTest, TableCacheIsBounded) {
-  TableCache cache(100'000);
-  auto table = std::make_shared<ChecksumTable>();
-  table->units.resize(1024);
-  for (int i = 0; i < 1000; ++i) {
-    cache.Insert(std::to_string(i), table);
-    EXPECT_LE(cache.bytes(), 100'000u);
-    EXPECT_NE(cache.Find("0"), nullptr) << "a recently used entry must stay";
-  }
-  EXPECT_EQ(cache.Find("500"), nullptr);
-  EXPECT_NE(cache.Find("999"), nullptr);
-  for (int i = 0; i < 1000; ++i) cache.Erase(std::to_string(i));
-  EXPECT_EQ(cache.bytes(), 0u);
 }
 
 // ---- The probe and the marker

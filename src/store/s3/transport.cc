@@ -132,9 +132,9 @@ class Transport::Driver {
     Batch* batch;
     CURL* easy = nullptr;
     curl_slist* headers = nullptr;
-    size_t slice = 0, in_slice = 0;  // The position in the request body.
-    size_t span = 0, in_span = 0;    // The position in the receive buffers.
-    long status = 0;                 // Set when the reply body starts.
+    BufferCursor sent;             // The position in the request body.
+    size_t span = 0, in_span = 0;  // The position in the receive buffers.
+    long status = 0;               // Set when the reply body starts.
     bool too_long = false;
     RateLimit* paused_by = nullptr;  // The bandwidth limit that has paused it.
     SteadyTime paused_since;
@@ -406,28 +406,12 @@ void Transport::Driver::SetUp(Running* r) {
 size_t Transport::Driver::Send(char* out, size_t size, size_t count, void* running) {
   auto* r = static_cast<Running*>(running);
   if (r->exchange->body == nullptr) return 0;
-  const BufferList& body = *r->exchange->body;
   const size_t room = r->driver->up_.Allowed(size * count);
   if (room == 0) {
     r->driver->PauseForLimit(r, &r->driver->up_);
     return CURL_READFUNC_PAUSE;
   }
-  size_t n = 0;
-  while (n < room && r->slice < body.size()) {
-    const BufferSlice& slice = body[r->slice];
-    const size_t step = std::min(room - n, slice.size - r->in_slice);
-    if (slice.is_zero()) {
-      std::memset(out + n, 0, step);
-    } else {
-      std::memcpy(out + n, slice.data() + r->in_slice, step);
-    }
-    n += step;
-    r->in_slice += step;
-    if (r->in_slice == slice.size) {
-      ++r->slice;
-      r->in_slice = 0;
-    }
-  }
+  const size_t n = r->sent.CopyOut(*r->exchange->body, out, room);
   r->driver->up_.Spend(n);
   r->driver->sent_ += n;
   r->moved += n;
@@ -438,7 +422,7 @@ size_t Transport::Driver::Send(char* out, size_t size, size_t count, void* runni
 int Transport::Driver::Rewind(void* running, curl_off_t offset, int origin) {
   auto* r = static_cast<Running*>(running);
   if (origin != SEEK_SET || offset != 0) return CURL_SEEKFUNC_CANTSEEK;
-  r->slice = r->in_slice = 0;
+  r->sent = {};
   return CURL_SEEKFUNC_OK;
 }
 

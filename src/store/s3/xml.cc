@@ -69,7 +69,6 @@ ErrorDocument ParseError(std::string_view text) {
   e.code = root->child_value("Code");
   e.message = root->child_value("Message");
   e.region = root->child_value("Region");
-  e.endpoint = root->child_value("Endpoint");
   e.request_id = root->child_value("RequestId");
   return e;
 }

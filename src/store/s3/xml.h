@@ -26,7 +26,7 @@ Result<ListPage> ParseListPage(std::string_view text);
 
 // The body of an error reply. Missing fields are empty.
 struct ErrorDocument {
-  std::string code, message, region, endpoint, request_id;
+  std::string code, message, region, request_id;
 };
 ErrorDocument ParseError(std::string_view text);
 

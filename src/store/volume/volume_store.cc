@@ -111,7 +111,7 @@ Result<VolumeLocation> VolumeStore::Locate(const ObjectName& name) {
 }
 
 Status VolumeStore::Delete(const ObjectName& name) {
-  tables_.Erase(name.ToString());
+  tables_.Erase(name);
   bool was_recent;
   {
     const MutexLock lock(mu_);
@@ -126,7 +126,7 @@ Status VolumeStore::Delete(const ObjectName& name) {
 // ---- Reading
 
 Status VolumeStore::Damaged(const ObjectName& name, const VolumeLocation& location, std::string_view what) {
-  tables_.Erase(name.ToString());
+  tables_.Erase(name);
   return {
       Code::kCorrupt,
       fmt::format("object {} at offset {} of {}: {}; restore or delete the affected files, which 'curvefs "
@@ -156,7 +156,7 @@ Result<VolumeStore::Table> VolumeStore::ParseTable(const ObjectName& name, const
   auto parsed = ParseTrailer(StoredBytes(location), tail);
   if (!parsed) return Fail(Damaged(name, location, "its checksum table is damaged or has been overwritten"));
   Table table = std::make_shared<const ChecksumTable>(*std::move(parsed));
-  tables_.Insert(name.ToString(), table);
+  tables_.Insert(name, table, table->memory_bytes());
   return table;
 }
 
@@ -177,7 +177,7 @@ Status VolumeStore::Read(const ObjectName& name, uint32_t digest, uint64_t offse
   const bool aligned =
       begin == offset && end == offset + n && reinterpret_cast<uintptr_t>(out) % kVolumeBlockBytes == 0;
 
-  Table table = tables_.Find(name.ToString());
+  Table table = tables_.Find(name);
   const bool with_table =
       table == nullptr && size - (offset + n) <= kMaxSkippedBytes && (!aligned || n <= kMaxSkippedBytes);
   if (table == nullptr && !with_table) {
@@ -207,7 +207,7 @@ Result<std::shared_ptr<Buffer>> VolumeStore::ReadWhole(const ObjectName& name, u
 
 Result<ObjectStat> VolumeStore::Stat(const ObjectName& name) {
   ASSIGN_OR_RETURN(const VolumeLocation location, LocationOf(name));
-  Table table = tables_.Find(name.ToString());
+  Table table = tables_.Find(name);
   if (table == nullptr) {
     ASSIGN_OR_RETURN(table, LoadTable(name, location));
   }

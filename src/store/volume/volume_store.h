@@ -11,8 +11,9 @@
 #include <memory>
 
 #include "common/base/mutex.h"
+#include "store/object_format.h"
+#include "store/object_lru.h"
 #include "store/object_store.h"
-#include "store/table_cache.h"
 #include "store/volume/volume.h"
 
 namespace curvefs::object {
@@ -78,7 +79,7 @@ class VolumeStore final : public ObjectStore {
   Status Damaged(const ObjectName& name, const VolumeLocation& location, std::string_view what);
 
   const std::shared_ptr<Volume> volume_;
-  TableCache tables_;
+  ObjectLru<ChecksumTable> tables_;
   Mutex mu_;  // A leaf in the lock order.
   std::shared_ptr<VolumeAllocator> allocator_ CURVEFS_GUARDED_BY(mu_);
   std::map<ObjectName, Written> recent_ CURVEFS_GUARDED_BY(mu_);

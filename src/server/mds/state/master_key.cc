@@ -1,7 +1,6 @@
 #include "server/mds/state/master_key.h"
 
 #include <openssl/crypto.h>
-#include <openssl/hmac.h>
 
 #include "common/base/format.h"
 #include "common/net/token.h"
@@ -10,16 +9,6 @@ namespace curvefs::mds {
 namespace {
 
 constexpr size_t kSaltBytes = DataKey::kBytes;
-
-DataKey HmacSha256(std::string_view key, std::string_view message) {
-  std::array<unsigned char, DataKey::kBytes> bytes;
-  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-                     reinterpret_cast<const unsigned char*>(message.data()), message.size(), bytes.data(),
-                     nullptr) != nullptr);
-  const DataKey derived(bytes);
-  OPENSSL_cleanse(bytes.data(), bytes.size());
-  return derived;
-}
 
 }  // namespace
 
