@@ -172,10 +172,9 @@ struct NetServer {
 void BenchNet(const char* name, const std::shared_ptr<net::TlsContext>& tls) {
   NetServer server(tls);
   auto label = [&](const char* what) { return std::string(name) + what; };
-  for (auto shape : {net::BlockingClient::Mode::kCallerRuns, net::BlockingClient::Mode::kOwnThread}) {
-    net::BlockingClient client(server.Options(tls), {}, shape);
-    const bool caller = shape == net::BlockingClient::Mode::kCallerRuns;
-    Latency(label(caller ? ", I/O on the caller" : ", I/O thread").c_str(),
+  {
+    net::BlockingClient client(server.Options(tls));
+    Latency(label(", I/O on the caller").c_str(),
             [&] { Require(client.Call(kEcho, std::string(kSize, 'x'), 10s).has_value(), "a call failed"); });
   }
   {

@@ -22,7 +22,6 @@
 
 // For data members.
 #define CURVEFS_GUARDED_BY(x) CURVEFS_ATTRIBUTE(guarded_by(x))
-#define CURVEFS_PT_GUARDED_BY(x) CURVEFS_ATTRIBUTE(pt_guarded_by(x))
 #define CURVEFS_ACQUIRED_BEFORE(...) CURVEFS_ATTRIBUTE(acquired_before(__VA_ARGS__))
 #define CURVEFS_ACQUIRED_AFTER(...) CURVEFS_ATTRIBUTE(acquired_after(__VA_ARGS__))
 

@@ -28,10 +28,9 @@ struct Waiter {
 }  // namespace
 
 struct BlockingClient::Rep {
-  Rep(ClientOptions options, Client::Events events, Mode s)
-      : mode(s), client(std::in_place, loop, std::move(options), std::move(events)) {}
+  Rep(ClientOptions options, Client::Events events)
+      : client(std::in_place, loop, std::move(options), std::move(events)) {}
 
-  const Mode mode;
   AsioLoop loop;  // Run by the driving thread.
   std::optional<Client> client;
 
@@ -52,8 +51,8 @@ struct BlockingClient::Rep {
   void FlushIfIdle();
 };
 
-BlockingClient::BlockingClient(ClientOptions options, Client::Events events, Mode mode)
-    : rep_(std::make_unique<Rep>(std::move(options), std::move(events), mode)) {
+BlockingClient::BlockingClient(ClientOptions options, Client::Events events)
+    : rep_(std::make_unique<Rep>(std::move(options), std::move(events))) {
   rep_->background = std::thread([rep = rep_.get()] { rep->RunBackgroundThread(); });
   pthread_setname_np(rep_->background.native_handle(), "net-client");
 }
@@ -74,10 +73,9 @@ void BlockingClient::Rep::RunBackgroundThread() {
   RelockableMutexLock lock(mu);
   while (!stop) {
     const uint64_t seen = calls;
-    if (mode == Mode::kCallerRuns || driven)
-      background_wake.WaitUntil(mu, Clock::System().Steady() + kIdleDelay);
+    background_wake.WaitUntil(mu, Clock::System().Steady() + kIdleDelay);
     if (stop) return;
-    if (driven || (seen != calls && mode == Mode::kCallerRuns)) continue;
+    if (driven || seen != calls) continue;
     driven = background_drives = true;
     yield_requested = false;
     lock.Unlock();
@@ -93,7 +91,7 @@ void BlockingClient::Rep::RunBackgroundThread() {
 }
 
 void BlockingClient::Rep::HandOver() {
-  driven = !waiters.empty() && mode == Mode::kCallerRuns;
+  driven = !waiters.empty();
   if (!driven) return;
   Waiter* next = waiters.front();
   waiters.pop_front();
@@ -129,12 +127,12 @@ Result<std::string> BlockingClient::Call(FrameType type, std::string bytes, Dura
   Waiter waiter;
   RelockableMutexLock lock(rep.mu);
   ++rep.calls;
-  bool drives = !rep.driven && rep.mode == Mode::kCallerRuns;
+  bool drives = !rep.driven;
   if (drives) {
     rep.driven = true;
   } else {
     rep.waiters.push_back(&waiter);
-    rep.yield_requested |= rep.background_drives && rep.mode == Mode::kCallerRuns;
+    rep.yield_requested |= rep.background_drives;
   }
   lock.Unlock();
   rep.client->Call(type, std::move(bytes), deadline, [&rep, &waiter](Result<std::string> result) {
@@ -174,10 +172,6 @@ void BlockingClient::Notify(FrameType type, std::string bytes) {
 void BlockingClient::Start(FrameType type, std::string bytes, Duration deadline, Client::Done done) {
   rep_->client->Call(type, std::move(bytes), deadline, std::move(done));
   rep_->FlushIfIdle();
-}
-
-bool BlockingClient::connected() const {
-  return rep_->client->connected();
 }
 
 }  // namespace curvefs::net

@@ -1,10 +1,9 @@
 // BlockingClient: a thread-safe wrapper that makes Client usable from blocking code.
 //
-// One thread at a time drives the event loop. With kCallerRuns, a thread that waits for a reply drives it,
-// which saves two context switches (about 40 µs per call). If several threads wait, one drives for all and
-// hands over when its own reply arrives. After about a millisecond without calls, a background thread takes
-// over to handle keepalives and server pushes. With kOwnThread, callers leave the driving to the background
-// thread.
+// One thread at a time drives the event loop. A thread that waits for a reply drives it, which saves two
+// context switches (about 40 µs per call). If several threads wait, one drives for all and hands over when
+// its own reply arrives. After about a millisecond without calls, a background thread takes over to handle
+// keepalives and server pushes.
 #pragma once
 
 #include <functional>
@@ -17,10 +16,8 @@ namespace curvefs::net {
 
 class BlockingClient {
  public:
-  enum class Mode : uint8_t { kCallerRuns, kOwnThread };
-
   // `events` run on the driving thread, one at a time, and must not call Call.
-  explicit BlockingClient(ClientOptions options, Client::Events events = {}, Mode mode = Mode::kCallerRuns);
+  explicit BlockingClient(ClientOptions options, Client::Events events = {});
   // Pending calls fail with kTimedOut. No other thread may use the client from here on.
   ~BlockingClient();
 
@@ -30,7 +27,6 @@ class BlockingClient {
   void Notify(FrameType type, std::string bytes);
   // Like Call, but does not block. `done` runs on the driving thread and must not call Call.
   void Start(FrameType type, std::string bytes, Duration deadline, Client::Done done);
-  bool connected() const;
 
  private:
   struct Rep;

@@ -216,7 +216,6 @@ void Rep::OnRead(const ConnectionPtr& self, const asio::error_code& error, size_
   }
   if (error) return Shutdown(self, FromAsio(error, remote), false);
   received = true;
-  ++counters.reads;
   counters.bytes_in += n;
   if (!tls) {
     in_end += n;
@@ -287,7 +286,6 @@ void Rep::Parse(const ConnectionPtr& self) {
     if (*size == 0) break;
     in_begin += *size;
     in_wanted = kFrameHeaderSize;
-    ++counters.frames_in;
     OnFrame(self, frame);
     in_share.reset();
   }
@@ -412,7 +410,6 @@ Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* pa
   } else {
     out.push_back({.bytes = std::move(*payload)});
   }
-  ++counters.frames_out;
   QueueFlush(self);
   return {};
 }
@@ -616,9 +613,6 @@ bool Connection::full() const {
 }
 size_t Connection::queued_bytes() const {
   return rep_->out_bytes;
-}
-const Hello& Connection::local_hello() const {
-  return rep_->local_hello;
 }
 const Hello& Connection::peer_hello() const {
   return rep_->peer_hello;

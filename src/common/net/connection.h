@@ -39,7 +39,7 @@ struct ConnectionOptions {
 static_assert(kMaxPayload < (40 << 20));
 
 struct ConnectionCounters {
-  uint64_t frames_in = 0, frames_out = 0, bytes_in = 0, bytes_out = 0, writes = 0, reads = 0;
+  uint64_t bytes_in = 0, bytes_out = 0, writes = 0;
 };
 
 class Connection final : public std::enable_shared_from_this<Connection> {
@@ -87,7 +87,6 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   bool stalled() const;
   bool full() const;  // True if the send queue has reached max_queue.
   size_t queued_bytes() const;
-  const Hello& local_hello() const;   // The handshake message that this side sent.
   const Hello& peer_hello() const;    // The handshake message that the peer sent.
   const std::string& remote() const;  // The peer's "host:port".
   // Check the peer's certificate, like the TlsStream methods of the same names. Both return true without TLS.

@@ -174,8 +174,4 @@ bool Dialer::dialing() const {
   return rep_->dialing;
 }
 
-const Address& Dialer::address() const {
-  return rep_->options.address;
-}
-
 }  // namespace curvefs::net

@@ -37,7 +37,6 @@ class Dialer {
   // Dials now, unless the last attempt began less than min_pause ago. Call this when there is data to send.
   void SkipBackoff();
   bool dialing() const;  // True while an attempt is in progress.
-  const Address& address() const;
 
  private:
   struct Rep;

@@ -289,11 +289,9 @@ TEST(Rpc, SessionRunsOnRequestedLane) {
   two.join();
 }
 
-class Blocking : public testing::TestWithParam<BlockingClient::Mode> {};
-
-TEST_P(Blocking, SupportsConcurrentCallers) {
+TEST(Blocking, SupportsConcurrentCallers) {
   ThreadedFixture t;
-  BlockingClient client(t.fixture.Options(), {}, GetParam());
+  BlockingClient client(t.fixture.Options(), {});
   std::vector<std::thread> threads;
   std::atomic<int> good = 0;
   for (int i = 0; i < 4; ++i) {
@@ -309,11 +307,10 @@ TEST_P(Blocking, SupportsConcurrentCallers) {
   EXPECT_EQ(good, 800);
 }
 
-TEST_P(Blocking, HandlesDeadlinesAndPushesWhileIdle) {
+TEST(Blocking, HandlesDeadlinesAndPushesWhileIdle) {
   ThreadedFixture t;
   std::atomic<bool> pushed = false;
-  BlockingClient client(t.fixture.Options(), {.push = [&](FrameType, std::string_view) { pushed = true; }},
-                        GetParam());
+  BlockingClient client(t.fixture.Options(), {.push = [&](FrameType, std::string_view) { pushed = true; }});
   EXPECT_EQ(client.Call(kHold, "", 20ms).error().code(), Code::kTimedOut);
   t.loop.Post([&] { EXPECT_TRUE(t.fixture.last.lock()->Push(300, "").ok()); });
   std::atomic<bool> started = false;
@@ -321,10 +318,6 @@ TEST_P(Blocking, HandlesDeadlinesAndPushesWhileIdle) {
   client.Notify(kHold, "");
   while (!pushed || !started || t.fixture.requests < 3) std::this_thread::yield();
 }
-
-INSTANTIATE_TEST_SUITE_P(Modes, Blocking,
-                         testing::Values(BlockingClient::Mode::kCallerRuns,
-                                         BlockingClient::Mode::kOwnThread));
 
 }  // namespace
 }  // namespace curvefs::net

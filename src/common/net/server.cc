@@ -49,11 +49,7 @@ void Server::Adopt(ConnectionPtr connection) {
   }
   connection->Start({
       .frame = [session](Connection&, const Frame& frame) { session->OnFrame(frame); },
-      .drained =
-          [session](Connection&) {
-            session->MaybeResume();
-            if (auto& drained = session->server_->events.drained) drained(*session);
-          },
+      .drained = [session](Connection&) { session->MaybeResume(); },
       .closed =
           [session](Connection&, const Status& why) {
             auto& server = *session->server_;

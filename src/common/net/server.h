@@ -50,8 +50,6 @@ struct ServerEvents {
   std::function<void(Session&, const Request&, Reply)> request;
   // The client no longer waits for the reply to this request.
   std::function<void(Session&, uint64_t id)> cancelled;
-  // The session's send queue has drained, so Push may be retried.
-  std::function<void(Session&)> drained;
   std::function<void(Session&, const Status& why)> closed;
 };
 
@@ -92,7 +90,6 @@ class Session final : public std::enable_shared_from_this<Session> {
   uint64_t number() const { return number_; }  // Unique within the server.
   const Hello& hello() const { return connection_->peer_hello(); }
   Connection& connection() { return *connection_; }
-  size_t outstanding() const { return outstanding_; }
   std::shared_ptr<void> context;  // For the application's use.
 
   Session(std::shared_ptr<Server::Rep> server, ConnectionPtr connection, uint64_t number);

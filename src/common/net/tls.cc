@@ -13,10 +13,6 @@
 namespace curvefs::net {
 namespace {
 
-SSL* AsSsl(void* ssl) {
-  return static_cast<SSL*>(ssl);
-}
-
 // Describes the oldest error in OpenSSL's error queue and clears the queue.
 std::string PopOpenSslError() {
   const unsigned long error = ERR_get_error();  // NOLINT: OpenSSL's type.
@@ -98,68 +94,62 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files) {
 
 TlsContext::~TlsContext() {
   const ForkGuard guard;
-  SSL_CTX_free(static_cast<SSL_CTX*>(context_));
+  SSL_CTX_free(context_);
 }
 
 TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& name) {
   const ForkGuard guard;
-  ssl_ = SSL_new(static_cast<SSL_CTX*>(context.context_));
-  SSL* ssl = AsSsl(ssl_);
-  CURVEFS_CHECK(ssl != nullptr);
-  SSL_set_bio(ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
+  ssl_ = SSL_new(context.context_);
+  CURVEFS_CHECK(ssl_ != nullptr);
+  SSL_set_bio(ssl_, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
   if (!dials) {
-    SSL_set_accept_state(ssl);
+    SSL_set_accept_state(ssl_);
     return;
   }
-  SSL_set_connect_state(ssl);
-  X509_VERIFY_PARAM* param = SSL_get0_param(ssl);
+  SSL_set_connect_state(ssl_);
+  X509_VERIFY_PARAM* param = SSL_get0_param(ssl_);
   if (X509_VERIFY_PARAM_set1_ip_asc(param, name.c_str()) != 1) {
     ERR_clear_error();
-    CURVEFS_CHECK(SSL_set1_host(ssl, name.c_str()) == 1);
-    SSL_set_tlsext_host_name(ssl, name.c_str());
+    CURVEFS_CHECK(SSL_set1_host(ssl_, name.c_str()) == 1);
+    SSL_set_tlsext_host_name(ssl_, name.c_str());
   }
 }
 
 TlsStream::~TlsStream() {
   const ForkGuard guard;
-  SSL_free(AsSsl(ssl_));
+  SSL_free(ssl_);
 }
 
 void TlsStream::OfferProtocol(std::string_view name) {
   const std::string list = static_cast<char>(name.size()) + std::string(name);
-  CURVEFS_CHECK(SSL_set_alpn_protos(AsSsl(ssl_), reinterpret_cast<const unsigned char*>(list.data()),
+  CURVEFS_CHECK(SSL_set_alpn_protos(ssl_, reinterpret_cast<const unsigned char*>(list.data()),
                                     static_cast<unsigned>(list.size())) == 0);
 }
 
 void TlsStream::Feed(std::string_view bytes) {
-  const int n = BIO_write(SSL_get_rbio(AsSsl(ssl_)), bytes.data(), static_cast<int>(bytes.size()));
+  const int n = BIO_write(SSL_get_rbio(ssl_), bytes.data(), static_cast<int>(bytes.size()));
   CURVEFS_CHECK(n == static_cast<int>(bytes.size()));  // A write to a memory BIO is never short.
 }
 
 Result<bool> TlsStream::Handshake() {
   const ForkGuard guard;
-  const int r = SSL_do_handshake(AsSsl(ssl_));
+  const int r = SSL_do_handshake(ssl_);
   if (r == 1) return true;
-  if (SSL_get_error(AsSsl(ssl_), r) == SSL_ERROR_WANT_READ) return false;
+  if (SSL_get_error(ssl_, r) == SSL_ERROR_WANT_READ) return false;
   std::string why = PopOpenSslError();
-  if (long verify = SSL_get_verify_result(AsSsl(ssl_)); verify != X509_V_OK)  // NOLINT: OpenSSL returns long.
+  if (long verify = SSL_get_verify_result(ssl_); verify != X509_V_OK)  // NOLINT: OpenSSL returns long.
     why += std::string(", ") + X509_verify_cert_error_string(verify);
   return Fail(Code::kAccessDenied, fmt::format("TLS handshake failed: {}", why));
 }
 
 bool TlsStream::PeerMayServe() const {
-  X509* peer = SSL_get1_peer_certificate(AsSsl(ssl_));
-  const bool may = AllowsServerAuth(peer);
-  X509_free(peer);
-  return may;
+  return AllowsServerAuth(SSL_get0_peer_certificate(ssl_));
 }
 
 bool TlsStream::PeerMatchesHost(const std::string& host) const {
-  X509* peer = SSL_get1_peer_certificate(AsSsl(ssl_));
-  const bool is = peer != nullptr && (X509_check_ip_asc(peer, host.c_str(), 0) == 1 ||
-                                      X509_check_host(peer, host.data(), host.size(), 0, nullptr) == 1);
-  X509_free(peer);
-  return is;
+  X509* peer = SSL_get0_peer_certificate(ssl_);
+  return peer != nullptr && (X509_check_ip_asc(peer, host.c_str(), 0) == 1 ||
+                             X509_check_host(peer, host.data(), host.size(), 0, nullptr) == 1);
 }
 
 int64_t CertificateExpiry(const TlsFiles& files) {
@@ -190,9 +180,9 @@ bool MayServe(const std::string& pem) {
 
 Result<size_t> TlsStream::Read(char* out, size_t n) {
   const ForkGuard guard;
-  const int r = SSL_read(AsSsl(ssl_), out, static_cast<int>(std::min<size_t>(n, 1 << 30)));
+  const int r = SSL_read(ssl_, out, static_cast<int>(std::min<size_t>(n, 1 << 30)));
   if (r > 0) return static_cast<size_t>(r);
-  switch (SSL_get_error(AsSsl(ssl_), r)) {
+  switch (SSL_get_error(ssl_, r)) {
     case SSL_ERROR_WANT_READ:
       return 0;
     case SSL_ERROR_ZERO_RETURN:
@@ -206,8 +196,7 @@ Result<size_t> TlsStream::Read(char* out, size_t n) {
 Status TlsStream::Write(std::string_view bytes) {
   const ForkGuard guard;
   while (!bytes.empty()) {
-    const int r =
-        SSL_write(AsSsl(ssl_), bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), 1 << 20)));
+    const int r = SSL_write(ssl_, bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), 1 << 20)));
     if (r <= 0) return {Code::kIo, fmt::format("TLS write failed: {}", PopOpenSslError())};
     bytes.remove_prefix(static_cast<size_t>(r));
   }
@@ -215,7 +204,7 @@ Status TlsStream::Write(std::string_view bytes) {
 }
 
 void TlsStream::DrainOutput(std::string* out) {
-  BIO* bio = SSL_get_wbio(AsSsl(ssl_));
+  BIO* bio = SSL_get_wbio(ssl_);
   char* data = nullptr;
   const long n = BIO_get_mem_data(bio, &data);  // NOLINT: OpenSSL returns long.
   if (n > 0) out->append(data, static_cast<size_t>(n));

@@ -8,6 +8,9 @@
 
 #include "common/base/status.h"
 
+struct ssl_st;
+struct ssl_ctx_st;
+
 namespace curvefs::net {
 
 // Paths of PEM files.
@@ -29,7 +32,7 @@ class TlsContext {
  private:
   friend class TlsStream;
   TlsContext() = default;
-  void* context_ = nullptr;  // SSL_CTX
+  ssl_ctx_st* context_ = nullptr;
 };
 
 // Like TlsContext::Load, but returns null (no TLS) if no file is given, and kInvalid if only some are.
@@ -74,7 +77,7 @@ class TlsStream {
   void DrainOutput(std::string* out);
 
  private:
-  void* ssl_;  // SSL
+  ssl_st* ssl_;
 };
 
 }  // namespace curvefs::net

@@ -1,5 +1,6 @@
 #include "common/net/grpc/unary_client.h"
 
+#include <absl/strings/ascii.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -293,11 +294,8 @@ Result<std::string> UnaryClient::Call(const Address& server, const std::string& 
 }
 
 std::string DescribeGrpcFailure(std::string text, bool tls) {
-  std::string low = text;
-  std::ranges::transform(low, low.begin(),
-                         [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-  for (char& c : low)
-    if (c == '_') c = ' ';
+  std::string low = absl::AsciiStrToLower(text);
+  std::ranges::replace(low, '_', ' ');
   auto mentions = [&](const char* what) { return low.find(what) != low.npos; };
   if (mentions("connection refused") || mentions("no route") || mentions("timeout") || mentions("deadline"))
     return text;
