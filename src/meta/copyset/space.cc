@@ -114,8 +114,7 @@ Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
   return state.ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;
     if (!meta::ParseKey(key, &parsed)) return true;
-    if (auto f = meta::DecodeFreeObject(parsed.object_id, value))
-      found->push_back(NameOf(fs, {f->object_id, f->block, f->compaction, f->inode}));
+    if (auto f = meta::DecodeFreeObject(parsed.object_id, value)) found->push_back(NameOf(fs, *f));
     return found->size() < max;
   });
 }

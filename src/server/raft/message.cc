@@ -1,6 +1,7 @@
 #include "server/raft/message.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "common/base/format.h"
@@ -85,19 +86,23 @@ Result<CheckpointMeta> DecodeMeta(std::string_view bytes) {
   return meta;
 }
 
+constexpr auto kMessageHeadFields = [](auto& io, auto& m, auto&& type) {
+  io.Varint(1, type);
+  io.Varint(2, m.group.value);
+  io.Varint(3, m.to.value);
+  io.Varint(4, m.from.value);
+  io.Varint(5, m.term);
+  io.Varint(6, m.log_term);
+  io.Varint(7, m.index);
+  io.Varint(8, m.commit);
+  io.Varint(9, m.reject);
+  io.Varint(10, m.reject_hint);
+  io.Bytes(11, m.context);
+};
+
 void EncodeMessage(const Message& m, std::string* out) {
   ProtoWriter w(out);
-  w.Varint(1, static_cast<uint8_t>(m.type));
-  w.Varint(2, m.group.value);
-  w.Varint(3, m.to.value);
-  w.Varint(4, m.from.value);
-  w.Varint(5, m.term);
-  w.Varint(6, m.log_term);
-  w.Varint(7, m.index);
-  w.Varint(8, m.commit);
-  w.Varint(9, m.reject ? 1 : 0);
-  w.Varint(10, m.reject_hint);
-  if (!m.context.empty()) w.Bytes(11, m.context);
+  kMessageHeadFields(w, m, static_cast<uint8_t>(m.type));
   std::string part;
   if (m.checkpoint.index != 0) {
     EncodeMeta(m.checkpoint, &part);
@@ -117,61 +122,21 @@ void EncodeMessage(const Message& m, std::string* out) {
 Result<Message> DecodeMessage(std::string_view bytes) {
   Message m;
   uint64_t type = 0;
-  ProtoReader in(bytes);
-  while (in.Next()) {
-    switch (in.field()) {
-      case 1:
-        type = in.number();
-        break;
-      case 2:
-        m.group = GroupId(in.number());
-        break;
-      case 3:
-        m.to = ReplicaId(in.number());
-        break;
-      case 4:
-        m.from = ReplicaId(in.number());
-        break;
-      case 5:
-        m.term = in.number();
-        break;
-      case 6:
-        m.log_term = in.number();
-        break;
-      case 7:
-        m.index = in.number();
-        break;
-      case 8:
-        m.commit = in.number();
-        break;
-      case 9:
-        m.reject = in.number() != 0;
-        break;
-      case 10:
-        m.reject_hint = in.number();
-        break;
-      case 11:
-        if (in.bytes().size() > kMaxContext) return MalformedInput("message");
-        m.context = in.bytes();
-        break;
-      case 12: {
-        ASSIGN_OR_RETURN(m.checkpoint, DecodeMeta(in.bytes()));
-        break;
-      }
-      case 13: {
-        if (m.entries.size() >= kMaxMessageEntries) return MalformedInput("message");
-        Entry& e = m.entries.emplace_back();
-        if (!ReadEntry(in.bytes(), &e)) return MalformedInput("entry");
-        break;
-      }
-      case 14:
-        m.quiesce = in.number() != 0;
-        break;
-      default:
-        break;
-    }
-  }
-  if (!in.ok() || type > 255 || !IsMessageType(static_cast<uint8_t>(type))) return MalformedInput("message");
+  std::string_view checkpoint;
+  bool entries_ok = true;
+  const bool ok = DecodeFields(bytes, [&](ProtoDecoder& in) {
+    kMessageHeadFields(in, m, type);
+    in.Bytes(12, checkpoint);
+    std::optional<std::string_view> entry;  // Each pass reads at most one.
+    in.Bytes(13, entry);
+    if (entry && entries_ok)
+      entries_ok = m.entries.size() < kMaxMessageEntries && ReadEntry(*entry, &m.entries.emplace_back());
+    in.Varint(14, m.quiesce);
+  });
+  if (!entries_ok) return MalformedInput("entry");
+  ASSIGN_OR_RETURN(m.checkpoint, DecodeMeta(checkpoint));
+  if (!ok || m.context.size() > kMaxContext || type > 255 || !IsMessageType(static_cast<uint8_t>(type)))
+    return MalformedInput("message");
   m.type = static_cast<MessageType>(type);
   if (!m.group || !m.to || !m.from || m.term == 0 || m.term > kMaxTerm) return MalformedInput("message");
   // Only appends carry entries. Their indexes start at index + 1, and their terms never decrease or exceed
@@ -192,59 +157,31 @@ Result<Message> DecodeMessage(std::string_view bytes) {
   return m;
 }
 
+constexpr auto kChunkFields = [](auto& io, auto& chunk, auto& meta, auto&& checksum) {
+  io.Varint(1, chunk.group.value);
+  io.Varint(2, chunk.to.value);
+  io.Varint(3, chunk.from.value);
+  io.Varint(4, chunk.term);
+  io.Bytes(5, meta);
+  io.Varint(6, chunk.offset);
+  io.Bytes(7, chunk.data);
+  io.Varint(8, chunk.last);
+  io.Fixed64(9, checksum);
+};
+
 void EncodeChunk(const CheckpointChunk& chunk, std::string* out) {
   ProtoWriter w(out);
-  w.Varint(1, chunk.group.value);
-  w.Varint(2, chunk.to.value);
-  w.Varint(3, chunk.from.value);
-  w.Varint(4, chunk.term);
   std::string meta;
   EncodeMeta(chunk.meta, &meta);
-  w.Bytes(5, meta);
-  w.Varint(6, chunk.offset);
-  w.Bytes(7, chunk.data);
-  w.Varint(8, chunk.last ? 1 : 0);
-  w.Fixed64(9, Xxh3(chunk.data));
+  kChunkFields(w, chunk, meta, Xxh3(chunk.data));
 }
 
 Result<CheckpointChunk> DecodeChunk(std::string_view bytes) {
   CheckpointChunk chunk;
-  ProtoReader in(bytes);
-  while (in.Next()) {
-    switch (in.field()) {
-      case 1:
-        chunk.group = GroupId(in.number());
-        break;
-      case 2:
-        chunk.to = ReplicaId(in.number());
-        break;
-      case 3:
-        chunk.from = ReplicaId(in.number());
-        break;
-      case 4:
-        chunk.term = in.number();
-        break;
-      case 5: {
-        ASSIGN_OR_RETURN(chunk.meta, DecodeMeta(in.bytes()));
-        break;
-      }
-      case 6:
-        chunk.offset = in.number();
-        break;
-      case 7:
-        chunk.data = in.bytes();
-        break;
-      case 8:
-        chunk.last = in.number() != 0;
-        break;
-      case 9:
-        chunk.checksum = in.number();
-        break;
-      default:
-        break;
-    }
-  }
-  if (!in.ok() || !chunk.group || !chunk.to || !chunk.from || chunk.term == 0 || chunk.term > kMaxTerm ||
+  std::string_view meta;
+  const bool ok = DecodeFields(bytes, kChunkFields, chunk, meta, chunk.checksum);
+  ASSIGN_OR_RETURN(chunk.meta, DecodeMeta(meta));
+  if (!ok || !chunk.group || !chunk.to || !chunk.from || chunk.term == 0 || chunk.term > kMaxTerm ||
       chunk.meta.index == 0 || chunk.meta.index > kMaxIndex || chunk.meta.term == 0 ||
       chunk.meta.term > chunk.term || chunk.meta.members.voters.empty() || chunk.data.size() > kMaxChunk ||
       chunk.offset > (uint64_t{1} << 62)) {
@@ -257,48 +194,25 @@ Result<CheckpointChunk> DecodeChunk(std::string_view bytes) {
   return chunk;
 }
 
+constexpr auto kReplyFields = [](auto& io, auto& reply) {
+  io.Varint(1, reply.group.value);
+  io.Varint(2, reply.to.value);
+  io.Varint(3, reply.from.value);
+  io.Varint(4, reply.index);
+  io.Varint(5, reply.offset);
+  io.Varint(6, reply.done);
+  io.Varint(7, reply.failed);
+};
+
 void EncodeReply(const CheckpointReply& reply, std::string* out) {
   ProtoWriter w(out);
-  w.Varint(1, reply.group.value);
-  w.Varint(2, reply.to.value);
-  w.Varint(3, reply.from.value);
-  w.Varint(4, reply.index);
-  w.Varint(5, reply.offset);
-  w.Varint(6, reply.done ? 1 : 0);
-  w.Varint(7, reply.failed ? 1 : 0);
+  kReplyFields(w, reply);
 }
 
 Result<CheckpointReply> DecodeReply(std::string_view bytes) {
   CheckpointReply reply;
-  ProtoReader in(bytes);
-  while (in.Next()) {
-    switch (in.field()) {
-      case 1:
-        reply.group = GroupId(in.number());
-        break;
-      case 2:
-        reply.to = ReplicaId(in.number());
-        break;
-      case 3:
-        reply.from = ReplicaId(in.number());
-        break;
-      case 4:
-        reply.index = in.number();
-        break;
-      case 5:
-        reply.offset = in.number();
-        break;
-      case 6:
-        reply.done = in.number() != 0;
-        break;
-      case 7:
-        reply.failed = in.number() != 0;
-        break;
-      default:
-        break;
-    }
-  }
-  if (!in.ok() || !reply.group || !reply.to || !reply.from || reply.index == 0) {
+  if (!DecodeFields(bytes, kReplyFields, reply) || !reply.group || !reply.to || !reply.from ||
+      reply.index == 0) {
     return MalformedInput("checkpoint reply");
   }
   return reply;
