@@ -279,9 +279,8 @@ Status RunPartitionAbandon(admin::Cluster& cluster, const AbandonArgs& args) {
   }
   RETURN_IF_ERROR(admin::AbandonPartition(cluster, fs, args.partition));
   const std::string source = fmt::format("mds://{}/{}", cluster.options().mds, args.fs);
-  const auto report = tools::RunClusterFsck(Disk::Posix(), source,
-                                            {.tls = cluster.options().tls, .cluster = cluster.options().name},
-                                            {.repair = true});
+  const auto report = tools::RunClusterFsck(
+      source, {.tls = cluster.options().tls, .cluster = cluster.options().name}, {.repair = true});
   if (!report) {
     return {report.error().code(),
             fmt::format("the partition is abandoned, but the repair failed: {}; run 'curvefs "

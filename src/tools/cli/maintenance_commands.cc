@@ -159,7 +159,7 @@ void PrintFsckReport(const tools::FsckReport& r, const FsckArgs& args) {
 Result<tools::FsckReport> CheckTarget(FsckArgs args) {
   ProgressLine progress("checking");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
-  if (args.is_cluster()) return tools::RunClusterFsck(Disk::Posix(), args.source, args.access, args.options);
+  if (args.is_cluster()) return tools::RunClusterFsck(args.source, args.access, args.options);
   return tools::Fsck(Disk::Posix(), args.source, args.options);
 }
 
@@ -219,8 +219,7 @@ void PrintGcReport(const tools::GcReport& r, const GcArgs& args) {
 Result<tools::GcReport> CollectTarget(GcArgs args) {
   ProgressLine progress("collecting garbage");
   args.options.progress = [&](uint64_t done, uint64_t total) { progress.ShowCount(done, total, "objects"); };
-  if (args.is_cluster())
-    return tools::RunClusterGc(Disk::Posix(), args.source, args.access, args.options, args.idle);
+  if (args.is_cluster()) return tools::RunClusterGc(args.source, args.access, args.options, args.idle);
   return tools::Gc(Disk::Posix(), Clock::System(), args.source, args.options);
 }
 
@@ -238,7 +237,7 @@ Result<int> RunGc(GcArgs args) {
 
 Status RunTakeover(TargetArgs args) {
   RETURN_IF_ERROR(ResolveTarget(args));
-  RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(Disk::Posix(), args.source, args.access)
+  RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(args.source, args.access)
                                     : fs::TakeOverStore(Disk::Posix(), args.source));
   PrintResult(args.json, {{"source", args.source}, {"writable", true}},
               fmt::format("{} owns its data store now; other copies can only read.\nMount it again to write. "
@@ -248,7 +247,7 @@ Status RunTakeover(TargetArgs args) {
 }
 
 Status DumpToStream(const DumpArgs& args, std::ostream& out) {
-  return args.is_cluster() ? tools::DumpCluster(Disk::Posix(), args.source, args.access, out)
+  return args.is_cluster() ? tools::DumpCluster(args.source, args.access, out)
                            : tools::Dump(Disk::Posix(), args.source, out);
 }
 

@@ -108,7 +108,7 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
     RETURN_IF_ERROR(token.enforced);
     access->token = token.secret;
   }
-  return tools::ImportIntoCluster(Disk::Posix(), source, *access, records);
+  return tools::ImportIntoCluster(source, *access, records);
 }
 
 // After a failure, the file system is deleted again, without its data.
@@ -117,7 +117,7 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   const std::string name = args.fs.empty() ? original.image.name() : args.fs;
   const std::string source = fmt::format("mds://{}/{}", args.cluster.mds, name);
   tools::ClusterAccess access{
-      .tls = args.cluster.tls, .cluster = args.cluster.name, .s3_ca = args.store.s3_ca.value_or("")};
+      .tls = args.cluster.tls, .cluster = args.cluster.name, .s3_ca = args.store.s3_ca};
   ASSIGN_OR_RETURN(const proto::FsInfo fs,
                    admin::CreateFsForImport(cluster, name, original.image, args.store));
   if (const Status s = FillClusterFs(cluster, fs, original.records, source, args.recovery_key, &access);
@@ -132,7 +132,7 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
     args.Report({{"token", access.token}},
                 "tokens are not restored; this new one has full access: " + access.token);
   if (admin::UsesRecoveryKey(fs) && args.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
-  if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(Disk::Posix(), source, access));
+  if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(source, access));
   ReportOwnership(args, source);
   return {};
 }

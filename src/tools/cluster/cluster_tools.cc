@@ -12,6 +12,7 @@
 #include "client/fs/cluster_generation.h"
 #include "client/fs/fs_info.h"
 #include "client/host/mount_identity.h"
+#include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "client/host/token_file.h"
 #include "common/base/format.h"
@@ -31,15 +32,9 @@ struct OpenedCluster {
   fs::OpenedObjects opened;
   proto::FsInfo info;
   std::string token;
-  bool encrypted = false;
-  bool mounted = false;
-  std::string mounts;           // For messages.
-  std::string pending_uploads;  // The write-back caches with pending uploads, for messages.
-};
 
-std::optional<std::string> UnlessEmpty(const std::string& text) {
-  return text.empty() ? std::nullopt : std::optional(text);
-}
+  bool encrypted() const { return !info.codes().encrypted_with().empty(); }
+};
 
 Result<ClusterState::Options> ToStateOptions(const ClusterAccess& access) {
   ClusterState::Options options;
@@ -68,13 +63,11 @@ Result<std::string> FetchWrappedKey(const fs::MountSource& source, const Cluster
 }
 
 // Unless `read_only` is set, the caller must check `opened.writable` before it modifies anything.
-Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const ClusterAccess& access,
-                                  bool read_only) {
+Result<OpenedCluster> OpenCluster(const std::string& name, const ClusterAccess& access, bool read_only) {
   ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(name));
   ASSIGN_OR_RETURN(ClusterState::Options options, ToStateOptions(access));
-  fs::ObjectsOptions objects;
-  objects.data = UnlessEmpty(fs::AbsoluteStoreUrl(access.data));
-  objects.s3_ca = UnlessEmpty(access.s3_ca);
+  fs::ObjectsOptions objects{.s3_ca = access.s3_ca};
+  if (!access.data.empty()) objects.data = fs::AbsoluteStoreUrl(access.data);
   OpenedCluster cluster;
   ASSIGN_OR_RETURN(cluster.mds, client::MdsClient::Create({.servers = source.servers, .tls = access.tls}));
   ASSIGN_OR_RETURN(const proto::FsInfo info, fs::FindFs(*cluster.mds, source.fs));
@@ -89,28 +82,22 @@ Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const Clu
                                                                .cluster = access.cluster,
                                                                .tls = access.tls,
                                                                .token = options.client.token}));
-  ASSIGN_OR_RETURN(cluster.opened, fs::OpenDataStore(disk, info, objects, read_only, std::move(generation)));
+  ASSIGN_OR_RETURN(cluster.opened,
+                   fs::OpenDataStore(Disk::Posix(), info, objects, read_only, std::move(generation)));
   ASSIGN_OR_RETURN(fs::FsDescription description, fs::DescriptionOf(info));
   cluster.info = info;
   cluster.token = options.client.token;
-  cluster.mounted = info.mount_num() > 0;
-  cluster.mounts = fs::DescribeMounts(info);
-  cluster.encrypted = !info.codes().encrypted_with().empty();
-  for (const auto& cache : info.writeback_cache()) {
-    cluster.pending_uploads +=
-        (cluster.pending_uploads.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
-  }
-  if (cluster.encrypted && !access.secret.given()) {
+  if (cluster.encrypted() && !access.secret.given()) {
     // Listing objects and reading their sizes needs no key.
     cluster.opened.store =
         object::MakeCodecStore(std::move(cluster.opened.store),
                                {.compression = description.compress, .encrypted = true, .key = std::nullopt});
   } else {
-    if (cluster.encrypted) {
+    if (cluster.encrypted()) {
       ASSIGN_OR_RETURN(description.wrapped_key, FetchWrappedKey(source, access, options.client.token));
     }
     ASSIGN_OR_RETURN(fs::DataStack stack,
-                     fs::MakeDataStack(disk, {description, name}, std::move(cluster.opened.store),
+                     fs::MakeDataStack(Disk::Posix(), {description, name}, std::move(cluster.opened.store),
                                        {.secret = access.secret}, fs::StackUse::kCheck));
     cluster.opened.store = std::move(stack.objects);
   }
@@ -123,33 +110,36 @@ Result<OpenedCluster> OpenCluster(Disk& disk, const std::string& name, const Clu
 
 }  // namespace
 
-Result<FsckReport> RunClusterFsck(Disk& disk, const std::string& source, const ClusterAccess& access,
+Result<FsckReport> RunClusterFsck(const std::string& source, const ClusterAccess& access,
                                   const FsckOptions& options) {
-  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(disk, source, access, !options.repair));
+  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(source, access, !options.repair));
   RETURN_IF_ERROR(cluster.opened.writable);
-  if (cluster.encrypted && options.deep && !access.secret.given()) {
+  if (cluster.encrypted() && options.deep && !access.secret.given()) {
     return Fail(Code::kAccessDenied,
                 fmt::format("{} is encrypted, so --deep needs its key; give --encrypt-passphrase-file or "
                             "--encrypt-rsa-key, or set CURVEFS_PASSPHRASE",
                             source));
   }
-  if (!cluster.pending_uploads.empty()) {
+  std::string caches;
+  for (const auto& cache : cluster.info.writeback_cache())
+    caches += (caches.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
+  if (!caches.empty()) {
     return Fail(Code::kBusy, fmt::format("{} has pending uploads in {}, which fsck would report as lost; run "
                                          "fsck after the uploads have finished",
-                                         source, cluster.pending_uploads));
+                                         source, caches));
   }
-  if (options.repair && cluster.mounted) {
+  if (options.repair && cluster.info.mount_num() > 0) {
     return Fail(Code::kBusy, fmt::format("{} is mounted ({}); unmount it everywhere before a repair. {}",
-                                         source, cluster.mounts, fs::kDeadMountHint));
+                                         source, fs::DescribeMounts(cluster.info), fs::kDeadMountHint));
   }
   return FsckCluster(*cluster.state, *cluster.opened.store, options);
 }
 
-Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const ClusterAccess& access,
+Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& access,
                               const GcOptions& options, bool idle) {
-  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(disk, source, access, !options.remove));
+  ASSIGN_OR_RETURN(OpenedCluster cluster, OpenCluster(source, access, !options.remove));
   RETURN_IF_ERROR(cluster.opened.writable);
-  if (options.remove && cluster.mounted && !idle && options.older_than < kMaxCommitDelay) {
+  if (options.remove && cluster.info.mount_num() > 0 && !idle && options.older_than < kMaxCommitDelay) {
     return Fail(Code::kInvalid,
                 fmt::format("{} may be mounted, and a recent object may belong to a write in progress; use "
                             "--older-than 10m or more, unmount the file system everywhere, or pass --idle if "
@@ -159,34 +149,33 @@ Result<GcReport> RunClusterGc(Disk& disk, const std::string& source, const Clust
   return GcCluster(*cluster.state, Clock::System(), *cluster.opened.store, options);
 }
 
-Status ImportIntoCluster(Disk& disk, const std::string& source, const ClusterAccess& access,
+Status ImportIntoCluster(const std::string& source, const ClusterAccess& access,
                          const RecordSource& records) {
-  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
   ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(*cluster.state));
   return ImportRecords(records, cluster.state->fs(),
                        [&](const kv::WriteBatch& batch) { return lock->Write(batch); });
 }
 
-Status DumpCluster(Disk& disk, const std::string& source, const ClusterAccess& access, std::ostream& out) {
+Status DumpCluster(const std::string& source, const ClusterAccess& access, std::ostream& out) {
   ASSIGN_OR_RETURN(const fs::MountSource parsed, fs::ParseMountSource(source));
-  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
   Original header;
   ASSIGN_OR_RETURN(header.description, fs::DescriptionOf(cluster.info));
   ASSIGN_OR_RETURN(header.image, fs::ImageOf(cluster.info));
-  if (cluster.encrypted) {
+  if (cluster.encrypted()) {
     ASSIGN_OR_RETURN(*header.image.mutable_wrapped_key(), FetchWrappedKey(parsed, access, cluster.token));
   }
   header.description.url = {.data = fs::DataStoreText(cluster.info)};
   if (cluster.info.has_s3()) {
-    ASSIGN_OR_RETURN(header.description.url,
-                     fs::S3StoreUrl(cluster.info, {.s3_ca = UnlessEmpty(access.s3_ca)}));
+    ASSIGN_OR_RETURN(header.description.url, fs::S3StoreUrl(cluster.info, {.s3_ca = access.s3_ca}));
   }
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, cluster.state->ReadCopy());
   return WriteDump(*copy.store, cluster.state->fs(), std::move(header), out);
 }
 
-Status TakeOverClusterStore(Disk& disk, const std::string& source, const ClusterAccess& access) {
-  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(disk, source, access, /*read_only=*/false));
+Status TakeOverClusterStore(const std::string& source, const ClusterAccess& access) {
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/false));
   return cluster.opened.ownership->TakeOver();
 }
 

@@ -5,7 +5,6 @@
 #include <memory>
 #include <utility>
 
-#include "client/fs/objects.h"
 #include "meta/copyset/copyset.h"
 #include "meta/model/txn.h"
 #include "tools/fsck/cluster_state.h"
@@ -54,8 +53,11 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
       *report = checker.Report();
       damaged = checker.errors_of_deep_reads();
     } else {
-      report->errors_left = checker.Report().errors + damaged;
-      checker.Describe(report);
+      const FsckReport now = checker.Report();
+      report->errors_left = now.errors + damaged;
+      static_cast<FsckTotals&>(*report) = now;
+      report->leaked += now.leaked;
+      report->leaked_bytes += now.leaked_bytes;
     }
     const bool delete_leaked = !keep_objects && !checker.leaked().empty();
     if (checker.repairs().empty() && !delete_leaked) return {};
@@ -131,10 +133,10 @@ Status Checker::Run() {
 }
 
 void Checker::AddFinding(Finding::Level level, std::string_view kind, std::string what) {
-  ++counts_[std::string(kind)];
-  errors_ += level != Finding::Level::kNote;
-  if (findings_.size() < FsckReport::kMaxFindings)
-    findings_.push_back({level, std::string(kind), std::move(what)});
+  ++report_.counts[std::string(kind)];
+  report_.errors += level != Finding::Level::kNote;
+  if (report_.findings.size() < FsckReport::kMaxFindings)
+    report_.findings.push_back({level, std::string(kind), std::move(what)});
 }
 
 Checker::InodeFacts* Checker::Find(InodeId id) {
@@ -165,23 +167,15 @@ Checker::ObjectCounts Checker::CountObjects() const {
 }
 
 FsckReport Checker::Report() const {
-  FsckReport report{.findings = findings_, .counts = counts_, .errors = errors_, .errors_left = errors_};
-  Describe(&report);
-  return report;
-}
-
-void Checker::Describe(FsckReport* report) const {
-  report->directories = report->files = report->others = report->bytes = 0;
+  FsckReport report = report_;
   for (const auto& [id, facts] : inodes_) {
-    (facts.is_dir() ? report->directories : facts.is_file() ? report->files : report->others) += 1;
-    report->bytes += facts.chunk_bytes;
+    (facts.is_dir() ? report.directories : facts.is_file() ? report.files : report.others) += 1;
+    report.bytes += facts.chunk_bytes;
   }
-  report->objects = 0;
-  for (const auto& [object_id, object] : object_facts_) report->objects += object.uses > 0;
-  report->orphans = orphans_;
-  report->leaked += leaked_.size();
-  report->leaked_bytes += leaked_bytes_;
-  report->verified += verified_;
+  for (const auto& [object_id, object] : object_facts_) report.objects += object.uses > 0;
+  report.errors_left = report.errors;
+  report.leaked = leaked_.size();
+  return report;
 }
 
 Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& options,
@@ -189,18 +183,8 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   fs::DirLockHolder user{.command = "fsck"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.repair));
   std::unique_ptr<object::ObjectStore> own;
-  bool is_copy = false;
   if (objects == nullptr) {
-    ASSIGN_OR_RETURN(fs::OpenedObjects opened,
-                     fs::OpenObjects(disk, *dir, dir->description().url, {},
-                                     options.repair ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
-    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
-    RETURN_IF_ERROR(opened.writable);
-    is_copy = dir->IsMarkedCopy();
-    ASSIGN_OR_RETURN(fs::DataStack stack,
-                     fs::MakeDataStack(disk, *dir, std::move(opened.store), {.secret = options.secret},
-                                       options.repair ? fs::StackUse::kRepair : fs::StackUse::kCheck));
-    own = std::move(stack.objects);
+    ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.repair, options.secret));
     objects = own.get();
   }
   FsckReport report;
@@ -231,7 +215,8 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     if (!cut.empty() && ProtectFromSweep(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
     auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
     RETURN_IF_ERROR(Repair(store->view(), commit, *objects, options,
-                           /*keep_objects=*/!cut.empty() || is_copy, /*is_cluster=*/false, &report));
+                           /*keep_objects=*/!cut.empty() || dir->IsMarkedCopy(), /*is_cluster=*/false,
+                           &report));
     if (!cut.empty()) {
       RETURN_IF_ERROR(ProtectFromSweep(*store, highest));
       report.findings.insert(report.findings.begin(),
@@ -257,16 +242,11 @@ Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
   Checker checker(*copy.store, objects, DepthOf(options.deep), options.progress,
                   [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
+  for (const Finding& found : copy.findings) checker.AddFinding(found.level, found.kind, found.what);
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
   FsckReport report = checker.Report();
   report.leaked = report.leaked_bytes = 0;
-  for (const Finding& found : copy.findings) {
-    ++report.counts[found.kind];
-    report.errors += found.level != Finding::Level::kNote;
-  }
-  report.findings.insert(report.findings.begin(), copy.findings.begin(), copy.findings.end());
-  report.errors_left = report.errors;
   return report;
 }
 

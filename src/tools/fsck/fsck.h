@@ -37,7 +37,13 @@ struct Finding {
   std::string what;
 };
 
-struct FsckReport {
+// The contents of the file system, after any repair.
+struct FsckTotals {
+  uint64_t directories = 0, files = 0, others = 0, orphans = 0, objects = 0;
+  uint64_t bytes = 0;  // The total length of all data extents.
+};
+
+struct FsckReport : FsckTotals {
   static constexpr size_t kMaxFindings = 1000;
   // A repair takes several passes. `findings`, `counts` and `errors` describe the state before it.
   std::vector<Finding> findings;           // The first kMaxFindings.
@@ -45,9 +51,7 @@ struct FsckReport {
   uint64_t errors = 0;
   uint64_t errors_left = 0;  // The errors after the repair. Equal to `errors` if there was none.
   uint64_t repaired = 0;     // The records that were rewritten, plus the leaked objects that were deleted.
-  uint64_t directories = 0, files = 0, others = 0, orphans = 0, objects = 0, leaked = 0, verified = 0;
-  uint64_t bytes = 0;  // The total length of all data extents.
-  uint64_t leaked_bytes = 0;
+  uint64_t verified = 0, leaked = 0, leaked_bytes = 0;
   uint64_t journal_batches = 0;  // The batches that were replayed from the journal.
 };
 

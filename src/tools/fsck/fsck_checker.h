@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/format.h"
 #include "common/base/ids.h"
 #include "meta/kv/scratch_memory.h"
 #include "meta/kv/view.h"
@@ -116,9 +117,9 @@ class Checker {
   const std::vector<object::ObjectDetails>& leaked() const { return leaked_; }
   // The errors other than missing or damaged objects. If there are any, leaked() cannot be trusted.
   uint64_t metadata_errors() const {
-    uint64_t n = errors_;
+    uint64_t n = report_.errors;
     for (const char* kind : {"missing-object", "damaged-object"}) {
-      if (auto found = counts_.find(kind); found != counts_.end()) n -= found->second;
+      if (auto found = report_.counts.find(kind); found != report_.counts.end()) n -= found->second;
     }
     return n;
   }
@@ -129,8 +130,7 @@ class Checker {
   };
   ObjectCounts CountObjects() const;
   FsId object_fs() const { return object_fs_; }
-  // Stores the totals in `report`.
-  void Describe(FsckReport* report) const;
+  void AddFinding(Finding::Level level, std::string_view kind, std::string what);
 
  private:
   // fsck_scan.cc: parses every record and collects the facts.
@@ -173,7 +173,10 @@ class Checker {
   ExtentSet CheckObjectSpace(uint64_t volume_size);
   void CheckSpaceAccounts(ExtentSet unowned, meta::VolumeRecord* totals);
 
-  void AddFinding(Finding::Level level, std::string_view kind, std::string what);
+  template <typename... Args>
+  void AddRepairable(std::string_view kind, fmt::format_string<Args...> what, Args&&... args) {
+    AddFinding(Finding::Level::kRepairable, kind, fmt::format(what, std::forward<Args>(args)...));
+  }
   void Set(std::string key, std::string value) { repairs_[std::move(key)] = std::move(value); }
   void Drop(std::string_view key) { repairs_[std::string(key)] = std::nullopt; }
   // Returns the inode with the repairs so far. Changes to it become a repair at the end of the pass.
@@ -221,12 +224,10 @@ class Checker {
   // Dentries that point to a directory whose parent field names a different directory.
   std::vector<std::pair<std::string, meta::Dentry>> deferred_;
   std::optional<InodeId> lost_and_found_;
-  std::vector<Finding> findings_;
-  std::map<std::string, uint64_t> counts_;
-  uint64_t errors_ = 0;
+  FsckReport report_;  // Without the totals that Report computes.
   std::map<std::string, std::optional<std::string>> repairs_;
   std::vector<object::ObjectDetails> leaked_;
-  uint64_t leaked_bytes_ = 0, verified_ = 0, orphans_ = 0, deep_errors_ = 0;
+  uint64_t deep_errors_ = 0;
 };
 
 }  // namespace curvefs::tools

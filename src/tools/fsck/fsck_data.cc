@@ -27,15 +27,13 @@ using Level = Finding::Level;
 void Checker::CheckPins(const ObjectFacts& object) {
   const ObjectId id = object.name.object_id;
   if (object.pins != object.versions) {
-    AddFinding(Level::kRepairable, "snapshot-pins",
-               fmt::format("snapshots have {} extents of object id {}, but its record says {}",
-                           object.versions, id, object.pins));
+    AddRepairable("snapshot-pins", "snapshots have {} extents of object id {}, but its record says {}",
+                  object.versions, id, object.pins);
     const std::string key = meta::PinKey(fs_, object.partition, id);
     object.versions > 0 ? Set(key, meta::EncodePinCount(object.versions)) : Drop(key);
   }
   if (object.uses > 0 || !object.retained || object.versions > 0) return;
-  AddFinding(Level::kRepairable, "snapshot-pins",
-             fmt::format("object id {} is retained, but no snapshot has it", id));
+  AddRepairable("snapshot-pins", "object id {} is retained, but no snapshot has it", id);
   Drop(meta::RetainedKey(fs_, object.partition, id));
   const object::ObjectName& name = object.name;
   Set(meta::FreeKey(fs_, object.partition, id),
@@ -46,14 +44,13 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   const ObjectId object_id = object.name.object_id;
   CheckPins(object);
   if (object.uses > 0 && object.freed) {
-    AddFinding(Level::kRepairable, "freed-in-use",
-               fmt::format("object {} is queued for deletion, but {} uses it", object.name.ToString(),
-                           DescribeInode(object.user)));
+    AddRepairable("freed-in-use", "object {} is queued for deletion, but {} uses it", object.name.ToString(),
+                  DescribeInode(object.user));
     Drop((object.retained ? meta::RetainedKey : meta::FreeKey)(fs_, object.partition, object_id));
   }
   if (object.uses == 0 && object.shared) {
-    AddFinding(Level::kRepairable, "reference-count",
-               fmt::format("object id {} is recorded as a shared pack, but no file uses it", object_id));
+    AddRepairable("reference-count", "object id {} is recorded as a shared pack, but no file uses it",
+                  object_id);
     Drop(meta::SharedKey(fs_, object.partition, object_id));
   }
   // An object with one reference has no record, unless it is a pack.
@@ -61,9 +58,9 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   if (object.uses > 0 && object.shared) expected = {object.uses, object.live};
   if (object.uses > 1 && !object.shared) expected = {object.uses, 0};
   if (object.refs == expected) return;
-  AddFinding(Level::kRepairable, "reference-count",
-             fmt::format("object id {} has {} references ({} live pack bytes), but its record says {} ({})",
-                         object_id, object.uses, expected.live, object.refs.count, object.refs.live));
+  AddRepairable("reference-count",
+                "object id {} has {} references ({} live pack bytes), but its record says {} ({})", object_id,
+                object.uses, expected.live, object.refs.count, object.refs.live);
   std::string key = meta::RefsKey(fs_, object.partition, object_id);
   if (expected.count > 0) {
     Set(std::move(key), meta::EncodeRefs(expected));
@@ -83,9 +80,8 @@ void Checker::CheckLoans() {
       Drop(meta::LoanKey(fs_, *loan.lender, id));
     }
     if (loan.lender || !loan.use) continue;
-    AddFinding(Level::kRepairable, "loan",
-               fmt::format("{} shares object id {}, but partition {} has no record of that",
-                           DescribeInode(loan.counts.user), loan.use->object_id, loan.use->lender));
+    AddRepairable("loan", "{} shares object id {}, but partition {} has no record of that",
+                  DescribeInode(loan.counts.user), loan.use->object_id, loan.use->lender);
     meta::ChunkRecord record = *loan.use;
     record.loan = ObjectId();
     record.lender = PartitionId();
@@ -145,13 +141,13 @@ Status Checker::VerifyObjects() {
   std::atomic<size_t> next{0};
   std::atomic<bool> stop{false};
   Mutex mu;
-  std::vector<Verdict> bad;  // Guarded by `mu`, as are `done` and `verified_`.
+  std::vector<Verdict> bad;  // Guarded by `mu`, as are `done` and `report_.verified`.
   uint64_t done = 0;
   auto work = [&] {
     for (size_t i; !stop && (i = next++) < used.size();) {
       Verdict verdict = VerifyObject(*used[i]);
       MutexLock lock(mu);
-      verified_ += verdict.status.ok() && verdict.deep;
+      report_.verified += verdict.status.ok() && verdict.deep;
       if (!verdict.status.ok() && verdict.kind == nullptr) stop = true;
       if (!verdict.status.ok()) bad.push_back(std::move(verdict));
       ++done;
@@ -177,23 +173,17 @@ Status Checker::VerifyObjects() {
   for (const Verdict& v : bad) {
     const std::string what = v.status.message().empty() ? v.status.ToString() : v.status.message();
     const auto found = affected.find(v.object->name.object_id.value);
-    if (found == affected.end() && (!v.deep || v.object->versions > 0)) {
-      deep_errors_ += v.deep;
-      AddFinding(Level::kLost, v.kind,
-                 fmt::format("object {} of a snapshot or backup{}{}", v.object->name.ToString(),
-                             v.deep ? ": " : " ", what));
-      continue;
-    }
-    if (found == affected.end()) {
+    if (found == affected.end() && v.deep && v.object->versions == 0) {
       AddFinding(Level::kNote, "damaged-unused",
                  fmt::format("object {}: {}; no file uses the damaged part, and repacking will remove it",
                              v.object->name.ToString(), what));
       continue;
     }
+    const std::string users = found == affected.end() ? "a snapshot or backup" : DescribeInode(found->second);
     deep_errors_ += v.deep;
-    AddFinding(Level::kLost, v.kind,
-               fmt::format("object {} of {}{}{}", v.object->name.ToString(), DescribeInode(found->second),
-                           v.deep ? ": " : " ", what));
+    AddFinding(
+        Level::kLost, v.kind,
+        fmt::format("object {} of {}{}{}", v.object->name.ToString(), users, v.deep ? ": " : " ", what));
   }
   return {};
 }
@@ -263,7 +253,7 @@ Status Checker::CheckObjects() {
   }));
   for (object::ObjectDetails& object : leaked_) {
     if (!object.size) object.size = objects_.Size(object.name).value_or(0);
-    leaked_bytes_ += *object.size;
+    report_.leaked_bytes += *object.size;
   }
   if (!leaked_.empty() && !referenced_now_) {
     AddFinding(Level::kNote, "leaked-object",
@@ -294,8 +284,7 @@ void Checker::CheckPartitions() {
       right.next_object_id = std::max(stored.next_object_id, highest_object_id_ + 1);
     auto check = [&](const char* what, uint64_t is, uint64_t should) {
       if (is == should) return;
-      AddFinding(Level::kRepairable, "partition",
-                 fmt::format("partition {}: {} is {}, should be {}", number, what, is, should));
+      AddRepairable("partition", "partition {}: {} is {}, should be {}", number, what, is, should);
       Set(meta::PartitionKey(fs_, PartitionId(number)), meta::EncodePartition(right));
     };
     check("number of inodes", stored.inodes, right.inodes);

@@ -4,7 +4,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
-#include "meta/model/acl.h"
+#include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
 #include "meta/model/well_formed.h"
 #include "tools/fsck/fsck_checker.h"
@@ -35,8 +35,7 @@ Status Checker::ScanAll() {
   // Growing the tables would access their elements in a random order, which is slow once they are on disk.
   size_t inodes = 0, extents = 0;
   RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view key, std::string_view) {
-    const auto kind =
-        key.size() < meta::kKeyHeader ? KeyKind() : static_cast<KeyKind>(key[meta::kKeyHeader - 1]);
+    const KeyKind kind = meta::KindOfKey(key);
     inodes += kind == KeyKind::kInode;
     extents += kind == KeyKind::kChunk;
     return true;
@@ -52,12 +51,12 @@ Status Checker::ScanAll() {
 void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
   meta::ParsedKey key;
   if (!meta::ParseKey(raw_key, &key)) {
-    AddFinding(Level::kRepairable, "key", fmt::format("malformed key (base64 {})", Base64Encode(raw_key)));
+    AddRepairable("key", "malformed key (base64 {})", Base64Encode(raw_key));
     return Drop(raw_key);
   }
   PartitionFacts& partition = partitions_[key.partition.value];
   auto malformed = [&](const char* what) {
-    AddFinding(Level::kRepairable, "value", fmt::format("malformed {} record of inode {}", what, key.inode));
+    AddRepairable("value", "malformed {} record of inode {}", what, key.inode);
     Drop(raw_key);
   };
   switch (key.kind) {
@@ -106,8 +105,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kIntent:
     case KeyKind::kDecision:
     case KeyKind::kMutex:
-      AddFinding(Level::kRepairable, "key",
-                 "unexpected session or transaction record among the file metadata");
+      AddRepairable("key", "unexpected session or transaction record among the file metadata");
       return Drop(raw_key);
     case KeyKind::kQuota:
       if (!meta::DecodeQuota(value)) malformed("quota");

@@ -51,9 +51,8 @@ ExtentSet Checker::CheckObjectSpace(uint64_t volume_size) {
     uint64_t owned = 0;
     for (const VolumeExtent& extent : extents) owned += unowned.Remove(extent);
     if (owned == TotalLength(extents)) continue;
-    AddFinding(
-        Finding::Level::kRepairable, "space-overlap",
-        fmt::format("the freed object {} overlaps another object on the volume", object->name.ToString()));
+    AddRepairable("space-overlap", "the freed object {} overlaps another object on the volume",
+                  object->name.ToString());
     Drop(meta::FreeKey(fs_, object->partition, object->name.object_id));
   }
   return unowned;
@@ -75,10 +74,10 @@ void Checker::CheckSpaceAccounts(ExtentSet unowned, meta::VolumeRecord* totals) 
     }
     const VolumeExtents extents = kept.extents();
     if (extents != record.extents) {
-      AddFinding(Finding::Level::kRepairable, "space-overlap",
-                 fmt::format("{} bytes near offset {} of the volume are recorded as {}, but they are in use",
-                             TotalLength(record.extents) - kept.bytes(), record.extents.front().offset,
-                             is_pool ? "free" : "reserved"));
+      AddRepairable("space-overlap",
+                    "{} bytes near offset {} of the volume are recorded as {}, but they are in use",
+                    TotalLength(record.extents) - kept.bytes(), record.extents.front().offset,
+                    is_pool ? "free" : "reserved");
       const std::string key =
           meta::SpaceKey(fs_, record.account.partition, record.account.owner, record.group);
       kept.empty() ? Drop(key) : Set(key, meta::EncodeSpaceGroup(record.group, extents));
@@ -95,9 +94,8 @@ void Checker::CheckSpaceAccounts(ExtentSet unowned, meta::VolumeRecord* totals) 
   }
   if (unowned.empty()) return;
   const VolumeExtents leaked = unowned.extents();
-  AddFinding(Finding::Level::kRepairable, "space-leak",
-             fmt::format("{} bytes of the volume are neither in use nor free, for example at offset {}",
-                         unowned.bytes(), leaked.front().offset));
+  AddRepairable("space-leak", "{} bytes of the volume are neither in use nor free, for example at offset {}",
+                unowned.bytes(), leaked.front().offset);
   totals->pool_bytes += unowned.bytes();
   std::set<uint64_t> grown;
   meta::ForEachGroupPart(leaked, [&](uint64_t group, VolumeExtent part) {

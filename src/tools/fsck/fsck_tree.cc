@@ -1,5 +1,6 @@
 // Checks of the namespace: dentries, directories, reachability, and the counters that follow from them.
 #include <algorithm>
+#include <set>
 #include <string>
 
 #include "common/base/format.h"
@@ -30,38 +31,29 @@ Status Checker::ScanEntries() {
     if (!meta::ParseKey(raw_key, &key) || repairs_.contains(std::string(raw_key))) return true;
     InodeFacts* owner = Find(key.inode);
     auto ownerless = [&](const char* what) {
-      AddFinding(
-          Level::kRepairable, "no-inode",
-          fmt::format("{} belongs to inode {}, which is missing or has the wrong type", what, key.inode));
+      AddRepairable("no-inode", "{} belongs to inode {}, which is missing or has the wrong type", what,
+                    key.inode);
       Drop(raw_key);
+      return true;  // The scan continues.
     };
     switch (key.kind) {
       case KeyKind::kDentry:
         if (auto dentry = meta::DecodeDentry(value)) ScanEntry(key, raw_key, *dentry, false);
         break;
       case KeyKind::kXattr:
-        if (owner == nullptr) {
-          ownerless("an extended attribute");
-          break;
-        }
+        if (owner == nullptr) return ownerless("an extended attribute");
         owner->has_xattr = true;
         owner->access_acl |= key.name == meta::kAclAccess;
         owner->default_acl |= key.name == meta::kAclDefault;
         break;
       case KeyKind::kOrphan:
-        if (owner == nullptr) {
-          ownerless("an orphan record");
-        } else {
-          owner->orphan = true;
-          ++orphans_;
-        }
+        if (owner == nullptr) return ownerless("an orphan record");
+        owner->orphan = true;
+        ++report_.orphans;
         break;
       case KeyKind::kTombstone:
-        if (owner == nullptr) {
-          ownerless("a tombstone");
-        } else {
-          ++owner->deleted_names;
-        }
+        if (owner == nullptr) return ownerless("a tombstone");
+        ++owner->deleted_names;
         break;
       case KeyKind::kQuota:
         if (!meta::IsOwnerSubject(key.inode) && (owner == nullptr || !owner->is_dir())) ownerless("a quota");
@@ -72,10 +64,9 @@ Status Checker::ScanEntries() {
             meta::DentryKey(fs_, key.parent, meta::NameHash(hash_seed_, key.name), key.name);
         auto dentry = view_.Get(entry, &ignored).ok() ? meta::DecodeDentry(ignored) : Fail(Code::kNotFound);
         if (owner == nullptr || owner->is_dir() || !dentry || dentry->inode != key.inode) {
-          AddFinding(
-              Level::kRepairable, "link-record",
-              fmt::format("inode {} has a link record for {} in directory {}, but no such hard link exists",
-                          key.inode, Printable(key.name), key.parent));
+          AddRepairable("link-record",
+                        "inode {} has a link record for {} in directory {}, but no such hard link exists",
+                        key.inode, Printable(key.name), key.parent);
           Drop(raw_key);
         } else {
           owner->has_links = true;
@@ -84,10 +75,7 @@ Status Checker::ScanEntries() {
       }
       case KeyKind::kChunk: {
         if (owner == nullptr) owner = RecreateInode(key.inode);
-        if (!owner->is_file()) {
-          ownerless("an extent");
-          break;
-        }
+        if (!owner->is_file()) return ownerless("an extent");
         if (auto record = meta::DecodeChunk(key.inode, key.sequence, value)) {
           if (!record->is_zeros()) owner->chunk_bytes += record->len;
           owner->chunk_end = std::max(owner->chunk_end, record->end());
@@ -119,9 +107,8 @@ Status Checker::CheckComplete() const {
 // Preserves the data of a file whose inode record is lost. Extents sort before dentries, so the file also
 // retains its names.
 Checker::InodeFacts* Checker::RecreateInode(InodeId id) {
-  AddFinding(
-      Level::kRepairable, "no-inode",
-      fmt::format("inode {} has data but no inode record; a repair recreates it as a regular file", id));
+  AddRepairable("no-inode", "inode {} has data but no inode record; a repair recreates it as a regular file",
+                id);
   InodeFacts& facts = inodes_[id.value];
   facts.mode = S_IFREG | 0600;
   facts.nlink = 1;
@@ -159,9 +146,8 @@ void Checker::ScanEntry(const meta::ParsedKey& key, std::string_view raw_key, co
     return drop("directory-links", fmt::format("is a second name of directory {}", dentry.inode));
   }
   if (deferred) {
-    AddFinding(
-        Level::kRepairable, "directory-parent",
-        fmt::format("{}: directory {} records inode {} as its parent", where, dentry.inode, child->parent));
+    AddRepairable("directory-parent", "{}: directory {} records inode {} as its parent", where, dentry.inode,
+                  child->parent);
     child->parent = key.inode;
     EditInode(dentry.inode)->parent = key.inode;
   }
@@ -171,8 +157,7 @@ void Checker::ScanEntry(const meta::ParsedKey& key, std::string_view raw_key, co
     Set(meta::DentryKey(fs_, key.inode, hash, key.name),
         meta::EncodeDentry({dentry.inode, child->mode >> 12}));
   } else if (dentry.type != child->mode >> 12) {
-    AddFinding(Level::kRepairable, "entry-type",
-               fmt::format("{}: the file type differs from that of inode {}", where, dentry.inode));
+    AddRepairable("entry-type", "{}: the file type differs from that of inode {}", where, dentry.inode);
     Set(std::string(raw_key), meta::EncodeDentry({dentry.inode, child->mode >> 12}));
   }
   if (!child->is_dir()) CountPrimaryName(key, dentry.inode, child);
@@ -190,9 +175,8 @@ void Checker::CountPrimaryName(const meta::ParsedKey& key, InodeId child_id, Ino
   if (++child->primary_names == 1) {
     child->primary_parent = key.inode;
   } else if (super_) {
-    AddFinding(Level::kRepairable, "link-record",
-               fmt::format("entry {} in inode {} is a hard link to inode {} without a link record",
-                           Printable(key.name), key.inode, child_id));
+    AddRepairable("link-record", "entry {} in inode {} is a hard link to inode {} without a link record",
+                  Printable(key.name), key.inode, child_id);
     Set(link, {});
     child->has_links = true;
   }
@@ -214,11 +198,10 @@ void Checker::CheckPrimaryParent(InodeId id, const InodeFacts& facts) {
     });
   }
   if (primary_parent == facts.parent && facts.primary_names > 0) return;
-  AddFinding(
-      Level::kRepairable, "home",
-      fmt::format("{} has no primary entry in its recorded parent, inode {}; its usage should be charged to "
-                  "inode {}",
-                  DescribeInode(id), facts.parent, primary_parent));
+  AddRepairable("home",
+                "{} has no primary entry in its recorded parent, inode {}; its usage should be charged to "
+                "inode {}",
+                DescribeInode(id), facts.parent, primary_parent);
   EditInode(id)->parent = primary_parent;
 }
 
@@ -229,7 +212,7 @@ void Checker::CheckSuper() {
         "the superblock is missing; restore DIR/meta from a backup, or load a dump with 'curvefs load'");
   InodeFacts* root = Find(kRootInode);
   if (root != nullptr && root->is_dir()) return;
-  AddFinding(Level::kRepairable, "root", "the root directory is missing");
+  AddRepairable("root", "the root directory is missing");
   meta::Inode& inode = edited_inodes_[kRootInode];  // Replaces any existing record.
   inode.id = inode.parent = kRootInode;
   inode.mode = S_IFDIR | 0755;
@@ -264,19 +247,16 @@ void Checker::CheckReachability() {
     if (!facts.is_dir() || facts.names == 0 || Reaches(id)) continue;
     // Walk up to a directory that was seen before, which closes a cycle, or to one without a dentry, which
     // CheckLinks handles.
-    std::map<InodeId, bool> seen;
+    std::set<InodeId> seen;
     InodeId at = id;
-    while (Find(at) != nullptr && Find(at)->names > 0 && !seen[at]) {
-      seen[at] = true;
-      at = Find(at)->named_in;
-    }
+    while (Find(at) != nullptr && Find(at)->names > 0 && seen.insert(at).second) at = Find(at)->named_in;
     InodeFacts* cut = Find(at);
     if (cut == nullptr || cut->names == 0) continue;
     std::string prefix = meta::InodePrefix(fs_, KeyKind::kDentry, cut->named_in);
     (void)view_.Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view key, std::string_view value) {
       auto dentry = meta::DecodeDentry(value);
       if (!dentry || dentry->inode != at) return true;
-      AddFinding(Level::kRepairable, "directory-ring", fmt::format("directory {} is its own ancestor", at));
+      AddRepairable("directory-ring", "directory {} is its own ancestor", at);
       Drop(key);
       return false;
     });
@@ -287,58 +267,51 @@ void Checker::CheckReachability() {
 void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
   const bool named = facts.names > 0 || id == kRootInode;
   if (named && facts.orphan) {
-    AddFinding(Level::kRepairable, "orphan",
-               DescribeInode(id) + " is marked as an orphan but still has a name");
+    AddRepairable("orphan", "{} is marked as an orphan but still has a name", DescribeInode(id));
     Drop(meta::OrphanKey(fs_, id));
   }
   if (facts.tombstones != facts.deleted_names) {
-    AddFinding(Level::kRepairable, "link-count",
-               fmt::format("{} has tombstone count {}, should be {}", DescribeInode(id), facts.tombstones,
-                           facts.deleted_names));
+    AddRepairable("link-count", "{} has tombstone count {}, should be {}", DescribeInode(id),
+                  facts.tombstones, facts.deleted_names);
     EditInode(id)->tombstones = facts.deleted_names;
   }
   if (!named) {
     if (facts.deleted_names > 0 && (facts.flags & meta::kRetired) != 0) return;  // It is in the trash.
     if (facts.orphan) return;                                                    // The next mount purges it.
-    AddFinding(Level::kRepairable, "unreachable",
-               fmt::format("inode {} has no name; a repair moves it to /lost+found", id));
+    AddRepairable("unreachable", "inode {} has no name; a repair moves it to /lost+found", id);
     return MoveToLostAndFound(id, facts);
   }
   const uint32_t links = facts.is_dir() ? 2 + facts.subdirs : facts.names;
   if (facts.nlink != links) {
-    AddFinding(Level::kRepairable, "link-count",
-               fmt::format("{} has link count {}, should be {}", DescribeInode(id), facts.nlink, links));
+    AddRepairable("link-count", "{} has link count {}, should be {}", DescribeInode(id), facts.nlink, links);
     EditInode(id)->nlink = links;
   }
   if (!facts.is_dir()) return;
   if (facts.length != facts.entries) {
-    AddFinding(
-        Level::kRepairable, "entry-count",
-        fmt::format("{} has entry count {}, should be {}", DescribeInode(id), facts.length, facts.entries));
+    AddRepairable("entry-count", "{} has entry count {}, should be {}", DescribeInode(id), facts.length,
+                  facts.entries);
     EditInode(id)->length = facts.entries;
   }
   if (id == kRootInode && facts.parent != kRootInode) {
-    AddFinding(Level::kRepairable, "directory-parent", "the root is not its own parent");
+    AddRepairable("directory-parent", "the root is not its own parent");
     EditInode(id)->parent = kRootInode;
   }
 }
 
 void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
   if (facts.bytes != facts.chunk_bytes) {
-    AddFinding(Level::kRepairable, "byte-count",
-               fmt::format("{} has byte count {}, but its extents hold {} bytes", DescribeInode(id),
-                           facts.bytes, facts.chunk_bytes));
+    AddRepairable("byte-count", "{} has byte count {}, but its extents hold {} bytes", DescribeInode(id),
+                  facts.bytes, facts.chunk_bytes);
     EditInode(id)->bytes = facts.chunk_bytes;
   }
   if (facts.is_file() && facts.chunk_end > facts.length) {
-    AddFinding(Level::kRepairable, "length",
-               fmt::format("{} is {} bytes long, but has data up to offset {}", DescribeInode(id),
-                           facts.length, facts.chunk_end));
+    AddRepairable("length", "{} is {} bytes long, but has data up to offset {}", DescribeInode(id),
+                  facts.length, facts.chunk_end);
     EditInode(id)->length = facts.chunk_end;
   }
   if (S_ISLNK(facts.mode) && (facts.symlink_size == 0 || facts.symlink_size != facts.length)) {
-    AddFinding(Level::kRepairable, "length",
-               DescribeInode(id) + " is a symbolic link whose target is empty or does not match its length");
+    AddRepairable("length", "{} is a symbolic link whose target is empty or does not match its length",
+                  DescribeInode(id));
     EditInode(id)->length = facts.symlink_size;
   }
   uint32_t flags = facts.flags & ~(meta::kHasAccessAcl | meta::kHasDefaultAcl);
@@ -348,8 +321,8 @@ void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
   if (facts.has_links) flags |= meta::kHasLinks;
   if (facts.names > 0) flags &= ~uint32_t{meta::kRetired};
   if (flags != facts.flags) {
-    AddFinding(Level::kRepairable, "flags",
-               DescribeInode(id) + " has flags that do not match its extended attributes or hard links");
+    AddRepairable("flags", "{} has flags that do not match its extended attributes or hard links",
+                  DescribeInode(id));
     EditInode(id)->flags = flags;
   }
 }
@@ -389,7 +362,7 @@ void Checker::MoveToLostAndFound(InodeId id, const InodeFacts& facts) {
 }
 
 std::string Checker::PathOf(InodeId id) const {
-  if (findings_.size() >= FsckReport::kMaxFindings) return "path not looked up";
+  if (report_.findings.size() >= FsckReport::kMaxFindings) return "path not looked up";
   std::string path;
   for (int depth = 0; id != kRootInode; ++depth) {
     auto found = inodes_.find(id.value);

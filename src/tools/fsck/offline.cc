@@ -1,5 +1,7 @@
 #include "tools/fsck/offline.h"
 
+#include "client/fs/objects.h"
+
 namespace curvefs::tools {
 
 Result<std::unique_ptr<OfflineStore>> OfflineStore::Open(Disk& disk, const fs::FsDir& dir, Options options) {
@@ -37,6 +39,19 @@ Status OfflineStore::Finish() {
   RETURN_IF_ERROR(journal_->Sync(journal_->last()));
   ASSIGN_OR_RETURN(Seq saved, store_->Save());
   return journal_->TrimTo(saved);
+}
+
+Result<std::unique_ptr<object::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
+                                                                const fs::Secret& secret) {
+  ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                   fs::OpenObjects(disk, dir, dir.description().url, {},
+                                   write ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
+  if (!opened.writable.ok()) RETURN_IF_ERROR(dir.MarkClean());
+  RETURN_IF_ERROR(opened.writable);
+  ASSIGN_OR_RETURN(fs::DataStack stack,
+                   fs::MakeDataStack(disk, dir, std::move(opened.store), {.secret = secret},
+                                     write ? fs::StackUse::kRepair : fs::StackUse::kCheck));
+  return std::move(stack.objects);
 }
 
 }  // namespace curvefs::tools

@@ -5,6 +5,7 @@
 #include <memory>
 #include <string>
 
+#include "client/fs/data_stack.h"
 #include "client/host/fs_dir.h"
 #include "common/base/disk.h"
 #include "meta/kv/journal.h"
@@ -38,5 +39,9 @@ class OfflineStore {
   kv::JournalRecovery recovery_;
   meta::VersionKeeper versions_;
 };
+
+// Opens the data store of `dir` with its codecs. With `write`, it fails unless `dir` owns the store.
+Result<std::unique_ptr<object::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
+                                                                const fs::Secret& secret);
 
 }  // namespace curvefs::tools

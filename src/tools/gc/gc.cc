@@ -5,8 +5,6 @@
 #include <span>
 #include <utility>
 
-#include "client/fs/data_stack.h"
-#include "client/fs/objects.h"
 #include "common/base/format.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/fsck/fsck_checker.h"
@@ -95,15 +93,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.remove));
   std::unique_ptr<object::ObjectStore> own;
   if (objects == nullptr) {
-    ASSIGN_OR_RETURN(fs::OpenedObjects opened,
-                     fs::OpenObjects(disk, *dir, dir->description().url, {},
-                                     options.remove ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));
-    if (!opened.writable.ok()) RETURN_IF_ERROR(dir->MarkClean());
-    RETURN_IF_ERROR(opened.writable);
-    ASSIGN_OR_RETURN(fs::DataStack stack,
-                     fs::MakeDataStack(disk, *dir, std::move(opened.store), {},
-                                       options.remove ? fs::StackUse::kRepair : fs::StackUse::kCheck));
-    own = std::move(stack.objects);
+    ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.remove, {}));
     objects = own.get();
   }
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = false}));
