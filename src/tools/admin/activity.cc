@@ -12,6 +12,8 @@
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "meta/proto/client_id.h"
+#include "tools/admin/file_systems.h"
+#include "tools/admin/json.h"
 
 namespace curvefs::admin {
 namespace {
@@ -70,18 +72,32 @@ Result<ClusterReport> CollectFromLeader(Cluster& cluster) {
   return report;
 }
 
-template <typename Row, typename Key>
-void RetainBusiest(std::vector<Row>* rows, size_t max_rows, Key load) {
-  std::erase_if(*rows, [&](const Row& row) { return load(row) <= 0; });
-  std::ranges::stable_sort(*rows, std::greater(), load);
-  rows->resize(std::min(rows->size(), max_rows));
+// Returns the `max_rows` keys with the highest load, in descending order, and omits idle ones.
+template <typename Key>
+std::vector<Key> Busiest(const std::map<Key, double>& loads, size_t max_rows) {
+  std::multimap<double, Key, std::greater<>> by_load;
+  for (const auto& [key, load] : loads) by_load.emplace(load, key);
+  std::vector<Key> keys;
+  for (const auto& [load, key] : by_load) {
+    if (load > 0 && keys.size() < max_rows) keys.push_back(key);
+  }
+  return keys;
 }
 
-std::vector<ClusterLoad::Directory> BusiestDirectories(Cluster& cluster, const ClusterReport& report,
-                                                       const std::vector<ClientInfo>& clients,
-                                                       size_t max_rows) {
+// The load of a row is the sum of the fields `first` and `second`.
+Json BusiestRows(const Json& rows, size_t max_rows, const char* first, const char* second) {
+  std::map<uint64_t, double> loads;
+  for (size_t i = 0; i < rows.size(); ++i)
+    loads[i] = rows[i][first].get<double>() + rows[i][second].get<double>();
+  Json busiest = Json::array();
+  for (const uint64_t i : Busiest(loads, max_rows)) busiest.push_back(rows[i]);
+  return busiest;
+}
+
+// Estimates from samples the operations on each directory and on the files directly in it.
+Json BusiestDirectories(Cluster& cluster, const ClusterReport& report, const std::vector<ClientInfo>& clients,
+                        size_t max_rows) {
   constexpr size_t kMaxInodesPerFs = 2'000;
-  using Weighted = std::pair<uint64_t, double>;
   std::map<uint32_t, std::map<uint64_t, double>> sampled;  // Operations per second, by file system and inode.
   for (const ClientInfo& client : clients) {
     for (const uint64_t inode : client.report.sampled_inode_id())
@@ -91,21 +107,16 @@ std::vector<ClusterLoad::Directory> BusiestDirectories(Cluster& cluster, const C
   NamespaceInspector inspector(cluster, report);
   std::map<std::pair<uint32_t, uint64_t>, double> by_directory;
   for (const auto& [fs, weights] : sampled) {
-    std::vector<Weighted> heaviest(weights.begin(), weights.end());
-    RetainBusiest(&heaviest, kMaxInodesPerFs, [](const Weighted& entry) { return entry.second; });
-    std::vector<uint64_t> inodes;
-    for (const Weighted& entry : heaviest) inodes.push_back(entry.first);
+    const std::vector<uint64_t> inodes = Busiest(weights, kMaxInodesPerFs);
     std::map<uint64_t, uint64_t> directory_of = inspector.DirectoriesOf(fs, inodes);
-    for (const auto& [inode, rate] : heaviest) by_directory[{fs, directory_of[inode]}] += rate;
+    for (const uint64_t inode : inodes) by_directory[{fs, directory_of[inode]}] += weights.at(inode);
   }
-  std::vector<std::pair<std::pair<uint32_t, uint64_t>, double>> busiest(by_directory.begin(),
-                                                                        by_directory.end());
-  RetainBusiest(&busiest, max_rows, [](const auto& entry) { return entry.second; });
-  std::vector<ClusterLoad::Directory> directories;
-  for (const auto& [key, rate] : busiest) {
-    const std::string path = key.second == 0 ? "<deleted files>" : inspector.PathOf(key.first, key.second);
-    directories.push_back({report.FindFs(key.first)->fs_name(),
-                           path.empty() ? fmt::format("<inode {}>", key.second) : path, rate});
+  Json directories = Json::array();
+  for (const auto& [fs, dir] : Busiest(by_directory, max_rows)) {
+    const std::string path = dir == 0 ? "<deleted files>" : inspector.PathOf(fs, dir);
+    directories.push_back({{"fs", report.FindFs(fs)->fs_name()},
+                           {"path", path.empty() ? fmt::format("<inode {}>", dir) : path},
+                           {"operations_per_second", by_directory[{fs, dir}]}});
   }
   return directories;
 }
@@ -196,31 +207,32 @@ Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id) {
   }
 }
 
-Result<proto::ListEventsResponse> ListEvents(Cluster& cluster, uint64_t after) {
+Result<Json> ListEvents(Cluster& cluster, uint64_t after) {
   proto::ListEventsRequest request;
   request.set_after(after);
-  return cluster.mds().Call<proto::ListEventsResponse>("MonitorService/ListEvents", request);
+  ASSIGN_OR_RETURN(const auto listed,
+                   cluster.mds().Call<proto::ListEventsResponse>("MonitorService/ListEvents", request));
+  Json events = Json::array();
+  for (const proto::Event& e : listed.event())
+    events.push_back({{"number", e.number()},
+                      {"time", JsonTime({e.time_ns()})},
+                      {"kind", e.kind()},
+                      {"warning", e.warning()},
+                      {"text", e.text()},
+                      {"actor", e.actor()}});
+  return events;
 }
 
 // ---- NamespaceInspector
 
-Result<const proto::ListPartitionResponse*> NamespaceInspector::PartitionsOf(uint32_t fs) {
-  if (!partitions_.contains(fs)) {
-    proto::ListPartitionRequest request;
-    request.set_fs_id(fs);
-    ASSIGN_OR_RETURN(auto listed, cluster_.mds().Call<proto::ListPartitionResponse>(
-                                      "TopologyService/ListPartition", request));
-    partitions_[fs] = std::move(listed);
-  }
-  return &partitions_[fs];
-}
-
 Result<uint32_t> NamespaceInspector::CopysetOf(uint32_t fs, uint64_t inode) {
-  ASSIGN_OR_RETURN(const proto::ListPartitionResponse* listed, PartitionsOf(fs));
-  const auto found = std::ranges::find(listed->partition(), PartitionOf(InodeId(inode)).value,
-                                       &proto::Partition::partition_id);
-  if (found == listed->partition().end())
-    return Fail(Code::kNotFound, fmt::format("inode {} is in no partition", inode));
+  if (!partitions_.contains(fs)) {
+    ASSIGN_OR_RETURN(partitions_[fs], ListPartitions(cluster_, fs));
+  }
+  const auto& all = partitions_[fs].partition();
+  const auto found =
+      std::ranges::find(all, PartitionOf(InodeId(inode)).value, &proto::Partition::partition_id);
+  if (found == all.end()) return Fail(Code::kNotFound, fmt::format("inode {} is in no partition", inode));
   return found->copyset_id();
 }
 
@@ -299,7 +311,7 @@ Result<proto::InspectDirectoryResponse> NamespaceInspector::UsageBelow(uint32_t 
 
 // ---- Load
 
-Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
+Result<Json> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
   ASSIGN_OR_RETURN(const ClusterReport before, CollectFromLeader(cluster));
   ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients_before, ListClients(cluster, before));
   const SteadyTime began = Clock::System().Steady();
@@ -312,15 +324,15 @@ Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_
     return static_cast<double>(now >= earlier ? now - earlier : now) / seconds;
   };
 
-  ClusterLoad load;
+  Json client_rows = Json::array(), copyset_rows = Json::array();
   std::map<std::pair<uint32_t, std::string>, uint64_t> requests_before;
   for (const ClientInfo& client : clients_before)
     requests_before[{client.fs_id, client.id}] = client.requests;
-  for (const ClientInfo& client : clients)
-    load.clients.push_back({client, rate(client.requests, requests_before[{client.fs_id, client.id}])});
-  RetainBusiest(&load.clients, max_rows, [](const ClusterLoad::Client& c) {
-    return c.info.report.operations_per_second() + c.requests_per_second;
-  });
+  for (const ClientInfo& client : clients) {
+    client_rows.push_back(ClientToJson(client));
+    client_rows.back()["requests_per_second"] =
+        rate(client.requests, requests_before[{client.fs_id, client.id}]);
+  }
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
     const proto::CopysetStatus* leader = report.FindLeader(copyset);
     const proto::CopysetStatus* earlier =
@@ -332,14 +344,17 @@ Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_
     const double reads = rate(leader->load().reads(), earlier->load().reads());
     const double mutations = rate(leader->load().mutations(), earlier->load().mutations());
     if (reads + mutations == 0) continue;
-    load.copysets.push_back(
-        {copyset.copyset_id(), fs, report.AddressOf(leader->replica_id()), reads, mutations,
-         rate(leader->load().request_us(), earlier->load().request_us()) / (reads + mutations)});
+    const double busy = rate(leader->load().request_us(), earlier->load().request_us()) / 1e6;
+    copyset_rows.push_back({{"id", copyset.copyset_id()},
+                            {"fs", fs},
+                            {"leader", report.AddressOf(leader->replica_id())},
+                            {"reads_per_second", reads},
+                            {"mutations_per_second", mutations},
+                            {"mean_latency_seconds", busy / (reads + mutations)}});
   }
-  RetainBusiest(&load.copysets, max_rows,
-                [](const ClusterLoad::Copyset& c) { return c.reads_per_second + c.mutations_per_second; });
-  load.directories = BusiestDirectories(cluster, report, clients, max_rows);
-  return load;
+  return Json{{"clients", BusiestRows(client_rows, max_rows, "operations_per_second", "requests_per_second")},
+              {"directories", BusiestDirectories(cluster, report, clients, max_rows)},
+              {"copysets", BusiestRows(copyset_rows, max_rows, "reads_per_second", "mutations_per_second")}};
 }
 
 }  // namespace curvefs::admin

@@ -3,13 +3,15 @@
 
 #include <cstdint>
 #include <map>
-#include <optional>
+#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
 #include "tools/admin/report.h"
 
 namespace curvefs::admin {
+
+using Json = nlohmann::ordered_json;
 
 struct ClientInfo {
   std::string id;  // See meta/proto/client_id.h.
@@ -33,8 +35,8 @@ Result<std::vector<ClientInfo>> ListClients(const Cluster& cluster, const Cluste
 // client.
 Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id);
 
-// Returns the events with a number above `after`, oldest first.
-Result<proto::ListEventsResponse> ListEvents(Cluster& cluster, uint64_t after);
+// Returns the events with a number above `after`, oldest first, as `curvefs events --json` prints them.
+Result<Json> ListEvents(Cluster& cluster, uint64_t after);
 
 // Reads the directory tree of a file system without a token. The results may be slightly outdated. Not
 // thread-safe.
@@ -52,7 +54,6 @@ class NamespaceInspector {
   Result<proto::InspectDirectoryResponse> UsageBelow(uint32_t fs, uint64_t dir);
 
  private:
-  Result<const proto::ListPartitionResponse*> PartitionsOf(uint32_t fs);
   Result<uint32_t> CopysetOf(uint32_t fs, uint64_t inode);
   template <typename Response, typename Request>
   Result<Response> CallLeader(uint32_t fs, uint32_t copyset, client::AdminCall call, Request request);
@@ -63,27 +64,8 @@ class NamespaceInspector {
   std::map<std::pair<uint32_t, uint64_t>, std::string> paths_;
 };
 
-// The load of a cluster. Each list has the busiest entries first, and omits idle ones.
-struct ClusterLoad {
-  struct Client {
-    ClientInfo info;
-    double requests_per_second = 0;
-  };
-  struct Directory {
-    std::string fs, path;
-    double operations_per_second =
-        0;  // On the directory and the files directly in it. An estimate from samples.
-  };
-  struct Copyset {
-    uint32_t id = 0;
-    std::string fs, leader;
-    double reads_per_second = 0, mutations_per_second = 0, mean_latency_us = 0;
-  };
-  std::vector<Client> clients;
-  std::vector<Directory> directories;
-  std::vector<Copyset> copysets;
-};
-// Samples the cluster twice, `interval` apart, and returns at most `max_rows` entries per list.
-Result<ClusterLoad> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows);
+// Samples the cluster twice, `interval` apart, and returns the output of `curvefs top --json`. Each of its
+// lists has the `max_rows` busiest entries, and omits idle ones.
+Result<Json> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows);
 
 }  // namespace curvefs::admin

@@ -255,11 +255,8 @@ void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
   };
   diagnosis->files["status.json"] = dump(StatusToJson(*report, health));
   diagnosis->files["copysets.json"] = dump(CopysetsToJson(*report));
-  if (const auto events = report->mds_leader().empty() ? Fail(Code::kNotLeader) : ListEvents(*cluster, 0)) {
-    Json list = Json::array();
-    for (const proto::Event& event : events->event()) list.push_back(EventToJson(event));
-    diagnosis->files["events.json"] = dump(list);
-  }
+  if (const auto events = report->mds_leader().empty() ? Fail(Code::kNotLeader) : ListEvents(*cluster, 0))
+    diagnosis->files["events.json"] = dump(*events);
 }
 
 // Replaces what follows each `marker`, up to the first of the characters in `ends`.

@@ -183,10 +183,4 @@ Json ClientToJson(const ClientInfo& c) {
           {"store_error", c.report.store_error()}};
 }
 
-Json EventToJson(const proto::Event& e) {
-  return {{"number", e.number()}, {"time", JsonTime({e.time_ns()})},
-          {"kind", e.kind()},     {"warning", e.warning()},
-          {"text", e.text()},     {"actor", e.actor()}};
-}
-
 }  // namespace curvefs::admin

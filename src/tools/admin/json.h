@@ -1,14 +1,10 @@
 // The JSON forms that the commands and the web console share.
 #pragma once
 
-#include <nlohmann/json.hpp>
-
 #include "tools/admin/activity.h"
 #include "tools/admin/health.h"
 
 namespace curvefs::admin {
-
-using Json = nlohmann::ordered_json;
 
 // The output of `curvefs status --json`.
 Json StatusToJson(const ClusterReport& report, const Health& health);
@@ -17,7 +13,6 @@ Json ChecksToJson(const std::vector<HealthCheck>& checks);
 Json CopysetsToJson(const ClusterReport& report);
 Json OperatorsToJson(const proto::GetOperatorsResponse& operators);
 Json ClientToJson(const ClientInfo& client);
-Json EventToJson(const proto::Event& event);
 
 // Returns "ready", "creating", "incomplete", "deleting" or "data left".
 const char* FsStateName(const proto::FsInfo& fs);

@@ -41,66 +41,35 @@ struct ConsoleArgs : MdsArgs {
   bool https = false;
 };
 
-std::string ClientLocation(const admin::ClientInfo& client) {
-  return client.host.empty() ? client.path : client.host + ":" + client.path;
+std::string ClientLocation(const Json& client) {
+  return (client["host"] == "" ? "" : FieldText(client, "host") + ":") + FieldText(client, "path");
 }
 
-Json LoadToJson(const admin::ClusterLoad& load) {
-  Json json{{"clients", Json::array()}, {"directories", Json::array()}, {"copysets", Json::array()}};
-  for (const auto& client : load.clients) {
-    json["clients"].push_back(admin::ClientToJson(client.info));
-    json["clients"].back()["requests_per_second"] = client.requests_per_second;
-  }
-  for (const auto& d : load.directories)
-    json["directories"].push_back(
-        {{"fs", d.fs}, {"path", d.path}, {"operations_per_second", d.operations_per_second}});
-  for (const auto& c : load.copysets) {
-    json["copysets"].push_back({{"id", c.id},
-                                {"fs", c.fs},
-                                {"leader", c.leader},
-                                {"reads_per_second", c.reads_per_second},
-                                {"mutations_per_second", c.mutations_per_second},
-                                {"mean_latency_seconds", c.mean_latency_us / 1e6}});
-  }
-  return json;
-}
-
-std::string LoadToText(const admin::ClusterLoad& load) {
-  constexpr auto kRight = Table::kRight;
-  const auto latency = [](double us) { return FormatDuration(Duration(static_cast<int64_t>(us * 1000))); };
-  Table clients({{"CLIENT"},
-                 {"FS"},
-                 {"OPS/S", kRight},
-                 {"READ", kRight},
-                 {"WRITE", kRight},
-                 {"LATENCY", kRight},
-                 {"REQUESTS/S", kRight},
-                 {"MOUNT"}});
-  for (const auto& [c, requests] : load.clients) {
-    clients.AddRow(c.id, c.fs, RoundedRate(c.report.operations_per_second()),
-                   ByteRate(c.report.read_bytes_per_second()), ByteRate(c.report.written_bytes_per_second()),
-                   latency(c.report.mean_latency_us()), RoundedRate(requests), ClientLocation(c));
-  }
-  Table directories({{"OPS/S", kRight}, {"FS"}, {"DIRECTORY"}});
-  for (const auto& d : load.directories)
-    directories.AddRow(RoundedRate(d.operations_per_second), d.fs, d.path);
-  Table copysets({{"COPYSET", kRight},
-                  {"FS"},
-                  {"READS/S", kRight},
-                  {"MUTATIONS/S", kRight},
-                  {"LATENCY", kRight},
-                  {"LEADER"}});
-  for (const auto& c : load.copysets)
-    copysets.AddRow(c.id, c.fs, RoundedRate(c.reads_per_second), RoundedRate(c.mutations_per_second),
-                    latency(c.mean_latency_us), c.leader);
-  return fmt::format("{}\n{}\n{}", clients.ToString(), directories.ToString(), copysets.ToString());
+std::string LoadToText(const Json& load) {
+  return fmt::format("{}\n{}\n{}",
+                     FormatRows(load["clients"], {{"CLIENT", "id"},
+                                                  {"FS", "fs"},
+                                                  {"OPS/S", "operations_per_second"},
+                                                  {"READ", "read_bytes_per_second"},
+                                                  {"WRITE", "written_bytes_per_second"},
+                                                  {"LATENCY", "mean_latency_seconds"},
+                                                  {"REQUESTS/S", "requests_per_second"},
+                                                  {"MOUNT", ClientLocation}}),
+                     FormatRows(load["directories"],
+                                {{"OPS/S", "operations_per_second"}, {"FS", "fs"}, {"DIRECTORY", "path"}}),
+                     FormatRows(load["copysets"], {{"COPYSET", "id"},
+                                                   {"FS", "fs"},
+                                                   {"READS/S", "reads_per_second"},
+                                                   {"MUTATIONS/S", "mutations_per_second"},
+                                                   {"LATENCY", "mean_latency_seconds"},
+                                                   {"LEADER", "leader"}}));
 }
 
 Status RunTop(admin::Cluster& cluster, const TopArgs& args) {
   RETURN_IF_ERROR(CheckInterval(args.interval));
   for (uint64_t shown = 0; args.count == 0 || shown < args.count; ++shown) {
-    ASSIGN_OR_RETURN(const admin::ClusterLoad load, admin::MeasureLoad(cluster, args.interval, args.rows));
-    args.json ? PrintJsonLine(LoadToJson(load)) : PrintScreen(LoadToText(load));
+    ASSIGN_OR_RETURN(const Json load, admin::MeasureLoad(cluster, args.interval, args.rows));
+    args.json ? PrintJsonLine(load) : PrintScreen(LoadToText(load));
     if (std::fflush(stdout) != 0) break;
   }
   return {};
@@ -112,36 +81,37 @@ Status RunClientList(admin::Cluster& cluster, const ClientArgs& args) {
   if (!args.fs.empty() && std::ranges::count(report.file_systems.fs(), args.fs, &proto::FsInfo::fs_name) == 0)
     return {Code::kNotFound, fmt::format("file system '{}' does not exist; see 'curvefs fs list'", args.fs)};
   ASSIGN_OR_RETURN(const std::vector<admin::ClientInfo> clients, admin::ListClients(cluster, report));
-  constexpr auto kRight = Table::kRight;
-  Json json = Json::array();
-  Table table({{"ID"},
-               {"FS"},
-               {"ADDRESS"},
-               {"VERSION"},
-               {"PID", kRight},
-               {"OPEN", kRight},
-               {"LOCKS", kRight},
-               {"DELEGATIONS", kRight},
-               {"SILENT", kRight},
-               {"MOUNT"}});
-  for (const admin::ClientInfo& c : clients) {
-    if (!args.fs.empty() && c.fs != args.fs) continue;
-    json.push_back(admin::ClientToJson(c));
-    table.AddRow(c.id, c.fs, c.address.empty() ? "-" : c.address,
-                 c.report.version().empty() ? "-" : c.report.version(),
-                 c.pid == 0 ? "-" : std::to_string(c.pid), c.open_files, c.locks, c.delegations,
-                 FormatDuration(std::chrono::milliseconds(c.silent_ms)), ClientLocation(c));
+  Json rows = Json::array();
+  for (const admin::ClientInfo& client : clients) {
+    if (args.fs.empty() || client.fs == args.fs) rows.push_back(admin::ClientToJson(client));
   }
-  args.json ? PrintJson(json) : table.Print();
+  PrintRows(args.json, rows,
+            {{"ID", "id"},
+             {"FS", "fs"},
+             {"ADDRESS", "address"},
+             {"VERSION", "version"},
+             {"PID", "pid"},
+             {"OPEN", "open_files"},
+             {"LOCKS", "locks"},
+             {"DELEGATIONS", "delegations"},
+             {"SILENT", "silent_seconds"},
+             {"MOUNT", ClientLocation}});
   return {};
 }
 
 Status RunClientEvict(admin::Cluster& cluster, const ClientArgs& args) {
   ASSIGN_OR_RETURN(const admin::ClientInfo client, admin::EvictClient(cluster, args.id));
-  PrintResult(args.json, {{"evicted", admin::ClientToJson(client)}},
-              fmt::format("evicted {} ({}); released {} and {}", client.id, ClientLocation(client),
+  const Json row = admin::ClientToJson(client);
+  PrintResult(args.json, {{"evicted", row}},
+              fmt::format("evicted {} ({}); released {} and {}", client.id, ClientLocation(row),
                           CountOf(client.locks, "lock"), CountOf(client.delegations, "delegation")));
   return {};
+}
+
+void PrintEvent(const Json& e) {
+  Print("{} {} {:10}  {}{}\n", FieldText(e, "time"), e["warning"].get<bool>() ? '!' : ' ',
+        FieldText(e, "kind"), FieldText(e, "text"),
+        e["actor"] == "" ? "" : " (by " + FieldText(e, "actor") + ")");
 }
 
 Status RunEvents(admin::Cluster& cluster, const EventsArgs& args) {
@@ -150,24 +120,18 @@ Status RunEvents(admin::Cluster& cluster, const EventsArgs& args) {
     if (!listed && after != 0 && listed.error().code() == Code::kUnavailable)
       continue;  // Wait for a new leader.
     if (!listed) return listed.error();
-    std::vector<proto::Event> events;
-    std::ranges::copy_if(listed->event(), std::back_inserter(events),
-                         [&](const proto::Event& e) { return args.kind.empty() || e.kind() == args.kind; });
+    Json events = Json::array();
+    for (const Json& event : *listed) {
+      if (args.kind.empty() || event["kind"] == args.kind) events.push_back(event);
+    }
     if (after == 0 && args.last != 0 && events.size() > args.last)
       events.erase(events.begin(), events.end() - static_cast<ptrdiff_t>(args.last));
-    if (!listed->event().empty()) after = listed->event().rbegin()->number();
-    Json json = Json::array();
-    for (const proto::Event& e : events) {
-      if (!args.json) {
-        Print("{} {} {:10}  {}{}\n", FormatTime({e.time_ns()}), e.warning() ? '!' : ' ', e.kind(), e.text(),
-              e.actor().empty() ? "" : " (by " + e.actor() + ")");
-      } else if (args.follow) {
-        PrintJsonLine(admin::EventToJson(e));
-      } else {
-        json.push_back(admin::EventToJson(e));
-      }
+    if (!listed->empty()) after = listed->back()["number"].get<uint64_t>();
+    if (args.json && !args.follow) {
+      PrintJson(events);
+    } else {
+      for (const Json& event : events) args.json ? PrintJsonLine(event) : PrintEvent(event);
     }
-    if (args.json && !args.follow) PrintJson(json);
     if (!args.follow || std::fflush(stdout) != 0) return {};
   }
 }

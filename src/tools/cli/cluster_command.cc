@@ -130,25 +130,20 @@ Result<int> RunClusterUp(const DevClusterArgs& args) {
 }
 
 Result<int> RunClusterStatus(const DevClusterArgs& args) {
-  ASSIGN_OR_RETURN(const devcluster::ClusterStatus status, devcluster::GetClusterStatus(args.dir));
-  Json rows = Json::array();
-  Table table(
-      {{"NAME"}, {"STATE"}, {"PID", Table::kRight}, {"RESTARTS", Table::kRight}, {"ADDRESS"}, {"ROLE"}});
-  for (const devcluster::ProcessStatus& p : status.processes) {
-    rows.push_back({{"name", p.name},
-                    {"state", p.state},
-                    {"pid", p.pid},
-                    {"restarts", p.restarts},
-                    {"address", p.address},
-                    {"leads", p.is_mds_leader},
-                    {"log", p.log}});
-    table.AddRow(p.name, p.state, p.pid, p.restarts, p.address, p.is_mds_leader ? "leader" : "");
-  }
-  const std::string mds = devcluster::MdsList(status.plan);
-  PrintResult(
-      args.json, {{"dir", args.dir}, {"mds", mds}, {"processes", std::move(rows)}},
-      fmt::format("{}\nlogs:    {}/log\nhealth:  curvefs status --mds {}", table.ToString(), args.dir, mds));
-  const bool ready = std::ranges::all_of(status.processes, [](const auto& p) { return p.state == "ready"; });
+  ASSIGN_OR_RETURN(const Json status, devcluster::GetClusterStatus(args.dir));
+  const Json& rows = status["processes"];
+  const auto role = [](const Json& row) { return std::string(row["leads"].get<bool>() ? "leader" : ""); };
+  const std::string table = FormatRows(rows, {{"NAME", "name"},
+                                              {"STATE", "state"},
+                                              {"PID", "pid"},
+                                              {"RESTARTS", "restarts"},
+                                              {"ADDRESS", "address"},
+                                              {"ROLE", role}});
+  PrintResult(args.json, status,
+              fmt::format("{}\nlogs:    {}/log\nhealth:  curvefs status --mds {}", table, args.dir,
+                          FieldText(status, "mds")));
+  const bool ready =
+      std::all_of(rows.begin(), rows.end(), [](const Json& row) { return row["state"] == "ready"; });
   return ready ? kExitOk : kExitDegraded;
 }
 

@@ -249,11 +249,6 @@ Status RunPartitionList(admin::Cluster& cluster, const MdsArgs& args) {
   ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), args.fs));
   ASSIGN_OR_RETURN(const auto all, admin::ListPartitions(cluster, fs.fs_id()));
   Json json = Json::array();
-  Table table({{"PARTITION", Table::kRight},
-               {"COPYSET", Table::kRight},
-               {"STATE"},
-               {"FIRST INODE", Table::kRight},
-               {"LAST INODE", Table::kRight}});
   for (const auto& p : all.partition()) {
     const char* state = p.state() == proto::PARTITION_READ_WRITE  ? "read-write"
                         : p.state() == proto::PARTITION_READ_ONLY ? "read-only"
@@ -263,9 +258,13 @@ Status RunPartitionList(admin::Cluster& cluster, const MdsArgs& args) {
                     {"first_inode", p.start()},
                     {"last_inode", p.end()},
                     {"state", state}});
-    table.AddRow(p.partition_id(), p.copyset_id(), state, p.start(), p.end());
   }
-  args.json ? PrintJson(json) : table.Print();
+  PrintRows(args.json, json,
+            {{"PARTITION", "partition"},
+             {"COPYSET", "copyset"},
+             {"STATE", "state"},
+             {"FIRST INODE", "first_inode"},
+             {"LAST INODE", "last_inode"}});
   return {};
 }
 

@@ -98,19 +98,13 @@ void PrintStatsLine(const Json& s, bool with_heading) {
     Print(kFormat, "time", "ops/s", "latency", "read/s", "write/s", "meta/s", "cache", "store/s", "get/s",
           "put/s", "errors", "unstored", "deleg", "cpu", "memory");
   }
-  const auto number = [&](const char* name) { return RoundedRate(s[name].get<double>()); };
-  const auto percent = [&](const char* name) {
-    return s[name].is_null() ? "-" : fmt::format("{:.0f}%", 100 * s[name].get<double>());
-  };
+  const auto text = [&](const char* name) { return FieldText(s, name); };
   const auto size = [&](const char* name) { return config::RoundedSize(s[name].get<uint64_t>()); };
-  const Json& latency = s["mean_latency_seconds"];
-  Print(kFormat, FormatTime(Clock::System().Wall()), number("operations_per_second"),
-        latency.is_null() ? "-" : FormatDuration(std::chrono::duration<double>(latency.get<double>())),
-        size("read_bytes_per_second"), size("written_bytes_per_second"),
-        number("metadata_requests_per_second"), percent("cache_hit_ratio"),
-        number("store_requests_per_second"), size("store_get_bytes_per_second"),
-        size("store_put_bytes_per_second"), number("errors"), size("unstored_bytes"), number("delegations"),
-        percent("cpu_ratio"), size("memory_bytes"));
+  Print(kFormat, text("time"), text("operations_per_second"), text("mean_latency_seconds"),
+        size("read_bytes_per_second"), size("written_bytes_per_second"), text("metadata_requests_per_second"),
+        text("cache_hit_ratio"), text("store_requests_per_second"), size("store_get_bytes_per_second"),
+        size("store_put_bytes_per_second"), text("errors"), text("unstored_bytes"), text("delegations"),
+        text("cpu_ratio"), text("memory_bytes"));
 }
 
 Status RunStats(const LiveArgs& args) {
@@ -375,24 +369,21 @@ Status RunBench(const LiveArgs& args) {
   ASSIGN_OR_RETURN(const std::vector<tools::BenchRow> rows, tools::RunBenchmark(args.path, options));
   progress.reset();
   Json json = Json::array();
-  Table table({{"WORKLOAD"},
-               {"OPS/S", Table::kRight},
-               {"THROUGHPUT", Table::kRight},
-               {"TIME/OP", Table::kRight},
-               {"COUNT", Table::kRight}});
   for (const tools::BenchRow& row : rows) {
-    const double seconds = std::chrono::duration<double>(row.elapsed).count();
-    const double operations = static_cast<double>(row.operations) / seconds,
-                 bytes = static_cast<double>(row.bytes) / seconds;
+    const double seconds = InSeconds(row.elapsed), operations = static_cast<double>(row.operations);
     json.push_back({{"name", row.name},
                     {"operations", row.operations},
                     {"elapsed_seconds", seconds},
-                    {"operations_per_second", operations},
-                    {"bytes_per_second", bytes}});
-    table.AddRow(row.name, RoundedRate(operations), row.bytes > 0 ? ByteRate(bytes) : "",
-                 FormatDuration(row.elapsed * options.threads / row.operations), row.operations);
+                    {"mean_latency_seconds", seconds * options.threads / operations},
+                    {"operations_per_second", operations / seconds},
+                    {"bytes_per_second", static_cast<double>(row.bytes) / seconds}});
   }
-  args.json ? PrintJson(json) : table.Print();
+  PrintRows(args.json, json,
+            {{"WORKLOAD", "name"},
+             {"OPS/S", "operations_per_second"},
+             {"THROUGHPUT", "bytes_per_second"},
+             {"TIME/OP", "mean_latency_seconds"},
+             {"COUNT", "operations"}});
   return {};
 }
 

@@ -3,8 +3,6 @@
 #include <memory>
 
 #include "client/control/control_client.h"
-#include "client/fs/cluster_data.h"
-#include "common/config/values.h"
 #include "tools/admin/doctor.h"
 #include "tools/admin/json.h"
 #include "tools/admin/topology.h"
@@ -50,17 +48,15 @@ void PrintChecks(const std::vector<admin::HealthCheck>& checks, size_t max_findi
   }
 }
 
-void PrintHealth(const admin::ClusterReport& report, const admin::Health& health) {
+void PrintHealth(const admin::Health& health, const Json& file_systems) {
   Print("{}\n", admin::LevelName(health.level));
   PrintChecks(health.checks);
-  if (report.file_systems.fs().empty()) return;
-  Table table({{"FILE SYSTEM"}, {"STATE"}, {"USED", Table::kRight}, {"MOUNTS", Table::kRight}, {"DATA"}});
-  for (const auto& fs : report.file_systems.fs()) {
-    const auto usage = report.UsageOf(fs.fs_id());
-    table.AddRow(fs.fs_name(), admin::FsStateName(fs), usage ? config::RoundedSize(usage->bytes()) : "?",
-                 fs.mount_num(), fs::DataStoreText(fs));
-  }
-  Print("\n{}", table.ToString());
+  if (file_systems.empty()) return;
+  Print("\n{}", FormatRows(file_systems, {{"FILE SYSTEM", "name"},
+                                          {"STATE", "state"},
+                                          {"USED", "used_bytes"},
+                                          {"MOUNTS", "mounts"},
+                                          {"DATA", "data"}}));
 }
 
 void PrintOperators(const proto::GetOperatorsResponse& r) {
@@ -112,7 +108,8 @@ Result<int> RunStatus(const StatusArgs& args) {
   const admin::Health health =
       admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector));
   progress.reset();
-  args.json ? PrintJson(admin::StatusToJson(report, health)) : PrintHealth(report, health);
+  const Json json = admin::StatusToJson(report, health);
+  args.json ? PrintJson(json) : PrintHealth(health, json["file_systems"]);
   return health.level == admin::Health::kHealthy    ? kExitOk
          : health.level == admin::Health::kDegraded ? kExitDegraded
                                                     : kExitErrorsLeft;

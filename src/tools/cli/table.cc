@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "common/config/text.h"
-#include "tools/cli/output.h"
+#include "common/config/values.h"
 
 namespace curvefs::cli {
 
@@ -33,6 +33,39 @@ std::string Table::ToString() const {
 
 void Table::Print() const {
   cli::Print("{}", ToString());
+}
+
+std::string FieldText(const Json& object, const std::string& name) {
+  const Json& value = object.at(name);
+  if (value.is_null() || value == "") return "-";
+  if (name == "time") return value.get<std::string>().substr(0, 19) + "Z";  // Omits the fraction.
+  if (value.is_string()) return value.get<std::string>();
+  if (name.ends_with("bytes")) return config::RoundedSize(value.get<uint64_t>());
+  if (name.ends_with("_seconds")) return FormatDuration(std::chrono::duration<double>(value.get<double>()));
+  if (name.ends_with("bytes_per_second")) return ByteRate(value.get<double>());
+  if (name.ends_with("_ratio")) return fmt::format("{:.0f}%", 100 * value.get<double>());
+  return value.is_number_float() ? RoundedRate(value.get<double>()) : value.dump();
+}
+
+std::string FormatRows(const Json& rows, std::initializer_list<JsonColumn> columns) {
+  std::vector<Table::Column> headings;
+  for (const JsonColumn& column : columns) {
+    const bool numeric =
+        column.field != nullptr && !rows.empty() && !rows.front().at(column.field).is_string();
+    headings.push_back({column.heading, numeric ? Table::kRight : Table::kLeft});
+  }
+  Table table(std::move(headings));
+  for (const Json& row : rows) {
+    std::vector<std::string> cells;
+    for (const JsonColumn& column : columns)
+      cells.push_back(column.field != nullptr ? FieldText(row, column.field) : column.text(row));
+    table.AddCells(std::move(cells));
+  }
+  return table.ToString();
+}
+
+void PrintRows(bool json, const Json& rows, std::initializer_list<JsonColumn> columns) {
+  json ? PrintJson(rows) : Print("{}", FormatRows(rows, columns));
 }
 
 }  // namespace curvefs::cli

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/base/format.h"
+#include "tools/cli/output.h"
 
 namespace curvefs::cli {
 
@@ -33,8 +33,11 @@ class Table {
   // Takes one cell per column, of any type that fmt can format.
   template <typename... Cells>
   void AddRow(const Cells&... cells) {
-    CURVEFS_CHECK(sizeof...(cells) == columns_.size());
-    rows_.push_back(std::vector<std::string>{fmt::format("{}", cells)...});
+    AddCells(std::vector<std::string>{fmt::format("{}", cells)...});
+  }
+  void AddCells(std::vector<std::string> cells) {
+    CURVEFS_CHECK(cells.size() == columns_.size());
+    rows_.push_back(std::move(cells));
   }
 
   // Every line ends with a newline and has no trailing spaces.
@@ -46,5 +49,24 @@ class Table {
   size_t indent_;
   std::vector<std::vector<std::string>> rows_;
 };
+
+// Returns the text form of a field of a command's JSON output. The end of the name gives the unit: "bytes",
+// "_seconds", "_per_second" or "_ratio". A null or empty value becomes "-". The field must exist.
+std::string FieldText(const Json& object, const std::string& name);
+
+// A column that shows a field, or else the result of `text`. Numeric fields are aligned to the right.
+struct JsonColumn {
+  JsonColumn(const char* title, const char* name) : heading(title), field(name) {}
+  JsonColumn(const char* title, std::string (*format)(const Json& row)) : heading(title), text(format) {}
+
+  const char* heading;
+  const char* field = nullptr;
+  std::string (*text)(const Json& row) = nullptr;
+};
+
+// Returns an array of objects as a table.
+std::string FormatRows(const Json& rows, std::initializer_list<JsonColumn> columns);
+// Prints `rows` as they are if `json` is set, and otherwise as a table.
+void PrintRows(bool json, const Json& rows, std::initializer_list<JsonColumn> columns);
 
 }  // namespace curvefs::cli

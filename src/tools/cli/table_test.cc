@@ -26,6 +26,15 @@ TEST(Table, PropertiesAreIndentedAndHaveNoHeadings) {
   EXPECT_EQ(table.ToString(), "  name      home\n  capacity  10\n");
 }
 
+TEST(Table, FormatsJsonFieldsByTheirUnit) {
+  const Json rows = Json::parse(R"([{"name": "a", "used_bytes": 1536, "age_seconds": 0.25},
+                                    {"name": "", "used_bytes": null, "age_seconds": 90}])");
+  EXPECT_EQ(FormatRows(rows, {{"NAME", "name"}, {"USED", "used_bytes"}, {"AGE", "age_seconds"}}),
+            "NAME    USED    AGE\n"
+            "a     1.5KiB  250ms\n"
+            "-          -   1.5m\n");
+}
+
 TEST(Table, MeasuresCodePointsInsteadOfBytes) {
   Table table = Table::Properties();
   table.AddRow("äö", 1);

@@ -1,6 +1,5 @@
 #include <memory>
 
-#include "common/config/values.h"
 #include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
@@ -70,15 +69,6 @@ const char* MetaserverHealthName(const proto::MetaserverState& m) {
 
 void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
   Json json = Json::array();
-  Table table({{"ID", Table::kRight},
-               {"ADDRESS"},
-               {"ZONE"},
-               {"HEALTH"},
-               {"HEARTBEAT", Table::kRight},
-               {"REPLICAS", Table::kRight},
-               {"LEADERS", Table::kRight},
-               {"CLIENTS", Table::kRight},
-               {"DISK FREE"}});
   for (const auto& m : all.metaserver()) {
     const proto::Metaserver& record = m.metaserver();
     json.push_back({{"id", record.metaserver_id()},
@@ -94,17 +84,22 @@ void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
                     {"sessions", m.sessions()},
                     {"replicas", m.replicas()},
                     {"leaders", m.leaders()}});
-    table.AddRow(record.metaserver_id(), record.address(), m.zone(),
-                 fmt::format("{}{}", MetaserverHealthName(m), record.retired() ? ",retired" : ""),
-                 m.health() == proto::METASERVER_UNKNOWN
-                     ? "-"
-                     : FormatDuration(std::chrono::milliseconds(m.silent_ms())) + " ago",
-                 m.replicas(), m.leaders(), m.sessions(),
-                 m.disk_bytes() == 0 ? "-"
-                                     : fmt::format("{} of {}", config::RoundedSize(m.disk_free_bytes()),
-                                                   config::RoundedSize(m.disk_bytes())));
+    if (m.health() == proto::METASERVER_UNKNOWN) json.back()["silent_seconds"] = nullptr;
   }
-  as_json ? PrintJson(json) : table.Print();
+  const auto health = [](const Json& m) {
+    return FieldText(m, "health") + (m["retired"].get<bool>() ? ",retired" : "");
+  };
+  PrintRows(as_json, json,
+            {{"ID", "id"},
+             {"ADDRESS", "address"},
+             {"ZONE", "zone"},
+             {"HEALTH", health},
+             {"SILENT", "silent_seconds"},
+             {"REPLICAS", "replicas"},
+             {"LEADERS", "leaders"},
+             {"CLIENTS", "sessions"},
+             {"DISK", "disk_bytes"},
+             {"FREE", "disk_free_bytes"}});
 }
 
 Status RunTopologyList(admin::Cluster& cluster, const TopologyArgs& args) {

@@ -124,12 +124,7 @@ Result<Json> Console::ServeApi(const net::HttpRequest& request) {
     ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());
     return sample->json;
   }
-  if (route == "GET /api/events") {
-    ASSIGN_OR_RETURN(const auto events, admin::ListEvents(cluster_, 0));
-    Json json = Json::array();
-    for (const proto::Event& event : events.event()) json.push_back(admin::EventToJson(event));
-    return json;
-  }
+  if (route == "GET /api/events") return admin::ListEvents(cluster_, 0);
   if (route == "GET /api/directory" || route == "GET /api/quotas") {
     ASSIGN_OR_RETURN(const uint64_t fs, NumberParameter(request, "fs"));
     ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());

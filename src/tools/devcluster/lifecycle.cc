@@ -272,30 +272,30 @@ Status StartProcess(const std::string& dir, const std::string& name) {
   return {};
 }
 
-Result<ClusterStatus> GetClusterStatus(const std::string& dir) {
-  ClusterStatus status;
-  ASSIGN_OR_RETURN(status.plan, LoadPlan(dir));
+Result<nlohmann::ordered_json> GetClusterStatus(const std::string& dir) {
+  ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
   ASSIGN_OR_RETURN(const auto states, SupervisorStatus(dir));
-  ASSIGN_OR_RETURN(const auto servers, client::ParseMdsList(MdsList(status.plan)));
-  ASSIGN_OR_RETURN(auto mds, client::MdsClient::Create({.servers = servers,
-                                                        .tls = ClientTlsFiles(status.plan, dir),
-                                                        .attempt_limit = kProbeTimeout}));
+  ASSIGN_OR_RETURN(const auto servers, client::ParseMdsList(MdsList(plan)));
+  ASSIGN_OR_RETURN(
+      auto mds, client::MdsClient::Create(
+                    {.servers = servers, .tls = ClientTlsFiles(plan, dir), .attempt_limit = kProbeTimeout}));
   const auto seen = mds->Probe();
-  for (const ProcessPlan& process : PlanProcesses(status.plan, dir, "")) {
+  auto rows = nlohmann::ordered_json::array();
+  for (const ProcessPlan& process : PlanProcesses(plan, dir, "")) {
     const auto found = std::ranges::find(states, process.name, &ProcessState::name);
     if (found == states.end()) continue;
     std::string state = found->state;
-    if (state == "running") state = IsReady(dir, status.plan, process) ? "ready" : "starting";
+    if (state == "running") state = IsReady(dir, plan, process) ? "ready" : "starting";
     const auto as_mds = std::ranges::find(seen, process.address, &client::MdsProbe::address);
-    status.processes.push_back({.name = process.name,
-                                .address = process.address,
-                                .log = process.log,
-                                .state = std::move(state),
-                                .pid = found->pid,
-                                .restarts = found->restarts,
-                                .is_mds_leader = as_mds != seen.end() && as_mds->leads});
+    rows.push_back({{"name", process.name},
+                    {"state", state},
+                    {"pid", found->pid},
+                    {"restarts", found->restarts},
+                    {"address", process.address},
+                    {"leads", as_mds != seen.end() && as_mds->leads},
+                    {"log", process.log}});
   }
-  return status;
+  return nlohmann::ordered_json{{"dir", dir}, {"mds", MdsList(plan)}, {"processes", std::move(rows)}};
 }
 
 }  // namespace curvefs::devcluster

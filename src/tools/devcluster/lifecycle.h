@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstddef>
-#include <cstdint>
+#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
@@ -43,18 +43,8 @@ Status StopCluster(const std::string& dir, bool force);
 // Starts a process that SupervisorKill has killed, and waits up to a minute until it is ready.
 Status StartProcess(const std::string& dir, const std::string& name);
 
-struct ProcessStatus {
-  std::string name, address, log;
-  std::string state;  // As in ProcessState, but "ready" or "starting" instead of "running".
-  int64_t pid = 0;
-  uint64_t restarts = 0;
-  bool is_mds_leader = false;
-};
-struct ClusterStatus {
-  ClusterPlan plan;
-  std::vector<ProcessStatus> processes;
-};
-// Returns kNotFound if the cluster is not running.
-Result<ClusterStatus> GetClusterStatus(const std::string& dir);
+// Returns the output of `curvefs cluster status --json`, or kNotFound if the cluster is not running. The
+// state of a process is as in ProcessState, but "ready" or "starting" instead of "running".
+Result<nlohmann::ordered_json> GetClusterStatus(const std::string& dir);
 
 }  // namespace curvefs::devcluster
