@@ -27,105 +27,54 @@ struct DevClusterArgs {
   bool foreground = false, force = false, json = false;
 };
 
-// On a terminal, redraws the table of processes after each change. Otherwise prints each row once it is
-// final. Every method flushes, because the process may fork or call _exit afterwards.
-class StartPrinter final : public devcluster::StartObserver {
- public:
-  explicit StartPrinter(const DevClusterArgs& args) : args_(args) {}
-
-  void OnStarting(bool already_running) override {
-    if (args_.json) return;
-    Print("{} {}\n", already_running ? "The cluster is already running in" : "Starting a cluster in",
-          args_.dir);
-    std::fflush(stdout);
+void PrintClusterReady(const DevClusterArgs& args, const devcluster::ClusterPlan& plan) {
+  const std::string mds = devcluster::MdsList(plan);
+  const net::TlsFiles tls = devcluster::ClientTlsFiles(plan, args.dir);
+  Json json{{"dir", args.dir},
+            {"mds", mds},
+            {"name", plan.name},
+            {"logs", args.dir + "/log"},
+            {"console", devcluster::ConsoleUrl(plan)}};
+  // The token stays out of output that may go to a log.
+  std::string console = devcluster::ConsoleUrl(plan);
+  if (const auto token = fs::ReadToken(args.dir + devcluster::kConsoleTokenFile, fs::TokenVariable::kRetain);
+      token && ::isatty(STDOUT_FILENO) == 1)
+    console += "#token=" + *token;
+  std::string tls_exports;
+  if (tls.given()) {
+    json["tls"] = {{"ca", tls.ca}, {"cert", tls.cert}, {"key", tls.key}};
+    tls_exports = fmt::format("  export CURVEFS_TLS_CA={} CURVEFS_TLS_CERT={} CURVEFS_TLS_KEY={}\n", tls.ca,
+                              tls.cert, tls.key);
   }
-
-  void OnWaiting(const std::vector<devcluster::ProcessPlan>& processes) override {
-    processes_ = processes;
-    states_.assign(processes.size(), "starting");
-    if (!args_.json && terminal_) Print("{}", FormatProcesses());
-    std::fflush(stdout);
-  }
-
-  void OnOutcome(size_t index, Outcome outcome, Duration elapsed) override {
-    if (args_.json) return;
-    states_[index] = outcome == Outcome::kReady    ? "ready after " + FormatDuration(elapsed)
-                     : outcome == Outcome::kKilled ? "killed"
-                                                   : "failed";
-    const std::string rows = FormatProcesses();
-    if (terminal_) {
-      Print("\033[{}A\033[J{}", processes_.size(), rows);  // Move the cursor up, and erase the old table.
-    } else {
-      size_t begin = 0;
-      for (size_t i = 0; i < index; ++i) begin = rows.find('\n', begin) + 1;
-      Print("{}", rows.substr(begin, rows.find('\n', begin) + 1 - begin));
-    }
-    std::fflush(stdout);
-  }
-
-  void OnClusterReady(const devcluster::ClusterPlan& plan) override {
-    const std::string mds = devcluster::MdsList(plan);
-    const net::TlsFiles tls = devcluster::ClientTlsFiles(plan, args_.dir);
-    Json json{{"dir", args_.dir},
-              {"mds", mds},
-              {"name", plan.name},
-              {"logs", args_.dir + "/log"},
-              {"console", devcluster::ConsoleUrl(plan)}};
-    // The token stays out of output that may go to a log.
-    std::string console = devcluster::ConsoleUrl(plan);
-    if (const auto token =
-            fs::ReadToken(args_.dir + devcluster::kConsoleTokenFile, fs::TokenVariable::kRetain);
-        token && terminal_)
-      console += "#token=" + *token;
-    std::string tls_exports;
-    if (tls.given()) {
-      json["tls"] = {{"ca", tls.ca}, {"cert", tls.cert}, {"key", tls.key}};
-      tls_exports = fmt::format("  export CURVEFS_TLS_CA={} CURVEFS_TLS_CERT={} CURVEFS_TLS_KEY={}\n", tls.ca,
-                                tls.cert, tls.key);
-    }
-    PrintResult(args_.json, json,
-                fmt::format("\n"
-                            "The cluster is up{0}.\n"
-                            "  console  {4}  (its token is in {2}{5})\n"
-                            "  MDS      {1}\n"
-                            "  data     {2}\n"
-                            "  logs     {2}/log\n\n"
-                            "Create a file system and mount it:\n"
-                            "  export CURVEFS_MDS={1}\n"
-                            "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
-                            "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
-                            "Try a failure:\n"
-                            "  curvefs cluster kill {2} mds1\n"
-                            "  curvefs status\n"
-                            "  curvefs cluster start {2} mds1\n\n"
-                            "Stop the cluster:\n"
-                            "  curvefs umount ~/mnt && curvefs cluster down {2}",
-                            args_.foreground ? "; press Ctrl-C to stop it" : " and runs in the background",
-                            mds, args_.dir, tls_exports, console, devcluster::kConsoleTokenFile));
-    std::fflush(stdout);
-  }
-
-  void OnForegroundFailure(const Status& status) override {
-    config::ReportError("cluster up", status, kExitFailed);
-  }
-
- private:
-  std::string FormatProcesses() const {
-    Table table(std::vector<Table::Column>(3), 2);
-    for (size_t i = 0; i < processes_.size(); ++i)
-      table.AddRow(processes_[i].name, processes_[i].address, states_[i]);
-    return table.ToString();
-  }
-
-  const DevClusterArgs& args_;
-  const bool terminal_ = ::isatty(STDOUT_FILENO) == 1;
-  std::vector<devcluster::ProcessPlan> processes_;
-  std::vector<std::string> states_;
-};
+  PrintResult(args.json, json,
+              fmt::format("\n"
+                          "The cluster is up{0}.\n"
+                          "  console  {4}  (its token is in {2}{5})\n"
+                          "  MDS      {1}\n"
+                          "  data     {2}\n"
+                          "  logs     {2}/log\n\n"
+                          "Create a file system and mount it:\n"
+                          "  export CURVEFS_MDS={1}\n"
+                          "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
+                          "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
+                          "Try a failure:\n"
+                          "  curvefs cluster kill {2} mds1\n"
+                          "  curvefs status\n"
+                          "  curvefs cluster start {2} mds1\n\n"
+                          "Stop the cluster:\n"
+                          "  curvefs umount ~/mnt && curvefs cluster down {2}",
+                          args.foreground ? "; press Ctrl-C to stop it" : " and runs in the background", mds,
+                          args.dir, tls_exports, console, devcluster::kConsoleTokenFile));
+  std::fflush(stdout);
+}
 
 Result<int> RunClusterUp(const DevClusterArgs& args) {
-  StartPrinter printer(args);
-  RETURN_IF_ERROR(devcluster::StartCluster(args.dir, args.spec, args.foreground, printer));
+  const auto print = [&](const std::string& line) {
+    if (!args.json) Print("{}\n", line);
+    std::fflush(stdout);
+  };
+  RETURN_IF_ERROR(devcluster::StartCluster(args.dir, args.spec, args.foreground,
+                                           {print, std::bind_front(PrintClusterReady, args)}));
   return kExitOk;
 }
 

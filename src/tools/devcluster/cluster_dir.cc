@@ -17,7 +17,6 @@
 namespace curvefs::devcluster {
 namespace {
 
-constexpr const char* kPlanFile = "/cluster.json";
 constexpr size_t kMaxPlanBytes = 64 << 10;
 
 Result<ClusterPlan> NewPlan(const ClusterSpec& spec) {
@@ -117,10 +116,6 @@ Result<ClusterPlan> LoadOrCreatePlan(const std::string& dir, const ClusterSpec& 
 }
 
 }  // namespace
-
-Result<bool> HasPlan(const std::string& dir) {
-  return Disk::Posix().Exists(dir + kPlanFile);
-}
 
 Result<ClusterPlan> LoadPlan(const std::string& dir) {
   auto text = Disk::Posix().ReadWholeFile(dir + kPlanFile, kMaxPlanBytes);

@@ -16,7 +16,7 @@ struct ClusterSpec {
   bool tls = false;
 };
 
-Result<bool> HasPlan(const std::string& dir);
+inline constexpr char kPlanFile[] = "/cluster.json";  // Relative to DIR.
 
 // Returns kNotFound if `dir` does not contain a cluster.
 Result<ClusterPlan> LoadPlan(const std::string& dir);

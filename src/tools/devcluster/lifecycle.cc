@@ -15,6 +15,7 @@
 #include "common/base/daemon.h"
 #include "common/base/disk.h"
 #include "common/base/format.h"
+#include "common/config/exit_code.h"
 #include "common/config/log.h"
 #include "meta/proto/mds.pb.h"
 #include "tools/devcluster/ports.h"
@@ -102,9 +103,7 @@ bool IsReady(const std::string& dir, const ClusterPlan& plan, const ProcessPlan&
 
 // Waits until every process is ready, except those that were killed on purpose.
 Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
-                         const std::vector<ProcessPlan>& processes, StartObserver& observer) {
-  using Outcome = StartObserver::Outcome;
-  observer.OnWaiting(processes);
+                         const std::vector<ProcessPlan>& processes, const StartObserver& observer) {
   std::vector<bool> done(processes.size());
   const SteadyTime begin = Clock::System().Steady();
   while (std::ranges::find(done, false) != done.end()) {
@@ -119,11 +118,12 @@ Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
       const bool killed = state->state == "killed";
       if (killed || (state->pid != 0 && IsReady(dir, plan, process))) {
         done[i] = true;
-        observer.OnOutcome(i, killed ? Outcome::kKilled : Outcome::kReady, Clock::System().Steady() - begin);
+        const std::string outcome =
+            killed ? "killed" : "ready after " + FormatDuration(Clock::System().Steady() - begin);
+        observer.on_progress(fmt::format("  {:11}  {}  {}", process.name, process.address, outcome));
         continue;
       }
       if (state->restarts < kMaxRestartsDuringStart && waited < kStartTimeout) continue;
-      observer.OnOutcome(i, Outcome::kFailed, waited);
       return {Code::kUnavailable,
               fmt::format("{} did not become ready{}; {}", process.name,
                           state->last_exit.empty() ? "" : fmt::format(" ({})", state->last_exit),
@@ -131,7 +131,7 @@ Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
     }
     client::PauseFor(kPollInterval);
   }
-  observer.OnClusterReady(plan);
+  observer.on_ready(plan);
   return {};
 }
 
@@ -152,7 +152,8 @@ Status RunSupervisor(const std::string& dir, const std::vector<ProcessPlan>& pro
 
 // This process becomes the supervisor, and a child reports the progress.
 Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
-                       const std::vector<ProcessPlan>& processes, bool existed, StartObserver& observer) {
+                       const std::vector<ProcessPlan>& processes, bool existed,
+                       const StartObserver& observer) {
   const pid_t supervisor = ::getpid();
   const pid_t child = ::fork();
   if (child < 0) return FromErrno(errno, "fork");
@@ -162,7 +163,7 @@ Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
       client::PauseFor(std::chrono::milliseconds(20));
     const Status status = AwaitClusterReady(dir, plan, processes, observer);
     if (!status.ok()) {
-      observer.OnForegroundFailure(status);
+      config::ReportError("cluster up", status, config::kExitFailed);
       if (!existed) ::kill(supervisor, SIGTERM);
     }
     ::_exit(status.ok() ? 0 : 1);
@@ -217,20 +218,20 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
 }  // namespace
 
 Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foreground,
-                    StartObserver& observer) {
+                    const StartObserver& observer) {
   ASSIGN_OR_RETURN(const std::string programs, FindServerPrograms());
-  ASSIGN_OR_RETURN(const bool existed, HasPlan(dir));
+  ASSIGN_OR_RETURN(const bool existed, Disk::Posix().Exists(dir + kPlanFile));
   ASSIGN_OR_RETURN(const ClusterPlan plan, PrepareClusterDir(dir, spec));
   auto processes = PlanProcesses(plan, dir, programs);
   if (!existed) StartMetaserversInOrder(dir, &processes);
   if (SupervisorStatus(dir)) {
     if (foreground)
       return {Code::kBusy, fmt::format("the cluster in {} is already running in the background", dir)};
-    observer.OnStarting(/*already_running=*/true);
+    observer.on_progress("The cluster is already running in " + dir);
     return AwaitClusterReady(dir, plan, processes, observer);
   }
   RETURN_IF_ERROR(CheckPortsAreFree(dir, processes));
-  observer.OnStarting(/*already_running=*/false);
+  observer.on_progress("Starting a cluster in " + dir);
   if (foreground) return RunInForeground(dir, plan, processes, existed, observer);
   RETURN_IF_ERROR(RunInBackground([&](Readiness& readiness) {
     const Status status = RunSupervisor(dir, processes, readiness);

@@ -2,32 +2,21 @@
 // absolute.
 #pragma once
 
-#include <cstddef>
+#include <functional>
 #include <nlohmann/json.hpp>
 #include <string>
-#include <vector>
 
-#include "common/base/clock.h"
 #include "common/base/status.h"
 #include "tools/devcluster/cluster_dir.h"
 #include "tools/devcluster/plan.h"
 
 namespace curvefs::devcluster {
 
-// Receives the progress of StartCluster. In the foreground, all calls except OnStarting happen in a forked
-// child that exits without flushing stdio.
-class StartObserver {
- public:
-  enum class Outcome { kReady, kKilled, kFailed };
-
-  virtual ~StartObserver() = default;
-  virtual void OnStarting(bool already_running) = 0;
-  virtual void OnWaiting(const std::vector<ProcessPlan>& processes) = 0;
-  // Called at most once for each index into `processes`.
-  virtual void OnOutcome(size_t index, Outcome outcome, Duration elapsed) = 0;
-  virtual void OnClusterReady(const ClusterPlan& plan) = 0;
-  // Called only in the foreground, where StartCluster cannot return the cause of a failed start.
-  virtual void OnForegroundFailure(const Status& status) = 0;
+// Receives the progress of StartCluster. Both functions must flush their output, because the process may then
+// fork or call _exit.
+struct StartObserver {
+  std::function<void(const std::string& line)> on_progress;
+  std::function<void(const ClusterPlan&)> on_ready;
 };
 
 // Starts the cluster in `dir`, and creates it first if the directory is missing or empty. Returns when all
@@ -35,7 +24,7 @@ class StartObserver {
 // ready, returns kUnavailable; a new cluster is then stopped, while an existing one continues to run. Forks,
 // so call it before any thread is started.
 Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foreground,
-                    StartObserver& observer);
+                    const StartObserver& observer);
 
 // Stops all processes and retains their data. Without `force`, returns kBusy if a file system is mounted.
 Status StopCluster(const std::string& dir, bool force);

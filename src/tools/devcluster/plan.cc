@@ -74,41 +74,19 @@ ProcessPlan PlanEtcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
   const uint16_t port = EtcdPort(p, n), peer_port = port + 1;
   const std::string name = "etcd" + std::to_string(n), scheme = p.tls ? "https://" : "http://",
                     client = scheme + LoopbackAddress(port), peer = scheme + LoopbackAddress(peer_port);
-  ProcessPlan process{
-      .command = {kEtcdProgram,
-                  "--name",
-                  name,
-                  "--data-dir",
-                  dir + "/" + name,
-                  "--listen-client-urls",
-                  client,
-                  "--advertise-client-urls",
-                  client,
-                  "--listen-peer-urls",
-                  peer,
-                  "--initial-advertise-peer-urls",
-                  peer,
-                  "--initial-cluster",
-                  JoinNumbered(p.etcd,
-                               [&](uint32_t i) {
-                                 return "etcd" + std::to_string(i) + "=" + scheme +
-                                        LoopbackAddress(static_cast<uint16_t>(EtcdPort(p, i) + 1));
-                               }),
-                  "--initial-cluster-token",
-                  p.name,
-                  "--heartbeat-interval",
-                  "100",
-                  "--election-timeout",
-                  "1000",
-                  "--auto-compaction-retention",
-                  "5m",
-                  "--logger",
-                  "zap",
-                  "--log-outputs",
-                  "stderr"},
-      .address = LoopbackAddress(port),
-      .ports = {port, peer_port},
-      .health = port};
+  const std::string members = JoinNumbered(p.etcd, [&](uint32_t i) {
+    return fmt::format("etcd{}={}127.0.0.1:{}", i, scheme, EtcdPort(p, i) + 1);
+  });
+  ProcessPlan process{.command = {kEtcdProgram, "--name", name, "--data-dir", dir + "/" + name},
+                      .address = LoopbackAddress(port),
+                      .ports = {port, peer_port},
+                      .health = port};
+  Append(&process.command, {"--listen-client-urls", client, "--advertise-client-urls", client});
+  Append(&process.command, {"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer});
+  Append(&process.command, {"--initial-cluster", members, "--initial-cluster-token", p.name});
+  Append(&process.command, {"--heartbeat-interval", "100", "--election-timeout", "1000"});
+  Append(&process.command,
+         {"--auto-compaction-retention", "5m", "--logger", "zap", "--log-outputs", "stderr"});
   if (p.tls) AddEtcdTls(p, n, dir, &process);
   return process;
 }
