@@ -1,5 +1,5 @@
-// The commands of the curvefs program. This directory only declares arguments and prints results; the work is
-// done in admin/, devcluster/, mount/ and tools/.
+// The commands of the curvefs program. This directory declares arguments, sends simple requests and prints
+// results. Longer procedures are in the other directories of tools/.
 #pragma once
 
 #include <memory>

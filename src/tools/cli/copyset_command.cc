@@ -1,6 +1,5 @@
 #include <memory>
 
-#include "tools/admin/copysets.h"
 #include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
@@ -10,15 +9,42 @@
 namespace curvefs::cli {
 namespace {
 
-struct CopysetArgs {
-  std::string fs_uuid;
-  admin::CopysetAdminOptions options;
+using admin::StatusOnly;
+using client::AdminCall;
+
+struct CopysetArgs : MdsArgs {
+  std::string server = "127.0.0.1:8200";
+  uint64_t copyset = 0, replica = 0, mds_epoch = 0;
   uint32_t fs_id = 0;
-  uint64_t copyset = 0, replica = 0;
-  std::string change, address, mds, dir;
-  bool json = false, force = false, accept_data_loss = false;
+  std::string uuid, change, address, dir;
+  bool force = false, accept_data_loss = false;
+
+  Result<client::AdminClient> Connect(const std::string& to) const {
+    return client::AdminClient::To(to, cluster.name, cluster.tls, cluster.timeout);
+  }
+
+  template <typename Request>
+  Request NewRequest() const {
+    Request request;
+    request.mutable_header()->set_copyset_id(copyset);
+    request.mutable_header()->set_mds_epoch(mds_epoch);
+    return request;
+  }
 };
-using CopysetAction = Status (*)(const admin::CopysetAdmin&, const CopysetArgs&);
+using CopysetAction = Status (*)(client::AdminClient& server, const CopysetArgs&);
+
+// Also identifies the copyset by its UUIDs, which the metaserver then checks.
+Status AddUuids(client::AdminClient& server, const CopysetArgs& args, proto::CopysetRequestHeader* header) {
+  // Unlike GetCopysetStatus, the list includes replicas that could not be opened.
+  ASSIGN_OR_RETURN(const auto list,
+                   server.Call<proto::ListCopysetsResponse>(AdminCall::kList, proto::ListCopysetsRequest()));
+  for (const auto& status : list.status()) {
+    if (status.copyset_id() != args.copyset) continue;
+    header->set_copyset_uuid(args.uuid.empty() ? status.copyset_uuid() : args.uuid);
+    header->set_fs_uuid(status.fs_uuid());
+  }
+  return {};
+}
 
 Json ReplicaToJson(const proto::CopysetStatus& s) {
   Json json{{"copyset", s.copyset_id()},
@@ -61,7 +87,7 @@ void PrintReplicas(const proto::ListCopysetsResponse& replicas, bool as_json) {
                {"TERM", Table::kRight},
                {"APPLIED", Table::kRight},
                {"LAST", Table::kRight},
-               {"SNAPSHOT", Table::kRight},
+               {"CHECKPOINT", Table::kRight},
                {"RECORDS", Table::kRight},
                {"PEERS"}});
   std::string failures;
@@ -86,9 +112,7 @@ Status PrintDone(const CopysetArgs& args, const std::string& text) {
 }
 
 Status ListCopysetsFromMds(const CopysetArgs& args) {
-  ASSIGN_OR_RETURN(
-      admin::Cluster cluster,
-      admin::Cluster::Connect({.mds = args.mds, .timeout = args.options.timeout, .tls = args.options.tls}));
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
   ASSIGN_OR_RETURN(const auto all, admin::ListCopysets(cluster));
   Json json = Json::array();
   Table table(
@@ -118,49 +142,83 @@ Status ListCopysetsFromMds(const CopysetArgs& args) {
   return {};
 }
 
-Status RunCopysetStatus(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+Status RunCopysetStatus(client::AdminClient& server, const CopysetArgs& args) {
+  const auto request = args.NewRequest<proto::GetCopysetStatusRequest>();
+  ASSIGN_OR_RETURN(const auto reply,
+                   server.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, request));
   proto::ListCopysetsResponse replicas;
-  ASSIGN_OR_RETURN(*replicas.add_status(), admin.GetStatus(args.copyset));
+  *replicas.add_status() = reply.status();
   PrintReplicas(replicas, args.json);
   return {};
 }
 
-Status RunCopysetChangePeers(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
+Status RunCopysetChangePeers(client::AdminClient& leader, const CopysetArgs& args) {
   const bool add = args.change == "add", promote = args.change == "promote";
-  const auto change = add       ? admin::PeerChange::kAddLearner
-                      : promote ? admin::PeerChange::kPromote
-                                : admin::PeerChange::kRemove;
-  RETURN_IF_ERROR(admin.ChangePeers(args.copyset, change, args.replica, args.address));
-  return PrintDone(args, fmt::format("replica {} is {}", args.replica,
-                                     add       ? "a learner"
-                                     : promote ? "a voter"
-                                               : "no longer a member"));
+  auto request = args.NewRequest<proto::ChangePeersRequest>();
+  RETURN_IF_ERROR(AddUuids(leader, args, request.mutable_header()));
+  request.set_change(add ? proto::ADD_LEARNER : promote ? proto::PROMOTE : proto::REMOVE);
+  request.mutable_peer()->set_replica_id(args.replica);
+  request.mutable_peer()->set_address(args.address);
+  if (add && !args.address.empty()) {
+    // The replica must exist before it becomes a member. It starts empty and catches up from the leader.
+    proto::GetCopysetStatusRequest get;
+    *get.mutable_header() = request.header();
+    ASSIGN_OR_RETURN(const auto reply, leader.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
+    ASSIGN_OR_RETURN(client::AdminClient target, args.Connect(args.address));
+    proto::CreateCopysetRequest join;
+    *join.mutable_header() = request.header();
+    join.set_hash_seed(reply.status().hash_seed());
+    join.set_replica_id(args.replica);
+    join.set_fs_id(reply.status().fs_id());
+    RETURN_IF_ERROR(StatusOnly(target.Call<proto::CreateCopysetResponse>(AdminCall::kCreate, join)));
+  }
+  RETURN_IF_ERROR(StatusOnly(leader.Call<proto::ChangePeersResponse>(AdminCall::kChangePeers, request)));
+  const char* role = add ? "a learner" : promote ? "a voter" : "no longer a member";
+  return PrintDone(args, fmt::format("replica {} is {}", args.replica, role));
 }
 
-Status RunCopysetTransfer(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.TransferLeader(args.copyset, args.replica));
+Status RunCopysetTransfer(client::AdminClient& server, const CopysetArgs& args) {
+  auto request = args.NewRequest<proto::TransferLeaderRequest>();
+  request.set_replica_id(args.replica);
+  RETURN_IF_ERROR(StatusOnly(server.Call<proto::TransferLeaderResponse>(AdminCall::kTransfer, request)));
   return PrintDone(args, fmt::format("started transferring leadership to replica {}", args.replica));
 }
 
-Status RunCopysetCheckpoint(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.StartSnapshot(args.copyset));
+Status RunCopysetCheckpoint(client::AdminClient& server, const CopysetArgs& args) {
+  const auto request = args.NewRequest<proto::SnapshotCopysetRequest>();
+  RETURN_IF_ERROR(StatusOnly(server.Call<proto::SnapshotCopysetResponse>(AdminCall::kSnapshot, request)));
   return PrintDone(args, "started writing a checkpoint");
 }
 
-Status RunCopysetDestroy(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.Destroy(args.copyset, args.force));
+Status RunCopysetDestroy(client::AdminClient& server, const CopysetArgs& args) {
+  auto request = args.NewRequest<proto::DestroyCopysetRequest>();
+  RETURN_IF_ERROR(AddUuids(server, args, request.mutable_header()));
+  request.set_force(args.force);
+  RETURN_IF_ERROR(StatusOnly(server.Call<proto::DestroyCopysetResponse>(AdminCall::kDestroy, request)));
   return PrintDone(args, fmt::format("copyset {} is deleted on {}; 'curvefs copyset restore' can restore the "
                                      "replica for a day",
-                                     args.copyset, args.options.server));
+                                     args.copyset, args.server));
 }
 
-Status RunCopysetDropFs(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  RETURN_IF_ERROR(admin.DropFileSystem(args.copyset, args.fs_id, args.fs_uuid));
+Status RunCopysetDropFs(client::AdminClient& server, const CopysetArgs& args) {
+  auto get = args.NewRequest<proto::GetCopysetStatusRequest>();
+  get.mutable_header()->set_fs_id(args.fs_id);
+  ASSIGN_OR_RETURN(const auto found, server.Call<proto::GetCopysetStatusResponse>(AdminCall::kStatus, get));
+  if (found.status().fs_id() != args.fs_id)
+    return {Code::kNotFound,
+            fmt::format("copyset {} does not hold file system {}", args.copyset, args.fs_id)};
+  proto::DropFileSystemRequest request;
+  *request.mutable_header() = get.header();
+  request.mutable_header()->set_copyset_uuid(found.status().copyset_uuid());
+  request.mutable_header()->set_fs_uuid(args.uuid);
+  RETURN_IF_ERROR(
+      StatusOnly(server.Call<proto::DropFileSystemResponse>(AdminCall::kDropFileSystem, request)));
   return PrintDone(args, fmt::format("deleted file system {} from copyset {}", args.fs_id, args.copyset));
 }
 
-Status RunCopysetDigest(const admin::CopysetAdmin& admin, const CopysetArgs& args) {
-  ASSIGN_OR_RETURN(const auto reply, admin.GetDigest(args.copyset));
+Status RunCopysetDigest(client::AdminClient& server, const CopysetArgs& args) {
+  const auto request = args.NewRequest<proto::GetStateDigestRequest>();
+  ASSIGN_OR_RETURN(const auto reply, server.Call<proto::GetStateDigestResponse>(AdminCall::kDigest, request));
   const std::string digest = fmt::format("{:016x}", reply.digest());
   PrintResult(
       args.json, {{"applied", reply.applied()}, {"pairs", reply.pairs()}, {"digest", digest}},
@@ -181,13 +239,13 @@ const config::Argument& AddMetaserverOptions(Command& command, CopysetArgs* args
   AddJsonFlag(command, &args->json);
   command.BeginSection("Connection");
   const config::Argument& server =
-      command.AddOption("--server", "HOST:PORT", &args->options.server, "Address of the metaserver.")
+      command.AddOption("--server", "HOST:PORT", &args->server, "Address of the metaserver.")
           .OrEnvironment("CURVEFS_SERVER");
-  AddClusterNameOption(command, &args->options.cluster);
-  command.AddOption("--timeout", "TIME", &args->options.timeout, "How long to wait for a reply.");
-  command.AddOption("--mds-epoch", "N", &args->options.mds_epoch,
+  AddClusterNameOption(command, &args->cluster.name);
+  command.AddOption("--timeout", "TIME", &args->cluster.timeout, "How long to wait for a reply.");
+  command.AddOption("--mds-epoch", "N", &args->mds_epoch,
                     "Send the request as the MDS leader of this epoch would. For testing.");
-  AddTlsOptions(command, &args->options.tls);
+  AddTlsOptions(command, &args->cluster.tls);
   return server;
 }
 
@@ -198,12 +256,15 @@ void AddCopysetListCommand(Command& group, const std::shared_ptr<CopysetArgs>& a
       "With --mds or CURVEFS_MDS, and without --server, this lists the copysets that the MDS records. "
       "Otherwise it lists the replicas on one metaserver.");
   const config::Argument* server = &AddMetaserverOptions(command, args.get());
-  AddMdsAddressOption(command, &args->mds);
+  AddMdsAddressOption(command, &args->cluster.mds);
   command.AddExample("curvefs copyset list --server 10.0.0.1:8200");
   command.AddExample("curvefs copyset list --mds 10.0.0.1:8300");
   command.SetAction([args, server]() -> Status {
-    if (!args->mds.empty() && !server->given) return ListCopysetsFromMds(*args);
-    ASSIGN_OR_RETURN(const auto replicas, admin::CopysetAdmin(args->options).ListReplicas());
+    if (!args->cluster.mds.empty() && !server->given) return ListCopysetsFromMds(*args);
+    ASSIGN_OR_RETURN(client::AdminClient metaserver, args->Connect(args->server));
+    const auto request = args->NewRequest<proto::ListCopysetsRequest>();
+    ASSIGN_OR_RETURN(const auto replicas,
+                     metaserver.Call<proto::ListCopysetsResponse>(AdminCall::kList, request));
     PrintReplicas(replicas, args->json);
     return {};
   });
@@ -225,12 +286,12 @@ void AddOfflineCopysetCommands(Command& group, const std::shared_ptr<CopysetArgs
       "The MDS destroys the replica again if it is not a member of its copyset, or if etcd records its file "
       "system as deleted. To undo 'curvefs fs delete', first restore an etcd backup from before the "
       "deletion.");
-  restore.AddOption("--uuid", "UUID", &args->options.copyset_uuid,
+  restore.AddOption("--uuid", "UUID", &args->uuid,
                     "UUID of the copyset. Needed only if several copysets have had this ID.");
   restore.AddExample("curvefs copyset restore 7 --dir /srv/ms");
   restore.SetActionWithExitCode([args] {
     std::vector<std::string> words = {"--restore-copyset", args->dir, std::to_string(args->copyset)};
-    if (!args->options.copyset_uuid.empty()) words.push_back(args->options.copyset_uuid);
+    if (!args->uuid.empty()) words.push_back(args->uuid);
     return ExecServer("metaserver", "copyset restore", std::move(words));
   });
 
@@ -264,6 +325,7 @@ void AddCopysetCommand(Command& parent) {
       "Fail unless the copyset has this UUID, which 'curvefs copyset list --json' shows.";
   constexpr char kNeedsLeader[] = "--server must be the metaserver of the copyset's current leader.";
   auto args = std::make_shared<CopysetArgs>();
+  args->cluster.timeout = std::chrono::seconds(10);
   Command& group =
       parent.AddCommand("copyset", "Inspect and repair copysets, the Raft groups that store metadata");
   group.SetDescription(
@@ -278,7 +340,10 @@ void AddCopysetCommand(Command& parent) {
     AddMetaserverOptions(command, args.get());
     command.BeginSection("Options");
     command.AddExample(example);
-    command.SetAction([args, run] { return run(admin::CopysetAdmin(args->options), *args); });
+    command.SetAction([args, run]() -> Status {
+      ASSIGN_OR_RETURN(client::AdminClient server, args->Connect(args->server));
+      return run(server, *args);
+    });
     return command;
   };
 
@@ -306,7 +371,7 @@ void AddCopysetCommand(Command& parent) {
   AddReplicaArgument(change, args.get(), kReplicaHelp);
   change.AddOption("--address", "HOST:PORT", &args->address,
                    "With add, the metaserver on which to create the new replica.");
-  change.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
+  change.AddOption("--uuid", "UUID", &args->uuid, kUuidHelp);
   change.AddExample("curvefs copyset change-peers 1 promote 4 --server 10.0.0.1:8200");
 
   add("checkpoint", "Write a checkpoint now, so that the log can be truncated", &RunCopysetCheckpoint,
@@ -315,7 +380,7 @@ void AddCopysetCommand(Command& parent) {
   Command& destroy = add("destroy", "Delete a replica that is no longer a member of its copyset",
                          &RunCopysetDestroy, "curvefs copyset destroy 1 --server 10.0.0.3:8200");
   destroy.AddFlag("--force", &args->force, "Delete the replica even if it is still a member.");
-  destroy.AddOption("--uuid", "UUID", &args->options.copyset_uuid, kUuidHelp);
+  destroy.AddOption("--uuid", "UUID", &args->uuid, kUuidHelp);
 
   Command& drop =
       add("drop-fs", "Permanently delete a file system that the MDS does not know from a shared copyset",
@@ -325,7 +390,7 @@ void AddCopysetCommand(Command& parent) {
                   "'curvefs fs delete' for all others. ") +
       kNeedsLeader);
   drop.AddPositional("FS_ID", &args->fs_id, "ID of the file system.").Required().InRange(1, UINT32_MAX);
-  drop.AddOption("--uuid", "UUID", &args->fs_uuid, "UUID of the file system, as a confirmation.").Required();
+  drop.AddOption("--uuid", "UUID", &args->uuid, "UUID of the file system, as a confirmation.").Required();
 
   AddOfflineCopysetCommands(group, args);
 }
