@@ -40,6 +40,10 @@ std::string ReplicaName(const ClusterReport& report, uint32_t copyset, uint64_t 
   return fmt::format("the replica of copyset {} on {}", copyset, MetaserverName(report, replica));
 }
 
+std::string FsName(const proto::FsInfo& fs) {
+  return fmt::format("file system '{}'", fs.fs_name());
+}
+
 std::string MountName(const proto::Mountpoint& mount) {
   return fmt::format("client {} at {}:{}", mount.client_id(), ToPrintable(mount.host()),
                      ToPrintable(mount.mount_dir()));
@@ -462,7 +466,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
 
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
   if (!fs.require_token() || usage.backup_key_id().empty()) return;
-  const std::string subject = fmt::format("file system '{}'", fs.fs_name());
+  const std::string subject = FsName(fs);
   if (!fs.recovery_key().confirmed()) {
     AddFinding(check, kNotice, subject,
                "a restore needs its recovery key, of which no copy has been confirmed",
@@ -488,7 +492,7 @@ void CheckBackups(const ClusterReport& report, HealthCheck* check) {
                                                             : 0;
     if (interval == 0 || usage.backup_age_s() <= 2 * interval) return;
     AddFinding(
-        check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
+        check, kWarning, FsName(*fs),
         fmt::format("no backup has been completed for {}, although one is due every {}",
                     FormatDuration(std::chrono::seconds(usage.backup_age_s())),
                     FormatDuration(std::chrono::seconds(interval))),
@@ -505,7 +509,7 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
     const auto examine = [&](uint64_t age_ms, uint64_t limit_ms, const char* cause, const char* action) {
       oldest_ms = std::max(oldest_ms, age_ms);
       if (age_ms <= limit_ms) return;
-      AddFinding(check, kWarning, fmt::format("file system '{}'", fs->fs_name()),
+      AddFinding(check, kWarning, FsName(*fs),
                  fmt::format("{} for {}", cause, FormatDuration(std::chrono::milliseconds(age_ms))), "{}",
                  action);
     };
@@ -535,7 +539,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
     const auto usage = fs.state() == proto::FS_INITED ? report.UsageOf(fs.fs_id()) : std::nullopt;
     if (!usage) continue;
-    const auto name = [&] { return fmt::format("file system '{}'", fs.fs_name()); };
+    const auto name = [&] { return FsName(fs); };
     const std::string action = fmt::format("raise the limit with 'curvefs fs update {}'", fs.fs_name());
     examine(name, usage->bytes(), fs.capacity(), true, action);
     examine(name, usage->inodes(), fs.inodes(), false, action);
@@ -563,15 +567,15 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
 void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
     if (fs.incomplete() && fs.state() == proto::FS_NEW)
-      AddFinding(check, kWarning, fmt::format("file system '{}'", fs.fs_name()),
-                 "its creation has not completed", "repeat 'curvefs fs create', or delete it");
+      AddFinding(check, kWarning, FsName(fs), "its creation has not completed",
+                 "repeat 'curvefs fs create', or delete it");
   }
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
     const proto::CopysetStatus* leader = copyset.fs_id() == 0 ? report.FindLeader(copyset) : nullptr;
     if (leader == nullptr) continue;
     for (const proto::FsInfo* fs : report.FileSystemsIn(copyset)) {
       if (fs->state() != proto::FS_INITED || UsageIn(*leader, fs->fs_id()).fs_id() != 0) continue;
-      AddFinding(check, kError, fmt::format("file system '{}'", fs->fs_name()),
+      AddFinding(check, kError, FsName(*fs),
                  fmt::format("copyset {} no longer has its metadata; it may have been deleted after the etcd "
                              "backup that the MDS runs on",
                              copyset.copyset_id()),
@@ -610,42 +614,40 @@ Severity HealthCheck::severity() const {
   return !findings.empty() ? findings.front().severity : evidence.empty() ? kUnknown : kOk;
 }
 
+Health::Level LevelOf(const std::vector<HealthCheck>& checks) {
+  const Severity worst = std::ranges::max_element(checks, {}, &HealthCheck::severity)->severity();
+  return worst == kError ? Health::kBroken : worst > kNotice ? Health::kDegraded : Health::kHealthy;
+}
+
 Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_directory) {
   Health health;
-  for (const char* name :
-       {"mds", "etcd", "metaservers", "quorum", "replica-lag", "replica-digests", "disk-space",
-        "configuration", "clock-skew", "certificates", "store-errors", "lost-changes", "pending-uploads",
-        "holdings", "quotas", "backups", "file-systems"})
+  // Without an MDS leader, only the first two checks have evidence.
+  const auto run = [&](const char* name,
+                       const std::function<void(const ClusterReport&, HealthCheck*)>& check) {
     health.checks.push_back({.name = name});
-  const auto check = [&](std::string_view name) {
-    return &*std::ranges::find(health.checks, name, &HealthCheck::name);
+    if (health.checks.size() <= 2 || !report.mds_leader().empty()) check(report, &health.checks.back());
   };
-  CheckMds(report, check("mds"));
-  CheckEtcd(report, check("etcd"));
-  if (!report.mds_leader().empty()) {
-    CheckMetaservers(report, check("metaservers"));
-    CheckCopysets(report, &health, check("quorum"), check("replica-lag"));
-    CheckDigests(report, check("replica-digests"));
-    CheckDisks(report, check("disk-space"));
-    CheckConfiguration(report, check("configuration"));
-    CheckClocks(report, check("clock-skew"));
-    CheckCertificates(report, check("certificates"));
-    CheckStores(report, check("store-errors"));
-    CheckLosses(report, check("lost-changes"));
-    CheckUploads(report, check("pending-uploads"));
-    CheckHoldings(report, check("holdings"));
-    CheckQuotas(report, name_directory, check("quotas"));
-    CheckBackups(report, check("backups"));
-    CheckFileSystems(report, check("file-systems"));
-  }
-  for (const auto& [id, probed] : report.metaservers) health.metaservers_up += probed.reply.has_value();
-  for (HealthCheck& one : health.checks) {
+  HealthCheck lag{.name = "replica-lag"};
+  run("mds", CheckMds);
+  run("etcd", CheckEtcd);
+  run("metaservers", CheckMetaservers);
+  run("quorum", [&](const auto&, HealthCheck* quorum) { CheckCopysets(report, &health, quorum, &lag); });
+  health.checks.push_back(std::move(lag));
+  run("replica-digests", CheckDigests);
+  run("disk-space", CheckDisks);
+  run("configuration", CheckConfiguration);
+  run("clock-skew", CheckClocks);
+  run("certificates", CheckCertificates);
+  run("store-errors", CheckStores);
+  run("lost-changes", CheckLosses);
+  run("pending-uploads", CheckUploads);
+  run("holdings", CheckHoldings);
+  run("quotas", [&](const auto&, HealthCheck* check) { CheckQuotas(report, name_directory, check); });
+  run("backups", CheckBackups);
+  run("file-systems", CheckFileSystems);
+  for (HealthCheck& one : health.checks)
     std::ranges::stable_sort(one.findings, std::greater(), &Finding::severity);
-    const Severity severity = one.severity();
-    health.level = std::max(health.level, severity == kError   ? Health::kBroken
-                                          : severity > kNotice ? Health::kDegraded
-                                                               : Health::kHealthy);
-  }
+  health.level = LevelOf(health.checks);
   return health;
 }
 

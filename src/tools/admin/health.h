@@ -43,12 +43,11 @@ struct Health {
   };
   Level level = kHealthy;
   std::vector<HealthCheck> checks;  // Always the same names, in the same order.
-  uint32_t metaservers_up = 0;
   uint32_t copysets_with_leader = 0;
-  uint32_t copysets_fully_replicated =
-      0;  // Those with a leader and at least three voters that all follow it.
+  uint32_t copysets_fully_replicated = 0;  // At least three voters, all of which follow the leader.
 };
 const char* LevelName(Health::Level level);
+Health::Level LevelOf(const std::vector<HealthCheck>& checks);  // `checks` must not be empty.
 
 // Returns the path of a directory, given its file system and inode, or an empty string if that is unknown.
 using DirectoryNamer = std::function<std::string(uint32_t fs, uint64_t inode)>;

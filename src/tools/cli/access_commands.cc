@@ -1,5 +1,4 @@
 // `curvefs fs token` and `curvefs fs keys`.
-#include <charconv>
 #include <cstdio>
 #include <memory>
 
@@ -32,11 +31,7 @@ struct KeysArgs : MdsArgs {
 
 config::ValueSink IdSink(std::optional<uint32_t>* id) {
   return config::ValueSink([id](const std::string& text) -> Status {
-    if (text.empty()) return {};
-    const char* const end = text.data() + text.size();
-    const auto [rest, error] = std::from_chars(text.data(), end, id->emplace());
-    if (error == std::errc() && rest == end) return {};
-    return {Code::kInvalid, fmt::format("'{}' is not a numeric id", text)};
+    return text.empty() ? Status() : config::ValueSink(&id->emplace()).Store(text);
   });
 }
 

@@ -179,7 +179,6 @@ void AddTopCommand(Command& parent) {
   AddLiveOptions(command, &args->interval, &args->count);
   command.AddOption("--rows", "N", &args->rows, "Number of rows per table.").InRange(1, 1000);
   SetMdsAction(command, args, &RunTop);
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs top");
 }
 
@@ -190,7 +189,6 @@ void AddClientCommand(Command& parent) {
   Command& list = group.AddCommand("list", "List the clients with their open files, locks and delegations");
   list.AddPositional("NAME", &args->fs, "List only the clients of this file system.");
   SetMdsAction(list, args, &RunClientList);
-  AddClusterNameOption(list, &args->cluster.name);
   list.AddExample("curvefs client list home");
   Command& evict = group.AddCommand("evict", "Fence a client, and release its locks and delegations");
   evict.SetDescription(
@@ -199,7 +197,6 @@ void AddClientCommand(Command& parent) {
       "revoke its token.");
   evict.AddPositional("ID", &args->id, "The ID that 'curvefs client list' shows.").Required();
   SetMdsAction(evict, args, &RunClientEvict);
-  AddClusterNameOption(evict, &args->cluster.name);
   evict.AddExample("curvefs client evict 3f9a1c07b2e4");
 }
 
@@ -231,7 +228,6 @@ void AddConsoleCommand(Command& parent) {
   command.AddOption("--log-file", "FILE", &args->log_file,
                     "Destination of the log: a path, syslog, or - for standard error.");
   AddMdsOptions(command, args.get());
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs console --mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300");
   command.SetAction([args] { return RunConsole(*args); });
 }

@@ -43,6 +43,7 @@ void AddMdsOptions(Command& command, MdsArgs* args) {
   command.BeginSection("Connection");
   AddMdsAddressOption(command, &args->cluster.mds);
   command.AddOption("--timeout", "TIME", &args->cluster.timeout, "How long to wait for the cluster.");
+  AddClusterNameOption(command, &args->cluster.name);
   AddTlsOptions(command, &args->cluster.tls);
 }
 

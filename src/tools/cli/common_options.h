@@ -26,7 +26,7 @@ void AddMdsAddressOption(Command& command, std::string* addresses);
 void AddClusterNameOption(Command& command, std::string* name);
 void AddTlsOptions(Command& command, net::TlsFiles* tls);
 void AddS3CaOption(Command& command, config::ValueSink path);
-// Adds --json, and then a section with --mds, --timeout and the TLS options.
+// Adds --json, and then a section with --mds, --timeout, --cluster and the TLS options.
 void AddMdsOptions(Command& command, MdsArgs* args);
 
 // If `args->fs` is a URL or a mount point, replaces it and the MDS addresses with those that it refers to.

@@ -382,7 +382,6 @@ void AddFsCreateCommand(Command& parent) {
       "256 blocks, and at most 256MiB. Default: 64MiB.");
   AddS3Options(command, &options.store, /*creating=*/true);
   SetMdsAction(command, args, &RunFsCreate);
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample(
       "curvefs fs create home --mds 10.0.0.1:8300,10.0.0.2:8300 --data s3://bucket/home "
       "--s3-endpoint https://s3.example.org --capacity 1T");
@@ -424,7 +423,6 @@ void AddFsUpdateCommand(Command& parent) {
       .Repeated();
   AddS3Options(command, &options.store, /*creating=*/false);
   SetMdsAction(command, args, &RunFsUpdate);
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs fs update home --capacity 2T --trash 7d --mds 10.0.0.1:8300");
   command.AddExample("curvefs fs update fast --grow --mds 10.0.0.1:8300");
   command.AddExample("curvefs fs update home --s3-endpoint https://s3.new.example.org --mds 10.0.0.1:8300");
@@ -439,7 +437,6 @@ void AddFsDeleteCommand(Command& parent) {
                   "Also delete the objects. This machine needs access to the data store.");
   AddS3CaOption(command, &args->options.s3_ca);
   SetMdsAction(command, args, &RunFsDelete);
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs fs delete scratch --yes --data --mds 10.0.0.1:8300");
 }
 
@@ -459,7 +456,6 @@ void AddFsCommand(Command& parent) {
   Command& info = group.AddCommand("info", "Show the settings, mounts and maintenance of a file system");
   AddFsNameArgument(info, &info_args->fs);
   SetMdsAction(info, info_args, &RunFsInfo);
-  AddClusterNameOption(info, &info_args->cluster.name);
   info.AddExample("curvefs fs info home --mds 10.0.0.1:8300");
 
   AddFsUpdateCommand(group);
@@ -491,7 +487,6 @@ void AddPartitionCommand(Command& parent) {
   abandon.AddPositional("PARTITION", &lost->partition, "The id of the partition.").Required();
   abandon.AddFlag("--yes", &lost->confirmed, "Confirm that the partition's files are to be given up.");
   SetMdsAction(abandon, lost, &RunPartitionAbandon);
-  AddClusterNameOption(abandon, &lost->cluster.name);
   abandon.AddExample("curvefs partition abandon home 2 --yes --mds 10.0.0.1:8300");
 }
 

@@ -28,6 +28,8 @@ struct DoctorArgs : MdsArgs {
   std::string mount_point, bundle;
 };
 
+constexpr int kExitCodeOfLevel[] = {kExitOk, kExitDegraded, kExitErrorsLeft};  // By admin::Health::Level.
+
 // Prints one line per check, and then the findings, most severe first.
 void PrintChecks(const std::vector<admin::HealthCheck>& checks, size_t max_findings = 10) {
   Table table(std::vector<Table::Column>(3), 2);
@@ -110,9 +112,7 @@ Result<int> RunStatus(const StatusArgs& args) {
   progress.reset();
   const Json json = admin::StatusToJson(report, health);
   args.json ? PrintJson(json) : PrintHealth(health, json["file_systems"]);
-  return health.level == admin::Health::kHealthy    ? kExitOk
-         : health.level == admin::Health::kDegraded ? kExitDegraded
-                                                    : kExitErrorsLeft;
+  return kExitCodeOfLevel[health.level];
 }
 
 Result<int> RunOkToStop(const StopArgs& args) {
@@ -145,11 +145,7 @@ Result<int> RunDoctor(const DoctorArgs& args) {
           ? "\nTo write a support bundle, add --bundle FILE.tar.gz."
           : fmt::format("\nWrote {}. It has no credentials or file data, but it has host names and paths.",
                         args.bundle));
-  const admin::Severity worst =
-      std::ranges::max_element(diagnosis.checks, {}, &admin::HealthCheck::severity)->severity();
-  return worst == admin::Severity::kError   ? kExitErrorsLeft
-         : worst > admin::Severity::kNotice ? kExitDegraded
-                                            : kExitOk;
+  return kExitCodeOfLevel[admin::LevelOf(diagnosis.checks)];
 }
 
 }  // namespace
@@ -174,7 +170,6 @@ void AddStatusCommand(Command& parent) {
                "and the MDS's recent scheduling decisions with their reasons.")
       .Excludes("--scrub");
   AddMdsOptions(command, args.get());
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs status --mds 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300");
   command.AddExample("curvefs status --operators --mds 10.0.0.1:8300",
                      "Show which replicas are moving, and why.");
@@ -197,7 +192,6 @@ void AddOkToStopCommand(Command& parent) {
       .Required()
       .Repeated();
   AddMdsOptions(command, args.get());
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs ok-to-stop host2 && ssh host2 reboot");
   command.SetActionWithExitCode([args] { return RunOkToStop(*args); });
 }
@@ -217,7 +211,6 @@ void AddDoctorCommand(Command& parent) {
                     "Write the results, the settings, the counters and the end of the mount's log to a new "
                     ".tar.gz file, without secrets.");
   AddMdsOptions(command, args.get());
-  AddClusterNameOption(command, &args->cluster.name);
   command.AddExample("curvefs doctor /mnt --bundle support.tar.gz");
   command.SetActionWithExitCode([args] { return RunDoctor(*args); });
 }
