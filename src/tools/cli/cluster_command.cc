@@ -105,7 +105,7 @@ Result<int> RunClusterDown(const DevClusterArgs& args) {
 }
 
 Result<int> RunClusterKill(const DevClusterArgs& args) {
-  RETURN_IF_ERROR(devcluster::SupervisorKill(args.dir, args.process));
+  RETURN_IF_ERROR(devcluster::CommandSupervisor(args.dir, "kill", args.process));
   PrintResult(
       args.json, {{"killed", args.process}},
       fmt::format("killed {1}; restart it with 'curvefs cluster start {0} {1}'", args.dir, args.process));

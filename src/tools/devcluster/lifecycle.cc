@@ -246,7 +246,7 @@ Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foregr
                         "{1}', and stop them with 'curvefs cluster down {1}'.",
                         status.message(), dir)};
   }
-  (void)SupervisorDown(dir);
+  (void)CommandSupervisor(dir, "down");
   return status;
 }
 
@@ -254,12 +254,12 @@ Status StopCluster(const std::string& dir, bool force) {
   ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
   if (const auto running = SupervisorStatus(dir); !running) return running.error();
   if (!force) RETURN_IF_ERROR(CheckNothingIsMounted(dir, plan));
-  return SupervisorDown(dir);
+  return CommandSupervisor(dir, "down");
 }
 
 Status StartProcess(const std::string& dir, const std::string& name) {
   ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
-  RETURN_IF_ERROR(SupervisorStart(dir, name));
+  RETURN_IF_ERROR(CommandSupervisor(dir, "start", name));
   const auto processes = PlanProcesses(plan, dir, "");
   const auto process = std::ranges::find(processes, name, &ProcessPlan::name);
   const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(60);

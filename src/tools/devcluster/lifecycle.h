@@ -29,7 +29,7 @@ Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foregr
 // Stops all processes and retains their data. Without `force`, returns kBusy if a file system is mounted.
 Status StopCluster(const std::string& dir, bool force);
 
-// Starts a process that SupervisorKill has killed, and waits up to a minute until it is ready.
+// Starts a process that was killed on purpose, and waits up to a minute until it is ready.
 Status StartProcess(const std::string& dir, const std::string& name);
 
 // Returns the output of `curvefs cluster status --json`, or kNotFound if the cluster is not running. The

@@ -65,10 +65,6 @@ void AddEtcdTls(const ClusterPlan& p, uint32_t n, const std::string& dir, Proces
   process->health = health;
   process->ports.push_back(health);
 }
-void AddServerTls(const net::TlsFiles& tls, ProcessPlan* process) {
-  Append(&process->command,
-         {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key, "--metrics-scheme", "https"});
-}
 
 ProcessPlan PlanEtcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
   const uint16_t port = EtcdPort(p, n), peer_port = port + 1;
@@ -104,9 +100,7 @@ ProcessPlan PlanMds(const ClusterPlan& p, uint32_t n, const std::string& dir, co
       .address = LoopbackAddress(port),
       .ports = {port, metrics}};
   if (p.tls) {
-    const std::string name = "mds" + std::to_string(n);
-    AddServerTls(TlsOf(dir, name), &process);
-    const net::TlsFiles etcd = EtcdTlsOf(dir, name + kEtcdClientSuffix);
+    const net::TlsFiles etcd = EtcdTlsOf(dir, fmt::format("mds{}{}", n, kEtcdClientSuffix));
     Append(&process.command, {"--etcd-ca", etcd.ca, "--etcd-cert", etcd.cert, "--etcd-key", etcd.key});
   }
   return process;
@@ -116,28 +110,22 @@ ProcessPlan PlanMds(const ClusterPlan& p, uint32_t n, const std::string& dir, co
 ProcessPlan PlanMetaserver(const ClusterPlan& p, uint32_t n, const std::string& dir,
                            const std::string& programs) {
   const uint16_t port = MetaserverPort(p, n), grpc = port + 1, http = port + 2;
-  ProcessPlan process{
-      .command = {programs + "/curvefs-metaserver", "--dir", dir + "/metaserver" + std::to_string(n), "--mds",
-                  MdsList(p), "--pool", "cluster", "--zone", "zone" + std::to_string((n - 1) % 3 + 1),
-                  "--host-name", "host" + std::to_string(n), "--listen", LoopbackAddress(port),
-                  "--grpc-listen", LoopbackAddress(grpc), "--metrics", LoopbackAddress(http), "--cluster",
-                  p.name},
-      .address = LoopbackAddress(port),
-      .ports = {port, grpc, http}};
-  if (p.tls) AddServerTls(TlsOf(dir, "metaserver" + std::to_string(n)), &process);
-  return process;
+  return {.command = {programs + "/curvefs-metaserver", "--dir", dir + "/metaserver" + std::to_string(n),
+                      "--mds", MdsList(p), "--pool", "cluster", "--zone",
+                      "zone" + std::to_string((n - 1) % 3 + 1), "--host-name", "host" + std::to_string(n),
+                      "--listen", LoopbackAddress(port), "--grpc-listen", LoopbackAddress(grpc), "--metrics",
+                      LoopbackAddress(http), "--cluster", p.name},
+          .address = LoopbackAddress(port),
+          .ports = {port, grpc, http}};
 }
 
 ProcessPlan PlanConsole(const ClusterPlan& p, const std::string& dir, const std::string& programs) {
   const auto port = static_cast<uint16_t>(p.base + kConsoleAt);
-  ProcessPlan process{.command = {programs + "/curvefs", "console", "--mds", MdsList(p), "--listen",
-                                  LoopbackAddress(port), "--token-file", dir + kConsoleTokenFile},
-                      .address = LoopbackAddress(port),
-                      .ports = {port},
-                      .health = port};
-  if (const net::TlsFiles tls = ClientTlsFiles(p, dir); tls.given())
-    Append(&process.command, {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key});
-  return process;
+  return {.command = {programs + "/curvefs", "console", "--mds", MdsList(p), "--listen",
+                      LoopbackAddress(port), "--token-file", dir + kConsoleTokenFile},
+          .address = LoopbackAddress(port),
+          .ports = {port},
+          .health = port};
 }
 
 }  // namespace
@@ -202,6 +190,11 @@ std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::strin
     p.kind = kind;
     p.number = n;
     p.log = dir + "/log/" + p.name + ".log";
+    if (plan.tls && kind != ProcessKind::kEtcd) {
+      const net::TlsFiles tls = TlsOf(dir, kind == ProcessKind::kConsole ? "client" : p.name);
+      Append(&p.command, {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key});
+      if (kind != ProcessKind::kConsole) Append(&p.command, {"--metrics-scheme", "https"});
+    }
     // A server can reopen its log on SIGHUP only if it knows the path.
     if (kind != ProcessKind::kEtcd) Append(&p.command, {"--log-file", p.log});
     all.push_back(std::move(p));

@@ -1,5 +1,6 @@
 #include "tools/devcluster/ports.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <arpa/inet.h>
 #include <sys/socket.h>
 #include <sys/time.h>
@@ -16,20 +17,6 @@ namespace {
 constexpr uint16_t kFirst = 20'000, kLast = 30'000;  // Linux's ephemeral ports start at 32768.
 constexpr size_t kMaxResponseBytes = 64 << 10;
 
-class Socket {
- public:
-  Socket() : fd_(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {}
-  ~Socket() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  Socket(const Socket&) = delete;
-  Socket& operator=(const Socket&) = delete;
-  int get() const { return fd_; }
-
- private:
-  const int fd_;
-};
-
 sockaddr_in Loopback(uint16_t port) {
   sockaddr_in address{};
   address.sin_family = AF_INET;
@@ -41,13 +28,13 @@ sockaddr_in Loopback(uint16_t port) {
 }  // namespace
 
 bool PortIsFree(uint16_t port) {
-  const Socket socket;
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const absl::Cleanup close = [fd] { ::close(fd); };
   // A connection in TIME_WAIT must not count as a user of the port.
   const int on = 1;
-  (void)::setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  (void)::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   const sockaddr_in address = Loopback(port);
-  return ::bind(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 &&
-         ::listen(socket.get(), 1) == 0;
+  return ::bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 && ::listen(fd, 1) == 0;
 }
 
 Result<uint16_t> FindFreePorts(uint16_t count) {
@@ -65,20 +52,19 @@ Result<uint16_t> FindFreePorts(uint16_t count) {
 }
 
 bool HttpResponseContains(uint16_t port, const std::string& path, const std::string& needle) {
-  const Socket socket;
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const absl::Cleanup close = [fd] { ::close(fd); };
   const timeval limit{.tv_sec = 1, .tv_usec = 0};
   for (int option : {SO_RCVTIMEO, SO_SNDTIMEO})
-    (void)::setsockopt(socket.get(), SOL_SOCKET, option, &limit, sizeof limit);
+    (void)::setsockopt(fd, SOL_SOCKET, option, &limit, sizeof limit);
   const sockaddr_in address = Loopback(port);
-  if (::connect(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) return false;
+  if (::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) return false;
   const std::string request = "GET " + path + " HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n";
-  if (::send(socket.get(), request.data(), request.size(), MSG_NOSIGNAL) !=
-      static_cast<ssize_t>(request.size()))
+  if (::send(fd, request.data(), request.size(), MSG_NOSIGNAL) != static_cast<ssize_t>(request.size()))
     return false;
   std::string response;
   char buffer[4096];
-  for (ssize_t n = 0;
-       response.size() < kMaxResponseBytes && (n = ::recv(socket.get(), buffer, sizeof buffer, 0)) > 0;)
+  for (ssize_t n = 0; response.size() < kMaxResponseBytes && (n = ::recv(fd, buffer, sizeof buffer, 0)) > 0;)
     response.append(buffer, static_cast<size_t>(n));
   return response.find(needle) != response.npos;
 }

@@ -255,13 +255,6 @@ class Supervisor {
   SteadyTime phase_deadline_{};
 };
 
-Result<Json> CallSupervisor(const std::string& dir, const Json& request) {
-  ASSIGN_OR_RETURN(Json reply, SendControlRequest(dir, request));
-  if (!reply.value("ok", false))
-    return Fail(Code::kNotFound, reply.value("error", std::string("the supervisor rejected the request")));
-  return reply;
-}
-
 }  // namespace
 
 Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
@@ -287,7 +280,7 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
 }
 
 Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
-  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "status"}}));
+  ASSIGN_OR_RETURN(const Json reply, SendControlRequest(dir, {{"command", "status"}}));
   std::vector<ProcessState> all;
   for (const Json& row : reply.value("processes", Json::array())) {
     all.push_back({.name = row.value("name", ""),
@@ -299,19 +292,9 @@ Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
   return all;
 }
 
-Status SupervisorKill(const std::string& dir, const std::string& name) {
-  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "kill"}, {"name", name}}));
-  return {};
-}
-
-Status SupervisorStart(const std::string& dir, const std::string& name) {
-  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "start"}, {"name", name}}));
-  return {};
-}
-
-Status SupervisorDown(const std::string& dir) {
-  ASSIGN_OR_RETURN(const Json reply, CallSupervisor(dir, {{"command", "down"}}));
-  return {};
+Status CommandSupervisor(const std::string& dir, const std::string& command, const std::string& name) {
+  ASSIGN_OR_RETURN(const Json reply, SendControlRequest(dir, {{"command", command}, {"name", name}}));
+  return reply.contains("error") ? Status(Code::kNotFound, reply.value("error", "")) : Status();
 }
 
 }  // namespace curvefs::devcluster

@@ -13,7 +13,7 @@
 
 namespace curvefs::devcluster {
 
-// Locks DIR/LOCK, listens on DIR/control, calls `ready`, and runs until SupervisorDown, SIGTERM or SIGINT.
+// Locks DIR/LOCK, listens on DIR/control, calls `ready`, and runs until "down", SIGTERM or SIGINT.
 // Returns kBusy if another supervisor holds the lock. `dir` must be absolute. Call it before any thread is
 // started.
 Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
@@ -21,7 +21,7 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
 
 struct ProcessState {
   std::string name;
-  // "running", "restarting" (it is waiting to be started), "killed" (by SupervisorKill) or "stopping"
+  // "running", "restarting" (it is waiting to be started), "killed" (by a command) or "stopping"
   // (the cluster is shutting down).
   std::string state;
   std::string last_exit;  // How it last exited, such as "exit code 3". Empty if it never has.
@@ -32,11 +32,8 @@ struct ProcessState {
 // Each of these sends one command to the supervisor of `dir`, from any process. They return kNotFound if no
 // supervisor is running or if there is no process `name`.
 Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir);
-// Sends SIGKILL to a process, which is then not restarted until SupervisorStart.
-Status SupervisorKill(const std::string& dir, const std::string& name);
-// Succeeds without effect if the process is running.
-Status SupervisorStart(const std::string& dir, const std::string& name);
-// Returns when all processes have exited.
-Status SupervisorDown(const std::string& dir);
+// "kill" sends SIGKILL to the process `name`, which is then not restarted until "start". "start" has no
+// effect on a running process. "down" needs no name, and returns when all processes have exited.
+Status CommandSupervisor(const std::string& dir, const std::string& command, const std::string& name = "");
 
 }  // namespace curvefs::devcluster

@@ -78,7 +78,7 @@ TEST_F(SupervisorTest, RestartsCrashedProcessButNotKilledOne) {
   ::kill(static_cast<pid_t>(first.pid), SIGKILL);
   EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").restarts == 1 && StateOf("sleeps1").pid > 0; }));
   EXPECT_EQ(StateOf("sleeps1").last_exit, "signal Killed");
-  ASSERT_TRUE(SupervisorKill(dir_, "sleeps1").ok());
+  ASSERT_TRUE(CommandSupervisor(dir_, "kill", "sleeps1").ok());
   EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").state == "killed"; }));
   // A process that fails immediately is restarted with backoff, and its output goes to its log.
   EXPECT_TRUE(Eventually([&] { return StateOf("fails1").restarts >= 2; }));
@@ -86,9 +86,9 @@ TEST_F(SupervisorTest, RestartsCrashedProcessButNotKilledOne) {
   EXPECT_EQ(StateOf("sleeps1").state, "killed") << "a killed process must not be restarted";
   std::ifstream log(dir_ + "/log/fails1");
   EXPECT_TRUE(std::string(std::istreambuf_iterator<char>(log), {}).starts_with("why it fails\n"));
-  ASSERT_TRUE(SupervisorStart(dir_, "sleeps1").ok());
+  ASSERT_TRUE(CommandSupervisor(dir_, "start", "sleeps1").ok());
   EXPECT_TRUE(Eventually([&] { return StateOf("sleeps1").pid > 0; }));
-  EXPECT_EQ(SupervisorKill(dir_, "unknown1").code(), Code::kNotFound);
+  EXPECT_EQ(CommandSupervisor(dir_, "kill", "unknown1").code(), Code::kNotFound);
 }
 
 TEST_F(SupervisorTest, RejectsSecondSupervisorAndStopsAllChildren) {
@@ -98,7 +98,7 @@ TEST_F(SupervisorTest, RejectsSecondSupervisorAndStopsAllChildren) {
   int status = 1;
   ASSERT_EQ(::waitpid(second, &status, 0), second);
   EXPECT_EQ(status, 0) << "a second supervisor must fail with kBusy";
-  ASSERT_TRUE(SupervisorDown(dir_).ok());
+  ASSERT_TRUE(CommandSupervisor(dir_, "down").ok());
   ASSERT_EQ(::waitpid(pid_, &status, 0), pid_);
   pid_ = 0;
   EXPECT_EQ(status, 0);
