@@ -44,6 +44,19 @@ Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
   return json;
 }
 
+std::string OperatorGoal(const proto::OperatorState& op) {
+  std::vector<std::string> parts;
+  // The low 32 bits of a replica ID are the ID of its metaserver.
+  if (op.add_replica() != 0)
+    parts.push_back(fmt::format("add a replica on metaserver {}", static_cast<uint32_t>(op.add_replica())));
+  if (op.remove_replica() != 0)
+    parts.push_back(
+        fmt::format("remove the replica on metaserver {}", static_cast<uint32_t>(op.remove_replica())));
+  if (op.lead_metaserver() != 0)
+    parts.push_back(fmt::format("transfer leadership to metaserver {}", op.lead_metaserver()));
+  return fmt::format("{}", fmt::join(parts, ", "));
+}
+
 }  // namespace
 
 const char* FsStateName(const proto::FsInfo& fs) {
@@ -126,20 +139,9 @@ Json CopysetsToJson(const ClusterReport& report) {
   return json;
 }
 
-std::string OperatorGoal(const proto::OperatorState& op) {
-  std::vector<std::string> parts;
-  // The low 32 bits of a replica ID are the ID of its metaserver.
-  if (op.add_replica() != 0)
-    parts.push_back(fmt::format("add a replica on metaserver {}", static_cast<uint32_t>(op.add_replica())));
-  if (op.remove_replica() != 0)
-    parts.push_back(
-        fmt::format("remove the replica on metaserver {}", static_cast<uint32_t>(op.remove_replica())));
-  if (op.lead_metaserver() != 0)
-    parts.push_back(fmt::format("transfer leadership to metaserver {}", op.lead_metaserver()));
-  return fmt::format("{}", fmt::join(parts, ", "));
-}
-
-Json OperatorsToJson(const proto::GetOperatorsResponse& r) {
+Result<Json> ListOperators(Cluster& cluster) {
+  ASSIGN_OR_RETURN(const auto r, cluster.mds().Call<proto::GetOperatorsResponse>(
+                                     "ScheduleService/GetOperators", proto::GetOperatorsRequest()));
   Json json{{"grace_period_left_seconds", InSeconds(std::chrono::milliseconds(r.grace_period_left_ms()))},
             {"operators", Json::array()},
             {"events", Json::array()}};

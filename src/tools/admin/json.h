@@ -11,12 +11,11 @@ Json StatusToJson(const ClusterReport& report, const Health& health);
 Json ChecksToJson(const std::vector<HealthCheck>& checks);
 // Each copyset with its replicas, and each of those with its role, state and lag.
 Json CopysetsToJson(const ClusterReport& report);
-Json OperatorsToJson(const proto::GetOperatorsResponse& operators);
 Json ClientToJson(const ClientInfo& client);
+// Returns the replica moves and leadership transfers in progress, and the recent events of the schedulers.
+Result<Json> ListOperators(Cluster& cluster);
 
 // Returns "ready", "creating", "incomplete", "deleting" or "data left".
 const char* FsStateName(const proto::FsInfo& fs);
-// Returns, for example, "add a replica on metaserver 4, remove the replica on metaserver 2".
-std::string OperatorGoal(const proto::OperatorState& op);
 
 }  // namespace curvefs::admin

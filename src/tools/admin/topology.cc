@@ -10,35 +10,22 @@ namespace {
 
 using Topology = proto::ListTopologyResponse;
 
-template <typename Rows, typename IdGetter, typename NameGetter>
-Result<uint32_t> FindRow(const Rows& rows, NodeKind kind, const std::string& text, IdGetter id,
-                         NameGetter name) {
-  uint32_t found = 0;
-  for (const auto& row : rows) {
-    if ((row.*name)() != text && std::to_string((row.*id)()) != text) continue;
-    if (found != 0) {
-      return Fail(Code::kInvalid, fmt::format("more than one {} is named '{}'; use its ID instead",
-                                              NodeKindName(kind), text));
-    }
-    found = (row.*id)();
-  }
-  if (found != 0) return found;
-  return Fail(Code::kNotFound,
-              fmt::format("{} '{}' does not exist; see 'curvefs topology list'", NodeKindName(kind), text));
-}
-
-Result<uint32_t> FindNode(const Topology& t, NodeKind kind, const std::string& text) {
-  switch (kind) {
-    case NodeKind::kPool:
-      return FindRow(t.pool(), kind, text, &proto::Pool::pool_id, &proto::Pool::name);
-    case NodeKind::kZone:
-      return FindRow(t.zone(), kind, text, &proto::Zone::zone_id, &proto::Zone::name);
-    case NodeKind::kServer:
-      return FindRow(t.server(), kind, text, &proto::Server::server_id, &proto::Server::host_name);
-    case NodeKind::kMetaserver:
-      break;
-  }
-  return FindRow(t.metaserver(), kind, text, &proto::Metaserver::metaserver_id, &proto::Metaserver::address);
+Result<uint32_t> FindNode(const Topology& t, const std::string& kind, const std::string& text) {
+  std::vector<uint32_t> found;
+  const auto match = [&](const char* node_kind, uint32_t id, const std::string& name) {
+    if (kind == node_kind && (text == name || text == std::to_string(id))) found.push_back(id);
+  };
+  for (const auto& pool : t.pool()) match("pool", pool.pool_id(), pool.name());
+  for (const auto& zone : t.zone()) match("zone", zone.zone_id(), zone.name());
+  for (const auto& server : t.server()) match("server", server.server_id(), server.host_name());
+  for (const auto& m : t.metaserver()) match("metaserver", m.metaserver_id(), m.address());
+  if (found.empty())
+    return Fail(Code::kNotFound,
+                fmt::format("{} '{}' does not exist; see 'curvefs topology list'", kind, text));
+  if (found.size() > 1)
+    return Fail(Code::kInvalid,
+                fmt::format("more than one {} is named '{}'; use its ID instead", kind, text));
+  return found.front();
 }
 
 template <typename Response, typename Request>
@@ -46,10 +33,10 @@ Result<Response> CallTopology(Cluster& cluster, std::string_view method, const R
   return cluster.mds().Call<Response>(fmt::format("TopologyService/{}", method), request);
 }
 
-Result<uint32_t> FindParent(Cluster& cluster, const NodeSpec& spec, NodeKind parent_kind) {
+Result<uint32_t> FindParent(Cluster& cluster, const NodeSpec& spec, const std::string& parent_kind) {
   if (spec.parent.empty()) {
-    return Fail(Code::kInvalid, fmt::format("a {} belongs to a {}; name it with --in",
-                                            NodeKindName(spec.kind), NodeKindName(parent_kind)));
+    return Fail(Code::kInvalid,
+                fmt::format("a {} belongs to a {}; name it with --in", spec.kind, parent_kind));
   }
   ASSIGN_OR_RETURN(const Topology topology, ListTopology(cluster));
   return FindNode(topology, parent_kind, spec.parent);
@@ -58,7 +45,7 @@ Result<uint32_t> FindParent(Cluster& cluster, const NodeSpec& spec, NodeKind par
 Result<uint32_t> RegisterMetaserver(Cluster& cluster, const NodeSpec& spec) {
   if (spec.uuid.empty() || spec.grpc_address.empty())
     return Fail(Code::kInvalid, "a metaserver requires --uuid and --grpc-address");
-  ASSIGN_OR_RETURN(const uint32_t server, FindParent(cluster, spec, NodeKind::kServer));
+  ASSIGN_OR_RETURN(const uint32_t server, FindParent(cluster, spec, "server"));
   ASSIGN_OR_RETURN(const net::Address address, net::ParseAddress(spec.name));
   ASSIGN_OR_RETURN(const net::Address grpc_address, net::ParseAddress(spec.grpc_address));
   proto::RegisterMetaserverRequest request;
@@ -71,18 +58,18 @@ Result<uint32_t> RegisterMetaserver(Cluster& cluster, const NodeSpec& spec) {
   return reply.metaserver().metaserver_id();
 }
 
-Status SendDeleteNode(Cluster& cluster, NodeKind kind, uint32_t id) {
-  if (kind == NodeKind::kPool) {
+Status SendDeleteNode(Cluster& cluster, const std::string& kind, uint32_t id) {
+  if (kind == "pool") {
     proto::DeletePoolRequest request;
     request.set_pool_id(id);
     return StatusOnly(CallTopology<proto::DeletePoolResponse>(cluster, "DeletePool", request));
   }
-  if (kind == NodeKind::kZone) {
+  if (kind == "zone") {
     proto::DeleteZoneRequest request;
     request.set_zone_id(id);
     return StatusOnly(CallTopology<proto::DeleteZoneResponse>(cluster, "DeleteZone", request));
   }
-  if (kind == NodeKind::kServer) {
+  if (kind == "server") {
     proto::DeleteServerRequest request;
     request.set_server_id(id);
     return StatusOnly(CallTopology<proto::DeleteServerResponse>(cluster, "DeleteServer", request));
@@ -109,25 +96,20 @@ size_t CountZonesWithout(const Topology& t, uint32_t id) {
 
 }  // namespace
 
-const char* NodeKindName(NodeKind kind) {
-  constexpr const char* kNames[] = {"pool", "zone", "server", "metaserver"};
-  return kNames[static_cast<int>(kind)];
-}
-
 Result<Topology> ListTopology(Cluster& cluster) {
   return CallTopology<Topology>(cluster, "ListTopology", proto::ListTopologyRequest());
 }
 
 Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec) {
-  if (spec.kind == NodeKind::kPool) {
+  if (spec.kind == "pool") {
     proto::CreatePoolRequest request;
     request.set_name(spec.name);
     ASSIGN_OR_RETURN(const auto reply,
                      CallTopology<proto::CreatePoolResponse>(cluster, "CreatePool", request));
     return reply.pool().pool_id();
   }
-  if (spec.kind == NodeKind::kZone) {
-    ASSIGN_OR_RETURN(const uint32_t pool, FindParent(cluster, spec, NodeKind::kPool));
+  if (spec.kind == "zone") {
+    ASSIGN_OR_RETURN(const uint32_t pool, FindParent(cluster, spec, "pool"));
     proto::CreateZoneRequest request;
     request.set_pool_id(pool);
     request.set_name(spec.name);
@@ -135,8 +117,8 @@ Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec) {
                      CallTopology<proto::CreateZoneResponse>(cluster, "CreateZone", request));
     return reply.zone().zone_id();
   }
-  if (spec.kind == NodeKind::kServer) {
-    ASSIGN_OR_RETURN(const uint32_t zone, FindParent(cluster, spec, NodeKind::kZone));
+  if (spec.kind == "server") {
+    ASSIGN_OR_RETURN(const uint32_t zone, FindParent(cluster, spec, "zone"));
     proto::CreateServerRequest request;
     request.set_zone_id(zone);
     request.set_host_name(spec.name);
@@ -147,7 +129,7 @@ Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec) {
   return RegisterMetaserver(cluster, spec);
 }
 
-Result<uint32_t> DeleteNode(Cluster& cluster, NodeKind kind, const std::string& name) {
+Result<uint32_t> DeleteNode(Cluster& cluster, const std::string& kind, const std::string& name) {
   ASSIGN_OR_RETURN(const Topology topology, ListTopology(cluster));
   ASSIGN_OR_RETURN(const uint32_t id, FindNode(topology, kind, name));
   // The node existed a moment ago, so kNotFound means that the reply to an earlier attempt was lost.
@@ -158,7 +140,7 @@ Result<uint32_t> DeleteNode(Cluster& cluster, NodeKind kind, const std::string& 
 
 Result<uint32_t> SetMetaserverRetired(Cluster& cluster, const std::string& name, bool retired) {
   ASSIGN_OR_RETURN(const Topology topology, ListTopology(cluster));
-  ASSIGN_OR_RETURN(const uint32_t id, FindNode(topology, NodeKind::kMetaserver, name));
+  ASSIGN_OR_RETURN(const uint32_t id, FindNode(topology, "metaserver", name));
   proto::RetireMetaserverRequest request;
   request.set_metaserver_id(id);
   request.set_retired(retired);
@@ -181,11 +163,6 @@ Result<proto::ListMetaserversResponse> ListMetaservers(Cluster& cluster) {
 
 Result<proto::ListCopysetResponse> ListCopysets(Cluster& cluster) {
   return CallTopology<proto::ListCopysetResponse>(cluster, "ListCopyset", proto::ListCopysetRequest());
-}
-
-Result<proto::GetOperatorsResponse> ListOperators(Cluster& cluster) {
-  return cluster.mds().Call<proto::GetOperatorsResponse>("ScheduleService/GetOperators",
-                                                         proto::GetOperatorsRequest());
 }
 
 }  // namespace curvefs::admin

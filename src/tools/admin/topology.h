@@ -15,11 +15,8 @@
 
 namespace curvefs::admin {
 
-enum class NodeKind { kPool, kZone, kServer, kMetaserver };
-const char* NodeKindName(NodeKind kind);
-
 struct NodeSpec {
-  NodeKind kind = NodeKind::kPool;
+  std::string kind;  // "pool", "zone", "server" or "metaserver".
   std::string name;
   std::string parent;  // The node that contains it. Required, except for a pool.
   // Required for a metaserver: the address at which the MDS reaches it, and the UUID of its data directory.
@@ -32,7 +29,7 @@ Result<proto::ListTopologyResponse> ListTopology(Cluster& cluster);
 Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec);
 
 // Deletes a node, which must be empty, and returns its ID.
-Result<uint32_t> DeleteNode(Cluster& cluster, NodeKind kind, const std::string& name);
+Result<uint32_t> DeleteNode(Cluster& cluster, const std::string& kind, const std::string& name);
 
 // Retires a metaserver or returns it to service, and returns its ID. The MDS moves all replicas off a retired
 // metaserver in the background. Warns if too few zones remain for that.
@@ -43,8 +40,5 @@ Result<proto::ListMetaserversResponse> ListMetaservers(Cluster& cluster);
 
 // Returns all copysets as the MDS records them.
 Result<proto::ListCopysetResponse> ListCopysets(Cluster& cluster);
-
-// Returns the replica moves and leadership transfers in progress, and the recent events of the schedulers.
-Result<proto::GetOperatorsResponse> ListOperators(Cluster& cluster);
 
 }  // namespace curvefs::admin

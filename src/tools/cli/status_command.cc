@@ -5,7 +5,6 @@
 #include "client/control/control_client.h"
 #include "tools/admin/doctor.h"
 #include "tools/admin/json.h"
-#include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
@@ -61,25 +60,25 @@ void PrintHealth(const admin::Health& health, const Json& file_systems) {
                                           {"DATA", "data"}}));
 }
 
-void PrintOperators(const proto::GetOperatorsResponse& r) {
-  if (r.grace_period_left_ms() > 0) {
+void PrintOperators(const Json& all) {
+  if (all["grace_period_left_seconds"] != 0) {
     Print("the MDS leader was just elected and is collecting heartbeats; scheduling starts in {}\n",
-          FormatDuration(std::chrono::milliseconds(r.grace_period_left_ms())));
+          FieldText(all, "grace_period_left_seconds"));
   }
-  Print("operators in progress: {}\n", r.operator__size());
-  for (const auto& op : r.operator_()) {
-    Print("  copyset {}, {} scheduler: {}\n    reason: {}\n", op.copyset_id(), op.scheduler(),
-          admin::OperatorGoal(op), op.reason());
-    Print("    next step: {} ({}); started {} ago, times out in {}\n", op.step().empty() ? "none" : op.step(),
-          op.step_at() == 0 ? "no metaserver can run it now" : fmt::format("on metaserver {}", op.step_at()),
-          FormatDuration(std::chrono::milliseconds(op.age_ms())),
-          FormatDuration(std::chrono::milliseconds(op.left_ms())));
+  Print("operators in progress: {}\n", all["operators"].size());
+  for (const Json& op : all["operators"]) {
+    const auto text = [&](const char* name) { return FieldText(op, name); };
+    Print("  copyset {}, {} scheduler: {}\n    reason: {}\n", text("copyset"), text("scheduler"),
+          text("goal"), text("reason"));
+    Print("    next step: {} ({}); started {} ago, times out in {}\n", text("step"),
+          op["step_at"] == 0 ? "no metaserver can run it now" : "on metaserver " + text("step_at"),
+          text("age_seconds"), text("left_seconds"));
   }
-  Print("recent events of this MDS leader:{}\n", r.event_size() == 0 ? " none" : "");
+  Print("recent events of this MDS leader:{}\n", all["events"].empty() ? " none" : "");
   Table events({{"", Table::kRight}, {""}, {""}}, 2);
-  for (const auto& e : r.event())
-    events.AddRow(FormatDuration(std::chrono::milliseconds(e.age_ms())) + " ago", e.warning() ? "!" : "",
-                  e.text());
+  for (const Json& e : all["events"])
+    events.AddRow(FieldText(e, "age_seconds") + " ago", e["warning"].get<bool>() ? "!" : "",
+                  FieldText(e, "text"));
   events.Print();
 }
 
@@ -99,7 +98,7 @@ Result<int> RunStatus(const StatusArgs& args) {
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
   if (args.operators) {
     ASSIGN_OR_RETURN(const auto operators, admin::ListOperators(cluster));
-    args.json ? PrintJson(admin::OperatorsToJson(operators)) : PrintOperators(operators);
+    args.json ? PrintJson(operators) : PrintOperators(operators);
     return kExitOk;
   }
   std::optional<ProgressLine> progress(std::in_place, args.scrub ? "scrubbing" : "querying the servers");

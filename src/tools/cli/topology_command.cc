@@ -1,3 +1,6 @@
+#include <absl/strings/ascii.h>
+#include <absl/strings/strip.h>
+
 #include <memory>
 
 #include "tools/admin/topology.h"
@@ -11,7 +14,6 @@ namespace {
 
 struct TopologyArgs : MdsArgs {
   admin::NodeSpec node;
-  std::string list_kind;
   bool undo = false;
 };
 
@@ -54,19 +56,6 @@ void PrintTopologyTree(const proto::ListTopologyResponse& t) {
   }
 }
 
-const char* MetaserverHealthName(const proto::MetaserverState& m) {
-  switch (m.health()) {
-    case proto::METASERVER_ONLINE:
-      return "online";
-    case proto::METASERVER_UNSTABLE:
-      return "unstable";
-    case proto::METASERVER_OFFLINE:
-      return "offline";
-    default:
-      return "unknown";
-  }
-}
-
 void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
   Json json = Json::array();
   for (const auto& m : all.metaserver()) {
@@ -75,7 +64,8 @@ void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
                     {"address", record.address()},
                     {"grpc_address", record.grpc_address()},
                     {"zone", m.zone()},
-                    {"health", MetaserverHealthName(m)},
+                    {"health", absl::AsciiStrToLower(absl::StripPrefix(
+                                   proto::MetaserverHealth_Name(m.health()), "METASERVER_"))},
                     {"retired", record.retired()},
                     {"silent_seconds", InSeconds(std::chrono::milliseconds(m.silent_ms()))},
                     {"version", m.version()},
@@ -103,7 +93,7 @@ void PrintMetaservers(const proto::ListMetaserversResponse& all, bool as_json) {
 }
 
 Status RunTopologyList(admin::Cluster& cluster, const TopologyArgs& args) {
-  if (!args.list_kind.empty()) {
+  if (!args.node.kind.empty()) {
     ASSIGN_OR_RETURN(const auto metaservers, admin::ListMetaservers(cluster));
     PrintMetaservers(metaservers, args.json);
     return {};
@@ -115,16 +105,16 @@ Status RunTopologyList(admin::Cluster& cluster, const TopologyArgs& args) {
 
 Status RunTopologyCreate(admin::Cluster& cluster, const TopologyArgs& args) {
   ASSIGN_OR_RETURN(const uint32_t id, admin::CreateNode(cluster, args.node));
-  const char* kind = admin::NodeKindName(args.node.kind);
+  const std::string& kind = args.node.kind;
   std::string text = fmt::format("{} {} is registered (id {})", kind, args.node.name, id);
-  if (args.node.kind == admin::NodeKind::kMetaserver) text += fmt::format("; run it with --id {}", id);
+  if (kind == "metaserver") text += fmt::format("; run it with --id {}", id);
   PrintResult(args.json, {{"kind", kind}, {"id", id}}, text);
   return {};
 }
 
 Status RunTopologyDelete(admin::Cluster& cluster, const TopologyArgs& args) {
   ASSIGN_OR_RETURN(const uint32_t id, admin::DeleteNode(cluster, args.node.kind, args.node.name));
-  const char* kind = admin::NodeKindName(args.node.kind);
+  const std::string& kind = args.node.kind;
   PrintResult(args.json, {{"deleted", kind}, {"id", id}}, fmt::format("deleted {} {}", kind, args.node.name));
   return {};
 }
@@ -140,16 +130,8 @@ Status RunTopologyRetire(admin::Cluster& cluster, const TopologyArgs& args) {
   return {};
 }
 
-void AddNodeKindArgument(Command& command, admin::NodeKind* kind) {
-  using admin::NodeKind;
-  const config::ValueSink select([kind](const std::string& text) {
-    for (const NodeKind candidate :
-         {NodeKind::kPool, NodeKind::kZone, NodeKind::kServer, NodeKind::kMetaserver}) {
-      if (text == admin::NodeKindName(candidate)) *kind = candidate;
-    }
-    return Status();
-  });
-  command.AddPositional("KIND", select, "Kind of node.")
+void AddNodeKindArgument(Command& command, std::string* kind) {
+  command.AddPositional("KIND", kind, "Kind of node.")
       .Required()
       .OneOf({"pool", "zone", "server", "metaserver"});
 }
@@ -166,7 +148,7 @@ void AddTopologyCommand(Command& parent) {
   group.AddExample("curvefs topology retire 4 --mds 10.0.0.1:8300");
 
   Command& list = group.AddCommand("list", "Show the topology as a tree, or the health of the metaservers");
-  list.AddPositional("KIND", &args->list_kind,
+  list.AddPositional("KIND", &args->node.kind,
                      "Instead of the tree, show a table with the health, load and free disk space of each "
                      "metaserver.")
       .OneOf({"metaserver"});

@@ -5,7 +5,6 @@
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
-#include "tools/admin/topology.h"
 #include "tools/console/assets.h"
 
 namespace curvefs::console {
@@ -163,8 +162,7 @@ Result<Console::SamplePtr> Console::TakeSample() {
   json["replication"] = admin::CopysetsToJson(report);
   json["clients"] = json["operators"] = Json::array();
   if (report.mds_leader().empty()) return sample;
-  if (const auto operators = admin::ListOperators(cluster_))
-    json["operators"] = admin::OperatorsToJson(*operators)["operators"];
+  if (const auto operators = admin::ListOperators(cluster_)) json["operators"] = (*operators)["operators"];
   const auto clients = admin::ListClients(cluster_, report);
   if (!clients) json["clients_error"] = clients.error().message();
   for (const admin::ClientInfo& client : clients.value_or(std::vector<admin::ClientInfo>()))
