@@ -55,10 +55,9 @@ void ExamineMachine(Diagnosis* diagnosis) {
   std::sscanf(system.release, "%d.%d", &version.first, &version.second);
   HealthCheck& kernel = AddCheck(diagnosis, "kernel", fmt::format("Linux {}", system.release));
   if (version < kRecommendedKernel) {
-    kernel.findings.push_back({Severity::kWarning, "this machine",
-                               "its kernel lacks FUSE features that CurveFS uses",
-                               fmt::format("upgrade to Linux {}.{} or later", kRecommendedKernel.first,
-                                           kRecommendedKernel.second)});
+    kernel.Add(
+        Severity::kWarning, "this machine", "its kernel lacks FUSE features that CurveFS uses",
+        fmt::format("upgrade to Linux {}.{} or later", kRecommendedKernel.first, kRecommendedKernel.second));
   }
 
   HealthCheck& fuse = AddCheck(diagnosis, "fuse", "/dev/fuse can be opened");
@@ -67,24 +66,24 @@ void ExamineMachine(Diagnosis* diagnosis) {
   } else {
     const int error = errno;
     fuse.evidence = "mounting is not possible";
-    fuse.findings.push_back(
-        {Severity::kError, "/dev/fuse", std::strerror(error),
-         error == EACCES
-             ? "run as root, or give your user read and write access to it"
-             : "run 'modprobe fuse', or start the container with '--device /dev/fuse --cap-add SYS_ADMIN'"});
+    fuse.Add(
+        Severity::kError, "/dev/fuse", std::strerror(error),
+        error == EACCES
+            ? "run as root, or give your user read and write access to it"
+            : "run 'modprobe fuse', or start the container with '--device /dev/fuse --cap-add SYS_ADMIN'");
   }
   if (::geteuid() != 0 && ::access("/usr/bin/fusermount3", X_OK) != 0 &&
       ::access("/bin/fusermount3", X_OK) != 0)
-    fuse.findings.push_back({Severity::kError, "fusermount3", "it is missing, so only root can mount",
-                             "install the package fuse3"});
+    fuse.Add(Severity::kError, "fusermount3", "it is missing, so only root can mount",
+             "install the package fuse3");
 
   timex time{};
   const bool synchronized = ::adjtimex(&time) >= 0 && (time.status & STA_UNSYNC) == 0;
   HealthCheck& clock =
       AddCheck(diagnosis, "clock", synchronized ? "synchronized by NTP" : "not synchronized by NTP");
   if (!synchronized)
-    clock.findings.push_back({Severity::kNotice, "this machine", "its kernel reports no time synchronization",
-                              "enable NTP, unless a hypervisor sets the clock"});
+    clock.Add(Severity::kNotice, "this machine", "its kernel reports no time synchronization",
+              "enable NTP, unless a hypervisor sets the clock");
 
   diagnosis->files["system.txt"] = ReadText("/proc/version") + ReadText("/etc/os-release") +
                                    ReadText("/proc/loadavg") + ReadText("/proc/meminfo");
@@ -140,20 +139,19 @@ void ExamineProbe(const fs::ControlFields& probe, Diagnosis* diagnosis) {
     if (error.empty() && store) error = fs::FieldOr<std::string>(probe, "store_problem", "");
     const char* object = store ? "the data store" : "the metadata";
     if (!error.empty()) {
-      check.findings.push_back(
-          {Severity::kError, object, error,
-           store ? "check that the store runs, that this machine reaches it, and the credentials"
-                 : "check the metaservers with 'curvefs status'; if the mount was evicted, mount it again"});
+      check.Add(
+          Severity::kError, object, error,
+          store ? "check that the store runs, that this machine reaches it, and the credentials"
+                : "check the metaservers with 'curvefs status'; if the mount was evicted, mount it again");
     } else if (took > (store ? kSlowStoreProbe : kSlowRoundTrip)) {
-      check.findings.push_back(
-          {Severity::kWarning, object, "it is slow", "check the network and the load of the server"});
+      check.Add(Severity::kWarning, object, "it is slow", "check the network and the load of the server");
     }
     // S3 rejects requests that are signed more than 15 minutes off.
     if (const auto skew_s = fs::FieldOr<uint64_t>(probe, "store_clock_skew_s", 0); store && skew_s > 60)
-      check.findings.push_back({Severity::kWarning, object,
-                                fmt::format("its clock differs from this machine's by {}",
-                                            FormatDuration(std::chrono::seconds(skew_s))),
-                                "synchronize both with NTP"});
+      check.Add(Severity::kWarning, object,
+                fmt::format("its clock differs from this machine's by {}",
+                            FormatDuration(std::chrono::seconds(skew_s))),
+                "synchronize both with NTP");
   }
 }
 
@@ -171,14 +169,14 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
   if (std::error_code ignored; std::filesystem::is_regular_file(log, ignored))
     diagnosis->files["mount.log"] = ReadText(log, kMaxLogTailBytes);
   if (!facts)
-    return mount.findings.push_back({Severity::kError, path, "its process does not reply",
-                                     "check whether the process is stopped, and read its log"});
+    return mount.Add(Severity::kError, path, "its process does not reply",
+                     "check whether the process is stopped, and read its log");
   if (facts->error != 0) {
-    return mount.findings.push_back(
-        {Severity::kError, path, std::strerror(facts->error),
-         facts->error == ENOTCONN
-             ? fmt::format("its process has died; run 'curvefs umount {}', and mount it again", path)
-             : "run this command as the user who mounted it"});
+    return mount.Add(
+        Severity::kError, path, std::strerror(facts->error),
+        facts->error == ENOTCONN
+            ? fmt::format("its process has died; run 'curvefs umount {}', and mount it again", path)
+            : "run this command as the user who mounted it");
   }
   diagnosis->files["mount-config.txt"] = facts->config;
   diagnosis->files["mount-stats.txt"] = facts->stats;
@@ -193,14 +191,13 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
       {"journal_failures", "writes to the metadata journal have failed"}};
   for (const auto& [counter, meaning] : alarms) {
     if (stats[counter] > 0)
-      mount.findings.push_back({Severity::kWarning, path,
-                                fmt::format("{} ({} is {})", meaning, counter, stats[counter]),
-                                "read the mount's log"});
+      mount.Add(Severity::kWarning, path, fmt::format("{} ({} is {})", meaning, counter, stats[counter]),
+                "read the mount's log");
   }
   if (!facts->probe) {
-    return mount.findings.push_back({Severity::kUnknown, path,
-                                     "its servers cannot be probed: " + facts->probe.error().message(),
-                                     "run this command as root"});
+    return mount.Add(Severity::kUnknown, path,
+                     "its servers cannot be probed: " + facts->probe.error().message(),
+                     "run this command as root");
   }
   if (facts->losses) diagnosis->checks.push_back(*facts->losses);
   ExamineProbe(*facts->probe, diagnosis);
@@ -213,22 +210,22 @@ void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
       cluster ? CollectClusterReport(*cluster, Verification::kReplicas) : Fail(cluster.error());
   HealthCheck& network = AddCheck(diagnosis, "network", "the cluster is unreachable");
   if (!report)
-    return network.findings.push_back({Severity::kError, "MDS " + options.mds, report.error().message(),
-                                       "check the route and the firewall"});
+    return network.Add(Severity::kError, "MDS " + options.mds, report.error().message(),
+                       "check the route and the firewall");
 
   std::vector<Duration> offsets;
   Duration slowest{};
   for (const auto& [id, probed] : report->metaservers) {
     const std::string name = "metaserver " + report->AddressOf(id);
     if (!probed.reply) {
-      network.findings.push_back({Severity::kWarning, name, "this machine cannot reach it",
-                                  "check that it runs, and the route and the firewall"});
+      network.Add(Severity::kWarning, name, "this machine cannot reach it",
+                  "check that it runs, and the route and the firewall");
       continue;
     }
     if (probed.round_trip > kSlowRoundTrip)
-      network.findings.push_back({Severity::kWarning, name,
-                                  "connecting and one request took " + FormatDuration(probed.round_trip),
-                                  "check the network and its load"});
+      network.Add(Severity::kWarning, name,
+                  "connecting and one request took " + FormatDuration(probed.round_trip),
+                  "check the network and its load");
     slowest = std::max(slowest, probed.round_trip);
     offsets.push_back(probed.clock_offset);
   }
@@ -236,12 +233,10 @@ void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
   std::ranges::sort(offsets);
   if (const Duration skew = offsets.empty() ? Duration() : std::chrono::abs(offsets[offsets.size() / 2]);
       skew > std::chrono::seconds(2) + slowest) {
-    std::vector<Finding>& findings =
-        std::ranges::find(diagnosis->checks, "clock", &HealthCheck::name)->findings;
-    findings.insert(findings.begin(),
-                    {Severity::kWarning, "this machine",
-                     "its clock differs from those of the servers by " + FormatDuration(skew),
-                     "synchronize it with NTP"});
+    HealthCheck& clock = *std::ranges::find(diagnosis->checks, "clock", &HealthCheck::name);
+    clock.Add(Severity::kWarning, "this machine",
+              "its clock differs from those of the servers by " + FormatDuration(skew),
+              "synchronize it with NTP");
   }
 
   const Health health = EvaluateHealth(*report);
@@ -278,12 +273,11 @@ Result<HealthCheck> CheckLostChanges(const std::string& mount_point) {
   HealthCheck check{"lost-changes"};
   const auto add = [&](const fs::ControlFields& lost) {
     const bool reported = fs::FieldOr<bool>(lost, "reported", false);
-    check.findings.push_back(
-        {reported ? Severity::kNotice : Severity::kWarning, fs::FieldOr<std::string>(lost, "path", ""),
-         fmt::format("it lost unsynced changes because {}", fs::FieldOr<std::string>(lost, "cause", "")),
-         reported
-             ? "write it again, or delete it"
-             : fmt::format("write it again, or delete it; 'sync {}' acknowledges all losses", mount_point)});
+    check.Add(reported ? Severity::kNotice : Severity::kWarning, fs::FieldOr<std::string>(lost, "path", ""),
+              fmt::format("it lost unsynced changes because {}", fs::FieldOr<std::string>(lost, "cause", "")),
+              reported ? "write it again, or delete it"
+                       : fmt::format("write it again, or delete it; 'sync {}' acknowledges all losses",
+                                     mount_point));
   };
   if (const auto done = fs::ControlClient(mount_point).Call({"losses", {}}, add); !done)
     return Fail(done.error());

@@ -23,13 +23,6 @@ constexpr uint64_t kFirstScrubOverdueMs = 3'600'000;
 
 using enum Severity;
 
-template <typename... Args>
-void AddFinding(HealthCheck* check, Severity severity, std::string object, std::string cause,
-                fmt::format_string<Args...> action, Args&&... args) {
-  check->findings.push_back(
-      {severity, std::move(object), std::move(cause), fmt::format(action, std::forward<Args>(args)...)});
-}
-
 std::string MetaserverName(const ClusterReport& report, uint64_t metaserver_or_replica) {
   const std::string address = report.AddressOf(metaserver_or_replica);
   return fmt::format("metaserver {}{}{}", static_cast<uint32_t>(metaserver_or_replica),
@@ -135,12 +128,12 @@ void CheckMds(const ClusterReport& report, HealthCheck* check) {
   for (const MdsReport& mds : report.mds) {
     up += mds.reply.has_value();
     if (!mds.reply)
-      AddFinding(check, kWarning, "MDS " + mds.address, "it is unreachable: " + mds.reply.error().message(),
+      check->Add(kWarning, "MDS " + mds.address, "it is unreachable: " + mds.reply.error().message(),
                  "start it, and check its log");
   }
   const std::string leader = report.mds_leader();
   if (leader.empty()) {
-    AddFinding(check, kError, "the MDS",
+    check->Add(kError, "the MDS",
                "no MDS is the leader, so file systems cannot be created, updated or mounted",
                "check that a majority of the etcd members is up, and read the MDS logs");
   }
@@ -162,10 +155,10 @@ void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
     }
   }
   for (const auto& [address, error] : errors)
-    AddFinding(check, working.empty() ? kError : kWarning, "etcd member " + address, error,
+    check->Add(working.empty() ? kError : kWarning, "etcd member " + address, error,
                "start it; if it runs, check 'etcdctl endpoint health'");
   if (!report.heartbeats.foreign_metaserver_id().empty()) {
-    AddFinding(check, report.topology.metaserver().empty() ? kError : kWarning, "the cluster state in etcd",
+    check->Add(report.topology.metaserver().empty() ? kError : kWarning, "the cluster state in etcd",
                fmt::format("the metaservers {} belong to a cluster that etcd does not know, so etcd has lost "
                            "its data or they use the wrong MDS",
                            fmt::join(report.heartbeats.foreign_metaserver_id(), ", ")),
@@ -186,31 +179,33 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
     if (!metaserver.retired()) zones.insert(state.zone());
     const std::string name = MetaserverName(report, id);
     if (metaserver.replaced()) {
-      AddFinding(check, kWarning, name, "it was reinstalled",
+      check->Add(kWarning, name, "it was reinstalled",
                  "wait until the MDS has rebuilt its replicas; see 'curvefs status --operators'");
     } else if (metaserver.address().empty()) {
-      AddFinding(check, kWarning, name,
+      check->Add(kWarning, name,
                  "it has no address, because it is starting or its address was refused or taken over",
-                 "read its log; if it is gone, run 'curvefs topology delete metaserver {}'", id);
+                 fmt::format("read its log; if it is gone, run 'curvefs topology delete metaserver {}'", id));
     } else if (!probed->second.reply) {
-      AddFinding(check, kWarning, name, "it is unreachable: " + probed->second.reply.error().message(),
-                 "start it; the MDS rebuilds its replicas after --offline-after, or after 'curvefs topology "
-                 "retire {}'",
-                 id);
+      check->Add(
+          kWarning, name, "it is unreachable: " + probed->second.reply.error().message(),
+          fmt::format(
+              "start it; the MDS rebuilds its replicas after --offline-after, or after 'curvefs topology "
+              "retire {}'",
+              id));
     } else {
       ++up;
       if (state.health() == proto::METASERVER_UNSTABLE || state.health() == proto::METASERVER_OFFLINE)
-        AddFinding(check, kWarning, name,
+        check->Add(kWarning, name,
                    fmt::format("it runs, but the MDS has had no heartbeat for {}",
                                FormatDuration(std::chrono::milliseconds(state.silent_ms()))),
                    "read its log, and check its --mds option");
     }
   }
   if (report.topology.metaserver().empty()) {
-    AddFinding(check, kError, "the cluster", "no metaserver is registered",
+    check->Add(kError, "the cluster", "no metaserver is registered",
                "start three metaservers in different zones, with --mds");
   } else if (zones.size() < kVoters) {
-    AddFinding(check, kWarning, "the cluster",
+    check->Add(kWarning, "the cluster",
                fmt::format("its metaservers are in only {} of the {} zones that a copyset needs",
                            zones.size(), kVoters),
                "start a metaserver with another --zone");
@@ -225,30 +220,31 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
     const std::string name = fmt::format("copyset {}", id);
     ++copysets;
     if (copyset.state() == proto::COPYSET_PLANNED)
-      return AddFinding(quorum, kWarning, name, "it is not created yet",
-                        "wait, and check that the MDS can reach all metaservers");
+      return quorum->Add(kWarning, name, "it is not created yet",
+                         "wait, and check that the MDS can reach all metaservers");
     const Members members = MembersOf(report, copyset);
     following += members.following.size();
     health->copysets_with_leader += members.leader != nullptr;
     health->copysets_fully_replicated +=
         members.following.size() == members.voters && members.voters >= kVoters;
     if (2 * members.following.size() <= members.voters) {
-      AddFinding(quorum, kError, name,
-                 members.leader == nullptr ? fmt::format("it has no leader; {} of {} replicas run",
-                                                         members.voters - members.down.size(), members.voters)
-                                           : "a majority of its replicas does not follow its leader",
-                 "start or reconnect its metaservers; if two are lost permanently, see 'curvefs copyset "
-                 "recover --help'");
+      quorum->Add(kError, name,
+                  members.leader == nullptr
+                      ? fmt::format("it has no leader; {} of {} replicas run",
+                                    members.voters - members.down.size(), members.voters)
+                      : "a majority of its replicas does not follow its leader",
+                  "start or reconnect its metaservers; if two are lost permanently, see 'curvefs copyset "
+                  "recover --help'");
     } else if (members.voters < kVoters) {
-      AddFinding(quorum, kWarning, name, fmt::format("it has only {} voting replicas", members.voters),
-                 "follow the repair with 'curvefs status --operators'");
+      quorum->Add(kWarning, name, fmt::format("it has only {} voting replicas", members.voters),
+                  "follow the repair with 'curvefs status --operators'");
     }
     for (const auto& [replica, cause] : members.down)
-      AddFinding(quorum, kWarning, ReplicaName(report, id, replica), cause,
-                 "restore that metaserver or wait for the repair, and stop no other one");
+      quorum->Add(kWarning, ReplicaName(report, id, replica), cause,
+                  "restore that metaserver or wait for the repair, and stop no other one");
     for (const auto& [replica, cause] : members.lagging) {
-      AddFinding(lag, kWarning, ReplicaName(report, id, replica), cause,
-                 "check the network between the metaservers, and its disk and log; stop no other metaserver");
+      lag->Add(kWarning, ReplicaName(report, id, replica), cause,
+               "check the network between the metaservers, and its disk and log; stop no other metaserver");
     }
   });
   quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
@@ -265,13 +261,15 @@ void CheckDigests(const ClusterReport& report, HealthCheck* check) {
     if (members.leader == nullptr) return;
     const auto dissenters = static_cast<size_t>(std::ranges::count_if(members.following, diverged));
     const auto rebuild = [&](const proto::CopysetStatus& replica, const char* cause) {
-      AddFinding(check, kError, ReplicaName(report, id, replica.replica_id()), cause,
-                 "run 'curvefs copyset destroy {} --force --server {}', so that the MDS rebuilds it; then "
-                 "run 'curvefs fsck'",
-                 id, report.AddressOf(replica.replica_id()));
+      check->Add(
+          kError, ReplicaName(report, id, replica.replica_id()), cause,
+          fmt::format(
+              "run 'curvefs copyset destroy {} --force --server {}', so that the MDS rebuilds it; then "
+              "run 'curvefs fsck'",
+              id, report.AddressOf(replica.replica_id())));
     };
     if (diverged(members.leader) || (dissenters > 0 && members.following.size() < members.voters)) {
-      return AddFinding(check, kError, fmt::format("copyset {}", id),
+      return check->Add(kError, fmt::format("copyset {}", id),
                         "its replicas differ, and it is not known which one is right",
                         "make sure that all replicas run, and run 'curvefs status --scrub'");
     }
@@ -284,7 +282,7 @@ void CheckDigests(const ClusterReport& report, HealthCheck* check) {
       if (scrub.diverged()) {
         rebuild(*replica, "its state differs from that of the other replicas");
       } else if (scrub.passes() == 0 || overdue) {
-        AddFinding(check, overdue ? kWarning : kNotice, ReplicaName(report, id, replica->replica_id()),
+        check->Add(overdue ? kWarning : kNotice, ReplicaName(report, id, replica->replica_id()),
                    overdue ? "its scrub is overdue" : "it has not been scrubbed since it started",
                    "run 'curvefs status --scrub'");
       } else {
@@ -301,14 +299,14 @@ void CheckDisks(const ClusterReport& report, HealthCheck* check) {
     if (server.is_mds) continue;
     const uint64_t total = server.report->disk_bytes(), free = server.report->disk_free_bytes();
     if (total == 0) {
-      AddFinding(check, kUnknown, server.name, "it cannot determine the size of its disk",
+      check->Add(kUnknown, server.name, "it cannot determine the size of its disk",
                  "check that its directory is accessible");
       continue;
     }
     const double used = 1 - static_cast<double>(free) / static_cast<double>(total);
     fullest = std::max(fullest, used);
     if (used > kNearlyFull && free < kAmpleDiskBytes) {
-      AddFinding(check, kWarning, server.name,
+      check->Add(kWarning, server.name,
                  fmt::format("its disk is {:.0f}% full, with {} free", 100 * used, config::RoundedSize(free)),
                  "free or add space; a replica on a full disk stops");
     }
@@ -328,11 +326,11 @@ void CheckConfiguration(const ClusterReport& report, HealthCheck* check) {
         std::ranges::max_element(servers_by_value, {}, [](const auto& entry) { return entry.second.size(); });
     for (const auto& [value, servers] : servers_by_value) {
       if (value == common->first) continue;
-      AddFinding(check, kWarning, fmt::format("{}", fmt::join(servers, ", ")),
+      check->Add(kWarning, fmt::format("{}", fmt::join(servers, ", ")),
                  fmt::format("{} is {}, but on {} it is {}", key.second, value, common->second.front(),
                              common->first),
-                 "restart the servers one at a time with the same {}",
-                 key.second == "version" ? "version" : "value");
+                 fmt::format("restart the servers one at a time with the same {}",
+                             key.second == "version" ? "version" : "value"));
     }
   }
   check->evidence = fmt::format("{} settings compared", values.size());
@@ -348,7 +346,7 @@ void CheckClocks(const ClusterReport& report, HealthCheck* check) {
     ++compared;
     const Duration skew = offset - median.clock_offset;
     if (std::chrono::abs(skew) <= kMaxClockSkew + uncertainty + median.round_trip / 2) return;
-    AddFinding(check, kWarning, name,
+    check->Add(kWarning, name,
                fmt::format("its clock is {} {} those of the servers", FormatDuration(std::chrono::abs(skew)),
                            skew.count() > 0 ? "ahead of" : "behind"),
                "synchronize it with NTP; file times, token expiry and the trash depend on it");
@@ -374,7 +372,7 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     const int64_t left_s = expires_s - report.time.sec();
     least_s = std::min(left_s, least_s.value_or(left_s));
     if (left_s > kCertificateWarningSeconds) return;
-    AddFinding(check, left_s < 0 ? kError : kWarning, name,
+    check->Add(left_s < 0 ? kError : kWarning, name,
                left_s < 0 ? "its certificate or CA has expired"
                           : fmt::format("its certificate or CA expires in {}",
                                         FormatDuration(std::chrono::seconds(left_s))),
@@ -395,10 +393,10 @@ void CheckStores(const ClusterReport& report, HealthCheck* check) {
   ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
     reporting += entry.has_report();
     if (entry.report().store_error().empty()) return;
-    AddFinding(check, kWarning, MountName(mount),
+    check->Add(kWarning, MountName(mount),
                fmt::format("the data store of '{}' fails: {}", fs.fs_name(),
                            ToPrintable(entry.report().store_error())),
-               "run 'curvefs doctor {}' on that machine", ToPrintable(mount.mount_dir()));
+               fmt::format("run 'curvefs doctor {}' on that machine", ToPrintable(mount.mount_dir())));
   });
   check->evidence = fmt::format("{} mounts report", reporting);
 }
@@ -410,14 +408,14 @@ void CheckLosses(const ClusterReport& report, HealthCheck* check) {
     total += lost.lost_paths();
     if (lost.lost_paths() == 0) return;
     const bool complete = lost.lost_paths() <= static_cast<uint64_t>(lost.lost_path_size());
-    AddFinding(check, lost.unreported_loss() ? kWarning : kNotice, MountName(mount),
+    check->Add(lost.unreported_loss() ? kWarning : kNotice, MountName(mount),
                lost.lost_path().empty()
                    ? fmt::format("it has lost unsynced changes to {} paths", lost.lost_paths())
                    : fmt::format("it has lost unsynced changes to {}{}",
                                  ToPrintable(fmt::to_string(fmt::join(lost.lost_path(), ", "))),
                                  complete ? "" : fmt::format(" and others, {} in all", lost.lost_paths())),
-               "run 'curvefs status {}' on that machine, and write those files again",
-               ToPrintable(mount.mount_dir()));
+               fmt::format("run 'curvefs status {}' on that machine, and write those files again",
+                           ToPrintable(mount.mount_dir())));
   });
   check->evidence = fmt::format("{} paths have lost changes", total);
 }
@@ -429,7 +427,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
     if (entry.silent_ms() > kMountSilenceMs) {
       if (entry.report().writes_back())
-        AddFinding(check, kUnknown, MountName(mount),
+        check->Add(kUnknown, MountName(mount),
                    fmt::format("it uses write-back and has not reported for {}; {} were pending then",
                                FormatDuration(std::chrono::milliseconds(entry.silent_ms())),
                                config::RoundedSize(entry.report().pending_upload_bytes())),
@@ -441,7 +439,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
     const uint64_t bytes = entry.report().pending_upload_bytes();
     pending_bytes += bytes;
     if (bytes > kMaxPendingUploadBytes || (bytes > 0 && !entry.report().store_error().empty())) {
-      AddFinding(check, entry.report().store_error().empty() ? kNotice : kWarning, MountName(mount),
+      check->Add(entry.report().store_error().empty() ? kNotice : kWarning, MountName(mount),
                  fmt::format("{} exist only on its cache disk", config::RoundedSize(bytes)),
                  "keep that machine running until they are uploaded");
     }
@@ -451,14 +449,15 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
       if (in_use.contains({fs.fs_id(), cache.host(), cache.dir()}) ||
           in_use.contains({fs.fs_id(), cache.host(), ""}))
         continue;
-      AddFinding(
-          check, kWarning,
+      check->Add(
+          kWarning,
           fmt::format("the write-back cache {}:{}", ToPrintable(cache.host()), ToPrintable(cache.dir())),
           fmt::format("it may hold the only copy of data of '{}', and no running mount uploads it",
                       fs.fs_name()),
-          "mount the file system with that --cache-dir; if the disk is lost, run 'curvefs fs update {} "
-          "--lost-cache {}'",
-          fs.fs_name(), ToPrintable(cache.id()));
+          fmt::format(
+              "mount the file system with that --cache-dir; if the disk is lost, run 'curvefs fs update {} "
+              "--lost-cache {}'",
+              fs.fs_name(), ToPrintable(cache.id())));
     }
   }
   check->evidence = fmt::format("{} wait for upload in running mounts", config::RoundedSize(pending_bytes));
@@ -468,16 +467,17 @@ void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, Heal
   if (!fs.require_token() || usage.backup_key_id().empty()) return;
   const std::string subject = FsName(fs);
   if (!fs.recovery_key().confirmed()) {
-    AddFinding(check, kNotice, subject,
-               "a restore needs its recovery key, of which no copy has been confirmed",
-               "save the output of 'curvefs fs recovery-key show {0}' outside the cluster, and run 'curvefs "
-               "fs recovery-key confirm {0} FILE'",
-               fs.fs_name());
+    check->Add(
+        kNotice, subject, "a restore needs its recovery key, of which no copy has been confirmed",
+        fmt::format(
+            "save the output of 'curvefs fs recovery-key show {0}' outside the cluster, and run 'curvefs "
+            "fs recovery-key confirm {0} FILE'",
+            fs.fs_name()));
   }
   if (std::ranges::any_of(usage.backup_key_id(),
                           [&](uint64_t id) { return id == 0 || id != fs.recovery_key().id(); })) {
-    AddFinding(
-        check, kNotice, subject, "some of its backups are not protected by its current recovery key",
+    check->Add(
+        kNotice, subject, "some of its backups are not protected by its current recovery key",
         "replace them with 'curvefs backup create MNT' on a read-write mount of the whole file system");
   }
 }
@@ -491,8 +491,8 @@ void CheckBackups(const ClusterReport& report, HealthCheck* check) {
                               : fs->has_s3()                ? proto::kDefaultBackupIntervalSeconds
                                                             : 0;
     if (interval == 0 || usage.backup_age_s() <= 2 * interval) return;
-    AddFinding(
-        check, kWarning, FsName(*fs),
+    check->Add(
+        kWarning, FsName(*fs),
         fmt::format("no backup has been completed for {}, although one is due every {}",
                     FormatDuration(std::chrono::seconds(usage.backup_age_s())),
                     FormatDuration(std::chrono::seconds(interval))),
@@ -509,9 +509,8 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
     const auto examine = [&](uint64_t age_ms, uint64_t limit_ms, const char* cause, const char* action) {
       oldest_ms = std::max(oldest_ms, age_ms);
       if (age_ms <= limit_ms) return;
-      AddFinding(check, kWarning, FsName(*fs),
-                 fmt::format("{} for {}", cause, FormatDuration(std::chrono::milliseconds(age_ms))), "{}",
-                 action);
+      check->Add(kWarning, FsName(*fs),
+                 fmt::format("{} for {}", cause, FormatDuration(std::chrono::milliseconds(age_ms))), action);
     };
     examine(usage.oldest_transaction_ms(), kStuckMs, "a prepared transaction has held its locks",
             "make all of its copysets available; if the transaction remains, run 'curvefs fsck --repair'");
@@ -531,10 +530,10 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
                            const std::string& action) {
     limits += limit > 0;
     if (limit == 0 || static_cast<double>(used) < kNearlyFull * static_cast<double>(limit)) return;
-    AddFinding(check, kWarning, name(),
+    check->Add(kWarning, name(),
                bytes ? fmt::format("it uses {} of {}", config::RoundedSize(used), config::RoundedSize(limit))
                      : fmt::format("it uses {} of {} inodes", used, limit),
-               "delete files, or {}", action);
+               fmt::format("delete files, or {}", action));
   };
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
     const auto usage = fs.state() == proto::FS_INITED ? report.UsageOf(fs.fs_id()) : std::nullopt;
@@ -567,7 +566,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
 void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
     if (fs.incomplete() && fs.state() == proto::FS_NEW)
-      AddFinding(check, kWarning, FsName(fs), "its creation has not completed",
+      check->Add(kWarning, FsName(fs), "its creation has not completed",
                  "repeat 'curvefs fs create', or delete it");
   }
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
@@ -575,7 +574,7 @@ void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
     if (leader == nullptr) continue;
     for (const proto::FsInfo* fs : report.FileSystemsIn(copyset)) {
       if (fs->state() != proto::FS_INITED || UsageIn(*leader, fs->fs_id()).fs_id() != 0) continue;
-      AddFinding(check, kError, FsName(*fs),
+      check->Add(kError, FsName(*fs),
                  fmt::format("copyset {} no longer has its metadata; it may have been deleted after the etcd "
                              "backup that the MDS runs on",
                              copyset.copyset_id()),
@@ -583,16 +582,18 @@ void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
     }
   }
   for (const auto& unknown : report.heartbeats.unknown_fs()) {
-    AddFinding(
-        check, kNotice, fmt::format("file system {} in copyset {}", unknown.fs_id(), unknown.copyset_id()),
+    check->Add(
+        kNotice, fmt::format("file system {} in copyset {}", unknown.fs_id(), unknown.copyset_id()),
         "the MDS has no record of it; it may have been created after the etcd backup that the MDS runs on",
-        "copy its files out through a running mount, or restore a backup of it; then delete its metadata "
-        "with '{}'",
-        unknown.tenant() ? fmt::format("curvefs copyset drop-fs {} {} --uuid {} --server {}",
-                                       unknown.copyset_id(), unknown.fs_id(), ToPrintable(unknown.fs_uuid()),
-                                       report.AddressOf(unknown.metaserver_id()))
-                         : fmt::format("curvefs copyset destroy {} --force --server EACH_METASERVER",
-                                       unknown.copyset_id()));
+        fmt::format(
+            "copy its files out through a running mount, or restore a backup of it; then delete its metadata "
+            "with '{}'",
+            unknown.tenant()
+                ? fmt::format("curvefs copyset drop-fs {} {} --uuid {} --server {}", unknown.copyset_id(),
+                              unknown.fs_id(), ToPrintable(unknown.fs_uuid()),
+                              report.AddressOf(unknown.metaserver_id()))
+                : fmt::format("curvefs copyset destroy {} --force --server EACH_METASERVER",
+                              unknown.copyset_id())));
   }
   check->evidence = fmt::format(
       "{} of {} ready", std::ranges::count(report.file_systems.fs(), proto::FS_INITED, &proto::FsInfo::state),
@@ -608,6 +609,11 @@ const char* SeverityName(Severity severity) {
 
 const char* LevelName(Health::Level level) {
   return level == Health::kHealthy ? "healthy" : level == Health::kDegraded ? "degraded" : "broken";
+}
+
+void HealthCheck::Add(Severity level, std::string object, std::string cause, std::string action) {
+  findings.insert(std::ranges::upper_bound(findings, level, std::greater(), &Finding::severity),
+                  Finding{level, std::move(object), std::move(cause), std::move(action)});
 }
 
 Severity HealthCheck::severity() const {
@@ -645,8 +651,6 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   run("quotas", [&](const auto&, HealthCheck* check) { CheckQuotas(report, name_directory, check); });
   run("backups", CheckBackups);
   run("file-systems", CheckFileSystems);
-  for (HealthCheck& one : health.checks)
-    std::ranges::stable_sort(one.findings, std::greater(), &Finding::severity);
   health.level = LevelOf(health.checks);
   return health;
 }

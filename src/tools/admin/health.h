@@ -28,6 +28,8 @@ struct Finding {
 };
 
 struct HealthCheck {
+  // Adds a finding after those that are at least as severe.
+  void Add(Severity level, std::string object, std::string cause, std::string action);
   Severity severity() const;  // That of the worst finding.
 
   std::string name;
