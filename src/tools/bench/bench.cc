@@ -85,10 +85,10 @@ class Benchmark {
       w.large = ::open(w.PathOf("large", 0).c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
       RETURN_IF_ERROR(CheckCall(w.large >= 0, w.dir));
     }
-    RETURN_IF_ERROR(RunLargeFiles(std::min(kMaxLargeBytes, usable_bytes) / kLargeBlockBytes));
-    RETURN_IF_ERROR(
-        RunSmallFiles(std::min({kMaxSmallFiles, usable_bytes / kSmallFileBytes, space.f_favail / 8})));
-    RETURN_IF_ERROR(RunMetadata(std::min(kMaxEmptyFiles, space.f_favail / 8)));
+    RunLargeFiles(std::min(kMaxLargeBytes, usable_bytes) / kLargeBlockBytes);
+    RunSmallFiles(std::min({kMaxSmallFiles, usable_bytes / kSmallFileBytes, space.f_favail / 8}));
+    RunMetadata(std::min(kMaxEmptyFiles, space.f_favail / 8));
+    RETURN_IF_ERROR(status_);
     return rows_;
   }
 
@@ -106,9 +106,10 @@ class Benchmark {
   }
 
   // Runs operation(worker, 0), operation(worker, 1), ... until the limit or the time is reached. Returns how
-  // many each worker has completed.
-  Result<Counts> Step(const std::string& name, Kind kind, uint64_t bytes_each, const Counts& limits,
-                      const Operation& operation) {
+  // many each worker has completed. Does nothing after a step has failed.
+  Counts Step(const std::string& name, Kind kind, uint64_t bytes_each, const Counts& limits,
+              const Operation& operation) {
+    if (!status_.ok()) return limits;
     if (options_.on_step) options_.on_step(name, rows_.size(), kSteps);
     const SteadyTime began = Clock::System().Steady(),
                      end = began + options_.time / kSteps / (kind == Kind::kCreate ? 2 : 1);
@@ -132,7 +133,9 @@ class Benchmark {
       });
     }
     threads.clear();
-    for (const Status& result : results) RETURN_IF_ERROR(result);
+    for (const Status& result : results) {
+      if (status_.ok()) status_ = result;
+    }
     BenchRow& row = rows_.emplace_back(BenchRow{.name = name, .elapsed = Clock::System().Steady() - began});
     for (const uint64_t count : done) row.operations += count;
     row.bytes = row.operations * bytes_each;
@@ -143,73 +146,60 @@ class Benchmark {
     for (const BenchWorker& w : workers_) ::posix_fadvise(w.large, 0, 0, POSIX_FADV_DONTNEED);
   }
 
-  Status RunLargeFiles(uint64_t max_blocks) {
-    ASSIGN_OR_RETURN(const Counts blocks, Step("large file write (1 MiB)", Kind::kCreate, kLargeBlockBytes,
-                                               Share(max_blocks), [](BenchWorker& w, uint64_t i) {
-                                                 return WriteAt(w.large, w.data, i * kLargeBlockBytes);
-                                               }));
+  void RunLargeFiles(uint64_t max_blocks) {
+    const Counts blocks =
+        Step("large file write (1MiB)", Kind::kCreate, kLargeBlockBytes, Share(max_blocks),
+             [](BenchWorker& w, uint64_t i) { return WriteAt(w.large, w.data, i * kLargeBlockBytes); });
     DropLargeFromPageCache();
-    ASSIGN_OR_RETURN(std::ignore, Step("large file read (1 MiB)", Kind::kRead, kLargeBlockBytes, blocks,
-                                       [](BenchWorker& w, uint64_t i) {
-                                         return ReadAndCompare(w, w.large, i * kLargeBlockBytes,
-                                                               kLargeBlockBytes);
-                                       }));
+    Step("large file read (1MiB)", Kind::kRead, kLargeBlockBytes, blocks, [](BenchWorker& w, uint64_t i) {
+      return ReadAndCompare(w, w.large, i * kLargeBlockBytes, kLargeBlockBytes);
+    });
     DropLargeFromPageCache();
     // Reading only a sixteenth of the pages keeps the kernel's cache from serving many of them.
     const uint64_t pages = std::ranges::min(blocks) * kLargeBlockBytes / kRandomReadBytes;
     for (const BenchWorker& w : workers_) ::posix_fadvise(w.large, 0, 0, POSIX_FADV_RANDOM);
-    ASSIGN_OR_RETURN(std::ignore,
-                     Step("large file random read (4 KiB)", Kind::kRead, kRandomReadBytes,
-                          Counts(workers_.size(), pages / 16), [pages](BenchWorker& w, uint64_t) {
-                            return ReadAndCompare(w, w.large, w.random() % pages * kRandomReadBytes,
-                                                  kRandomReadBytes);
-                          }));
-    return {};
+    Step("large file random read (4KiB)", Kind::kRead, kRandomReadBytes, Counts(workers_.size(), pages / 16),
+         [pages](BenchWorker& w, uint64_t) {
+           return ReadAndCompare(w, w.large, w.random() % pages * kRandomReadBytes, kRandomReadBytes);
+         });
   }
 
-  Status RunSmallFiles(uint64_t max_files) {
-    ASSIGN_OR_RETURN(const Counts files, Step("small file write (64 KiB)", Kind::kCreate, kSmallFileBytes,
-                                              Share(max_files), [](BenchWorker& w, uint64_t i) {
-                                                return WithFile(
-                                                    w.PathOf("small", i), O_WRONLY | O_CREAT, [&](int fd) {
-                                                      return WriteAt(fd, {w.data.data(), kSmallFileBytes}, 0);
-                                                    });
-                                              }));
-    ASSIGN_OR_RETURN(std::ignore, Step("small file read (64 KiB)", Kind::kRead, kSmallFileBytes, files,
-                                       [](BenchWorker& w, uint64_t i) {
-                                         return WithFile(w.PathOf("small", i), O_RDONLY, [&](int fd) {
-                                           ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-                                           return ReadAndCompare(w, fd, 0, kSmallFileBytes);
-                                         });
-                                       }));
-    return {};
+  void RunSmallFiles(uint64_t max_files) {
+    const auto write = [](BenchWorker& w, uint64_t i) {
+      return WithFile(w.PathOf("small", i), O_WRONLY | O_CREAT,
+                      [&](int fd) { return WriteAt(fd, {w.data.data(), kSmallFileBytes}, 0); });
+    };
+    const Counts files =
+        Step("small file write (64KiB)", Kind::kCreate, kSmallFileBytes, Share(max_files), write);
+    Step("small file read (64KiB)", Kind::kRead, kSmallFileBytes, files, [](BenchWorker& w, uint64_t i) {
+      return WithFile(w.PathOf("small", i), O_RDONLY, [&](int fd) {
+        ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+        return ReadAndCompare(w, fd, 0, kSmallFileBytes);
+      });
+    });
   }
 
-  Status RunMetadata(uint64_t max_files) {
-    ASSIGN_OR_RETURN(const Counts created,
-                     Step("create", Kind::kCreate, 0, Share(max_files), [](BenchWorker& w, uint64_t i) {
-                       return WithFile(w.PathOf("empty", i), O_WRONLY | O_CREAT,
-                                       [](int) { return Status(); });
-                     }));
-    ASSIGN_OR_RETURN(std::ignore, Step("stat", Kind::kRead, 0, created, [](BenchWorker& w, uint64_t i) {
-                       struct stat st{};
-                       return CheckCall(::stat(w.PathOf("empty", i).c_str(), &st) == 0, "stat");
-                     }));
-    ASSIGN_OR_RETURN(
-        const Counts renamed, Step("rename", Kind::kUpdate, 0, created, [](BenchWorker& w, uint64_t i) {
-          return CheckCall(::rename(w.PathOf("empty", i).c_str(), w.PathOf("renamed", i).c_str()) == 0,
-                           "rename");
-        }));
-    ASSIGN_OR_RETURN(std::ignore, Step("delete", Kind::kUpdate, 0, renamed, [](BenchWorker& w, uint64_t i) {
-                       return CheckCall(::unlink(w.PathOf("renamed", i).c_str()) == 0, "unlink");
-                     }));
-    return {};
+  void RunMetadata(uint64_t max_files) {
+    const Counts created = Step("create", Kind::kCreate, 0, Share(max_files), [](BenchWorker& w, uint64_t i) {
+      return WithFile(w.PathOf("empty", i), O_WRONLY | O_CREAT, [](int) { return Status(); });
+    });
+    Step("stat", Kind::kRead, 0, created, [](BenchWorker& w, uint64_t i) {
+      struct stat st{};
+      return CheckCall(::stat(w.PathOf("empty", i).c_str(), &st) == 0, "stat");
+    });
+    const Counts renamed = Step("rename", Kind::kUpdate, 0, created, [](BenchWorker& w, uint64_t i) {
+      return CheckCall(::rename(w.PathOf("empty", i).c_str(), w.PathOf("renamed", i).c_str()) == 0, "rename");
+    });
+    Step("delete", Kind::kUpdate, 0, renamed, [](BenchWorker& w, uint64_t i) {
+      return CheckCall(::unlink(w.PathOf("renamed", i).c_str()) == 0, "unlink");
+    });
   }
 
   const std::string dir_;
   const BenchOptions& options_;
   std::vector<BenchWorker> workers_;
   std::vector<BenchRow> rows_;
+  Status status_;  // The first error.
 };
 
 }  // namespace
