@@ -20,7 +20,7 @@ Code FromWire(proto::MetaStatusCode code);
 Status StatusOf(const proto::ResponseHeader& header);
 // Encodes a response that has only a header, so it parses as the response of any method. The leader hint is
 // included only for kNotLeader.
-std::string EncodeFailure(const Status& status, uint64_t leader, const std::string& leader_address);
+std::string EncodeFailure(const Status& status, uint64_t leader = 0, const std::string& leader_address = "");
 
 // Like EncodeFailure, for kLocked.
 std::string EncodeLocked(const Status& status, const meta::LockedBy& by);

@@ -1,11 +1,10 @@
-#include "server/metaserver/handlers/delegations.h"
+// Handlers for delegations (ADR 0042). metaserver.proto documents each method.
 
 #include "common/base/limits.h"
 #include "meta/model/keys.h"
 #include "meta/model/ops/operations.h"
 #include "meta/proto/meta_methods.h"
 #include "server/metaserver/handlers/handler_call.h"
-#include "server/metaserver/handlers/inodes.h"
 
 namespace curvefs::metaserver::calls {
 namespace {
@@ -61,8 +60,8 @@ Status ReadRange(const MetaTarget& target, const meta::Reader& reader, uint64_t 
   return {};
 }
 
-Status ServeReadDelegated(const MetaTarget& target, const meta::Reader& reader,
-                          const proto::ReadDelegatedRequest& in, proto::ReadDelegatedResponse* out) {
+Status ReadDelegated(const MetaTarget& target, const meta::Reader& reader,
+                     const proto::ReadDelegatedRequest& in, proto::ReadDelegatedResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   return ReadRange(target, reader, in.header().session_id(), in.begin(), in.end(), out->mutable_range());
 }
@@ -132,7 +131,7 @@ class DelegatedBatch {
       proto::ReplaceChunksResponse response;
       RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
       const size_t known = txn_.new_objects().size();
-      RETURN_IF_ERROR(ReplaceChunks(txn_, request, &response));
+      RETURN_IF_ERROR(ReplaceChunks(target_, txn_, request, &response));
       for (const auto& file : request.file())
         RETURN_IF_ERROR(ReleaseSkipped(file.inode_id(), file.after(), known));
       return {};
@@ -165,7 +164,7 @@ class DelegatedBatch {
     proto::AppendChunksResponse response;
     RETURN_IF_ERROR(ParseAndAuthorize(bytes, &request));
     const size_t known = txn_.new_objects().size();
-    RETURN_IF_ERROR(AppendChunks(txn_, request, &response));
+    RETURN_IF_ERROR(AppendChunks(target_, txn_, request, &response));
     for (const auto& file : response.file()) {
       // The holder may have deleted the file, and the leader purged it, before its data was stored.
       if (file.status() != proto::OK && file.status() != proto::NOT_FOUND) return FromWire(file.status());
@@ -197,12 +196,29 @@ class DelegatedBatch {
   std::optional<meta::Subtree> subtree_;
 };
 
-}  // namespace
+Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::AcquireDelegationRequest& in,
+                       proto::AcquireDelegationResponse* out) {
+  const uint64_t session = in.header().session_id();
+  const InodeRef ref{target.fs, InodeId(in.inode_id())};
+  DelegationManager& manager = target.copyset->delegations();
+  ASSIGN_OR_RETURN(const meta::Inode inode, manager.CheckGrantable(ref, in.regular_file(), session));
+  proto::GetUsageRequest any;
+  ASSIGN_OR_RETURN(const InodeId subtree, Confine(target, txn, session, &any));
+  DelegationTxn records(manager, txn, session);
+  ASSIGN_OR_RETURN(const meta::Delegation delegation, records.Grant(inode, subtree));
+  ASSIGN_OR_RETURN(const auto accounts, records.Finish());
+  manager.table().SetLink(session, target.link, /*create=*/true);
+  EncodeAccountOf(PartitionOf(inode.id), accounts.at(PartitionOf(inode.id)), out->mutable_account());
+  out->set_valid_ms(static_cast<uint32_t>(manager.validity() / std::chrono::milliseconds(1)));
+  out->set_under_quota(delegation.under_quota);
+  out->set_hash_seed(txn.fs().hash_seed);
+  out->set_chunk_size(txn.fs().chunk_size);
+  out->set_encrypted(txn.fs().encrypted);
+  return {};
+}
 
-void AcquireDelegation(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::AcquireDelegationRequest>(target, bytes, reply);
-  if (!request) return;
+void AcquireDelegation(const MetaTarget& target, std::shared_ptr<proto::AcquireDelegationRequest> request,
+                       ReplyCallback reply) {
   const uint64_t session = request->header().session_id();
   const InodeRef ref{target.fs, InodeId(request->inode_id())};
   if (Status s = CheckRecallable(target, request->header()); !s.ok()) return reply(FailureOf(target, s));
@@ -213,47 +229,30 @@ void AcquireDelegation(const MetaTarget& at, std::string_view bytes, ReplyCallba
     const auto inode = target.copyset->delegations().CheckGrantable(ref, request->regular_file(), session);
     if (!inode && inode.error().code() == Code::kBusy) return reply(FailureOf(target, inode.error()));
   }
-
-  auto grant = [target, ref, session](meta::Txn& txn, const proto::AcquireDelegationRequest& in,
-                                      proto::AcquireDelegationResponse* out) -> Status {
-    DelegationManager& manager = target.copyset->delegations();
-    ASSIGN_OR_RETURN(const meta::Inode inode, manager.CheckGrantable(ref, in.regular_file(), session));
-    proto::GetUsageRequest any;
-    ASSIGN_OR_RETURN(const InodeId subtree, Confine(target, txn, session, &any));
-    DelegationTxn records(manager, txn, session);
-    ASSIGN_OR_RETURN(const meta::Delegation delegation, records.Grant(inode, subtree));
-    ASSIGN_OR_RETURN(const auto accounts, records.Finish());
-    manager.table().SetLink(session, target.link, /*create=*/true);
-    EncodeAccountOf(PartitionOf(inode.id), accounts.at(PartitionOf(inode.id)), out->mutable_account());
-    out->set_valid_ms(static_cast<uint32_t>(manager.validity() / std::chrono::milliseconds(1)));
-    out->set_under_quota(delegation.under_quota);
-    out->set_hash_seed(txn.fs().hash_seed);
-    out->set_chunk_size(txn.fs().chunk_size);
-    out->set_encrypted(txn.fs().encrypted);
-    return {};
-  };
   auto add_records = [target, request, reply = std::move(reply)](std::string encoded) {
     reply(WithFirstRecords(target, *request, std::move(encoded)));
   };
-  RunMutation<proto::AcquireDelegationRequest, proto::AcquireDelegationResponse>(
-      grant, at, bytes, std::move(add_records), kHolderRequest);
+  RunMutation<proto::AcquireDelegationResponse>(&GrantDelegation, target, request, std::move(add_records),
+                                                kHolderRequest);
 }
 
-void ReadDelegated(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeReadDelegated, target, bytes, std::move(reply), kControlRequest);
+Status ApplyOperations(const MetaTarget& at, meta::Txn& txn, const proto::ApplyOperationsRequest& in,
+                       proto::ApplyOperationsResponse* out) {
+  MetaTarget target = at;
+  target.fs = txn.fs().fs;
+  RETURN_IF_ERROR(CheckRecallable(target, in.header()));
+  target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
+  return DelegatedBatch(target, txn, in.header().session_id()).Apply(in, out);
 }
 
-void ApplyOperations(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  auto apply = [at](meta::Txn& txn, const proto::ApplyOperationsRequest& in,
-                    proto::ApplyOperationsResponse* out) -> Status {
-    MetaTarget target = at;
-    target.fs = txn.fs().fs;
-    RETURN_IF_ERROR(CheckRecallable(target, in.header()));
-    target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
-    return DelegatedBatch(target, txn, in.header().session_id()).Apply(in, out);
+}  // namespace
+
+std::vector<MetaMethod> DelegationMethods() {
+  return {
+      CustomMethod(MetaCall::kAcquireDelegation, &AcquireDelegation, /*mutates=*/true),
+      Method(MetaCall::kReadDelegated, &ReadDelegated, kControlRequest),
+      Method(MetaCall::kApplyOperations, &ApplyOperations, kHolderRequest),
   };
-  RunMutation<proto::ApplyOperationsRequest, proto::ApplyOperationsResponse>(
-      apply, at, bytes, std::move(reply), kHolderRequest);
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/freed.h"
+// Handlers that let clients delete freed objects and repack underused packs.
 
 #include "meta/copyset/space.h"
 #include "meta/model/keys.h"
@@ -8,8 +8,8 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-Status ServeListFreed(const MetaTarget& target, const meta::Reader&, const proto::ListFreedRequest& in,
-                      proto::ListFreedResponse* out) {
+Status ListFreed(const MetaTarget& target, const meta::Reader&, const proto::ListFreedRequest& in,
+                 proto::ListFreedResponse* out) {
   const uint64_t session = in.header().session_id();
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   ASSIGN_OR_RETURN(const auto names,
@@ -24,9 +24,9 @@ Status ServeListFreed(const MetaTarget& target, const meta::Reader&, const proto
   return {};
 }
 
-Status ServeListUnderusedPacks(const MetaTarget& target, const meta::Reader& reader,
-                               const proto::ListUnderusedPacksRequest& in,
-                               proto::ListUnderusedPacksResponse* out) {
+Status ListUnderusedPacks(const MetaTarget& target, const meta::Reader& reader,
+                          const proto::ListUnderusedPacksRequest& in,
+                          proto::ListUnderusedPacksResponse* out) {
   const PartitionId partition(in.header().partition_id());
   const uint64_t session = in.header().session_id();
   RETURN_IF_ERROR(TouchSession(target, in.header()));
@@ -48,9 +48,9 @@ Status ServeListUnderusedPacks(const MetaTarget& target, const meta::Reader& rea
   return {};
 }
 
-Status ServeListFragmentedChunks(const MetaTarget& target, const meta::Reader& reader,
-                                 const proto::ListFragmentedChunksRequest& in,
-                                 proto::ListFragmentedChunksResponse* out) {
+Status ListFragmentedChunks(const MetaTarget& target, const meta::Reader& reader,
+                            const proto::ListFragmentedChunksRequest& in,
+                            proto::ListFragmentedChunksResponse* out) {
   // The writer compacts its own data once it pauses. Reading a file any sooner could recall a delegation.
   constexpr Duration kLeftToWriter = std::chrono::seconds(10);
   const PartitionId partition(in.header().partition_id());
@@ -73,43 +73,35 @@ Status ServeListFragmentedChunks(const MetaTarget& target, const meta::Reader& r
   return {};
 }
 
-}  // namespace
-
-void ListFragmentedChunks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeListFragmentedChunks, target, bytes, std::move(reply), kControlRequest);
-}
-
-void ListUnderusedPacks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeListUnderusedPacks, target, bytes, std::move(reply), kControlRequest);
-}
-
-void ListFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeListFreed, target, bytes, std::move(reply), kControlRequest);
-}
-
-void DropFreed(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto drop = [](meta::Txn& txn, const proto::DropFreedRequest& in, proto::DropFreedResponse*) -> Status {
-    if (in.object_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("objects", kMaxListedFreed);
-    std::vector<meta::ObjectRef> objects;
-    for (const proto::FreedObject& object : in.object())
-      objects.push_back({.object_id = ObjectId(object.chunk_id()), .inode = InodeId(object.inode_id())});
-    return meta::DropFreedObjects(txn, objects);
-  };
-  RunMutation<proto::DropFreedRequest, proto::DropFreedResponse>(drop, target, bytes, std::move(reply),
-                                                                 kSpaceRequest);
+Status DropFreed(const MetaTarget&, meta::Txn& txn, const proto::DropFreedRequest& in,
+                 proto::DropFreedResponse*) {
+  if (in.object_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("objects", kMaxListedFreed);
+  std::vector<meta::ObjectRef> objects;
+  for (const proto::FreedObject& object : in.object())
+    objects.push_back({.object_id = ObjectId(object.chunk_id()), .inode = InodeId(object.inode_id())});
+  return meta::DropFreedObjects(txn, objects);
 }
 
 // This is a control request: neither delegations nor the repair lock cover the generation.
-void AdvanceStoreGeneration(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto advance = [](meta::Txn& txn, const proto::AdvanceStoreGenerationRequest& in,
-                    proto::AdvanceStoreGenerationResponse* out) -> Status {
-    ASSIGN_OR_RETURN(const uint64_t generation,
-                     meta::AdvanceStoreGeneration(txn, in.store_generation(), in.step()));
-    out->set_generation(generation);
-    return {};
+Status AdvanceStoreGeneration(const MetaTarget&, meta::Txn& txn,
+                              const proto::AdvanceStoreGenerationRequest& in,
+                              proto::AdvanceStoreGenerationResponse* out) {
+  ASSIGN_OR_RETURN(const uint64_t generation,
+                   meta::AdvanceStoreGeneration(txn, in.store_generation(), in.step()));
+  out->set_generation(generation);
+  return {};
+}
+
+}  // namespace
+
+std::vector<MetaMethod> FreedMethods() {
+  return {
+      Method(MetaCall::kListFreed, &ListFreed, kControlRequest),
+      Method(MetaCall::kListUnderusedPacks, &ListUnderusedPacks, kControlRequest),
+      Method(MetaCall::kListFragmentedChunks, &ListFragmentedChunks, kControlRequest),
+      Method(MetaCall::kDropFreed, &DropFreed, kSpaceRequest),
+      Method(MetaCall::kAdvanceStoreGeneration, &AdvanceStoreGeneration, kControlRequest),
   };
-  RunMutation<proto::AdvanceStoreGenerationRequest, proto::AdvanceStoreGenerationResponse>(
-      advance, target, bytes, std::move(reply), kControlRequest);
 }
 
 }  // namespace curvefs::metaserver::calls

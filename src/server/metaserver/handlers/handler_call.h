@@ -1,7 +1,7 @@
-// Helpers that turn a function on protobuf messages into a handler. For use in this directory only.
+// Helpers that turn a function on protobuf messages into a MetaMethod. For use in this directory only.
 //
-//   Status Lookup(const meta::Reader&, const proto::LookupRequest&, proto::LookupResponse*);
-//   constexpr auto handler = Run<&Lookup>;
+//   Status Lookup(const MetaTarget&, const meta::Reader&, const proto::LookupRequest&,
+//   proto::LookupResponse*); MetaMethod method = Method(MetaCall::kLookup, &Lookup);
 //
 // A function that takes a Reader runs as a read, and one that takes a Txn as a mutation. It must not set the
 // response header.
@@ -19,6 +19,7 @@
 #include "meta/model/object_grants.h"
 #include "meta/model/subtree.h"
 #include "meta/model/volume_space.h"
+#include "meta/proto/meta_methods.h"
 #include "meta/proto/meta_wire.h"
 #include "meta/proto/request_size.h"
 #include "server/metaserver/handlers/confinement.h"
@@ -27,11 +28,7 @@
 
 namespace curvefs::metaserver {
 
-// Returns an error if the request is for a file system that the token or this copyset does not cover.
-Status CheckHeader(const MetaTarget& target, const proto::RequestHeader& header);
-
-// Returns the first 64 bits of the SHA-256 of the request's token, or 0 if it has no token.
-uint64_t PrincipalOf(const proto::RequestHeader& header);
+using proto::MetaCall;
 
 // Returns kNotPermitted if the request names a session that was opened with another token. Only the leader
 // knows the sessions, so a request that waits for leadership must be checked again when it runs.
@@ -43,33 +40,15 @@ Status TouchSession(const MetaTarget& target, const proto::RequestHeader& header
 // Returns the kTooBig error for a request with more than `limit` of `items`, such as "inodes".
 Status TooManyItems(std::string_view items, size_t limit);
 
-// Parses and checks a request, and sets `target.fs` and `target.principal` from it. On failure, sends the
-// error response and returns null.
-template <typename Request>
-std::shared_ptr<Request> Decode(MetaTarget& target, std::string_view bytes, const ReplyCallback& reply) {
-  auto request = std::make_shared<Request>();
-  Status s = proto::ParseRequest(bytes, request.get());
-  if (s.ok()) s = CheckHeader(target, request->header());
-  target.principal = PrincipalOf(request->header());
-  if (s.ok()) s = CheckSessionOwner(target, request->header());
-  if (s.ok()) s = CheckMayCall(target, *request);
-  if (!s.ok()) {
-    reply(FailureOf(target, s));
-    return nullptr;
-  }
-  target.fs = FsId(request->header().fs_id());
-  return request;
-}
+// Checks a request, and sets `target->fs` and `target->principal` from its header.
+Status AdmitRequest(const google::protobuf::Message& request, const proto::RequestHeader& header,
+                    MetaTarget* target);
 
 // Sets ResponseHeader.has_quotas in an encoded response, if the file system has any.
 std::string WithQuotaHint(const MetaTarget& target, std::string encoded);
 
 // Returns a callback that sends an encoded response or an error.
-inline auto ReplySender(const MetaTarget& target, ReplyCallback reply) {
-  return [target, reply = std::move(reply)](Result<std::string> encoded) {
-    reply(encoded ? WithQuotaHint(target, *std::move(encoded)) : FailureOf(target, encoded.error()));
-  };
-}
+SessionManager::Done ReplySender(const MetaTarget& target, ReplyCallback reply);
 
 // Encodes the response to a read and grants read leases if the client wants them. A lookup that fails with
 // kNotFound gets a lease too, so that the client can cache the negative result.
@@ -95,68 +74,33 @@ Result<std::string> EncodeReadReply(const MetaTarget& target, const Request& req
   return response->SerializeAsString();
 }
 
-// Returns the mode for a request that has no hand-written way of running.
-template <typename Request>
-RequestMode ModeOf(const Request& request) {
+// Runs `f` as a linearizable read. That also suits state that exists only in the leader's memory, because a
+// deposed leader must neither report a session as expired nor record an open file.
+template <typename Request, typename Response>
+void RunRead(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
+             const MetaTarget& target, std::shared_ptr<Request> request, ReplyCallback reply,
+             RequestMode mode) {
   if constexpr (std::is_same_v<Request, proto::LookupRequest>) {
-    return {.on_delegation = OnDelegation::kHide, .directory = InodeId(request.parent_inode_id())};
+    mode = {.on_delegation = OnDelegation::kHide, .directory = InodeId(request->parent_inode_id())};
   } else if constexpr (std::is_same_v<Request, proto::ReadDirRequest>) {
-    return {.on_delegation = OnDelegation::kHide, .directory = InodeId(request.dir_inode_id())};
-  } else if constexpr (std::is_same_v<Request, proto::GetInodesRequest>) {
-    return {.on_delegation = OnDelegation::kHide};
-  } else if constexpr (std::is_same_v<Request, proto::ListTrashRequest> ||
-                       std::is_same_v<Request, proto::PeekInodeRequest>) {
-    return {.on_delegation = OnDelegation::kIgnore};
-  } else {
-    return kClientRequest;
+    mode = {.on_delegation = OnDelegation::kHide, .directory = InodeId(request->dir_inode_id())};
   }
-}
-
-// A listing allocates tens of thousands of small messages and frees them together, so reads use an arena.
-inline google::protobuf::ArenaOptions ReadArenaOptions() {
-  google::protobuf::ArenaOptions options;
-  options.start_block_size = 1 << 10;
-  options.max_block_size = 64 << 10;
-  return options;
-}
-
-template <typename Request, typename Response>
-void RunCall(Status (*f)(const meta::Reader&, const Request&, Response*), MetaTarget target,
-             std::string_view bytes, ReplyCallback reply) {
-  auto request = Decode<Request>(target, bytes, reply);
-  if (!request) return;
-  target.copyset->Read(
-      target.fs,
+  // With one type for all methods, the pipeline is compiled only once.
+  std::function<Result<std::string>(const meta::Reader&)> read =
       [f, target, request](const meta::Reader& reader) -> Result<std::string> {
-        RETURN_IF_ERROR(CheckSessionOwner(target, request->header()));
-        RETURN_IF_ERROR(CheckInSubtree(target, reader, request.get()));
-        google::protobuf::Arena arena(ReadArenaOptions());
-        auto* response = google::protobuf::Arena::CreateMessage<Response>(&arena);
-        const Status s = f(reader, *request, response);
-        return EncodeReadReply(target, *request, s, response);
-      },
-      ReplySender(target, std::move(reply)), ModeOf(*request), request->header().session_id());
-}
-
-// Runs `f` on state that exists only in the leader's memory, such as sessions and open files. It runs as a
-// linearizable read, because a deposed leader must neither report a session as expired nor record an open
-// file.
-template <typename Request, typename Response>
-void RunAtLeader(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
-                 MetaTarget target, std::string_view bytes, ReplyCallback reply,
-                 RequestMode mode = kClientRequest) {
-  auto request = Decode<Request>(target, bytes, reply);
-  if (!request) return;
-  target.copyset->Read(
-      target.fs,
-      [f, target, request](const meta::Reader& reader) -> Result<std::string> {
-        RETURN_IF_ERROR(CheckSessionOwner(target, request->header()));
-        RETURN_IF_ERROR(CheckInSubtree(target, reader, request.get()));
-        Response response;
-        const Status s = f(target, reader, *request, &response);
-        return EncodeReadReply(target, *request, s, &response);
-      },
-      ReplySender(target, std::move(reply)), mode, request->header().session_id());
+    RETURN_IF_ERROR(CheckSessionOwner(target, request->header()));
+    RETURN_IF_ERROR(CheckInSubtree(target, reader, request.get()));
+    // A listing allocates tens of thousands of small messages and frees them together.
+    google::protobuf::ArenaOptions options;
+    options.start_block_size = 1 << 10;
+    options.max_block_size = 64 << 10;
+    google::protobuf::Arena arena(options);
+    auto* response = google::protobuf::Arena::CreateMessage<Response>(&arena);
+    const Status s = f(target, reader, *request, response);
+    return EncodeReadReply(target, *request, s, response);
+  };
+  target.copyset->Read(target.fs, std::move(read), ReplySender(target, std::move(reply)), mode,
+                       request->header().session_id());
 }
 
 // If the request has an open_order, records the inode that it created as open in the session. This also
@@ -180,15 +124,14 @@ Status RecordCreatedAsOpen(const MetaTarget& target, const Request& request, con
 }
 
 // Runs `f` as a mutation: exactly once if the request has a session, and otherwise each time it arrives.
-template <typename Request, typename Response>
-void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f, MetaTarget target,
-                 std::string_view bytes, ReplyCallback reply, RequestMode mode = kClientRequest) {
-  auto request = Decode<Request>(target, bytes, reply);
-  if (!request) return;
-  auto evaluate = [f = std::move(f), request, target](meta::Txn& txn) -> Result<std::string> {
+template <typename Response, typename Request, typename F>
+void RunMutation(F f, const MetaTarget& target, std::shared_ptr<Request> request, ReplyCallback reply,
+                 RequestMode mode = kClientRequest) {
+  SessionManager::Evaluate evaluate = [f = std::move(f), request,
+                                       target](meta::Txn& txn) -> Result<std::string> {
     ASSIGN_OR_RETURN(const InodeId top, Confine(target, txn, request->header().session_id(), request.get()));
     Response response;
-    RETURN_IF_ERROR(f(txn, *request, &response));
+    RETURN_IF_ERROR(f(target, txn, *request, &response));
     RETURN_IF_ERROR(meta::ConsumeReservations(txn));
     if (top) RETURN_IF_ERROR(meta::AnchorOrphans(txn, top));
     if (top) RETURN_IF_ERROR(meta::ConsumeObjectGrants(txn, target.principal));
@@ -219,17 +162,66 @@ void RunMutation(std::function<Status(meta::Txn&, const Request&, Response*)> f,
                              std::move(evaluate), std::move(deliver), mode);
 }
 
-template <typename Request, typename Response>
-void RunCall(Status (*f)(meta::Txn&, const Request&, Response*), const MetaTarget& target,
-             std::string_view bytes, ReplyCallback reply) {
-  constexpr bool kAccessTimes = std::is_same_v<Request, proto::TouchInodesRequest>;
-  RunMutation<Request, Response>(f, target, bytes, std::move(reply),
-                                 kAccessTimes ? kAccessTimeRequest : kClientRequest);
+// Returns a method that parses and checks a request, and then calls handle(target, request, reply). By
+// default, it has the name of its request type.
+template <typename Request, typename Handle>
+MetaMethod MakeMethod(MetaCall call, bool mutates, Handle handle, std::string_view name = {}) {
+  const std::string_view type = Request::descriptor()->name();
+  auto run = [handle](MetaTarget target, std::string_view bytes, ReplyCallback reply) {
+    auto request = std::make_shared<Request>();
+    Status s = proto::ParseRequest(bytes, request.get());
+    if (s.ok()) s = AdmitRequest(*request, request->header(), &target);
+    if (!s.ok()) return reply(FailureOf(target, s));
+    handle(target, std::move(request), std::move(reply));
+  };
+  return {std::to_underlying(call), name.empty() ? type.substr(0, type.rfind("Request")) : name, mutates,
+          run};
 }
 
-template <auto F>
-void Run(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunCall(F, target, bytes, std::move(reply));
+// For a handler that sends the reply itself.
+template <typename Request>
+MetaMethod CustomMethod(MetaCall call, void (*f)(const MetaTarget&, std::shared_ptr<Request>, ReplyCallback),
+                        bool mutates, std::string_view name = {}) {
+  return MakeMethod<Request>(call, mutates, f, name);
 }
 
+template <typename State, typename Request, typename Response>
+MetaMethod Method(MetaCall call, Status (*f)(const MetaTarget&, State&, const Request&, Response*),
+                  RequestMode mode = kClientRequest) {
+  auto handle = [f, mode](const MetaTarget& target, std::shared_ptr<Request> request, ReplyCallback reply) {
+    if constexpr (std::is_const_v<State>) {
+      RunRead(f, target, std::move(request), std::move(reply), mode);
+    } else {
+      RunMutation<Response>(f, target, std::move(request), std::move(reply), mode);
+    }
+  };
+  return MakeMethod<Request>(call, /*mutates=*/!std::is_const_v<State>, handle);
+}
+
+namespace calls {
+
+using meta::Reader;
+using meta::Txn;
+
+// The methods that each source file implements.
+std::vector<MetaMethod> NameMethods();
+std::vector<MetaMethod> InodeMethods();
+std::vector<MetaMethod> DelegationMethods();
+std::vector<MetaMethod> FreedMethods();
+std::vector<MetaMethod> LockMethods();
+std::vector<MetaMethod> SessionMethods();
+std::vector<MetaMethod> SnapshotMethods();
+std::vector<MetaMethod> TransactionMethods();
+std::vector<MetaMethod> UsageMethods();
+std::vector<MetaMethod> SpaceMethods();
+std::vector<MetaMethod> RepairMethods();
+
+// These also run as parts of delegated batches and of transactions.
+Status AppendChunks(const MetaTarget&, Txn&, const proto::AppendChunksRequest&, proto::AppendChunksResponse*);
+Status ReplaceChunks(const MetaTarget&, Txn&, const proto::ReplaceChunksRequest&,
+                     proto::ReplaceChunksResponse*);
+Status LendRange(const MetaTarget&, Txn&, const proto::LendRangeRequest&, proto::LendRangeResponse*);
+Status BorrowRange(const MetaTarget&, Txn&, const proto::BorrowRangeRequest&, proto::BorrowRangeResponse*);
+
+}  // namespace calls
 }  // namespace curvefs::metaserver

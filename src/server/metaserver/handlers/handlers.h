@@ -3,7 +3,7 @@
 // and the RPC transport share them.
 //
 // An operation with a descriptor gets its row automatically (ADR 0040). The other methods have hand-written
-// handlers, which handlers.cc lists.
+// handlers, which each source file of this directory lists at its end.
 //
 // Handlers run on the copyset's event loop.
 #pragma once
@@ -58,7 +58,7 @@ struct MetaMethod {
   uint16_t number;        // A proto::MetaCall.
   std::string_view name;  // The name in the gRPC service.
   bool mutates;           // The method may modify replicated state.
-  void (*run)(const MetaTarget& target, std::string_view request, ReplyCallback reply);
+  std::function<void(const MetaTarget& target, std::string_view request, ReplyCallback reply)> run;
 };
 // Returns all methods, ordered by number.
 std::span<const MetaMethod> MetaMethods();

@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/inodes.h"
+// Handlers for inodes and chunk records. metaserver.proto documents each method.
 
 #include <algorithm>
 
@@ -48,7 +48,8 @@ Result<std::vector<meta::ChunkRecord>> DecodeChunkRecords(
 
 }  // namespace
 
-Status GetInodes(const Reader& reader, const proto::GetInodesRequest& in, proto::GetInodesResponse* out) {
+Status GetInodes(const MetaTarget&, const Reader& reader, const proto::GetInodesRequest& in,
+                 proto::GetInodesResponse* out) {
   if (in.inode_id_size() > kMaxGetInodes) return TooManyItems("inodes", kMaxGetInodes);
   for (const uint64_t id : in.inode_id()) {
     proto::Inode* encoded = out->add_inode();
@@ -62,7 +63,8 @@ Status GetInodes(const Reader& reader, const proto::GetInodesRequest& in, proto:
 
 namespace {
 
-Status EvaluateCreateInode(Txn& txn, const proto::CreateInodeRequest& in, proto::CreateInodeResponse* out) {
+Status EvaluateCreateInode(const MetaTarget&, Txn& txn, const proto::CreateInodeRequest& in,
+                           proto::CreateInodeResponse* out) {
   if (in.reserve()) {
     ASSIGN_OR_RETURN(const meta::Inode inode,
                      meta::ReserveInode(txn, PartitionId(in.header().partition_id()), in.mode()));
@@ -87,7 +89,8 @@ Status EvaluateCreateInode(Txn& txn, const proto::CreateInodeRequest& in, proto:
 
 }  // namespace
 
-void CreateInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
+void CreateInode(const MetaTarget& target, std::shared_ptr<proto::CreateInodeRequest> request,
+                 ReplyCallback reply) {
   // The new inode is an orphan. Unless it is open, delay its purge so that the client has time to link it.
   auto delay_purge = [target, reply = std::move(reply)](std::string encoded) {
     proto::CreateInodeResponse created;
@@ -97,18 +100,19 @@ void CreateInode(const MetaTarget& target, std::string_view bytes, ReplyCallback
     }
     reply(std::move(encoded));
   };
-  RunMutation<proto::CreateInodeRequest, proto::CreateInodeResponse>(&EvaluateCreateInode, target, bytes,
-                                                                     std::move(delay_purge));
+  RunMutation<proto::CreateInodeResponse>(&EvaluateCreateInode, target, request, std::move(delay_purge));
 }
 
-Status TouchInodes(Txn& txn, const proto::TouchInodesRequest& in, proto::TouchInodesResponse*) {
+Status TouchInodes(const MetaTarget&, Txn& txn, const proto::TouchInodesRequest& in,
+                   proto::TouchInodesResponse*) {
   if (in.touched_size() > kMaxTouched) return TooManyItems("inodes", kMaxTouched);
   for (const auto& touched : in.touched())
     RETURN_IF_ERROR(meta::RaiseAccessTime(txn, InodeId(touched.inode_id()), Timestamp{touched.atime_ns()}));
   return {};
 }
 
-Status ListChunks(const Reader& reader, const proto::ListChunksRequest& in, proto::ListChunksResponse* out) {
+Status ListChunks(const MetaTarget&, const Reader& reader, const proto::ListChunksRequest& in,
+                  proto::ListChunksResponse* out) {
   constexpr uint64_t kMaxReplyBytes = 6 << 20;  // Fits easily into a frame and does not stall the event loop.
   const InodeId file(in.inode_id());
   const auto inode = reader.GetInode(file);
@@ -120,28 +124,20 @@ Status ListChunks(const Reader& reader, const proto::ListChunksRequest& in, prot
   return {};
 }
 
-Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::AppendChunksResponse* out) {
+Status AppendChunks(const MetaTarget&, Txn& txn, const proto::AppendChunksRequest& in,
+                    proto::AppendChunksResponse* out) {
   if (in.file_size() > kMaxFiles) return TooManyItems("files", kMaxFiles);
   std::vector<meta::AppendRequest> requests;
   for (const auto& file : in.file()) {
     const InodeId inode(file.inode_id());
     ASSIGN_OR_RETURN(auto records, DecodeChunkRecords(inode, file.chunk()));
-    std::optional<Timestamp> written;
-    if (file.has_written_ns()) written = Timestamp{file.written_ns()};
-    std::optional<uint64_t> base_fingerprint;
-    if (file.has_base_fingerprint()) base_fingerprint = file.base_fingerprint();
-    std::optional<uint64_t> length;
-    if (file.has_length()) length = file.length();
-    std::optional<meta::SetAttrOp> attributes;
-    if (file.has_attributes()) attributes = FromWire(file.attributes());
-    requests.push_back({.inode = inode,
-                        .records = std::move(records),
-                        .written = written,
-                        .base_fingerprint = base_fingerprint,
-                        .length = length,
-                        .attributes = attributes,
-                        .version = file.has_version() ? std::optional(file.version()) : std::nullopt,
-                        .acknowledged = in.acknowledged()});
+    requests.push_back({.inode = inode, .records = std::move(records), .acknowledged = in.acknowledged()});
+    meta::AppendRequest& request = requests.back();
+    if (file.has_written_ns()) request.written = Timestamp{file.written_ns()};
+    if (file.has_base_fingerprint()) request.base_fingerprint = file.base_fingerprint();
+    if (file.has_length()) request.length = file.length();
+    if (file.has_attributes()) request.attributes = FromWire(file.attributes());
+    if (file.has_version()) request.version = file.version();
   }
   ASSIGN_OR_RETURN(const auto replies, meta::AppendChunks(txn, requests));
   for (const auto& reply : replies) {
@@ -164,7 +160,8 @@ Status AppendChunks(Txn& txn, const proto::AppendChunksRequest& in, proto::Appen
   return {};
 }
 
-Status ReplaceChunks(Txn& txn, const proto::ReplaceChunksRequest& in, proto::ReplaceChunksResponse* out) {
+Status ReplaceChunks(const MetaTarget&, Txn& txn, const proto::ReplaceChunksRequest& in,
+                     proto::ReplaceChunksResponse* out) {
   if (in.file_size() > kMaxFiles) return TooManyItems("files", kMaxFiles);
   std::vector<meta::ReplaceRequest> requests;
   for (const auto& file : in.file()) {
@@ -178,10 +175,10 @@ Status ReplaceChunks(Txn& txn, const proto::ReplaceChunksRequest& in, proto::Rep
   return {};
 }
 
-Status EvaluateLendRange(ReplicatedCopyset* copyset, Txn& txn, const proto::LendRangeRequest& in,
-                         proto::LendRangeResponse* out) {
+Status LendRange(const MetaTarget& target, Txn& txn, const proto::LendRangeRequest& in,
+                 proto::LendRangeResponse* out) {
   const InodeId file(in.inode_id());
-  CloneSource source(txn, copyset->state_machine().view());
+  CloneSource source(txn, target.copyset->state_machine().view());
   RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(file), SnapshotId(in.snapshot_id())));
   std::vector<ObjectId> ids;
   for (const uint64_t id : in.loan_id()) ids.emplace_back(id);
@@ -193,12 +190,8 @@ Status EvaluateLendRange(ReplicatedCopyset* copyset, Txn& txn, const proto::Lend
   return {};
 }
 
-void LendRange(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunMutation<proto::LendRangeRequest, proto::LendRangeResponse>(
-      std::bind_front(&EvaluateLendRange, target.copyset), target, bytes, std::move(reply));
-}
-
-Status BorrowRange(Txn& txn, const proto::BorrowRangeRequest& in, proto::BorrowRangeResponse* out) {
+Status BorrowRange(const MetaTarget&, Txn& txn, const proto::BorrowRangeRequest& in,
+                   proto::BorrowRangeResponse* out) {
   if (in.range().record_size() > static_cast<int>(meta::kMaxLoansPerCall))
     return TooManyItems("chunk records", meta::kMaxLoansPerCall);
   meta::SharedRange range{.len = in.range().len()};
@@ -213,37 +206,35 @@ Status BorrowRange(Txn& txn, const proto::BorrowRangeRequest& in, proto::BorrowR
   return {};
 }
 
-Status ReturnLoans(Txn& txn, const proto::ReturnLoansRequest& in, proto::ReturnLoansResponse*) {
+Status ReturnLoans(const MetaTarget&, Txn& txn, const proto::ReturnLoansRequest& in,
+                   proto::ReturnLoansResponse*) {
   if (in.loan_id_size() > static_cast<int>(kMaxListedFreed)) return TooManyItems("loans", kMaxListedFreed);
   for (const uint64_t id : in.loan_id())
     RETURN_IF_ERROR(meta::ReturnLoan(txn, PartitionId(in.header().partition_id()), ObjectId(id)));
   return {};
 }
 
-void AllocateObjectIds(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto allocate = [target](Txn& txn, const proto::AllocateObjectIdsRequest& in,
-                           proto::AllocateObjectIdsResponse* out) -> Status {
-    if (in.count() == 0 || in.count() > kMaxObjectIdsPerRequest)
-      return {Code::kInvalid, fmt::format("cannot allocate {} object ids: count must be 1 to {}", in.count(),
-                                          kMaxObjectIdsPerRequest)};
-    RETURN_IF_ERROR(
-        meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
-    ASSIGN_OR_RETURN(std::optional<ObjectId> allocated,
-                     target.copyset->exchange().AllocateObjectIds(txn.fs().fs, in.count()));
-    if (!allocated) {
-      // The counter of partition 0 is the only one, which makes the ids unique in the file system.
-      ASSIGN_OR_RETURN(allocated, txn.AllocateObjectIds(PartitionId(0), in.count()));
-    }
-    const ObjectId first = *allocated;
-    out->set_chunk_id(first.value);
-    if (!target.subdir) return {};  // The caller can reach every object of the file system.
-    return meta::GrantObjectIds(txn, PrincipalOf(in.header()), first, in.count(), target.copyset->now());
-  };
-  RunMutation<proto::AllocateObjectIdsRequest, proto::AllocateObjectIdsResponse>(allocate, target, bytes,
-                                                                                 std::move(reply));
+Status AllocateObjectIds(const MetaTarget& target, Txn& txn, const proto::AllocateObjectIdsRequest& in,
+                         proto::AllocateObjectIdsResponse* out) {
+  if (in.count() == 0 || in.count() > kMaxObjectIdsPerRequest)
+    return {Code::kInvalid, fmt::format("cannot allocate {} object ids: count must be 1 to {}", in.count(),
+                                        kMaxObjectIdsPerRequest)};
+  RETURN_IF_ERROR(
+      meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
+  ASSIGN_OR_RETURN(std::optional<ObjectId> allocated,
+                   target.copyset->exchange().AllocateObjectIds(txn.fs().fs, in.count()));
+  if (!allocated) {
+    // The counter of partition 0 is the only one, which makes the ids unique in the file system.
+    ASSIGN_OR_RETURN(allocated, txn.AllocateObjectIds(PartitionId(0), in.count()));
+  }
+  const ObjectId first = *allocated;
+  out->set_chunk_id(first.value);
+  if (!target.subdir) return {};  // The caller can reach every object of the file system.
+  return meta::GrantObjectIds(txn, target.principal, first, in.count(), target.copyset->now());
 }
 
-Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::GetUsageResponse* out) {
+Status GetUsage(const MetaTarget&, const Reader& reader, const proto::GetUsageRequest& in,
+                proto::GetUsageResponse* out) {
   ASSIGN_OR_RETURN(const meta::PartitionRecord counters,
                    reader.GetPartition(PartitionId(in.header().partition_id())));
   out->set_inodes(counters.inodes);
@@ -256,6 +247,22 @@ Status GetUsage(const Reader& reader, const proto::GetUsageRequest& in, proto::G
   out->set_chunk_size(super.chunk_size);
   out->set_original_fs_id(super.original_fs.value);
   return {};
+}
+
+std::vector<MetaMethod> InodeMethods() {
+  return {
+      Method(MetaCall::kGetInodes, &GetInodes, {.on_delegation = OnDelegation::kHide}),
+      CustomMethod(MetaCall::kCreateInode, &CreateInode, /*mutates=*/true),
+      Method(MetaCall::kTouchInodes, &TouchInodes, kAccessTimeRequest),
+      Method(MetaCall::kListChunks, &ListChunks),
+      Method(MetaCall::kAppendChunks, &AppendChunks),
+      Method(MetaCall::kReplaceChunks, &ReplaceChunks),
+      Method(MetaCall::kLendRange, &LendRange),
+      Method(MetaCall::kBorrowRange, &BorrowRange),
+      Method(MetaCall::kReturnLoans, &ReturnLoans),
+      Method(MetaCall::kAllocateObjectIds, &AllocateObjectIds),
+      Method(MetaCall::kGetUsage, &GetUsage),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -94,31 +94,4 @@ void GrantLeases(const MetaTarget& target, const proto::RequestHeader& in, const
   for (const InodeId inode : grant.busy) out->add_busy_inode_id(inode.value);
 }
 
-namespace calls {
-
-void DropLeases(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::DropLeasesRequest>(target, bytes, reply);
-  if (!request) return;
-  if (!target.group->leads()) return reply(FailureOf(target, Code::kNotLeader));
-  // A client opens an inode without a request only if it has a lease on it, so the lease limit bounds this
-  // list.
-  constexpr int kLimit = LeaseTable::Bounds().items_per_session;
-  if (request->open_inode_id_size() > kLimit) request->mutable_open_inode_id()->Truncate(kLimit);
-  if (!CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok())
-    request->clear_open_inode_id();
-  const uint64_t session = request->header().session_id();
-  for (const uint64_t id : request->open_inode_id()) {
-    if (id == 0) continue;
-    // This fails if the session has expired, and then it has nothing open.
-    if (!target.copyset->session_table()
-             .RecordOpen(session, {target.fs, InodeId(id)}, request->open_order())
-             .ok())
-      break;
-  }
-  target.copyset->read_leases().AcknowledgeRecall(session, request->number());
-  reply(proto::DropLeasesResponse().SerializeAsString());
-}
-
-}  // namespace calls
 }  // namespace curvefs::metaserver

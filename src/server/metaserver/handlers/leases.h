@@ -1,4 +1,4 @@
-// Read leases: the DropLeases handler, and the leases that each kind of response carries.
+// The read leases that each kind of response carries.
 #pragma once
 
 #include <cstdint>
@@ -8,12 +8,6 @@
 
 #include "meta/proto/metaserver.pb.h"
 #include "server/metaserver/handlers/handlers.h"
-
-namespace curvefs::metaserver::calls {
-
-void DropLeases(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-
-}  // namespace curvefs::metaserver::calls
 
 namespace curvefs::metaserver {
 

@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/locks.h"
+// Handlers for advisory file locks. metaserver.proto documents each method.
 
 #include "common/base/limits.h"
 #include "server/metaserver/handlers/handler_call.h"
@@ -32,8 +32,8 @@ bool MayAcquire(const MetaTarget& target, const meta::FileLock& lock) {
          (lock.kind != meta::LockKind::kRange || lock.type == meta::LockType::kRead);
 }
 
-Status ServeSetLock(const MetaTarget& target, const meta::Reader& reader, const proto::SetLockRequest& in,
-                    proto::SetLockResponse*) {
+Status SetLock(const MetaTarget& target, const meta::Reader& reader, const proto::SetLockRequest& in,
+               proto::SetLockResponse*) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), in.lock()));
   if (!MayAcquire(target, lock))
@@ -76,8 +76,8 @@ Status ListLocks(const MetaTarget& target, OpenFile file, proto::GetLockResponse
   return {};
 }
 
-Status ServeGetLock(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,
-                    proto::GetLockResponse* out) {
+Status GetLock(const MetaTarget& target, const meta::Reader&, const proto::GetLockRequest& in,
+               proto::GetLockResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   if (in.list()) return ListLocks(target, {target.fs, InodeId(in.inode_id())}, out);
   ASSIGN_OR_RETURN(const meta::FileLock lock, DecodeFileLock(in.header().session_id(), in.lock()));
@@ -90,8 +90,8 @@ Status ServeGetLock(const MetaTarget& target, const meta::Reader&, const proto::
   return {};
 }
 
-Status ServeReplayLocks(const MetaTarget& target, const meta::Reader&, const proto::ReplayLocksRequest& in,
-                        proto::ReplayLocksResponse* out) {
+Status ReplayLocks(const MetaTarget& target, const meta::Reader&, const proto::ReplayLocksRequest& in,
+                   proto::ReplayLocksResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   // Modifying the middle of a locked range splits it, so a session can exceed the limit by two.
   if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2) return TooManyItems("locks", kMaxSessionLocks);
@@ -121,14 +121,12 @@ Status ServeReplayLocks(const MetaTarget& target, const meta::Reader&, const pro
 
 }  // namespace
 
-void SetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeSetLock, target, bytes, std::move(reply), kSessionStateRequest);
-}
-void GetLock(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeGetLock, target, bytes, std::move(reply));
-}
-void ReplayLocks(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeReplayLocks, target, bytes, std::move(reply), kControlRequest);
+std::vector<MetaMethod> LockMethods() {
+  return {
+      Method(MetaCall::kSetLock, &SetLock, kSessionStateRequest),
+      Method(MetaCall::kGetLock, &GetLock),
+      Method(MetaCall::kReplayLocks, &ReplayLocks, kControlRequest),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

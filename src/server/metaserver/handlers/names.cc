@@ -1,12 +1,14 @@
-#include "server/metaserver/handlers/names.h"
+// Handlers for namespace methods. metaserver.proto documents each method.
+
+#include "meta/model/ops/names.h"
 
 #include <algorithm>
 
 #include "meta/model/ops/create.h"
 #include "meta/model/ops/file_data.h"
-#include "meta/model/ops/names.h"
 #include "meta/proto/meta_methods.h"
 #include "meta/proto/meta_wire.h"
+#include "server/metaserver/handlers/handler_call.h"
 #include "server/metaserver/handlers/handlers.h"
 
 namespace curvefs::metaserver::calls {
@@ -45,9 +47,8 @@ Result<meta::Inode> RemoveEntry(Txn& txn, InodeId parent, std::string_view name)
   return inode.is_dir() ? meta::RemoveDirectory(txn, parent, name) : meta::Unlink(txn, parent, name);
 }
 
-}  // namespace
-
-Status GetDentry(const Reader& reader, const proto::GetDentryRequest& in, proto::GetDentryResponse* out) {
+Status GetDentry(const MetaTarget&, const Reader& reader, const proto::GetDentryRequest& in,
+                 proto::GetDentryResponse* out) {
   const InodeId parent(in.parent_inode_id());
   if (in.name().size() > kMaxName) return Code::kNameTooLong;
   ASSIGN_OR_RETURN(const meta::Dentry dentry, reader.GetDentry(parent, in.name()));
@@ -55,7 +56,8 @@ Status GetDentry(const Reader& reader, const proto::GetDentryRequest& in, proto:
   return {};
 }
 
-Status ListDentry(const Reader& reader, const proto::ListDentryRequest& in, proto::ListDentryResponse* out) {
+Status ListDentry(const MetaTarget&, const Reader& reader, const proto::ListDentryRequest& in,
+                  proto::ListDentryResponse* out) {
   const InodeId dir(in.dir_inode_id());
   if (in.last().size() > kMaxName) return Code::kNameTooLong;
   if (auto found = reader.GetDirectory(dir); !found) return found.error();
@@ -70,7 +72,8 @@ Status ListDentry(const Reader& reader, const proto::ListDentryRequest& in, prot
   });
 }
 
-Status CreateDentry(Txn& txn, const proto::CreateDentryRequest& in, proto::CreateDentryResponse* out) {
+Status CreateDentry(const MetaTarget&, Txn& txn, const proto::CreateDentryRequest& in,
+                    proto::CreateDentryResponse* out) {
   const proto::Dentry& d = in.dentry();
   if (d.fs_id() != 0 && d.fs_id() != txn.fs().fs.value)
     return {Code::kInvalid, "the dentry's fs_id differs from the one in the request header"};
@@ -90,7 +93,8 @@ Status CreateDentry(Txn& txn, const proto::CreateDentryRequest& in, proto::Creat
   return {};
 }
 
-Status UpdateDentry(Txn& txn, const proto::UpdateDentryRequest& in, proto::UpdateDentryResponse* out) {
+Status UpdateDentry(const MetaTarget&, Txn& txn, const proto::UpdateDentryRequest& in,
+                    proto::UpdateDentryResponse* out) {
   const proto::Dentry& d = in.dentry();
   const InodeId parent(d.parent_inode_id());
   ASSIGN_OR_RETURN(const meta::Dentry before, txn.GetDentry(parent, d.name()));
@@ -107,13 +111,15 @@ Status UpdateDentry(Txn& txn, const proto::UpdateDentryRequest& in, proto::Updat
   return {};
 }
 
-Status DeleteDentry(Txn& txn, const proto::DeleteDentryRequest& in, proto::DeleteDentryResponse* out) {
+Status DeleteDentry(const MetaTarget&, Txn& txn, const proto::DeleteDentryRequest& in,
+                    proto::DeleteDentryResponse* out) {
   ASSIGN_OR_RETURN(const meta::Inode inode, RemoveEntry(txn, InodeId(in.parent_inode_id()), in.name()));
   ToWire(txn.fs().fs, inode, out->mutable_inode());
   return {};
 }
 
-Status Lookup(const Reader& reader, const proto::LookupRequest& in, proto::LookupResponse* out) {
+Status Lookup(const MetaTarget&, const Reader& reader, const proto::LookupRequest& in,
+              proto::LookupResponse* out) {
   if (in.name().size() > kMaxName) return Code::kNameTooLong;
   ASSIGN_OR_RETURN(const meta::Dentry dentry, reader.GetDentry(InodeId(in.parent_inode_id()), in.name()));
   auto inode = reader.GetInode(dentry.inode);
@@ -128,7 +134,8 @@ Status Lookup(const Reader& reader, const proto::LookupRequest& in, proto::Looku
   return {};
 }
 
-Status ReadDir(const Reader& reader, const proto::ReadDirRequest& in, proto::ReadDirResponse* out) {
+Status ReadDir(const MetaTarget&, const Reader& reader, const proto::ReadDirRequest& in,
+               proto::ReadDirResponse* out) {
   const InodeId dir(in.dir_inode_id());
   if (auto found = reader.GetDirectory(dir); !found) return found.error();
   const size_t count = PageSize(in.count());
@@ -154,7 +161,7 @@ Status ReadDir(const Reader& reader, const proto::ReadDirRequest& in, proto::Rea
   return {};
 }
 
-Status Create(Txn& txn, const proto::CreateRequest& in, proto::CreateResponse* out) {
+Status Create(const MetaTarget&, Txn& txn, const proto::CreateRequest& in, proto::CreateResponse* out) {
   const meta::CreateOp op = proto::OpRpc<meta::CreateOp>::DecodeRequest(in);
   auto created = op.Evaluate(txn);
   if (!created && created.error().code() == Code::kExists && in.open_existing()) {
@@ -164,6 +171,17 @@ Status Create(Txn& txn, const proto::CreateRequest& in, proto::CreateResponse* o
   ASSIGN_OR_RETURN(const meta::Inode inode, std::move(created));
   ToWire(txn.fs().fs, inode, out->mutable_inode());
   return {};
+}
+
+}  // namespace
+
+std::vector<MetaMethod> NameMethods() {
+  return {
+      Method(MetaCall::kGetDentry, &GetDentry),       Method(MetaCall::kListDentry, &ListDentry),
+      Method(MetaCall::kCreateDentry, &CreateDentry), Method(MetaCall::kUpdateDentry, &UpdateDentry),
+      Method(MetaCall::kDeleteDentry, &DeleteDentry), Method(MetaCall::kLookup, &Lookup),
+      Method(MetaCall::kReadDir, &ReadDir),           Method(MetaCall::kCreate, &Create),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

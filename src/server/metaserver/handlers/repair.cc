@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/repair.h"
+// Handlers for the repair lock (ADR 0016). metaserver.proto documents each method.
 
 #include "common/base/bytes.h"
 #include "common/base/limits.h"
@@ -92,25 +92,24 @@ ReplyCallback ThenRefresh(const MetaTarget& target, ReplyCallback reply, uint64_
   };
 }
 
-}  // namespace
-
-void LockForRepair(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::LockForRepairRequest>(target, bytes, reply);
-  if (!request) return;
+void LockForRepair(const MetaTarget& target, std::shared_ptr<proto::LockForRepairRequest> request,
+                   ReplyCallback reply) {
   const uint64_t session = request->header().session_id();
   if (Status s = target.copyset->repair_locks().Acquire(target.fs, session); !s.ok())
     return reply(FailureOf(target, s));
-  auto take = [session](meta::Txn& txn, const proto::LockForRepairRequest&, proto::LockForRepairResponse*) {
+  auto take = [session](const MetaTarget&, meta::Txn& txn, const proto::LockForRepairRequest&,
+                        proto::LockForRepairResponse*) {
     return meta::SetRepairLock(txn, session, txn.fs().fs);
   };
-  RunMutation<proto::LockForRepairRequest, proto::LockForRepairResponse>(
-      take, at, bytes, ThenRefresh(target, std::move(reply), session), kControlRequest);
+  RunMutation<proto::LockForRepairResponse>(take, target, request,
+                                            ThenRefresh(target, std::move(reply), session), kControlRequest);
 }
 
-void WriteRecords(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  auto write = [copyset = at.copyset](meta::Txn& txn, const proto::WriteRecordsRequest& in,
-                                      proto::WriteRecordsResponse*) -> Status {
+void WriteRecords(const MetaTarget& target, std::shared_ptr<proto::WriteRecordsRequest> request,
+                  ReplyCallback reply) {
+  auto write = [copyset = target.copyset](const MetaTarget&, meta::Txn& txn,
+                                          const proto::WriteRecordsRequest& in,
+                                          proto::WriteRecordsResponse*) -> Status {
     const uint64_t session = in.header().session_id();
     const FsId fs = txn.fs().fs;
     if (!copyset->repair_locks().IsHolder(fs, session))
@@ -118,8 +117,17 @@ void WriteRecords(const MetaTarget& at, std::string_view bytes, ReplyCallback re
     RETURN_IF_ERROR(WriteAll(txn, in.records()));
     return in.unlock() ? meta::SetRepairLock(txn, session, FsId()) : Status();
   };
-  RunMutation<proto::WriteRecordsRequest, proto::WriteRecordsResponse>(
-      write, at, bytes, ThenRefresh(at, std::move(reply)), kControlRequest);
+  RunMutation<proto::WriteRecordsResponse>(write, target, request, ThenRefresh(target, std::move(reply)),
+                                           kControlRequest);
+}
+
+}  // namespace
+
+std::vector<MetaMethod> RepairMethods() {
+  return {
+      CustomMethod(MetaCall::kLockForRepair, &LockForRepair, /*mutates=*/true),
+      CustomMethod(MetaCall::kWriteRecords, &WriteRecords, /*mutates=*/true),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/sessions.h"
+// Handlers for sessions and their open inodes. metaserver.proto documents each method.
 
 #include <algorithm>
 
@@ -42,8 +42,8 @@ Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader
   return Fail(Code::kNotFound);
 }
 
-Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, const proto::OpenInodeRequest& in,
-                      proto::OpenInodeResponse* out) {
+Status OpenInode(const MetaTarget& target, const meta::Reader& reader, const proto::OpenInodeRequest& in,
+                 proto::OpenInodeResponse* out) {
   if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
   const uint64_t session = in.header().session_id();
   RETURN_IF_ERROR(TouchSession(target, in.header()));
@@ -65,8 +65,8 @@ Status ServeOpenInode(const MetaTarget& target, const meta::Reader& reader, cons
   return {};
 }
 
-Status ServeCloseInode(const MetaTarget& target, const meta::Reader&, const proto::CloseInodeRequest& in,
-                       proto::CloseInodeResponse*) {
+Status CloseInode(const MetaTarget& target, const meta::Reader&, const proto::CloseInodeRequest& in,
+                  proto::CloseInodeResponse*) {
   if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
   for (const uint64_t id : in.inode_id()) {
     const InodeRef file{target.fs, InodeId(id)};
@@ -76,12 +76,8 @@ Status ServeCloseInode(const MetaTarget& target, const meta::Reader&, const prot
   return {};
 }
 
-}  // namespace
-
-void OpenSession(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::OpenSessionRequest>(target, bytes, reply);
-  if (!request) return;
+void OpenSession(const MetaTarget& target, std::shared_ptr<proto::OpenSessionRequest> request,
+                 ReplyCallback reply) {
   if (target.copyset->options().is_evicted(request->owner()))
     return reply(FailureOf(target, {Code::kNotPermitted, proto::kEvictedError}));
   // Tenants can share a machine, so one must not reach the limit of the machine.
@@ -105,10 +101,8 @@ void OpenSession(const MetaTarget& at, std::string_view bytes, ReplyCallback rep
                                          });
 }
 
-void CloseSession(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::CloseSessionRequest>(target, bytes, reply);
-  if (!request) return;
+void CloseSession(const MetaTarget& target, std::shared_ptr<proto::CloseSessionRequest> request,
+                  ReplyCallback reply) {
   target.copyset->sessions().EndSession(
       request->header().session_id(), [target, reply = std::move(reply)](const Status& s) {
         target.copyset->repair_locks().Refresh();
@@ -116,36 +110,64 @@ void CloseSession(const MetaTarget& at, std::string_view bytes, ReplyCallback re
       });
 }
 
-void RenewSession(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeRenewSession, target, bytes, std::move(reply), kControlRequest);
-}
-void OpenInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeOpenInode, target, bytes, std::move(reply));
-}
-void CloseInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeCloseInode, target, bytes, std::move(reply), kControlRequest);
+void RenewSession(const MetaTarget& target, std::shared_ptr<proto::RenewSessionRequest> request,
+                  ReplyCallback reply) {
+  RunRead(&ServeRenewSession, target, std::move(request), std::move(reply), kControlRequest);
 }
 
-void DeleteInode(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto evaluate = [target](meta::Txn& txn, const proto::DeleteInodeRequest& in,
-                           proto::DeleteInodeResponse* out) -> Status {
-    const InodeId id(in.inode_id());
-    if (auto found = txn.GetInode(id); !found) return found.error();
-    ASSIGN_OR_RETURN(const bool orphan, txn.IsOrphan(id));
-    if (!orphan) return {Code::kBusy, "cannot delete the inode: it still has a name"};
-    if (target.copyset->session_table().IsOpen({txn.fs().fs, id}))
-      return {Code::kBusy, "cannot delete the inode: a session has it open"};
-    if (target.copyset->sessions().in_grace_period())
-      return {Code::kUnavailable, "the new leader is waiting for clients to replay their open files; retry"};
-    target.copyset->orphans().MarkPurgeStarted({txn.fs().fs, id});
-    const uint32_t limit =
-        in.max_records() == 0 ? kMaxPurgeRecords : std::min(in.max_records(), kMaxPurgeRecords);
-    ASSIGN_OR_RETURN(const bool gone, meta::PurgeOrphan(txn, id, limit));
-    out->set_gone(gone);
-    return {};
+// Returns kBusy if the inode has a name or is open, and kUnavailable during a new leader's grace period.
+Status DeleteInode(const MetaTarget& target, meta::Txn& txn, const proto::DeleteInodeRequest& in,
+                   proto::DeleteInodeResponse* out) {
+  const InodeId id(in.inode_id());
+  if (auto found = txn.GetInode(id); !found) return found.error();
+  ASSIGN_OR_RETURN(const bool orphan, txn.IsOrphan(id));
+  if (!orphan) return {Code::kBusy, "cannot delete the inode: it still has a name"};
+  if (target.copyset->session_table().IsOpen({txn.fs().fs, id}))
+    return {Code::kBusy, "cannot delete the inode: a session has it open"};
+  if (target.copyset->sessions().in_grace_period())
+    return {Code::kUnavailable, "the new leader is waiting for clients to replay their open files; retry"};
+  target.copyset->orphans().MarkPurgeStarted({txn.fs().fs, id});
+  const uint32_t limit =
+      in.max_records() == 0 ? kMaxPurgeRecords : std::min(in.max_records(), kMaxPurgeRecords);
+  ASSIGN_OR_RETURN(const bool gone, meta::PurgeOrphan(txn, id, limit));
+  out->set_gone(gone);
+  return {};
+}
+
+void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesRequest> request,
+                ReplyCallback reply) {
+  if (!target.group->leads()) return reply(FailureOf(target, Code::kNotLeader));
+  // A client opens an inode without a request only if it has a lease on it, so the lease limit bounds this
+  // list.
+  constexpr int kLimit = LeaseTable::Bounds().items_per_session;
+  if (request->open_inode_id_size() > kLimit) request->mutable_open_inode_id()->Truncate(kLimit);
+  if (!CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok())
+    request->clear_open_inode_id();
+  const uint64_t session = request->header().session_id();
+  for (const uint64_t id : request->open_inode_id()) {
+    if (id == 0) continue;
+    // This fails if the session has expired, and then it has nothing open.
+    if (!target.copyset->session_table()
+             .RecordOpen(session, {target.fs, InodeId(id)}, request->open_order())
+             .ok())
+      break;
+  }
+  target.copyset->read_leases().AcknowledgeRecall(session, request->number());
+  reply(proto::DropLeasesResponse().SerializeAsString());
+}
+
+}  // namespace
+
+std::vector<MetaMethod> SessionMethods() {
+  return {
+      CustomMethod(MetaCall::kOpenSession, &OpenSession, /*mutates=*/true),
+      CustomMethod(MetaCall::kRenewSession, &RenewSession, /*mutates=*/true),
+      CustomMethod(MetaCall::kCloseSession, &CloseSession, /*mutates=*/true),
+      Method(MetaCall::kOpenInode, &OpenInode),
+      Method(MetaCall::kCloseInode, &CloseInode, kControlRequest),
+      Method(MetaCall::kDeleteInode, &DeleteInode),
+      CustomMethod(MetaCall::kDropLeases, &DropLeases, /*mutates=*/false),
   };
-  RunMutation<proto::DeleteInodeRequest, proto::DeleteInodeResponse>(evaluate, target, bytes,
-                                                                     std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

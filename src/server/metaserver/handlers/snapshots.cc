@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/snapshots.h"
+// The handlers for snapshots, for cloning trees (ADR 0049), and for pinned views (ADR 0016).
 
 #include "common/base/bytes.h"
 #include "common/net/token.h"
@@ -23,14 +23,14 @@ Status PinExpiredError() {
 }
 
 // Runs as a linearizable read, which proves that no other replica has led since the pin was created.
-Status ServeResumeChanges(const MetaTarget& target, const meta::Reader&,
-                          const proto::ResumeChangesRequest& in, proto::ResumeChangesResponse*) {
+Status ResumeChanges(const MetaTarget& target, const meta::Reader&, const proto::ResumeChangesRequest& in,
+                     proto::ResumeChangesResponse*) {
   Status s = target.copyset->pins().Resume(in.pin(), OwnerOf(target));
   return s.code() == Code::kNotFound ? PinExpiredError() : s;
 }
 
-Status ServeUnpinState(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
-                       proto::UnpinStateResponse*) {
+Status UnpinState(const MetaTarget& target, const meta::Reader&, const proto::UnpinStateRequest& in,
+                  proto::UnpinStateResponse*) {
   target.copyset->pins().Drop(in.pin(), OwnerOf(target));
   return {};
 }
@@ -107,8 +107,8 @@ class SnapshotSubtree {
   size_t steps_ = 0;
 };
 
-Status ServeReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
-                         const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
+Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
+                    const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
   if (in.pin() != 0) {
     RETURN_IF_ERROR(CheckMayCall(target, proto::PinStateRequest()));
     const kv::View* pinned = target.copyset->FindPinnedState(in.pin(), OwnerOf(target));
@@ -130,20 +130,16 @@ Status ServeReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
   return {};
 }
 
-Status EvaluateUpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
-                               proto::UpdateSnapshotsResponse* out) {
+Status UpdateSnapshots(const MetaTarget&, meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
+                       proto::UpdateSnapshotsResponse* out) {
   if (in.has_capture()) return {Code::kInvalid, "a snapshot can only be started with CaptureSnapshot"};
   RETURN_IF_ERROR(
       meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
   return metaserver::UpdateSnapshots(txn, in, out);
 }
 
-}  // namespace
-
-void PinState(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::PinStateRequest>(target, bytes, reply);
-  if (!request) return;
+void PinState(const MetaTarget& target, std::shared_ptr<proto::PinStateRequest> request,
+              ReplyCallback reply) {
   if (request->drain()) {
     if (const Status s = target.copyset->Drain(target.fs); !s.ok()) return reply(FailureOf(target, s));
   }
@@ -160,29 +156,10 @@ void PinState(const MetaTarget& at, std::string_view bytes, ReplyCallback reply)
       });
 }
 
-void ResumeChanges(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeResumeChanges, target, bytes, std::move(reply), kUncheckedRequest);
-}
-
-void UnpinState(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeUnpinState, target, bytes, std::move(reply), kUncheckedRequest);
-}
-
-void ReadSnapshot(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeReadSnapshot, target, bytes, std::move(reply), kSnapshotRequest);
-}
-
-void UpdateSnapshots(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunMutation<proto::UpdateSnapshotsRequest, proto::UpdateSnapshotsResponse>(
-      &EvaluateUpdateSnapshots, target, bytes, std::move(reply), kSnapshotRequest);
-}
-
 // This is the only mutation that runs during a pause. The mutations that wait are ordered after it as soon as
 // it has been proposed.
-void CaptureSnapshot(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  const auto request = Decode<proto::UpdateSnapshotsRequest>(target, bytes, reply);
-  if (!request) return;
+void CaptureSnapshot(const MetaTarget& target, std::shared_ptr<proto::UpdateSnapshotsRequest> request,
+                     ReplyCallback reply) {
   const PinOwner owner = OwnerOf(target);
   const auto capture = [target, request, owner](meta::Txn& txn) -> Result<std::string> {
     if (!request->has_capture()) return Fail(Code::kInvalid, "the request has no snapshot");
@@ -200,13 +177,23 @@ void CaptureSnapshot(const MetaTarget& at, std::string_view bytes, ReplyCallback
   target.copyset->pins().Drop(request->capture().pin(), owner);
 }
 
-void CloneEntries(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  const auto clone = [copyset = target.copyset](meta::Txn& txn, const proto::CloneEntriesRequest& in,
-                                                proto::CloneEntriesResponse* out) {
-    return metaserver::CloneEntries(txn, copyset->state_machine().view(), in, out);
+Status CloneEntries(const MetaTarget& target, meta::Txn& txn, const proto::CloneEntriesRequest& in,
+                    proto::CloneEntriesResponse* out) {
+  return metaserver::CloneEntries(txn, target.copyset->state_machine().view(), in, out);
+}
+
+}  // namespace
+
+std::vector<MetaMethod> SnapshotMethods() {
+  return {
+      CustomMethod(MetaCall::kPinState, &PinState, /*mutates=*/true),
+      Method(MetaCall::kResumeChanges, &ResumeChanges, kUncheckedRequest),
+      Method(MetaCall::kUnpinState, &UnpinState, kUncheckedRequest),
+      Method(MetaCall::kReadSnapshot, &ReadSnapshot, kSnapshotRequest),
+      Method(MetaCall::kUpdateSnapshots, &UpdateSnapshots, kSnapshotRequest),
+      CustomMethod(MetaCall::kCaptureSnapshot, &CaptureSnapshot, /*mutates=*/true, "CaptureSnapshot"),
+      Method(MetaCall::kCloneEntries, &CloneEntries),
   };
-  RunMutation<proto::CloneEntriesRequest, proto::CloneEntriesResponse>(clone, target, bytes,
-                                                                       std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

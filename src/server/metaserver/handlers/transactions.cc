@@ -9,7 +9,6 @@
 #include "meta/proto/meta_methods.h"
 #include "meta/proto/space.pb.h"
 #include "server/metaserver/handlers/handler_call.h"
-#include "server/metaserver/handlers/inodes.h"
 
 namespace curvefs::metaserver::calls {
 namespace {
@@ -18,29 +17,12 @@ constexpr int kMaxListedTransactions = 1'000;  // Per ListTransactions reply.
 
 // ---- Reads
 
-// Checks that partitions are in this copyset, each only once. A request names few, so a vector is enough.
-class PartitionChecker {
- public:
-  explicit PartitionChecker(const meta::Reader& reader) : reader_(reader) {}
-  Status Check(PartitionId partition) {
-    if (std::ranges::find(known_, partition) != known_.end()) return {};
-    RETURN_IF_ERROR(meta::CheckPartitionPresent(reader_.view(), reader_.fs().fs, partition));
-    known_.push_back(partition);
-    return {};
-  }
-
- private:
-  const meta::Reader& reader_;
-  std::vector<PartitionId> known_;
-};
-
 Status FetchRecords(const meta::LockGuard& view, const meta::Reader& reader,
                     const proto::GetRecordsRequest& in, proto::GetRecordsResponse* out) {
-  PartitionChecker partitions(reader);
   const FsId fs = reader.fs().fs;
   for (const std::string& key : in.key()) {
     ASSIGN_OR_RETURN(const PartitionId partition, meta::CheckReadable(fs, key));
-    RETURN_IF_ERROR(partitions.Check(partition));
+    RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), fs, partition));
     auto* record = out->add_record();
     Status s = view.Get(key, record->mutable_value());
     if (!s.ok() && s.code() != Code::kNotFound) return s;
@@ -48,7 +30,7 @@ Status FetchRecords(const meta::LockGuard& view, const meta::Reader& reader,
   }
   if (in.begin().empty()) return {};
   ASSIGN_OR_RETURN(const PartitionId partition, meta::CheckReadable(fs, in.begin(), in.end()));
-  RETURN_IF_ERROR(partitions.Check(partition));
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), fs, partition));
   return view.Scan(in.begin(), in.end(), [&](std::string_view key, std::string_view value) {
     out->mutable_first()->set_key(key.data(), key.size());
     out->mutable_first()->set_value(value.data(), value.size());
@@ -57,8 +39,8 @@ Status FetchRecords(const meta::LockGuard& view, const meta::Reader& reader,
   });
 }
 
-Status ServeGetRecords(const MetaTarget& target, const meta::Reader& reader,
-                       const proto::GetRecordsRequest& in, proto::GetRecordsResponse* out) {
+Status GetRecords(const MetaTarget& target, const meta::Reader& reader, const proto::GetRecordsRequest& in,
+                  proto::GetRecordsResponse* out) {
   if (in.key_size() > static_cast<int>(meta::kMaxTransactionKeys))
     return TooManyItems("keys", meta::kMaxTransactionKeys);
   ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.transaction()));
@@ -68,8 +50,8 @@ Status ServeGetRecords(const MetaTarget& target, const meta::Reader& reader,
   return s;
 }
 
-Status ServeListTransactions(const MetaTarget& target, const meta::Reader& reader,
-                             const proto::ListTransactionsRequest& in, proto::ListTransactionsResponse* out) {
+Status ListTransactions(const MetaTarget& target, const meta::Reader& reader,
+                        const proto::ListTransactionsRequest& in, proto::ListTransactionsResponse* out) {
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), reader.fs().fs, partition));
   const Duration old = std::chrono::milliseconds(in.older_than_ms());
@@ -105,27 +87,29 @@ Status ReservePreparedQuotas(const MetaTarget& target, const meta::Txn& txn, Par
                                                   meta::IntentKey(txn.fs().fs, partition, id));
 }
 
-template <typename Request, typename Response, typename F>
-void RunOnTransaction(F f, const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto evaluate = [f, target](meta::Txn& txn, const Request& in, Response* out) -> Status {
-    const PartitionId partition(in.header().partition_id());
-    ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.transaction()));
-    RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), txn.fs().fs, partition));
-    meta::LockedBy by;
-    Status s = f(txn, partition, id, in, out, &by);
-    if (s.code() == Code::kLocked) target.copyset->set_locked_by(by);
-    return s;
-  };
-  RunMutation<Request, Response>(evaluate, target, bytes, std::move(reply), kUncheckedRequest);
+// Returns the transaction that a request names, if the partition is in this copyset.
+Result<meta::TransactionId> TransactionIn(const meta::Txn& txn, PartitionId partition,
+                                          const std::string& encoded) {
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(encoded));
+  RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), txn.fs().fs, partition));
+  return id;
 }
 
-Status EvaluateCommit(meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
-                      const proto::CommitTransactionRequest& in, proto::CommitTransactionResponse*,
-                      meta::LockedBy* by) {
+Status CommitIn(const MetaTarget& target, meta::Txn& txn, PartitionId coordinator,
+                const proto::CommitTransactionRequest& in) {
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIn(txn, coordinator, in.transaction()));
   ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(in.part()));
   std::vector<PartitionId> participants;
   for (const uint32_t p : in.participant()) participants.emplace_back(p);
-  return meta::Commit(txn, coordinator, id, part, std::move(participants), by);
+  meta::LockedBy by;
+  const Status s = meta::Commit(txn, coordinator, id, part, std::move(participants), &by);
+  if (s.code() == Code::kLocked) target.copyset->set_locked_by(by);
+  return s;
+}
+
+Status CommitTransaction(const MetaTarget& target, meta::Txn& txn, const proto::CommitTransactionRequest& in,
+                         proto::CommitTransactionResponse*) {
+  return CommitIn(target, txn, PartitionId(in.header().partition_id()), in);
 }
 
 // ---- Operations that the leader coordinates
@@ -251,10 +235,10 @@ class JobBuilder {
   std::optional<meta::Subtree> tree_;
 };
 
-Status ConcludeClone(meta::Txn& txn, const proto::BorrowRangeRequest& in,
+Status ConcludeClone(const MetaTarget& target, meta::Txn& txn, const proto::BorrowRangeRequest& in,
                      proto::RunTransactionResponse* out) {
   proto::BorrowRangeResponse borrowed;
-  RETURN_IF_ERROR(BorrowRange(txn, in, &borrowed));
+  RETURN_IF_ERROR(BorrowRange(target, txn, in, &borrowed));
   proto::CloneRangeResponse cloned;
   cloned.set_bytes(in.range().len());
   *cloned.mutable_to() = borrowed.inode();
@@ -263,7 +247,7 @@ Status ConcludeClone(meta::Txn& txn, const proto::BorrowRangeRequest& in,
 }
 
 // Returns kWrongPartition if the job needs another copyset.
-Status RunJobLocally(ReplicatedCopyset* copyset, meta::Txn& txn, TransactionJob& job,
+Status RunJobLocally(const MetaTarget& target, meta::Txn& txn, TransactionJob& job,
                      proto::RunTransactionResponse* out) {
   if (!job.unchecked.empty()) return Code::kWrongPartition;
   if (job.evaluate) {
@@ -273,25 +257,21 @@ Status RunJobLocally(ReplicatedCopyset* copyset, meta::Txn& txn, TransactionJob&
   RETURN_IF_ERROR(
       meta::CheckPartitionPresent(txn.view(), job.fs.fs, PartitionId(job.lend.header().partition_id())));
   proto::LendRangeResponse lent;
-  RETURN_IF_ERROR(EvaluateLendRange(copyset, txn, job.lend, &lent));
+  RETURN_IF_ERROR(LendRange(target, txn, job.lend, &lent));
   *job.borrow.mutable_range() = lent.range();
-  return ConcludeClone(txn, job.borrow, out);
+  return ConcludeClone(target, txn, job.borrow, out);
 }
 
-}  // namespace
-
 // The request first runs as an ordinary mutation, which also finds the reply to an earlier attempt.
-void RunTransaction(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  const auto request = Decode<proto::RunTransactionRequest>(target, bytes, reply);
-  if (!request) return;
+void RunTransaction(const MetaTarget& target, std::shared_ptr<proto::RunTransactionRequest> request,
+                    ReplyCallback reply) {
   const auto job = std::make_shared<std::optional<TransactionJob>>();
-  auto evaluate = [target, job](meta::Txn& txn, const proto::RunTransactionRequest& in,
-                                proto::RunTransactionResponse* out) -> Status {
+  auto evaluate = [job](const MetaTarget& at, meta::Txn& txn, const proto::RunTransactionRequest& in,
+                        proto::RunTransactionResponse* out) -> Status {
     job->reset();
     if (in.header().session_id() == 0) return {Code::kInvalid, "RunTransaction requires a session"};
-    ASSIGN_OR_RETURN(*job, JobBuilder(target, txn, in).Build());
-    return RunJobLocally(target.copyset, txn, **job, out);
+    ASSIGN_OR_RETURN(*job, JobBuilder(at, txn, in).Build());
+    return RunJobLocally(at, txn, **job, out);
   };
   auto pass_on = [drive = target.drive, job, reply = std::move(reply)](std::string encoded) {
     proto::RunTransactionResponse response;
@@ -300,88 +280,76 @@ void RunTransaction(const MetaTarget& at, std::string_view bytes, ReplyCallback 
       return drive(std::move(**job), reply);
     reply(std::move(encoded));
   };
-  RunMutation<proto::RunTransactionRequest, proto::RunTransactionResponse>(evaluate, at, bytes,
-                                                                           std::move(pass_on));
+  RunMutation<proto::RunTransactionResponse>(evaluate, target, request, std::move(pass_on));
 }
 
-void ConcludeTransaction(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  const auto request = Decode<proto::ConcludeTransactionRequest>(target, bytes, reply);
-  if (!request) return;
-  auto conclude = [target](meta::Txn& txn, const proto::ConcludeTransactionRequest& in,
-                           proto::RunTransactionResponse* out) -> Status {
+void ConcludeTransaction(const MetaTarget& target, std::shared_ptr<proto::ConcludeTransactionRequest> request,
+                         ReplyCallback reply) {
+  auto conclude = [](const MetaTarget& at, meta::Txn& txn, const proto::ConcludeTransactionRequest& in,
+                     proto::RunTransactionResponse* out) -> Status {
     out->set_attempt(in.attempt());
     out->set_response(in.response());
-    if (!in.has_commit()) return in.has_borrow() ? ConcludeClone(txn, in.borrow(), out) : Status();
-    const PartitionId coordinator(in.header().partition_id());
-    RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), target.fs, coordinator));
-    ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIdOf(in.commit().transaction()));
-    meta::LockedBy by;
-    const Status s = EvaluateCommit(txn, coordinator, id, in.commit(), nullptr, &by);
-    if (s.code() == Code::kLocked) target.copyset->set_locked_by(by);
+    if (!in.has_commit()) return in.has_borrow() ? ConcludeClone(at, txn, in.borrow(), out) : Status();
+    const Status s = CommitIn(at, txn, PartitionId(in.header().partition_id()), in.commit());
     return s.code() == Code::kStale ? Status(Code::kInterrupted) : s;
   };
-  RunMutation<proto::ConcludeTransactionRequest, proto::RunTransactionResponse>(
-      conclude, at, bytes, std::move(reply), request->has_commit() ? kUncheckedRequest : kClientRequest);
+  RunMutation<proto::RunTransactionResponse>(conclude, target, request, std::move(reply),
+                                             request->has_commit() ? kUncheckedRequest : kClientRequest);
 }
 
-void GetRecords(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeGetRecords, target, bytes, std::move(reply), kUncheckedRequest);
-}
-void ListTransactions(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeListTransactions, target, bytes, std::move(reply), kUncheckedRequest);
+Status PrepareTransaction(const MetaTarget& target, meta::Txn& txn,
+                          const proto::PrepareTransactionRequest& in, proto::PrepareTransactionResponse*) {
+  const PartitionId partition(in.header().partition_id());
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIn(txn, partition, in.transaction()));
+  ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(in.part()));
+  if (target.copyset->delegations().table().draining()) return {Code::kStale, "a snapshot is being taken"};
+  RETURN_IF_ERROR(target.copyset->exchange().CheckPartitionKnown(txn.fs().fs, PartitionId(in.coordinator())));
+  meta::LockedBy by;
+  const Status s = meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, &by);
+  if (s.code() == Code::kLocked) target.copyset->set_locked_by(by);
+  RETURN_IF_ERROR(s);
+  return part.writes.empty() ? Status() : ReservePreparedQuotas(target, txn, partition, id);
 }
 
-void PrepareTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto prepare = [target](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
-                          const proto::PrepareTransactionRequest& in, proto::PrepareTransactionResponse*,
-                          meta::LockedBy* by) -> Status {
-    ASSIGN_OR_RETURN(const meta::TransactionPart part, FromWire(in.part()));
-    if (target.copyset->delegations().table().draining()) return {Code::kStale, "a snapshot is being taken"};
-    RETURN_IF_ERROR(
-        target.copyset->exchange().CheckPartitionKnown(txn.fs().fs, PartitionId(in.coordinator())));
-    RETURN_IF_ERROR(meta::Prepare(txn, partition, id, PartitionId(in.coordinator()), part, by));
-    return part.writes.empty() ? Status() : ReservePreparedQuotas(target, txn, partition, id);
+Status FinishTransaction(const MetaTarget&, meta::Txn& txn, const proto::FinishTransactionRequest& in,
+                         proto::FinishTransactionResponse*) {
+  const PartitionId partition(in.header().partition_id());
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIn(txn, partition, in.transaction()));
+  txn.BypassQuotas();  // The transaction has already been decided.
+  return meta::Finish(txn, partition, id, in.committed());
+}
+
+Status ResolveTransaction(const MetaTarget&, meta::Txn& txn, const proto::ResolveTransactionRequest& in,
+                          proto::ResolveTransactionResponse* out) {
+  const PartitionId coordinator(in.header().partition_id());
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIn(txn, coordinator, in.transaction()));
+  ASSIGN_OR_RETURN(const meta::Decision decision, meta::Resolve(txn, coordinator, id));
+  out->set_committed(decision.committed);
+  for (const PartitionId p : decision.participants) out->add_participant(p.value);
+  return {};
+}
+
+Status ForgetTransaction(const MetaTarget&, meta::Txn& txn, const proto::ForgetTransactionRequest& in,
+                         proto::ForgetTransactionResponse*) {
+  const PartitionId coordinator(in.header().partition_id());
+  ASSIGN_OR_RETURN(const meta::TransactionId id, TransactionIn(txn, coordinator, in.transaction()));
+  return meta::Forget(txn, coordinator, id);
+}
+
+}  // namespace
+
+std::vector<MetaMethod> TransactionMethods() {
+  return {
+      CustomMethod(MetaCall::kRunTransaction, &RunTransaction, /*mutates=*/true),
+      CustomMethod(MetaCall::kConcludeTransaction, &ConcludeTransaction, /*mutates=*/true),
+      Method(MetaCall::kGetRecords, &GetRecords, kUncheckedRequest),
+      Method(MetaCall::kListTransactions, &ListTransactions, kUncheckedRequest),
+      Method(MetaCall::kPrepareTransaction, &PrepareTransaction, kUncheckedRequest),
+      Method(MetaCall::kCommitTransaction, &CommitTransaction, kUncheckedRequest),
+      Method(MetaCall::kFinishTransaction, &FinishTransaction, kUncheckedRequest),
+      Method(MetaCall::kResolveTransaction, &ResolveTransaction, kUncheckedRequest),
+      Method(MetaCall::kForgetTransaction, &ForgetTransaction, kUncheckedRequest),
   };
-  RunOnTransaction<proto::PrepareTransactionRequest, proto::PrepareTransactionResponse>(
-      prepare, target, bytes, std::move(reply));
-}
-
-void CommitTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunOnTransaction<proto::CommitTransactionRequest, proto::CommitTransactionResponse>(
-      &EvaluateCommit, target, bytes, std::move(reply));
-}
-
-void FinishTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto finish = [](meta::Txn& txn, PartitionId partition, const meta::TransactionId& id,
-                   const proto::FinishTransactionRequest& in, proto::FinishTransactionResponse*,
-                   meta::LockedBy*) -> Status {
-    txn.BypassQuotas();  // The transaction has already been decided.
-    return meta::Finish(txn, partition, id, in.committed());
-  };
-  RunOnTransaction<proto::FinishTransactionRequest, proto::FinishTransactionResponse>(finish, target, bytes,
-                                                                                      std::move(reply));
-}
-
-void ResolveTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto resolve = [](meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
-                    const proto::ResolveTransactionRequest&, proto::ResolveTransactionResponse* out,
-                    meta::LockedBy*) -> Status {
-    ASSIGN_OR_RETURN(const meta::Decision decision, meta::Resolve(txn, coordinator, id));
-    out->set_committed(decision.committed);
-    for (const PartitionId p : decision.participants) out->add_participant(p.value);
-    return {};
-  };
-  RunOnTransaction<proto::ResolveTransactionRequest, proto::ResolveTransactionResponse>(
-      resolve, target, bytes, std::move(reply));
-}
-
-void ForgetTransaction(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  auto forget = [](meta::Txn& txn, PartitionId coordinator, const meta::TransactionId& id,
-                   const proto::ForgetTransactionRequest&, proto::ForgetTransactionResponse*,
-                   meta::LockedBy*) -> Status { return meta::Forget(txn, coordinator, id); };
-  RunOnTransaction<proto::ForgetTransactionRequest, proto::ForgetTransactionResponse>(forget, target, bytes,
-                                                                                      std::move(reply));
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-// Handlers for cross-partition transactions. See meta/model/transaction.h for the protocol.
+// What the handlers pass to the TransactionDriver. See meta/model/transaction.h for the protocol.
 #pragma once
 
 #include "meta/proto/metaserver.pb.h"
@@ -21,17 +21,3 @@ struct TransactionJob {
 };
 
 }  // namespace curvefs::metaserver
-
-namespace curvefs::metaserver::calls {
-
-void RunTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void ConcludeTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void GetRecords(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void PrepareTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void CommitTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void FinishTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void ResolveTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void ForgetTransaction(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-void ListTransactions(const MetaTarget& target, std::string_view request, ReplyCallback reply);
-
-}  // namespace curvefs::metaserver::calls

@@ -1,4 +1,4 @@
-#include "server/metaserver/handlers/usage.h"
+// Handlers for directory usage and quotas. metaserver.proto documents each method.
 
 #include "server/metaserver/handlers/handler_call.h"
 
@@ -21,23 +21,22 @@ Result<const UsageTree*> CompleteUsage(const MetaTarget& target, FsId fs) {
 // The usage counters include mutations that are proposed but not committed. Running the query as an empty
 // mutation delays the reply until those are committed.
 template <typename Request, typename Response>
-void RunUsageQuery(Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*),
-                   MetaTarget target, std::string_view bytes, ReplyCallback reply) {
-  auto request = Decode<Request>(target, bytes, reply);
-  if (!request) return;
-  target.copyset->Mutate(
-      target.fs,
-      [f, target, request](meta::Txn& txn) -> Result<std::string> {
-        Response response;
-        RETURN_IF_ERROR(CheckInSubtree(target, txn, request.get()));
-        RETURN_IF_ERROR(f(target, txn, *request, &response));
-        return response.SerializeAsString();
-      },
-      ReplySender(target, std::move(reply)));
+MetaMethod UsageQueryMethod(MetaCall call,
+                            Status (*f)(const MetaTarget&, const meta::Reader&, const Request&, Response*)) {
+  auto handle = [f](const MetaTarget& target, std::shared_ptr<Request> request, ReplyCallback reply) {
+    const SessionManager::Evaluate query = [f, target, request](meta::Txn& txn) -> Result<std::string> {
+      Response response;
+      RETURN_IF_ERROR(CheckInSubtree(target, txn, request.get()));
+      RETURN_IF_ERROR(f(target, txn, *request, &response));
+      return response.SerializeAsString();
+    };
+    target.copyset->Mutate(target.fs, query, ReplySender(target, std::move(reply)));
+  };
+  return MakeMethod<Request>(call, /*mutates=*/false, handle);
 }
 
-Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
-                        const proto::GetDirUsageRequest& in, proto::GetDirUsageResponse* out) {
+Status GetDirUsage(const MetaTarget& target, const meta::Reader& reader, const proto::GetDirUsageRequest& in,
+                   proto::GetDirUsageResponse* out) {
   ASSIGN_OR_RETURN(const meta::Inode inode, reader.GetInode(InodeId(in.inode_id())));
   ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
   if (inode.is_dir()) UsageToWire(usage->Below(inode.id), out->mutable_usage());
@@ -49,8 +48,8 @@ Status ServeGetDirUsage(const MetaTarget& target, const meta::Reader& reader,
   return {};
 }
 
-Status ServeListQuotas(const MetaTarget& target, const meta::Reader& reader,
-                       const proto::ListQuotasRequest& in, proto::ListQuotasResponse* out) {
+Status ListQuotas(const MetaTarget& target, const meta::Reader& reader, const proto::ListQuotasRequest& in,
+                  proto::ListQuotasResponse* out) {
   ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
   ASSIGN_OR_RETURN(const meta::Subtree tree,
                    meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/",
@@ -66,8 +65,8 @@ Status ServeListQuotas(const MetaTarget& target, const meta::Reader& reader,
   return {};
 }
 
-Status ServeCheckUsage(const MetaTarget& target, const meta::Reader& reader,
-                       const proto::CheckUsageRequest& in, proto::CheckUsageResponse* out) {
+Status CheckUsage(const MetaTarget& target, const meta::Reader& reader, const proto::CheckUsageRequest& in,
+                  proto::CheckUsageResponse* out) {
   if (in.repair() && target.read_only)
     return {Code::kNotPermitted,
             "cannot repair usage counters with a read-only token; use a read-write token"};
@@ -76,24 +75,8 @@ Status ServeCheckUsage(const MetaTarget& target, const meta::Reader& reader,
   return {};
 }
 
-}  // namespace
-
-void GetDirUsage(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunUsageQuery(&ServeGetDirUsage, target, bytes, std::move(reply));
-}
-
-void ListQuotas(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunUsageQuery(&ServeListQuotas, target, bytes, std::move(reply));
-}
-
-void CheckUsage(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunUsageQuery(&ServeCheckUsage, target, bytes, std::move(reply));
-}
-
-void SetQuota(const MetaTarget& at, std::string_view bytes, ReplyCallback reply) {
-  MetaTarget target = at;
-  auto request = Decode<proto::SetQuotaRequest>(target, bytes, reply);
-  if (!request) return;
+void SetQuota(const MetaTarget& target, std::shared_ptr<proto::SetQuotaRequest> request,
+              ReplyCallback reply) {
   const InodeId dir(request->inode_id());
   if (dir == kRootInode)
     return reply(
@@ -110,6 +93,17 @@ void SetQuota(const MetaTarget& at, std::string_view bytes, ReplyCallback reply)
   target.copyset->Mutate(
       target.fs, [target, request](meta::Txn& txn) { return CheckInSubtree(target, txn, request.get()); },
       set);
+}
+
+}  // namespace
+
+std::vector<MetaMethod> UsageMethods() {
+  return {
+      UsageQueryMethod(MetaCall::kGetDirUsage, &GetDirUsage),
+      UsageQueryMethod(MetaCall::kListQuotas, &ListQuotas),
+      UsageQueryMethod(MetaCall::kCheckUsage, &CheckUsage),
+      CustomMethod(MetaCall::kSetQuota, &SetQuota, /*mutates=*/true),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

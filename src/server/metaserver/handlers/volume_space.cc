@@ -1,7 +1,8 @@
-#include "server/metaserver/handlers/volume_space.h"
+// The handlers of SpaceAllocService (meta/proto/space.proto).
+
+#include "meta/model/volume_space.h"
 
 #include "meta/model/snapshots.h"
-#include "meta/model/volume_space.h"
 #include "meta/proto/space.pb.h"
 #include "server/metaserver/handlers/handler_call.h"
 
@@ -12,14 +13,15 @@ uint64_t OwnerFromWire(uint64_t owner) {
   return owner == 0 ? meta::kExternalOwner : owner;
 }
 
-Status EvaluateInitSpace(meta::Txn& txn, const proto::InitSpaceRequest& in, proto::InitSpaceResponse* out) {
+Status InitSpace(const MetaTarget&, meta::Txn& txn, const proto::InitSpaceRequest& in,
+                 proto::InitSpaceResponse* out) {
   ASSIGN_OR_RETURN(const uint64_t size, meta::InitSpace(txn, in.volume_size()));
   out->set_volume_size(size);
   return {};
 }
 
-Status EvaluateAllocateSpace(meta::Txn& txn, const proto::AllocateSpaceRequest& in,
-                             proto::AllocateSpaceResponse* out) {
+Status AllocateSpace(const MetaTarget&, meta::Txn& txn, const proto::AllocateSpaceRequest& in,
+                     proto::AllocateSpaceResponse* out) {
   meta::AllocationRequest request{.owner = OwnerFromWire(in.owner()),
                                   .size = in.size(),
                                   .partial = in.partial(),
@@ -33,25 +35,26 @@ Status EvaluateAllocateSpace(meta::Txn& txn, const proto::AllocateSpaceRequest& 
   return {};
 }
 
-Status EvaluateDeallocateSpace(meta::Txn& txn, const proto::DeallocateSpaceRequest& in,
-                               proto::DeallocateSpaceResponse*) {
+Status DeallocateSpace(const MetaTarget&, meta::Txn& txn, const proto::DeallocateSpaceRequest& in,
+                       proto::DeallocateSpaceResponse*) {
   return meta::DeallocateSpace(txn, OwnerFromWire(in.owner()), FromWire(in.extents()));
 }
 
-Status EvaluateUnInitSpace(meta::Txn& txn, const proto::UnInitSpaceRequest&,
-                           proto::UnInitSpaceResponse* out) {
+Status UnInitSpace(const MetaTarget&, meta::Txn& txn, const proto::UnInitSpaceRequest&,
+                   proto::UnInitSpaceResponse* out) {
   ASSIGN_OR_RETURN(const bool finished, meta::UnInitSpace(txn));
   out->set_finished(finished);
   return {};
 }
 
-Status EvaluateMoveSpace(meta::Txn& txn, const proto::MoveSpaceRequest& in, proto::MoveSpaceResponse*) {
+Status MoveSpace(const MetaTarget&, meta::Txn& txn, const proto::MoveSpaceRequest& in,
+                 proto::MoveSpaceResponse*) {
   return meta::MoveSpace(txn, {PartitionId(in.from().partition_id()), in.from().owner()},
                          {PartitionId(in.to().partition_id()), in.to().owner()}, FromWire(in.extents()));
 }
 
-Status ServeStatSpace(const MetaTarget&, const meta::Reader& reader, const proto::StatSpaceRequest&,
-                      proto::StatSpaceResponse* out) {
+Status StatSpace(const MetaTarget&, const meta::Reader& reader, const proto::StatSpaceRequest&,
+                 proto::StatSpaceResponse* out) {
   ASSIGN_OR_RETURN(const meta::VolumeRecord volume, meta::GetVolume(reader));
   out->set_block_size(kVolumeBlockBytes);
   out->set_total(volume.size);
@@ -60,8 +63,8 @@ Status ServeStatSpace(const MetaTarget&, const meta::Reader& reader, const proto
   return {};
 }
 
-Status ServeListSpace(const MetaTarget& target, const meta::Reader& reader, const proto::ListSpaceRequest& in,
-                      proto::ListSpaceResponse* out) {
+Status ListSpace(const MetaTarget& target, const meta::Reader& reader, const proto::ListSpaceRequest& in,
+                 proto::ListSpaceResponse* out) {
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
   ASSIGN_OR_RETURN(const meta::PartitionRecord counters, reader.GetPartition(partition));
@@ -87,35 +90,19 @@ Status ServeListSpace(const MetaTarget& target, const meta::Reader& reader, cons
   return {};
 }
 
-template <typename Request, typename Response>
-void MutateSpace(Status (*evaluate)(meta::Txn&, const Request&, Response*), const MetaTarget& target,
-                 std::string_view bytes, ReplyCallback reply) {
-  RunMutation<Request, Response>(evaluate, target, bytes, std::move(reply), kSpaceRequest);
-}
-
 }  // namespace
 
-void InitSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  MutateSpace(&EvaluateInitSpace, target, bytes, std::move(reply));
-}
-void AllocateSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  MutateSpace(&EvaluateAllocateSpace, target, bytes, std::move(reply));
-}
-void DeallocateSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  MutateSpace(&EvaluateDeallocateSpace, target, bytes, std::move(reply));
-}
-void UnInitSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  MutateSpace(&EvaluateUnInitSpace, target, bytes, std::move(reply));
-}
-void MoveSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  MutateSpace(&EvaluateMoveSpace, target, bytes, std::move(reply));
-}
-void StatSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeStatSpace, target, bytes, std::move(reply), kSpaceRequest);
-}
-// The reply may ignore transaction locks, because MoveSpace validates it.
-void ListSpace(const MetaTarget& target, std::string_view bytes, ReplyCallback reply) {
-  RunAtLeader(&ServeListSpace, target, bytes, std::move(reply), kControlRequest);
+std::vector<MetaMethod> SpaceMethods() {
+  return {
+      Method(MetaCall::kInitSpace, &InitSpace, kSpaceRequest),
+      Method(MetaCall::kAllocateSpace, &AllocateSpace, kSpaceRequest),
+      Method(MetaCall::kDeallocateSpace, &DeallocateSpace, kSpaceRequest),
+      Method(MetaCall::kUnInitSpace, &UnInitSpace, kSpaceRequest),
+      Method(MetaCall::kMoveSpace, &MoveSpace, kSpaceRequest),
+      Method(MetaCall::kStatSpace, &StatSpace, kSpaceRequest),
+      // The reply may ignore transaction locks, because MoveSpace validates it.
+      Method(MetaCall::kListSpace, &ListSpace, kControlRequest),
+  };
 }
 
 }  // namespace curvefs::metaserver::calls

@@ -38,7 +38,7 @@ std::string OkReply() {
 
 std::string EncodeReply(MetaServer& server, const HostedCopyset* hosted, const Status& status) {
   if (status.ok()) return OkReply();
-  if (status.code() != Code::kNotLeader || hosted == nullptr) return EncodeFailure(status, 0, "");
+  if (status.code() != Code::kNotLeader || hosted == nullptr) return EncodeFailure(status);
   const raft::ReplicaId leader = hosted->group->status().leader;
   return EncodeFailure(status, leader.value, leader ? server.AddressOf(leader) : std::string());
 }
@@ -81,15 +81,15 @@ FsId FsOf(const HostedCopyset& hosted, const proto::CopysetRequestHeader& header
 template <typename Request, void (*F)(CallContext, const Request&, ReplyCallback), bool is_command = true>
 void Run(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
   auto request = std::make_shared<Request>();
-  if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return reply(EncodeFailure(s, 0, ""));
+  if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return reply(EncodeFailure(s));
   if constexpr (is_command) {
     if (Status s = server.CheckMdsEpoch(request->header().mds_epoch()); !s.ok())
-      return reply(EncodeFailure(s, 0, ""));
+      return reply(EncodeFailure(s));
   }
   CopysetLoop& loop = server.LoopFor(raft::GroupId(request->header().copyset_id()));
   loop.loop().Post([&server, &loop, request, reply = std::move(reply)]() mutable {
     if (Status s = CheckUuids(loop, request->header(), kRequiresUuids<Request>); !s.ok())
-      return reply(EncodeFailure(s, 0, ""));
+      return reply(EncodeFailure(s));
     F({server, loop}, *request, std::move(reply));
   });
 }
@@ -100,8 +100,7 @@ void OnCopyset(CallContext call, const Request& request, ReplyCallback reply) {
   const raft::GroupId id(request.header().copyset_id());
   HostedCopyset* hosted = call.loop.Find(id);
   if (hosted == nullptr) {
-    return reply(
-        EncodeFailure({Code::kNotFound, fmt::format("copyset {} is not on this metaserver", id)}, 0, ""));
+    return reply(EncodeFailure({Code::kNotFound, fmt::format("copyset {} is not on this metaserver", id)}));
   }
   F(call, *hosted, request, std::move(reply));
 }
@@ -114,7 +113,7 @@ void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallba
                        .uuid = in.header().copyset_uuid(),
                        .fs_uuid = in.header().fs_uuid()};
   auto refuse = [&](std::string_view reason) {
-    reply(EncodeFailure({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)}, 0, ""));
+    reply(EncodeFailure({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)}));
   };
   if (!d.id || !d.self || (!d.fs && d.uuid.empty()))
     return refuse("the copyset, replica and file system ids must not be 0");
@@ -136,10 +135,9 @@ void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallba
     return refuse(fmt::format("replica {} is not among the initial members", d.self));
   for (const proto::CopysetPeer& peer : in.peer())
     call.server.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
-  if (Status s = call.server.access().AddRules(in.access()); !s.ok()) return reply(EncodeFailure(s, 0, ""));
-  call.loop.Create(d, [reply = std::move(reply)](const Status& s) {
-    reply(s.ok() ? OkReply() : EncodeFailure(s, 0, ""));
-  });
+  if (Status s = call.server.access().AddRules(in.access()); !s.ok()) return reply(EncodeFailure(s));
+  call.loop.Create(
+      d, [reply = std::move(reply)](const Status& s) { reply(s.ok() ? OkReply() : EncodeFailure(s)); });
 }
 
 void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset& hosted,
@@ -236,7 +234,7 @@ void FillReport(MetaServer& server, const HostedCopyset& hosted, proto::CopysetS
 
 void List(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
   proto::ListCopysetsRequest request;
-  if (Status s = proto::ParseRequest(bytes, &request); !s.ok()) return reply(EncodeFailure(s, 0, ""));
+  if (Status s = proto::ParseRequest(bytes, &request); !s.ok()) return reply(EncodeFailure(s));
   proto::ListCopysetsResponse first;
   first.set_metaserver_id(static_cast<uint32_t>(server.id()));
   first.set_loops(static_cast<uint32_t>(server.loops()));
@@ -315,20 +313,19 @@ void ChangePeers(CallContext call, HostedCopyset& hosted, const proto::ChangePee
   const raft::ReplicaId replica(in.peer().replica_id());
   const auto kind = static_cast<size_t>(in.change());
   if (kind >= std::size(kKinds) || !replica)
-    return reply(EncodeFailure(
-        {Code::kInvalid, "a membership change needs a valid kind and a nonzero replica id"}, 0, ""));
+    return reply(
+        EncodeFailure({Code::kInvalid, "a membership change needs a valid kind and a nonzero replica id"}));
   if (in.voters() != 0 && hosted.group->leads() &&
       in.voters() != hosted.group->status().members.voters.size())
     return reply(EncodeFailure(
-        {Code::kBusy, "the number of voters has changed since the membership change was planned; retry"}, 0,
-        ""));
+        {Code::kBusy, "the number of voters has changed since the membership change was planned; retry"}));
   call.server.SetPeerAddress(replica, in.peer().address());
   if (kKinds[kind] == raft::MemberChange::Kind::kAddLearner && call.server.AddressOf(replica).empty()) {
     const Status unknown(
         Code::kInvalid,
         fmt::format("cannot add replica {}: the address of metaserver {} is unknown; specify it", replica,
                     MetaserverOf(replica)));
-    return reply(EncodeFailure(unknown, 0, ""));
+    return reply(EncodeFailure(unknown));
   }
   raft::MemberChange change{
       .kind = kKinds[kind], .replica = replica, .context = call.server.AddressOf(replica)};
@@ -356,8 +353,7 @@ void Destroy(CallContext call, const proto::DestroyCopysetRequest& in, ReplyCall
   if (here != nullptr && in.replica_id() != 0 && in.replica_id() != here->self.value) {
     return reply(EncodeFailure(
         {Code::kNotPermitted, fmt::format("this metaserver has replica {} of copyset {}, not replica {}",
-                                          here->self, id, in.replica_id())},
-        0, ""));
+                                          here->self, id, in.replica_id())}));
   }
   const HostedCopyset* hosted = call.loop.Find(id);
   const raft::GroupStatus status = hosted == nullptr ? raft::GroupStatus() : hosted->group->status();
@@ -367,7 +363,7 @@ void Destroy(CallContext call, const proto::DestroyCopysetRequest& in, ReplyCall
         Code::kBusy,
         fmt::format("replica {} is still a member of copyset {}; remove it first, or use --force",
                     status.self, id));
-    return reply(EncodeFailure(member, 0, ""));
+    return reply(EncodeFailure(member));
   }
   const Status destroyed = call.loop.Destroy(id);
   if (destroyed.ok())
@@ -392,7 +388,7 @@ void Digest(CallContext, HostedCopyset& hosted, const proto::GetStateDigestReque
         ++pairs;
         return true;
       });
-  if (!s.ok()) return reply(EncodeFailure(s, 0, ""));
+  if (!s.ok()) return reply(EncodeFailure(s));
   response.set_applied(store.applied());
   response.set_pairs(pairs);
   response.set_digest(digest.Digest());
@@ -402,17 +398,15 @@ void Digest(CallContext, HostedCopyset& hosted, const proto::GetStateDigestReque
 void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetRequest& in,
             ReplyCallback reply) {
   const CopysetDescription& d = hosted.description;
-  if (in.fs_id() == 0)
-    return reply(EncodeFailure({Code::kInvalid, "the file system id must not be 0"}, 0, ""));
+  if (in.fs_id() == 0) return reply(EncodeFailure({Code::kInvalid, "the file system id must not be 0"}));
   std::optional<meta::Tenant> tenant;
   if (hosted.shared()) {
     if (in.header().fs_id() != in.fs_id() || in.header().fs_uuid().empty())
-      return reply(
-          EncodeFailure({Code::kInvalid, "only the MDS can add a file system to a shared copyset"}, 0, ""));
+      return reply(EncodeFailure({Code::kInvalid, "only the MDS can add a file system to a shared copyset"}));
     tenant = {.fs = FsId(in.fs_id()), .uuid = in.header().fs_uuid(), .requires_token = in.requires_token()};
   }
   const auto layout = Layout::Make(in.block_size(), in.chunk_size());
-  if (!layout) return reply(EncodeFailure(layout.error(), 0, ""));
+  if (!layout) return reply(EncodeFailure(layout.error()));
   meta::SuperBlock super{.fs = FsId(in.fs_id()),
                          // A retry gets a new UUID, and therefore fails with kExists.
                          .name = in.fs_name(),
@@ -446,9 +440,8 @@ void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetR
 void DropFileSystem(CallContext call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in,
                     ReplyCallback reply) {
   if (!hosted.shared()) {
-    return reply(EncodeFailure(
-        {Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead", hosted.description.id)},
-        0, ""));
+    return reply(EncodeFailure({Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead",
+                                                            hosted.description.id)}));
   }
   const FsId fs(in.header().fs_id());
   hosted.tenant_mutations.erase(fs);
@@ -477,7 +470,7 @@ void TakeOverStore(CallContext call, HostedCopyset& hosted, const proto::TakeOve
   if (hosted.group->leads() && !hosted.copyset->file_systems().Contains(fs)) {
     const Status missing(Code::kNotFound,
                          fmt::format("copyset {} does not hold file system {}", hosted.description.id, fs));
-    return reply(EncodeFailure(missing, 0, ""));
+    return reply(EncodeFailure(missing));
   }
   auto done = [call, id = hosted.description.id, reply = std::move(reply)](Result<uint64_t> generation) {
     if (!generation) return reply(EncodeReply(call.server, call.loop.Find(id), generation.error()));
@@ -493,7 +486,7 @@ void TakeOverStore(CallContext call, HostedCopyset& hosted, const proto::TakeOve
 void GetBacklog(CallContext, HostedCopyset& hosted, const proto::GetBacklogRequest& in, ReplyCallback reply) {
   const meta::FsContext fs{.fs = FsId(in.fs_id())};
   const auto backlog = MeasureBacklog(meta::Reader(hosted.copyset->state_machine().view(), fs));
-  if (!backlog) return reply(EncodeFailure(backlog.error(), 0, ""));
+  if (!backlog) return reply(EncodeFailure(backlog.error()));
   proto::GetBacklogResponse response;
   response.set_leads(hosted.group->leads());
   response.set_freed_objects(backlog->freed_objects);

@@ -51,15 +51,15 @@ class BytesService final : public grpc::Service {
                    auto* call = new net::LimitedCall(limits_, *context);
                    auto reply = [call, response](std::string bytes) {
                      if (const Status allowed = call->ReserveReply(bytes.size()); !allowed.ok())
-                       bytes = EncodeFailure(allowed, 0, "");
+                       bytes = EncodeFailure(allowed);
                      const grpc::Slice slice(bytes);
                      *response = grpc::ByteBuffer(&slice, 1);
                      call->Finish(grpc::Status::OK);
                    };
                    if (IsForAdministrators(number) && !net::PeerMayServe(*context)) {
-                     reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}, 0, ""));
+                     reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}));
                    } else if (const Status allowed = call->Begin(request->Length()); !allowed.ok()) {
-                     reply(EncodeFailure(allowed, 0, ""));
+                     reply(EncodeFailure(allowed));
                    } else {
                      server.Handle(number, Flatten(*request), reply);
                    }

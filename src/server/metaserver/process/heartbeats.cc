@@ -174,7 +174,7 @@ std::string Heartbeats::CallServer(uint16_t method, const std::string& request) 
   const MutexLock lock(waiting->mu);
   while (!waiting->replied && Clock::System().Steady() < end)
     (void)waiting->changed.WaitUntil(waiting->mu, end);
-  return waiting->replied ? waiting->bytes : EncodeFailure({Code::kTimedOut}, 0, "");
+  return waiting->replied ? waiting->bytes : EncodeFailure({Code::kTimedOut});
 }
 
 Status Heartbeats::SendHeartbeat(Duration* interval) {

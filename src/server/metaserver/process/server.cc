@@ -205,7 +205,7 @@ Status MetaServer::Listen() {
           .request =
               [this](net::Session& session, const net::Request& request, net::Reply reply) {
                 if (IsForAdministrators(request.type) && !session.connection().PeerMayServe())
-                  return reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}, 0, ""));
+                  return reply(EncodeFailure({Code::kNotPermitted, net::kClientOnlyCertificateError}));
                 Handle(
                     request.type, request.bytes,
                     [reply = std::move(reply)](std::string bytes) { reply(std::move(bytes)); },
@@ -350,12 +350,11 @@ void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback
       return admin->run(*this, request, std::move(reply));
     return reply(EncodeFailure(
         {Code::kNotSupported,
-         fmt::format("unknown RPC method {}; the client may be newer than this metaserver", number)},
-        0, ""));
+         fmt::format("unknown RPC method {}; the client may be newer than this metaserver", number)}));
   }
   PeekedHeader header;
   if (!Peek(request, &header))
-    return reply(EncodeFailure({Code::kInvalid, fmt::format("malformed {} request", method->name)}, 0, ""));
+    return reply(EncodeFailure({Code::kInvalid, fmt::format("malformed {} request", method->name)}));
   CopysetLoop& loop = LoopFor(header.copyset);
   const SteadyTime arrived = Clock::System().Steady();
   if (loop.loop().InLoop())
@@ -366,8 +365,7 @@ void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback
                     arrived]() mutable {
     if (header.timeout > Duration::zero() && Clock::System().Steady() - arrived > header.timeout)
       return reply(EncodeFailure(
-          {Code::kUnavailable, "the request timed out in the metaserver's queue; it was not executed"}, 0,
-          ""));
+          {Code::kUnavailable, "the request timed out in the metaserver's queue; it was not executed"}));
     HandleMeta(*method, peer, loop, header.copyset, FsId(header.fs), header.session, token, bytes,
                std::move(reply), std::move(link), arrived);
   });
@@ -380,8 +378,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
   if (hosted == nullptr) {
     // The replica may have moved. kNotLeader makes the client try another server; kNotFound would become
     // ENOENT.
-    return reply(
-        EncodeFailure({Code::kNotLeader, fmt::format("copyset {} is not on this metaserver", id)}, 0, ""));
+    return reply(EncodeFailure({Code::kNotLeader, fmt::format("copyset {} is not on this metaserver", id)}));
   }
   Result<meta::Tenant> tenant = hosted->shared() ? hosted->Identify(fs) : meta::Tenant();
   if (!tenant)  // A follower's state may lag.
@@ -394,7 +391,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
                                         .mutates = NeedsWriteAccess(method),
                                         .needs_rules = tenant->requires_token},
                                        Clock::System().Wall());
-  if (!checked) return reply(EncodeFailure(checked.error(), 0, ""));
+  if (!checked) return reply(EncodeFailure(checked.error()));
   Access::Right& right = *checked;
   const std::shared_ptr<TimeHistogram> copyset_latency(
       hosted->meters, method.mutates ? &hosted->meters->mutations : &hosted->meters->reads);

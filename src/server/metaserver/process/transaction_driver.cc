@@ -32,8 +32,8 @@ class TransactionDriver::Calls final : public proto::TransactionCalls<Calls> {
     const Status withdrawn = Withdraw();
     if (concluded_) return concluded_->SerializeAsString();
     if (withdrawn.code() != Code::kWouldBlock)
-      return EncodeFailure(IsNoReply(withdrawn.code()) ? Status(Code::kTimedOut) : withdrawn, 0, "");
-    return EncodeFailure(s.ok() || IsNoReply(s.code()) || s.code() == Code::kLocked ? withdrawn : s, 0, "");
+      return EncodeFailure(IsNoReply(withdrawn.code()) ? Status(Code::kTimedOut) : withdrawn);
+    return EncodeFailure(s.ok() || IsNoReply(s.code()) || s.code() == Code::kLocked ? withdrawn : s);
   }
 
   void ForgetCompleted() {
@@ -237,7 +237,7 @@ void TransactionDriver::Start(const Key& key, Running running, std::function<voi
     running_.emplace(key, std::move(running));
     return;
   }
-  if (running.reply) running.reply(EncodeFailure(refusal, 0, ""));
+  if (running.reply) running.reply(EncodeFailure(refusal));
 }
 
 void TransactionDriver::Reply(const Key& key, std::string response) {
