@@ -63,29 +63,14 @@ class GrpcMetaservers final : public Metaservers {
   template <typename Request, typename Response>
   void CallFor(const std::string& address, const std::string& method, const Request& request,
                Duration timeout, std::function<void(const Status&, const Response&)> done) {
-    struct PendingCall {
-      std::unique_ptr<grpc::ClientContext> context = std::make_unique<grpc::ClientContext>();
-      Request request;
-      Response response;
-      std::function<void(const Status&, const Response&)> done;
+    const auto finished = [done = std::move(done), address, tls = tls_](const grpc::Status& status,
+                                                                        Response& response) {
+      if (status.ok()) return done(StatusOf(response.header()), response);
+      const std::string reason = net::DescribeGrpcFailure(status.error_message(), tls);
+      done({Code::kTimedOut, "metaserver " + address + ": " + reason}, response);
     };
-    auto call = std::make_shared<PendingCall>();
-    call->request = request;
-    call->done = std::move(done);
-    SetDeadline(call->context.get(), timeout);
-    calls_->Enter(call->context.get());
-    grpc::TemplatedGenericStub<Request, Response> stub(ChannelTo(address));
-    stub.UnaryCall(call->context.get(), "/curvefs.proto.CopysetService/" + method, {}, &call->request,
-                   &call->response, [call, calls = calls_, address, tls = tls_](grpc::Status status) {
-                     calls->Post([call, address, tls, status = std::move(status)] {
-                       auto callback = std::exchange(call->done, {});
-                       if (status.ok()) return callback(StatusOf(call->response.header()), call->response);
-                       callback({Code::kTimedOut, "metaserver " + address + ": " +
-                                                      net::DescribeGrpcFailure(status.error_message(), tls)},
-                                call->response);
-                     });
-                     calls->Leave(std::move(call->context));
-                   });
+    CallOnce<Request, Response>(calls_, ChannelTo(address), "/curvefs.proto.CopysetService/" + method,
+                                request, timeout, finished);
   }
 
   const std::shared_ptr<grpc::Channel>& ChannelTo(const std::string& address) {

@@ -1,5 +1,3 @@
-#include "server/mds/log_positions.h"
-
 #include <gtest/gtest.h>
 
 #include <utility>

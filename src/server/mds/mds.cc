@@ -57,8 +57,8 @@ void Mds::Resign(Duration timeout, std::function<void()> done) {
   auto run = [once] {
     if (auto f = std::exchange(*once, nullptr)) f();
   };
-  writer_->Append({}, IfAlive([this, run](const Status&) { loop_.Post(IfAlive(run)); }));
-  loop_.After(timeout, IfAlive(run));
+  writer_->Append({}, alive_.Guard([this, run](const Status&) { loop_.Post(alive_.Guard(run)); }));
+  loop_.After(timeout, alive_.Guard(run));
 }
 
 void Mds::OnElected() {
@@ -77,14 +77,16 @@ void Mds::OnElected() {
   last_refresh_.clear();
   reports_.clear();
   writer_ = std::make_unique<FencedStateWriter>(
-      loop_, coordinator_, options_.state_writer, election_.Fence(), IfAlive([this](const Status& status) {
+      loop_, coordinator_, options_.state_writer, election_.Fence(),
+      alive_.Guard([this](const Status& status) {
         // This runs inside the writer, which must not be destroyed before it has returned.
         SetServing(false);
-        loop_.Post(IfAlive([this, status] {
+        loop_.Post(alive_.Guard([this, status] {
           election_.StepDown("failed to write the cluster state to etcd: " + status.ToString());
         }));
       }));
-  writer_->Load(IfAlive([this](Result<FencedStateWriter::Pairs> pairs) { OnStateLoaded(std::move(pairs)); }));
+  writer_->Load(
+      alive_.Guard([this](Result<FencedStateWriter::Pairs> pairs) { OnStateLoaded(std::move(pairs)); }));
 }
 
 void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
@@ -96,10 +98,10 @@ void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
   if (!status.ok()) {
     LogError("failed to load the cluster state from etcd; stepping down", {{"error", status}});
     // Another MDS, such as a newer version, may succeed. The delay prevents rapid re-elections if none does.
-    return loop_.After(kStepDownAfter, IfAlive([this, status, election = counters_.elections_won] {
-                         if (election == counters_.elections_won)
-                           election_.StepDown("failed to load the cluster state: " + status.ToString());
-                       }));
+    return loop_.After(kStepDownAfter, alive_.Guard([this, status, election = counters_.elections_won] {
+      if (election == counters_.elections_won)
+        election_.StepDown("failed to load the cluster state: " + status.ToString());
+    }));
   }
   // Every mount gets a full session time to reach the new leader.
   for (const auto& [key, mount] : state_->All<proto::Mountpoint>())
@@ -109,9 +111,7 @@ void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
       "election", FormatLogLine("the MDS has a new leader", {{"address", options_.election.name}}), false);
   counters_.load_time = loop_.clock().Steady() - elected_;
   ExpireSessions();
-  auto mutate = [this](const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
-    Mutate(operation, std::move(done));
-  };
+  const MutateFn mutate = std::bind_front(&Mds::Mutate, this);
   heartbeat_handler_ = std::make_unique<HeartbeatHandler>(loop_, *state_, context_, metaservers_,
                                                           static_cast<uint64_t>(epoch()), options_.heartbeat,
                                                           options_.schedule, mutate);
@@ -145,14 +145,13 @@ void Mds::RestoreState(const proto::RestoreMdsStateRequest& request, Done done) 
   // The state in memory is obsolete from here on.
   SetServing(false);
   for (KeyChange& change : *changes) writer_->Append({std::move(change)}, [](const Status&) {});
-  writer_->Append({}, [done = std::move(done), step_down = IfAlive([this] {
-                                                 loop_.Post(IfAlive([this] {
-                                                   election_.StepDown("the cluster state has been restored");
-                                                 }));
-                                               })](const Status& s) mutable {
-    done(s);
-    if (s.ok()) step_down();
-  });
+  writer_->Append(
+      {}, [done = std::move(done), step_down = alive_.Guard([this] {
+        loop_.Post(alive_.Guard([this] { election_.StepDown("the cluster state has been restored"); }));
+      })](const Status& s) mutable {
+        done(s);
+        if (s.ok()) step_down();
+      });
   LogWarning("restoring the cluster state from the copy of a metaserver", {{"rows", changes->size()}});
 }
 
@@ -163,7 +162,7 @@ Status Mds::NotServingError() {
   return {Code::kNotLeader, "this MDS is not the leader"};
 }
 
-void Mds::Mutate(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done) {
+void Mds::Mutate(const Mutation& operation, Done done) {
   if (!serves_ || resigning_) return done(NotServingError());
   ++counters_.changes;
   std::vector<KeyChange> changes;
@@ -201,7 +200,7 @@ void Mds::RefreshSession(uint32_t fs, uint64_t session, const std::string& token
         const auto* mount = state.Find<proto::Mountpoint>(MountKey(fs, session));
         if (mount == nullptr) return {Code::kFenced, "the session has ended"};
         if (IsRevoked(state, *mount)) return {Code::kFenced, "the token of the session has been revoked"};
-        const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+        const auto* info = state.FindFs(fs);
         if (info == nullptr) return {Code::kFenced, "the file system of the session no longer exists"};
         RETURN_IF_ERROR(CheckMountToken(state, *info, *mount, token, context_.now_s()));
         last_refresh_[{fs, session}] = loop_.clock().Steady();
@@ -234,7 +233,7 @@ void Mds::ListMountReports(proto::ListMountReportsResponse* response) const {
 void Mds::VerifyAddress(const proto::RegisterMetaserverRequest& request, const std::string& sender,
                         Done done) {
   if (!serves_ || resigning_) return done(NotServingError());
-  const auto* known = state_->Find<proto::Metaserver>(MetaserverKey(request.known_id()));
+  const auto* known = state_->FindMetaserver(request.known_id());
   if (!request.verify_address() || metaservers_ == nullptr ||
       (known != nullptr && known->uuid() == request.uuid() && known->address() == request.address() &&
        known->grpc_address() == request.grpc_address()))
@@ -256,13 +255,9 @@ void Mds::VerifyAddress(const proto::RegisterMetaserverRequest& request, const s
 }
 
 void Mds::Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done) {
-  if (!serves_ || resigning_ || heartbeat_handler_ == nullptr) return done(NotServingError());
-  ++counters_.reads;
-  Status status = operation(*heartbeat_handler_);
+  if (heartbeat_handler_ == nullptr) return done(NotServingError());
   // Commands must be based on durable state, and must come from the current leader.
-  writer_->Append({}, [status = std::move(status), done = std::move(done)](const Status& durable) {
-    done(durable.ok() ? status : Status(Code::kNotLeader));
-  });
+  Read([&](const State&) { return operation(*heartbeat_handler_); }, std::move(done));
 }
 
 // Removes expired mounts and the write-back caches of revoked tokens. Runs eight times per session time.
@@ -304,9 +299,9 @@ void Mds::ExpireSessions() {
     return state_->Find<proto::Mountpoint>(MountKey(s.first.first, s.first.second)) == nullptr;
   });
   std::erase_if(reports_, [&](const auto& report) { return !last_refresh_.contains(report.first); });
-  loop_.After(options_.session_time / 8, IfAlive([this, election = counters_.elections_won] {
-                if (election == counters_.elections_won) ExpireSessions();
-              }));
+  loop_.After(options_.session_time / 8, alive_.Guard([this, election = counters_.elections_won] {
+    if (election == counters_.elections_won) ExpireSessions();
+  }));
 }
 
 MdsCounters Mds::counters() const {

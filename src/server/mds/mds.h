@@ -20,6 +20,7 @@
 
 #include "common/base/loop.h"
 #include "server/mds/election/election.h"
+#include "server/mds/lifetime.h"
 #include "server/mds/ops/operations.h"
 #include "server/mds/schedule/copyset_provisioner.h"
 #include "server/mds/schedule/heartbeat_handler.h"
@@ -63,7 +64,7 @@ class Mds {
   void Resign(Duration timeout, std::function<void()> done);
 
   using Done = std::function<void(Status)>;
-  void Mutate(const std::function<Status(StateTxn&, OpContext&)>& operation, Done done);
+  void Mutate(const Mutation& operation, Done done);
   void Read(const std::function<Status(const State&)>& operation, Done done);
   // Extends a mount's session. Fails with kFenced if it has ended, or kNotPermitted if `token` may not act
   // for the mount.
@@ -95,18 +96,11 @@ class Mds {
   void ExpireSessions();
   Status NotServingError();
 
-  template <typename F>
-  auto IfAlive(F f) {
-    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
-      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
-    };
-  }
-
   Loop& loop_;
   Coordinator& coordinator_;
   Metaservers* const metaservers_;
   const MdsOptions options_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime alive_;
   Election election_;
   bool serves_ = false, resigning_ = false;
   SteadyTime elected_{};

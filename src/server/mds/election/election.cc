@@ -62,22 +62,23 @@ void Election::RunOne(const Effect& e) {
   const uint64_t round = e.round;
   switch (e.kind) {
     case Kind::kGrant:
-      coordinator_.Grant(options_.lease_time, e.timeout, IfAlive([=, this](const Result<LeaseId>& r) {
-                           LogCampaignError(r ? Status() : r.error());
-                           Run(rules_.OnLeaseGranted(now(), round, r));
-                         }));
+      coordinator_.Grant(options_.lease_time, e.timeout, alive_.Guard([=, this](const Result<LeaseId>& r) {
+        LogCampaignError(r ? Status() : r.error());
+        Run(rules_.OnLeaseGranted(now(), round, r));
+      }));
       break;
     case Kind::kPutKey:
       PutKey(e);
       break;
     case Kind::kList:
-      coordinator_.List(
-          KeyRange::Prefix(options_.prefix), 0, 0, e.timeout,
-          IfAlive([=, this](const Result<Listing>& r) { Run(rules_.OnCandidatesListed(now(), round, r)); }));
+      coordinator_.List(KeyRange::Prefix(options_.prefix), 0, 0, e.timeout,
+                        alive_.Guard([=, this](const Result<Listing>& r) {
+                          Run(rules_.OnCandidatesListed(now(), round, r));
+                        }));
       break;
     case Kind::kWatchPredecessor:
       predecessor_watch_ = coordinator_.StartWatch(
-          KeyRange::Key(e.key), e.revision, IfAlive([=, this](const Result<std::vector<Event>>& events) {
+          KeyRange::Key(e.key), e.revision, alive_.Guard([=, this](const Result<std::vector<Event>>& events) {
             bool ended = !events;  // The watch failed, so list the keys again.
             for (size_t i = 0; events && i < events->size(); ++i) ended |= (*events)[i].deleted;
             if (!ended) return;
@@ -86,13 +87,14 @@ void Election::RunOne(const Effect& e) {
           }));
       break;
     case Kind::kReadOwnKey:
-      coordinator_.Get(rules_.own_key(), e.timeout, IfAlive([=, this](const Result<std::optional<Entry>>& r) {
+      coordinator_.Get(rules_.own_key(), e.timeout,
+                       alive_.Guard([=, this](const Result<std::optional<Entry>>& r) {
                          Run(rules_.OnOwnKeyRead(now(), round, r));
                        }));
       break;
     case Kind::kKeepAlive:
       coordinator_.KeepAlive(e.lease, e.timeout,
-                             IfAlive([=, this, sent_at = now()](const Result<Duration>& r) {
+                             alive_.Guard([=, this, sent_at = now()](const Result<Duration>& r) {
                                Run(rules_.OnLeaseRenewed(now(), round, sent_at, r));
                              }));
       break;
@@ -114,27 +116,27 @@ void Election::RunOne(const Effect& e) {
 void Election::PutKey(const Effect& e) {
   Transaction put{{{rules_.own_key(), Condition::Of::kCreated, 0}},
                   {{rules_.own_key(), options_.name, e.lease}}};
-  coordinator_.Commit(std::move(put), e.timeout, IfAlive([=, this](const Result<CommitResult>& outcome) {
-                        Result<Revision> created = 0;
-                        if (!outcome) {
-                          created = Fail(outcome.error());
-                        } else if (!outcome->succeeded) {
-                          created = Fail(Code::kExists, "the election key for this lease already exists");
-                        } else {
-                          created = outcome->revision;
-                        }
-                        Run(rules_.OnKeyCreated(now(), e.round, created));
-                      }));
+  coordinator_.Commit(std::move(put), e.timeout, alive_.Guard([=, this](const Result<CommitResult>& outcome) {
+    Result<Revision> created = 0;
+    if (!outcome) {
+      created = Fail(outcome.error());
+    } else if (!outcome->succeeded) {
+      created = Fail(Code::kExists, "the election key for this lease already exists");
+    } else {
+      created = outcome->revision;
+    }
+    Run(rules_.OnKeyCreated(now(), e.round, created));
+  }));
 }
 
 void Election::AwaitTick() {
   const auto next_tick = rules_.next_tick();
   if (!next_tick || (ticks_at_ && *ticks_at_ <= *next_tick && *ticks_at_ > now())) return;
   ticks_at_ = *next_tick;
-  loop_.After(std::max(*next_tick - now(), Duration::zero()), IfAlive([this, at = *next_tick] {
-                if (ticks_at_ == at) ticks_at_.reset();
-                Run(rules_.Tick(now()));
-              }));
+  loop_.After(std::max(*next_tick - now(), Duration::zero()), alive_.Guard([this, at = *next_tick] {
+    if (ticks_at_ == at) ticks_at_.reset();
+    Run(rules_.Tick(now()));
+  }));
 }
 
 // Lists the candidates and then watches them.
@@ -142,14 +144,15 @@ void Election::Observe() {
   observing_ = true;
   observer_.reset();
   coordinator_.List(KeyRange::Prefix(options_.prefix), 0, 0, options_.get_timeout,
-                    IfAlive([this](const Result<Listing>& listing) {
-                      if (!listing) return loop_.After(kObserveRetryDelay, IfAlive([this] { Observe(); }));
+                    alive_.Guard([this](const Result<Listing>& listing) {
+                      if (!listing)
+                        return loop_.After(kObserveRetryDelay, alive_.Guard([this] { Observe(); }));
                       candidates_.clear();
                       for (const Entry& entry : listing->entries) candidates_[entry.key] = entry;
                       observer_ = coordinator_.StartWatch(
                           KeyRange::Prefix(options_.prefix), listing->revision + 1,
-                          IfAlive([this](const Result<std::vector<Event>>& events) {
-                            if (!events) return loop_.Post(IfAlive([this] { Observe(); }));
+                          alive_.Guard([this](const Result<std::vector<Event>>& events) {
+                            if (!events) return loop_.Post(alive_.Guard([this] { Observe(); }));
                             for (const Event& event : *events) {
                               if (!event.deleted) {
                                 candidates_[event.entry.key] = event.entry;

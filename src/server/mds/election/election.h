@@ -17,6 +17,7 @@
 #include "common/base/loop.h"
 #include "server/mds/election/election_rules.h"
 #include "server/mds/etcd/coordinator.h"
+#include "server/mds/lifetime.h"
 
 namespace curvefs::mds {
 
@@ -56,13 +57,6 @@ class Election {
   void AwaitTick();
   void Observe();
   SteadyTime now() const { return loop_.clock().Steady(); }
-  // Wraps a callback so that it does nothing once this object has been destroyed.
-  template <typename F>
-  auto IfAlive(F f) {
-    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
-      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
-    };
-  }
 
   Loop& loop_;
   Coordinator& coordinator_;
@@ -70,7 +64,7 @@ class Election {
   const Events events_;
   ElectionRules rules_;
   std::string last_error_;  // The last error that was logged.
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime alive_;
   std::unique_ptr<Watch> predecessor_watch_;  // Watches the key of the preceding candidate.
   std::optional<SteadyTime> ticks_at_;
 

@@ -118,10 +118,9 @@ ElectionRules::Effects ElectionRules::OnCandidatesListed(SteadyTime now, uint64_
   return effects;
 }
 
-ElectionRules::Effects ElectionRules::OnPredecessorGone(SteadyTime now, uint64_t round) {
+ElectionRules::Effects ElectionRules::OnPredecessorGone(SteadyTime, uint64_t round) {
   Effects effects;
   if (IsStale(round) || phase_ != Phase::kWait) return effects;
-  static_cast<void>(now);
   phase_ = Phase::kListCandidates;
   Emit({.kind = Kind::kList, .timeout = options_.get_timeout}, &effects);
   return effects;

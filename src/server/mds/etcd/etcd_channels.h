@@ -66,6 +66,32 @@ class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
 };
 
 void SetDeadline(grpc::ClientContext* context, Duration from_now);
+
+// Makes one attempt of a unary call. Calls done(status, response) on the loop, unless `calls` is closed
+// first.
+template <typename Request, typename Response>
+void CallOnce(std::shared_ptr<EtcdChannels> calls, const std::shared_ptr<grpc::Channel>& channel,
+              const std::string& method, const Request& request, Duration timeout,
+              std::function<void(const grpc::Status&, Response&)> done) {
+  struct Call {
+    std::string method;
+    Request request;
+    std::function<void(const grpc::Status&, Response&)> done;
+    Response response{};
+    std::unique_ptr<grpc::ClientContext> context = std::make_unique<grpc::ClientContext>();
+  };
+  const std::shared_ptr<Call> call(new Call{method, request, std::move(done)});
+  SetDeadline(call->context.get(), timeout);
+  calls->Enter(call->context.get());
+  const auto finished = [call, calls](grpc::Status status) {
+    // The loop also destroys the callback, because this thread may keep the call alive a little longer.
+    calls->Post([call, status] { std::exchange(call->done, {})(status, call->response); });
+    calls->Leave(std::move(call->context));
+  };
+  grpc::TemplatedGenericStub<Request, Response> stub(channel);
+  stub.UnaryCall(call->context.get(), call->method, {}, &call->request, &call->response, finished);
+}
+
 // Converts an etcd error. `lost` is the code to use if no reply arrived.
 Status FromGrpc(const grpc::Status& status, Code lost);
 // Returns true if no reply arrived, so that the call may succeed later or on another endpoint.

@@ -14,129 +14,25 @@ namespace {
 constexpr Duration kEtcdRetryDelay = std::chrono::milliseconds(50);  // Between two attempts.
 constexpr int kMaxMessage = 64 << 20;  // Bytes in a reply. The state is read in pages.
 
-// A unary call. If it is `idempotent`, it is retried on one endpoint after another.
-template <typename Request, typename Response>
-class Unary : public std::enable_shared_from_this<Unary<Request, Response>> {
- public:
-  using Done = std::function<void(Result<Response>)>;
-
-  Unary(std::shared_ptr<EtcdChannels> channels, std::string method, bool idempotent, Duration timeout,
-        Done done)
-      : channels_(std::move(channels)),
-        method_(std::move(method)),
-        idempotent_(idempotent),
-        end_(channels_->loop().clock().Steady() + timeout),
-        done_(std::move(done)) {}
-  Request request;
-
-  void Start() {
-    const Duration left = end_ - channels_->loop().clock().Steady();
-    if (left <= Duration()) return Complete(Fail(last_));
-    endpoint_ = channels_->current();
-    context_ = std::make_unique<grpc::ClientContext>();
-    SetDeadline(context_.get(), idempotent_ ? std::min(left, channels_->attempt()) : left);
-    channels_->Enter(context_.get());
-    response_.Clear();
-    grpc::TemplatedGenericStub<Request, Response> stub(channels_->channel());
-    stub.UnaryCall(context_.get(), method_, {}, &request, &response_,
-                   [self = this->shared_from_this()](grpc::Status status) {
-                     EtcdChannels& channels = *self->channels_;
-                     auto context = std::move(self->context_);
-                     channels.Post([self, status = std::move(status)] { self->End(status); });
-                     channels.Leave(std::move(context));
-                   });
-  }
-
- private:
-  void End(const grpc::Status& status) {
-    if (status.ok()) return Complete(std::move(response_));
-    last_ = FromGrpc(status, idempotent_ ? Code::kUnavailable : Code::kTimedOut);
-    if (!IsLost(status)) return Complete(Fail(last_));
-    channels_->Failed(endpoint_);
-    if (!idempotent_) return Complete(Fail(last_));
-    channels_->After(kEtcdRetryDelay, [self = this->shared_from_this()] { self->Start(); });
-  }
-
-  // Also destroys the callback here, because a gRPC thread may keep this object alive a little longer.
-  void Complete(Result<Response> result) { std::exchange(done_, {})(std::move(result)); }
-
-  const std::shared_ptr<EtcdChannels> channels_;
-  const std::string method_;
-  const bool idempotent_;
-  const SteadyTime end_;
-  Done done_;
-  size_t endpoint_ = 0;
-  std::unique_ptr<grpc::ClientContext> context_;
-  Response response_;
-  Status last_{Code::kUnavailable, "etcd: the request timed out"};
-};
-
-// etcd renews leases through a stream. Renewals are rare, so each one opens a stream for a single exchange.
-class KeepAliveCall final : public grpc::ClientBidiReactor<etcdserverpb::LeaseKeepAliveRequest,
-                                                           etcdserverpb::LeaseKeepAliveResponse> {
- public:
-  using Done = std::function<void(Result<Duration>)>;
-
-  static void Start(std::shared_ptr<EtcdChannels> channels, LeaseId lease, SteadyTime end, Done done) {
-    const Duration left = end - channels->loop().clock().Steady();
-    if (left <= Duration()) return done(Fail(Code::kUnavailable, "etcd: timed out renewing the lease"));
-    auto* call = new KeepAliveCall(std::move(channels), lease, end, std::move(done));
-    call->Begin(left);
-  }
-
- private:
-  KeepAliveCall(std::shared_ptr<EtcdChannels> channels, LeaseId lease, SteadyTime end, Done done)
-      : channels_(std::move(channels)),
-        lease_(lease),
-        end_(end),
-        done_(std::move(done)),
-        endpoint_(channels_->current()) {}
-
-  void Begin(Duration left) {
-    SetDeadline(context_.get(), std::min(left, channels_->attempt()));
-    request_.set_id(lease_.value);
-    channels_->Enter(context_.get());
-    grpc::TemplatedGenericStub<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>
-        stub(channels_->channel());
-    stub.PrepareBidiStreamingCall(context_.get(), "/etcdserverpb.Lease/LeaseKeepAlive", {}, this);
-    StartWrite(&request_);
-    StartRead(&response_);
-    StartCall();
-  }
-  void OnReadDone(bool ok) override {
-    replied_ = ok;
-    if (ok) StartWritesDone();
-    context_->TryCancel();
-  }
-  void OnDone(const grpc::Status& status) override {
-    Result<Duration> result = std::chrono::seconds(response_.ttl());
-    if (!replied_) {
-      result = Fail(FromGrpc(status.ok() ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "no reply") : status,
-                             Code::kUnavailable));
-    } else if (response_.ttl() <= 0) {
-      result = Fail(Code::kNotFound, "the etcd lease expired");
-    }
-    const bool retry = !replied_ && (status.ok() || IsLost(status));
-    channels_->Post([channels = channels_, lease = lease_, end = end_, done = std::move(done_),
-                     endpoint = endpoint_, retry, result = std::move(result)]() mutable {
-      if (!retry) return done(std::move(result));
-      channels->Failed(endpoint);
-      channels->After(kEtcdRetryDelay, [=] { Start(channels, lease, end, done); });
-    });
-    channels_->Leave(std::move(context_));
-    delete this;
-  }
-
-  const std::shared_ptr<EtcdChannels> channels_;
-  const LeaseId lease_;
-  const SteadyTime end_;
-  Done done_;
-  const size_t endpoint_;
-  std::unique_ptr<grpc::ClientContext> context_ = std::make_unique<grpc::ClientContext>();
-  etcdserverpb::LeaseKeepAliveRequest request_;
-  etcdserverpb::LeaseKeepAliveResponse response_;
-  bool replied_ = false;
-};
+// Calls etcd. Everything but a transaction is idempotent, and is retried on one endpoint after another until
+// `end`. `last` is the error of the previous attempt.
+template <typename Response, typename Request>
+void CallEtcd(std::shared_ptr<EtcdChannels> channels, const std::string& method, const Request& request,
+              SteadyTime end, Coordinator::Done<Response> done, const Status& last) {
+  constexpr bool kIdempotent = !std::is_same_v<Request, etcdserverpb::TxnRequest>;
+  const Duration left = end - channels->loop().clock().Steady();
+  if (left <= Duration()) return done(Fail(last));
+  const auto finished = [=, endpoint = channels->current()](const grpc::Status& status, Response& response) {
+    if (status.ok()) return done(std::move(response));
+    const Status error = FromGrpc(status, kIdempotent ? Code::kUnavailable : Code::kTimedOut);
+    if (IsLost(status)) channels->Failed(endpoint);
+    if (!IsLost(status) || !kIdempotent) return done(Fail(error));
+    channels->After(kEtcdRetryDelay,
+                    [=] { CallEtcd<Response>(channels, method, request, end, done, error); });
+  };
+  CallOnce<Request, Response>(channels, channels->channel(), "/etcdserverpb." + method, request,
+                              kIdempotent ? std::min(left, channels->attempt()) : left, finished);
+}
 
 class EtcdCoordinator final : public Coordinator {
  public:
@@ -144,31 +40,26 @@ class EtcdCoordinator final : public Coordinator {
   ~EtcdCoordinator() override { channels_->Close(); }
 
   void List(const KeyRange& range, size_t count, Revision at, Duration timeout, Done<Listing> done) override {
-    auto call = Make<etcdserverpb::RangeRequest, etcdserverpb::RangeResponse>(
-        "KV/Range", true, timeout, [done = std::move(done)](Result<etcdserverpb::RangeResponse> response) {
-          if (!response) return done(Fail(response.error()));
-          Listing listing{.more = response->more(), .revision = response->header().revision()};
-          for (auto& kv : *response->mutable_kvs()) {
-            listing.entries.push_back({std::move(*kv.mutable_key()), std::move(*kv.mutable_value()),
-                                       kv.create_revision(), kv.mod_revision(), LeaseId(kv.lease())});
-          }
-          done(std::move(listing));
-        });
-    call->request.set_key(range.begin);
-    call->request.set_range_end(range.end);
-    call->request.set_limit(static_cast<int64_t>(count));
-    call->request.set_revision(at);
-    call->Start();
+    etcdserverpb::RangeRequest request;
+    request.set_key(range.begin);
+    request.set_range_end(range.end);
+    request.set_limit(static_cast<int64_t>(count));
+    request.set_revision(at);
+    const auto convert = [](etcdserverpb::RangeResponse& response) {
+      Listing listing{.more = response.more(), .revision = response.header().revision()};
+      for (auto& kv : *response.mutable_kvs()) {
+        listing.entries.push_back({std::move(*kv.mutable_key()), std::move(*kv.mutable_value()),
+                                   kv.create_revision(), kv.mod_revision(), LeaseId(kv.lease())});
+      }
+      return listing;
+    };
+    Call<etcdserverpb::RangeResponse>("KV/Range", request, timeout, std::move(done), convert);
   }
 
   void Commit(Transaction transaction, Duration timeout, Done<CommitResult> done) override {
-    auto call = Make<etcdserverpb::TxnRequest, etcdserverpb::TxnResponse>(
-        "KV/Txn", false, timeout, [done = std::move(done)](Result<etcdserverpb::TxnResponse> response) {
-          if (!response) return done(Fail(response.error()));
-          done(CommitResult{response->succeeded(), response->header().revision()});
-        });
+    etcdserverpb::TxnRequest request;
     for (Condition& condition : transaction.conditions) {
-      auto* compare = call->request.add_compare();
+      auto* compare = request.add_compare();
       compare->set_key(std::move(condition.key));
       if (condition.of == Condition::Of::kCreated) {
         compare->set_target(etcdserverpb::Compare::CREATE);
@@ -179,7 +70,7 @@ class EtcdCoordinator final : public Coordinator {
       }
     }
     for (KeyChange& change : transaction.changes) {
-      auto* op = call->request.add_success();
+      auto* op = request.add_success();
       if (change.value) {
         op->mutable_request_put()->set_key(std::move(change.key));
         op->mutable_request_put()->set_value(*std::move(change.value));
@@ -188,35 +79,40 @@ class EtcdCoordinator final : public Coordinator {
         op->mutable_request_delete_range()->set_key(std::move(change.key));
       }
     }
-    call->Start();
+    const auto convert = [](const auto& response) {
+      return CommitResult{response.succeeded(), response.header().revision()};
+    };
+    Call<etcdserverpb::TxnResponse>("KV/Txn", request, timeout, std::move(done), convert);
   }
 
   void Grant(Duration time, Duration timeout, Done<LeaseId> done) override {
-    auto call = Make<etcdserverpb::LeaseGrantRequest, etcdserverpb::LeaseGrantResponse>(
-        "Lease/LeaseGrant", true, timeout,
-        [done = std::move(done)](Result<etcdserverpb::LeaseGrantResponse> response) {
-          if (!response) return done(Fail(response.error()));
-          if (!response->error().empty()) return done(Fail(Code::kUnavailable, "etcd: " + response->error()));
-          done(LeaseId(response->id()));
-        });
+    etcdserverpb::LeaseGrantRequest request;
     // A retry may grant a second lease, which is harmless because the first one expires.
-    call->request.set_ttl(std::chrono::ceil<std::chrono::seconds>(time).count());
-    call->Start();
+    request.set_ttl(std::chrono::ceil<std::chrono::seconds>(time).count());
+    const auto convert = [](const auto& response) -> Result<LeaseId> {
+      if (!response.error().empty()) return Fail(Code::kUnavailable, "etcd: " + response.error());
+      return LeaseId(response.id());
+    };
+    Call<etcdserverpb::LeaseGrantResponse>("Lease/LeaseGrant", request, timeout, std::move(done), convert);
   }
 
   void KeepAlive(LeaseId lease, Duration timeout, Done<Duration> done) override {
-    KeepAliveCall::Start(channels_, lease, channels_->loop().clock().Steady() + timeout, std::move(done));
+    etcdserverpb::LeaseKeepAliveRequest request;
+    request.set_id(lease.value);
+    const auto convert = [](const auto& response) -> Result<Duration> {
+      if (response.ttl() <= 0) return Fail(Code::kNotFound, "the etcd lease expired");
+      return std::chrono::seconds(response.ttl());
+    };
+    // The method takes a stream, but a stream with a single exchange is the same as a unary call.
+    Call<etcdserverpb::LeaseKeepAliveResponse>("Lease/LeaseKeepAlive", request, timeout, std::move(done),
+                                               convert);
   }
 
   void Revoke(LeaseId lease, Duration timeout, Done<std::monostate> done) override {
-    auto call = Make<etcdserverpb::LeaseRevokeRequest, etcdserverpb::LeaseRevokeResponse>(
-        "Lease/LeaseRevoke", true, timeout,
-        [done = std::move(done)](Result<etcdserverpb::LeaseRevokeResponse> response) {
-          if (!response) return done(Fail(response.error()));
-          done(std::monostate());
-        });
-    call->request.set_id(lease.value);
-    call->Start();
+    etcdserverpb::LeaseRevokeRequest request;
+    request.set_id(lease.value);
+    const auto convert = [](const auto&) { return std::monostate(); };
+    Call<etcdserverpb::LeaseRevokeResponse>("Lease/LeaseRevoke", request, timeout, std::move(done), convert);
   }
 
   std::unique_ptr<Watch> StartWatch(const KeyRange& range, Revision from, Events events) override {
@@ -224,11 +120,14 @@ class EtcdCoordinator final : public Coordinator {
   }
 
  private:
-  template <typename Request, typename Response>
-  std::shared_ptr<Unary<Request, Response>> Make(const char* method, bool idempotent, Duration timeout,
-                                                 std::function<void(Result<Response>)> done) {
-    return std::make_shared<Unary<Request, Response>>(channels_, std::string("/etcdserverpb.") + method,
-                                                      idempotent, timeout, std::move(done));
+  // Passes convert(response), or the error, to `done`.
+  template <typename Response, typename Request, typename Callback, typename Convert>
+  void Call(const char* method, const Request& request, Duration timeout, Callback done, Convert convert) {
+    const auto finished = [done = std::move(done), convert](Result<Response> response) {
+      response ? done(convert(*response)) : done(Fail(response.error()));
+    };
+    CallEtcd<Response>(channels_, method, request, channels_->loop().clock().Steady() + timeout, finished,
+                       {Code::kUnavailable, "etcd: the request timed out"});
   }
   const std::shared_ptr<EtcdChannels> channels_;
 };

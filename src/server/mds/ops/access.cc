@@ -35,8 +35,7 @@ void RestoreToken(StateTxn& txn, proto::FsToken token) {
   if (token.token_id() == 0 || token.token_id() > kMaxPlausibleId ||
       (!token.revoked() && txn.state().Find<proto::FsToken>(KeyOf(token)) != nullptr)) {
     // Not by StateTxn::NextIds, which fails until the reports are complete.
-    const auto* last = txn.state().Find<proto::Counter>(CounterKey(kTokenIds));
-    token.set_token_id(static_cast<uint32_t>(last == nullptr ? 1 : last->value() + 1));
+    token.set_token_id(static_cast<uint32_t>(txn.state().ValueOf(kTokenIds) + 1));
   }
   SkipIds(txn, kTokenIds, token.token_id());
   txn.Put(std::move(token));
@@ -73,7 +72,7 @@ bool RestoreRuleOf(StateTxn& txn, const proto::FsInfo& fs, const proto::AccessRu
 
 void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
   if (id == 0) return FillAccess(state, rules);  // A shared copyset can hold any file system.
-  const auto* fs = state.Find<proto::FsInfo>(FsKey(id));
+  const auto* fs = state.FindFs(id);
   // Rules cannot be withdrawn, and the settings of an incomplete file system may still be replaced.
   if (fs == nullptr || !fs->require_token() || fs->incomplete()) return;
   auto* out = rules->add_fs();
@@ -109,7 +108,7 @@ std::string AccessDigest(const proto::AccessRules& rules) {
 
 bool RestoreAccessRule(StateTxn& txn, const proto::AccessRules& reported) {
   return std::ranges::any_of(reported.fs(), [&](const proto::AccessRules::Fs& rules) {
-    const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(rules.fs_id()));
+    const auto* fs = txn.state().FindFs(rules.fs_id());
     return fs != nullptr && fs->uuid() == rules.fs_uuid() && fs->state() != proto::FS_DELETING &&
            RestoreRuleOf(txn, *fs, rules);
   });

@@ -45,7 +45,7 @@ Status CheckCacheOwner(const proto::WritebackCacheInfo* record, const std::strin
 bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id) {
   const auto* row = FindWritebackCache(txn.state(), fs, id);
   if (row == nullptr) return false;
-  txn.Remove(proto::WritebackCacheInfo(*row));
+  txn.Remove(*row);
   return true;
 }
 
@@ -68,7 +68,7 @@ Status SetWritebackCaches(StateTxn& txn, OpContext& context,
   if (std::cmp_greater(request.cache_size() + request.done_size(), proto::kMaxCacheDirs))
     return {Code::kTooBig, "a mount can have at most 64 cache directories"};
   const State& state = txn.state();
-  const proto::FsInfo* found = state.Find<proto::FsInfo>(FsKey(request.fs_id()));
+  const proto::FsInfo* found = state.FindFs(request.fs_id());
   if (found == nullptr) return FsNotFound(request.fs_id());
   const auto* mount = state.Find<proto::Mountpoint>(MountKey(request.fs_id(), request.session_id()));
   if (mount == nullptr) return {Code::kFenced, "the mount's session has ended"};

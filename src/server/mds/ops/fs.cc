@@ -19,11 +19,11 @@ Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
     return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
   if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is not a valid file system name"};
-  for (char c : name) {
-    const bool ok = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-                    c == '_' || c == '.';
-    if (!ok) return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
-  }
+  if (!std::ranges::all_of(name, [](char c) {
+        return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+               c == '_' || c == '.';
+      }))
+    return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
   return {};
 }
 
@@ -199,7 +199,7 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
     RemoveIncomplete(txn, *fs);
   }
   // Metaservers may still hold the access rules of the deleted file system.
-  if (txn.state().Find<proto::Counter>(CounterKey(FsTombstone(request.uuid()))) != nullptr)
+  if (txn.state().ValueOf(FsTombstone(request.uuid())) != 0)
     return {Code::kExists,
             "the uuid " + request.uuid() + " belonged to a deleted file system; use a new one"};
   if (FindDeletedFsWithData(txn.state(), request.fs_name()) != nullptr)
@@ -242,36 +242,27 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   if (request.partitions() == 1 && !request.has_origin())
     RETURN_IF_ERROR(JoinSharedCopyset(txn, context, fs.fs_id()));
   RETURN_IF_ERROR(EnsurePartitions(txn, context, fs.fs_id(),
-                                   request.partitions() != 0 ? request.partitions() : kInitialPartitions,
-                                   [](const proto::Partition&) {}));
+                                   request.partitions() != 0 ? request.partitions() : kInitialPartitions));
   Fill(txn.state(), fs, response->mutable_fs());
   return {};
 }
 
 Status MarkFsReady(StateTxn& txn, uint32_t id) {
-  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
+  const proto::FsInfo* fs = txn.state().FindFs(id);
   if (fs == nullptr) return Code::kNotFound;
   if (fs->state() != proto::FS_NEW) return Code::kInvalid;
-  proto::FsInfo ready = *fs;
-  ready.set_state(proto::FS_INITED);
-  txn.Put(std::move(ready));
+  txn.Update(fs, [](auto& row) { row.set_state(proto::FS_INITED); });
   return {};
 }
 
 Status MarkPartitionsFormatted(StateTxn& txn, uint32_t id, const std::vector<uint32_t>& partitions) {
-  std::vector<proto::Partition> known;
+  for (const uint32_t partition : partitions)
+    txn.Update(txn.state().Find<proto::Partition>(PartitionKey(id, partition)),
+               [](auto& row) { row.set_formatted(true); });
   size_t missing = 0;
-  txn.state().ForEach<proto::Partition>(PartitionPrefix(id), [&](const proto::Partition& partition) {
-    if (partition.formatted()) return;
-    if (std::ranges::find(partitions, partition.partition_id()) == partitions.end()) {
-      ++missing;
-      return;
-    }
-    known.push_back(partition);
-    known.back().set_formatted(true);
-  });
-  for (proto::Partition& partition : known) txn.Put(std::move(partition));
-  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
+  txn.state().ForEach<proto::Partition>(PartitionPrefix(id),
+                                        [&](const auto& p) { missing += !p.formatted(); });
+  const proto::FsInfo* fs = txn.state().FindFs(id);
   if (fs == nullptr) return Code::kNotFound;
   return missing == 0 && fs->state() == proto::FS_NEW ? MarkFsReady(txn, id) : Status();
 }
@@ -379,15 +370,14 @@ Status UmountFs(StateTxn& txn, OpContext& context, const proto::UmountFsRequest&
 Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session) {
   const proto::Mountpoint* found = txn.state().Find<proto::Mountpoint>(MountKey(fs, session));
   if (found == nullptr) return {Code::kNotFound, "the mount does not exist, or its session has ended"};
-  const proto::Mountpoint mount = *found;
-  txn.Remove(mount);
+  txn.Remove(*found);
   return {};
 }
 
 Status GetFsInfo(const State& state, const proto::GetFsInfoRequest& request,
                  proto::GetFsInfoResponse* response) {
-  const proto::FsInfo* fs = request.fs_id() != 0 ? state.Find<proto::FsInfo>(FsKey(request.fs_id()))
-                                                 : FindFs(state, request.fs_name());
+  const proto::FsInfo* fs =
+      request.fs_id() != 0 ? state.FindFs(request.fs_id()) : FindFs(state, request.fs_name());
   if (fs == nullptr || (!request.fs_name().empty() && fs->fs_name() != request.fs_name())) {
     if (request.fs_id() != 0) return FsNotFound(request.fs_id());
     return {Code::kNotFound, "file system '" + request.fs_name() + "' does not exist; see 'curvefs fs list'"};
@@ -440,9 +430,7 @@ Status DeleteFsInfo(StateTxn& txn, const proto::DeleteFsInfoRequest& request) {
       (request.attempt() != 0 && found->creation_attempt() != request.attempt()))
     return {Code::kNotFound,
             "file system '" + request.fs_name() + "' has been replaced by another one with the same name"};
-  size_t mounts = 0;
-  txn.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
-  if (mounts > 0)
+  if (const size_t mounts = txn.state().Count<proto::Mountpoint>(MountPrefix(found->fs_id())); mounts > 0)
     return {Code::kBusy, fmt::format("file system '{0}' is mounted {1} times; unmount it first ('curvefs fs "
                                      "info {0}' lists the mounts)",
                                      request.fs_name(), mounts)};
@@ -474,14 +462,13 @@ Status AllocateS3Chunk(StateTxn& txn, OpContext& context, const proto::AllocateS
     return {Code::kInvalid, "a request must allocate 1 to 65536 object ids"};
   RETURN_IF_ERROR(
       context.reports);  // Checked here because a rollback does not restore context.next_object_id.
-  const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
+  const auto* fs = txn.state().FindFs(request.fs_id());
   if (fs == nullptr) return FsNotFound(request.fs_id());
   ASSIGN_OR_RETURN(const proto::FsToken* token,
                    CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   if (token != nullptr && token->read_only())
     return {Code::kNotPermitted, "cannot allocate object ids with a read-only token; use a read-write token"};
-  const auto* counter = txn.state().Find<proto::Counter>(CounterKey(kObjectIds));
-  const uint64_t ours_end = counter == nullptr ? 0 : counter->value();  // The last reserved id.
+  const uint64_t ours_end = txn.state().ValueOf(kObjectIds);  // The last reserved id.
   if (context.next_object_id == 0)
     context.next_object_id = ours_end + 1;  // Lower ids belong to earlier leaders.
   if (context.next_object_id + count - 1 > ours_end)

@@ -18,18 +18,13 @@ constexpr const char* kSharedCounters[] = {kFsIds,     kSessionIds,        kToke
                                            kObjectIds, kReplicaGenerations};
 constexpr uint64_t kMaxPlausibleWideId = uint64_t{1} << 60;  // For counters of 64-bit ids.
 
-uint64_t Value(const State& state, const char* counter) {
-  const auto* row = state.Find<proto::Counter>(CounterKey(counter));
-  return row == nullptr ? 0 : row->value();
-}
-
 // Returns true if the metaserver has seen a later MDS epoch that is small enough to skip past.
 bool KnowsLaterEpoch(const proto::HeartbeatRequest& heartbeat, uint64_t epoch) {
   return heartbeat.mds_epoch() > epoch && heartbeat.mds_epoch() < proto::kMaxMdsEpoch / 2;
 }
 
 std::optional<uint32_t> PoolOf(const State& state, uint32_t metaserver) {
-  const auto* row = state.Find<proto::Metaserver>(MetaserverKey(metaserver));
+  const auto* row = state.FindMetaserver(metaserver);
   const proto::Zone* zone = row == nullptr ? nullptr : ZoneOf(state, *row);
   return zone == nullptr ? std::nullopt : std::optional(zone->pool_id());
 }
@@ -72,14 +67,11 @@ std::vector<proto::Copyset> MissingCopysets(const State& state, const proto::Hea
   for (const auto& replica : heartbeat.copyset()) {
     if (found.size() == kMaxRowsPerTxn / 4) break;
     const auto id = static_cast<uint32_t>(replica.copyset_id());
-    if (!replica.leads() || replica.copyset_id() > kMaxPlausibleId ||
-        state.Find<proto::Copyset>(CopysetKey(id)) != nullptr ||
-        Value(state, CopysetTombstone(id, replica.copyset_uuid()).c_str()) != 0)
+    if (!replica.leads() || replica.copyset_id() > kMaxPlausibleId || state.FindCopyset(id) != nullptr ||
+        state.ValueOf(CopysetTombstone(id, replica.copyset_uuid())) != 0)
       continue;
-    const auto* info = state.Find<proto::FsInfo>(FsKey(replica.fs_id()));
-    const auto* root = state.Find<proto::Partition>(PartitionKey(replica.fs_id(), 0));
-    const auto* first =
-        root == nullptr ? nullptr : state.Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+    const auto* info = state.FindFs(replica.fs_id());
+    const auto* first = state.FindRootCopyset(replica.fs_id());
     if (info == nullptr || info->state() != proto::FS_INITED || first == nullptr ||
         first->hash_seed() != replica.hash_seed())
       continue;
@@ -101,7 +93,7 @@ std::vector<proto::Copyset> MissingCopysets(const State& state, const proto::Hea
 const proto::Copyset* CopysetCreatedSinceBackup(const State& state,
                                                 const proto::HeartbeatRequest& heartbeat) {
   for (const auto& replica : heartbeat.copyset()) {
-    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const auto* copyset = state.FindCopyset(replica.copyset_id());
     if (copyset != nullptr && copyset->state() == proto::COPYSET_PLANNED &&
         copyset->uuid() == replica.copyset_uuid() &&
         replica.partition_id_size() + replica.file_system_size() > 0)
@@ -114,25 +106,15 @@ const proto::Copyset* CopysetCreatedSinceBackup(const State& state,
 uint32_t TenantCreatedSinceBackup(const State& state, const proto::HeartbeatRequest& heartbeat) {
   for (const auto& replica : heartbeat.copyset()) {
     for (const auto& tenant : replica.file_system()) {
-      const auto* fs = state.Find<proto::FsInfo>(FsKey(tenant.fs_id()));
+      const auto* fs = state.FindFs(tenant.fs_id());
       if (fs != nullptr && fs->incomplete() && fs->uuid() == tenant.fs_uuid()) return fs->fs_id();
     }
   }
   return 0;
 }
 
-void MarkComplete(StateTxn& txn, uint32_t id) {
-  const auto* found = txn.state().Find<proto::FsInfo>(FsKey(id));
-  if (found == nullptr) return;
-  proto::FsInfo fs = *found;
-  fs.set_incomplete(false);
-  txn.Put(std::move(fs));
-}
-
-void MarkCreated(StateTxn& txn, proto::Copyset copyset) {
-  MarkComplete(txn, copyset.fs_id());
-  copyset.set_state(proto::COPYSET_READY);
-  txn.Put(std::move(copyset));
+void MarkComplete(StateTxn& txn, uint32_t fs) {
+  txn.Update(txn.state().FindFs(fs), [](auto& row) { row.set_incomplete(false); });
 }
 
 // Returns some partitions that the metaserver has and the state lacks. If the copyset of one is unknown too,
@@ -142,15 +124,15 @@ std::vector<proto::Partition> MissingPartitions(const State& state,
   std::vector<proto::Partition> found;
   for (const auto& replica : heartbeat.copyset()) {
     const uint32_t fs = replica.fs_id();
-    const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+    const auto* info = state.FindFs(fs);
     if (info == nullptr || info->state() != proto::FS_INITED) continue;
-    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const auto* copyset = state.FindCopyset(replica.copyset_id());
     const bool known =
         copyset != nullptr && copyset->fs_id() == fs && copyset->hash_seed() == replica.hash_seed();
     for (const uint32_t id : replica.partition_id()) {
       if (found.size() == kMaxRowsPerTxn / 4) return found;
       if (id >= kEndOfPartitionIds || state.Find<proto::Partition>(PartitionKey(fs, id)) != nullptr) continue;
-      if (!known && id < Value(state, PartitionIds(fs).c_str())) continue;
+      if (!known && id < state.ValueOf(PartitionIds(fs))) continue;
       proto::Partition& partition = found.emplace_back(PartitionRow(fs, id));
       partition.set_copyset_id(known ? copyset->copyset_id() : 0);
       partition.set_formatted(true);
@@ -186,7 +168,7 @@ std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state) 
 }
 
 uint64_t CommandEpoch(const State& state, uint64_t elected) {
-  return elected + Value(state, kEpochOffset);
+  return elected + state.ValueOf(kEpochOffset);
 }
 
 bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint64_t command_epoch) {
@@ -195,18 +177,21 @@ bool IsBehind(const State& state, const proto::HeartbeatRequest& heartbeat, uint
     return true;
   if (!MissingCopysets(state, heartbeat).empty() || !MissingPartitions(state, heartbeat).empty()) return true;
   return std::ranges::any_of(HighestIds(heartbeat),
-                             [&](const auto& id) { return id.second > Value(state, id.first); });
+                             [&](const auto& id) { return id.second > state.ValueOf(id.first); });
 }
 
 Status CatchUp(StateTxn& txn, const proto::HeartbeatRequest& heartbeat, uint64_t elected) {
   const uint64_t epoch = CommandEpoch(txn.state(), elected);
   if (KnowsLaterEpoch(heartbeat, epoch)) SkipIds(txn, kEpochOffset, heartbeat.mds_epoch() - elected + 1);
-  if (const auto* created = CopysetCreatedSinceBackup(txn.state(), heartbeat)) MarkCreated(txn, *created);
+  if (const auto* created = CopysetCreatedSinceBackup(txn.state(), heartbeat)) {
+    MarkComplete(txn, created->fs_id());
+    txn.Update(created, [](auto& row) { row.set_state(proto::COPYSET_READY); });
+  }
   MarkComplete(txn, TenantCreatedSinceBackup(txn.state(), heartbeat));
   for (const auto& [counter, id] : HighestIds(heartbeat)) SkipIds(txn, counter, id);
   for (const proto::Copyset& copyset : MissingCopysets(txn.state(), heartbeat)) txn.Put(copyset);
   for (const proto::Partition& partition : MissingPartitions(txn.state(), heartbeat)) {
-    SkipIds(txn, PartitionIds(partition.fs_id()).c_str(), partition.partition_id() + 1);
+    SkipIds(txn, PartitionIds(partition.fs_id()), partition.partition_id() + 1);
     if (partition.copyset_id() != 0) txn.Put(partition);
   }
   return {};
@@ -214,12 +199,12 @@ Status CatchUp(StateTxn& txn, const proto::HeartbeatRequest& heartbeat, uint64_t
 
 void FillLastIds(const State& state, proto::HeartbeatResponse* response) {
   for (const char* counter : kSharedCounters)
-    (*response->mutable_last_ids())[counter] = Value(state, counter);
+    (*response->mutable_last_ids())[counter] = state.ValueOf(counter);
 }
 
 // Does not use StateTxn::NextIds, because skipping ids is allowed while allocating them is not.
-void SkipIds(StateTxn& txn, const char* counter, uint64_t id) {
-  if (id <= Value(txn.state(), counter)) return;
+void SkipIds(StateTxn& txn, const std::string& counter, uint64_t id) {
+  if (id <= txn.state().ValueOf(counter)) return;
   proto::Counter row;
   row.set_name(counter);
   row.set_value(id);
@@ -231,13 +216,13 @@ std::vector<uint32_t> FileSystemsToPurge(const State& state) {
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (fs.state() != proto::FS_DELETING) continue;
     // The partition counter is the last row to be removed before the file system's own record.
-    if (!fs.data_left() || Value(state, PartitionIds(fs.fs_id()).c_str()) != 0) ids.push_back(fs.fs_id());
+    if (!fs.data_left() || state.ValueOf(PartitionIds(fs.fs_id())) != 0) ids.push_back(fs.fs_id());
   }
   return ids;
 }
 
 Status PurgeFs(StateTxn& txn, uint32_t id) {
-  const auto* found = txn.state().Find<proto::FsInfo>(FsKey(id));
+  const auto* found = txn.state().FindFs(id);
   if (found == nullptr) return FsNotFound(id);
   if (found->state() != proto::FS_DELETING) return {Code::kInvalid, "the file system is not being deleted"};
   const proto::FsInfo fs = *found;
@@ -247,7 +232,7 @@ Status PurgeFs(StateTxn& txn, uint32_t id) {
   });
   for (const auto& partition : partitions) {
     if (IsSharedCopyset(txn.state(), partition.copyset_id()))
-      SkipIds(txn, TenantTombstone(partition.copyset_id(), id, fs.uuid()).c_str(), 1);
+      SkipIds(txn, TenantTombstone(partition.copyset_id(), id, fs.uuid()), 1);
     txn.Remove(partition);
   }
   if (partitions.size() == kMaxRowsPerTxn) return {};
@@ -266,13 +251,11 @@ Status PurgeFs(StateTxn& txn, uint32_t id) {
   RemoveSome<proto::FsToken>(txn, RevokedTokenKey(id, ""));
   RemoveSome<proto::WritebackCacheInfo>(txn, CacheKey(id, ""));
   if (txn.size() + 2 >= kMaxRowsPerTxn) return {};
-  if (const auto* counter = txn.state().Find<proto::Counter>(CounterKey(PartitionIds(id)))) {
-    const proto::Counter row = *counter;
-    txn.Remove(row);
-  }
+  if (const auto* counter = txn.state().Find<proto::Counter>(CounterKey(PartitionIds(id))))
+    txn.Remove(*counter);
   if (fs.data_left()) return {};
   // Lets metaservers drop its access rules.
-  if (fs.require_token()) SkipIds(txn, FsTombstone(fs.uuid()).c_str(), 1);
+  if (fs.require_token()) SkipIds(txn, FsTombstone(fs.uuid()), 1);
   txn.Remove(fs);
   return {};
 }

@@ -72,6 +72,10 @@ struct OpContext {
   EventSink record_event = [](std::string_view, std::string, bool) {};
 };
 
+using Mutation = std::function<Status(StateTxn&, OpContext&)>;
+using MutateFn = std::function<void(const Mutation&, std::function<void(Status)>)>;  // See Mds::Mutate.
+using PeerList = google::protobuf::RepeatedPtrField<proto::CopysetPeer>;
+
 // ---- File systems and mounts (fs.cc)
 
 Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest& request,
@@ -195,6 +199,11 @@ Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest&
 // `request.verify_address` is set, the caller must have verified the address.
 Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetaserverRequest& request,
                    proto::RegisterMetaserverResponse* response);
+// Applies the report to the metaserver's row and returns the position that is recorded afterwards. A report
+// that does not change the position writes nothing. Errors: kNotFound if the metaserver is not registered,
+// kNotPermitted if the token is wrong. See ADR 0037.
+Status ReportLogPosition(StateTxn& txn, const proto::ReportLogPositionRequest& request,
+                         proto::ReportLogPositionResponse* response);
 Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& request);
 Status DeleteMetaserver(StateTxn& txn, const OpContext& context,
                         const proto::DeleteMetaserverRequest& request);
@@ -211,8 +220,7 @@ Status ListPartition(const State& state, const proto::ListPartitionRequest& requ
 Status ListCopyset(const State& state, proto::ListCopysetResponse* response);
 
 // Records the members that the copyset's leader has reported.
-Status RecordMembers(StateTxn& txn, uint32_t copyset,
-                     const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers);
+Status RecordMembers(StateTxn& txn, uint32_t copyset, const PeerList& peers);
 // Fills in the current addresses of the copyset's metaservers.
 void FillAddresses(const State& state, proto::Copyset* copyset);
 // Returns a UUID that is made from the context's random numbers.
@@ -261,7 +269,7 @@ void FillLastIds(const State& state, proto::HeartbeatResponse* response);
 
 inline constexpr uint32_t kMaxPlausibleId = 1u << 30;  // Larger ids in a metaserver's report are ignored.
 // Advances a counter so that ids up to and including `id` are never allocated.
-void SkipIds(StateTxn& txn, const char* counter, uint64_t id);
+void SkipIds(StateTxn& txn, const std::string& counter, uint64_t id);
 // Replaces the copyset's row by a tombstone.
 void DeleteCopyset(StateTxn& txn, const proto::Copyset& copyset);
 // Returns the kNotFound error for a file system id.
@@ -275,6 +283,6 @@ proto::Partition PartitionRow(uint32_t fs, uint32_t id);
 // Creates partitions until `wanted` of them are writable, and calls `on_created` for each new one. Returns
 // kUnavailable if no pool has metaservers in three zones.
 Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t wanted,
-                        const std::function<void(const proto::Partition&)>& on_created);
+                        const std::function<void(const proto::Partition&)>& on_created = nullptr);
 
 }  // namespace curvefs::mds

@@ -27,10 +27,8 @@ std::map<uint32_t, size_t> OpenCopysets(const State& state, uint32_t fs) {
 Status MarkPartitionFull(StateTxn& txn, uint32_t fs, uint32_t id) {
   const proto::Partition* found = txn.state().Find<proto::Partition>(PartitionKey(fs, id));
   if (found == nullptr) return {Code::kNotFound, fmt::format("file system {} has no partition {}", fs, id)};
-  if (found->state() != proto::PARTITION_READ_WRITE) return {};
-  proto::Partition partition = *found;
-  partition.set_state(proto::PARTITION_READ_ONLY);
-  txn.Put(std::move(partition));
+  if (found->state() == proto::PARTITION_READ_WRITE)
+    txn.Update(found, [](auto& row) { row.set_state(proto::PARTITION_READ_ONLY); });
   return {};
 }
 
@@ -44,19 +42,17 @@ Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   copyset.set_state(proto::COPYSET_PLANNED);
   copyset.set_fs_id(fs);
   copyset.set_uuid(NewUuid(context));
-  const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs));
+  const auto* info = txn.state().FindFs(fs);
   if (info != nullptr) copyset.set_fs_uuid(info->uuid());
   // All copysets need the same hash seed, because one transaction can write dentries in several partitions.
-  const auto* root = txn.state().Find<proto::Partition>(PartitionKey(fs, 0));
-  const auto* first =
-      root == nullptr ? nullptr : txn.state().Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+  const auto* first = txn.state().FindRootCopyset(fs);
   copyset.set_hash_seed(first != nullptr ? first->hash_seed() : context.random());
   if (info != nullptr && info->has_origin()) copyset.set_hash_seed(info->origin().hash_seed());
   for (uint32_t id : place.metaservers) {
     auto* peer = copyset.add_peer();
     // The first replica on a metaserver has generation 0, so its id is the metaserver's (copyset.proto).
     peer->set_replica_id(id);
-    peer->set_address(txn.state().Find<proto::Metaserver>(MetaserverKey(id))->address());
+    peer->set_address(txn.state().FindMetaserver(id)->address());
   }
   const uint32_t id = copyset.copyset_id();
   txn.Put(std::move(copyset));
@@ -74,9 +70,7 @@ Status ReplaceCopyset(StateTxn& txn, OpContext& context, const proto::Copyset& r
     if (p.copyset_id() == old.copyset_id()) partitions.push_back(p);
   }
   // The file systems may have other copysets, which have the same seed.
-  proto::Copyset replacement = *txn.state().Find<proto::Copyset>(CopysetKey(copyset));
-  replacement.set_hash_seed(old.hash_seed());
-  txn.Put(std::move(replacement));
+  txn.Update(txn.state().FindCopyset(copyset), [&](auto& added) { added.set_hash_seed(old.hash_seed()); });
   for (proto::Partition& partition : partitions) {
     partition.set_copyset_id(copyset);
     edit(&partition);
@@ -98,7 +92,7 @@ proto::Partition PartitionRow(uint32_t fs, uint32_t id) {
 }
 
 bool IsSharedCopyset(const State& state, uint32_t id) {
-  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+  const auto* copyset = state.FindCopyset(id);
   return copyset != nullptr && copyset->fs_id() == 0;
 }
 
@@ -160,7 +154,7 @@ Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t
       ASSIGN_OR_RETURN(const uint32_t copyset, NewCopyset(txn, context, fs));
       partition.set_copyset_id(copyset);
     }
-    on_created(partition);
+    if (on_created) on_created(partition);
     txn.Put(std::move(partition));
   }
   return {};
@@ -179,7 +173,7 @@ std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<u
 }
 
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset) {
-  const auto* info = txn.state().Find<proto::FsInfo>(FsKey(fs));
+  const auto* info = txn.state().FindFs(fs);
   if (info == nullptr || info->state() != proto::FS_INITED) return {};
   uint32_t open = 0;
   std::vector<uint32_t> full;
@@ -188,7 +182,7 @@ Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copy
     if (p.copyset_id() == copyset) full.push_back(p.partition_id());
   });
   for (const uint32_t id : full) RETURN_IF_ERROR(MarkPartitionFull(txn, fs, id));
-  return EnsurePartitions(txn, context, fs, open, [](const proto::Partition&) {});
+  return EnsurePartitions(txn, context, fs, open);
 }
 
 std::vector<uint32_t> CopysetsToReplan(const State& state, const OpContext& context) {
@@ -204,7 +198,7 @@ std::vector<uint32_t> CopysetsToReplan(const State& state, const OpContext& cont
 }
 
 Status ReplanCopyset(StateTxn& txn, OpContext& context, uint32_t id) {
-  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
+  const auto* found = txn.state().FindCopyset(id);
   if (found == nullptr || found->state() != proto::COPYSET_PLANNED)
     return {};  // It has been created in the meantime.
   return ReplaceCopyset(txn, context, *found, [](proto::Partition*) {});
@@ -212,7 +206,7 @@ Status ReplanCopyset(StateTxn& txn, OpContext& context, uint32_t id) {
 
 Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCopysetRequest& request,
                       proto::AbandonCopysetResponse*) {
-  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(request.copyset_id()));
+  const auto* found = txn.state().FindCopyset(request.copyset_id());
   if (found == nullptr)
     return {Code::kNotFound, fmt::format("copyset {} does not exist", request.copyset_id())};
   const auto* root = txn.state().Find<proto::Partition>(PartitionKey(found->fs_id(), 0));
@@ -222,9 +216,7 @@ Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCop
                 "copyset {} holds the root directory and cannot be abandoned; restore one of its replicas",
                 request.copyset_id())};
   }
-  size_t mounts = 0;
-  txn.state().ForEach<proto::Mountpoint>(MountPrefix(found->fs_id()), [&](const auto&) { ++mounts; });
-  if (mounts > 0)
+  if (txn.state().Count<proto::Mountpoint>(MountPrefix(found->fs_id())) > 0)
     return {Code::kBusy,
             "the file system is mounted; unmount it everywhere first ('curvefs fs info' lists the mounts)"};
   // Other partitions still refer to the lost inodes, so their ids must not be allocated again.
@@ -237,10 +229,7 @@ Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCop
 void DeleteCopyset(StateTxn& txn, const proto::Copyset& copyset) {
   // Only a tombstone permits destroying replicas. An unknown copyset may be missing because of an etcd
   // restore.
-  proto::Counter gone;
-  gone.set_name(CopysetTombstone(copyset.copyset_id(), copyset.uuid()));
-  gone.set_value(1);
-  txn.Put(gone);
+  SkipIds(txn, CopysetTombstone(copyset.copyset_id(), copyset.uuid()), 1);
   txn.Remove(copyset);
 }
 
@@ -253,7 +242,7 @@ void FillHeader(const proto::Copyset& copyset, uint64_t epoch, proto::CopysetReq
 
 Status CreatePartition(StateTxn& txn, OpContext& context, const proto::CreatePartitionRequest& request,
                        proto::CreatePartitionResponse* response) {
-  const proto::FsInfo* fs = txn.state().Find<proto::FsInfo>(FsKey(request.fs_id()));
+  const proto::FsInfo* fs = txn.state().FindFs(request.fs_id());
   if (fs == nullptr || fs->state() == proto::FS_DELETING) return FsNotFound(request.fs_id());
   if (static_cast<size_t>(request.full_size()) > kMaxPartitionsPerTxn)
     return {Code::kInvalid,
@@ -265,14 +254,14 @@ Status CreatePartition(StateTxn& txn, OpContext& context, const proto::CreatePar
 
 Status ListPartition(const State& state, const proto::ListPartitionRequest& request,
                      proto::ListPartitionResponse* response) {
-  if (state.Find<proto::FsInfo>(FsKey(request.fs_id())) == nullptr) return FsNotFound(request.fs_id());
+  if (state.FindFs(request.fs_id()) == nullptr) return FsNotFound(request.fs_id());
   std::set<uint32_t> copysets;
   state.ForEach<proto::Partition>(PartitionPrefix(request.fs_id()), [&](const proto::Partition& partition) {
     *response->add_partition() = partition;
     copysets.insert(partition.copyset_id());
   });
   for (uint32_t id : copysets) {
-    if (const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id))) {
+    if (const auto* copyset = state.FindCopyset(id)) {
       *response->add_copyset() = *copyset;
       FillAddresses(state, &*response->mutable_copyset()->rbegin());
     }
@@ -285,10 +274,10 @@ void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes) {
   state.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const proto::Partition& partition) {
     if (partition.formatted()) copysets[partition.copyset_id()].add_partition_id(partition.partition_id());
   });
-  const auto* info = state.Find<proto::FsInfo>(FsKey(fs));
+  const auto* info = state.FindFs(fs);
   if (copysets.size() < 2 || info == nullptr) return;
   for (auto& [id, route] : copysets) {
-    const auto* found = state.Find<proto::Copyset>(CopysetKey(id));
+    const auto* found = state.FindCopyset(id);
     if (found == nullptr) continue;
     proto::Copyset copyset = *found;
     FillAddresses(state, &copyset);

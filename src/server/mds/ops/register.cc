@@ -1,6 +1,7 @@
 // Self-registration of metaservers, and membership updates that copyset leaders report.
 #include <utility>
 
+#include "meta/proto/log_position.h"
 #include "server/mds/ops/operations.h"
 #include "server/mds/schedule/placement.h"
 
@@ -51,7 +52,7 @@ Result<uint32_t> ServerFor(StateTxn& txn, const proto::RegisterMetaserverRequest
 // former is a new installation on the same machine, the latter's replicas are lost and are rebuilt at once.
 void ReleaseAddress(StateTxn& txn, const OpContext& context,
                     const proto::RegisterMetaserverRequest& request) {
-  const auto* self = txn.state().Find<proto::Metaserver>(MetaserverKey(request.known_id()));
+  const auto* self = txn.state().FindMetaserver(request.known_id());
   const bool is_new = self != nullptr && self->uuid() == request.uuid() && self->address().empty();
   for (const auto& [key, row] : txn.state().All<proto::Metaserver>()) {
     if (row.address().empty() || row.address() != request.address() || row.uuid() == request.uuid() ||
@@ -116,9 +117,21 @@ Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetas
   return {};
 }
 
-Status RecordMembers(StateTxn& txn, uint32_t id,
-                     const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers) {
-  const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
+Status ReportLogPosition(StateTxn& txn, const proto::ReportLogPositionRequest& request,
+                         proto::ReportLogPositionResponse* response) {
+  const std::string name = "metaserver " + std::to_string(request.metaserver_id());
+  const auto* row = txn.state().FindMetaserver(request.metaserver_id());
+  if (row == nullptr) return {Code::kNotFound, name + " is not registered"};
+  if (row->token().empty() || row->token() != request.token())
+    return {Code::kNotPermitted, name + " is registered with a different token"};
+  *response->mutable_recorded() = row->log_position();
+  if (proto::UpdateLogPosition(request.report(), response->mutable_recorded()))
+    txn.Update(row, [&](auto& updated) { *updated.mutable_log_position() = response->recorded(); });
+  return {};
+}
+
+Status RecordMembers(StateTxn& txn, uint32_t id, const PeerList& peers) {
+  const auto* found = txn.state().FindCopyset(id);
   if (found == nullptr) return {Code::kNotFound, fmt::format("copyset {} does not exist", id)};
   proto::Copyset copyset = *found;
   *copyset.mutable_peer() = peers;
@@ -130,7 +143,7 @@ Status RecordMembers(StateTxn& txn, uint32_t id,
 
 void FillAddresses(const State& state, proto::Copyset* copyset) {
   for (auto& peer : *copyset->mutable_peer()) {
-    const auto* at = state.Find<proto::Metaserver>(MetaserverKey(static_cast<uint32_t>(peer.replica_id())));
+    const auto* at = state.FindHost(peer.replica_id());
     if (at != nullptr && !at->address().empty()) peer.set_address(at->address());
   }
 }

@@ -49,7 +49,7 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
                         proto::ClaimMaintenanceResponse* response) {
   RETURN_IF_ERROR(context.reports);  // Checked here because a rollback does not restore the claims.
   const uint32_t id = request.fs_id();
-  const auto* fs = txn.state().Find<proto::FsInfo>(FsKey(id));
+  const auto* fs = txn.state().FindFs(id);
   if (fs == nullptr || fs->state() != proto::FS_INITED) {
     context.maintenance.erase(id);
     return FsNotFound(id);

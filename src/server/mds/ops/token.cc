@@ -30,11 +30,10 @@ Status CheckSubdir(const std::string& subdir) {
               subdir)};
 }
 
-template <typename F>
-const proto::FsToken* FindToken(const State& state, uint32_t fs, F matches) {
+const proto::FsToken* FindToken(const State& state, uint32_t fs, const std::string& hash) {
   const proto::FsToken* found = nullptr;
   state.ForEach<proto::FsToken>(TokenPrefix(fs), [&](const proto::FsToken& t) {
-    if (matches(t)) found = &t;
+    if (t.hash() == hash) found = &t;
   });
   return found;
 }
@@ -59,21 +58,17 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   const uint32_t id = fs->fs_id();
   if (txn.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
     return {Code::kNotPermitted, "this token of '" + request.fs_name() + "' was revoked; create a new one"};
-  if (const auto* same =
-          FindToken(txn.state(), id, [&](const auto& t) { return t.hash() == request.hash(); })) {
+  if (const auto* same = FindToken(txn.state(), id, request.hash())) {
     *response->mutable_token() = *same;
     response->mutable_token()->clear_hash();
     return {};
   }
   const bool confined = !request.subdir().empty() && !request.trust_client();
-  size_t tokens = 0, mounts = 0;
-  txn.state().ForEach<proto::FsToken>(TokenPrefix(id), [&](const auto&) { ++tokens; });
-  if (tokens >= kMaxTokens)
+  if (txn.state().Count<proto::FsToken>(TokenPrefix(id)) >= kMaxTokens)
     return {Code::kTooBig,
             "file system '" + request.fs_name() + "' has reached the limit of 1000 tokens; revoke some"};
   if (!fs->require_token()) {
-    txn.state().ForEach<proto::Mountpoint>(MountPrefix(id), [&](const auto&) { ++mounts; });
-    if (mounts > 0)
+    if (const size_t mounts = txn.state().Count<proto::Mountpoint>(MountPrefix(id)); mounts > 0)
       return {
           Code::kBusy,
           fmt::format("file system '{0}' is mounted {1} times without a token, and creating the first token "
@@ -154,8 +149,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
             "with --token-file or CURVEFS_TOKEN",
             fs.fs_name()));
   }
-  const std::string hash = net::TokenHash(text);
-  const proto::FsToken* token = FindToken(state, fs.fs_id(), [&](const auto& t) { return t.hash() == hash; });
+  const proto::FsToken* token = FindToken(state, fs.fs_id(), net::TokenHash(text));
   if (token == nullptr)
     return Fail(
         Code::kNotPermitted,
@@ -175,8 +169,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& text, int64_t now_s) {
   if (!fs.require_token()) return {};
-  const std::string hash = net::TokenHash(text);
-  const proto::FsToken* token = FindToken(state, fs.fs_id(), [&](const auto& t) { return t.hash() == hash; });
+  const proto::FsToken* token = FindToken(state, fs.fs_id(), net::TokenHash(text));
   if (token != nullptr && token->token_id() == mount.token_id()) return {};
   const auto valid = CheckToken(state, fs, text, now_s);
   if (valid && !(*valid)->read_only() && (*valid)->subdir().empty() && !(*valid)->has_squash()) return {};

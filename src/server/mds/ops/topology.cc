@@ -1,4 +1,5 @@
 // The topology: a pool contains zones, a zone contains servers, and a server runs metaservers.
+#include <algorithm>
 #include <utility>
 
 #include "server/mds/ops/operations.h"
@@ -25,8 +26,7 @@ template <typename Row>
 Status Delete(StateTxn& txn, const std::string& key, const std::string& what) {
   const Row* found = txn.state().Find<Row>(key);
   if (found == nullptr) return {Code::kNotFound, "the " + what + " does not exist"};
-  const Row row = *found;
-  txn.Remove(row);
+  txn.Remove(*found);
   return {};
 }
 
@@ -138,9 +138,9 @@ Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest&
     if (!listens) return {};
     if (existing->address() == request.address() && existing->grpc_address() == request.grpc_address())
       return {};
-  } else if (const uint32_t known = request.known_id();
-             known != 0 && known < kMaxPlausibleId && !request.cluster_uuid().empty() &&
-             txn.state().Find<proto::Metaserver>(MetaserverKey(known)) == nullptr) {
+  } else if (const uint32_t known = request.known_id(); known != 0 && known < kMaxPlausibleId &&
+                                                        !request.cluster_uuid().empty() &&
+                                                        txn.state().FindMetaserver(known) == nullptr) {
     SkipIds(txn, kMetaserverIds, known);
     metaserver.set_metaserver_id(known);
   } else {
@@ -156,12 +156,10 @@ Status RegisterMetaserver(StateTxn& txn, const proto::RegisterMetaserverRequest&
 }
 
 Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& request) {
-  const auto* existing = txn.state().Find<proto::Metaserver>(MetaserverKey(request.metaserver_id()));
+  const auto* existing = txn.state().FindMetaserver(request.metaserver_id());
   if (existing == nullptr)
     return {Code::kNotFound, fmt::format("metaserver {} does not exist", request.metaserver_id())};
-  proto::Metaserver changed = *existing;
-  changed.set_retired(request.retired());
-  txn.Put(std::move(changed));
+  txn.Update(existing, [&](auto& row) { row.set_retired(request.retired()); });
   return {};
 }
 
@@ -170,16 +168,14 @@ Status DeleteMetaserver(StateTxn& txn, const OpContext& context,
   const uint32_t id = request.metaserver_id();
   // The lower 32 bits of a replica id are the id of its metaserver (copyset.proto).
   const auto* has = FindIf<proto::Copyset>(txn.state(), [&](const proto::Copyset& c) {
-    for (const auto& peer : c.peer()) {
-      if (static_cast<uint32_t>(peer.replica_id()) == id) return true;
-    }
-    return false;
+    return std::ranges::any_of(
+        c.peer(), [&](const auto& peer) { return static_cast<uint32_t>(peer.replica_id()) == id; });
   });
   if (has != nullptr)
     return {Code::kBusy, fmt::format("metaserver {} still has replicas, for example of copyset {}; retire it "
                                      "and wait until they have moved",
                                      id, has->copyset_id())};
-  const auto* row = txn.state().Find<proto::Metaserver>(MetaserverKey(id));
+  const auto* row = txn.state().FindMetaserver(id);
   if (row != nullptr && !row->token().empty() && !row->address().empty() && !context.silent.contains(id))
     return {Code::kBusy,
             fmt::format("metaserver {} is running and would register itself again; stop it, and retry when "

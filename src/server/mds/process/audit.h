@@ -47,7 +47,7 @@ inline Audit DescribeRequest(const State&, const proto::UpdateFsInfoRequest& q) 
   return AuditEntry{"fs", FormatLogLine("updated a file system", {{"fs", q.fs_name()}}) + changes};
 }
 inline Audit DescribeRequest(const State& state, const proto::CreatePartitionRequest& q) {
-  const auto* fs = state.Find<proto::FsInfo>(FsKey(q.fs_id()));
+  const auto* fs = state.FindFs(q.fs_id());
   return MakeAudit("fs", "added partitions",
                    {{"fs", fs != nullptr ? fs->fs_name() : ""}, {"writable", q.count()}});
 }
@@ -61,7 +61,7 @@ inline Audit DescribeRequest(const State&, const proto::MountFsRequest& q) {
 }
 inline Audit DescribeMount(const State& state, const char* kind, std::string_view text,
                            const proto::Mountpoint& mount) {
-  const auto* fs = state.Find<proto::FsInfo>(FsKey(mount.fs_id()));
+  const auto* fs = state.FindFs(mount.fs_id());
   return MakeAudit(kind, text,
                    {{"fs", fs != nullptr ? fs->fs_name() : ""},
                     {"client", mount.client_id()},
@@ -83,10 +83,9 @@ inline Audit DescribeRequest(const State& state, const proto::EvictClientRequest
   return MakeAudit("eviction", "evicted a client", {{"client", q.client_id()}});
 }
 inline Audit DescribeRequest(const State& state, const proto::CreateFsTokenRequest& q) {
-  const auto* last_id = state.Find<proto::Counter>(CounterKey(kTokenIds));
   return MakeAudit("token", "created a token",
                    {{"fs", q.fs_name()},
-                    {"id", (last_id != nullptr ? last_id->value() : 0) + 1},
+                    {"id", state.ValueOf(kTokenIds) + 1},
                     {"read_only", q.read_only()},
                     {"subdir", q.subdir()},
                     {"comment", q.comment()}});

@@ -32,8 +32,12 @@ Status MdsServer::Open() {
   if (address_.empty()) address_ = net::Address{listen.host, static_cast<uint16_t>(grpc_->port())}.ToString();
   if (options_.metrics_port >= 0) {
     const net::Address metrics{options_.metrics_host, static_cast<uint16_t>(options_.metrics_port)};
-    ASSIGN_OR_RETURN(http_, net::HttpService::StartMetrics({metrics, options_.metrics_tls},
-                                                           [this] { return MetricsText(); }));
+    const auto render = [this] {
+      std::string text;
+      OnLoop([&] { text = MetricsText(); });
+      return text;
+    };
+    ASSIGN_OR_RETURN(http_, net::HttpService::StartMetrics({metrics, options_.metrics_tls}, render));
   }
   MdsOptions mds = options_.mds;
   mds.election.name = address_;
@@ -124,35 +128,22 @@ MdsServer::~MdsServer() {
   loop_.Stop();
 }
 
+// Runs on the loop.
 std::string MdsServer::MetricsText() {
-  MdsCounters counters;
-  bool serves = false;
-  Revision epoch = 0;
-  uint64_t file_systems = 0, mounts = 0, metaservers = 0, copysets = 0, partitions = 0;
-  std::vector<proto::FsInfo> infos;
+  const State empty;
+  const bool serves = mds_ && mds_->serves();
+  const State& state = serves ? mds_->state() : empty;
+  const MdsCounters counters = mds_ ? mds_->counters() : MdsCounters();
   proto::ListMountReportsResponse reports;
-  OnLoop([&] {
-    if (!mds_) return;
-    counters = mds_->counters();
-    serves = mds_->serves();
-    epoch = mds_->epoch();
-    if (!serves) return;
-    const State& state = mds_->state();
-    file_systems = state.All<proto::FsInfo>().size();
-    for (const auto& [key, fs] : state.All<proto::FsInfo>()) infos.push_back(fs);
-    mds_->ListMountReports(&reports);
-    mounts = state.All<proto::Mountpoint>().size();
-    metaservers = state.All<proto::Metaserver>().size();
-    copysets = state.All<proto::Copyset>().size();
-    partitions = state.All<proto::Partition>().size();
-  });
+  if (serves) mds_->ListMountReports(&reports);
+
   MetricsPage out;
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(Clock::System().Steady() - started_);
   out.Add("curvefs_uptime_seconds", "gauge", "Time since the process started.",
           static_cast<uint64_t>(uptime.count()));
   out.Add("curvefs_mds_leads", "gauge", "1 if this MDS is the leader and serves requests.", serves);
   out.Add("curvefs_mds_term", "gauge", "The leadership epoch, or 0 on a standby.",
-          static_cast<uint64_t>(epoch));
+          static_cast<uint64_t>(mds_ ? mds_->epoch() : 0));
   out.Add("curvefs_mds_elections_won_total", "counter", "Times this MDS became the leader.",
           counters.elections_won);
   out.Begin("curvefs_mds_load_seconds", "gauge", "Time to load the state from etcd after the last election.");
@@ -167,11 +158,16 @@ std::string MdsServer::MetricsText() {
           counters.unknown_outcomes);
   out.Add("curvefs_mds_sessions_expired_total", "counter", "Mount sessions that expired.",
           counters.sessions_expired);
-  out.Add("curvefs_mds_file_systems", "gauge", "Number of file systems; 0 on a standby.", file_systems);
-  out.Add("curvefs_mds_mounts", "gauge", "Number of mounts; 0 on a standby.", mounts);
-  out.Add("curvefs_mds_metaservers", "gauge", "Number of metaservers; 0 on a standby.", metaservers);
-  out.Add("curvefs_mds_copysets", "gauge", "Number of copysets; 0 on a standby.", copysets);
-  out.Add("curvefs_mds_partitions", "gauge", "Number of partitions; 0 on a standby.", partitions);
+  out.Add("curvefs_mds_file_systems", "gauge", "Number of file systems; 0 on a standby.",
+          state.All<proto::FsInfo>().size());
+  out.Add("curvefs_mds_mounts", "gauge", "Number of mounts; 0 on a standby.",
+          state.All<proto::Mountpoint>().size());
+  out.Add("curvefs_mds_metaservers", "gauge", "Number of metaservers; 0 on a standby.",
+          state.All<proto::Metaserver>().size());
+  out.Add("curvefs_mds_copysets", "gauge", "Number of copysets; 0 on a standby.",
+          state.All<proto::Copyset>().size());
+  out.Add("curvefs_mds_partitions", "gauge", "Number of partitions; 0 on a standby.",
+          state.All<proto::Partition>().size());
   out.Add("curvefs_mds_mounts_with_store_errors", "gauge", "Mounts that report an error of their data store.",
           static_cast<uint64_t>(std::ranges::count_if(
               reports.mount(), [](const auto& m) { return !m.report().store_error().empty(); })));
@@ -179,7 +175,7 @@ std::string MdsServer::MetricsText() {
           "When the first TLS certificate expires; 0 without TLS.",
           static_cast<uint64_t>(certificate_expires_s_));
   out.Begin("curvefs_fs_capacity_bytes", "gauge", "The capacity of a file system; 0 means no limit.");
-  for (const proto::FsInfo& fs : infos)
+  for (const auto& [key, fs] : state.All<proto::FsInfo>())
     out.Sample({{"fs_id", std::to_string(fs.fs_id())}, {"fs", fs.fs_name()}}, fs.capacity());
   return out.text();
 }

@@ -40,11 +40,11 @@ class MdsServer {
 
   const std::string& address() const { return address_; }  // The advertised address.
   int metrics_port() const { return http_ ? http_->port() : -1; }
-  std::string MetricsText();
 
  private:
   explicit MdsServer(MdsServerOptions options);
   Status Open();
+  std::string MetricsText();
   void Report(proto::GetMdsReportResponse* response, std::function<void()> done);
   void RecordEvent(std::string_view kind, std::string text, bool warning);
   // Runs `f` on the loop and waits for it.

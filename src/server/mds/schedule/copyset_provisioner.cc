@@ -17,21 +17,19 @@ Plans PlansOf(const State& state) {
   Plans plans;
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
     if (copyset.state() != proto::COPYSET_PLANNED) continue;
-    const auto* fs = state.Find<proto::FsInfo>(FsKey(copyset.fs_id()));
+    const auto* fs = state.FindFs(copyset.fs_id());
     if (fs == nullptr || !fs->incomplete()) plans.copysets.push_back(copyset);
   }
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (fs.state() == proto::FS_DELETING || fs.incomplete()) continue;
-    const auto* root = state.Find<proto::Partition>(PartitionKey(fs.fs_id(), 0));
-    const auto* first =
-        root == nullptr ? nullptr : state.Find<proto::Copyset>(CopysetKey(root->copyset_id()));
+    const auto* first = state.FindRootCopyset(fs.fs_id());
     if (first == nullptr) continue;
     std::map<uint32_t, std::vector<uint32_t>> missing;
     state.ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()), [&](const proto::Partition& partition) {
       if (!partition.formatted()) missing[partition.copyset_id()].push_back(partition.partition_id());
     });
     for (auto& [id, partitions] : missing) {
-      const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+      const auto* copyset = state.FindCopyset(id);
       if (copyset == nullptr || copyset->state() != proto::COPYSET_READY ||
           copyset->hash_seed() != first->hash_seed())
         continue;
@@ -61,12 +59,11 @@ void CopysetProvisioner::Scan() {
   for (const Plans::Format& format : plans.formats) {
     if (formats_.emplace(format.copyset.copyset_id(), format.fs.fs_id()).second) Format(format, 0);
   }
-  loop_.After(kScanInterval, IfAlive([this] { Scan(); }));
+  loop_.After(kScanInterval, alive_.Guard([this] { Scan(); }));
 }
 
 std::string CopysetProvisioner::GrpcAddress(const proto::CopysetPeer& peer) const {
-  const auto* metaserver =
-      state_.Find<proto::Metaserver>(MetaserverKey(static_cast<uint32_t>(peer.replica_id())));
+  const auto* metaserver = state_.FindHost(peer.replica_id());
   return metaserver == nullptr ? "" : metaserver->grpc_address();
 }
 
@@ -77,7 +74,7 @@ void CopysetProvisioner::CreateCopyset(const proto::Copyset& copyset) {
   };
   const uint32_t id = copyset.copyset_id();
   auto round = std::make_shared<Round>(Round{copyset.peer_size(), {}});
-  auto one = IfAlive([=, this](Status s) {
+  auto one = alive_.Guard([=, this](Status s) {
     if (!s.ok() && s.code() != Code::kExists) round->status = std::move(s);
     if (--round->left > 0) return;
     if (!round->status.ok()) {
@@ -89,14 +86,10 @@ void CopysetProvisioner::CreateCopyset(const proto::Copyset& copyset) {
     }
     mutate_(
         [id](StateTxn& txn, OpContext&) -> Status {
-          const auto* found = txn.state().Find<proto::Copyset>(CopysetKey(id));
-          if (found == nullptr) return Code::kNotFound;
-          proto::Copyset ready = *found;
-          ready.set_state(proto::COPYSET_READY);
-          txn.Put(std::move(ready));
-          return {};
+          const auto ready = [](auto& row) { row.set_state(proto::COPYSET_READY); };
+          return txn.Update(txn.state().FindCopyset(id), ready) ? Code::kOk : Code::kNotFound;
         },
-        IfAlive([this, id](const Status&) { copysets_.erase(id); }));
+        alive_.Guard([this, id](const Status&) { copysets_.erase(id); }));
   });
   proto::CreateCopysetRequest request;
   FillHeader(copyset, CommandEpoch(state_, epoch_), request.mutable_header());
@@ -141,15 +134,13 @@ void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
     request.set_bytes(plan.fs.capacity());
     request.set_inodes(plan.fs.inodes());
   }
-  metaservers_.Format(GrpcAddress(plan.copyset.peer(peer)), request, IfAlive([=, this](const Status& s) {
-                        // kExists means that an earlier attempt succeeded and its reply was lost.
-                        if (!s.ok() && s.code() != Code::kExists) return Format(plan, peer + 1);
-                        mutate_(
-                            [fs = plan.fs.fs_id(), partitions = plan.partitions](StateTxn& txn, OpContext&) {
-                              return MarkPartitionsFormatted(txn, fs, partitions);
-                            },
-                            IfAlive([this, id](const Status&) { formats_.erase(id); }));
-                      }));
+  metaservers_.Format(GrpcAddress(plan.copyset.peer(peer)), request, alive_.Guard([=, this](const Status& s) {
+    // kExists means that an earlier attempt succeeded and its reply was lost.
+    if (!s.ok() && s.code() != Code::kExists) return Format(plan, peer + 1);
+    mutate_([fs = plan.fs.fs_id(), partitions = plan.partitions](
+                StateTxn& txn, OpContext&) { return MarkPartitionsFormatted(txn, fs, partitions); },
+            alive_.Guard([this, id](const Status&) { formats_.erase(id); }));
+  }));
 }
 
 }  // namespace curvefs::mds

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "common/base/loop.h"
+#include "server/mds/lifetime.h"
 #include "server/mds/metaservers.h"
 #include "server/mds/ops/operations.h"
 
@@ -38,8 +39,6 @@ class CopysetProvisioner {
   static constexpr size_t kMaxConcurrent = 32;  // Copysets being created at a time.
   static constexpr Duration kScanInterval = std::chrono::milliseconds(200);  // Between scans of the state.
 
-  using MutateFn =
-      std::function<void(std::function<Status(StateTxn&, OpContext&)>, std::function<void(Status)>)>;
   // `mutate` commits a state change, like Mds::Mutate. `state` and `metaservers` must outlive this object.
   // No command is sent while `may_provision` returns false.
   CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers, uint64_t epoch,
@@ -51,20 +50,13 @@ class CopysetProvisioner {
   void Format(const Plans::Format& plan, int peer);
   std::string GrpcAddress(const proto::CopysetPeer& peer) const;
 
-  template <typename F>
-  auto IfAlive(F f) {
-    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
-      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
-    };
-  }
-
   Loop& loop_;
   const State& state_;
   Metaservers& metaservers_;
   const uint64_t epoch_;
   const MutateFn mutate_;
   const std::function<bool()> may_provision_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime alive_;
   std::set<uint32_t> copysets_;                      // Those being created.
   std::set<std::pair<uint32_t, uint32_t>> formats_;  // The copysets and file systems being formatted.
   std::set<std::string> logged_;                     // Failures that have been logged.

@@ -71,7 +71,7 @@ uint32_t HeartbeatHandler::NextGeneration() {
           return {Code::kNoSpace, "the cluster has used up all replica ids"};
         return {};
       },
-      IfAlive([this, first](const Status& s) {
+      alive_.Guard([this, first](const Status& s) {
         reserving_ = false;
         if (!s.ok()) return LogWarning("failed to reserve ids for new replicas", {{"error", s}});
         context_.next_generation = *first;
@@ -84,7 +84,7 @@ void HeartbeatHandler::RecordMembers() {
   for (auto& [id, members] : tracker_.MembersToRecord(state_)) {
     if (!recording_.insert(id).second) continue;
     mutate_([id, members](StateTxn& txn, OpContext&) { return mds::RecordMembers(txn, id, members); },
-            IfAlive([this, id](const Status&) { recording_.erase(id); }));
+            alive_.Guard([this, id](const Status&) { recording_.erase(id); }));
   }
 }
 
@@ -95,18 +95,16 @@ void HeartbeatHandler::RecordEvent(Notice notice) {
   events_.push_back({loop_.clock().Steady(), std::move(notice)});
 }
 
-void HeartbeatHandler::AddPartitions(uint32_t fs, std::string reason,
-                                     std::function<Status(StateTxn&, OpContext&)> change) {
+void HeartbeatHandler::AddPartitions(uint32_t fs, std::string reason, Mutation change) {
   if (!extending_.insert(fs).second) return;
-  mutate_(std::move(change), IfAlive([this, fs, reason = std::move(reason)](const Status& s) {
-            extending_.erase(fs);
-            const std::string text = s.ok()
-                                         ? FormatLogLine("added partitions", {{"fs", fs}, {"reason", reason}})
-                                         : FormatLogLine("failed to add partitions",
-                                                         {{"fs", fs}, {"reason", reason}, {"error", s}});
-            if (logged_.size() > kMaxLoggedEvents) logged_.clear();
-            if (logged_.insert(text).second) RecordEvent({text, !s.ok(), "fs"});
-          }));
+  mutate_(std::move(change), alive_.Guard([this, fs, reason = std::move(reason)](const Status& s) {
+    extending_.erase(fs);
+    const std::string text =
+        s.ok() ? FormatLogLine("added partitions", {{"fs", fs}, {"reason", reason}})
+               : FormatLogLine("failed to add partitions", {{"fs", fs}, {"reason", reason}, {"error", s}});
+    if (logged_.size() > kMaxLoggedEvents) logged_.clear();
+    if (logged_.insert(text).second) RecordEvent({text, !s.ok(), "fs"});
+  }));
 }
 
 // The first leader that this MDS sees for a copyset may have been elected long ago.
@@ -135,7 +133,7 @@ void HeartbeatHandler::DeleteReplacedMetaservers() {
     request.set_metaserver_id(id);
     // This fails for as long as the metaserver is a member of a copyset.
     mutate_([request](StateTxn& txn, OpContext& context) { return DeleteMetaserver(txn, context, request); },
-            IfAlive([this, id](const Status& s) {
+            alive_.Guard([this, id](const Status& s) {
               if (s.ok())
                 RecordEvent({FormatLogLine("deleted a metaserver that was reinstalled", {{"metaserver", id}}),
                              false, "metaserver"});
@@ -168,7 +166,7 @@ void HeartbeatHandler::Grow(uint32_t fs, size_t metaservers) {
     return AddPartitions(
         fs, fmt::format("the file system has outgrown {} copysets", copysets.size()),
         [fs, wanted = static_cast<uint32_t>(partitions.size() + more)](StateTxn& txn, OpContext& context) {
-          return EnsurePartitions(txn, context, fs, wanted, [](const proto::Partition&) {});
+          return EnsurePartitions(txn, context, fs, wanted);
         });
   }
   std::erase_if(partitions,
@@ -203,13 +201,13 @@ void HeartbeatHandler::RunMaintenance() {
   }
   for (const auto& [fs, wanted] : PartitionsNeeded(state_)) {
     AddPartitions(fs, "too few partitions are writable", [fs, wanted](StateTxn& txn, OpContext& context) {
-      return EnsurePartitions(txn, context, fs, wanted, [](const proto::Partition&) {});
+      return EnsurePartitions(txn, context, fs, wanted);
     });
   }
   for (const uint32_t id : CopysetsToReplan(state_, context_)) {
     if (!replanning_.insert(id).second) continue;
     mutate_([id](StateTxn& txn, OpContext& context) { return ReplanCopyset(txn, context, id); },
-            IfAlive([this, id](const Status& s) {
+            alive_.Guard([this, id](const Status& s) {
               replanning_.erase(id);
               if (s.ok()) {
                 LogInfo("moved a planned copyset away from a silent metaserver", {{"copyset", id}});
@@ -222,10 +220,10 @@ void HeartbeatHandler::RunMaintenance() {
   const auto deleted = FileSystemsToPurge(state_);
   if (deleted.empty() || std::exchange(purging_, true)) return;
   mutate_([id = deleted.front()](StateTxn& txn, OpContext&) { return PurgeFs(txn, id); },
-          IfAlive([this, id = deleted.front()](const Status& s) {
+          alive_.Guard([this, id = deleted.front()](const Status& s) {
             purging_ = false;
             if (!s.ok()) return;
-            if (state_.Find<proto::FsInfo>(FsKey(id)) == nullptr) {
+            if (state_.FindFs(id) == nullptr) {
               LogInfo("removed the last record of a deleted file system", {{"fs", id}});
             } else {
               RunMaintenance();  // Remove the next batch.
@@ -253,7 +251,7 @@ void HeartbeatHandler::Round() {
     RunMaintenance();
   }
   for (Notice& event : events) RecordEvent(std::move(event));
-  loop_.After(tracker_.options().interval, IfAlive([this] { Round(); }));
+  loop_.After(tracker_.options().interval, alive_.Guard([this] { Round(); }));
 }
 
 void HeartbeatHandler::OfferStateCopy(const proto::HeartbeatRequest& request,
@@ -391,13 +389,13 @@ Status HeartbeatHandler::CheckReports() {
 }
 
 void HeartbeatHandler::RequestHeartbeat(uint32_t id) {
-  const auto* row = state_.Find<proto::Metaserver>(MetaserverKey(id));
+  const auto* row = state_.FindMetaserver(id);
   if (metaservers_ == nullptr || row == nullptr || row->grpc_address().empty() ||
       !requesting_.insert(id).second)
     return;
   // A failure only means waiting for the regular heartbeat.
   metaservers_->RequestHeartbeat(row->grpc_address(),
-                                 IfAlive([this, id](const Status&) { requesting_.erase(id); }));
+                                 alive_.Guard([this, id](const Status&) { requesting_.erase(id); }));
 }
 
 void HeartbeatHandler::RequestAllHeartbeats() {
@@ -410,10 +408,10 @@ void HeartbeatHandler::PublishLastIds() {
   publish_due_ = std::exchange(publish_paused_, true);
   if (publish_due_) return;
   RequestAllHeartbeats();
-  loop_.After(kPublishPause, IfAlive([this] {
-                publish_paused_ = false;
-                if (publish_due_) PublishLastIds();
-              }));
+  loop_.After(kPublishPause, alive_.Guard([this] {
+    publish_paused_ = false;
+    if (publish_due_) PublishLastIds();
+  }));
 }
 
 void HeartbeatHandler::ConfirmTokenRequirements() {
@@ -436,8 +434,7 @@ Status HeartbeatHandler::GetAccessStatus(const proto::GetAccessStatusRequest& re
     for (const uint32_t id : tracker_.AccessPending(state_, schedule_, fs.fs_id(), loop_.clock().Steady())) {
       proto::Metaserver* pending = response->add_pending();
       pending->set_metaserver_id(id);
-      if (const auto* row = state_.Find<proto::Metaserver>(MetaserverKey(id)))
-        pending->set_address(row->address());
+      if (const auto* row = state_.FindMetaserver(id)) pending->set_address(row->address());
       RequestHeartbeat(id);
     }
     return {};

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "common/base/loop.h"
+#include "server/mds/lifetime.h"
 #include "server/mds/metaservers.h"
 #include "server/mds/ops/operations.h"
 #include "server/mds/schedule/heartbeat_tracker.h"
@@ -20,8 +21,6 @@ namespace curvefs::mds {
 
 class HeartbeatHandler {
  public:
-  using MutateFn =
-      std::function<void(std::function<Status(StateTxn&, OpContext&)>, std::function<void(Status)>)>;
   // `mutate` commits a state change, like Mds::Mutate. `state`, `context` and `metaservers` must outlive this
   // object. `metaservers` may be null, in which case heartbeats are never requested ahead of time.
   HeartbeatHandler(Loop& loop, const State& state, OpContext& context, Metaservers* metaservers,
@@ -54,7 +53,7 @@ class HeartbeatHandler {
   void RecordMembers();
   void RunMaintenance();
   // Adds partitions to a file system, unless another such change is in flight.
-  void AddPartitions(uint32_t fs, std::string reason, std::function<Status(StateTxn&, OpContext&)> change);
+  void AddPartitions(uint32_t fs, std::string reason, Mutation change);
   void RecordEvent(Notice notice);
   void RecordElections(const proto::HeartbeatRequest& heartbeat);
   void DeleteReplacedMetaservers();
@@ -66,13 +65,6 @@ class HeartbeatHandler {
   std::vector<uint32_t> Unreported() const;
   void RequestHeartbeat(uint32_t metaserver);
 
-  template <typename F>
-  auto IfAlive(F f) {
-    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
-      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
-    };
-  }
-
   void OfferStateCopy(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response);
 
   Loop& loop_;
@@ -81,7 +73,7 @@ class HeartbeatHandler {
   Metaservers* const metaservers_;
   const uint64_t epoch_;
   const MutateFn mutate_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime alive_;
   HeartbeatTracker tracker_;
   Schedule schedule_;
   ClusterView view_;  // As of the last round.

@@ -11,8 +11,7 @@ namespace {
 
 constexpr int kMaxPeers = 64;
 
-bool SamePeers(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& a,
-               const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& b) {
+bool SamePeers(const PeerList& a, const PeerList& b) {
   auto ids = [](const auto& peers) {
     std::set<std::pair<uint64_t, bool>> set;
     for (const auto& peer : peers) set.emplace(peer.replica_id(), peer.learner());
@@ -21,11 +20,11 @@ bool SamePeers(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& a,
   return ids(a) == ids(b);
 }
 
-bool Has(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, uint64_t replica) {
+bool Has(const PeerList& peers, uint64_t replica) {
   return std::ranges::any_of(peers, [&](const auto& peer) { return peer.replica_id() == replica; });
 }
 
-bool IsVoter(const google::protobuf::RepeatedPtrField<proto::CopysetPeer>& peers, uint64_t replica) {
+bool IsVoter(const PeerList& peers, uint64_t replica) {
   return std::ranges::any_of(
       peers, [&](const auto& peer) { return peer.replica_id() == replica && !peer.learner(); });
 }
@@ -36,19 +35,18 @@ void FillAccessReply(const State& state, const proto::HeartbeatRequest& heartbea
   response->set_access_digest(AccessDigest(response->access()));
   if (heartbeat.access_digest() == response->access_digest()) response->clear_access();
   for (const auto& fs : heartbeat.extra_access().fs()) {
-    if (state.Find<proto::Counter>(CounterKey(FsTombstone(fs.fs_uuid()))) != nullptr)
-      response->add_deleted_fs_uuid(fs.fs_uuid());
+    if (state.ValueOf(FsTombstone(fs.fs_uuid())) != 0) response->add_deleted_fs_uuid(fs.fs_uuid());
   }
 }
 
 // Only a tombstone permits this. An unknown file system may be missing because of an etcd restore.
 void DropDeletedTenants(const State& state, const proto::CopysetStatus& leader, uint64_t epoch,
                         proto::HeartbeatResponse* response) {
-  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(leader.copyset_id())));
+  const auto* copyset = state.FindCopyset(leader.copyset_id());
   if (copyset == nullptr) return;
   for (const proto::FsUsage& tenant : leader.file_system()) {
     const std::string tombstone = TenantTombstone(copyset->copyset_id(), tenant.fs_id(), tenant.fs_uuid());
-    if (state.Find<proto::Counter>(CounterKey(tombstone)) == nullptr) continue;
+    if (state.ValueOf(tombstone) == 0) continue;
     proto::CopysetRequestHeader* header = response->add_command()->mutable_drop()->mutable_header();
     FillHeader(*copyset, epoch, header);
     header->set_fs_id(tenant.fs_id());
@@ -60,9 +58,7 @@ void ListUnknownFileSystems(const State& state, uint32_t metaserver, const proto
                             proto::ListMetaserversResponse* response) {
   const auto copyset = static_cast<uint32_t>(leader.copyset_id());
   const auto check = [&](uint32_t fs, const std::string& uuid, const std::string& tombstone) {
-    if (uuid.empty() || state.Find<proto::FsInfo>(FsKey(fs)) != nullptr ||
-        state.Find<proto::Counter>(CounterKey(tombstone)) != nullptr)
-      return;
+    if (uuid.empty() || state.FindFs(fs) != nullptr || state.ValueOf(tombstone) != 0) return;
     auto* out = response->add_unknown_fs();
     out->set_copyset_id(copyset);
     out->set_fs_id(fs);
@@ -79,7 +75,7 @@ void ListUnknownFileSystems(const State& state, uint32_t metaserver, const proto
 
 Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::HeartbeatRequest& heartbeat,
                                          SteadyTime now) {
-  const auto* row = state.Find<proto::Metaserver>(MetaserverKey(heartbeat.metaserver_id()));
+  const auto* row = state.FindMetaserver(heartbeat.metaserver_id());
   const auto* cluster = state.Find<proto::ClusterInfo>(kClusterKey);
   if (cluster == nullptr || cluster->uuid() != heartbeat.cluster_uuid())
     return {Code::kNotPermitted, "the metaserver belongs to another cluster; check its --mds option"};
@@ -109,7 +105,7 @@ Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::Heartb
     Leader& leader = leaders_[id];
     // Ignore a deposed leader, or a report that a newer one has overtaken.
     if (std::pair{replica.term(), replica.applied()} < std::pair{leader.term, leader.applied}) continue;
-    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+    const auto* copyset = state.FindCopyset(id);
     const bool ready = copyset != nullptr && copyset->state() == proto::COPYSET_READY;
     const SteadyTime since = ready && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
     leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
@@ -169,7 +165,7 @@ proto::HeartbeatRequest HeartbeatTracker::WithoutForeignReplicas(const State& st
                                                                  proto::HeartbeatRequest heartbeat) {
   auto& replicas = *heartbeat.mutable_copyset();
   const auto foreign = std::remove_if(replicas.begin(), replicas.end(), [&](const auto& replica) {
-    const auto* ours = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const auto* ours = state.FindCopyset(replica.copyset_id());
     if (ours == nullptr) return false;
     return (!replica.copyset_uuid().empty() && replica.copyset_uuid() != ours->uuid()) ||
            (replica.hash_seed() != 0 && replica.hash_seed() != ours->hash_seed());
@@ -193,11 +189,10 @@ Health HeartbeatTracker::HealthOf(const proto::Metaserver& metaserver, SteadyTim
   return heartbeats_.contains(metaserver.metaserver_id()) ? Health::kOnline : Health::kUnknown;
 }
 
-std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>>
-HeartbeatTracker::MembersToRecord(const State& state) const {
-  std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>> changed;
+std::vector<std::pair<uint32_t, PeerList>> HeartbeatTracker::MembersToRecord(const State& state) const {
+  std::vector<std::pair<uint32_t, PeerList>> changed;
   for (const auto& [id, leader] : leaders_) {
-    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+    const auto* copyset = state.FindCopyset(id);
     if (copyset == nullptr || copyset->state() != proto::COPYSET_READY || leader.members.empty() ||
         SamePeers(copyset->peer(), leader.members))
       continue;
@@ -231,7 +226,7 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
     view.metaservers[one.id] = one;
   }
   for (const auto& [key, row] : state.All<proto::Copyset>()) {
-    const auto* fs = state.Find<proto::FsInfo>(FsKey(row.fs_id()));
+    const auto* fs = state.FindFs(row.fs_id());
     const bool in_use = row.fs_id() == 0 || (fs != nullptr && fs->state() != proto::FS_DELETING);
     if (row.state() != proto::COPYSET_READY || !in_use) continue;
     CopysetView& copyset = view.copysets[row.copyset_id()];
@@ -241,9 +236,8 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
     if (leader == leaders_.end()) continue;
     for (const auto& peer : leader->second.members)
       copyset.members.push_back({peer.replica_id(), peer.learner()});
-    auto host = view.metaservers.find(leader->second.metaserver);
-    if (now - leader->second.at < options_.unstable_after && host != view.metaservers.end() &&
-        host->second.health == Health::kOnline)
+    if (now - leader->second.at < options_.unstable_after &&
+        view.IsOnline(ReplicaId(0, leader->second.metaserver)))
       copyset.leader = leader->second.metaserver;
   }
   for (const auto& [id, entry] : heartbeats_) {
@@ -325,10 +319,9 @@ std::vector<Notice> HeartbeatTracker::HealthChanges(const ClusterView& view, Ste
 }
 
 std::set<uint32_t> HeartbeatTracker::Unreachable(const ClusterView& view) {
-  std::set<uint32_t> ids;
+  std::set<uint32_t> ids = Silent(view);
   for (const auto& [id, metaserver] : view.metaservers) {
-    if (metaserver.health == Health::kUnstable || metaserver.health == Health::kOffline || metaserver.full)
-      ids.insert(id);
+    if (metaserver.full) ids.insert(id);
   }
   return ids;
 }
@@ -346,11 +339,10 @@ std::set<uint32_t> HeartbeatTracker::Silent(const ClusterView& view) {
 bool HeartbeatTracker::IsOrphan(const State& state, const Schedule& schedule,
                                 const proto::CopysetStatus& replica, SteadyTime report) const {
   const auto id = static_cast<uint32_t>(replica.copyset_id());
-  const auto* copyset = state.Find<proto::Copyset>(CopysetKey(id));
+  const auto* copyset = state.FindCopyset(id);
   // Destroy the replica of an unknown copyset only if there is a tombstone. Without one, the state may have
   // been restored from a backup that predates the copyset.
-  if (copyset == nullptr)
-    return state.Find<proto::Counter>(CounterKey(CopysetTombstone(id, replica.copyset_uuid()))) != nullptr;
+  if (copyset == nullptr) return state.ValueOf(CopysetTombstone(id, replica.copyset_uuid())) != 0;
   if (copyset->state() != proto::COPYSET_READY || Has(copyset->peer(), replica.replica_id())) return false;
   auto op = schedule.operators().find(id);
   if (op != schedule.operators().end() && op->second.add == replica.replica_id()) return false;
@@ -369,7 +361,7 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
     response->add_evicted_client_id(row.client_id());
   auto peer_of = [&](uint64_t replica, proto::CopysetPeer* peer) {
     peer->set_replica_id(replica);
-    const auto* row = state.Find<proto::Metaserver>(MetaserverKey(MetaserverOfReplica(replica)));
+    const auto* row = state.FindHost(replica);
     if (row != nullptr) peer->set_address(row->address());
   };
   std::set<uint32_t> neighbors;
@@ -388,7 +380,7 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
   }
   for (const uint32_t fs : file_systems) FillRoutes(state, fs, response->mutable_routes());
   for (const auto& replica : entry->second.report.copyset()) {
-    const auto* copyset = state.Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(replica.copyset_id())));
+    const auto* copyset = state.FindCopyset(replica.copyset_id());
     if (copyset != nullptr) {
       for (const auto& peer : copyset->peer()) neighbor(peer.replica_id());
     }
@@ -406,7 +398,7 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
   }
   for (const auto& [id, op] : schedule.operators()) {
     auto copyset = view.copysets.find(id);
-    const auto* row = state.Find<proto::Copyset>(CopysetKey(id));
+    const auto* row = state.FindCopyset(id);
     if (copyset == view.copysets.end() || row == nullptr) continue;
     const NextStep next = NextStepOf(op, copyset->second, view);
     if (next.at != metaserver || next.step == Step::kDone) continue;

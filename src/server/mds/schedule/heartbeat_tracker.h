@@ -42,8 +42,7 @@ class HeartbeatTracker {
   // Returns true once every metaserver has had time to send a heartbeat in this epoch.
   bool GracePeriodOver(SteadyTime now) const { return now - begun_ >= 2 * options_.interval; }
   // Returns the copysets whose leader reports other members than the state has, with those members.
-  std::vector<std::pair<uint32_t, google::protobuf::RepeatedPtrField<proto::CopysetPeer>>> MembersToRecord(
-      const State& state) const;
+  std::vector<std::pair<uint32_t, PeerList>> MembersToRecord(const State& state) const;
   // Returns the copysets whose leader last reported at least `copyset_records` records.
   std::set<uint32_t> FullCopysets() const;
   ClusterView View(const State& state, SteadyTime now) const;
@@ -85,7 +84,7 @@ class HeartbeatTracker {
     uint32_t metaserver = 0;
     uint64_t term = 0, applied = 0;
     SteadyTime at{};
-    google::protobuf::RepeatedPtrField<proto::CopysetPeer> members;
+    PeerList members;
     SteadyTime members_since{};  // Since when the copyset has been READY with these members.
     uint64_t records = 0;
     std::map<uint32_t, uint64_t> tenant_inodes{};  // By file system.

@@ -9,44 +9,31 @@
 namespace curvefs::mds {
 namespace {
 
-const Member* Find(const CopysetView& copyset, uint64_t replica) {
-  auto found = std::ranges::find(copyset.members, replica, &Member::replica);
-  return found == copyset.members.end() ? nullptr : &*found;
-}
-
-bool IsOnline(const ClusterView& view, uint32_t metaserver) {
-  auto found = view.metaservers.find(metaserver);
-  return found != view.metaservers.end() && found->second.health == Health::kOnline;
-}
-
 // Returns true if the metaserver to be replaced has recovered before the new replica joined.
 bool IsObsolete(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
-  if (op.by != Scheduler::kRecover || op.remove == 0 || Find(copyset, op.add) != nullptr) return false;
-  const Member* member = Find(copyset, op.remove);
+  if (op.by != Scheduler::kRecover || op.remove == 0 || copyset.FindMember(op.add) != nullptr) return false;
+  const Member* member = copyset.FindMember(op.remove);
   if (member != nullptr && member->failed) return false;
-  auto old = view.metaservers.find(MetaserverOfReplica(op.remove));
-  return old != view.metaservers.end() && old->second.health == Health::kOnline && !old->second.retired;
+  return view.IsOnline(op.remove) && !view.HostOf(op.remove).retired;
 }
 
 // Returns true if a healthy replica must stay because its replacement is not online.
 bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
-  return op.add != 0 && !IsOnline(view, MetaserverOfReplica(op.add)) &&
-         IsOnline(view, MetaserverOfReplica(replica));
+  return op.add != 0 && !view.IsOnline(op.add) && view.IsOnline(replica);
 }
 
 // Returns true if another voter has been removed since the start, by a delayed command of the previous MDS.
 bool LeavesTooFew(const Operator& op, const CopysetView& copyset) {
-  const Member& member = *Find(copyset, op.remove);
+  const Member& member = *copyset.FindMember(op.remove);
   return !member.learner && !member.failed && copyset.voters() <= op.min_voters;
 }
 
 // Returns true if the new replica has failed or its metaserver is offline.
 bool TargetFailed(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
-  const Member* added = op.add == 0 ? nullptr : Find(copyset, op.add);
+  const Member* added = op.add == 0 ? nullptr : copyset.FindMember(op.add);
   if (op.add == 0 || (added != nullptr && !added->learner && !IsNeeded(op.remove, op, view))) return false;
   if (added != nullptr && added->failed) return true;
-  auto target = view.metaservers.find(MetaserverOfReplica(op.add));
-  return target == view.metaservers.end() || target->second.health == Health::kOffline;
+  return view.HostOf(op.add).health == Health::kOffline;
 }
 
 // Leadership transfers appear in the event log as elections.
@@ -64,6 +51,12 @@ std::string Describe(std::string_view event, const Operator& op) {
 
 }  // namespace
 
+const MetaserverView& ClusterView::HostOf(uint64_t replica) const {
+  static constexpr MetaserverView kUnregistered{.health = Health::kOffline};
+  const auto found = metaservers.find(MetaserverOfReplica(replica));
+  return found == metaservers.end() ? kUnregistered : found->second;
+}
+
 const char* ToString(Health health) {
   static constexpr const char* kNames[] = {"unknown", "online", "unstable", "offline"};
   return kNames[static_cast<size_t>(health)];
@@ -79,7 +72,7 @@ const char* ToString(Step step) {
 
 NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const ClusterView& view) {
   if (op.add != 0) {
-    const Member* member = Find(copyset, op.add);
+    const Member* member = copyset.FindMember(op.add);
     if (member == nullptr) {
       if (std::ranges::find(copyset.present, op.add) == copyset.present.end())
         return {Step::kCreate, MetaserverOfReplica(op.add), op.add};
@@ -87,13 +80,12 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
     }
     if (member->learner) return {Step::kPromote, copyset.leader, op.add};
   }
-  if (op.remove != 0 && Find(copyset, op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
+  if (op.remove != 0 && copyset.FindMember(op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
     if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};
     if (copyset.leader != MetaserverOfReplica(op.remove)) return {Step::kRemove, copyset.leader, op.remove};
     // Transfer leadership first, because a leader does not remove itself.
     for (const Member& member : copyset.members) {
-      if (!member.learner && !member.failed && member.replica != op.remove &&
-          IsOnline(view, MetaserverOfReplica(member.replica)))
+      if (!member.learner && !member.failed && member.replica != op.remove && view.IsOnline(member.replica))
         return {Step::kTransfer, copyset.leader, member.replica};
     }
     return {Step::kTransfer, 0, 0};
@@ -121,7 +113,7 @@ void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, 
       reason = "done";
     } else if (IsObsolete(op, copyset->second, view)) {
       reason = "the metaserver is back online";
-    } else if (op.lead != 0 && !IsOnline(view, op.lead)) {
+    } else if (op.lead != 0 && !view.IsOnline(ReplicaId(0, op.lead))) {
       reason = "the new leader's metaserver is silent";
     } else if (failed = TargetFailed(op, copyset->second, view); failed) {
       reason = "the new replica failed, or its metaserver is offline";

@@ -60,12 +60,21 @@ struct CopysetView {
   uint32_t leader = 0;            // The id of the leader's metaserver, or 0 if no leader has reported.
   std::vector<uint64_t> present;  // The replicas that exist on their metaservers, whether members or not.
 
+  // Returns null if the replica is not a member.
+  const Member* FindMember(uint64_t replica) const {
+    const auto found = std::ranges::find(members, replica, &Member::replica);
+    return found == members.end() ? nullptr : &*found;
+  }
   size_t voters() const { return static_cast<size_t>(std::ranges::count(members, false, &Member::learner)); }
 };
 
 struct ClusterView {
   std::unordered_map<uint32_t, MetaserverView> metaservers;
   std::map<uint32_t, CopysetView> copysets;
+
+  // Returns the metaserver of a replica. One that is not registered is offline, and its id and zone are 0.
+  const MetaserverView& HostOf(uint64_t replica) const;
+  bool IsOnline(uint64_t replica) const { return HostOf(replica).health == Health::kOnline; }
 };
 
 enum class Scheduler { kRecover, kReplica, kCopyset, kLeader };

@@ -12,10 +12,6 @@ namespace {
 
 using ScheduleBug = ScheduleOptions::Bug;
 
-std::string Name(uint32_t metaserver) {
-  return "metaserver " + std::to_string(metaserver);
-}
-
 }  // namespace
 
 Round::Round(Schedule& schedule, const ClusterView& view, SteadyTime now,
@@ -33,16 +29,13 @@ Round::Round(Schedule& schedule, const ClusterView& view, SteadyTime now,
   for (const auto& [id, op] : schedule.operators_) {
     ++in_progress_[static_cast<size_t>(op.by)];
     const CopysetView& copyset = view.copysets.at(id);
-    auto is_member = [&](uint64_t replica) {
-      return std::ranges::find(copyset.members, replica, &Member::replica) != copyset.members.end();
-    };
     if (op.add != 0) {
       Load& load = loads_[MetaserverOfReplica(op.add)];
       ++load.incoming;
       ++loads_[op.source].outgoing;
-      if (!is_member(op.add)) ++load.replicas;
+      if (!copyset.FindMember(op.add)) ++load.replicas;
     }
-    if (op.remove != 0 && is_member(op.remove)) --loads_[MetaserverOfReplica(op.remove)].replicas;
+    if (op.remove != 0 && copyset.FindMember(op.remove)) --loads_[MetaserverOfReplica(op.remove)].replicas;
     if (op.lead != 0 && copyset.leader != op.lead) {
       ++loads_[op.lead].leaders;
       if (copyset.leader != 0) --loads_[copyset.leader].leaders;
@@ -118,14 +111,7 @@ bool Round::WasTooSlow(const CopysetView& copyset, uint32_t metaserver) const {
 
 bool Round::Begin(Scheduler by, const CopysetView& copyset, uint32_t target, uint64_t remove, uint32_t lead,
                   std::string reason) {
-  Operator op{.copyset = copyset.id,
-              .by = by,
-              .remove = remove,
-              .lead = lead,
-              .source = copyset.leader,
-              .reason = std::move(reason),
-              .begun = now_,
-              .deadline = now_ + options_.operator_timeout};
+  Operator op{.by = by, .remove = remove, .lead = lead, .reason = std::move(reason)};
   if (target != 0) {
     const uint32_t generation = generation_();
     if (generation == 0) return false;
@@ -136,12 +122,13 @@ bool Round::Begin(Scheduler by, const CopysetView& copyset, uint32_t target, uin
 }
 
 void Round::AddOperator(Operator op, const CopysetView& copyset) {
-  op.min_voters = std::min(options_.replicas,
-                           static_cast<size_t>(std::ranges::count(copyset.members, false, &Member::learner)));
+  op.copyset = copyset.id;
+  op.source = copyset.leader;
+  op.begun = now_;
+  op.deadline = now_ + options_.operator_timeout;
+  op.min_voters = std::min(options_.replicas, copyset.voters());
   if (op.add != 0) {
-    const bool is_member =
-        std::ranges::find(copyset.members, op.add, &Member::replica) != copyset.members.end();
-    AdjustLoad(MetaserverOfReplica(op.add), is_member ? 0 : 1, 1);
+    AdjustLoad(MetaserverOfReplica(op.add), copyset.FindMember(op.add) ? 0 : 1, 1);
     ++loads_[op.source].outgoing;
   }
   if (op.remove != 0) AdjustLoad(MetaserverOfReplica(op.remove), -1, 0);
@@ -162,10 +149,9 @@ void Round::Recover() {
     const Member* which = nullptr;
     bool offline = false;
     for (const Member& member : copyset.members) {
-      auto host = view_.metaservers.find(MetaserverOfReplica(member.replica));
-      const bool gone =
-          member.failed || host == view_.metaservers.end() || host->second.health == Health::kOffline;
-      if (member.learner || (!gone && !host->second.retired)) continue;
+      const MetaserverView& host = view_.HostOf(member.replica);
+      const bool gone = member.failed || host.health == Health::kOffline;
+      if (member.learner || (!gone && !host.retired)) continue;
       ++count;
       if (which == nullptr || (gone && !offline)) which = &member;
       offline |= gone;
@@ -178,35 +164,29 @@ void Round::Recover() {
     const auto& [copyset, member] = what;
     // The replica scheduler removes surplus voters.
     if (copyset->voters() > options_.replicas || !MaySend(copyset->leader)) continue;
-    const uint32_t old = MetaserverOfReplica(member->replica);
-    auto host = view_.metaservers.find(old);
-    const char* reason = host == view_.metaservers.end()           ? " is not registered"
-                         : host->second.health == Health::kOffline ? " is offline"
-                         : member->failed                          ? " has a failed replica"
-                                                                   : " is retired";
+    const MetaserverView& host = view_.HostOf(member->replica);
+    const char* problem = host.id == 0                      ? "is not registered"
+                          : host.health == Health::kOffline ? "is offline"
+                          : member->failed                  ? "has a failed replica"
+                                                            : "is retired";
+    const std::string reason = fmt::format("metaserver {} {}", MetaserverOfReplica(member->replica), problem);
     // Use a learner that a previous MDS added, if it is suitable. Otherwise the replica scheduler removes it
     // first.
     const auto learner = std::ranges::find(copyset->members, true, &Member::learner);
     if (learner != copyset->members.end()) {
       if (CanPromote(*copyset, *learner, member->replica)) {
-        AddOperator({.copyset = copyset->id,
-                     .by = Scheduler::kRecover,
+        AddOperator({.by = Scheduler::kRecover,
                      .add = learner->replica,
                      .remove = member->replica,
-                     .source = copyset->leader,
-                     .reason = Name(old) + reason + "; promoting an existing learner",
-                     .begun = now_,
-                     .deadline = now_ + options_.operator_timeout},
+                     .reason = reason + "; promoting an existing learner"},
                     *copyset);
       }
       continue;
     }
     const auto target = TargetFor(*copyset, member->replica);
-    if (target && !Begin(Scheduler::kRecover, *copyset, *target, member->replica, 0, Name(old) + reason))
-      return;
+    if (target && !Begin(Scheduler::kRecover, *copyset, *target, member->replica, 0, reason)) return;
     // There is no other target, so remove the failed replica. It is then recreated on the same metaserver.
-    if (!target && member->failed)
-      Begin(Scheduler::kRecover, *copyset, 0, member->replica, 0, Name(old) + reason);
+    if (!target && member->failed) Begin(Scheduler::kRecover, *copyset, 0, member->replica, 0, reason);
   }
 }
 
@@ -225,15 +205,9 @@ bool Round::CanPromote(const CopysetView& copyset, const Member& learner, uint64
     if (target && !WasTooSlow(copyset, *target)) return false;
   }
   return std::ranges::none_of(copyset.members, [&](const Member& other) {
-    auto other_load = loads_.find(MetaserverOfReplica(other.replica));
-    return other.replica != learner.replica && other.replica != without && other_load != loads_.end() &&
-           other_load->second.view != nullptr && other_load->second.view->zone == load->second.view->zone;
+    return other.replica != learner.replica && other.replica != without &&
+           view_.HostOf(other.replica).id != 0 && ZoneOf(other) == ZoneOf(learner);
   });
-}
-
-uint32_t Round::ZoneOf(const Member& member) const {
-  auto host = view_.metaservers.find(MetaserverOfReplica(member.replica));
-  return host == view_.metaservers.end() ? 0 : host->second.zone;
 }
 
 const Member* Round::FindZoneDuplicate(const CopysetView& copyset) const {
@@ -253,22 +227,14 @@ void Round::CheckReplicaCounts() {
     if (!MayStart(Scheduler::kReplica)) return;
     if (!IsSchedulable(copyset)) continue;
     const size_t voters = copyset.voters();
-    auto health = [&](const Member& member) {
-      auto host = view_.metaservers.find(MetaserverOfReplica(member.replica));
-      return host == view_.metaservers.end() ? Health::kOffline : host->second.health;
-    };
     auto learner = std::ranges::find(copyset.members, true, &Member::learner);
     if (learner != copyset.members.end()) {
       // The learner's operator was abandoned or lost in a failover. Promote it if a voter is missing.
       if (voters < options_.replicas && CanPromote(copyset, *learner, 0) && MaySend(copyset.leader)) {
-        AddOperator({.copyset = id,
-                     .by = Scheduler::kReplica,
+        AddOperator({.by = Scheduler::kReplica,
                      .add = learner->replica,
-                     .source = copyset.leader,
                      .reason = "promoting a leftover learner because there are only " +
-                               std::to_string(voters) + " voters",
-                     .begun = now_,
-                     .deadline = now_ + options_.operator_timeout},
+                               std::to_string(voters) + " voters"},
                     copyset);
       } else {
         Begin(Scheduler::kReplica, copyset, 0, learner->replica, 0, "removing a leftover learner");
@@ -282,10 +248,10 @@ void Round::CheckReplicaCounts() {
       const uint32_t crowded = duplicate == nullptr ? 0 : ZoneOf(*duplicate);
       const Member& worst = *std::ranges::max_element(copyset.members, {}, [&](const Member& member) {
         const uint32_t at = MetaserverOfReplica(member.replica);
-        auto host = view_.metaservers.find(at);
-        return std::tuple{member.failed || health(member) == Health::kOffline,
-                          health(member) != Health::kOnline,
-                          host != view_.metaservers.end() && host->second.retired,
+        const MetaserverView& host = view_.HostOf(member.replica);
+        return std::tuple{member.failed || host.health == Health::kOffline,
+                          host.health != Health::kOnline,
+                          host.retired,
                           crowded != 0 && ZoneOf(member) == crowded,
                           loads_[at].replicas,
                           at != copyset.leader};

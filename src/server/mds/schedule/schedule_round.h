@@ -48,7 +48,7 @@ class Round {
   bool WasTooSlow(const CopysetView& copyset, uint32_t metaserver) const;
   // Returns true if an existing learner can become the voter that replaces `without`.
   bool CanPromote(const CopysetView& copyset, const Member& learner, uint64_t without) const;
-  uint32_t ZoneOf(const Member& member) const;  // 0 if unknown.
+  uint32_t ZoneOf(const Member& member) const { return view_.HostOf(member.replica).zone; }  // 0 if unknown.
   const Member* FindZoneDuplicate(const CopysetView& copyset) const;
   // Starts an operator. Returns false if no replica id is available.
   bool Begin(Scheduler by, const CopysetView& copyset, uint32_t target, uint64_t remove, uint32_t lead,

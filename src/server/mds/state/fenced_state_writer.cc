@@ -42,7 +42,7 @@ void FencedStateWriter::LoadPage(std::shared_ptr<Pairs> pairs, std::string from,
                                  std::function<void(Result<Pairs>)> done) {
   const KeyRange rest{std::move(from), KeyRange::Prefix(options_.prefix).end};
   coordinator_.List(
-      rest, options_.page, at, options_.read_timeout, IfAlive([=, this](Result<Listing>&& listing) {
+      rest, options_.page, at, options_.read_timeout, alive_.Guard([=, this](Result<Listing>&& listing) {
         if (!listing) {
           // etcd compacted the revision that was being read, so start again.
           if (listing.error().code() == Code::kStale) return Load(done);
@@ -95,7 +95,7 @@ void FencedStateWriter::SendNextGroup() {
   if (changes.empty()) {
     // Only empty appends are queued. Complete them asynchronously, like all others.
     in_flight_ = true;
-    return loop_.Post(IfAlive([this] { OnCommitted(serial_changed_); }));
+    return loop_.Post(alive_.Guard([this] { OnCommitted(serial_changed_); }));
   }
   in_flight_ = true;
   outcome_unknown_ = false;
@@ -115,7 +115,7 @@ void FencedStateWriter::SendNextGroup() {
 
 void FencedStateWriter::Attempt() {
   coordinator_.Commit(transaction_, options_.commit_timeout,
-                      IfAlive([this](const Result<CommitResult>& outcome) { OnReply(outcome); }));
+                      alive_.Guard([this](const Result<CommitResult>& outcome) { OnReply(outcome); }));
 }
 
 void FencedStateWriter::OnReply(const Result<CommitResult>& outcome) {
@@ -138,15 +138,16 @@ void FencedStateWriter::OnReply(const Result<CommitResult>& outcome) {
 // Finds out whether the transaction in flight has committed. `refused` means that its conditions failed.
 void FencedStateWriter::CheckSerial(bool refused) {
   coordinator_.Get(options_.prefix + kSerial, options_.read_timeout,
-                   IfAlive([=, this](const Result<std::optional<Entry>>& serial) {
+                   alive_.Guard([=, this](const Result<std::optional<Entry>>& serial) {
                      // Retry until the election notices that etcd is unreachable.
                      if (!serial)
-                       return loop_.After(kCommitRetryDelay, IfAlive([=, this] { CheckSerial(refused); }));
+                       return loop_.After(kCommitRetryDelay,
+                                          alive_.Guard([=, this] { CheckSerial(refused); }));
                      if (*serial && (*serial)->value == SerialValue()) return OnCommitted((*serial)->changed);
                      // Not committed yet. Retry unless another leader has written the serial key.
                      if (refused || (*serial ? (*serial)->changed : 0) != serial_changed_)
                        return Fail({Code::kFenced, "another MDS has become the leader"});
-                     loop_.After(kCommitRetryDelay, IfAlive([this] { Attempt(); }));
+                     loop_.After(kCommitRetryDelay, alive_.Guard([this] { Attempt(); }));
                    }));
 }
 
@@ -155,9 +156,11 @@ void FencedStateWriter::OnCommitted(Revision revision) {
   serial_changed_ = revision;
   transaction_ = {};
   in_flight_ = false;
-  const std::weak_ptr<bool> alive = alive_;
+  auto send_next = alive_.Guard([this] {
+    if (!in_flight_) SendNextGroup();
+  });
   for (Done& done : std::exchange(sent_, {})) done(Status());
-  if (!alive.expired() && !in_flight_) SendNextGroup();
+  send_next();
 }
 
 void FencedStateWriter::Fail(const Status& status) {

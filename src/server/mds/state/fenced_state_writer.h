@@ -20,6 +20,7 @@
 #include "common/base/injected_bug.h"
 #include "common/base/loop.h"
 #include "server/mds/etcd/coordinator.h"
+#include "server/mds/lifetime.h"
 
 namespace curvefs::mds {
 
@@ -75,19 +76,12 @@ class FencedStateWriter {
   void Fail(const Status& status);
   std::string SerialValue() const;
 
-  template <typename F>
-  auto IfAlive(F f) {
-    return [alive = std::weak_ptr<bool>(alive_), f = std::move(f)](auto&&... args) mutable {
-      if (!alive.expired()) f(std::forward<decltype(args)>(args)...);
-    };
-  }
-
   Loop& loop_;
   Coordinator& coordinator_;
   const StateWriterOptions options_;
   const Condition fence_;
   const std::function<void(const Status&)> failed_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime alive_;
 
   std::deque<QueuedAppend> queue_;
   std::vector<Done> sent_;  // Callbacks of the transaction in flight.

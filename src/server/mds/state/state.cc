@@ -11,9 +11,6 @@ constexpr std::string_view kStateFormat = "1";
 std::string Hex(uint32_t id) {
   return fmt::format("{:08x}", id);
 }
-std::string Hex64(uint64_t id) {
-  return fmt::format("{:016x}", id);
-}
 
 }  // namespace
 
@@ -24,7 +21,7 @@ std::string MountPrefix(uint32_t fs) {
   return "mount/" + Hex(fs) + "/";
 }
 std::string MountKey(uint32_t fs, uint64_t session) {
-  return MountPrefix(fs) + Hex64(session);
+  return MountPrefix(fs) + fmt::format("{:016x}", session);
 }
 std::string PoolKey(uint32_t pool) {
   return "pool/" + Hex(pool);
@@ -78,6 +75,24 @@ std::string PartitionIds(uint32_t fs) {
   return "partition/" + Hex(fs);
 }
 
+const proto::Metaserver* State::FindMetaserver(uint32_t id) const {
+  return Find<proto::Metaserver>(MetaserverKey(id));
+}
+const proto::Metaserver* State::FindHost(uint64_t replica) const {
+  return FindMetaserver(static_cast<uint32_t>(replica));
+}
+const proto::Copyset* State::FindCopyset(uint64_t id) const {
+  return Find<proto::Copyset>(CopysetKey(static_cast<uint32_t>(id)));
+}
+const proto::Copyset* State::FindRootCopyset(uint32_t fs) const {
+  const auto* root = Find<proto::Partition>(PartitionKey(fs, 0));
+  return root == nullptr ? nullptr : FindCopyset(root->copyset_id());
+}
+uint64_t State::ValueOf(const std::string& counter) const {
+  const auto* row = Find<proto::Counter>(CounterKey(counter));
+  return row == nullptr ? 0 : row->value();
+}
+
 template <typename Row>
 Status State::LoadRow(const std::string& key, const std::string& value) {
   Row row;
@@ -117,14 +132,10 @@ Status State::Load(const std::string& key, const std::string& value) {
 
 std::map<std::string, std::string> State::Dump() const {
   std::map<std::string, std::string> rows;
-  std::apply(
-      [&](const auto&... table) {
-        auto add = [&](const auto& t) {
-          for (const auto& [key, row] : t) rows[key] = row.SerializeAsString();
-        };
-        (add(table), ...);
-      },
-      tables_);
+  const auto add = [&](const auto& table) {
+    for (const auto& [key, row] : table) rows[key] = row.SerializeAsString();
+  };
+  std::apply([&](const auto&... table) { (add(table), ...); }, tables_);
   return rows;
 }
 

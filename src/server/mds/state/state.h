@@ -106,6 +106,21 @@ class State {
       f(i->second);
   }
 
+  template <typename Row>
+  size_t Count(const std::string& prefix) const {
+    size_t count = 0;
+    ForEach<Row>(prefix, [&](const Row&) { ++count; });
+    return count;
+  }
+
+  // These return null if there is no such row.
+  const proto::FsInfo* FindFs(uint32_t id) const { return Find<proto::FsInfo>(FsKey(id)); }
+  const proto::Metaserver* FindMetaserver(uint32_t id) const;
+  const proto::Metaserver* FindHost(uint64_t replica) const;
+  const proto::Copyset* FindCopyset(uint64_t id) const;
+  const proto::Copyset* FindRootCopyset(uint32_t fs) const;  // That of partition 0.
+  uint64_t ValueOf(const std::string& counter) const;        // 0 if the counter does not exist.
+
   // Adds a row that was read from etcd. Returns kCorrupt if it cannot be parsed, and kUnsupportedVersion if
   // its table is unknown.
   Status Load(const std::string& key, const std::string& value);
@@ -161,8 +176,17 @@ class StateTxn {
     Remember(key, &table);
     table[key] = std::move(row);
   }
+  // Applies edit(Row&) to `row`, which must keep its key. Returns false if `row` is null.
+  template <typename Row, typename Edit>
+  bool Update(const Row* row, Edit edit) {
+    if (row == nullptr) return false;
+    Row edited = *row;
+    edit(edited);
+    Put(std::move(edited));
+    return true;
+  }
   template <typename Row>
-  void Remove(const Row& row) {
+  void Remove(const Row& row) {  // `row` may be the one in the state.
     const std::string key = KeyOf(row);
     changes_[key] = std::nullopt;
     auto& table = std::get<State::Table<Row>>(state_.tables_);

@@ -5,20 +5,12 @@
 #include "meta/proto/heartbeat.pb.h"
 
 namespace curvefs::mds {
-namespace {
-
-template <typename Row>
-bool IsRowOf(const State& state, const std::string& key) {
-  return state.Find<Row>(key) != nullptr;
-}
-
-}  // namespace
 
 proto::MdsStateCopy MakeStateCopy(const State& state) {
   proto::MdsStateCopy copy;
   for (auto& [key, value] : state.Dump()) {
-    if (IsRowOf<proto::Mountpoint>(state, key) || IsRowOf<proto::Event>(state, key) ||
-        IsRowOf<proto::WritebackCacheInfo>(state, key) || key == CounterKey(kSessionIds) ||
+    if (state.Find<proto::Mountpoint>(key) || state.Find<proto::Event>(key) ||
+        state.Find<proto::WritebackCacheInfo>(key) || key == CounterKey(kSessionIds) ||
         key == CounterKey(kObjectIds))
       continue;
     auto& row = *copy.add_row();
