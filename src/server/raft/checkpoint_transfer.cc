@@ -60,10 +60,11 @@ bool CheckpointReceiver::OnChunk(const CheckpointChunk& chunk, Index applied, St
     return false;
   }
   if (complete_) return false;  // Another checkpoint awaits installation. The sender will retry.
-  if (!same) {
+  // Two replicas can encode the same state differently, so also start over when the sender changes.
+  if (!same || head_.from != chunk.from) {
     // Ignore a deposed leader, and a delayed chunk of the same leader's older checkpoint. A newer leader's
     // checkpoint is accepted even if its index is lower.
-    if (sink_ &&
+    if (sink_ && !same &&
         (chunk.term < head_.term || (chunk.term == head_.term && chunk.meta.index < head_.meta.index)))
       return false;
     Reset();
@@ -75,13 +76,6 @@ bool CheckpointReceiver::OnChunk(const CheckpointChunk& chunk, Index applied, St
       transport.Send(reply);
       return false;
     }
-    sink_ = *std::move(sink);
-  }
-  // Two replicas can encode the same state differently, so start over when the sender changes.
-  if (same && head_.from != chunk.from) {
-    Reset();
-    auto sink = machine.ReceiveCheckpoint(chunk.meta);
-    if (!sink) return false;
     sink_ = *std::move(sink);
   }
   head_ = chunk;

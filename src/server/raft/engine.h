@@ -49,7 +49,6 @@ struct EngineStatus {
   HardState hard;
   ReplicaId leader;  // Zero if the leader is unknown.
   Role role = Role::kFollower;
-  ReplicaId transfer_to;  // Nonzero while a leadership transfer is in progress.
 };
 
 // The result of a ReadIndex request.

@@ -228,26 +228,12 @@ Result<std::vector<Entry>> LogStore::ReadOnce(GroupId group, Index begin, Index 
       frames.push_back(slot.size > 0 && !slot.payload ? slot.seq : 0);
     }
   }
-  Seq loaded = 0;
-  LogRecord record;
+  Frame frame;
   for (size_t i = 0; i < entries.size(); ++i) {
     if (frames[i] == 0) continue;
-    if (frames[i] != loaded) {
-      auto place = PlaceOf(frames[i]);
-      const auto bytes =
-          place ? journal_->Read(frames[i], *place) : Result<std::string>(Fail(Code::kNotFound));
-      if (!bytes) {
-        *moved = !PlaceOf(frames[i]);
-        return Fail(bytes.error());
-      }
-      ASSIGN_OR_RETURN(record, DecodeRecord(*bytes, true, nullptr));
-      loaded = frames[i];
-    }
-    const Index at = entries[i].index - (record.entries.empty() ? 0 : record.entries[0].index);
-    if (at >= record.entries.size() || record.entries[at].term != entries[i].term) {
-      return InconsistentRecord(loaded, fmt::format("it does not contain entry {}", entries[i].index));
-    }
-    entries[i].payload = record.entries[at].payload;
+    auto payload = Load(entries[i], frames[i], &frame);
+    *moved = !payload && !PlaceOf(frames[i]);
+    ASSIGN_OR_RETURN(entries[i].payload, std::move(payload));
   }
   return entries;
 }
@@ -438,7 +424,7 @@ Status LogStore::Copy(GroupId group, GroupLog* log) {
     }
     Entry e{.term = slot.term, .index = log->base.index + 1 + i, .kind = slot.kind, .payload = slot.payload};
     if (slot.size > 0 && !e.payload) {
-      ASSIGN_OR_RETURN(e.payload, Load(e.index, slot, &frame));
+      ASSIGN_OR_RETURN(e.payload, Load(e, slot.seq, &frame));
     }
     bytes += more;
     part.push_back(std::move(e));
@@ -468,18 +454,18 @@ Status LogStore::CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part
   return {};
 }
 
-// Reads an entry's payload from disk. `frame` caches the last frame between calls.
-Result<Payload> LogStore::Load(Index index, const Slot& slot, Frame* frame) const {
-  if (frame->seq != slot.seq) {
-    auto place = PlaceOf(slot.seq);
+// Reads an entry's payload from frame `seq` on disk. `frame` caches the last frame between calls.
+Result<Payload> LogStore::Load(const Entry& entry, Seq seq, Frame* frame) const {
+  if (frame->seq != seq) {
+    auto place = PlaceOf(seq);
     if (!place) return Fail(Code::kNotFound);
-    ASSIGN_OR_RETURN(std::string bytes, journal_->Read(slot.seq, *place));
+    ASSIGN_OR_RETURN(std::string bytes, journal_->Read(seq, *place));
     ASSIGN_OR_RETURN(LogRecord record, DecodeRecord(bytes, true, nullptr));
-    *frame = {slot.seq, std::move(record.entries)};
+    *frame = {seq, std::move(record.entries)};
   }
-  const Index at = index - (frame->entries.empty() ? 0 : frame->entries[0].index);
-  if (at >= frame->entries.size() || frame->entries[at].term != slot.term) {
-    return InconsistentRecord(slot.seq, fmt::format("it does not contain entry {}", index));
+  const Index at = entry.index - (frame->entries.empty() ? 0 : frame->entries[0].index);
+  if (at >= frame->entries.size() || frame->entries[at].term != entry.term) {
+    return InconsistentRecord(seq, fmt::format("it does not contain entry {}", entry.index));
   }
   return frame->entries[at].payload;
 }

@@ -156,7 +156,7 @@ class LogStore {
   Status CopyOld(Seq keep_from);
   Status Copy(GroupId group, GroupLog* log) CURVEFS_REQUIRES(mu_);
   Status CopyPart(GroupId group, GroupLog* log, std::vector<Entry>* part) CURVEFS_REQUIRES(mu_);
-  Result<Payload> Load(Index index, const Slot& slot, Frame* frame) const CURVEFS_REQUIRES(mu_);
+  Result<Payload> Load(const Entry& entry, Seq seq, Frame* frame) const;
   Result<std::vector<Entry>> ReadOnce(GroupId group, Index begin, Index end, uint64_t max_bytes,
                                       bool* moved) const;
 

@@ -70,7 +70,7 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
 
   struct {
     std::atomic<uint64_t> messages_out, messages_in, frames_out, frames_in, bytes_out, bytes_in, dropped,
-        malformed, chunks_out, chunks_dropped;
+        malformed;
   } counters{};
 
   // The token bucket that limits checkpoint traffic, in bytes. It can become negative.
@@ -78,6 +78,14 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   SteadyTime filled{};
   bool pump_scheduled = false;
   std::atomic<bool> flush_scheduled = false;
+
+  // Wraps a callback so that it does nothing once the transport has been destroyed.
+  template <typename F>
+  auto Guard(F f) {
+    return [weak = weak_from_this(), f](auto&&... args) {
+      if (const auto rep = weak.lock(); rep && !rep->closed) f(std::forward<decltype(args)>(args)...);
+    };
+  }
 
   PeerPtr FindPeer(ProcessId id, bool make);
   PeerPtr PeerOf(GroupId group, ReplicaId replica) const;
@@ -110,7 +118,6 @@ struct NetTransport::Rep : std::enable_shared_from_this<NetTransport::Rep> {
   void OnBundle(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
   void OnChunk(const PeerPtr& peer, net::Connection& c, const net::Frame& frame);
   void DeliverBatches(std::vector<std::pair<Loop*, std::vector<Item>>> batches);
-  void Close();
 };
 
 using Rep = NetTransport::Rep;
@@ -207,29 +214,22 @@ void Rep::SetAddress(const PeerPtr& peer, net::Address address) {
 void Rep::MaybeDial(const PeerPtr& peer) {
   if (closed || !peer->address || peer->link || peer->dialer) return;
   if (self < peer->id) return Dial(peer);
-  loop.After(options.dial_grace, [weak = weak_from_this(), peer] {
-    auto rep = weak.lock();
-    if (rep && !rep->closed && peer->address && !peer->link && !peer->dialer) rep->Dial(peer);
-  });
+  loop.After(options.dial_grace, Guard([this, peer] {
+               if (peer->address && !peer->link && !peer->dialer) Dial(peer);
+             }));
 }
 
 void Rep::Dial(const PeerPtr& peer) {
-  peer->dialer = std::make_unique<net::Dialer>(
-      loop, DialOptions(*peer, net::Role::kPeer),
-      net::Dialer::Events{
-          .connected =
-              [weak = weak_from_this(), peer](ConnectionPtr c) {
-                if (auto rep = weak.lock()) rep->UseLink(peer, std::move(c));
-              },
-          .failed =
-              [weak = weak_from_this(), peer](const Status& why) {
-                auto rep = weak.lock();
-                if (!rep || peer->reported == why.code()) return;
-                peer->reported = why.code();
-                LogWarning("failed to connect to Raft peer",
-                           {{"metaserver", peer->id}, {"address", AddressText(*peer)}, {"error", why}});
-                rep->ReportLost(peer);
-              }});
+  net::Dialer::Events events;
+  events.connected = Guard(std::bind_front(&Rep::UseLink, this, peer));
+  events.failed = Guard([this, peer](const Status& why) {
+    if (peer->reported == why.code()) return;
+    peer->reported = why.code();
+    LogWarning("failed to connect to Raft peer",
+               {{"metaserver", peer->id}, {"address", AddressText(*peer)}, {"error", why}});
+    ReportLost(peer);
+  });
+  peer->dialer = std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeer), std::move(events));
 }
 
 // The newest connection replaces the previous one, because its dialer must have given up on that one. Both
@@ -243,19 +243,11 @@ void Rep::UseLink(const PeerPtr& peer, ConnectionPtr connection) {
   }
   peer->link = connection;
   peer->reported.reset();
-  connection->Start({.frame =
-                         [weak = weak_from_this(), peer](net::Connection& c, const net::Frame& frame) {
-                           if (auto rep = weak.lock()) rep->OnBundle(peer, c, frame);
-                         },
-                     .drained =
-                         [weak = weak_from_this(), peer](net::Connection&) {
-                           if (auto rep = weak.lock()) rep->Flush(peer);
-                         },
-                     .closed =
-                         [weak = weak_from_this(), peer](net::Connection& c, const Status& why) {
-                           auto rep = weak.lock();
-                           if (rep && peer->link.get() == &c) rep->OnLinkClosed(peer, why);
-                         }});
+  connection->Start({.frame = Guard(std::bind_front(&Rep::OnBundle, this, peer)),
+                     .drained = Guard([this, peer](net::Connection&) { Flush(peer); }),
+                     .closed = Guard([this, peer](net::Connection& c, const Status& why) {
+                       if (peer->link.get() == &c) OnLinkClosed(peer, why);
+                     })});
   MarkAlive(*peer);
   peer->info_sent.clear();
   SendInfo(*peer);
@@ -302,12 +294,10 @@ void Rep::Flush(const PeerPtr& peer) {
 // Flushes all peers after kBatchDelay. Thread-safe.
 void Rep::FlushSoon() {
   if (flush_scheduled.exchange(true)) return;
-  loop.After(kBatchDelay, [weak = weak_from_this()] {
-    auto rep = weak.lock();
-    if (!rep || rep->closed) return;
-    rep->flush_scheduled = false;
-    for (const PeerPtr& peer : rep->Peers()) rep->Flush(peer);
-  });
+  loop.After(kBatchDelay, Guard([this] {
+               flush_scheduled = false;
+               for (const PeerPtr& peer : Peers()) Flush(peer);
+             }));
 }
 
 void Rep::SendInfo(Peer& peer) {
@@ -325,9 +315,7 @@ void Rep::SendKeepalives() {
     if (!std::exchange(peer->sent_recently, false) && peer->link && peer->link->open() && !peer->link->full())
       (void)peer->link->SendAnyway(kBundle, 0, 0, {});
   }
-  loop.After(options.keepalive_interval, [weak = weak_from_this()] {
-    if (auto rep = weak.lock(); rep && !rep->closed) rep->SendKeepalives();
-  });
+  loop.After(options.keepalive_interval, Guard([this] { SendKeepalives(); }));
 }
 
 // Notifies every group with a replica on the peer that messages may have been lost.
@@ -356,12 +344,10 @@ void Rep::ReportLost(const PeerPtr& peer) {
 // Schedules ReportLost after the peer's queue has overflowed. Thread-safe.
 void Rep::ReportOverflow(const PeerPtr& peer) {
   if (peer->overflowed.exchange(true)) return;
-  loop.After(kOverflowReportDelay, [weak = weak_from_this(), peer] {
-    auto rep = weak.lock();
-    if (!rep || rep->closed) return;
-    peer->overflowed = false;
-    rep->ReportLost(peer);
-  });
+  loop.After(kOverflowReportDelay, Guard([this, peer] {
+               peer->overflowed = false;
+               ReportLost(peer);
+             }));
 }
 
 // ---- The checkpoint connection, which the sender of the checkpoints dials
@@ -370,19 +356,14 @@ void Rep::DialChunkLink(const PeerPtr& peer) {
   if (closed || peer->chunk_dialer || peer->chunks_out_link) return;
   peer->last_chunk_at = loop.clock().Steady();
   if (!peer->address) return peer->queue.DropChunks();
+  net::Dialer::Events events;
+  events.connected = Guard(std::bind_front(&Rep::UseChunkLink, this, peer));
+  events.failed = [peer](const Status&) {
+    peer->queue.DropChunks();  // The CheckpointSender will resend the chunk.
+    peer->chunk_dialer.reset();
+  };
   peer->chunk_dialer =
-      std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeerCheckpoints),
-                                    net::Dialer::Events{.connected =
-                                                            [weak = weak_from_this(), peer](ConnectionPtr c) {
-                                                              if (auto rep = weak.lock())
-                                                                rep->UseChunkLink(peer, std::move(c));
-                                                            },
-                                                        .failed =
-                                                            [weak = weak_from_this(), peer](const Status&) {
-                                                              // The CheckpointSender will resend the chunk.
-                                                              peer->queue.DropChunks();
-                                                              peer->chunk_dialer.reset();
-                                                            }});
+      std::make_unique<net::Dialer>(loop, DialOptions(*peer, net::Role::kPeerCheckpoints), std::move(events));
 }
 
 void Rep::UseChunkLink(const PeerPtr& peer, ConnectionPtr connection) {
@@ -392,10 +373,7 @@ void Rep::UseChunkLink(const PeerPtr& peer, ConnectionPtr connection) {
                          [](net::Connection& c, const net::Frame&) {
                            c.Close({Code::kCorrupt, "unexpected frame from a checkpoint receiver"});
                          },
-                     .drained =
-                         [weak = weak_from_this()](net::Connection&) {
-                           if (auto rep = weak.lock()) rep->PumpChunks();
-                         },
+                     .drained = Guard([this](net::Connection&) { PumpChunks(); }),
                      .closed =
                          [peer](net::Connection& c, const Status&) {
                            if (peer->chunks_out_link.get() != &c) return;
@@ -407,15 +385,12 @@ void Rep::UseChunkLink(const PeerPtr& peer, ConnectionPtr connection) {
 }
 
 void Rep::ScheduleIdleCheck(const PeerPtr& peer, Duration after) {
-  loop.After(after, [weak = weak_from_this(), peer, c = std::weak_ptr(peer->chunks_out_link)] {
-    auto rep = weak.lock();
-    auto connection = c.lock();
-    if (!rep || !connection || connection != peer->chunks_out_link) return;
-    const Duration idle = rep->loop.clock().Steady() - peer->last_chunk_at;
-    if (idle < kChunkIdleTimeout) return rep->ScheduleIdleCheck(peer, kChunkIdleTimeout - idle);
-    peer->chunks_out_link = nullptr;
-    connection->Abandon();
-  });
+  loop.After(after, Guard([this, peer, c = std::weak_ptr(peer->chunks_out_link)] {
+               if (c.expired() || c.lock() != peer->chunks_out_link) return;
+               const Duration idle = loop.clock().Steady() - peer->last_chunk_at;
+               if (idle < kChunkIdleTimeout) return ScheduleIdleCheck(peer, kChunkIdleTimeout - idle);
+               std::exchange(peer->chunks_out_link, nullptr)->Abandon();
+             }));
 }
 
 // Sends chunks round-robin across the peers, as fast as the rate limit allows.
@@ -439,12 +414,10 @@ void Rep::PumpChunks() {
       }
       if (std::exchange(pump_scheduled, true)) return;
       const auto wait = static_cast<int64_t>((1 - tokens) / rate * 1e9);
-      loop.After(std::max<Duration>(Duration(wait), std::chrono::milliseconds(1)), [weak = weak_from_this()] {
-        auto rep = weak.lock();
-        if (!rep) return;
-        rep->pump_scheduled = false;
-        rep->PumpChunks();
-      });
+      loop.After(std::max<Duration>(Duration(wait), std::chrono::milliseconds(1)), Guard([this] {
+                   pump_scheduled = false;
+                   PumpChunks();
+                 }));
       return;
     }
   }
@@ -458,7 +431,6 @@ bool Rep::SendChunk(Peer& peer) {
   EncodeChunk(*chunk, &bytes);
   tokens -= static_cast<double>(bytes.size());
   peer.last_chunk_at = loop.clock().Steady();
-  ++counters.chunks_out;
   (void)peer.chunks_out_link->SendAnyway(kChunkFrame, 0, 0, std::move(bytes));
   return true;
 }
@@ -543,11 +515,6 @@ void Rep::DeliverBatches(std::vector<std::pair<Loop*, std::vector<Item>>> batche
   }
 }
 
-void Rep::Close() {
-  closed = true;
-  for (const PeerPtr& peer : Peers()) DropLinks(peer);
-}
-
 // ---- NetTransport
 
 NetTransport::NetTransport(net::AsioLoop& loop, ProcessId self, NetTransportOptions options)
@@ -556,7 +523,8 @@ NetTransport::NetTransport(net::AsioLoop& loop, ProcessId self, NetTransportOpti
 }
 
 NetTransport::~NetTransport() {
-  rep_->Close();
+  rep_->closed = true;
+  for (const PeerPtr& peer : rep_->Peers()) rep_->DropLinks(peer);
 }
 
 void NetTransport::Start(Receiver& receiver) {
@@ -598,14 +566,10 @@ void NetTransport::Adopt(net::ConnectionPtr connection) {
   if (theirs.role != net::Role::kPeerCheckpoints) return connection->Abandon();
   if (peer->chunks_in_link) peer->chunks_in_link->Abandon();
   peer->chunks_in_link = connection;
-  connection->Start({.frame =
-                         [weak = rep.weak_from_this(), peer](net::Connection& c, const net::Frame& frame) {
-                           if (auto r = weak.lock()) r->OnChunk(peer, c, frame);
-                         },
-                     .closed =
-                         [peer](net::Connection& c, const Status&) {
-                           if (peer->chunks_in_link.get() == &c) peer->chunks_in_link = nullptr;
-                         }});
+  connection->Start({.frame = rep.Guard(std::bind_front(&Rep::OnChunk, &rep, peer)),
+                     .closed = [peer](net::Connection& c, const Status&) {
+                       if (peer->chunks_in_link.get() == &c) peer->chunks_in_link = nullptr;
+                     }});
 }
 
 void NetTransport::SetPeer(ProcessId id, net::Address address) {
@@ -657,11 +621,7 @@ void NetTransport::Send(CheckpointReply reply) {
 void NetTransport::Send(CheckpointChunk chunk) {
   PeerPtr peer = rep_->PeerOf(chunk.group, chunk.to);
   bool first = false;
-  if (!peer || !peer->queue.Add(std::move(chunk), &first).ok()) {
-    ++rep_->counters.chunks_dropped;
-    return;
-  }
-  if (!first) return;
+  if (!peer || !peer->queue.Add(std::move(chunk), &first).ok() || !first) return;
   rep_->OnLoop([rep = rep_, peer] {
     if (rep->closed) return;
     rep->DialChunkLink(peer);
@@ -690,9 +650,7 @@ NetTransportCounters NetTransport::counters() const {
           .bytes_out = c.bytes_out,
           .bytes_in = c.bytes_in,
           .dropped = c.dropped,
-          .malformed = c.malformed,
-          .chunks_out = c.chunks_out,
-          .chunks_dropped = c.chunks_dropped};
+          .malformed = c.malformed};
 }
 
 }  // namespace curvefs::raft

@@ -58,7 +58,6 @@ struct NetTransportCounters {
   uint64_t messages_out = 0, messages_in = 0, frames_out = 0, frames_in = 0, bytes_out = 0, bytes_in = 0;
   uint64_t dropped = 0;    // Messages dropped for lack of a connection, a route or queue space.
   uint64_t malformed = 0;  // Connections closed because the peer sent invalid data.
-  uint64_t chunks_out = 0, chunks_dropped = 0;
 };
 
 class NetTransport final : public Transport {

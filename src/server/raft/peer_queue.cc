@@ -29,8 +29,7 @@ Status PeerQueue::Append(BundleItem kind, size_t estimated_bytes,
   if (!open_) return Code::kUnavailable;
   // An empty queue accepts a message of any size.
   if (bytes_ > 0 && bytes_ + estimated_bytes > limits_.bytes) return Code::kWouldBlock;
-  if (!growing_ || bundles_.back().size() + estimated_bytes > limits_.bundle) bundles_.emplace_back();
-  growing_ = true;
+  if (bundles_.empty() || bundles_.back().size() + estimated_bytes > limits_.bundle) bundles_.emplace_back();
   std::string& bundle = bundles_.back();
   const size_t begin = bundle.size();
   bundle.append(sizeof(uint32_t), '\0');
@@ -41,7 +40,6 @@ Status PeerQueue::Append(BundleItem kind, size_t estimated_bytes,
   if (bundle.size() > net::kMaxPayload) {  // The limits on entries normally rule this out.
     bytes_ -= begin;
     bundles_.pop_back();
-    growing_ = false;
     return Code::kTooBig;
   }
   bytes_ += bundle.size() - begin;
@@ -61,7 +59,7 @@ Status PeerQueue::Add(const Message& message, bool* notify) {
 Status PeerQueue::Add(const CheckpointReply& reply, bool* notify) {
   auto encode = [&](std::string* out) { EncodeReply(reply, out); };
   MutexLock lock(mu_);
-  return Append(BundleItem::kCheckpointReply, 64, encode, /*patient=*/false, notify);
+  return Append(BundleItem::kCheckpointReply, 64, encode, /*allow_batching=*/false, notify);
 }
 
 Status PeerQueue::Add(CheckpointChunk chunk, bool* notify) {
@@ -90,7 +88,6 @@ std::optional<std::string> PeerQueue::TakeBundle() {
   }
   std::string bundle = std::move(bundles_.front());
   bundles_.pop_front();
-  growing_ = growing_ && !bundles_.empty();
   bytes_ -= bundle.size();
   return bundle;
 }
@@ -117,7 +114,7 @@ void PeerQueue::Close() {
   open_ = false;
   bundles_.clear();
   bytes_ = 0;
-  growing_ = notified_ = false;
+  notified_ = false;
 }
 
 bool PeerQueue::open() const {

@@ -70,7 +70,6 @@ class PeerQueue {
   // The consumer has been woken and has not drained the bundles yet.
   bool notified_ CURVEFS_GUARDED_BY(mu_) = false;
   std::deque<std::string> bundles_ CURVEFS_GUARDED_BY(mu_);
-  bool growing_ CURVEFS_GUARDED_BY(mu_) = false;  // The last bundle accepts more messages.
   size_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::deque<CheckpointChunk> chunks_ CURVEFS_GUARDED_BY(mu_);
   size_t chunk_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;

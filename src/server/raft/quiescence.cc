@@ -64,21 +64,19 @@ void Quiescence::OnProgress(std::span<const Progress> progress, bool idle) {
 }
 
 void Quiescence::BroadcastHeartbeat(bool quiesce) {
-  for (const auto* replicas : {&state_.members.voters, &state_.members.learners}) {
-    for (ReplicaId id : *replicas) {
-      if (id == state_.self) continue;
-      Message heartbeat;
-      heartbeat.type = MessageType::kHeartbeat;
-      heartbeat.group = state_.group;
-      heartbeat.to = id;
-      heartbeat.from = state_.self;
-      heartbeat.term = state_.engine.hard.term;
-      // A heartbeat must not carry a commit index beyond the follower's log, and the log is known only when
-      // quiescing.
-      heartbeat.commit = quiesce ? state_.commit : 0;
-      heartbeat.quiesce = quiesce;
-      host_.transport.Send(std::move(heartbeat));
-    }
+  for (ReplicaId id : state_.members.All()) {
+    if (id == state_.self) continue;
+    Message heartbeat;
+    heartbeat.type = MessageType::kHeartbeat;
+    heartbeat.group = state_.group;
+    heartbeat.to = id;
+    heartbeat.from = state_.self;
+    heartbeat.term = state_.engine.hard.term;
+    // A heartbeat must not carry a commit index beyond the follower's log, and the log is known only when
+    // quiescing.
+    heartbeat.commit = quiesce ? state_.commit : 0;
+    heartbeat.quiesce = quiesce;
+    host_.transport.Send(std::move(heartbeat));
   }
 }
 

@@ -16,6 +16,11 @@ void Insert(std::vector<ReplicaId>* ids, ReplicaId id) {
 
 }  // namespace
 
+std::vector<ReplicaId> Members::All() const {
+  std::vector<ReplicaId> all = voters;
+  all.insert(all.end(), learners.begin(), learners.end());
+  return all;
+}
 bool Members::IsVoter(ReplicaId id) const {
   return Has(voters, id);
 }

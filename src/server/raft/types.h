@@ -54,7 +54,8 @@ struct HardState {
 // The membership of a group. Both lists are sorted and have no duplicates, and they are disjoint.
 struct Members {
   std::vector<ReplicaId> voters;
-  std::vector<ReplicaId> learners;  // They receive the log but do not vote or count toward a quorum.
+  std::vector<ReplicaId> learners;     // They receive the log but do not vote or count toward a quorum.
+  std::vector<ReplicaId> All() const;  // The voters, then the learners.
   bool Contains(ReplicaId id) const;
   bool IsVoter(ReplicaId id) const;
   bool IsLearner(ReplicaId id) const;

@@ -103,7 +103,6 @@ class Decoder {
     out->status.hard = Hard();
     out->status.leader = Id();
     out->status.role = static_cast<Role>(in_.Le<uint8_t>());
-    out->status.transfer_to = Id();
     for (auto n = in_.Le<uint32_t>(); n > 0; --n) out->dropped.push_back(in_.Le<uint64_t>());
     if (flags & kMembersFlag) out->members = ReadMembers();
     if (flags & kProgressFlag) {

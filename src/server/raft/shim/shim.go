@@ -365,7 +365,6 @@ func (g *group) writeOutput(w *writer) {
 	w.hard(status.HardState)
 	w.u64(status.Lead)
 	w.u8(uint8(status.RaftState))
-	w.u64(status.LeadTransferee)
 	w.ids(g.dropped)
 	if g.conf != nil {
 		w.conf(*g.conf)
