@@ -18,7 +18,6 @@
 #include "common/net/http/http_service.h"
 #include "server/metaserver/process/grpc_service.h"
 #include "server/metaserver/process/heartbeats.h"
-#include "server/metaserver/process/mds_witness.h"
 #include "server/metaserver/process/server.h"
 #include "server/raft/etcd/etcd_engine.h"
 

@@ -19,11 +19,11 @@ Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)
     return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
   if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is not a valid file system name"};
-  if (!std::ranges::all_of(name, [](char c) {
-        return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-               c == '_' || c == '.';
-      }))
-    return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
+  for (char c : name) {
+    const bool ok = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+                    c == '_' || c == '.';
+    if (!ok) return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
+  }
   return {};
 }
 

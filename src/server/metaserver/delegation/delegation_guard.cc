@@ -80,9 +80,7 @@ void DelegationGuard::CheckWrites(const meta::Txn& txn, const kv::WriteBatch& ba
                                   const UsageTracker* tracker) {
   if (table_.size() == 0 || request_.mode.on_delegation == OnDelegation::kIgnore) return;
   const bool any_confined = std::ranges::any_of(table_.holders(), [&](const auto& holder) {
-    const auto confined = [](const auto& account) { return static_cast<bool>(account.second.subtree); };
-    return holder.first != request_.session && !holder.second.inodes.empty() &&
-           std::ranges::any_of(holder.second.accounts, confined);
+    return holder.first != request_.session && !holder.second.inodes.empty() && holder.second.IsConfined();
   });
   kv::WriteBatch::ForEachTrusted(
       batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {

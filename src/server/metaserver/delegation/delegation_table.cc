@@ -20,12 +20,15 @@ bool IsDelegationRecord(std::string_view key) {
 
 }  // namespace
 
+bool DelegationTable::Holder::IsConfined() const {
+  return std::ranges::any_of(accounts, [](const auto& entry) { return entry.second.subtree != InodeId(); });
+}
+
 // ---- The index
 
 Status DelegationTable::Load(const kv::View& state) {
   entries_.clear();
   delegated_files_.clear();
-  outstanding_recalls_ = 0;
   for (auto& [session, holder] : holders_) holder = {.link = holder.link};
   if (bug_.Is(Bug::kForgetAtFailover)) return {};
   for (const meta::KeyKind kind : {meta::KeyKind::kDelegation, meta::KeyKind::kAccount}) {
@@ -46,7 +49,6 @@ void DelegationTable::Clear() {
   delegated_files_.clear();
   holders_.clear();
   contention_.Clear();
-  outstanding_recalls_ = 0;
   for (const Waiter& waiter : std::exchange(waiters_, {})) waiter.then(Code::kNotLeader);
 }
 
@@ -70,11 +72,8 @@ Status DelegationTable::Put(std::string_view key, std::string_view value) {
   holder.inodes.insert(inode);
   holder.under_quota += delegation.under_quota;
   // Otherwise a tenant could evade the time limit of a recall by creating a new directory each time.
-  const auto confined = [](const auto& account) { return static_cast<bool>(account.second.subtree); };
-  if (holder.all_recalled && std::ranges::any_of(holder.accounts, confined)) {
+  if (holder.all_recalled && holder.IsConfined())
     holder.recalled.emplace(inode, holder.recalled.begin()->second);
-    ++outstanding_recalls_;
-  }
   return {};
 }
 
@@ -85,10 +84,9 @@ void DelegationTable::Erase(InodeRef inode) {
   Holder& holder = holders_.at(entry.session);
   holder.inodes.erase(inode);
   holder.under_quota -= entry.under_quota;
-  if (const auto recall = holder.recalled.extract(inode)) {
+  if (const auto recall = holder.recalled.extract(inode))
     counters_.recall_time += clock_.Steady() - recall.mapped();
-    --outstanding_recalls_;
-  }
+
   if (holder.recalled.empty()) holder.all_recalled = false;
 }
 
@@ -189,7 +187,6 @@ void DelegationTable::Recall(const DelegationConflict& conflict, uint64_t reques
   for (const InodeRef inode : inodes) {
     const uint64_t session = entries_.at(inode).session;
     if (!holders_.at(session).recalled.emplace(inode, now).second) continue;
-    ++outstanding_recalls_;
     ++counters_.recalls;
     notify.insert(session);
     if (session != requester && conflict.inodes.contains(inode)) contention_.NoteRecall(inode, now);
@@ -218,7 +215,7 @@ void DelegationTable::SendRecall(uint64_t session, Holder* holder) {
 
 void DelegationTable::Tick() {
   if (!waiters_.empty()) ResumeWaiters();
-  if (outstanding_recalls_ == 0) return;
+  if (entries_.empty()) return;
   const SteadyTime now = clock_.Steady();
   for (auto& [session, holder] : holders_) {
     if (!holder.recalled.empty() && now - holder.recall_sent_at >= kRecallResendInterval)

@@ -52,6 +52,8 @@ class DelegationTable {
     std::map<InodeRef, SteadyTime> recalled;  // The outstanding recalls, and when each began.
     bool all_recalled = false;                // The next recall message asks for all delegations.
     SteadyTime recall_sent_at{};
+
+    bool IsConfined() const;  // Its token is for a subtree.
   };
   // Counted since the replica was opened.
   struct Counters {
@@ -160,7 +162,6 @@ class DelegationTable {
   absl::flat_hash_map<InodeRef, Entry> entries_;
   absl::flat_hash_map<InodeRef, size_t> delegated_files_;  // By covering directory.
   std::map<uint64_t, Holder> holders_;                     // By session.
-  size_t outstanding_recalls_ = 0;
   std::list<Waiter> waiters_;
   ContentionTracker contention_;
   SteadyTime no_grants_until_{};  // Keeps a recall of all delegations from being undone by new grants.

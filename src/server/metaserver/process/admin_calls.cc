@@ -26,22 +26,24 @@
 namespace curvefs::metaserver {
 namespace {
 
-// The context of a handler, which runs on the event loop of its copyset.
-struct CallContext {
+// One request for a copyset. Use it on the event loop of that copyset.
+struct CopysetCall {
+  void Respond(const google::protobuf::Message& response) const { reply(response.SerializeAsString()); }
+  // Replies with only a status.
+  void Finish(const Status& status) const {
+    if (status.ok()) return reply({});  // An empty message decodes as a reply with an OK header.
+    const HostedCopyset* hosted = loop.Find(id);
+    if (status.code() != Code::kNotLeader || hosted == nullptr) return reply(EncodeFailure(status));
+    const raft::ReplicaId leader = hosted->group->status().leader;
+    reply(EncodeFailure(status, leader.value, leader ? server.AddressOf(leader) : std::string()));
+  }
+  std::function<void(Status)> Finisher() const { return std::bind_front(&CopysetCall::Finish, *this); }
+
   MetaServer& server;
   CopysetLoop& loop;
+  raft::GroupId id;
+  ReplyCallback reply;
 };
-
-std::string OkReply() {
-  return {};  // An empty message decodes as a reply with an OK header.
-}
-
-std::string EncodeReply(MetaServer& server, const HostedCopyset* hosted, const Status& status) {
-  if (status.ok()) return OkReply();
-  if (status.code() != Code::kNotLeader || hosted == nullptr) return EncodeFailure(status);
-  const raft::ReplicaId leader = hosted->group->status().leader;
-  return EncodeFailure(status, leader.value, leader ? server.AddressOf(leader) : std::string());
-}
 
 // The commands that can destroy or replace data. They must name the copyset by its UUIDs.
 template <typename Request>
@@ -76,9 +78,10 @@ FsId FsOf(const HostedCopyset& hosted, const proto::CopysetRequestHeader& header
   return hosted.shared() ? FsId(header.fs_id()) : hosted.description.fs;
 }
 
-// Decodes the request and runs F on the event loop of the copyset. Only commands are checked against the MDS
-// leadership epoch. Mounts may send queries, and must not be able to raise the epoch.
-template <typename Request, void (*F)(CallContext, const Request&, ReplyCallback), bool is_command = true>
+// Decodes the request and runs F on the event loop of the copyset, which must exist if F takes it. Only
+// commands are checked against the MDS leadership epoch. Mounts may send queries, and must not be able to
+// raise the epoch.
+template <typename Request, auto F, bool is_command = true>
 void Run(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
   auto request = std::make_shared<Request>();
   if (Status s = proto::ParseRequest(bytes, request.get()); !s.ok()) return reply(EncodeFailure(s));
@@ -86,26 +89,22 @@ void Run(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
     if (Status s = server.CheckMdsEpoch(request->header().mds_epoch()); !s.ok())
       return reply(EncodeFailure(s));
   }
-  CopysetLoop& loop = server.LoopFor(raft::GroupId(request->header().copyset_id()));
-  loop.loop().Post([&server, &loop, request, reply = std::move(reply)]() mutable {
-    if (Status s = CheckUuids(loop, request->header(), kRequiresUuids<Request>); !s.ok())
-      return reply(EncodeFailure(s));
-    F({server, loop}, *request, std::move(reply));
+  const raft::GroupId id(request->header().copyset_id());
+  const CopysetCall call{server, server.LoopFor(id), id, std::move(reply)};
+  call.loop.loop().Post([call, request] {
+    if (Status s = CheckUuids(call.loop, request->header(), kRequiresUuids<Request>); !s.ok())
+      return call.Finish(s);
+    if constexpr (std::is_invocable_v<decltype(F), CopysetCall, Request>) {
+      F(call, *request);
+    } else if (HostedCopyset* hosted = call.loop.Find(call.id)) {
+      F(call, *hosted, *request);
+    } else {
+      call.Finish({Code::kNotFound, fmt::format("copyset {} is not on this metaserver", call.id)});
+    }
   });
 }
 
-// Adapts a handler that needs the copyset to exist.
-template <typename Request, void (*F)(CallContext, HostedCopyset&, const Request&, ReplyCallback)>
-void OnCopyset(CallContext call, const Request& request, ReplyCallback reply) {
-  const raft::GroupId id(request.header().copyset_id());
-  HostedCopyset* hosted = call.loop.Find(id);
-  if (hosted == nullptr) {
-    return reply(EncodeFailure({Code::kNotFound, fmt::format("copyset {} is not on this metaserver", id)}));
-  }
-  F(call, *hosted, request, std::move(reply));
-}
-
-void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallback reply) {
+void Create(const CopysetCall& call, const proto::CreateCopysetRequest& in) {
   CopysetDescription d{.id = raft::GroupId(in.header().copyset_id()),
                        .self = raft::ReplicaId(in.replica_id()),
                        .fs = FsId(in.fs_id()),
@@ -113,7 +112,7 @@ void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallba
                        .uuid = in.header().copyset_uuid(),
                        .fs_uuid = in.header().fs_uuid()};
   auto refuse = [&](std::string_view reason) {
-    reply(EncodeFailure({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)}));
+    call.Finish({Code::kInvalid, fmt::format("cannot create copyset {}: {}", d.id, reason)});
   };
   if (!d.id || !d.self || (!d.fs && d.uuid.empty()))
     return refuse("the copyset, replica and file system ids must not be 0");
@@ -135,16 +134,27 @@ void Create(CallContext call, const proto::CreateCopysetRequest& in, ReplyCallba
     return refuse(fmt::format("replica {} is not among the initial members", d.self));
   for (const proto::CopysetPeer& peer : in.peer())
     call.server.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
-  if (Status s = call.server.access().AddRules(in.access()); !s.ok()) return reply(EncodeFailure(s));
-  call.loop.Create(
-      d, [reply = std::move(reply)](const Status& s) { reply(s.ok() ? OkReply() : EncodeFailure(s)); });
+  if (Status s = call.server.access().AddRules(in.access()); !s.ok()) return call.Finish(s);
+  call.loop.Create(d, call.Finisher());
+}
+
+void FillIdentity(const CopysetLoop& loop, const CopysetDescription& d, const Status& failure,
+                  proto::CopysetStatus* out) {
+  out->set_copyset_id(d.id.value);
+  out->set_replica_id(d.self.value);
+  out->set_fs_id(d.fs.value);
+  out->set_hash_seed(d.hash_seed);
+  out->set_copyset_uuid(d.uuid);
+  out->set_fs_uuid(d.fs_uuid);
+  out->set_failure(ToWire(failure.code()));
+  out->set_failure_message(failure.message());
+  out->set_loop(static_cast<uint32_t>(loop.number()));
 }
 
 void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset& hosted,
                 proto::CopysetStatus* out) {
   const raft::GroupStatus status = hosted.group->status();
-  out->set_copyset_id(hosted.description.id.value);
-  out->set_replica_id(status.self.value);
+  FillIdentity(loop, hosted.description, status.failure, out);
   if (status.leader) {
     out->mutable_leader()->set_replica_id(status.leader.value);
     out->mutable_leader()->set_address(server.AddressOf(status.leader));
@@ -156,21 +166,13 @@ void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset
   out->set_first(status.first);
   out->set_last(status.last);
   out->set_snapshot(status.checkpoint);
-  for (const auto* list : {&status.members.voters, &status.members.learners}) {
-    for (raft::ReplicaId replica : *list) {
-      proto::CopysetPeer* peer = out->add_peer();
-      peer->set_replica_id(replica.value);
-      peer->set_address(server.AddressOf(replica));
-      peer->set_learner(list == &status.members.learners);
-    }
+  for (raft::ReplicaId replica : status.members.All()) {
+    proto::CopysetPeer* peer = out->add_peer();
+    peer->set_replica_id(replica.value);
+    peer->set_address(server.AddressOf(replica));
+    peer->set_learner(status.members.IsLearner(replica));
   }
   out->set_removed(status.removed);
-  out->set_failure(ToWire(status.failure.code()));
-  out->set_failure_message(status.failure.message());
-  out->set_fs_id(hosted.description.fs.value);
-  out->set_hash_seed(hosted.description.hash_seed);
-  out->set_copyset_uuid(hosted.description.uuid);
-  out->set_fs_uuid(hosted.description.fs_uuid);
   const kv::View& state = hosted.copyset->store();
   (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // Best effort.
     if (fs == hosted.description.fs && meta::CheckPartitionPresent(state, fs, partition).ok())
@@ -179,11 +181,9 @@ void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset
   });
   out->set_pairs(hosted.copyset->store().stats().pairs);
   out->set_log_bytes(server.LogBytes(hosted.description.id));
-  out->set_loop(static_cast<uint32_t>(loop.number()));
 }
 
-void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetStatusRequest& in,
-               ReplyCallback reply) {
+void GetStatus(const CopysetCall& call, HostedCopyset& hosted, const proto::GetCopysetStatusRequest& in) {
   proto::GetCopysetStatusResponse response;
   FillStatus(call.server, call.loop, hosted, response.mutable_status());
   response.set_copied_directory_id(call.server.directory_copy_id());
@@ -197,7 +197,7 @@ void GetStatus(CallContext call, HostedCopyset& hosted, const proto::GetCopysetS
     const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
     response.set_store_generation(super.store_generation);
   }
-  reply(response.SerializeAsString());
+  call.Respond(response);
 }
 
 // Calls visit(loop, response) on the event loops one after another, starting at `number`, and then replies.
@@ -251,18 +251,8 @@ void List(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
       out->set_sessions(static_cast<uint32_t>(hosted->copyset->session_table().size()));
       out->set_mutations(hosted->meters->mutations.count());
     }
-    for (const auto& [id, broken] : loop.broken()) {
-      proto::CopysetStatus* out = response->add_status();
-      out->set_copyset_id(id.value);
-      out->set_replica_id(broken.description.self.value);
-      out->set_fs_id(broken.description.fs.value);
-      out->set_hash_seed(broken.description.hash_seed);
-      out->set_copyset_uuid(broken.description.uuid);
-      out->set_fs_uuid(broken.description.fs_uuid);
-      out->set_failure(ToWire(broken.error.code()));
-      out->set_failure_message(broken.error.message());
-      out->set_loop(static_cast<uint32_t>(loop.number()));
-    }
+    for (const auto& [id, broken] : loop.broken())
+      FillIdentity(loop, broken.description, broken.error, response->add_status());
   };
   CollectFromLoops(server, 0, std::move(first), visit, std::move(reply));
 }
@@ -278,101 +268,89 @@ void ListSessions(MetaServer& server, std::string_view, ReplyCallback reply) {
   CollectFromLoops(server, 0, proto::ListSessionsResponse(), visit, std::move(reply));
 }
 
-void Scrub(CallContext call, HostedCopyset& hosted, const proto::ScrubCopysetRequest&, ReplyCallback reply) {
-  reply(EncodeReply(call.server, &hosted, hosted.copyset->scrubber().StartPass()));
+void Scrub(const CopysetCall& call, HostedCopyset& hosted, const proto::ScrubCopysetRequest&) {
+  call.Finish(hosted.copyset->scrubber().StartPass());
 }
 
-void ServeInspectInodes(CallContext, HostedCopyset& hosted, const proto::InspectInodesRequest& in,
-                        ReplyCallback reply) {
+void ServeInspectInodes(const CopysetCall& call, HostedCopyset& hosted,
+                        const proto::InspectInodesRequest& in) {
   proto::InspectInodesResponse response;
   InspectInodes(hosted, FsOf(hosted, in.header()), in, &response);
-  reply(response.SerializeAsString());
+  call.Respond(response);
 }
 
-void ServeInspectDirectory(CallContext call, HostedCopyset& hosted, const proto::InspectDirectoryRequest& in,
-                           ReplyCallback reply) {
+void ServeInspectDirectory(const CopysetCall& call, HostedCopyset& hosted,
+                           const proto::InspectDirectoryRequest& in) {
   proto::InspectDirectoryResponse response;
   const Status s = InspectDirectory(hosted, FsOf(hosted, in.header()), in, &response);
-  reply(s.ok() ? response.SerializeAsString() : EncodeReply(call.server, &hosted, s));
+  s.ok() ? call.Respond(response) : call.Finish(s);
 }
 
-void ServeSyncUsage(CallContext call, HostedCopyset& hosted, const proto::SyncUsageRequest& in,
-                    ReplyCallback reply) {
-  hosted.copyset->SyncUsage(in, [call, id = hosted.description.id,
-                                 reply = std::move(reply)](const Result<proto::SyncUsageResponse>& response) {
-    reply(response ? response->SerializeAsString()
-                   : EncodeReply(call.server, call.loop.Find(id), response.error()));
+void ServeSyncUsage(const CopysetCall& call, HostedCopyset& hosted, const proto::SyncUsageRequest& in) {
+  hosted.copyset->SyncUsage(in, [call](const Result<proto::SyncUsageResponse>& response) {
+    response ? call.Respond(*response) : call.Finish(response.error());
   });
 }
 
-void ChangePeers(CallContext call, HostedCopyset& hosted, const proto::ChangePeersRequest& in,
-                 ReplyCallback reply) {
+void ChangePeers(const CopysetCall& call, HostedCopyset& hosted, const proto::ChangePeersRequest& in) {
   static constexpr raft::MemberChange::Kind kKinds[] = {raft::MemberChange::Kind::kAddLearner,
                                                         raft::MemberChange::Kind::kPromote,
                                                         raft::MemberChange::Kind::kRemove};
   const raft::ReplicaId replica(in.peer().replica_id());
   const auto kind = static_cast<size_t>(in.change());
   if (kind >= std::size(kKinds) || !replica)
-    return reply(
-        EncodeFailure({Code::kInvalid, "a membership change needs a valid kind and a nonzero replica id"}));
+    return call.Finish({Code::kInvalid, "a membership change needs a valid kind and a nonzero replica id"});
   if (in.voters() != 0 && hosted.group->leads() &&
       in.voters() != hosted.group->status().members.voters.size())
-    return reply(EncodeFailure(
-        {Code::kBusy, "the number of voters has changed since the membership change was planned; retry"}));
+    return call.Finish(
+        {Code::kBusy, "the number of voters has changed since the membership change was planned; retry"});
   call.server.SetPeerAddress(replica, in.peer().address());
   if (kKinds[kind] == raft::MemberChange::Kind::kAddLearner && call.server.AddressOf(replica).empty()) {
-    const Status unknown(
-        Code::kInvalid,
-        fmt::format("cannot add replica {}: the address of metaserver {} is unknown; specify it", replica,
-                    MetaserverOf(replica)));
-    return reply(EncodeFailure(unknown));
+    return call.Finish(
+        {Code::kInvalid,
+         fmt::format("cannot add replica {}: the address of metaserver {} is unknown; specify it", replica,
+                     MetaserverOf(replica))});
   }
   raft::MemberChange change{
       .kind = kKinds[kind], .replica = replica, .context = call.server.AddressOf(replica)};
   hosted.group->ChangeMembers(
-      change, [call, id = hosted.description.id, reply = std::move(reply)](Result<raft::Index> index) {
-        reply(EncodeReply(call.server, call.loop.Find(id), index ? Status() : index.error()));
-      });
+      change, [call](Result<raft::Index> index) { call.Finish(index ? Status() : index.error()); });
 }
 
-void Transfer(CallContext call, HostedCopyset& hosted, const proto::TransferLeaderRequest& in,
-              ReplyCallback reply) {
-  reply(
-      EncodeReply(call.server, &hosted, hosted.group->TransferLeadership(raft::ReplicaId(in.replica_id()))));
+void Transfer(const CopysetCall& call, HostedCopyset& hosted, const proto::TransferLeaderRequest& in) {
+  call.Finish(hosted.group->TransferLeadership(raft::ReplicaId(in.replica_id())));
 }
 
-void Checkpoint(CallContext call, HostedCopyset& hosted, const proto::SnapshotCopysetRequest&,
-                ReplyCallback reply) {
+void Checkpoint(const CopysetCall& call, HostedCopyset& hosted, const proto::SnapshotCopysetRequest&) {
   hosted.group->CheckpointNow();
-  reply(EncodeReply(call.server, &hosted, hosted.group->status().failure));
+  call.Finish(hosted.group->status().failure);
 }
 
-void Destroy(CallContext call, const proto::DestroyCopysetRequest& in, ReplyCallback reply) {
-  const raft::GroupId id(in.header().copyset_id());
+void Destroy(const CopysetCall& call, const proto::DestroyCopysetRequest& in) {
+  const raft::GroupId id = call.id;
   const CopysetDescription* here = call.loop.FindDescription(id);
   if (here != nullptr && in.replica_id() != 0 && in.replica_id() != here->self.value) {
-    return reply(EncodeFailure(
+    return call.Finish(
         {Code::kNotPermitted, fmt::format("this metaserver has replica {} of copyset {}, not replica {}",
-                                          here->self, id, in.replica_id())}));
+                                          here->self, id, in.replica_id())});
   }
   const HostedCopyset* hosted = call.loop.Find(id);
   const raft::GroupStatus status = hosted == nullptr ? raft::GroupStatus() : hosted->group->status();
   if (hosted != nullptr && !in.force() && !status.removed && status.failure.ok() &&
       status.members.Contains(status.self)) {
-    const Status member(
-        Code::kBusy,
-        fmt::format("replica {} is still a member of copyset {}; remove it first, or use --force",
-                    status.self, id));
-    return reply(EncodeFailure(member));
+    return call.Finish(
+        {Code::kBusy,
+         fmt::format("replica {} is still a member of copyset {}; remove it first, or use --force",
+                     status.self, id)});
   }
   const Status destroyed = call.loop.Destroy(id);
   if (destroyed.ok())
     LogInfo("destroyed a replica; 'curvefs copyset restore' can restore it for a day",
             {{"copyset", id}, {"uuid", in.header().copyset_uuid()}});
-  reply(EncodeReply(call.server, nullptr, destroyed));
+  call.Finish(destroyed);
 }
 
-void Digest(CallContext, HostedCopyset& hosted, const proto::GetStateDigestRequest&, ReplyCallback reply) {
+void Digest(const CopysetCall& call, HostedCopyset& hosted, const proto::GetStateDigestRequest&) {
   const kv::KVStore& store = hosted.copyset->store();
   proto::GetStateDigestResponse response;
   Xxh3Stream digest;
@@ -388,25 +366,24 @@ void Digest(CallContext, HostedCopyset& hosted, const proto::GetStateDigestReque
         ++pairs;
         return true;
       });
-  if (!s.ok()) return reply(EncodeFailure(s));
+  if (!s.ok()) return call.Finish(s);
   response.set_applied(store.applied());
   response.set_pairs(pairs);
   response.set_digest(digest.Digest());
-  reply(response.SerializeAsString());
+  call.Respond(response);
 }
 
-void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetRequest& in,
-            ReplyCallback reply) {
+void Format(const CopysetCall& call, HostedCopyset& hosted, const proto::FormatCopysetRequest& in) {
   const CopysetDescription& d = hosted.description;
-  if (in.fs_id() == 0) return reply(EncodeFailure({Code::kInvalid, "the file system id must not be 0"}));
+  if (in.fs_id() == 0) return call.Finish({Code::kInvalid, "the file system id must not be 0"});
   std::optional<meta::Tenant> tenant;
   if (hosted.shared()) {
     if (in.header().fs_id() != in.fs_id() || in.header().fs_uuid().empty())
-      return reply(EncodeFailure({Code::kInvalid, "only the MDS can add a file system to a shared copyset"}));
+      return call.Finish({Code::kInvalid, "only the MDS can add a file system to a shared copyset"});
     tenant = {.fs = FsId(in.fs_id()), .uuid = in.header().fs_uuid(), .requires_token = in.requires_token()};
   }
   const auto layout = Layout::Make(in.block_size(), in.chunk_size());
-  if (!layout) return reply(EncodeFailure(layout.error()));
+  if (!layout) return call.Finish(layout.error());
   meta::SuperBlock super{.fs = FsId(in.fs_id()),
                          // A retry gets a new UUID, and therefore fails with kExists.
                          .name = in.fs_name(),
@@ -422,104 +399,85 @@ void Format(CallContext call, HostedCopyset& hosted, const proto::FormatCopysetR
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
   if (partitions.empty()) partitions.emplace_back(0);
-  auto done = [call, id = d.id, reply = std::move(reply)](const Status& s) {
-    reply(EncodeReply(call.server, call.loop.Find(id), s));
+  const auto set_limits = [call, fs = super.fs,
+                           limits = meta::Quota{in.bytes(), in.inodes()}](const Status& s) {
+    // Set the limits after kExists too, because an earlier attempt may have failed before this step.
+    HostedCopyset* formatted = call.loop.Find(call.id);
+    if (!limits.any() || formatted == nullptr || (!s.ok() && s.code() != Code::kExists))
+      return call.Finish(s);
+    formatted->copyset->SetQuota(fs, kRootInode, limits,
+                                 [call, s](const Status& set) { call.Finish(set.ok() ? s : set); });
   };
-  hosted.copyset->Format(
-      super, partitions, mode, in.root_uid(), in.root_gid(),
-      [call, id = d.id, fs = super.fs, limits = meta::Quota{in.bytes(), in.inodes()}, done](const Status& s) {
-        // Set the limits after kExists too, because an earlier attempt may have failed before this step.
-        HostedCopyset* formatted = call.loop.Find(id);
-        if (!limits.any() || formatted == nullptr || (!s.ok() && s.code() != Code::kExists)) return done(s);
-        formatted->copyset->SetQuota(fs, kRootInode, limits,
-                                     [done, s](const Status& set) { done(set.ok() ? s : set); });
-      },
-      tenant);
+  hosted.copyset->Format(super, partitions, mode, in.root_uid(), in.root_gid(), set_limits, tenant);
 }
 
-void DropFileSystem(CallContext call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in,
-                    ReplyCallback reply) {
+void DropFileSystem(const CopysetCall& call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in) {
   if (!hosted.shared()) {
-    return reply(EncodeFailure({Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead",
-                                                            hosted.description.id)}));
+    return call.Finish(
+        {Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead", hosted.description.id)});
   }
   const FsId fs(in.header().fs_id());
   hosted.tenant_mutations.erase(fs);
-  hosted.copyset->DropTenant(fs,
-                             [call, id = hosted.description.id, reply = std::move(reply)](const Status& s) {
-                               reply(EncodeReply(call.server, call.loop.Find(id), s));
-                             });
+  hosted.copyset->DropTenant(fs, call.Finisher());
 }
 
-void SetLimits(CallContext call, HostedCopyset& hosted, const proto::SetLimitsRequest& in,
-               ReplyCallback reply) {
-  hosted.copyset->SetQuota(FsOf(hosted, in.header()), kRootInode, {in.bytes(), in.inodes()},
-                           [call, id = hosted.description.id, reply = std::move(reply)](const Status& s) {
-                             reply(EncodeReply(call.server, call.loop.Find(id), s));
-                           });
+void SetLimits(const CopysetCall& call, HostedCopyset& hosted, const proto::SetLimitsRequest& in) {
+  hosted.copyset->SetQuota(FsOf(hosted, in.header()), kRootInode, {in.bytes(), in.inodes()}, call.Finisher());
 }
 
 void RequestHeartbeat(MetaServer& server, std::string_view, ReplyCallback reply) {
   server.RequestHeartbeat();
-  reply(OkReply());
+  reply({});
 }
 
-void TakeOverStore(CallContext call, HostedCopyset& hosted, const proto::TakeOverStoreRequest& in,
-                   ReplyCallback reply) {
+void TakeOverStore(const CopysetCall& call, HostedCopyset& hosted, const proto::TakeOverStoreRequest& in) {
   const FsId fs(in.fs_id());
-  if (hosted.group->leads() && !hosted.copyset->file_systems().Contains(fs)) {
-    const Status missing(Code::kNotFound,
-                         fmt::format("copyset {} does not hold file system {}", hosted.description.id, fs));
-    return reply(EncodeFailure(missing));
-  }
-  auto done = [call, id = hosted.description.id, reply = std::move(reply)](Result<uint64_t> generation) {
-    if (!generation) return reply(EncodeReply(call.server, call.loop.Find(id), generation.error()));
+  if (hosted.group->leads() && !hosted.copyset->file_systems().Contains(fs))
+    return call.Finish(
+        {Code::kNotFound, fmt::format("copyset {} does not hold file system {}", hosted.description.id, fs)});
+  auto done = [call](Result<uint64_t> generation) {
+    if (!generation) return call.Finish(generation.error());
     proto::TakeOverStoreResponse response;
     response.set_generation(*generation);
-    reply(response.SerializeAsString());
+    call.Respond(response);
   };
   hosted.copyset->Mutate(
       fs, [observed = in.store_generation()](meta::Txn& txn) { return meta::TakeOverStore(txn, observed); },
       std::move(done));
 }
 
-void GetBacklog(CallContext, HostedCopyset& hosted, const proto::GetBacklogRequest& in, ReplyCallback reply) {
+void GetBacklog(const CopysetCall& call, HostedCopyset& hosted, const proto::GetBacklogRequest& in) {
   const meta::FsContext fs{.fs = FsId(in.fs_id())};
   const auto backlog = MeasureBacklog(meta::Reader(hosted.copyset->state_machine().view(), fs));
-  if (!backlog) return reply(EncodeFailure(backlog.error()));
+  if (!backlog) return call.Finish(backlog.error());
   proto::GetBacklogResponse response;
   response.set_leads(hosted.group->leads());
   response.set_freed_objects(backlog->freed_objects);
   response.set_unclaimed_accounts(backlog->unclaimed_accounts);
   response.set_fingerprint(backlog->fingerprint);
-  reply(response.SerializeAsString());
+  call.Respond(response);
 }
-
-template <typename Request, void (*F)(CallContext, HostedCopyset&, const Request&, ReplyCallback),
-          bool is_command = true>
-constexpr auto kOnCopyset = &Run<Request, &OnCopyset<Request, F>, is_command>;
 
 constexpr auto kMethods = std::to_array<AdminMethod>({
     {1024, "CreateCopyset", true, &Run<proto::CreateCopysetRequest, &Create>},
-    {1025, "GetCopysetStatus", false, kOnCopyset<proto::GetCopysetStatusRequest, &GetStatus, false>},
+    {1025, "GetCopysetStatus", false, &Run<proto::GetCopysetStatusRequest, &GetStatus, false>},
     {1026, "ListCopysets", false, &List},
-    {1027, "ChangePeers", true, kOnCopyset<proto::ChangePeersRequest, &ChangePeers>},
-    {1028, "TransferLeader", true, kOnCopyset<proto::TransferLeaderRequest, &Transfer>},
-    {1029, "SnapshotCopyset", true, kOnCopyset<proto::SnapshotCopysetRequest, &Checkpoint>},
+    {1027, "ChangePeers", true, &Run<proto::ChangePeersRequest, &ChangePeers>},
+    {1028, "TransferLeader", true, &Run<proto::TransferLeaderRequest, &Transfer>},
+    {1029, "SnapshotCopyset", true, &Run<proto::SnapshotCopysetRequest, &Checkpoint>},
     {1030, "DestroyCopyset", true, &Run<proto::DestroyCopysetRequest, &Destroy>},
-    {1031, "GetStateDigest", true, kOnCopyset<proto::GetStateDigestRequest, &Digest, false>},
-    {1032, "FormatCopyset", true, kOnCopyset<proto::FormatCopysetRequest, &Format>},
-    {1033, "DropFileSystem", true, kOnCopyset<proto::DropFileSystemRequest, &DropFileSystem>},
-    {1040, "SetLimits", true, kOnCopyset<proto::SetLimitsRequest, &SetLimits>},
+    {1031, "GetStateDigest", true, &Run<proto::GetStateDigestRequest, &Digest, false>},
+    {1032, "FormatCopyset", true, &Run<proto::FormatCopysetRequest, &Format>},
+    {1033, "DropFileSystem", true, &Run<proto::DropFileSystemRequest, &DropFileSystem>},
+    {1040, "SetLimits", true, &Run<proto::SetLimitsRequest, &SetLimits>},
     {1050, "RequestHeartbeat", true, &RequestHeartbeat},
-    {1060, "TakeOverStore", true, kOnCopyset<proto::TakeOverStoreRequest, &TakeOverStore>},
-    {1070, "GetBacklog", true, kOnCopyset<proto::GetBacklogRequest, &GetBacklog, false>},
-    {1080, "ScrubCopyset", true, kOnCopyset<proto::ScrubCopysetRequest, &Scrub, false>},
+    {1060, "TakeOverStore", true, &Run<proto::TakeOverStoreRequest, &TakeOverStore>},
+    {1070, "GetBacklog", true, &Run<proto::GetBacklogRequest, &GetBacklog, false>},
+    {1080, "ScrubCopyset", true, &Run<proto::ScrubCopysetRequest, &Scrub, false>},
     {1081, "ListSessions", true, &ListSessions},
-    {1082, "InspectInodes", true, kOnCopyset<proto::InspectInodesRequest, &ServeInspectInodes, false>},
-    {1083, "InspectDirectory", true,
-     kOnCopyset<proto::InspectDirectoryRequest, &ServeInspectDirectory, false>},
-    {kSyncUsageMethod, "SyncUsage", true, kOnCopyset<proto::SyncUsageRequest, &ServeSyncUsage, false>},
+    {1082, "InspectInodes", true, &Run<proto::InspectInodesRequest, &ServeInspectInodes, false>},
+    {1083, "InspectDirectory", true, &Run<proto::InspectDirectoryRequest, &ServeInspectDirectory, false>},
+    {kSyncUsageMethod, "SyncUsage", true, &Run<proto::SyncUsageRequest, &ServeSyncUsage, false>},
 });
 
 }  // namespace
@@ -529,9 +487,15 @@ std::span<const AdminMethod> AdminMethods() {
 }
 
 const AdminMethod* FindAdminMethod(uint16_t number) {
-  static_assert(std::ranges::is_sorted(kMethods, {}, &AdminMethod::number));
-  auto it = std::ranges::lower_bound(kMethods, number, {}, &AdminMethod::number);
-  return it == kMethods.end() || it->number != number ? nullptr : &*it;
+  const auto it = std::ranges::find(kMethods, number, &AdminMethod::number);
+  return it == kMethods.end() ? nullptr : &*it;
+}
+
+uint16_t MethodNumber(std::string_view name) {
+  if (const MetaMethod* method = FindMetaMethod(name)) return method->number;
+  const auto it = std::ranges::find(kMethods, name, &AdminMethod::name);
+  CURVEFS_CHECK(it != kMethods.end());
+  return it->number;
 }
 
 bool IsForAdministrators(uint16_t number) {

@@ -23,6 +23,8 @@ struct AdminMethod {
 std::span<const AdminMethod> AdminMethods();
 // Returns null if there is no such method.
 const AdminMethod* FindAdminMethod(uint16_t number);
+// Returns the id of a method of any service of the metaserver. The method must exist.
+uint16_t MethodNumber(std::string_view name);
 // Returns true if a peer with only a mount's certificate must not call the method (see net::MayServe).
 bool IsForAdministrators(uint16_t number);
 

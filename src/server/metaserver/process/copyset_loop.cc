@@ -44,15 +44,11 @@ CopysetLoop::CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft
       tick_(tick),
       peers_(parts.routes != nullptr ? std::make_unique<PeerConnections>(loop_, *parts.routes, parts.dialer)
                                      : nullptr),
-      syncer_(parts.sync->ForLoop(loop_)),
-      background_(parts.background->ForLoop(loop_)),
       engine_(std::move(engine)) {}
 
-CopysetLoop::~CopysetLoop() = default;
-
-void CopysetLoop::SetTransport(raft::Transport& transport) {
+void CopysetLoop::SetTransport(raft::NetTransport& transport) {
   transport_ = &transport;
-  host_ = std::make_unique<raft::Host>(options_, *engine_, *parts_.log, transport, *syncer_);
+  host_ = std::make_unique<raft::Host>(options_, *engine_, *parts_.log, transport, jobs_);
   loop_.AddHook(this, [this] { host_->Pump(); });
 }
 
@@ -88,7 +84,7 @@ Status CopysetLoop::Add(std::unique_ptr<HostedCopyset> hosted, bool create) {
 }
 
 // May run on any thread that has exclusive access to the replica.
-Status CopysetLoop::OpenState(HostedCopyset& hosted) const {
+Status CopysetLoop::OpenState(HostedCopyset& hosted) {
   const CopysetDescription& d = hosted.description;
   ReplicatedOptions options = parts_.copyset;
   if (peers_) {
@@ -97,7 +93,7 @@ Status CopysetLoop::OpenState(HostedCopyset& hosted) const {
   }
   ASSIGN_OR_RETURN(hosted.copyset,
                    ReplicatedCopyset::Open(*parts_.disk, parts_.dir->CopysetDir(d.id), d.initial_members,
-                                           hosted.fs, Clock::System(), *background_, std::move(options)));
+                                           hosted.fs, Clock::System(), jobs_, std::move(options)));
   return {};
 }
 
@@ -138,20 +134,14 @@ void CopysetLoop::Run() {
   loop_.Run();
 }
 
-void CopysetLoop::Stop() {
-  loop_.Stop();
-}
-
 void CopysetLoop::Tick() {
   host_->Tick();
   for (auto& [id, hosted] : copysets_) {
     hosted->copyset->Tick();
     const raft::Members& members = hosted->group->members();
     if (members == hosted->routed) continue;
-    for (const auto* list : {&members.voters, &members.learners}) {
-      for (raft::ReplicaId replica : *list) {
-        if (replica != hosted->description.self) parts_.route(id, replica);
-      }
+    for (raft::ReplicaId replica : members.All()) {
+      if (replica != hosted->description.self) transport_->SetRoute(id, replica, MetaserverOf(replica));
     }
     hosted->routed = members;
   }
@@ -176,7 +166,7 @@ void CopysetLoop::RunMaintenance() {
 
 void CopysetLoop::PurgeRetained() {
   next_purge_ = loop_.clock().Steady() + kPurgeInterval;
-  background_->Run(
+  jobs_.Run(
       [this, cutoff_s = loop_.clock().Wall().sec() - kReplicaRetention.count()] {
         if (const Status s = parts_.dir->PurgeRetained(cutoff_s); !s.ok())
           LogWarning("failed to delete expired replicas", {{"error", s}});
@@ -223,17 +213,17 @@ void CopysetLoop::Reopen(const CopysetDescription& d) {
     if (retry) loop_.After(kSpaceCheckInterval, [this, d] { Reopen(d); });
   };
   auto it = copysets_.find(d.id);
-  if (it == copysets_.end()) return background_->Run(open, add);
+  if (it == copysets_.end()) return jobs_.Run(open, add);
   host_->Close(d.id);
   work->closed = std::move(it->second);
   copysets_.erase(it);
   broken_[d.id] = {d, Code::kNoSpace};  // Until it is open again.
   // Background jobs run in order, so this empty job waits for those of the closed replica.
-  background_->Run([] {},
-                   [this, work, open, add] {
-                     work->closed.reset();
-                     background_->Run(open, add);
-                   });
+  jobs_.Run([] {},
+            [this, work, open, add] {
+              work->closed.reset();
+              jobs_.Run(open, add);
+            });
 }
 
 HostedCopyset* CopysetLoop::Find(raft::GroupId id) {
@@ -270,7 +260,7 @@ void CopysetLoop::Create(const CopysetDescription& d, std::function<void(Status)
   auto work = std::make_shared<Work>();
   work->hosted = NewHostedCopyset(d);
   work->hosted->created = true;
-  background_->Run(
+  jobs_.Run(
       [this, work] {
         const CopysetDescription& description = work->hosted->description;
         work->status = [&]() -> Status {
@@ -306,7 +296,7 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
   if (broken_.contains(id) && !creating_.contains(id)) {
     RETURN_IF_ERROR(parts_.dir->Withdraw(id));
     broken_.erase(id);
-    background_->Run(retain, [] {});
+    jobs_.Run(retain, [] {});
     return {};
   }
   if (it == copysets_.end())
@@ -323,11 +313,11 @@ Status CopysetLoop::Destroy(raft::GroupId id) {
   const auto release = [this, remains = std::make_shared<Remains>(nullptr, std::move(it->second))] {
     remains->store = remains->hosted->copyset->state_machine().ReleaseStore();
     remains->hosted.reset();
-    background_->Run([remains] { remains->store.reset(); }, [] {});
+    jobs_.Run([remains] { remains->store.reset(); }, [] {});
   };
   copysets_.erase(it);
-  parts_.forget_routes(id);
-  background_->Run(retain, [this, release] { background_->Run([] {}, release); });
+  transport_->RemoveRoutes(id);
+  jobs_.Run(retain, [this, release] { jobs_.Run([] {}, release); });
   return {};
 }
 

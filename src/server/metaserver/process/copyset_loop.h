@@ -21,6 +21,7 @@
 #include "server/metaserver/process/sync_thread.h"
 #include "server/metaserver/process/transaction_driver.h"
 #include "server/raft/host.h"
+#include "server/raft/net_transport.h"
 
 namespace curvefs::metaserver {
 
@@ -60,30 +61,26 @@ class CopysetLoop {
     ServerDir* dir = nullptr;
     raft::LogStore* log = nullptr;
     SyncThread* sync = nullptr;
-    BackgroundThread* background = nullptr;
+    Loop* background = nullptr;
     RollbackGuard* rollback_guard = nullptr;
     ReplicatedOptions copyset;
     PeerRoutes* routes = nullptr;         // Null in a cluster without an MDS.
     TransactionDriver* driver = nullptr;  // Likewise.
     net::DialerOptions dialer;            // For connections to other metaservers.
-    // `route` registers a replica with the Raft transport. `address_of` returns its HOST:PORT, or an empty
-    // string.
-    std::function<void(raft::GroupId, raft::ReplicaId)> route;
-    std::function<void(raft::GroupId)> forget_routes;
+    // Returns the HOST:PORT of a replica, or an empty string.
     std::function<std::string(raft::ReplicaId)> address_of;
   };
   CopysetLoop(size_t number, const Parts& parts, std::unique_ptr<raft::Engine> engine,
               const raft::GroupOptions& options, Duration tick);
-  ~CopysetLoop();
   // Call it before Load. `transport` must stay valid until Clear.
-  void SetTransport(raft::Transport& transport);
+  void SetTransport(raft::NetTransport& transport);
   // Closes all copysets and fails their pending requests. Call it after Run has returned.
   void Clear();
 
-  // Opens this loop's replicas from disk. Blocks. Then call Run on the same thread; it returns after Stop.
+  // Opens this loop's replicas from disk. Blocks. Then call Run on the same thread; it returns when loop()
+  // is stopped.
   Status Load(const std::vector<CopysetDescription>& descriptions);
   void Run();
-  void Stop();  // Thread-safe.
 
   net::AsioLoop& loop() { return loop_; }
   size_t number() const { return number_; }
@@ -127,7 +124,7 @@ class CopysetLoop {
   // after a failed one, so they must recover from their Raft log.
   void ReopenAfterDiskFull();
   void Reopen(const CopysetDescription& description);
-  Status OpenState(HostedCopyset& hosted) const;
+  Status OpenState(HostedCopyset& hosted);
   Status OpenOne(const CopysetDescription& description);
   void PurgeRetained();
   std::unique_ptr<HostedCopyset> NewHostedCopyset(const CopysetDescription& description);
@@ -139,10 +136,9 @@ class CopysetLoop {
   const Duration tick_;
   net::AsioLoop loop_;
   std::unique_ptr<PeerConnections> peers_;  // Null without routes.
-  std::unique_ptr<raft::LogSyncer> syncer_;
-  std::unique_ptr<Background> background_;
+  DiskJobs jobs_{loop_, *parts_.sync, *parts_.background};
   std::unique_ptr<raft::Engine> engine_;
-  const raft::Transport* transport_ = nullptr;
+  raft::NetTransport* transport_ = nullptr;
   std::map<raft::GroupId, std::unique_ptr<HostedCopyset>> copysets_;
   std::unique_ptr<raft::Host> host_;  // Destroyed first, because its groups use the copysets.
   std::set<raft::GroupId> creating_;  // Replicas that are being created or reopened.

@@ -32,16 +32,14 @@ std::string Flatten(const grpc::ByteBuffer& buffer) {
 }
 
 // Registers every method of a service descriptor and passes the messages on as bytes, because the handlers
-// decode them. `number_of` maps a method name to its id on the RPC transport.
+// decode them.
 class BytesService final : public grpc::Service {
  public:
-  BytesService(MetaServer& server, const google::protobuf::ServiceDescriptor& descriptor,
-               uint16_t (*number_of)(const std::string&)) {
+  BytesService(MetaServer& server, const google::protobuf::ServiceDescriptor& descriptor) {
     for (int i = 0; i < descriptor.method_count(); ++i) {
       const auto& method = *descriptor.method(i);
       names_.push_back("/" + descriptor.full_name() + "/" + method.name());
-      const uint16_t number = number_of(method.name());
-      CURVEFS_CHECK(number != 0);
+      const uint16_t number = MethodNumber(method.name());
       AddMethod(new grpc::internal::RpcServiceMethod(names_.back().c_str(),
                                                      grpc::internal::RpcMethod::NORMAL_RPC, nullptr));
       MarkMethodRawCallback(
@@ -73,25 +71,14 @@ class BytesService final : public grpc::Service {
   const net::CallLimits limits_;
 };
 
-uint16_t NumberOfMetaMethod(const std::string& name) {
-  const MetaMethod* method = FindMetaMethod(std::string_view(name));
-  return method == nullptr ? uint16_t{0} : method->number;
-}
-
 class GrpcServiceImpl final : public GrpcService {
  public:
   explicit GrpcServiceImpl(MetaServer& server)
-      : meta_(server, *proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService"),
-              &NumberOfMetaMethod),
-        space_(server, *proto::InitSpaceRequest::descriptor()->file()->FindServiceByName("SpaceAllocService"),
-               &NumberOfMetaMethod),
+      : meta_(server, *proto::GetInodeRequest::descriptor()->file()->FindServiceByName("MetaServerService")),
+        space_(server,
+               *proto::InitSpaceRequest::descriptor()->file()->FindServiceByName("SpaceAllocService")),
         copysets_(server,
-                  *proto::CreateCopysetRequest::descriptor()->file()->FindServiceByName("CopysetService"),
-                  [](const std::string& name) {
-                    for (const AdminMethod& method : AdminMethods())
-                      if (method.name == name) return method.number;
-                    return uint16_t{0};
-                  }) {}
+                  *proto::CreateCopysetRequest::descriptor()->file()->FindServiceByName("CopysetService")) {}
   Status Listen(const std::string& address, const net::TlsFiles& tls) {
     ASSIGN_OR_RETURN(
         port_, net::GrpcPort::Open({address, tls, kMaxMessage, kMaxMessage}, {&meta_, &space_, &copysets_}));

@@ -1,6 +1,7 @@
 #include "server/metaserver/process/heartbeats.h"
 
 #include <algorithm>
+#include <future>
 #include <utility>
 
 #include "common/base/format.h"
@@ -33,12 +34,6 @@ proto::RegisterMetaserverRequest RequestOf(const MdsOptions& options, const Regi
   return request;
 }
 
-uint16_t NumberOf(std::string_view name) {
-  for (const AdminMethod& method : AdminMethods())
-    if (method.name == name) return method.number;
-  return 0;
-}
-
 // Returns true for the errors that a retry cannot fix.
 bool IsRejection(const Status& s) {
   return s.code() == Code::kNotPermitted || s.code() == Code::kInvalid || s.code() == Code::kExists;
@@ -51,7 +46,31 @@ proto::MdsStateCopy SummaryOfCopy(const std::string& encoded) {
   return copy;
 }
 
+// Has its own link, so that a report never waits behind a heartbeat.
+struct GrpcMdsWitness final : MdsWitness {
+  Result<proto::LogPosition> Report(const proto::LogPositionReport& report) override {
+    proto::ReportLogPositionRequest request;
+    request.set_metaserver_id(registration.metaserver_id);
+    request.set_token(registration.token);
+    *request.mutable_report() = report;
+    proto::ReportLogPositionResponse response;
+    RETURN_IF_ERROR(link->ReportLogPosition(request, &response, kCallTimeout));
+    return response.recorded();
+  }
+  void Cancel() override { link->Cancel(); }
+
+  Registration registration;
+  std::unique_ptr<MdsLink> link;
+};
+
 }  // namespace
+
+Result<std::shared_ptr<MdsWitness>> MakeMdsWitness(const MdsOptions& options) {
+  auto witness = std::make_shared<GrpcMdsWitness>();
+  ASSIGN_OR_RETURN(witness->registration, Registration::LoadOrCreate(Disk::Posix(), options.dir));
+  ASSIGN_OR_RETURN(witness->link, MdsLink::Create(options.mds, options.tls));
+  return witness;
+}
 
 Result<MetaserverId> Heartbeats::Identify(const MdsOptions& options) {
   ASSIGN_OR_RETURN(Registration registration, Registration::LoadOrCreate(Disk::Posix(), options.dir));
@@ -157,24 +176,11 @@ void Heartbeats::Run() {
 
 // Calls a method of the local server, and blocks for the reply.
 std::string Heartbeats::CallServer(uint16_t method, const std::string& request) {
-  struct Waiting {
-    Mutex mu;
-    CondVar changed;
-    bool replied CURVEFS_GUARDED_BY(mu) = false;
-    std::string bytes CURVEFS_GUARDED_BY(mu);
-  };
-  auto waiting = std::make_shared<Waiting>();
-  server_.Handle(method, request, [waiting](std::string bytes) {
-    const MutexLock lock(waiting->mu);
-    waiting->replied = true;
-    waiting->bytes = std::move(bytes);
-    waiting->changed.NotifyAll();
-  });
-  const SteadyTime end = Clock::System().Steady() + kCallTimeout;
-  const MutexLock lock(waiting->mu);
-  while (!waiting->replied && Clock::System().Steady() < end)
-    (void)waiting->changed.WaitUntil(waiting->mu, end);
-  return waiting->replied ? waiting->bytes : EncodeFailure({Code::kTimedOut});
+  const auto promise = std::make_shared<std::promise<std::string>>();
+  auto reply = promise->get_future();
+  server_.Handle(method, request, [promise](std::string bytes) { promise->set_value(std::move(bytes)); });
+  return reply.wait_for(kCallTimeout) == std::future_status::ready ? reply.get()
+                                                                   : EncodeFailure(Code::kTimedOut);
 }
 
 Status Heartbeats::SendHeartbeat(Duration* interval) {
@@ -197,7 +203,7 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
   }
   proto::ListCopysetsResponse list;
   if (!list.ParseFromString(
-          CallServer(NumberOf("ListCopysets"), proto::ListCopysetsRequest().SerializeAsString())))
+          CallServer(MethodNumber("ListCopysets"), proto::ListCopysetsRequest().SerializeAsString())))
     return {Code::kIo, "cannot send a heartbeat: failed to decode the local list of copysets"};
   RETURN_IF_ERROR(StatusOf(list.header()));
   request.mutable_copyset()->Swap(list.mutable_status());
@@ -270,7 +276,7 @@ void Heartbeats::ExecuteCommand(const proto::HeartbeatCommand& command) {
                         {{"command", name}, {"copyset", copyset}});
     }
     Status s(Code::kIo, "the reply is malformed");
-    if (response.ParseFromString(CallServer(NumberOf(name), request.SerializeAsString())))
+    if (response.ParseFromString(CallServer(MethodNumber(name), request.SerializeAsString())))
       s = StatusOf(response.header());
     if (s.ok()) return LogInfo("executed an MDS command", {{"command", name}, {"copyset", copyset}});
     const bool expected =

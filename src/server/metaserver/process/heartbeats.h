@@ -69,4 +69,8 @@ class Heartbeats {
   std::thread thread_;
 };
 
+// Returns a witness that calls the leading MDS. Requires that Heartbeats::Identify has succeeded. Does not
+// contact the MDS. Errors: kInvalid for unusable TLS files, and those of reading the registration.
+Result<std::shared_ptr<MdsWitness>> MakeMdsWitness(const MdsOptions& options);
+
 }  // namespace curvefs::metaserver

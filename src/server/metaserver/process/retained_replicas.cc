@@ -6,6 +6,7 @@
 
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "server/metaserver/replica/state_files.h"
 
 namespace curvefs::metaserver {
 namespace {

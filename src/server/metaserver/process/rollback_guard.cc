@@ -32,9 +32,7 @@ SteadyTime Now() {
 // Two starts from the same copy must get different ids, even if the clock was rolled back with the copy. The
 // time makes it likely that the id also exceeds those of runs that this directory has not seen.
 uint64_t NewRunId(uint64_t above) {
-  const uint64_t microseconds = static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(
-                                                          std::chrono::system_clock::now().time_since_epoch())
-                                                          .count());
+  const auto microseconds = static_cast<uint64_t>(Clock::System().Wall().ns / 1000);
   return std::max(microseconds * 1000, above + 1) + std::random_device()() % 1'000'000;
 }
 
@@ -186,10 +184,8 @@ bool RollbackGuard::MayParticipate(const raft::Members& members) {
   const MutexLock lock(mu_);
   if (rollback_pending_ || !started_) return false;
   bool peers_confirmed = !members.voters.empty();  // a replica that is joining does not know its peers yet
-  for (const auto* list : {&members.voters, &members.learners}) {
-    for (raft::ReplicaId replica : *list)
-      peers_confirmed &= MetaserverOf(replica) == self_ || ConfirmedBy(MetaserverOf(replica));
-  }
+  for (raft::ReplicaId replica : members.All())
+    peers_confirmed &= MetaserverOf(replica) == self_ || ConfirmedBy(MetaserverOf(replica));
   if (peers_confirmed) return true;
   if (Now() - *started_ < options_.peer_wait) return false;
   if (!options_.mds || ConfirmedBy(kMds)) return true;
@@ -256,10 +252,8 @@ Status RollbackGuard::StorePeers() {
   const std::map<MetaserverId, Peer> peers = peers_;
   lock.Unlock();
   std::string text;
-  for (const auto& [id, peer] : peers) {
-    text += std::to_string(id) + " " + std::to_string(peer.position.run()) + " " +
-            std::to_string(peer.position.seq()) + "\n";
-  }
+  for (const auto& [id, peer] : peers)
+    text += fmt::format("{} {} {}\n", id, peer.position.run(), peer.position.seq());
   const Status written = disk_.WriteFileAtomically(dir_ + kPeersFile, text);
   lock.Lock();
   if (!written.ok()) {

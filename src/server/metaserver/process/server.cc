@@ -7,6 +7,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/protowire.h"
+#include "common/base/scheduler.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/meta_methods.h"
 #include "meta/proto/meta_wire.h"
@@ -140,8 +141,7 @@ Status MetaServer::Open() {
   }
   mds_epoch_ = dir_->mds_epoch();
   RETURN_IF_ERROR(dir_->CheckLogExists());
-  kv::JournalRecovery recovery;
-  ASSIGN_OR_RETURN(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, &recovery));
+  ASSIGN_OR_RETURN(log_, raft::LogStore::Open(disk, dir_->log_dir(), options_.log, nullptr));
   ASSIGN_OR_RETURN(const auto withdrawn, dir_->Withdrawn());
   for (raft::GroupId id : withdrawn) RetainReplicaOrWarn(disk, *dir_, *log_, id);
   const auto durable_seq = [this]() -> uint64_t { return log_->stats().durable; };
@@ -150,7 +150,8 @@ Status MetaServer::Open() {
   ASSIGN_OR_RETURN(rollback_guard_,
                    RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
   sync_ = std::make_unique<SyncThread>(*log_, [this] { rollback_guard_->AfterSync(); });
-  background_ = std::make_unique<BackgroundThread>(*log_);
+  background_ = std::make_unique<ThreadLoop>("background");
+  TrimPeriodically(*log_, *background_);
   return {};
 }
 
@@ -169,10 +170,6 @@ Status MetaServer::Listen() {
       .routes = routes_.get(),
       .driver = driver_.get(),
       .dialer = {.connection = {.tls = options_.tls}, .hello = {.cluster = options_.cluster}},
-      .route = [this](
-                   raft::GroupId group,
-                   raft::ReplicaId replica) { transport_->SetRoute(group, replica, MetaserverOf(replica)); },
-      .forget_routes = [this](raft::GroupId group) { transport_->RemoveRoutes(group); },
       .address_of = [this](raft::ReplicaId replica) { return AddressOf(replica); }};
   // The transport needs a loop and the loops need the transport, so they are connected afterwards.
   for (size_t i = 0; i < options_.loops; ++i)
@@ -217,22 +214,15 @@ Status MetaServer::Listen() {
   net::ListenerOptions listen{.address = options_.listen,
                               .connection = connection,
                               .hello = {.sender = dir_->id(), .cluster = options_.cluster}};
-  ASSIGN_OR_RETURN(listener_, net::Listener::Open(first, listen,
-                                                  {.admit =
-                                                       [this](const net::Hello& theirs, net::Hello* reply) {
-                                                         return theirs.role == net::Role::kSession
-                                                                    ? Status()
-                                                                    : transport_->Admit(theirs, reply);
-                                                       },
-                                                   .connected =
-                                                       [this](net::ConnectionPtr c) {
-                                                         if (c->peer_hello().role == net::Role::kSession) {
-                                                           server_->Adopt(std::move(c));
-                                                         } else {
-                                                           transport_->Adopt(std::move(c));
-                                                         }
-                                                       }},
-                                                  lanes));
+  const auto admit = [this](const net::Hello& theirs, net::Hello* reply) {
+    return theirs.role == net::Role::kSession ? Status() : transport_->Admit(theirs, reply);
+  };
+  const auto adopt = [this](net::ConnectionPtr c) {
+    if (c->peer_hello().role == net::Role::kSession) return server_->Adopt(std::move(c));
+    transport_->Adopt(std::move(c));
+  };
+  ASSIGN_OR_RETURN(listener_,
+                   net::Listener::Open(first, listen, {.admit = admit, .connected = adopt}, lanes));
   address_ = listener_->address();
   advertised_address_ = options_.advertise.host.empty() ? address_ : options_.advertise;
   if (advertised_address_.port == 0) advertised_address_.port = address_.port;
@@ -243,29 +233,22 @@ Status MetaServer::StartLoops() {
   ASSIGN_OR_RETURN(const auto copysets, dir_->Copysets());
   std::vector<std::vector<CopysetDescription>> by_loop(loops_.size());
   for (const CopysetDescription& d : copysets) by_loop[LoopNumber(d.id, loops_.size())].push_back(d);
-  {
-    const MutexLock lock(threads_mu_);
-    loading_ = running_ = loops_.size();
-  }
+  std::vector<std::future<Status>> loads;
   for (auto& loop : loops_) {
-    options_.start_thread([this, &loop = *loop, load = std::move(by_loop[loop->number()])] {
-      const Status loaded = loop.Load(load);
-      {
-        const MutexLock lock(threads_mu_);
-        --loading_;
-        if (!loaded.ok()) load_failure_ = loaded;
-        threads_changed_.NotifyAll();
-      }
-      if (loaded.ok()) loop.Run();
-      // The server may be destroyed as soon as this lock is released.
-      const MutexLock lock(threads_mu_);
-      --running_;
-      threads_changed_.NotifyAll();
+    const auto loaded = std::make_shared<std::promise<Status>>();
+    const auto ended = std::make_shared<std::promise<void>>();
+    loads.push_back(loaded->get_future());
+    threads_.push_back(ended->get_future());
+    options_.start_thread([loaded, ended, &loop = *loop, replicas = std::move(by_loop[loop->number()])] {
+      const Status s = loop.Load(replicas);
+      loaded->set_value(s);
+      if (s.ok()) loop.Run();
+      ended->set_value();  // The server may be destroyed from now on.
     });
   }
-  const MutexLock lock(threads_mu_);
-  while (loading_ > 0) threads_changed_.Wait(threads_mu_);
-  return load_failure_;
+  for (const auto& load : loads) load.wait();
+  for (auto& load : loads) RETURN_IF_ERROR(load.get());
+  return {};
 }
 
 void MetaServer::StopLoops() {
@@ -273,11 +256,8 @@ void MetaServer::StopLoops() {
   stopped_ = true;
   if (driver_) driver_->Stop();
   if (rollback_guard_) rollback_guard_->Stop();  // A quarantine in progress needs the loops.
-  for (auto& loop : loops_) loop->Stop();
-  {
-    const MutexLock lock(threads_mu_);
-    while (running_ > 0) threads_changed_.Wait(threads_mu_);
-  }
+  for (auto& loop : loops_) loop->loop().Stop();
+  for (const auto& thread : threads_) thread.wait();
   // Destroy the helper threads first, because they post to the loops, and the loops last.
   sync_.reset();
   background_.reset();
@@ -296,10 +276,7 @@ void MetaServer::HandOver() {
       if (!loop.HandOver(polls / kPollsPerAttempt)) leads = true;
     });
     if (!leads) break;
-    Mutex mu;
-    CondVar never;
-    const MutexLock lock(mu);
-    (void)never.WaitUntil(mu, Clock::System().Steady() + kHandOverPoll);
+    SleepFor(kHandOverPoll);
   }
 }
 
@@ -319,26 +296,16 @@ Status MetaServer::Quarantine(bool all) {
 }
 
 void MetaServer::OnEveryLoop(const std::function<void(CopysetLoop&)>& f) {
-  struct Count {
-    Mutex mu;
-    CondVar changed;
-    size_t left CURVEFS_GUARDED_BY(mu) = 0;
-  };
-  Count count;
-  {
-    const MutexLock lock(count.mu);
-    count.left = loops_.size();
-  }
+  std::vector<std::future<void>> calls;
   for (auto& loop : loops_) {
-    loop->loop().Post([&count, &f, &loop = *loop] {
+    const auto call = std::make_shared<std::promise<void>>();
+    calls.push_back(call->get_future());
+    loop->loop().Post([call, &f, &loop = *loop] {
       f(loop);
-      const MutexLock lock(count.mu);
-      --count.left;
-      count.changed.NotifyAll();
+      call->set_value();
     });
   }
-  const MutexLock lock(count.mu);
-  while (count.left > 0) count.changed.Wait(count.mu);
+  for (const auto& call : calls) call.wait();
 }
 
 void MetaServer::Handle(uint16_t number, std::string_view request, ReplyCallback reply,

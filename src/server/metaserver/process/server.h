@@ -11,6 +11,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <map>
 #include <memory>
 #include <optional>
@@ -149,7 +150,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<RollbackGuard> rollback_guard_;
   std::unique_ptr<SyncThread> sync_;
-  std::unique_ptr<BackgroundThread> background_;
+  std::unique_ptr<ThreadLoop> background_;
   std::vector<std::unique_ptr<CopysetLoop>> loops_;
   std::unique_ptr<raft::NetTransport> transport_;
   std::unique_ptr<net::Server> server_;
@@ -158,11 +159,8 @@ class MetaServer final : public raft::NetTransport::Receiver {
   SteadyTime started_;
   bool stopped_ = false;
 
-  // The loop threads come from start_thread and cannot be joined, so they are counted instead.
-  Mutex threads_mu_;
-  CondVar threads_changed_;
-  size_t loading_ CURVEFS_GUARDED_BY(threads_mu_) = 0, running_ CURVEFS_GUARDED_BY(threads_mu_) = 0;
-  Status load_failure_ CURVEFS_GUARDED_BY(threads_mu_);
+  // The loop threads come from start_thread and cannot be joined. These become ready when they end.
+  std::vector<std::future<void>> threads_;
 
   mutable Mutex mu_;  // Held while the MDS epoch or the peer addresses are written, which is rare.
   std::map<MetaserverId, net::Address> addresses_ CURVEFS_GUARDED_BY(mu_);

@@ -11,6 +11,7 @@
 #include "common/base/format.h"
 #include "common/base/private_path.h"
 #include "common/base/toml.h"
+#include "server/metaserver/replica/state_files.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -89,16 +90,6 @@ std::optional<int64_t> DestroyedAt(std::string_view name) {
 bool IsStorableUuid(std::string_view text) {
   return text.size() <= kMaxUuid &&
          std::ranges::none_of(text, [](unsigned char c) { return c < 0x20 || c == 0x7f; });
-}
-
-Status RemoveTree(Disk& disk, const std::string& path) {
-  // Tried first, so that a symbolic link is not followed.
-  const Status removed = disk.Remove(path);
-  if (removed.ok()) return {};
-  const auto names = disk.List(path);
-  if (!names) return removed.code() == Code::kNotFound ? Status() : names.error();
-  for (const std::string& name : *names) RETURN_IF_ERROR(RemoveTree(disk, path + "/" + name));
-  return disk.RemoveDir(path);
 }
 
 std::string FormatCopyset(const CopysetDescription& d) {
@@ -313,10 +304,6 @@ Result<std::vector<raft::GroupId>> ServerDir::Withdrawn() const {
   return found;
 }
 
-Status ServerDir::Erase(raft::GroupId id) {
-  return RemoveTree(disk_, WithdrawnDir(id));
-}
-
 std::string ServerDir::WithdrawnDir(raft::GroupId id) const {
   return CopysetDir(id) + std::string(kGone);
 }
@@ -327,7 +314,7 @@ Status ServerDir::RemoveDescription(raft::GroupId id) {
 
 Status ServerDir::Retain(raft::GroupId id, Timestamp now) {
   ASSIGN_OR_RETURN(const bool described, disk_.Exists(WithdrawnDir(id) + std::string(kCopysetFile)));
-  if (!described) return Erase(id);
+  if (!described) return RemoveTree(disk_, WithdrawnDir(id));
   for (int64_t seconds = now.sec();; ++seconds) {
     const std::string path = CopysetDir(id) + std::string(kDestroyed) + std::to_string(seconds);
     ASSIGN_OR_RETURN(const bool taken, disk_.Exists(path));

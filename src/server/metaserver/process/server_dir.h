@@ -82,12 +82,11 @@ class ServerDir {
   Result<std::vector<CopysetDescription>> Copysets() const;
   // Durably creates the directory and the description of a replica.
   Status WriteDescription(const CopysetDescription& description);
-  // Withdraw durably removes a replica from Copysets(). Once its log is removed, Erase or Retain disposes of
+  // Withdraw durably removes a replica from Copysets(). Once its log is removed, Retain disposes of
   // its files.
   Status Withdraw(raft::GroupId id);
   Result<std::vector<raft::GroupId>> Withdrawn() const;
   Result<bool> IsWithdrawn(raft::GroupId id) const;
-  Status Erase(raft::GroupId id);
   std::string WithdrawnDir(raft::GroupId id) const;
   // Removes the description of a replica whose creation failed, so that it is not retained.
   Status RemoveDescription(raft::GroupId id);
@@ -120,8 +119,6 @@ class ServerDir {
   std::unique_ptr<File> lock_;
 };
 
-// Deletes a file, or a directory with its contents. OK if `path` does not exist.
-Status RemoveTree(Disk& disk, const std::string& path);
 // Whether `text` can be stored as a UUID in a description: at most 4096 bytes without control characters.
 bool IsStorableUuid(std::string_view text);
 

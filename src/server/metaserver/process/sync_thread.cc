@@ -29,22 +29,6 @@ void ExitIfDiskIsDead(const Status& status, SteadyTime now, SteadyTime* failing_
 
 }  // namespace
 
-class SyncThread::Syncer final : public raft::LogSyncer {
- public:
-  Syncer(SyncThread& thread, Loop& loop) : thread_(thread), loop_(loop) {}
-  void Sync(std::function<void(Status)> done) override {
-    {
-      const MutexLock lock(thread_.mu_);
-      thread_.waiting_.push_back({&loop_, std::move(done)});
-    }
-    thread_.wake_.NotifyOne();
-  }
-
- private:
-  SyncThread& thread_;
-  Loop& loop_;
-};
-
 SyncThread::SyncThread(raft::LogStore& log, std::function<void()> after_sync)
     : log_(log), after_sync_(std::move(after_sync)), thread_([this] { Main(); }) {
   pthread_setname_np(thread_.native_handle(), "log-sync");
@@ -59,8 +43,12 @@ SyncThread::~SyncThread() {
   thread_.join();
 }
 
-std::unique_ptr<raft::LogSyncer> SyncThread::ForLoop(Loop& loop) {
-  return std::make_unique<Syncer>(*this, loop);
+void SyncThread::Sync(Loop& loop, std::function<void(Status)> done) {
+  {
+    const MutexLock lock(mu_);
+    waiting_.push_back({&loop, std::move(done)});
+  }
+  wake_.NotifyOne();
 }
 
 void SyncThread::Main() {
@@ -84,60 +72,18 @@ void SyncThread::Main() {
   }
 }
 
-class BackgroundThread::Poster final : public Background {
- public:
-  Poster(BackgroundThread& thread, Loop& loop) : thread_(thread), loop_(loop) {}
-  void Run(std::function<void()> work, std::function<void()> then) override {
-    {
-      const MutexLock lock(thread_.mu_);
-      thread_.jobs_.push_back({std::move(work), &loop_, std::move(then)});
-    }
-    thread_.wake_.NotifyOne();
-  }
-
- private:
-  BackgroundThread& thread_;
-  Loop& loop_;
-};
-
-BackgroundThread::BackgroundThread(raft::LogStore& log) : log_(log), thread_([this] { Main(); }) {
-  pthread_setname_np(thread_.native_handle(), "background");
+void DiskJobs::Run(std::function<void()> work, std::function<void()> then) {
+  background_.Post([&loop = loop_, work = std::move(work), then = std::move(then)]() mutable {
+    work();
+    loop.Post(std::move(then));
+  });
 }
 
-BackgroundThread::~BackgroundThread() {
-  {
-    const MutexLock lock(mu_);
-    stop_ = true;
-  }
-  wake_.NotifyOne();
-  thread_.join();
-}
-
-std::unique_ptr<Background> BackgroundThread::ForLoop(Loop& loop) {
-  return std::make_unique<Poster>(*this, loop);
-}
-
-void BackgroundThread::Main() {
-  SteadyTime trimmed = Clock::System().Steady();
-  RelockableMutexLock lock(mu_);
-  while (true) {
-    bool due = false;
-    while (!stop_ && jobs_.empty() && !due) due = !wake_.WaitUntil(mu_, trimmed + kTrimInterval);
-    if (stop_) return;
-    if (!jobs_.empty()) {
-      Job job = std::move(jobs_.front());
-      jobs_.pop_front();
-      lock.Unlock();
-      job.work();
-      job.loop->Post(std::move(job.then));
-      lock.Lock();
-    }
-    if (Clock::System().Steady() < trimmed + kTrimInterval) continue;
-    lock.Unlock();
-    if (Status s = log_.Trim(); !s.ok()) LogWarning("failed to trim the Raft log", {{"error", s}});
-    trimmed = Clock::System().Steady();
-    lock.Lock();
-  }
+void TrimPeriodically(raft::LogStore& log, Loop& background) {
+  background.After(kTrimInterval, [&log, &background] {
+    if (Status s = log.Trim(); !s.ok()) LogWarning("failed to trim the Raft log", {{"error", s}});
+    TrimPeriodically(log, background);
+  });
 }
 
 }  // namespace curvefs::metaserver

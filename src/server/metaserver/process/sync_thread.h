@@ -1,7 +1,7 @@
-// The two helper threads that do blocking disk I/O for all event loops of a metaserver.
+// The event loops of a metaserver leave blocking disk I/O to two threads: a SyncThread, and a background loop
+// for jobs such as Raft checkpoints.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <memory>
 #include <thread>
@@ -24,8 +24,8 @@ class SyncThread {
   SyncThread(raft::LogStore& log, std::function<void()> after_sync);
   ~SyncThread();  // Drops pending requests. The loops must have stopped.
 
-  // Returns a syncer whose callbacks run on `loop`, which must outlive this thread.
-  std::unique_ptr<raft::LogSyncer> ForLoop(Loop& loop);
+  // Runs `done` on `loop`, which must outlive this thread.
+  void Sync(Loop& loop, std::function<void(Status)> done);
   const TimeHistogram& times() const { return times_; }
 
  private:
@@ -33,7 +33,6 @@ class SyncThread {
     Loop* loop;
     std::function<void(Status)> done;
   };
-  class Syncer;
   void Main();
 
   raft::LogStore& log_;
@@ -46,30 +45,22 @@ class SyncThread {
   std::thread thread_;
 };
 
-// Runs jobs such as Raft checkpoints and replica creation in FIFO order, and periodically trims the Raft log.
-class BackgroundThread {
+// Passes the disk I/O of one event loop to those threads, and runs the callbacks on that loop.
+class DiskJobs final : public raft::LogSyncer, public Background {
  public:
-  explicit BackgroundThread(raft::LogStore& log);
-  ~BackgroundThread();
+  DiskJobs(Loop& loop, SyncThread& sync, Loop& background)
+      : loop_(loop), sync_(sync), background_(background) {}
 
-  // Returns a Background whose completion callbacks run on `loop`, which must outlive this thread.
-  std::unique_ptr<Background> ForLoop(Loop& loop);
+  void Sync(std::function<void(Status)> done) override { sync_.Sync(loop_, std::move(done)); }
+  void Run(std::function<void()> work, std::function<void()> then) override;  // Jobs run in FIFO order.
 
  private:
-  struct Job {
-    std::function<void()> work;
-    Loop* loop;
-    std::function<void()> then;
-  };
-  class Poster;
-  void Main();
-
-  raft::LogStore& log_;
-  Mutex mu_;
-  CondVar wake_;
-  std::deque<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;
+  Loop& loop_;
+  SyncThread& sync_;
+  Loop& background_;
 };
+
+// Trims the log every few seconds until `background` stops.
+void TrimPeriodically(raft::LogStore& log, Loop& background);
 
 }  // namespace curvefs::metaserver

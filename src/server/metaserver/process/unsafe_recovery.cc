@@ -71,8 +71,7 @@ Result<UnsafeRecoveryReport> RecoverCopyset(Disk& disk, const std::string& dir, 
     return Fail(Code::kInvalid, fmt::format("{} has replica {} of copyset {}, not replica {}", dir,
                                             found->self, group, survivor));
   }
-  kv::JournalRecovery recovery;
-  ASSIGN_OR_RETURN(auto log, raft::LogStore::Open(disk, server->log_dir(), {}, &recovery));
+  ASSIGN_OR_RETURN(auto log, raft::LogStore::Open(disk, server->log_dir(), {}, nullptr));
   return ForceSingleReplica(disk, *log, server->CopysetDir(group), group, survivor, server->engine());
 }
 

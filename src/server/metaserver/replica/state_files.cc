@@ -155,14 +155,6 @@ class MemoryFiles final : public StateFiles {
 
 constexpr std::string_view kDbPrefix = "db-", kCheckpointPrefix = "copy-";
 
-// Removes a directory that contains only files.
-Status RemoveTree(Disk& disk, const std::string& dir) {
-  auto names = disk.List(dir);
-  if (!names) return names.error().code() == Code::kNotFound ? Status() : names.error();
-  for (const std::string& name : *names) RETURN_IF_ERROR(disk.Remove(dir + "/" + name));
-  return disk.RemoveDir(dir);
-}
-
 void RemoveTreeOrWarn(Disk& disk, const std::string& dir) {
   if (Status s = RemoveTree(disk, dir); !s.ok())
     LogWarning("failed to remove an obsolete state directory; the next start will retry",
@@ -343,6 +335,16 @@ std::unique_ptr<StateFiles> MakeStateFiles(MetaEngine engine, Disk& disk, const 
                                            const kv::RocksOptions& rocks) {
   if (engine == MetaEngine::kRocksdb) return std::make_unique<RocksFiles>(disk, dir, rocks);
   return std::make_unique<MemoryFiles>(disk, dir);
+}
+
+Status RemoveTree(Disk& disk, const std::string& path) {
+  // Tried first, so that a symbolic link is not followed.
+  const Status removed = disk.Remove(path);
+  if (removed.ok()) return {};
+  const auto names = disk.List(path);
+  if (!names) return removed.code() == Code::kNotFound ? Status() : names.error();
+  for (const std::string& name : *names) RETURN_IF_ERROR(RemoveTree(disk, path + "/" + name));
+  return disk.RemoveDir(path);
 }
 
 }  // namespace curvefs::metaserver

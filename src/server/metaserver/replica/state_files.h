@@ -57,4 +57,7 @@ class StateFiles {
 std::unique_ptr<StateFiles> MakeStateFiles(MetaEngine engine, Disk& disk, const std::string& dir,
                                            const kv::RocksOptions& rocks);
 
+// Deletes a file, or a directory with its contents. OK if `path` does not exist.
+Status RemoveTree(Disk& disk, const std::string& path);
+
 }  // namespace curvefs::metaserver

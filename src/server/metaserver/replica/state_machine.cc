@@ -158,34 +158,21 @@ Result<std::unique_ptr<raft::CheckpointSink>> CopysetStateMachine::ReceiveCheckp
 void CopysetStateMachine::Restore(std::unique_ptr<raft::CheckpointSink> sink,
                                   const raft::CheckpointMeta& meta, Done done) {
   ++background_jobs_;
-  struct Work {
-    Status status;
-    std::unique_ptr<raft::CheckpointSink> sink;
-    std::unique_ptr<kv::KVStore> store;
+  const auto installed = std::make_shared<Result<std::unique_ptr<kv::KVStore>>>();
+  const auto install = [this, installed, meta, received = std::shared_ptr(std::move(sink))] {
+    *installed = files_->Install(*received, meta);
   };
-  auto work = std::make_shared<Work>();
-  work->sink = std::move(sink);
-  background_.Run(
-      [this, work, meta] {
-        auto installed = files_->Install(*work->sink, meta);
-        if (installed) {
-          work->store = *std::move(installed);
-        } else {
-          work->status = installed.error();
-        }
-      },
-      [this, work, meta, done = std::move(done)] {
-        --background_jobs_;
-        if (work->status.ok()) {
-          std::swap(store_, work->store);
-          versions_.Reset();
-          checkpoint_ = position_ = meta;
-          ++background_jobs_;
-          background_.Run([this, work] { files_->Discard(std::move(work->store)); },
-                          [this] { --background_jobs_; });
-        }
-        done(work->status);
-      });
+  background_.Run(install, [this, installed, meta, done = std::move(done)] {
+    --background_jobs_;
+    if (!*installed) return done(installed->error());
+    std::swap(store_, **installed);
+    versions_.Reset();
+    checkpoint_ = position_ = meta;
+    ++background_jobs_;
+    background_.Run([this, installed] { files_->Discard(std::move(**installed)); },
+                    [this] { --background_jobs_; });
+    done({});
+  });
 }
 
 }  // namespace curvefs::metaserver
