@@ -1,5 +1,4 @@
 """A cluster that uses TLS: certificates, and the tokens that restrict access to a file system."""
-import errno
 import http.client
 import os
 import ssl
@@ -9,7 +8,7 @@ import pytest
 from harness import system
 from harness.cluster import Cluster
 from harness.forged_requests import ACCESS_DENIED, NOT_PERMITTED, OK, send_to_all, send_to_leader
-from harness.util import (OPERATION_FAILED, USAGE_ERROR, fsync, mode_of, opened, raises_errno, read_log,
+from harness.util import (OPERATION_FAILED, USAGE_ERROR, fsync, mode_of, opened, read_log,
                           require_programs, retry, wait_until)
 
 WITHOUT_TLS = {"CURVEFS_TLS_CA": None, "CURVEFS_TLS_CERT": None, "CURVEFS_TLS_KEY": None}
