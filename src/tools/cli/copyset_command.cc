@@ -14,7 +14,7 @@ using client::AdminCall;
 
 struct CopysetArgs : MdsArgs {
   std::string server = "127.0.0.1:8200";
-  uint64_t copyset = 0, replica = 0, mds_epoch = 0;
+  uint64_t copyset = 0, replica = 0;
   uint32_t fs_id = 0;
   std::string uuid, change, address, dir;
   bool force = false, accept_data_loss = false;
@@ -27,7 +27,6 @@ struct CopysetArgs : MdsArgs {
   Request NewRequest() const {
     Request request;
     request.mutable_header()->set_copyset_id(copyset);
-    request.mutable_header()->set_mds_epoch(mds_epoch);
     return request;
   }
 };
@@ -243,8 +242,6 @@ const config::Argument& AddMetaserverOptions(Command& command, CopysetArgs* args
           .OrEnvironment("CURVEFS_SERVER");
   AddClusterNameOption(command, &args->cluster.name);
   command.AddOption("--timeout", "TIME", &args->cluster.timeout, "How long to wait for a reply.");
-  command.AddOption("--mds-epoch", "N", &args->mds_epoch,
-                    "Send the request as the MDS leader of this epoch would. For testing.");
   AddTlsOptions(command, &args->cluster.tls);
   return server;
 }
