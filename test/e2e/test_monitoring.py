@@ -245,7 +245,8 @@ def test_json_has_one_format_for_times_durations_and_sizes(box, cluster, mount):
             ("topology", "list"), ("topology", "list", "metaserver"), ("copyset", "list"), ("fs", "list"),
             ("fs", "info", fs.name), ("partition", "list", fs.name), ("ls", f"curvefs://{fs.name}/"),
             ("info", mount, shared / "file"), ("quota", "get", shared), ("compact", shared), ("locks", shared / "file"),
-            ("stats", shared, *once), ("profile", shared, *once), ("trash", "list", shared), ("trash", "restore", shared),
+            ("stats", shared, *once), ("profile", shared, *once), ("trash", "list", shared),
+            ("trash", "restore", shared, "--all"),
             ("snapshot", "create", shared, "s"), ("snapshot", "list", shared), ("backup", "create", shared),
             ("backup", "list", shared), ("backup", "schedule", shared), ("fsck", fs.name)]:
         assert_json_conventions(fs.json(*command, code=(0, 1)), "", seen)

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <set>
 #include <sstream>
 
 #include "common/config/command_line.h"
@@ -75,6 +76,15 @@ TEST_F(HelpTest, EveryArgumentIsDescribedAndEveryCommandIsRunnable) {
     for (const config::Argument& argument : command.arguments())
       EXPECT_TRUE(argument.help.ends_with('.')) << argument.names;
     EXPECT_EQ(command.commands().empty(), command.action() || command.forwarder());
+  });
+}
+
+TEST_F(HelpTest, EveryCommandThatPrintsDataHasJson) {
+  const std::set<std::string> others = {"mount", "umount",   "cp",         "cat",    "rm",
+                                        "dump",  "maintain", "completion", "manual", "copyset restore"};
+  ForEachCommand([&](Command& command) {
+    if (!command.action() || command.forwarder() || others.contains(command.path())) return;
+    EXPECT_EQ(std::ranges::count(command.arguments(), "--json", &config::Argument::names), 1);
   });
 }
 

@@ -141,7 +141,8 @@ Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
       args.json, FieldsToJson(schedule),
       fmt::format("snapshots: {} hourly, {} daily, {} weekly\nbackups: {}, retaining {}\n",
                   NumberIn(schedule, "hourly"), NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"),
-                  interval == 0 ? "on request" : "every " + FormatDuration(std::chrono::seconds(interval)),
+                  interval == 0 ? "on request"
+                                : "every " + config::FormatExactDuration(std::chrono::seconds(interval)),
                   NumberIn(schedule, "backups")));
   return {};
 }

@@ -417,7 +417,7 @@ function renderEvents() {
   const filter = byId('event-filter').value.toLowerCase();
   const events = state.events.filter(e => `${e.kind} ${e.text} ${e.actor}`.toLowerCase().includes(filter)).reverse();
   show('event-list', events.length === 0 ? empty('No event matches.') : table([
-    ['Time', e => new Date(e.time).toLocaleString('sv-SE'), 'tight'],
+    ['Time', e => `${e.time.slice(0, 19)}Z`, 'tight'],
     ['Kind', e => pill(e.warning ? 'warning' : 'unknown', e.kind)],
     ['Event', e => e.text], ['Requested by', e => el('span.muted', e.actor)],
   ], events));
