@@ -9,6 +9,7 @@
 #include "common/base/disk.h"
 #include "common/base/log.h"
 #include "common/config/server_commands.h"
+#include "common/config/values.h"
 #include "common/net/hello.h"
 #include "server/mds/process/server.h"
 
@@ -69,7 +70,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
   options.mds.election.get_timeout = config.get_timeout;
   options.settings = {{"version", CURVEFS_VERSION},
                       {"--cluster", config.cluster},
-                      {"--offline-after", FormatDuration(config.offline_after)},
+                      {"--offline-after", config::FormatExactDuration(config.offline_after)},
                       {"--require-tokens", config.require_tokens ? "true" : "false"},
                       {"--master-key-file",
                        options.mds.master_key ? "key " + options.mds.master_key->Fingerprint() : "none"}};

@@ -15,6 +15,7 @@
 #include "common/base/log.h"
 #include "common/config/exit_code.h"
 #include "common/config/server_commands.h"
+#include "common/config/values.h"
 #include "common/net/http/http_service.h"
 #include "server/metaserver/process/grpc_service.h"
 #include "server/metaserver/process/heartbeats.h"
@@ -50,8 +51,8 @@ proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
   auto& settings = *report.mutable_settings();
   settings["version"] = CURVEFS_VERSION;
   settings["--meta-engine"] = config.meta_engine;
-  settings["--heartbeat"] = FormatDuration(config.heartbeat);
-  settings["--session-timeout"] = FormatDuration(config.session_timeout);
+  settings["--heartbeat"] = config::FormatExactDuration(config.heartbeat);
+  settings["--session-timeout"] = config::FormatExactDuration(config.session_timeout);
   settings["--read-lease"] = config.read_lease ? "true" : "false";
   return report;
 }

@@ -10,6 +10,7 @@
 #include "client/host/token_file.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/config/values.h"
 #include "common/net/recovery_key.h"
 #include "meta/proto/heartbeat.pb.h"
 #include "meta/proto/shared_numbers.h"
@@ -87,7 +88,8 @@ Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
   args.Report({{"source", args.dir}, {"writable", true}}, "created the file system in " + args.dir);
   if (const uint64_t trash = original.image.trash_s(); trash > 0)
     args.Report({{"trash_seconds", trash}},
-                fmt::format("the original had a trash; mount it with --trash {}s", trash));
+                fmt::format("the original had a trash; mount it with --trash {}",
+                            config::FormatExactDuration(std::chrono::seconds(trash))));
   if (shared_store) ReportOwnership(args, args.dir);
   if (!shared_store && args.store.data && !args.json)
     Print("it has its own copy of the objects, and is independent of the original\n");
