@@ -1,6 +1,7 @@
 #include "server/metaserver/handlers/handlers.h"
 
 #include <algorithm>
+#include <map>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -39,16 +40,10 @@ void ListTrash(const MetaTarget& target, std::shared_ptr<proto::ListTrashRequest
   delegations.Recall(holders, 0, std::move(list));
 }
 
-constexpr uint16_t kFirstMethodNumber = std::to_underlying(MetaCall::kGetDentry);
-
 // Returns the table, sorted by number. A hand-written row overrides a generated one.
 std::vector<MetaMethod> BuildMethodTable() {
-  std::vector<MetaMethod> table;
-  const auto add = [&table](const MetaMethod& method) {
-    const size_t index = method.number - kFirstMethodNumber;
-    table.resize(std::max(table.size(), index + 1));
-    table[index] = method;
-  };
+  std::map<uint16_t, MetaMethod> rows;
+  const auto add = [&rows](const MetaMethod& method) { rows[method.number] = method; };
   meta::ForEachOpType([&add]<typename Op>() {
     if constexpr (proto::HasRpc<Op>) add(Method(proto::OpRpc<Op>::kCall, &ServeOp<Op>));
   });
@@ -59,7 +54,8 @@ std::vector<MetaMethod> BuildMethodTable() {
     std::ranges::for_each(methods, add);
   add(CustomMethod(MetaCall::kListTrash, &ListTrash, /*mutates=*/false));
   add(Method(MetaCall::kPeekInode, &ServeOp<meta::PeekInodeOp>, kTrashRequest));
-  std::erase_if(table, [](const MetaMethod& method) { return method.run == nullptr; });  // Reserved numbers.
+  std::vector<MetaMethod> table;
+  for (const auto& [number, method] : rows) table.push_back(method);
   return table;
 }
 
@@ -106,8 +102,7 @@ Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& h
 
 Status TouchSession(const MetaTarget& target, const proto::RequestHeader& header) {
   if (target.copyset->sessions().KeepAlive(header.session_id(), header.acknowledged())) return {};
-  return {Code::kFenced,
-          fmt::format("session {} does not exist or has expired; open a new session", header.session_id())};
+  return SessionEndedError(header.session_id());
 }
 
 Status TooManyItems(std::string_view items, size_t limit) {

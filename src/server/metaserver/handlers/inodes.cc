@@ -61,8 +61,6 @@ Status GetInodes(const MetaTarget&, const Reader& reader, const proto::GetInodes
   return {};
 }
 
-namespace {
-
 Status EvaluateCreateInode(const MetaTarget&, Txn& txn, const proto::CreateInodeRequest& in,
                            proto::CreateInodeResponse* out) {
   if (in.reserve()) {
@@ -86,8 +84,6 @@ Status EvaluateCreateInode(const MetaTarget&, Txn& txn, const proto::CreateInode
   ToWire(txn.fs().fs, inode, out->mutable_inode());
   return {};
 }
-
-}  // namespace
 
 void CreateInode(const MetaTarget& target, std::shared_ptr<proto::CreateInodeRequest> request,
                  ReplyCallback reply) {

@@ -5,13 +5,6 @@
 namespace curvefs::metaserver::calls {
 namespace {
 
-void EncodeUsage(const QuotaUsage& limit, proto::DirLimit* out) {
-  out->set_inode_id(limit.dir.value);
-  out->set_bytes(limit.quota.bytes);
-  out->set_inodes(limit.quota.inodes);
-  UsageToWire(limit.total(), out->mutable_used());
-}
-
 Result<const UsageTree*> CompleteUsage(const MetaTarget& target, FsId fs) {
   ASSIGN_OR_RETURN(const UsageTree* usage, target.copyset->file_systems().GetUsage(fs));
   RETURN_IF_ERROR(target.copyset->exchange().CheckUsageComplete(fs));
@@ -41,7 +34,7 @@ Status GetDirUsage(const MetaTarget& target, const meta::Reader& reader, const p
   ASSIGN_OR_RETURN(const UsageTree* usage, CompleteUsage(target, reader.fs().fs));
   if (inode.is_dir()) UsageToWire(usage->Below(inode.id), out->mutable_usage());
   for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent)) {
-    if (!limit.proxy) EncodeUsage(limit, out->add_limit());
+    if (!limit.proxy) QuotaToWire(limit, out->add_limit());
   }
   const bool quotas_known = target.copyset->exchange().MayDelegate(reader.fs().fs, inode);
   out->set_headroom_bytes(quotas_known ? usage->HeadroomBytes(usage->ChargeOf(inode)) : 0);
@@ -59,7 +52,7 @@ Status ListQuotas(const MetaTarget& target, const meta::Reader& reader, const pr
     const Status inside = target.subdir ? tree.CheckDirectory(limit.dir) : Status();
     if (inside.code() == Code::kUnavailable) return inside;
     if (!inside.ok()) continue;
-    EncodeUsage(limit, out->add_limit());
+    QuotaToWire(limit, out->add_limit());
     if (static_cast<size_t>(out->limit_size()) == kMaxListed) break;
   }
   return {};

@@ -91,13 +91,7 @@ void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out) {
   std::erase_if(quotas, [](const QuotaUsage& q) { return q.dir == kRootInode; });
   std::ranges::stable_sort(quotas, std::greater(), UsedFraction);
   quotas.resize(std::min(quotas.size(), kMaxQuotasReported));
-  for (const QuotaUsage& q : quotas) {
-    proto::DirLimit* limit = out->add_quota();
-    limit->set_inode_id(q.dir.value);
-    limit->set_bytes(q.quota.bytes);
-    limit->set_inodes(q.quota.inodes);
-    UsageToWire(q.total(), limit->mutable_used());
-  }
+  for (const QuotaUsage& q : quotas) QuotaToWire(q, out->add_quota());
 }
 
 void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {

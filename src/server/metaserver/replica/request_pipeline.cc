@@ -20,19 +20,14 @@ RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation,
   const uint64_t session = evaluation.request_.session;
   const meta::Txn* may_wait = evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn;
   if (exchange_.MustWait(may_wait) || (may_wait != nullptr && trash_.MustWait(*may_wait))) {
-    return [this, wait = RecallWait::Current()](std::function<void(Status)> then) {
-      exchange_.Wait([wait, then = std::move(then)](Status s) {
-        const RecallWait::Scope scope(wait);
-        then(std::move(s));
-      });
-    };
+    return InRequest(std::bind_front(&UsageExchange::Wait, &exchange_), /*timed=*/false);
   }
   // A batch that cannot be built is rejected by Commit.
   const kv::WriteBatch batch = txn != nullptr ? txn->ToBatch().value_or(kv::WriteBatch()) : kv::WriteBatch();
   if (!batch.empty())
     evaluation.delegations_.CheckWrites(*txn, batch, file_systems_.FindTracker(txn->fs().fs));
   if (const DelegationConflict& conflict = evaluation.delegations_.conflict(); !conflict.empty()) {
-    return Timed([this, conflict, session](std::function<void(Status)> then) {
+    return InRequest([this, conflict, session](std::function<void(Status)> then) {
       delegations_.Recall(conflict, session, std::move(then));
     });
   }
@@ -40,15 +35,16 @@ RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation,
   const uint64_t recall =
       read_leases_.RecallConflicts(session, read_leases_.WriteSetOf(batch, evaluation.request_.mode));
   if (recall == 0) return nullptr;
-  return Timed([this, recall](std::function<void(Status)> then) {
+  return InRequest([this, recall](std::function<void(Status)> then) {
     read_leases_.OnRecallDone(recall, [then = std::move(then)] { then(Status()); });
   });
 }
 
-RequestPipeline::Recall RequestPipeline::Timed(Recall recall) {
-  return [this, recall = std::move(recall), wait = RecallWait::Current()](std::function<void(Status)> then) {
-    recall([this, wait, began = clock_.Steady(), then = std::move(then)](Status s) {
-      wait->total += clock_.Steady() - began;
+RequestPipeline::Recall RequestPipeline::InRequest(Recall recall, bool timed) {
+  return [this, timed, recall = std::move(recall),
+          wait = RecallWait::Current()](std::function<void(Status)> then) {
+    recall([this, timed, wait, began = clock_.Steady(), then = std::move(then)](Status s) {
+      if (timed) wait->total += clock_.Steady() - began;
       const RecallWait::Scope scope(wait);
       then(std::move(s));
     });

@@ -169,8 +169,8 @@ class RequestPipeline {
   }
 
  private:
-  // Returns a function that also adds the time of the recall to the current RecallWait.
-  Recall Timed(Recall recall);
+  // Returns a function that resumes with the current RecallWait, and adds the time to it if `timed`.
+  Recall InRequest(Recall recall, bool timed = true);
 
   // These helpers treat Status and Result<T> alike. ErrorOf returns null on success.
   static const Status* ErrorOf(const Status& s) { return s.ok() ? nullptr : &s; }

@@ -162,27 +162,22 @@ void RemoveTreeOrWarn(Disk& disk, const std::string& dir) {
 }
 
 // Owns a checkpoint directory, which is shared by its readers and deleted with the last of them.
-class CheckpointDir {
- public:
-  CheckpointDir(Disk& disk, std::string dir, raft::CheckpointMeta meta)
-      : disk_(disk), dir_(std::move(dir)), meta_(std::move(meta)) {}
-  ~CheckpointDir() { RemoveTreeOrWarn(disk_, dir_); }
+struct CheckpointDir {
+  CheckpointDir(Disk& d, std::string p, raft::CheckpointMeta m)
+      : disk(d), path(std::move(p)), meta(std::move(m)) {}
   CheckpointDir(const CheckpointDir&) = delete;
-  CheckpointDir& operator=(const CheckpointDir&) = delete;
-  const std::string& dir() const { return dir_; }
-  const raft::CheckpointMeta& meta() const { return meta_; }
+  ~CheckpointDir() { RemoveTreeOrWarn(disk, path); }
 
- private:
-  Disk& disk_;
-  const std::string dir_;
-  const raft::CheckpointMeta meta_;
+  Disk& disk;
+  const std::string path;
+  const raft::CheckpointMeta meta;
 };
 
 class CheckpointDirReader final : public raft::CheckpointReader {
  public:
   CheckpointDirReader(std::shared_ptr<CheckpointDir> copy, std::unique_ptr<kv::ArchiveReader> archive)
       : copy_(std::move(copy)), archive_(std::move(archive)) {}
-  const raft::CheckpointMeta& meta() const override { return copy_->meta(); }
+  const raft::CheckpointMeta& meta() const override { return copy_->meta; }
   Result<std::string> Read(uint64_t offset, size_t n) override { return archive_->Read(offset, n); }
 
  private:
@@ -237,9 +232,9 @@ class RocksFiles final : public StateFiles {
   Result<std::unique_ptr<raft::CheckpointReader>> OpenCheckpoint(const raft::CheckpointMeta& saved) override {
     // Share a checkpoint that is being sent already, unless the log has been trimmed past it.
     std::shared_ptr<CheckpointDir> copy = ready_ ? std::exchange(ready_, nullptr) : in_use_.lock();
-    if (!copy || copy->meta().index < saved.index)
+    if (!copy || copy->meta.index < saved.index)
       return Fail(Code::kBusy, "a checkpoint of the state is being created; retry later");
-    ASSIGN_OR_RETURN(auto archive, kv::ArchiveReader::Open(disk_, copy->dir()));
+    ASSIGN_OR_RETURN(auto archive, kv::ArchiveReader::Open(disk_, copy->path));
     in_use_ = copy;
     return std::make_unique<CheckpointDirReader>(std::move(copy), std::move(archive));
   }

@@ -62,6 +62,12 @@ inline void UsageToWire(const Usage& usage, proto::DirUsage* out) {
   out->set_bytes(usage.bytes);
 }
 
+inline void QuotaToWire(const QuotaUsage& limit, proto::DirLimit* out) {
+  out->set_inode_id(limit.dir.value);
+  out->set_bytes(limit.quota.bytes);
+  out->set_inodes(limit.quota.inodes);
+  UsageToWire(limit.total(), out->mutable_used());
+}
 inline meta::Allowance AmountOf(const meta::Quota& quota) {
   return {quota.bytes, quota.inodes};
 }
