@@ -27,23 +27,24 @@ Status ElectionOptions::Check() const {
 
 ElectionRules::ElectionRules(ElectionOptions options) : options_(std::move(options)) {}
 
-void ElectionRules::Emit(Effect effect, Effects* effects) {
+ElectionRules::Effect ElectionRules::InRound(Effect effect) const {
   effect.round = round_;
-  effects->push_back(std::move(effect));
+  return effect;
 }
 
 ElectionRules::Effects ElectionRules::Start(SteadyTime now) {
-  Effects effects;
-  if (phase_ != Phase::kIdle) return effects;
+  if (phase_ != Phase::kIdle) return {};
   phase_ = Phase::kRoundPause;
   begin_round_ = now;
   return Tick(now);
 }
 
 // Leadership ends immediately, even if etcd still has the key. Revoking the lease then admits the successor.
-void ElectionRules::EndRound(SteadyTime now, const std::string& reason, Effects* effects) {
-  if (leads()) Emit({.kind = Kind::kStop, .reason = reason}, effects);
-  if (lease_) Emit({.kind = Kind::kRevoke, .lease = lease_, .timeout = options_.lease_time}, effects);
+ElectionRules::Effects ElectionRules::EndRound(SteadyTime now, const std::string& reason) {
+  Effects effects;
+  if (leads()) effects.push_back(InRound({.kind = Kind::kStop, .reason = reason}));
+  if (lease_)
+    effects.push_back(InRound({.kind = Kind::kRevoke, .lease = lease_, .timeout = options_.lease_time}));
   ++round_;
   phase_ = Phase::kRoundPause;
   begin_round_ = now + kRoundPause;
@@ -51,53 +52,42 @@ void ElectionRules::EndRound(SteadyTime now, const std::string& reason, Effects*
   key_.clear();
   created_ = 0;
   keeping_alive_ = getting_ = false;
+  return effects;
 }
 
 ElectionRules::Effects ElectionRules::OnLeaseGranted(SteadyTime now, uint64_t round,
                                                      const Result<LeaseId>& lease) {
-  Effects effects;
   if (IsStale(round) || phase_ != Phase::kGrant) {
     // The round has ended. Revoke the lease instead of waiting for it to expire.
-    if (lease) effects.push_back({.kind = Kind::kRevoke, .lease = *lease, .timeout = options_.lease_time});
-    return effects;
+    if (lease) return {Effect{.kind = Kind::kRevoke, .lease = *lease, .timeout = options_.lease_time}};
+    return {};
   }
-  if (!lease) {
-    EndRound(now, lease.error().ToString(), &effects);
-    return effects;
-  }
+  if (!lease) return EndRound(now, lease.error().ToString());
   lease_ = *lease;
   key_ = fmt::format("{}{:x}", options_.prefix, static_cast<uint64_t>(lease_.value));
   phase_ = Phase::kPutKey;
   // Count the lease from before the request was sent, so that it ends here before it ends in etcd.
   lease_until_ = begin_round_ + options_.lease_time;
   keep_alive_at_ = begin_round_ + options_.lease_time / 3;
-  Emit({.kind = Kind::kPutKey, .lease = lease_, .timeout = options_.lease_time}, &effects);
-  return effects;
+  return {InRound({.kind = Kind::kPutKey, .lease = lease_, .timeout = options_.lease_time})};
 }
 
 ElectionRules::Effects ElectionRules::OnKeyCreated(SteadyTime now, uint64_t round,
                                                    const Result<Revision>& created) {
-  Effects effects;
-  if (IsStale(round) || phase_ != Phase::kPutKey) return effects;
+  if (IsStale(round) || phase_ != Phase::kPutKey) return {};
   if (!created) {
     // The outcome may be unknown, but the key cannot exist once its lease has been revoked.
-    EndRound(now, created.error().ToString(), &effects);
-    return effects;
+    return EndRound(now, created.error().ToString());
   }
   created_ = *created;
   phase_ = Phase::kListCandidates;
-  Emit({.kind = Kind::kList, .timeout = options_.get_timeout}, &effects);
-  return effects;
+  return {InRound({.kind = Kind::kList, .timeout = options_.get_timeout})};
 }
 
 ElectionRules::Effects ElectionRules::OnCandidatesListed(SteadyTime now, uint64_t round,
                                                          const Result<Listing>& listing) {
-  Effects effects;
-  if (IsStale(round) || phase_ != Phase::kListCandidates) return effects;
-  if (!listing) {
-    EndRound(now, listing.error().ToString(), &effects);
-    return effects;
-  }
+  if (IsStale(round) || phase_ != Phase::kListCandidates) return {};
+  if (!listing) return EndRound(now, listing.error().ToString());
   const Entry* predecessor = nullptr;  // The newest key that is older than ours.
   for (const Entry& entry : listing->entries) {
     if (entry.created < created_ && (predecessor == nullptr || entry.created > predecessor->created))
@@ -105,114 +95,95 @@ ElectionRules::Effects ElectionRules::OnCandidatesListed(SteadyTime now, uint64_
   }
   if (predecessor != nullptr) {
     phase_ = Phase::kWait;
-    Emit({.kind = Kind::kWatchPredecessor, .key = predecessor->key, .revision = listing->revision + 1},
-         &effects);
-  } else if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck)) {
+    return {InRound(
+        {.kind = Kind::kWatchPredecessor, .key = predecessor->key, .revision = listing->revision + 1})};
+  }
+  if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck)) {
     phase_ = Phase::kLead;
     get_at_ = now + options_.periodic_get_time;
-    Emit({.kind = Kind::kLead}, &effects);
-  } else {
-    phase_ = Phase::kCheck;
-    Emit({.kind = Kind::kReadOwnKey, .timeout = options_.get_timeout}, &effects);
+    return {InRound({.kind = Kind::kLead})};
   }
-  return effects;
+  phase_ = Phase::kCheck;
+  return {InRound({.kind = Kind::kReadOwnKey, .timeout = options_.get_timeout})};
 }
 
 ElectionRules::Effects ElectionRules::OnPredecessorGone(SteadyTime, uint64_t round) {
-  Effects effects;
-  if (IsStale(round) || phase_ != Phase::kWait) return effects;
+  if (IsStale(round) || phase_ != Phase::kWait) return {};
   phase_ = Phase::kListCandidates;
-  Emit({.kind = Kind::kList, .timeout = options_.get_timeout}, &effects);
-  return effects;
+  return {InRound({.kind = Kind::kList, .timeout = options_.get_timeout})};
 }
 
 ElectionRules::Effects ElectionRules::OnOwnKeyRead(SteadyTime now, uint64_t round,
                                                    const Result<std::optional<Entry>>& entry) {
-  Effects effects;
-  if (IsStale(round) || (phase_ != Phase::kCheck && phase_ != Phase::kLead)) return effects;
+  if (IsStale(round) || (phase_ != Phase::kCheck && phase_ != Phase::kLead)) return {};
   getting_ = false;
-  if (!entry) {
-    EndRound(now, "failed to read the election key from etcd: " + entry.error().ToString(), &effects);
-  } else if (!*entry || (*entry)->created != created_) {
-    EndRound(now, "the election key no longer exists in etcd", &effects);
-  } else if ((*entry)->value != options_.name || (*entry)->lease != lease_) {
-    EndRound(now, "another etcd client modified the election key", &effects);
-  } else {
-    if (phase_ == Phase::kCheck) {
-      phase_ = Phase::kLead;
-      Emit({.kind = Kind::kLead}, &effects);
-    }
-    get_at_ = now + options_.periodic_get_time;
-  }
-  return effects;
+  if (!entry) return EndRound(now, "failed to read the election key from etcd: " + entry.error().ToString());
+  if (!*entry || (*entry)->created != created_)
+    return EndRound(now, "the election key no longer exists in etcd");
+  if ((*entry)->value != options_.name || (*entry)->lease != lease_)
+    return EndRound(now, "another etcd client modified the election key");
+  get_at_ = now + options_.periodic_get_time;
+  if (leads()) return {};
+  phase_ = Phase::kLead;
+  return {InRound({.kind = Kind::kLead})};
 }
 
 ElectionRules::Effects ElectionRules::OnLeaseRenewed(SteadyTime now, uint64_t round, SteadyTime sent_at,
                                                      const Result<Duration>& time) {
-  Effects effects;
-  if (IsStale(round)) return effects;
+  if (IsStale(round)) return {};
   keeping_alive_ = false;
   if (time) {
     // etcd counts from when it received the request, which is later than `sent_at`.
     lease_until_ = std::max(lease_until_, sent_at + options_.lease_time);
     keep_alive_at_ = std::max(now, sent_at + options_.lease_time / 3);
   } else if (time.error().code() == Code::kNotFound) {
-    EndRound(now, "the etcd lease expired", &effects);
+    return EndRound(now, "the etcd lease expired");
   } else {
     keep_alive_at_ = now + options_.lease_time / 10;  // Retry until lease_until_.
   }
-  return effects;
+  return {};
 }
 
 ElectionRules::Effects ElectionRules::OnOwnKeyDeleted(SteadyTime now, Revision revision) {
-  Effects effects;
-  if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck) && !leads()) return effects;
-  if (created_ != 0 && revision > created_) EndRound(now, "the election key was deleted from etcd", &effects);
-  return effects;
+  if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck) && !leads()) return {};
+  if (created_ != 0 && revision > created_) return EndRound(now, "the election key was deleted from etcd");
+  return {};
 }
 
 ElectionRules::Effects ElectionRules::Tick(SteadyTime now) {
-  Effects effects;
-  if (phase_ == Phase::kIdle) return effects;
+  if (phase_ == Phase::kIdle) return {};
   if (phase_ == Phase::kRoundPause) {
-    if (now < begin_round_) return effects;
+    if (now < begin_round_) return {};
     ++round_;
     phase_ = Phase::kGrant;
     begin_round_ = now;
-    Emit({.kind = Kind::kGrant, .timeout = options_.lease_time}, &effects);
-    return effects;
+    return {InRound({.kind = Kind::kGrant, .timeout = options_.lease_time})};
   }
-  if (phase_ == Phase::kGrant) return effects;
-  if (now >= lease_until_) {
-    EndRound(now, "failed to renew the etcd lease before it expired", &effects);
-    return effects;
-  }
-  if (leads() && getting_ && now >= get_deadline_) {
-    EndRound(now, "timed out reading the election key from etcd", &effects);
-    return effects;
-  }
+  if (phase_ == Phase::kGrant) return {};
+  if (now >= lease_until_) return EndRound(now, "failed to renew the etcd lease before it expired");
+  if (leads() && getting_ && now >= get_deadline_)
+    return EndRound(now, "timed out reading the election key from etcd");
+  Effects effects;
   if (!keeping_alive_ && now >= keep_alive_at_) {
     keeping_alive_ = true;
-    Emit({.kind = Kind::kKeepAlive, .lease = lease_, .timeout = options_.lease_time / 3}, &effects);
+    effects.push_back(
+        InRound({.kind = Kind::kKeepAlive, .lease = lease_, .timeout = options_.lease_time / 3}));
   }
   if (leads() && !getting_ && now >= get_at_) {
     getting_ = true;
     get_deadline_ = now + options_.get_timeout;
-    Emit({.kind = Kind::kReadOwnKey, .timeout = options_.get_timeout}, &effects);
+    effects.push_back(InRound({.kind = Kind::kReadOwnKey, .timeout = options_.get_timeout}));
   }
   return effects;
 }
 
 ElectionRules::Effects ElectionRules::StepDown(SteadyTime now, const std::string& reason) {
-  Effects effects;
-  if (leads()) EndRound(now, reason, &effects);
-  return effects;
+  return leads() ? EndRound(now, reason) : Effects();
 }
 
 ElectionRules::Effects ElectionRules::Resign(SteadyTime now) {
-  Effects effects;
-  if (phase_ == Phase::kIdle) return effects;
-  EndRound(now, "resigned", &effects);
+  if (phase_ == Phase::kIdle) return {};
+  Effects effects = EndRound(now, "resigned");
   phase_ = Phase::kIdle;
   return effects;
 }

@@ -99,8 +99,8 @@ class ElectionRules {
  private:
   enum class Phase { kIdle, kGrant, kPutKey, kListCandidates, kWait, kCheck, kLead, kRoundPause };
 
-  void EndRound(SteadyTime now, const std::string& reason, Effects* effects);
-  void Emit(Effect effect, Effects* effects);
+  Effects EndRound(SteadyTime now, const std::string& reason);
+  Effect InRound(Effect effect) const;  // Sets effect.round.
   bool IsStale(uint64_t round) const {
     return round != round_ || phase_ == Phase::kIdle || phase_ == Phase::kRoundPause;
   }
