@@ -74,7 +74,6 @@ struct OpContext {
 
 using Mutation = std::function<Status(StateTxn&, OpContext&)>;
 using MutateFn = std::function<void(const Mutation&, std::function<void(Status)>)>;  // See Mds::Mutate.
-using PeerList = google::protobuf::RepeatedPtrField<proto::CopysetPeer>;
 
 // ---- File systems and mounts (fs.cc)
 

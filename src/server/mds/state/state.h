@@ -85,6 +85,8 @@ inline std::string KeyOf(const proto::ClusterInfo&) {
   return kClusterKey;
 }
 
+using PeerList = google::protobuf::RepeatedPtrField<proto::CopysetPeer>;
+
 class State {
  public:
   template <typename Row>
