@@ -1,6 +1,6 @@
 #include "client/cluster/cluster_calls.h"
 
-#include "client/cluster/rpc/pause.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::client {
 
@@ -25,7 +25,7 @@ void ClusterCalls::SendForgets() {
 }
 
 void ClusterCalls::Pause(int round) {
-  PauseFor(Backoff(round));
+  SleepFor(Backoff(round));
 }
 
 }  // namespace curvefs::client

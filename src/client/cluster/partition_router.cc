@@ -7,11 +7,11 @@
 #include <utility>
 
 #include "client/cluster/request_context.h"
-#include "client/cluster/rpc/pause.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::client {
 namespace {
@@ -74,7 +74,7 @@ Result<uint64_t> PartitionRouter::CopysetOf(PartitionId partition) {
                                          partition));
     }
     AboutToBlock();
-    if (begin) PauseFor(kRouteRetryDelay);
+    if (begin) SleepFor(kRouteRetryDelay);
     begin = begin.value_or(now);
   }
 }
@@ -162,7 +162,7 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
     };
   }
   const SteadyTime begin = Clock::System().Steady();
-  for (;; PauseFor(kRouteRetryDelay)) {
+  for (;; SleepFor(kRouteRetryDelay)) {
     Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
     if (!LockUnlessCancelled(open_mu)) return Fail(CancelledError());
     const AdoptedLock open_lock(open_mu);
@@ -218,7 +218,7 @@ Status PartitionRouter::TakeOverSession(uint64_t copyset, CopysetSession& sessio
   std::erase_if(locks, [&](const HeldLock& held) { return is_elsewhere(held.inode); });
 
   const Duration left = predecessor.kernel_cache_expiry - Clock::System().Steady();
-  if (left > Duration()) PauseFor(left);
+  if (left > Duration()) SleepFor(left);
   RETURN_IF_ERROR(session.meta->Inherit(previous->second, open, locks));
   report();
   const auto closed = session.client->CallInGivenSession<proto::CloseSessionResponse>(

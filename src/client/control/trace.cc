@@ -6,10 +6,10 @@
 #include <utility>
 
 #include "client/cluster/request_context.h"
-#include "client/cluster/rpc/pause.h"
 #include "client/vfs/path_finder.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::fs {
 namespace {
@@ -45,7 +45,7 @@ Result<ControlFields> TraceOperations(client::MetaClient& meta, vfs::OperationMo
   std::unordered_map<uint32_t, TracedProcess> processes;
   for (uint64_t dropped = 0; progress.Report({{"dropped", dropped}}).ok();) {
     if (Clock::System().Steady() >= end) return ControlFields();
-    client::PauseFor(kBatchPause);
+    SleepFor(kBatchPause);
     const std::vector<vfs::OperationRecord> records = trace->Take(kMaxSilence, &dropped);
     // Names change at exec, so they are read again for each batch, and before the processes exit.
     if (processes.size() > kMaxProcesses) processes.clear();

@@ -5,7 +5,7 @@
 
 #include "client/cluster/mds/mds_routes.h"
 #include "client/cluster/rpc/admin_client.h"
-#include "client/cluster/rpc/pause.h"
+#include "common/base/scheduler.h"
 #include "meta/proto/meta_methods.h"
 
 namespace curvefs::fs {
@@ -152,13 +152,13 @@ class ClusterGeneration final : public MetadataGeneration {
     // The first attempt may use an outdated route.
     for (bool locate = false;; locate = true) {
       auto state = Attempt(locate, call);
-      if (state || !client::IsRetryable(state.error().code())) return state;
+      if (state || (state.error() != Code::kNotLeader && !IsNoReply(state.error().code()))) return state;
       if (locate && SteadyNow() >= deadline) {
         return Fail(Code::kUnavailable, "failed to verify that " + options_.name +
                                             " owns its data store: the metaservers are unavailable (" +
                                             state.error().ToString() + "); see 'curvefs status'");
       }
-      client::PauseFor(kRetryPause);
+      SleepFor(kRetryPause);
     }
   }
 

@@ -4,8 +4,8 @@
 #include <random>
 #include <utility>
 
-#include "client/cluster/rpc/pause.h"
 #include "common/base/log.h"
+#include "common/base/scheduler.h"
 #include "meta/model/store_generation.h"
 #include "store/forwarding_store.h"
 
@@ -244,7 +244,7 @@ Status StoreOwnership::TakeOver() {
   // The former owner may overwrite the marker once more, if it had read it just before.
   for (int attempt = 0; attempt < kTakeOverAttempts; ++attempt) {
     RETURN_IF_ERROR(marker_.write({state.generation, state.copies}));
-    client::PauseFor(options_.lease);
+    SleepFor(options_.lease);
     ASSIGN_OR_RETURN(record, marker_.read());
     if (record.generation >= state.generation) return Verify(record);
   }

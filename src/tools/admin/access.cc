@@ -4,11 +4,11 @@
 
 #include <algorithm>
 
-#include "client/cluster/rpc/pause.h"
 #include "client/fs/cluster_data.h"
 #include "client/fs/fs_info.h"
 #include "client/host/token_file.h"
 #include "common/base/format.h"
+#include "common/base/scheduler.h"
 #include "common/net/token.h"
 #include "meta/model/squash.h"
 #include "meta/proto/heartbeat.pb.h"
@@ -26,7 +26,7 @@ Status AwaitAccessRules(Cluster& cluster, const proto::FsInfo& fs, Duration time
   proto::GetAccessStatusRequest request;
   request.set_fs_uuid(fs.uuid());
   const SteadyTime deadline = Clock::System().Steady() + timeout;
-  for (;; client::PauseFor(kAccessPollInterval)) {
+  for (;; SleepFor(kAccessPollInterval)) {
     ASSIGN_OR_RETURN(const auto status, cluster.mds().Call<proto::GetAccessStatusResponse>(
                                             "ScheduleService/GetAccessStatus", request));
     if (status.pending().empty()) return {};

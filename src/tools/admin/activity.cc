@@ -8,9 +8,9 @@
 #include <tuple>
 #include <utility>
 
-#include "client/cluster/rpc/pause.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/scheduler.h"
 #include "meta/proto/client_id.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/json.h"
@@ -189,7 +189,7 @@ Result<ClientInfo> EvictClient(Cluster& cluster, const std::string& id) {
   RETURN_IF_ERROR(
       StatusOnly(cluster.mds().Call<proto::EvictClientResponse>("MonitorService/EvictClient", request)));
   for (const SteadyTime deadline = Clock::System().Steady() + cluster.options().timeout;;
-       client::PauseFor(std::chrono::milliseconds(20))) {
+       SleepFor(std::chrono::milliseconds(20))) {
     ASSIGN_OR_RETURN(const SessionListing listing, ListSessions(cluster, report));
     const bool unknown = std::ranges::any_of(report.copysets.copyset(), [&](const proto::Copyset& copyset) {
       return HoldsFs(copyset, client->fs_id) && listing.missing.contains(copyset.copyset_id());
@@ -315,7 +315,7 @@ Result<Json> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
   ASSIGN_OR_RETURN(const ClusterReport before, CollectFromLeader(cluster));
   ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients_before, ListClients(cluster, before));
   const SteadyTime began = Clock::System().Steady();
-  client::PauseFor(interval);
+  SleepFor(interval);
   ASSIGN_OR_RETURN(const ClusterReport report, CollectFromLeader(cluster));
   ASSIGN_OR_RETURN(const std::vector<ClientInfo> clients, ListClients(cluster, report));
   const double seconds = std::chrono::duration<double>(Clock::System().Steady() - began).count();

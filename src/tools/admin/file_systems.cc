@@ -6,13 +6,13 @@
 
 #include "client/cluster/cluster_meta.h"
 #include "client/cluster/mds/mds_routes.h"
-#include "client/cluster/rpc/pause.h"
 #include "client/cluster/space/cluster_space.h"
 #include "client/fs/cluster_data.h"
 #include "client/fs/cluster_generation.h"
 #include "client/fs/fs_info.h"
 #include "common/base/format.h"
 #include "common/base/layout.h"
+#include "common/base/scheduler.h"
 #include "common/base/uuid.h"
 #include "store/codec/data_key.h"
 
@@ -54,7 +54,7 @@ Result<proto::FsInfo> AwaitFsReady(Cluster& cluster, proto::FsInfo fs) {
                       "status' and the MDS log",
                       name));
     }
-    client::PauseFor(kFsPollInterval);
+    SleepFor(kFsPollInterval);
     ASSIGN_OR_RETURN(fs, fs::FindFs(cluster.mds(), name));
   }
   return fs;
@@ -203,7 +203,7 @@ Status SendLimitsToRoot(Cluster& cluster, const proto::FsInfo& fs) {
       if (reply) return {};
       if (reply.error().code() != Code::kNotLeader || error.ok()) error = reply.error();
     }
-    client::PauseFor(kFsPollInterval);
+    SleepFor(kFsPollInterval);
   } while (Clock::System().Steady() < deadline);
   return {
       error.code(),
@@ -282,7 +282,7 @@ Status AddPartitions(Cluster& cluster, const proto::FsInfo& fs, uint32_t count) 
                       "MDS creates the partitions when the metaservers are back; see 'curvefs status'",
                       fs.fs_name())};
     }
-    client::PauseFor(kFsPollInterval);
+    SleepFor(kFsPollInterval);
     ASSIGN_OR_RETURN(routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
   }
   return {};
@@ -476,7 +476,7 @@ Status AbandonPartition(Cluster& cluster, const proto::FsInfo& fs, uint32_t part
                       "--repair' when 'curvefs status' reports that it is",
                       partition)};
     }
-    client::PauseFor(kFsPollInterval);
+    SleepFor(kFsPollInterval);
     ASSIGN_OR_RETURN(routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
   }
   return {};

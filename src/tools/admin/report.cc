@@ -5,8 +5,8 @@
 #include <thread>
 #include <utility>
 
-#include "client/cluster/rpc/pause.h"
 #include "common/base/format.h"
+#include "common/base/scheduler.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/topology.h"
 
@@ -121,7 +121,7 @@ Status VerifyReplicas(const Cluster& cluster, Verification verification, Cluster
     if (scrub_all && scrubbing && waited >= limit)
       return {Code::kTimedOut, "the scrub has not finished within --timeout; it continues in the background"};
     if ((!catching_up && !scrubbing) || waited >= limit) return {};
-    client::PauseFor(kReprobePause);
+    SleepFor(kReprobePause);
   }
 }
 

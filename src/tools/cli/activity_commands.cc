@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <memory>
 
-#include "client/cluster/rpc/pause.h"
 #include "client/host/token_file.h"
 #include "common/base/printable.h"
+#include "common/base/scheduler.h"
 #include "common/config/log.h"
 #include "common/net/token.h"
 #include "tools/admin/json.h"
@@ -115,7 +115,7 @@ void PrintEvent(const Json& e) {
 }
 
 Status RunEvents(admin::Cluster& cluster, const EventsArgs& args) {
-  for (uint64_t after = 0;; client::PauseFor(std::chrono::seconds(1))) {
+  for (uint64_t after = 0;; SleepFor(std::chrono::seconds(1))) {
     const auto listed = admin::ListEvents(cluster, after);
     if (!listed && after != 0 && listed.error().code() == Code::kUnavailable)
       continue;  // Wait for a new leader.

@@ -12,12 +12,12 @@
 #include <memory>
 #include <sstream>
 
-#include "client/cluster/rpc/pause.h"
 #include "client/control/control_client.h"
 #include "client/fs/mount_meters.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "client/vfs/virtual_names.h"
+#include "common/base/scheduler.h"
 #include "common/config/values.h"
 #include "tools/admin/activity.h"
 #include "tools/bench/bench.h"
@@ -114,7 +114,7 @@ Status RunStats(const LiveArgs& args) {
   ASSIGN_OR_RETURN(MountStats before, ReadMountStats(mount_point));
   SteadyTime before_at = Clock::System().Steady();
   for (uint64_t line = 0; args.count == 0 || line < args.count; ++line) {
-    client::PauseFor(args.interval);
+    SleepFor(args.interval);
     ASSIGN_OR_RETURN(MountStats now, ReadMountStats(mount_point));
     const SteadyTime at = Clock::System().Steady();
     const Json stats =

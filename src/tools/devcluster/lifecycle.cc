@@ -10,11 +10,11 @@
 
 #include "client/cluster/mds/mds_client.h"
 #include "client/cluster/rpc/admin_client.h"
-#include "client/cluster/rpc/pause.h"
 #include "client/host/mount_table.h"
 #include "common/base/daemon.h"
 #include "common/base/disk.h"
 #include "common/base/format.h"
+#include "common/base/scheduler.h"
 #include "common/config/exit_code.h"
 #include "common/config/log.h"
 #include "meta/proto/mds.pb.h"
@@ -129,7 +129,7 @@ Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
                           state->last_exit.empty() ? "" : fmt::format(" ({})", state->last_exit),
                           DescribeLogTail(process.log))};
     }
-    client::PauseFor(kPollInterval);
+    SleepFor(kPollInterval);
   }
   observer.on_ready(plan);
   return {};
@@ -160,7 +160,7 @@ Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
   if (child == 0) {
     const SteadyTime deadline = Clock::System().Steady() + kSupervisorStartTimeout;
     while (!SupervisorStatus(dir) && Clock::System().Steady() < deadline)
-      client::PauseFor(std::chrono::milliseconds(20));
+      SleepFor(std::chrono::milliseconds(20));
     const Status status = AwaitClusterReady(dir, plan, processes, observer);
     if (!status.ok()) {
       config::ReportError("cluster up", status, config::kExitFailed);
@@ -193,7 +193,7 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
   bool unmounting = true;
   for (Duration waited{}; unmounting && mounts.empty() && waited < kUnmountGracePeriod;
        waited += kPollInterval) {
-    if (waited > Duration()) client::PauseFor(kPollInterval);
+    if (waited > Duration()) SleepFor(kPollInterval);
     auto all = mds->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest());
     if (!all) return {};  // Without an MDS, the mounts are unknown.
     unmounting = false;
@@ -268,7 +268,7 @@ Status StartProcess(const std::string& dir, const std::string& name) {
       return {Code::kUnavailable,
               fmt::format("{} was started but is not ready yet; {}", name, DescribeLogTail(process->log))};
     }
-    client::PauseFor(kPollInterval);
+    SleepFor(kPollInterval);
   }
   return {};
 }

@@ -11,7 +11,7 @@
 #include <fstream>
 #include <iterator>
 
-#include "client/cluster/rpc/pause.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::devcluster {
 namespace {
@@ -54,7 +54,7 @@ class SupervisorTest : public testing::Test {
   static bool Eventually(F f) {
     for (int i = 0; i < 3000; ++i) {
       if (f()) return true;
-      client::PauseFor(10ms);
+      SleepFor(10ms);
     }
     return false;
   }

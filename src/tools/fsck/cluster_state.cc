@@ -6,9 +6,9 @@
 #include <set>
 #include <utility>
 
-#include "client/cluster/rpc/pause.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
+#include "common/base/scheduler.h"
 #include "meta/kv/scratch_memory.h"
 #include "meta/model/keys.h"
 #include "meta/model/records.h"
@@ -124,7 +124,7 @@ Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& b
     if (last.ok()) last = ReadPinned(cut, fs(), visit);
     (void)cut.ForAll(&Member::Unpin);
     if (last.ok() || !IsRetryable(last.code())) return last;
-    client::PauseFor(pause);
+    SleepFor(pause);
   }
   return {Code::kUnavailable,
           fmt::format("cannot read a consistent copy of the metadata: {}; try again when all "

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "client/cluster/cluster_calls.h"
-#include "client/cluster/rpc/pause.h"
 #include "common/base/format.h"
+#include "common/base/scheduler.h"
 #include "meta/model/keys.h"
 #include "meta/proto/metaserver.pb.h"
 
@@ -53,7 +53,7 @@ Result<std::unique_ptr<RepairLock>> RepairLock::Acquire(ClusterState& state) {
     const SteadyTime now = Clock::System().Steady();
     if (in_grace_period) until = std::min(now + kAcquireTimeout, began + kMaxAcquireTime);
     if (now >= until) return Fail(Code::kBusy, acquired.message());
-    client::PauseFor(kAcquirePause);
+    SleepFor(kAcquirePause);
   }
 }
 

@@ -9,7 +9,7 @@
 #include "client/cluster/mds/mds_fixture_test.h"
 #include "client/cluster/mds/mds_routes.h"
 #include "client/cluster/mds/mds_session.h"
-#include "client/cluster/rpc/pause.h"
+#include "common/base/scheduler.h"
 
 namespace curvefs::client {
 namespace {
@@ -31,7 +31,7 @@ template <typename F>
 bool Becomes(F f) {
   for (int i = 0; i < 6000; ++i) {
     if (f()) return true;
-    PauseFor(10ms);
+    SleepFor(10ms);
   }
   return false;
 }

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <set>
 
-#include "client/cluster/rpc/pause.h"
 #include "common/base/format.h"
 #include "common/base/gcm.h"
 #include "common/base/printable.h"
+#include "common/base/scheduler.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
 
@@ -49,7 +49,7 @@ Status CaptureWithRetries(SnapshotClient& client, Snapshot* entry, bool* retried
       return {
           Code::kUnavailable,
           fmt::format("cannot pause all copysets for a snapshot ({}); see 'curvefs status'", s.message())};
-    PauseFor(std::chrono::milliseconds(50));
+    SleepFor(std::chrono::milliseconds(50));
     RETURN_IF_ERROR(UpdateNewEntry(client, entry, [](SnapshotCatalog& catalog, Snapshot& e) {
       catalog.set_last_id(catalog.last_id() + 1);
       e.set_id(catalog.last_id());
