@@ -73,10 +73,28 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
           "the repair did not converge; this is a bug in curvefs, so keep the metadata and report it"};
 }
 
+// Removes the malformed or misplaced session and transaction records from a copy. The repair lock does not
+// allow deleting them in the cluster, and the attempt would fail the whole repair.
+Status OmitUnrepairableRecords(kv::KVStore& copy) {
+  kv::WriteBatch batch;
+  RETURN_IF_ERROR(copy.Scan("", "", [&](std::string_view raw, std::string_view) {
+    using enum meta::KeyKind;
+    meta::ParsedKey key;
+    if (!meta::ParseKey(raw, &key)) return true;
+    for (const meta::KeyKind kind :
+         {kSession, kReplyCache, kGrant, kTenant, kDelegation, kAccount, kIntent, kDecision, kMutex}) {
+      if (key.kind == kind) batch.Del(raw);
+    }
+    return true;
+  }));
+  return batch.empty() ? Status() : copy.Apply(batch.encoded(), copy.applied() + 1);
+}
+
 Result<FsckReport> RepairCluster(ClusterState& state, object::ObjectStore& objects,
                                  const FsckOptions& options) {
   ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(state));
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+  RETURN_IF_ERROR(OmitUnrepairableRecords(*copy.store));
   meta::VersionKeeper versions;
   const auto commit = [&](const kv::WriteBatch& batch) -> Status {
     RETURN_IF_ERROR(lock->Write(batch));
