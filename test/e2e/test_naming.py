@@ -92,3 +92,5 @@ def test_rm_and_trash_affect_only_the_named_path(box, standalone):
     box.curvefs("rm", "-r", f"{mount}/link/")
     assert os.listdir(mount / "tree") == ["note"]
     box.curvefs("trash", "restore", "link", "--mds", "127.0.0.1:1", cwd=mount, says="1 entry")
+    box.curvefs("trash", "empty", "link", "--mds", "127.0.0.1:1", cwd=box.mkdir("outside"), code=OPERATION_FAILED,
+                says="not in a mounted CurveFS")

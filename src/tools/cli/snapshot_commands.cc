@@ -230,8 +230,10 @@ Status RunClone(Connections& connections, const SnapshotArgs& args) {
 Result<fs::ControlFields> CallTrash(Connections& connections, const SnapshotArgs& args,
                                     fs::ControlRequest request,
                                     std::vector<fs::ControlFields>* rows = nullptr) {
-  // Inside a mount, a word is a deleted file, even if a file system has that name.
-  const bool is_entry = !args.path.contains('/') && FilePath::Local(".").Root();
+  // Inside a mount, a word is a deleted file, even if a file system has that name. Emptying cannot be
+  // undone, so a word in the wrong working directory must not select a whole file system either.
+  const bool is_entry =
+      !args.path.contains('/') && (request.command == "trash_empty" || FilePath::Local(".").Root());
   ASSIGN_OR_RETURN(const FilePath file,
                    is_entry ? FilePath::Local(args.path) : connections.Open(args.path, AccessFor(request)));
   if (file.client) {
@@ -426,7 +428,9 @@ void AddTrashCommand(Command& parent) {
                     "Restore all deletions since a time, or of an age such as 10m.");
   restore.AddFlag("--all", &args->all, "Restore all deletions.");
   AddPathCommand(group, args, "empty", "Permanently remove what was deleted at or below a path",
-                 &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH");
+                 &RunTrashEmpty, "curvefs trash empty /mnt/project", "PATH")
+      .SetDescription(
+          "A word without a slash is always a path. For a whole file system, write curvefs://NAME or ./DIR.");
 }
 
 }  // namespace curvefs::cli
