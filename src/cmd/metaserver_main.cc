@@ -137,7 +137,7 @@ std::vector<std::string> MaintenanceArguments(const config::MetaserverConfig& co
 struct Services {
   std::unique_ptr<HelperProcess> maintenance;  // Null if it is disabled.
   std::unique_ptr<MetaServer> server;
-  std::unique_ptr<metaserver::GrpcService> grpc;
+  std::unique_ptr<net::GrpcPort> grpc;
   std::unique_ptr<net::HttpService> http;
   std::unique_ptr<metaserver::Heartbeats> heartbeats;
 };
@@ -162,7 +162,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config) {
   const net::Address base{listen.host, configured.port};
   ASSIGN_OR_RETURN(auto grpc, ServiceAddress(config.grpc_listen, base, 1));
   if (grpc) {
-    ASSIGN_OR_RETURN(s.grpc, metaserver::GrpcService::Start(*s.server, grpc->ToString(), config.tls()));
+    ASSIGN_OR_RETURN(s.grpc, metaserver::ServeGrpc(*s.server, grpc->ToString(), config.tls()));
     addresses += "grpc " + net::Address{grpc->host, static_cast<uint16_t>(s.grpc->port())}.ToString() + "\n";
   }
   ASSIGN_OR_RETURN(auto http, ServiceAddress(config.metrics, base, 2));

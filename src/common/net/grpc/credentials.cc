@@ -1,6 +1,5 @@
 #include "common/net/grpc/credentials.h"
 
-#include <absl/strings/str_replace.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/security/server_credentials.h>
 
@@ -8,9 +7,6 @@
 #include <iterator>
 
 #include "common/base/format.h"
-#include "common/base/printable.h"
-#include "common/net/grpc/unary_client.h"
-#include "common/net/host_limit.h"
 
 namespace curvefs::net {
 namespace {
@@ -53,33 +49,6 @@ Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const Tls
   ASSIGN_OR_RETURN(pair.private_key, ReadTlsFile(tls.key));
   options.pem_key_cert_pairs.push_back(std::move(pair));
   return grpc::SslServerCredentials(options);
-}
-
-bool PeerMayServe(const grpc::ServerContextBase& context) {
-  const auto peer = context.auth_context();
-  const auto certificates = peer->FindPropertyValues("x509_pem_cert");
-  if (certificates.empty()) return !peer->IsPeerAuthenticated();
-  return MayServe({certificates.front().data(), certificates.front().size()});
-}
-
-Caller CallerOf(const grpc::ServerContextBase& context) {
-  constexpr size_t kMaxNameBytes = 128;
-  const auto printable = [](grpc::string_ref text) {
-    return TruncatePrintable({text.data(), text.size()}, kMaxNameBytes);
-  };
-  // The peer is "ipv4:ADDRESS:PORT" or "ipv6:[ADDRESS]:PORT", whose brackets may be escaped.
-  const std::string host(HostOf(context.peer()));
-  Caller caller{.address = absl::StrReplaceAll(
-                    host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
-  caller.administrator = PeerMayServe(context);
-  const auto user = context.client_metadata().find(kUserMetadataKey);
-  if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
-  caller.description += caller.address;
-  if (const auto auth = context.auth_context()) {
-    for (const grpc::string_ref& name : auth->FindPropertyValues("x509_common_name"))
-      caller.description += " with certificate " + printable(name);
-  }
-  return caller;
 }
 
 }  // namespace curvefs::net

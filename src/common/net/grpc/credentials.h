@@ -22,14 +22,4 @@ Result<std::shared_ptr<grpc::ChannelCredentials>> MakeChannelCredentials(const T
 // file is given. Returns kInvalid if the files are unusable.
 Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls);
 
-// Returns true if the caller's certificate may be used by a server (see net::MayServe), or if TLS is off.
-bool PeerMayServe(const grpc::ServerContextBase& context);
-
-struct Caller {
-  std::string address;         // The IP address.
-  std::string description;     // For example, "alice@host1 from 10.0.0.7 with certificate admin".
-  bool administrator = false;  // See PeerMayServe.
-};
-Caller CallerOf(const grpc::ServerContextBase& context);
-
 }  // namespace curvefs::net

@@ -1,15 +1,23 @@
 #include "common/net/grpc/port.h"
 
+#include <absl/strings/str_replace.h>
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
+#include <grpcpp/health_check_service_interface.h>
+#include <grpcpp/impl/codegen/server_callback_handlers.h>
+#include <grpcpp/impl/service_type.h>
 #include <grpcpp/resource_quota.h>
 #include <pthread.h>
 #include <sys/socket.h>
 
+#include <list>
+#include <map>
 #include <thread>
 
 #include "common/base/format.h"
+#include "common/base/printable.h"
 #include "common/net/asio_core.h"
 #include "common/net/grpc/credentials.h"
+#include "common/net/grpc/unary_client.h"
 #include "common/net/hello.h"
 
 namespace curvefs::net {
@@ -30,6 +38,94 @@ uint64_t SocketCookie(int fd) {
   return ::getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
 }
 
+bool PeerMayServe(const grpc::ServerContextBase& context) {
+  const auto peer = context.auth_context();
+  const auto certificates = peer->FindPropertyValues("x509_pem_cert");
+  if (certificates.empty()) return !peer->IsPeerAuthenticated();
+  return MayServe({certificates.front().data(), certificates.front().size()});
+}
+
+Caller CallerOf(const grpc::ServerContextBase& context) {
+  constexpr size_t kMaxNameBytes = 128;
+  const auto printable = [](grpc::string_ref text) {
+    return TruncatePrintable({text.data(), text.size()}, kMaxNameBytes);
+  };
+  // The peer is "ipv4:ADDRESS:PORT" or "ipv6:[ADDRESS]:PORT", whose brackets may be escaped.
+  const std::string host(HostOf(context.peer()));
+  Caller caller{.peer = context.peer(),
+                .address = absl::StrReplaceAll(
+                    host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
+  caller.administrator = PeerMayServe(context);
+  const auto user = context.client_metadata().find(kUserMetadataKey);
+  if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
+  caller.description += caller.address;
+  if (const auto auth = context.auth_context()) {
+    for (const grpc::string_ref& name : auth->FindPropertyValues("x509_common_name"))
+      caller.description += " with certificate " + printable(name);
+  }
+  return caller;
+}
+
+// Per-host limits on calls in flight.
+struct CallLimits {
+  HostLimit calls{1'024};
+  HostLimit requests{128 << 20}, replies{128 << 20};  // In bytes.
+};
+
+class LimitedService final : public grpc::Service {
+ public:
+  LimitedService(const GrpcPortOptions& options, const CallLimits& limits)
+      : encode_failure_(options.encode_failure), limits_(limits) {}
+
+  void Add(GrpcMethod method) {
+    paths_.push_back("/" + method.service + "/" + method.name);
+    AddMethod(new grpc::internal::RpcServiceMethod(paths_.back().c_str(),
+                                                   grpc::internal::RpcMethod::NORMAL_RPC, nullptr));
+    MarkMethodRawCallback(static_cast<int>(paths_.size()) - 1,
+                          new grpc::internal::CallbackUnaryHandler<grpc::ByteBuffer, grpc::ByteBuffer>(
+                              std::bind_front(&LimitedService::Serve, this, std::move(method))));
+  }
+
+ private:
+  // Counts against the limits of its host until its reply has been sent.
+  struct Call final : grpc::ServerUnaryReactor {
+    void OnDone() override { delete this; }
+    HostLimit::Share call, request, reply;
+  };
+
+  grpc::ServerUnaryReactor* Serve(const GrpcMethod& method, grpc::CallbackServerContext* context,
+                                  const grpc::ByteBuffer* request, grpc::ByteBuffer* response) {
+    auto* call = new Call;
+    const Caller caller = CallerOf(*context);
+    const auto reply = [this, call, response, peer = caller.peer](std::string bytes) {
+      if (bytes.size() > kSmallReply && !(call->reply = limits_.replies.TryAcquire(peer, bytes.size())))
+        bytes =
+            encode_failure_({Code::kUnavailable, "this host has too many unread replies; try again later"});
+      const grpc::Slice slice(bytes);
+      *response = grpc::ByteBuffer(&slice, 1);
+      call->Finish(grpc::Status::OK);
+    };
+    grpc::Slice bytes;
+    (void)request->DumpToSingleSlice(&bytes);
+    // A rejected request counts against no limit, so it must not stay in memory until its reply is read.
+    const_cast<grpc::ByteBuffer*>(request)->Clear();
+    if (method.for_administrators && !caller.administrator) {
+      reply(encode_failure_({Code::kNotPermitted, kClientOnlyCertificateError}));
+    } else if (!(call->call = limits_.calls.TryAcquire(caller.peer, 1)) ||
+               !(call->request = limits_.requests.TryAcquire(caller.peer, bytes.size()))) {
+      reply(encode_failure_(
+          {Code::kUnavailable, "too many requests from this host are in flight; try again later"}));
+    } else {
+      method.handle(caller, {reinterpret_cast<const char*>(bytes.begin()), bytes.size()}, reply);
+    }
+    return call;
+  }
+
+  const std::function<std::string(const Status&)> encode_failure_;
+  const CallLimits limits_;
+  std::list<std::string> paths_;
+};
+
 }  // namespace
 
 // This class accepts connections itself, because gRPC 1.51 has no connection limit and stops accepting
@@ -43,6 +139,7 @@ struct GrpcPort::Rep {
 
   const Duration shutdown_timeout;
   const HostLimit limit;
+  std::map<std::string, LimitedService> services;
   std::unique_ptr<grpc::Server> server;
   std::unique_ptr<grpc::experimental::ExternalConnectionAcceptor> grpc_acceptor;
   int port = 0;
@@ -88,7 +185,7 @@ void GrpcPort::Rep::HandOver(tcp::socket socket) {
 GrpcPort::GrpcPort(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
 Result<std::unique_ptr<GrpcPort>> GrpcPort::Open(const GrpcPortOptions& options,
-                                                 const std::vector<grpc::Service*>& services) {
+                                                 std::vector<GrpcMethod> methods) {
   ASSIGN_OR_RETURN(auto credentials, MakeServerCredentials(options.tls));
   ASSIGN_OR_RETURN(const Address address, ParseAddress(options.address));
   auto rep = std::make_unique<Rep>(options);
@@ -112,7 +209,10 @@ Result<std::unique_ptr<GrpcPort>> GrpcPort::Open(const GrpcPortOptions& options,
   builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxStreams);
   rep->grpc_acceptor = builder.experimental().AddExternalConnectionAcceptor(
       grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD, std::move(credentials));
-  for (grpc::Service* service : services) builder.RegisterService(service);
+  const CallLimits limits;
+  for (GrpcMethod& method : methods)
+    rep->services.try_emplace(method.service, options, limits).first->second.Add(std::move(method));
+  for (auto& [name, service] : rep->services) builder.RegisterService(&service);
   rep->server = builder.BuildAndStart();
   if (!rep->server)
     return Fail(Code::kUnavailable, "cannot start the gRPC server; set GRPC_VERBOSITY=INFO to see the cause");
@@ -138,20 +238,9 @@ int GrpcPort::port() const {
   return rep_->port;
 }
 
-grpc::HealthCheckServiceInterface& GrpcPort::health() const {
-  return *rep_->server->GetHealthCheckService();
-}
-
-Status LimitedCall::Begin(size_t request_bytes) {
-  if ((call_ = limits_.calls.TryAcquire(peer_, 1)) &&
-      (request_ = limits_.requests.TryAcquire(peer_, request_bytes)))
-    return {};
-  return {Code::kUnavailable, "too many requests from this host are in flight; try again later"};
-}
-
-Status LimitedCall::ReserveReply(size_t bytes) {
-  if (bytes <= kSmallReply || (reply_ = limits_.replies.TryAcquire(peer_, bytes))) return {};
-  return {Code::kUnavailable, "this host has too many unread replies; try again later"};
+void GrpcPort::SetServing(bool serving, const std::string& service) {
+  grpc::HealthCheckServiceInterface& health = *rep_->server->GetHealthCheckService();
+  service.empty() ? health.SetServingStatus(serving) : health.SetServingStatus(service, serving);
 }
 
 }  // namespace curvefs::net

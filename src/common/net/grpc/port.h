@@ -1,10 +1,8 @@
 // GrpcPort: a gRPC server with the health and reflection services and per-host resource limits. See ADR 0031.
-// This header exposes gRPC, so include it only from .cc files.
+// Its methods exchange encoded messages, so their handlers do not depend on gRPC.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
-#include <grpcpp/health_check_service_interface.h>
-
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -16,55 +14,50 @@
 
 namespace curvefs::net {
 
+struct Caller {
+  std::string peer;            // Identifies the host for a HostLimit.
+  std::string address;         // The IP address.
+  std::string description;     // For example, "alice@host1 from 10.0.0.7 with certificate admin".
+  bool administrator = false;  // A server may use its certificate (see net::MayServe), or TLS is off.
+};
+
+// A unary method.
+struct GrpcMethod {
+  using Reply = std::function<void(std::string)>;
+
+  std::string service;  // With its package.
+  std::string name;
+  bool for_administrators = true;
+  // Runs on any thread, and must not block. It must call `reply` exactly once, from any thread.
+  std::function<void(const Caller&, std::string_view request, Reply reply)> handle;
+};
+
 struct GrpcPortOptions {
   std::string address;  // "HOST:PORT". Port 0 means any free port.
   TlsFiles tls;
   int max_request = 0, max_reply = 0;                // Message size limits in bytes.
   Duration shutdown_timeout{};                       // How long the destructor waits for calls in flight.
   size_t max_connections = DefaultMaxConnections();  // One host may use half of them.
+  // Encodes the reply to a call that the port rejects, because of the caller's certificate or its limits.
+  std::function<std::string(const Status&)> encode_failure;
 };
 
 class GrpcPort {
  public:
-  // Starts serving. `services` must outlive the port. Returns kUnavailable if the address cannot be bound,
+  // Starts serving. Returns kUnavailable if the address cannot be bound,
   // and kInvalid if it is malformed or the TLS files are unusable.
   static Result<std::unique_ptr<GrpcPort>> Open(const GrpcPortOptions& options,
-                                                const std::vector<grpc::Service*>& services);
+                                                std::vector<GrpcMethod> methods);
   ~GrpcPort();
 
   int port() const;
-  grpc::HealthCheckServiceInterface& health() const;
+  // Sets what the health service reports for `service`, or by default for everything.
+  void SetServing(bool serving, const std::string& service = {});
 
  private:
   struct Rep;
   explicit GrpcPort(std::unique_ptr<Rep> rep);
   std::unique_ptr<Rep> rep_;
-};
-
-// Per-host limits on calls in flight.
-struct CallLimits {
-  HostLimit calls{1'024};
-  HostLimit requests{128 << 20}, replies{128 << 20};  // In bytes.
-};
-
-// A unary call that counts against its host's limits until its reply has been sent. It then deletes itself.
-class LimitedCall final : public grpc::ServerUnaryReactor {
- public:
-  LimitedCall(const CallLimits& limits, const grpc::ServerContextBase& context)
-      : limits_(limits), peer_(context.peer()) {}
-
-  // Reserve the call and its request, and later its reply. Both return kUnavailable if the host is over a
-  // limit. The handler must then reply with that error instead and call Finish.
-  Status Begin(size_t request_bytes);
-  Status ReserveReply(size_t bytes);
-  const std::string& peer() const { return peer_; }
-
- private:
-  void OnDone() override { delete this; }
-
-  const CallLimits& limits_;
-  const std::string peer_;
-  HostLimit::Share call_, request_, reply_;
 };
 
 }  // namespace curvefs::net

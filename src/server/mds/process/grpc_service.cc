@@ -1,21 +1,15 @@
 #include "server/mds/process/grpc_service.h"
 
-#include <grpcpp/grpcpp.h>
-#include <grpcpp/impl/codegen/proto_utils.h>
-#include <grpcpp/impl/codegen/server_callback_handlers.h>
-#include <grpcpp/impl/service_type.h>
-
 #include <atomic>
-#include <list>
 #include <tuple>
 #include <utility>
 #include <vector>
 
-#include "common/net/grpc/credentials.h"
 #include "common/net/grpc/port.h"
 #include "meta/proto/heartbeat.pb.h"
 #include "meta/proto/mds.pb.h"
 #include "meta/proto/meta_wire.h"
+#include "meta/proto/request_size.h"
 #include "meta/proto/topology.pb.h"
 #include "server/mds/client_methods.h"
 #include "server/mds/process/audit.h"
@@ -29,13 +23,8 @@ constexpr Duration kShutdownTimeout =
     std::chrono::seconds(2);  // The time for requests in progress at shutdown.
 
 using Done = std::function<void(Status)>;
-
-template <typename Response>
-void Finish(net::LimitedCall* call, const Status& status, Response* response) {
-  response->mutable_header()->set_status(ToWire(status.code()));
-  response->mutable_header()->set_message(status.message());
-  call->Finish(grpc::Status::OK);
-}
+using Message = google::protobuf::Message;
+using Work = std::function<void(const net::Caller&, const Message& request, Message* response, Done)>;
 
 // Runs a mutation, and records it in the event log in the same transaction.
 template <typename Request>
@@ -56,22 +45,6 @@ void MutateAndRecord(Mds& mds, const net::Caller& caller, const Request& request
   mds.Mutate(recorded, std::move(done));
 }
 
-// A gRPC service to which methods are added at run time.
-struct NamedService final : grpc::Service {
-  explicit NamedService(const std::string& service) : name("curvefs.proto." + service) {}
-
-  // Takes ownership of `handler`.
-  void Add(const std::string& method, grpc::internal::MethodHandler* handler) {
-    paths.push_back("/" + name + "/" + method);
-    AddMethod(new grpc::internal::RpcServiceMethod(paths.back().c_str(),
-                                                   grpc::internal::RpcMethod::NORMAL_RPC, nullptr));
-    MarkMethodCallback(static_cast<int>(paths.size()) - 1, handler);
-  }
-
-  const std::string name;
-  std::list<std::string> paths;
-};
-
 class GrpcServiceImpl final : public GrpcService {
  public:
   GrpcServiceImpl(Loop& loop, Reporter reporter) : loop_(loop), reporter_(std::move(reporter)) {}
@@ -81,22 +54,34 @@ class GrpcServiceImpl final : public GrpcService {
     AddTopologyService();
     AddHeartbeatServices();
     AddMonitorService();
-    std::vector<grpc::Service*> all;
-    for (NamedService& service : services_) all.push_back(&service);
-    ASSIGN_OR_RETURN(port_,
-                     net::GrpcPort::Open({address, tls, kMaxMessage, kMaxReplyBytes, kShutdownTimeout}, all));
+    const net::GrpcPortOptions options{.address = address,
+                                       .tls = tls,
+                                       .max_request = kMaxMessage,
+                                       .max_reply = kMaxReplyBytes,
+                                       .shutdown_timeout = kShutdownTimeout,
+                                       .encode_failure = [](const Status& s) { return EncodeFailure(s); }};
+    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open(options, std::move(methods_)));
     SetServing(false);
     return {};
   }
   int port() const override { return port_->port(); }
   void Attach(Mds* mds) override { mds_ = mds; }
   void SetServing(bool leads) override {
-    for (const NamedService& service : services_) port_->health().SetServingStatus(service.name, leads);
+    for (const std::string& service : services_) port_->SetServing(leads, service);
   }
-  void SetShuttingDown() override { port_->health().SetServingStatus(false); }
+  void SetShuttingDown() override { port_->SetServing(false); }
   uint64_t requests() const override { return requests_; }
 
  private:
+  // A request in progress, and its part of the limits.
+  struct Call {
+    net::Caller caller;
+    bool is_public = false;
+    net::GrpcMethod::Reply reply;
+    std::unique_ptr<Message> request{}, response{};
+    net::HostLimit::Share slot{}, request_memory{}, response_memory{};
+  };
+
   void AddMdsService();
   void AddTopologyService();
   void AddHeartbeatServices();
@@ -106,26 +91,10 @@ class GrpcServiceImpl final : public GrpcService {
   // set. The request and the response are valid until it calls `done`.
   template <typename Request, typename Response>
   void Add(std::function<void(const net::Caller&, const Request&, Response*, Done)> work) {
-    const std::string& type = Request::descriptor()->name();
-    const std::string method = type.substr(0, type.rfind("Request"));
-    const auto admit = [this, work, is_public = IsClientMethod(method)](
-                           grpc::CallbackServerContext* context, const Request* request, Response* response) {
-      auto* call = new net::LimitedCall(limits_, *context);
-      const Status admitted = is_public || net::PeerMayServe(*context)
-                                  ? call->Begin(request->SpaceUsedLong())
-                                  : Status(Code::kNotPermitted, net::kClientOnlyCertificateError);
-      if (admitted.ok()) {
-        // Unknown fields from a client must not be stored in a row and passed on to others.
-        if (is_public) const_cast<Request*>(request)->DiscardUnknownFields();
-        Handle(*request, response, work, call, is_public, net::CallerOf(*context));
-      } else {
-        // Free the request now. It is not counted against any limit while the reply is pending.
-        Request().Swap(const_cast<Request*>(request));
-        Finish(call, admitted, response);
-      }
-      return call;
-    };
-    services_.back().Add(method, new grpc::internal::CallbackUnaryHandler<Request, Response>(admit));
+    AddMethod(Request::default_instance(), Response::default_instance(),
+              [work](const net::Caller& caller, const Message& q, Message* r, Done done) {
+                work(caller, static_cast<const Request&>(q), static_cast<Response*>(r), std::move(done));
+              });
   }
 
   // `operation` takes the transaction and the request, and the context and the response if it needs them.
@@ -156,52 +125,61 @@ class GrpcServiceImpl final : public GrpcService {
     });
   }
 
-  template <typename Request, typename Response, typename Work>
-  void Handle(const Request& request, Response* response, const Work& work, net::LimitedCall* call,
-              bool is_public, net::Caller caller) {
-    ++requests_;
-    if (++open_ > kMaxOpen) {
-      --open_;
-      return Finish(call, {Code::kUnavailable, "the MDS has too many requests in progress; try again"},
-                    response);
-    }
-    // gRPC keeps the request and the response alive until the call is finished.
-    loop_.Post(
-        [this, &request, response, work, call, is_public, peer = call->peer(), caller = std::move(caller)] {
-          auto reply = std::make_shared<Response>();
-          auto share = std::make_shared<net::HostLimit::Share>();
-          Done done = [this, reply, share, response, call](Status status) {
-            share->reset();
-            if (status.ok()) status = call->ReserveReply(reply->ByteSizeLong());
-            if (status.ok()) *response = std::move(*reply);
-            if (status.code() == Code::kNotLeader && mds_ != nullptr)
-              response->mutable_header()->mutable_leader()->set_address(mds_->leader());
-            --open_;
-            Finish(call, status, response);
-          };
-          if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is starting or shutting down"});
-          if (is_public && !pending_replies_.TryAcquire(peer, 1))
-            return done({Code::kUnavailable,
-                         "the MDS has too many pending replies to this client machine; try again"});
-          work(caller, request, reply.get(), std::move(done));
-          if (is_public) *share = pending_replies_.Overdraw(peer, reply->ByteSizeLong());
-        });
+  void AddMethod(const Message& request_type, const Message& response_type, const Work& work) {
+    const std::string& type = request_type.GetDescriptor()->name();
+    const std::string method = type.substr(0, type.rfind("Request"));
+    const bool is_public = IsClientMethod(method);
+    const auto admit = [=, this, &request_type, &response_type](
+                           const net::Caller& caller, std::string_view bytes, net::GrpcMethod::Reply reply) {
+      ++requests_;
+      const auto call = std::make_shared<Call>(caller, is_public, reply);
+      call->request.reset(request_type.New());
+      call->response.reset(response_type.New());
+      if (const Status s = proto::ParseRequest(bytes, call->request.get()); !s.ok())
+        return reply(EncodeFailure(s));
+      // Unknown fields from a client must not be stored in a row and passed on to others.
+      if (is_public) call->request->DiscardUnknownFields();
+      call->slot = open_.TryAcquire(caller.peer, 1);
+      call->request_memory = parsed_requests_.TryAcquire(caller.peer, call->request->SpaceUsedLong());
+      if (!call->slot || !call->request_memory)
+        return reply(
+            EncodeFailure({Code::kUnavailable, "the MDS has too many requests in progress; try again"}));
+      loop_.Post([this, call, work] { Run(call, work); });
+    };
+    methods_.push_back({services_.back(), method, !is_public, admit});
+  }
+
+  void Run(const std::shared_ptr<Call>& call, const Work& work) {
+    const Done done = [this, call](const Status& s) {
+      std::string bytes = EncodeFailure(s, 0, mds_ != nullptr ? mds_->leader() : "");  // Only the header.
+      if (s.ok()) call->response->AppendToString(&bytes);
+      call->reply(std::move(bytes));
+    };
+    const std::string& peer = call->caller.peer;
+    if (mds_ == nullptr) return done({Code::kUnavailable, "this MDS is starting or shutting down"});
+    if (call->is_public && !pending_replies_.TryAcquire(peer, 1))
+      return done(
+          {Code::kUnavailable, "the MDS has too many pending replies to this client machine; try again"});
+    work(call->caller, *call->request, call->response.get(), done);
+    if (call->is_public)
+      call->response_memory = pending_replies_.Overdraw(peer, call->response->ByteSizeLong());
   }
 
   Loop& loop_;
   const Reporter reporter_;
   Mds* mds_ = nullptr;  // Accessed only on the loop.
-  std::atomic<int> open_{0};
-  const net::CallLimits limits_;
-  const net::HostLimit pending_replies_{32 << 20};  // Bytes of replies that wait for an etcd commit.
+  const net::HostLimit open_{kMaxOpen, kMaxOpen};
+  const net::HostLimit parsed_requests_{128 << 20};  // In bytes.
+  const net::HostLimit pending_replies_{32 << 20};   // Bytes of replies that wait for an etcd commit.
   std::atomic<uint64_t> requests_{0};
-  std::list<NamedService> services_;
+  std::vector<std::string> services_;
+  std::vector<net::GrpcMethod> methods_;  // Listen passes them to the port.
   std::unique_ptr<net::GrpcPort> port_;
 };
 
 void GrpcServiceImpl::AddMdsService() {
   using namespace proto;  // NOLINT: these functions name only its messages.
-  services_.emplace_back("MdsService");
+  services_.emplace_back("curvefs.proto.MdsService");
   Mutate<CreateFsRequest, CreateFsResponse>(&CreateFs);
   Mutate<MountFsRequest, MountFsResponse>(&MountFs);
   Mutate<UmountFsRequest, UmountFsResponse>(&UmountFs);
@@ -238,7 +216,7 @@ void GrpcServiceImpl::AddMdsService() {
 
 void GrpcServiceImpl::AddTopologyService() {
   using namespace proto;  // NOLINT
-  services_.emplace_back("TopologyService");
+  services_.emplace_back("curvefs.proto.TopologyService");
   Mutate<CreatePoolRequest, CreatePoolResponse>(&CreatePool);
   Mutate<DeletePoolRequest, DeletePoolResponse>(&DeletePool);
   Mutate<CreateZoneRequest, CreateZoneResponse>(&CreateZone);
@@ -267,13 +245,13 @@ void GrpcServiceImpl::AddTopologyService() {
 
 void GrpcServiceImpl::AddHeartbeatServices() {
   using namespace proto;  // NOLINT
-  services_.emplace_back("HeartbeatService");
+  services_.emplace_back("curvefs.proto.HeartbeatService");
   Dispatch<HeartbeatRequest, HeartbeatResponse>(&HeartbeatHandler::Heartbeat);
   Mutate<ReportLogPositionRequest, ReportLogPositionResponse>(&ReportLogPosition);
   Add<RestoreMdsStateRequest, RestoreMdsStateResponse>(
       [this](auto&, auto& q, auto*, Done done) { mds_->RestoreState(q, std::move(done)); });
 
-  services_.emplace_back("ScheduleService");
+  services_.emplace_back("curvefs.proto.ScheduleService");
   Dispatch<GetAccessStatusRequest, GetAccessStatusResponse>(&HeartbeatHandler::GetAccessStatus);
   Dispatch<GetOperatorsRequest, GetOperatorsResponse>(
       [](auto& handler, auto&, auto* r) { return handler.GetOperators(r), Status(); });
@@ -283,7 +261,7 @@ void GrpcServiceImpl::AddHeartbeatServices() {
 
 void GrpcServiceImpl::AddMonitorService() {
   using namespace proto;  // NOLINT
-  services_.emplace_back("MonitorService");
+  services_.emplace_back("curvefs.proto.MonitorService");
   Read<ListEventsRequest, ListEventsResponse>(&ListEvents);
   Add<GetMdsReportRequest, GetMdsReportResponse>(
       [this](auto&, auto&, auto* r, Done done) { reporter_(r, [done] { done({}); }); });

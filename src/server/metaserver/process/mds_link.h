@@ -1,4 +1,4 @@
-// MdsLink is a metaserver's gRPC client for the MDS leader. This header does not include gRPC's headers.
+// MdsLink is a metaserver's gRPC client for the MDS leader.
 #pragma once
 
 #include <memory>
@@ -7,7 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/status.h"
-#include "common/net/tls.h"
+#include "common/net/grpc/unary_client.h"
 #include "meta/proto/heartbeat.pb.h"
 #include "meta/proto/topology.pb.h"
 
@@ -22,16 +22,31 @@ class MdsLink {
   // files give kInvalid.
   static Result<std::unique_ptr<MdsLink>> Create(std::vector<std::string> addresses,
                                                  const net::TlsFiles& tls);
-  virtual ~MdsLink() = default;
 
-  virtual Status Register(const proto::RegisterMetaserverRequest& request,
-                          proto::RegisterMetaserverResponse* response, Duration limit) = 0;
-  virtual Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response,
-                           Duration limit) = 0;
-  virtual Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
-                                   proto::ReportLogPositionResponse* response, Duration limit) = 0;
+  Status Register(const proto::RegisterMetaserverRequest& request,
+                  proto::RegisterMetaserverResponse* response, Duration limit);
+  Status Heartbeat(const proto::HeartbeatRequest& request, proto::HeartbeatResponse* response,
+                   Duration limit);
+  Status ReportLogPosition(const proto::ReportLogPositionRequest& request,
+                           proto::ReportLogPositionResponse* response, Duration limit);
   // Makes the call in flight and all later calls fail with kInterrupted.
-  virtual void Cancel() = 0;
+  void Cancel() { client_.Stop(); }
+
+ private:
+  MdsLink(std::vector<std::string> addresses, std::shared_ptr<net::TlsContext> tls)
+      : client_(std::move(tls), "metaserver"),
+        addresses_(std::move(addresses)),
+        configured_(addresses_.size()) {}
+
+  template <typename Response>
+  Status CallLeader(const std::string& method, const google::protobuf::Message& request, Response* response,
+                    Duration limit);
+  void Follow(const std::string& hint);
+
+  net::UnaryClient client_;
+  std::vector<std::string> addresses_;
+  const size_t configured_;  // The later addresses come from leader hints.
+  size_t at_ = 0;
 };
 
 }  // namespace curvefs::metaserver

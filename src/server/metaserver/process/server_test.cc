@@ -187,9 +187,9 @@ TEST_F(ServerTest, ServesGrpcWithHealthAndReflection) {
   Start();
   ASSERT_EQ(Create(1), Code::kOk);
   Format(1);
-  auto grpc = GrpcService::Start(*server, "127.0.0.1:0");
+  auto grpc = ServeGrpc(*server, "127.0.0.1:0");
   ASSERT_TRUE(grpc.has_value()) << grpc.error().ToString();
-  EXPECT_FALSE(GrpcService::Start(*server, "127.0.0.1:" + std::to_string((*grpc)->port())).has_value())
+  EXPECT_FALSE(ServeGrpc(*server, "127.0.0.1:" + std::to_string((*grpc)->port())).has_value())
       << "the port is in use";
   auto channel =
       grpc::CreateChannel("127.0.0.1:" + std::to_string((*grpc)->port()), grpc::InsecureChannelCredentials());
