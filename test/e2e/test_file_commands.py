@@ -45,6 +45,24 @@ def test_failed_cp_leaves_the_target_intact(run, tree):
     assert run("ls", "curvefs:///tree").stdout.split() == ["link", "note", "sub"]
 
 
+def test_cp_refuses_two_sources_with_one_name(box, run, tree):
+    run("cp", tree / "note", box.write("note", "other"), "curvefs:///", code=OPERATION_FAILED, says="two sources")
+    assert run("cat", "curvefs:///note").stdout == "a note"
+
+
+def test_replaced_file_retains_its_protection(box, run):
+    private = box.write("private", "old")
+    private.chmod(0o600)
+    box.run("setfacl", "-m", "u:9:r", private)
+    if os.geteuid() == 0:
+        os.chown(private, 7, 8)
+    protection = box.run("getfacl", private).stdout
+    run("cp", "curvefs:///tree/note", private)
+    assert (private.read_text(), box.run("getfacl", private).stdout) == ("a note", protection)
+    run("cp", private, "curvefs:///tree/note")
+    run("ls", "-l", "curvefs:///tree/note", says="-rwxr-x--x")
+
+
 def test_ls_formats(run):
     assert run("ls", "-R", "curvefs:///tree").stdout.split() == ["link", "note", "sub", "sub/large"]
     run("ls", "-l", "curvefs:///tree", says=["link -> sub", "drwxr-x--- .* sub"])

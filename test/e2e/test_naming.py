@@ -94,3 +94,13 @@ def test_rm_and_trash_affect_only_the_named_path(box, standalone):
     box.curvefs("trash", "restore", "link", "--mds", "127.0.0.1:1", cwd=mount, says="1 entry")
     box.curvefs("trash", "empty", "link", "--mds", "127.0.0.1:1", cwd=box.mkdir("outside"), code=OPERATION_FAILED,
                 says="not in a mounted CurveFS")
+
+
+def test_directory_does_not_hide_the_name_of_a_file_system(box, cluster, cluster_fs, mount):
+    name = cluster_fs.name
+    cluster.curvefs("snapshot", "create", name, "daily", cwd=box.mkdir(f"work/{name}").parent)
+    box.curvefs("snapshot", "create", mount, "daily")
+    (mount / name).mkdir()
+    cluster.curvefs("snapshot", "delete", name, "daily", cwd=mount, code=USAGE_ERROR, says="ambiguous")
+    for fs in name, mount:
+        cluster.curvefs("snapshot", "list", fs, says="daily")

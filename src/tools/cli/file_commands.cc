@@ -1,6 +1,6 @@
 // `curvefs ls`, `cp`, `cat` and `rm`, which need no mount.
 #include <cerrno>
-#include <map>
+#include <set>
 #include <span>
 
 #include "client/host/mount_table.h"
@@ -136,13 +136,16 @@ bool IsSameFile(const FilePath& a, const FilePath& b) {
 }
 
 // Copies a file or a link under a temporary name, so that a failure leaves an existing target intact.
-Status ReplaceWithCopy(const FilePath& from, mode_t mode, const FilePath& to) {
+Status ReplaceWithCopy(const FilePath& from, mode_t mode, const FilePath& to, bool exists) {
   const FilePath temporary{to.client,
                            to.path.substr(0, to.path.rfind('/') + 1) + ".curvefs-copy-" + NewUuid(), to.name};
   Status status;
   if (S_ISLNK(mode)) {
     ASSIGN_OR_RETURN(const std::string target, from.ReadLink());
     status = temporary.CreateLink(target);
+  } else if (exists) {
+    status = temporary.CreateFile(from, 0600);
+    if (status.ok()) status = temporary.CopyProtection(to);
   } else {
     status = temporary.CreateFile(from, mode & 0777);  // The copy has a new owner, so it must not be setuid.
   }
@@ -158,7 +161,7 @@ Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const
   if (existing && (existing->st_mode & S_IFMT) != (mode & S_IFMT))
     return RefuseFile(to, "exists and has another file type than the source");
   if (existing && IsSameFile(from, to)) return RefuseFile(to, "is the same file as the source");
-  if (S_ISREG(mode) || S_ISLNK(mode)) return ReplaceWithCopy(from, mode, to);
+  if (S_ISREG(mode) || S_ISLNK(mode)) return ReplaceWithCopy(from, mode, to, existing.has_value());
   if (!S_ISDIR(mode)) return RefuseFile(from, "is a special file, which cannot be copied");
   if (IsSameFile(from, top)) return RefuseFile(top, "is inside the directory that is being copied");
   if (!existing) RETURN_IF_ERROR(to.CreatePrivateDirectory());
@@ -175,6 +178,7 @@ Status RunCp(Connections& connections, const FileArgs& args) {
   const auto existing = target.Stat(/*follow_link=*/true);
   if (!existing && existing.error().code() != Code::kNotFound) return existing.error();
   const bool into_directory = existing && S_ISDIR(existing->st_mode);
+  std::set<std::string> copied;
   for (const std::string& source : sources) {
     ASSIGN_OR_RETURN(const FilePath from, connections.OpenFile(source, Connections::kRead));
     ASSIGN_OR_RETURN(const auto st, from.Stat(/*follow_link=*/!args.recursive || source.ends_with('/')));
@@ -182,6 +186,7 @@ Status RunCp(Connections& connections, const FileArgs& args) {
     if (!into_directory && (sources.size() > 1 || (target.name.ends_with('/') && !S_ISDIR(st.st_mode))))
       return RefuseFile(target, "is not a directory");
     const FilePath to = into_directory ? target.Child(from.BaseName()) : target;
+    if (!copied.insert(to.path).second) return RefuseFile(to, "is the target of two sources");
     RETURN_IF_ERROR(CopyFileTree(from, st.st_mode, to, to));
   }
   return {};
@@ -212,9 +217,11 @@ void AddFileCommands(Command& parent) {
       .Required()
       .Repeated();
   cp.AddFlag("-r,--recursive", &args->recursive, "Copy directories, and copy symbolic links as links.");
-  SetFileAction(cp, args, &RunCp,
-                "If the target is a directory, the sources are copied into it. Existing files are replaced "
-                "atomically. Permissions are retained, but owners, times and hard links are not.");
+  SetFileAction(
+      cp, args, &RunCp,
+      "If the target is a directory, the sources are copied into it. Existing files are replaced "
+      "atomically, and retain their owner, mode and ACL. New files get the mode of the source, but not its "
+      "owner, times or hard links. A killed command can leave a partial file named .curvefs-copy-*.");
   cp.AddExample("curvefs cp -r project curvefs://10.0.0.1:8300/home/");
   cp.AddExample("curvefs cp --standalone /srv/fs curvefs:///notes.txt .");
 

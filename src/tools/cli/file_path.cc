@@ -157,6 +157,28 @@ Status FilePath::SetMode(mode_t mode) const {
                        client ? curvefs_chmod(client, path.c_str(), mode) : ::chmod(path.c_str(), mode));
 }
 
+Status FilePath::CopyProtection(const FilePath& other) const {
+  constexpr const char* kAcl = "system.posix_acl_access";
+  ASSIGN_OR_RETURN(const auto st, other.Stat(/*follow_link=*/false));
+  const Result<std::string> acl = other.ReadAttribute(kAcl);
+  if (!acl && acl.error() != Code::kNoAttribute && acl.error() != Code::kNotSupported) return acl.error();
+  const bool inherited_acl = ReadAttribute(kAcl).has_value();
+  return WithOpenFile(*this, O_RDONLY | O_NOFOLLOW, [&](int fd) -> Status {
+    RETURN_IF_ERROR(CheckFileCall(*this, client ? curvefs_fchown(client, fd, st.st_uid, st.st_gid)
+                                                : ::fchown(fd, st.st_uid, st.st_gid)));
+    if (acl) {
+      RETURN_IF_ERROR(
+          CheckFileCall(*this, client ? curvefs_fsetxattr(client, fd, kAcl, acl->data(), acl->size(), 0)
+                                      : ::fsetxattr(fd, kAcl, acl->data(), acl->size(), 0)));
+    } else if (inherited_acl) {
+      RETURN_IF_ERROR(
+          CheckFileCall(*this, client ? curvefs_fremovexattr(client, fd, kAcl) : ::fremovexattr(fd, kAcl)));
+    }
+    const mode_t mode = st.st_mode & 0777;
+    return CheckFileCall(*this, client ? curvefs_fchmod(client, fd, mode) : ::fchmod(fd, mode));
+  });
+}
+
 Status FilePath::RenameTo(const FilePath& target, unsigned flags) const {
   return CheckFileCall(target,
                        client ? curvefs_rename(client, path.c_str(), target.path.c_str(), flags)

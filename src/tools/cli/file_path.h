@@ -37,6 +37,8 @@ struct FilePath {
   Status CreateLink(const std::string& target) const;
   Status CreatePrivateDirectory() const;
   Status SetMode(mode_t mode) const;
+  // Gives this regular file the owner, group, mode and ACL of `other`, without the set-id bits.
+  Status CopyProtection(const FilePath& other) const;
   // `target` must have the same client. `flags` are those of renameat2(2).
   Status RenameTo(const FilePath& target, unsigned flags = 0) const;
   // Removes a directory with all that it contains.

@@ -1,10 +1,8 @@
 #include "tools/cli/fs_source.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 
 #include "client/control/control_client.h"
 #include "client/host/fs_dir.h"
@@ -68,10 +66,10 @@ Result<std::string> ResolveSource(const std::string& text, const std::string& md
   }
   const bool may_be_name = !mds.empty() && !text.contains('/') && text != "." && text != "..";
   if (!may_be_name || prefer == Prefer::kPath) {
-    // The mount table comes first, because lstat would block on a stalled mount.
+    // The mount table comes first, because a lookup would block on a stalled mount.
     if (const auto mounted = fs::FindMount(fs::AbsolutePath(text)))
       return fs::IsClusterSource(mounted->source) || HoldsSourceDir(*mounted) ? mounted->source : text;
-    if (struct stat st{}; !may_be_name || ::lstat(text.c_str(), &st) == 0 || errno != ENOENT) return text;
+    if (!may_be_name || IsStandaloneDir(text)) return text;
   }
   return fmt::format("mds://{}/{}", mds, text);
 }

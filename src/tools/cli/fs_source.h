@@ -23,7 +23,8 @@ struct FileUrl {
 // kInvalid for anything else.
 Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds);
 
-// The meaning of a word without a slash that could be both a file system name and an existing relative path.
+// The meaning of a word without a slash that could be both a file system name and the relative path of a
+// mount point or a standalone directory.
 enum class Prefer { kName, kPath };
 
 // Returns the source of the file system that `text` names, or else `text` itself. Contacts no server.

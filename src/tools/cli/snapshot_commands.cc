@@ -73,7 +73,7 @@ Connections::Access AccessFor(const fs::ControlRequest& request) {
 Result<fs::ControlFields> CallFileSystem(Connections& connections, const SnapshotArgs& args,
                                          const fs::ControlRequest& request, const std::string& activity,
                                          std::vector<fs::ControlFields>* rows = nullptr) {
-  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, AccessFor(request)));
+  ASSIGN_OR_RETURN(const FilePath target, connections.OpenFileSystem(args.path, AccessFor(request)));
   return CallWithProgress(target, request, activity, rows);
 }
 
