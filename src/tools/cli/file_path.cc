@@ -28,6 +28,7 @@ Status CheckFileCall(const FilePath& file, ssize_t result) {
   if (result >= 0) return {};
   const int error = file.client ? static_cast<int>(-result) : errno;
   const Status status = FromErrno(error, ToPrintable(file.name));
+  if (error == ENODATA) return {Code::kNoAttribute, status.message()};
   // EIO has many causes, which only the library's message distinguishes.
   if (!file.client || error != EIO) return status;
   return {status.code(), fmt::format("{} ({})", status.message(), ToPrintable(curvefs_last_error()))};
