@@ -92,6 +92,8 @@ def test_rm_and_trash_affect_only_the_named_path(box, standalone):
     box.curvefs("rm", "-r", f"{mount}/link/")
     assert os.listdir(mount / "tree") == ["note"]
     box.curvefs("trash", "restore", "link", "--mds", "127.0.0.1:1", cwd=mount, says="1 entry")
+    for path in "link", "missing/..":
+        box.curvefs("trash", "empty", f"{mount}/{path}", code=USAGE_ERROR, says="symbolic link")
     box.curvefs("trash", "empty", "link", "--mds", "127.0.0.1:1", cwd=box.mkdir("outside"), code=OPERATION_FAILED,
                 says="not in a mounted CurveFS")
 
@@ -104,3 +106,17 @@ def test_directory_does_not_hide_the_name_of_a_file_system(box, cluster, cluster
     cluster.curvefs("snapshot", "delete", name, "daily", cwd=mount, code=USAGE_ERROR, says="ambiguous")
     for fs in name, mount:
         cluster.curvefs("snapshot", "list", fs, says="daily")
+
+
+@pytest.mark.parametrize("line", ["snapshot delete FS daily", "fs delete FS --yes --data", "takeover FS",
+                                  "fsck FS --repair", "gc FS --delete"])
+def test_destructive_commands_refuse_an_ambiguous_word(box, standalone, mount, line):
+    for parent, word in os.path.split(mount), os.path.split(standalone.dir):
+        box.curvefs(*line.replace("FS", word).split(), "--mds", "127.0.0.1:1", cwd=parent, code=USAGE_ERROR,
+                    says="ambiguous")
+
+
+def test_unused_standalone_option_is_an_error(box):
+    for command in ["rm"], ["cp", box.write("note", "a note")]:
+        box.curvefs(*command, "curvefs://tree/note", "--standalone", box / "fs", "--mds", "127.0.0.1:1",
+                    code=USAGE_ERROR, says="curvefs:///PATH")

@@ -49,6 +49,7 @@ void AddMdsOptions(Command& command, MdsArgs* args) {
 
 Status ResolveFsName(MdsArgs* args) {
   constexpr std::string_view kScheme = "mds://";
+  RETURN_IF_ERROR(CheckUnambiguous(args->fs, args->cluster.mds));
   ASSIGN_OR_RETURN(const std::string source, ResolveSource(args->fs, args->cluster.mds, Prefer::kName));
   if (const size_t slash = source.rfind('/'); source.starts_with(kScheme) && slash >= kScheme.size()) {
     args->cluster.mds = source.substr(kScheme.size(), slash - kScheme.size());

@@ -83,20 +83,12 @@ Result<FilePath> Connections::Open(const std::string& text, Access access) {
   return Connect(source, access, {.path = "/", .name = text});
 }
 
-Result<FilePath> Connections::OpenFileSystem(const std::string& text, Access access) {
-  ASSIGN_OR_RETURN(const FilePath file, Open(text, access));
-  if (file.client || fs::FindMount(fs::AbsolutePath(text))) return file;
-  ASSIGN_OR_RETURN(const std::string source, ResolveSource(text, mds_, Prefer::kPath));
-  if (!fs::IsClusterSource(source)) return file;
-  return Fail(
-      Code::kInvalid,
-      fmt::format(
-          "'{0}' is ambiguous; write ./{0} for the path, or curvefs://{0} for the file system of that name",
-          text));
-}
-
 Result<FilePath> Connections::Connect(const std::string& source, Access access, FilePath file) {
   const std::string key = fs::IsClusterSource(source) ? source : fs::AbsolutePath(source);
+  if (access == kWrite && !standalone_.empty() && key != fs::AbsolutePath(standalone_))
+    return Fail(
+        Code::kInvalid,
+        fmt::format("'{}' is not in the file system of --standalone; write curvefs:///PATH", file.name));
   if (!clients_.contains(key)) {
     // Defer SIGPIPE until the sessions have ended. Otherwise other clients would wait for their leases.
     MaskBrokenPipe(SIG_BLOCK);

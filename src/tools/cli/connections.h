@@ -30,9 +30,10 @@ class Connections {
   Result<FilePath> OpenFile(const std::string& text, Access access);
   // Also accepts a name or a standalone directory, which stand for the root of that file system.
   Result<FilePath> Open(const std::string& text, Access access);
-  // For a command on a whole file system. Returns kInvalid for a word that is an entry in a mount, because it
-  // may also be the name of another file system.
-  Result<FilePath> OpenFileSystem(const std::string& text, Access access);
+
+  // The values of --mds and --standalone.
+  const std::string& mds() const { return mds_; }
+  const std::string& standalone() const { return standalone_; }
 
  private:
   Result<FilePath> Connect(const std::string& source, Access access, FilePath file);

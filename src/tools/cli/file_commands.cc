@@ -1,4 +1,5 @@
 // `curvefs ls`, `cp`, `cat` and `rm`, which need no mount.
+#include <algorithm>
 #include <cerrno>
 #include <set>
 #include <span>
@@ -174,6 +175,11 @@ Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const
 Status RunCp(Connections& connections, const FileArgs& args) {
   const auto sources = std::span(args.operands).first(args.operands.size() - 1);
   if (sources.empty()) return {Code::kInvalid, "expected a source and a target"};
+  const auto is_standalone = [](const std::string& operand) {
+    return (operand + "/").starts_with("curvefs:///");
+  };
+  if (!connections.standalone().empty() && std::ranges::none_of(args.operands, is_standalone))
+    return {Code::kInvalid, "no operand is in the file system of --standalone; write curvefs:///PATH"};
   ASSIGN_OR_RETURN(const FilePath target, connections.OpenFile(args.operands.back(), Connections::kCreate));
   const auto existing = target.Stat(/*follow_link=*/true);
   if (!existing && existing.error().code() != Code::kNotFound) return existing.error();

@@ -74,6 +74,23 @@ Result<std::string> ResolveSource(const std::string& text, const std::string& md
   return fmt::format("mds://{}/{}", mds, text);
 }
 
+Status CheckUnambiguous(const std::string& text, const std::string& mds) {
+  if (text.empty() || mds.empty() || text.contains('/') || text == "." || text == "..") return {};
+  const std::string path = fs::AbsolutePath(text);
+  auto mount = fs::FindMount(path);
+  if (!mount && !IsStandaloneDir(path)) {
+    const auto control = fs::ControlClient::For(path);
+    if (!control) return {};
+    mount = fs::FindMount(control->mount_point());
+  }
+  if (mount && IsMountOf(*mount, fmt::format("mds://{}/{}", mds, text))) return {};
+  return {
+      Code::kInvalid,
+      fmt::format(
+          "'{0}' is ambiguous; write ./{0} for the path, or curvefs://{0} for the file system of that name",
+          text)};
+}
+
 Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds) {
   if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text)) {
     if (text.contains('/') && !IsStandaloneDir(text)) return "";

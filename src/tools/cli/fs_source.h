@@ -30,6 +30,10 @@ enum class Prefer { kName, kPath };
 // Returns the source of the file system that `text` names, or else `text` itself. Contacts no server.
 Result<std::string> ResolveSource(const std::string& text, const std::string& mds, Prefer prefer);
 
+// For commands that cannot be undone. Returns kInvalid if `text` may be a name, but is also a relative path
+// that leads to another file system.
+Status CheckUnambiguous(const std::string& text, const std::string& mds);
+
 // Like ResolveSource, but returns an empty string if `text` is a path in a mount, or names no file system.
 Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds);
 

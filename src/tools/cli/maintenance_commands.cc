@@ -78,7 +78,8 @@ void AddTargetArguments(Command& command, TargetArgs* args) {
 
 // Replaces `args.source` by a cluster's URL or an absolute directory. Returns kInvalid if a directory comes
 // with an option that applies only to a cluster.
-Status ResolveTarget(TargetArgs& args) {
+Status ResolveTarget(TargetArgs& args, bool modifies) {
+  if (modifies) RETURN_IF_ERROR(CheckUnambiguous(args.source, args.mds));
   ASSIGN_OR_RETURN(args.source, ResolveSource(args.source, args.mds, Prefer::kPath));
   if (args.is_cluster()) return {};
   for (const config::Argument& argument : args.command->arguments()) {
@@ -164,7 +165,7 @@ Result<tools::FsckReport> CheckTarget(FsckArgs args) {
 }
 
 Result<int> RunFsck(FsckArgs args) {
-  RETURN_IF_ERROR(ResolveTarget(args));
+  RETURN_IF_ERROR(ResolveTarget(args, args.options.repair));
   auto secret = fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                std::getenv(fs::kPassphraseVariable));
   if (!secret) return config::ReportError("fsck", secret.error(), kExitUsage);
@@ -224,7 +225,7 @@ Result<tools::GcReport> CollectTarget(GcArgs args) {
 }
 
 Result<int> RunGc(GcArgs args) {
-  RETURN_IF_ERROR(ResolveTarget(args));
+  RETURN_IF_ERROR(ResolveTarget(args, args.options.remove));
   const auto report = CollectTarget(args);
   if (!report) return ReportToolError("gc", report.error());
   if (args.json) {
@@ -236,7 +237,7 @@ Result<int> RunGc(GcArgs args) {
 }
 
 Status RunTakeover(TargetArgs args) {
-  RETURN_IF_ERROR(ResolveTarget(args));
+  RETURN_IF_ERROR(ResolveTarget(args, /*modifies=*/true));
   RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(args.source, args.access)
                                     : fs::TakeOverStore(Disk::Posix(), args.source));
   PrintResult(args.json, {{"source", args.source}, {"writable", true}},
@@ -285,7 +286,7 @@ Status DumpToFile(const DumpArgs& args, const std::string& path) {
 }
 
 Result<int> RunDump(DumpArgs args) {
-  RETURN_IF_ERROR(ResolveTarget(args));
+  RETURN_IF_ERROR(ResolveTarget(args, /*modifies=*/false));
   const Status status = args.file == "-" ? DumpToStream(args, std::cout) : DumpToFile(args, args.file);
   return status.ok() ? int{kExitOk} : config::ReportError("dump", status, kExitFailed);
 }

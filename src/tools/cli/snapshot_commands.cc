@@ -13,6 +13,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/connections.h"
+#include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 
@@ -73,7 +74,11 @@ Connections::Access AccessFor(const fs::ControlRequest& request) {
 Result<fs::ControlFields> CallFileSystem(Connections& connections, const SnapshotArgs& args,
                                          const fs::ControlRequest& request, const std::string& activity,
                                          std::vector<fs::ControlFields>* rows = nullptr) {
-  ASSIGN_OR_RETURN(const FilePath target, connections.OpenFileSystem(args.path, AccessFor(request)));
+  // A schedule deletes the snapshots and backups that it does not retain.
+  if (request.command == "snapshot_delete" || request.command == "schedule")
+    RETURN_IF_ERROR(CheckUnambiguous(args.path, connections.mds()));
+  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, AccessFor(request)));
+  if (const auto st = target.Stat(/*follow_link=*/false); target.client && !st) return Fail(st.error());
   return CallWithProgress(target, request, activity, rows);
 }
 
@@ -236,6 +241,13 @@ Result<fs::ControlFields> CallTrash(Connections& connections, const SnapshotArgs
       !args.path.contains('/') && (request.command == "trash_empty" || FilePath::Local(".").Root());
   ASSIGN_OR_RETURN(const FilePath file,
                    is_entry ? FilePath::Local(args.path) : connections.Open(args.path, AccessFor(request)));
+  // The trash records paths as they were, so today's tree cannot tell where these would have led.
+  if (request.command == "trash_empty" &&
+      (("/" + file.path + "/").contains("/../") || (!file.client && file.ReadLink())))
+    return Fail(
+        Code::kInvalid,
+        fmt::format("{} has '..' or is a symbolic link; give the path that 'curvefs trash list' shows",
+                    args.path));
   if (file.client) {
     request.arguments["path"] = Base64Encode(std::filesystem::path(file.path).lexically_normal().string());
     return CallWithProgress(file, request, "reading the trash", rows);
