@@ -10,7 +10,7 @@
 extern "C" ssize_t writev(int fd, const iovec* iov, int count) {
   constexpr int kResend = 7, kIncEpoch = 8;
   fuse_out_header header{};
-  if (count == 1 && iov->iov_len == sizeof header) std::memcpy(&header, iov->iov_base, sizeof header);
+  if (count >= 1 && iov->iov_len == sizeof header) std::memcpy(&header, iov->iov_base, sizeof header);
   if (header.len == sizeof header && header.unique == 0 &&
       (header.error == kResend || header.error == kIncEpoch)) {
     errno = EINVAL;
