@@ -73,8 +73,13 @@ Status CheckStorePath(const std::string& directory, const ObjectsOptions& option
 
 Status ClaimDirectory(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
   std::error_code error;
+  std::vector<std::string> parents;  // Those of the new directories.
+  for (std::filesystem::path at = directory; at.has_relative_path() && !std::filesystem::exists(at, error);
+       at = at.parent_path())
+    parents.push_back(ParentDirectory(at));
   std::filesystem::create_directories(directory, error);
   if (error) return FromErrno(error.value(), "create " + directory);
+  for (const std::string& parent : parents) RETURN_IF_ERROR(Disk::Posix().SyncDir(parent));
   Status status = CheckMarker(disk, directory, fs);
   if (status.code() != Code::kNotFound) return status;
   ASSIGN_OR_RETURN(auto entries, disk.List(directory));

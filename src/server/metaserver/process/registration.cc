@@ -26,6 +26,11 @@ Result<Registration> Registration::LoadOrCreate(Disk& disk, const std::string& d
   auto text = disk.ReadWholeFile(path, 64 << 10);
   if (!text) {
     if (text.error().code() != Code::kNotFound) return Fail(text.error());
+    // The directory may be new. It is not if this user cannot read its parent, or if that is on a read-only
+    // image.
+    if (const Status s = disk.SyncDir(ParentDirectory(dir.substr(0, dir.find_last_not_of('/') + 1)));
+        s != Code::kAccessDenied && s != Code::kInvalid)
+      RETURN_IF_ERROR(s);
     Registration made{.uuid = RandomHex(), .token = RandomHex()};
     RETURN_IF_ERROR(made.Write(disk, dir));
     return made;
