@@ -79,7 +79,7 @@ def test_deep_fsck_requires_the_passphrase(box, encrypted_fs, key_option, wrong_
     fs.curvefs("fs", "delete", fs.name, "--yes", "--data", says=r"[1-9]\d* objects")
 
 
-def test_small_blocks_and_chunks(box, cluster):
+def test_small_blocks_and_chunks(box, cluster, standalone):
     fs = cluster.create_fs(box, "--block-size", "256K", "--chunk-size", "1M")
     with fs.mount() as a:
         acquire_delegation(a)
@@ -99,6 +99,14 @@ def test_small_blocks_and_chunks(box, cluster):
             box.run("truncate", "-s", "5P", b / "f", code=1, says="too large")
             box.run("cp", b / "f", b / "copy")
             assert has_data(a / "copy", expected)
+        box.curvefs("backup", "create", a)
+    box.curvefs("restore", "--from", f"dir:{fs.store}", "--standalone", standalone.dir)
+    with standalone.mount() as restored:
+        with open(restored / "f", "ab") as file:
+            file.write(TEXT)
+    with standalone.mount() as restored:
+        assert has_data(restored / "f", expected + TEXT)
+    standalone.fsck()
     assert max(path.stat().st_size for path in files_below(fs.store)) <= 260 * KIB
     fs.fsck()
 

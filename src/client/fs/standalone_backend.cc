@@ -82,6 +82,8 @@ class StandaloneBackend final : public Backend {
 
   Status ConfigureVfs(FileSystemOptions* options) override {
     options->data.max_commit_delay = Duration::max();  // gc cannot run while the directory is locked.
+    // A copy of a cluster file system has the layout of its original.
+    options->data.layout = {dir_->description().block_size, dir_->description().chunk_size};
     options->data.reservation = space_;
     DescribeImage(dir_->description(), &image_);
     ASSIGN_OR_RETURN(const bool has_key, disk_.Exists(path_ + kRecoveryKeyFile));

@@ -10,6 +10,7 @@
 
 #include "common/base/directory_id.h"
 #include "common/base/format.h"
+#include "common/base/layout.h"
 #include "common/base/private_path.h"
 #include "common/base/toml.h"
 #include "common/base/uuid.h"
@@ -151,7 +152,7 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   if (!engine) return damaged(engine.error().message());
   d.engine = *engine;
   if (!UuidBytes(d.uuid)) return damaged("no valid uuid");
-  if (d.chunk_size != kChunkSize || d.block_size != kBlockSize) {
+  if (Layout::Make(d.block_size, d.chunk_size) != Layout{d.block_size, d.chunk_size}) {
     return damaged(fmt::format("unsupported chunk size {} or block size {}", d.chunk_size, d.block_size));
   }
   return d;
