@@ -104,7 +104,8 @@ void OpenSession(const MetaTarget& target, std::shared_ptr<proto::OpenSessionReq
 void CloseSession(const MetaTarget& target, std::shared_ptr<proto::CloseSessionRequest> request,
                   ReplyCallback reply) {
   target.copyset->sessions().EndSession(
-      request->header().session_id(), [target, reply = std::move(reply)](const Status& s) {
+      request->header().session_id(), [target, request, reply = std::move(reply)](const Status& s) {
+        if (s.ok()) target.copyset->read_leases().RemoveSession(request->header().session_id());
         target.copyset->repair_locks().Refresh();
         reply(s.ok() ? proto::CloseSessionResponse().SerializeAsString() : FailureOf(target, s));
       });

@@ -311,9 +311,19 @@ void LeaseTable::RemoveSession(uint64_t session) {
   FinishRecalls();
 }
 
+void LeaseTable::FenceSession(uint64_t session) {
+  const auto it = sessions_.find(session);
+  if (it == sessions_.end()) return;
+  it->second.fenced = true;
+  full_recalls_ += std::exchange(it->second.full_recall, kUntilExpiry) == 0;
+}
+
 void LeaseTable::Tick(SteadyTime now) {
-  for (auto it = sessions_.begin(); it != sessions_.end() && full_recalls_ > 0; ++it) {
-    if (it->second.full_recall != 0 && it->second.until <= now) ReleaseAll(&it->second, it->first);
+  for (auto next = sessions_.begin(); next != sessions_.end() && full_recalls_ > 0;) {
+    const auto it = next++;
+    if (it->second.full_recall == 0 || it->second.until > now) continue;
+    ReleaseAll(&it->second, it->first);
+    if (it->second.fenced) sessions_.erase(it);
   }
   for (auto& [number, waiting] : recalls_)
     std::erase_if(waiting.blockers, [&](const auto& blocker) { return blocker.second <= now; });

@@ -118,7 +118,10 @@ class LeaseTable {
 
   // Records that neither the client nor its kernel uses the items of recall `number` any more.
   void AcknowledgeRecall(uint64_t session, uint64_t number);
+  // For a client that has stopped using its leases.
   void RemoveSession(uint64_t session);
+  // For a client that may still use its leases. Tick removes the session when they have expired.
+  void FenceSession(uint64_t session);
   // Completes the recalls whose remaining leases have expired. Call it every few milliseconds.
   void Tick(SteadyTime now);
   bool has_recalls() const { return !recalls_.empty() || full_recalls_ > 0; }
@@ -146,6 +149,7 @@ class LeaseTable {
     // For each listing, the names that were recalled from it.
     absl::flat_hash_map<Item, absl::flat_hash_set<uint64_t>, ItemHash> exceptions;
     uint64_t full_recall = 0;  // The number of a pending recall of all its leases, or 0.
+    bool fenced = false;
   };
   struct PendingRecall {
     // For each session and recall number that is not acknowledged, when the wait ends at the latest.

@@ -178,6 +178,18 @@ TEST_F(Leases, ReleasedLeasesDoNotCountTowardLimits) {
   EXPECT_TRUE(recalls_.empty());
 }
 
+TEST_F(Leases, FencedSessionKeepsItsLeasesUntilTheyExpire) {
+  GrantUntil(1, kFile, kA, 100);
+  table_.FenceSession(1);
+  EXPECT_FALSE(table_.Extend(1, At(200)));
+  ASSERT_NE(Mutate(2, kFile, kA, 10), 0u);
+  table_.Tick(At(99));
+  EXPECT_EQ(ready_, 0);
+  table_.Tick(At(100));
+  EXPECT_EQ(ready_, 1);
+  EXPECT_FALSE(table_.HasSession(1) || table_.has_recalls());
+}
+
 TEST_F(Leases, RecallEndsWithSessionOrLeadership) {
   GrantUntil(1, kFile, kA, 100);
   GrantUntil(2, kDir, kA, 100);

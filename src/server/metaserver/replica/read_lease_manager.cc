@@ -87,9 +87,9 @@ ReadLeaseManager::LeaseGrant ReadLeaseManager::Grant(FsId fs, uint64_t session,
   return grant;
 }
 
-void ReadLeaseManager::RemoveSession(uint64_t session) {
+void ReadLeaseManager::FenceSession(uint64_t session) {
   links_.erase(session);
-  table_.RemoveSession(session);
+  table_.FenceSession(session);
 }
 
 ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& batch, RequestMode mode) const {

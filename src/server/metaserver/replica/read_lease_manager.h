@@ -78,7 +78,9 @@ class ReadLeaseManager {
                    std::span<const Wanted> wanted);
   // See LeaseTable::AcknowledgeRecall.
   void AcknowledgeRecall(uint64_t session, uint64_t number) { table_.AcknowledgeRecall(session, number); }
-  void RemoveSession(uint64_t session);
+  // Call it when a session has ended. If its client has asked for that, also call RemoveSession.
+  void FenceSession(uint64_t session);
+  void RemoveSession(uint64_t session) { table_.RemoveSession(session); }
   std::vector<uint64_t> SessionsWithUnexpiredLeases() const {
     return table_.SessionsWithUnexpiredLeases(clock_.Steady());
   }

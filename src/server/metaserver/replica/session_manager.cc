@@ -180,7 +180,7 @@ void SessionManager::EndSession(uint64_t session, std::function<void(Status)> do
           table_.Remove(session);
           locks_.RemoveSession(session);
           delegations_.RemoveSession(session);
-          read_leases_.RemoveSession(session);
+          read_leases_.FenceSession(session);
         } else {
           table_.SetEnding(session, false);
         }
