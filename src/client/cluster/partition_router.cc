@@ -188,9 +188,10 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
     const bool token_may_be_new = opened.error().code() == Code::kNotPermitted && !options.token.empty() &&
                                   now - created_at_ < options_.token_propagation;
     // The first session fails fast, so that mounting does. Later ones wait for a leader like any other call.
-    const bool wait_for_leader = wait && !first && opened.error().code() == Code::kUnavailable &&
-                                 (options.timeout == Duration() || now - begin < options.timeout) &&
-                                 !CallerWasKilled();
+    // kIo means that a reply was lost. If that attempt has opened a session, it expires unused.
+    const bool wait_for_leader =
+        wait && !first && (opened.error() == Code::kUnavailable || opened.error() == Code::kIo) &&
+        (options.timeout == Duration() || now - begin < options.timeout) && !CallerWasKilled();
     if (!token_may_be_new && !wait_for_leader) return Fail(opened.error());
   }
 }
