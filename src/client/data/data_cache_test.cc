@@ -94,6 +94,21 @@ TEST_F(DataCacheTest, WrittenDataIsReadableBeforeAndAfterFlush) {
   EXPECT_EQ(cache_->dirty_bytes(), 0u);
 }
 
+TEST_F(DataCacheTest, HiddenDataDoesNotCoverCommittedData) {
+  Start();
+  FilePtr file = cache_->Pin(kFile);
+  ASSERT_TRUE(Write(0, "theirs").ok());
+  ASSERT_TRUE(cache_->Flush(kFile, true).ok());
+  ASSERT_TRUE(file->flush_mu.LockUnlessCancelled());
+  const FlushLockGuard no_flush(file->flush_mu, std::adopt_lock);
+  file->HideFrom(2);
+  ASSERT_TRUE(Write(2, "mine").ok());
+  EXPECT_EQ(file->GetUncommitted().visible_end, 2u);
+  EXPECT_EQ(Read(0, 6), "theirs");
+  file->ShowAll();
+  EXPECT_EQ(Read(0, 6), "thmine");
+}
+
 TEST_F(DataCacheTest, DiscardWithdrawsAFlushInProgress) {
   Start();
   FilePtr file = cache_->Pin(kFile);

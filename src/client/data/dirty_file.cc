@@ -7,11 +7,13 @@ namespace curvefs::data {
 
 Uncommitted DirtyFile::GetUncommitted() const {
   const MutexLock lock(mu);
-  return {.end = std::max(dirty.end(), withdrawn ? 0 : flushing.end()),
+  const uint64_t end = std::max(dirty.end(), withdrawn ? 0 : flushing.end());
+  return {.end = end,
           .bytes = dirty.bytes() + (withdrawn ? 0 : flushing.bytes()),
           .written = written_,
           .attributes = attributes_ ? std::optional(*attributes_) : std::nullopt,
-          .discards = discards};
+          .discards = discards,
+          .visible_end = std::min(end, hidden_from)};
 }
 
 void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOptions& options) {
@@ -89,6 +91,11 @@ void DirtyFile::BeginSynchronousWrite(std::optional<uint64_t> length, bool ackno
   const MutexLock lock(mu);
   acknowledged_ = acknowledged;
   expected_length_ = length;
+}
+
+void DirtyFile::HideFrom(uint64_t offset) {
+  const MutexLock lock(mu);
+  hidden_from = offset;
 }
 
 void DirtyFile::EndSynchronousWrite() {

@@ -33,6 +33,7 @@ struct Uncommitted {
   std::optional<Timestamp> written;  // The time of the last write that had one.
   std::optional<meta::SetAttrOp> attributes;  // They are applied after `written`. See ADR 0021.
   uint64_t discards = 0;                      // The number of calls to DirtyFile::Discard.
+  uint64_t visible_end = 0;                   // Like `end`, but limited by DirtyFile::HideFrom.
 };
 
 // Each version of the file in (from, to] resulted from a commit of this buffer.
@@ -82,6 +83,10 @@ struct DirtyFile {
   // has changed the file's length. Unless the write is `acknowledged`, they obey quotas strictly.
   void BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged);
   void EndSynchronousWrite();
+  // Hides the uncommitted data from `offset` on, until ShowAll. It is for an append whose position is not
+  // final.
+  void HideFrom(uint64_t offset);
+  void ShowAll() { HideFrom(UINT64_MAX); }
 
   VersionRun GetOwnVersions() const;
   // Waits until no commit is in flight, or until `deadline`.
@@ -112,6 +117,7 @@ struct DirtyFile {
   DirtyMap flushing CURVEFS_GUARDED_BY(mu);  // Being stored. Reads use it until its records are committed.
   // Removed by a MutateRange that has not committed yet. Reads use it, but it does not count for the length.
   DirtyMap discarding CURVEFS_GUARDED_BY(mu);
+  uint64_t hidden_from CURVEFS_GUARDED_BY(mu) = UINT64_MAX;
   std::atomic<bool> withdrawn{false};             // `flushing` has been discarded. Changed under `mu`.
   uint64_t discards CURVEFS_GUARDED_BY(mu) = 0;   // See Uncommitted.
   SteadyTime oldest CURVEFS_GUARDED_BY(mu);       // When the oldest data in `dirty` was written.

@@ -62,6 +62,8 @@ std::vector<Segment> Reader::CollectDirty(InodeId inode, Range range) const {
   const FilePtr file = files_.Find(inode);
   if (file == nullptr) return {};
   MutexLock lock(file->mu);
+  if (range.begin >= file->hidden_from) return {};
+  range.end = std::min(range.end, file->hidden_from);
   auto segments = file->dirty.Collect(range.begin, range.end);
   if (!file->withdrawn) AddUnder(file->flushing, range, &segments);
   AddUnder(file->discarding, range, &segments);

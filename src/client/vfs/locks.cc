@@ -132,10 +132,15 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
   Status s = data.MutateRange(node.id, 0, 0, [&]() -> Status {
     const uint64_t dirty_end = node.GetUncommitted().end;
     ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(node.id));
-    if (appends) at = std::max(stored.length, dirty_end);
+    if (appends) {
+      at = std::max(stored.length, dirty_end);
+      // Another mount can append there first, if the append lock ends with a delegation or a session.
+      buffer.HideFrom(*at);
+    }
     buffered = true;
     const Status written = BufferWrite(node, *at, bytes, {.time = clock.Wall(), .discards = discards});
     deferred = appends && written.ok() && HasSpaceToDefer() && meta.DeferData(node.id, stored.version);
+    if (deferred) buffer.ShowAll();
     if (!deferred)
       buffer.BeginSynchronousWrite(appends ? std::optional(stored.length) : std::nullopt, acknowledged);
     return written;
@@ -151,6 +156,10 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
     const CancellationScope uninterruptible(nullptr);
     (void)data.MutateRange(node.id, *at, bytes.size, [] { return Status(); });
     if (node.GetUncommitted().end == 0) buffer.ClearWriteTime();
+    invalidate();
+  }
+  if (appends) {
+    buffer.ShowAll();
     invalidate();
   }
   buffer.EndSynchronousWrite();

@@ -75,7 +75,7 @@ Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Ino
     inode.uid = set->uid.value_or(inode.uid);
     inode.gid = set->gid.value_or(inode.gid);
   }
-  inode.length = std::max(inode.length, dirty.end);
+  inode.length = std::max(inode.length, dirty.visible_end);
   inode.bytes = std::max(inode.bytes, std::min(inode.bytes + dirty.bytes, inode.length));
   return inode;
 }
