@@ -10,6 +10,7 @@ set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefine
 option(CURVEFS_TESTS "Build the tests and benchmarks" ON)
 option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/common/base/injected_bug.h)" OFF)
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
+option(CURVEFS_UNITY "Compile each target as one translation unit" ON)
 
 find_program(CCACHE ccache)
 if(CCACHE)

@@ -4,6 +4,7 @@
 #   make demo       Build, then demonstrate a standalone file system and a cluster.
 #   make test       Build and run the quick tests. The last line is "N passed, N failed".
 #   make test-full  Also run the long tests, the simulators, the sanitizers and the fuzzers.
+#   make soak       Run the simulator with new seeds until it is interrupted. SOAK has arguments for scripts/soak.py.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
 #   make package    Build Debian packages, a relocatable tarball and the OCI images in build/package.
 #   make deps       Install the build dependencies. The targets above do this as needed.
@@ -19,7 +20,7 @@ JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
 export JOBS CLIENT_ONLY
 
-.PHONY: all build demo test test-full install uninstall package clean deps python-deps docs format
+.PHONY: all build demo test test-full soak install uninstall package clean deps python-deps docs format
 
 all: build
 
@@ -48,6 +49,11 @@ test:
 test-full:
 	@scripts/deps.sh build test long lint package kubernetes gateways full
 	@scripts/test.sh full
+
+soak:
+	@scripts/deps.sh build test
+	@WITH_TESTS=ON scripts/build.sh $(PRESET) simulate
+	@scripts/soak.py $(BUILD)/simulate $(SOAK)
 
 # The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.
 SYSTEMD ?= /lib/systemd/system

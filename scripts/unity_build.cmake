@@ -5,7 +5,6 @@
 # separately, which is faster for incremental builds and detects missing includes.
 #
 # Include this file last, after all targets are defined.
-option(CURVEFS_UNITY "Compile each target as one translation unit" ON)
 
 function(curvefs_unity_below directory)
   get_property(targets DIRECTORY ${directory} PROPERTY BUILDSYSTEM_TARGETS)

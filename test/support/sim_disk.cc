@@ -234,9 +234,19 @@ Status SimDisk::Rename(const std::string& from, const std::string& to) {
   std::lock_guard guard(mu_);
   auto it = names_.find(from);
   if (it == names_.end()) return {Code::kNotFound, "rename " + from};
-  if (it->second->is_dir) return {Code::kNotSupported, "SimDisk renames files only, not " + from};
   if (!names_.contains(DirOf(to))) return {Code::kNotFound, "no directory for " + to};
   if (from == to) return {};
+  if (it->second->is_dir) {
+    if (names_.contains(to)) return {Code::kExists, "rename to " + to};
+    // As a simplification, the rename of a directory is durable at once, with all earlier changes of names.
+    for (const auto& [name, node] : Names(names_)) {
+      if (name == from || name.starts_with(from + "/"))
+        Apply(names_, {name, to + name.substr(from.size()), node});
+    }
+    durable_names_ = names_;
+    unsynced_names_.clear();
+    return {};
+  }
   Unlink(to);
   // Record a single change in the target directory, so that the rename is atomic across a crash.
   ApplyUnsynced(DirOf(to), {.erase = from, .insert = to, .node = it->second});

@@ -1,0 +1,19 @@
+// The simulated S3 bucket and block volume. They replace s3::Transport and OpenBlockDevice.
+#pragma once
+
+#include "test/sim/os/os.h"
+
+namespace curvefs::sim {
+
+struct DataStore {
+  static DataStore& Get();
+
+  os::Machine& machine = os::AddMachine("store");  // A request stalls while the network cannot deliver it.
+  Duration latency = std::chrono::milliseconds(5);
+  // The probability that a request fails, stalls, takes effect late, or loses its reply.
+  double failure_rate = 0;
+  bool full = false;
+  bool drops_objects = false;  // Sabotage: some uploads are acknowledged, but not stored.
+};
+
+}  // namespace curvefs::sim

@@ -1,0 +1,79 @@
+#include "test/sim/system/deployment.h"
+
+#include "common/base/format.h"
+#include "test/sim/system/servers.h"
+#include "tools/admin/access.h"
+#include "tools/admin/file_systems.h"
+#include "tools/admin/health.h"
+#include "tools/maintenance/service.h"
+
+namespace curvefs::sim {
+namespace {
+
+class MaintenanceHost final : public Host {
+ public:
+  explicit MaintenanceHost(const Deployment& deployment) : Host("maintenance"), deployment_(deployment) {}
+
+ private:
+  Status Main() override {
+    admin::Cluster cluster = deployment_.Connect();
+    const maintenance::Service service(cluster, {.name = machine.name});
+    AwaitStopRequest();
+    return {};
+  }
+
+  const Deployment& deployment_;
+};
+
+void CreateFileSystem(Deployment& deployment) {
+  admin::CreateFsOptions options{.store = deployment.store, .codecs = deployment.codecs};
+  options.limits.trash_seconds = scenario().trash() / 1s;
+  options.partitions = scenario().Choose("partitions", {1, 2, 3});
+  if (scenario().Enables("small_chunks", 2)) options.block_size = options.chunk_size = 256 << 10;
+  admin::Cluster cluster = deployment.Connect();
+  Eventually("create the file system", 2min,
+             [&] { return ErrorOf(admin::CreateFs(cluster, Deployment::kFsName, options)); });
+  if (scenario().Enables("tokens", 3))
+    deployment.access.token =
+        Must(admin::CreateToken(cluster, Deployment::kFsName, {}), "create a token").secret;
+}
+
+}  // namespace
+
+Deployment::Deployment() {
+  if (scenario().store() == Scenario::kS3) store = {.data = "s3://bucket/fs", .s3_endpoint = "http://store"};
+  if (scenario().store() == Scenario::kVolume) store.data = "nbd://store";
+  codecs.compress = static_cast<object::Compression>(scenario().Choose("compression", {0, 0, 1, 2}));
+  codecs.secret.passphrase = access.secret.passphrase = scenario().passphrase();
+  if (scenario().standalone()) return;
+
+  std::vector<std::string> addresses;
+  for (int number = 1; number <= scenario().Choose("mds_count", {1, 2}); ++number)
+    addresses.push_back(
+        fmt::format("{}:{}", servers.emplace_back(StartMds(number))->machine.address, kMdsPort));
+  mds_addresses = fmt::format("{}", fmt::join(addresses, ","));
+  source = fmt::format("mds://{}/{}", mds_addresses, kFsName);
+  for (int number = 1; number <= scenario().Choose("metaserver_count", {3, 3, 4}); ++number) {
+    servers.push_back(metaservers.emplace_back(StartMetaserver(number, addresses)));
+    os::Sleep(500ms);  // The ids then match the names.
+  }
+  CreateFileSystem(*this);
+  if (scenario().Enables("maintenance", 2)) servers.emplace_back(new MaintenanceHost(*this))->Start();
+}
+
+admin::Cluster Deployment::Connect() const {
+  return Must(admin::Cluster::Connect({.mds = mds_addresses}), "connect to the MDS");
+}
+
+Status Deployment::CheckHealth() const {
+  admin::Cluster cluster = Connect();
+  ASSIGN_OR_RETURN(const auto report, admin::CollectClusterReport(cluster, admin::Verification::kScrub));
+  for (const admin::HealthCheck& check : admin::EvaluateHealth(report).checks) {
+    if (check.severity() <= admin::Severity::kNotice || check.name == "quotas") continue;
+    const admin::Finding finding = check.findings.empty() ? admin::Finding() : check.findings.front();
+    return {Code::kUnavailable, fmt::format("{}: {}: {}", check.name, finding.object, finding.cause)};
+  }
+  return {};
+}
+
+}  // namespace curvefs::sim

@@ -1,0 +1,167 @@
+#include "common/base/format.h"
+#include "test/sim/system/data_store.h"
+#include "test/sim/system/grpc.h"
+#include "test/sim/system/system.h"
+#include "tools/admin/activity.h"
+
+namespace curvefs::sim {
+namespace {
+
+// Applies a fault to a host, and returns when the fault has ended.
+using Fault = std::function<void(Host&, Duration)>;
+
+template <typename T>
+void SetFor(Duration time, T* setting, T value) {
+  const T normal = std::exchange(*setting, value);
+  os::Sleep(time);
+  *setting = normal;
+}
+
+// Blocks one or both directions between `machine` and some or all of `others`.
+void Partition(os::Machine& machine, const std::vector<os::Machine*>& others, Duration time) {
+  const double share = os::OneOf({1.0, 1.0, 0.5});
+  std::vector<std::pair<os::Machine*, os::Machine*>> cuts;
+  for (os::Machine* other : others) {
+    if (other != &machine && os::Chance(share)) cuts.emplace_back(&machine, other);
+    if (other != &machine && os::Chance(share)) cuts.emplace_back(other, &machine);
+  }
+  for (const auto& [from, to] : cuts) {
+    os::Trace(fmt::format("blocks {} -> {}", from->name, to->name));
+    from->cut_to.insert(to->address);
+  }
+  Etcd().Cut(machine.name, os::Chance(share));
+  os::Sleep(time);
+  Etcd().Cut(machine.name, false);
+  for (const auto& [from, to] : cuts) from->cut_to.erase(from->cut_to.find(to->address));
+}
+
+std::map<std::string, Fault> HostFaults(const System& system) {
+  std::vector<os::Machine*> servers;
+  for (Host* server : system.deployment.servers) servers.push_back(&server->machine);
+  return {
+      {"kill", [](Host& host, Duration time) { host.Kill(time / 10); }},
+      {"power", [](Host& host, Duration time) { host.FailPower(time); }},
+      {"pause", [](Host& host, Duration time) { host.process().Pause(time); }},
+      {"partition", [servers](Host& host, Duration time) { Partition(host.machine, servers, time); }},
+      {"slow_disk", [](Host& host, Duration time) { SetFor<Duration>(time, &host.max_sync_time, 500ms); }},
+      {"disk_error",
+       [](Host& host, Duration time) {
+         host.disk.FailNth(os::OneOf({test::SimDisk::Op::kWrite, test::SimDisk::Op::kSync}), 1 + os::Below(5),
+                           Code::kIo, 1 + os::Below(3));
+         os::Sleep(time);
+         host.disk.ClearFaults();
+       }},
+      {"full_disk",
+       [](Host& host, Duration time) {
+         host.disk.SetCapacity(host.disk.used_bytes());
+         os::Sleep(time);
+         host.disk.SetCapacity(Host::kDiskBytes);
+       }},
+  };
+}
+
+class Faults {
+ public:
+  explicit Faults(System& system) : system_(system) {
+    if (scenario().Enables("mount_faults", 2)) AddMountFaults();
+    if (scenario().Enables("store_faults", 3)) AddStoreFaults();
+    if (scenario().Enables("server_faults", 2) && !scenario().standalone()) AddServerFaults();
+    Add(
+        "upgrade", [this] { return &system_.RandomMount(); },
+        [](Host& host, Duration) { host.RequestStop(); });
+  }
+
+ private:
+  void Add(const std::string& name, const std::function<Host*()>& pick_target, const Fault& fault) {
+    if (!scenario().Enables(name, 3)) return;
+    const Duration max_pause = scenario().Choose("fault_pause_s", {20, 100}) * 1s;
+    system_.Repeat(name, max_pause, [=] {
+      Host& host = *pick_target();
+      // Most bugs need a fault while changes are in flight.
+      if (os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s)) os::Sleep(os::Between(100us, 100ms));
+      const Duration time = os::Between(200ms, scenario().Choose("max_fault_s", {3, 12, 50, 90}) * 1s);
+      const os::Time end = os::Now() + time;
+      os::Trace(fmt::format("FAULT on {} for {}", host.machine.name, FormatDuration(time)));
+      os::Count("fault: " + name);
+      fault(host, time);
+      os::Sleep(end - os::Now());
+    });
+  }
+
+  Host* DisturbAllMounts() {
+    for (Mount* mount : system_.mounts) mount->disturbed = true;
+    return &system_.RandomMount();
+  }
+
+  // The first of several mounts is spared, so that the strict form of the contract applies to it.
+  Host* DisturbMount() {
+    if (scenario().writeback()) DisturbAllMounts();  // Their reads depend on its cache.
+    Mount* mount = system_.mounts.rbegin()[static_cast<ptrdiff_t>(os::Below(system_.mounts.size() - 1))];
+    mount->disturbed = true;
+    return mount;
+  }
+
+  void AddMountFaults() {
+    const auto pick = [this] { return DisturbMount(); };
+    for (const auto& [name, fault] : HostFaults(system_)) Add("mount_" + name, pick, fault);
+    Add("mount_no_store", pick,
+        [](Host& host, Duration time) { Partition(host.machine, {&DataStore::Get().machine}, time); });
+    // The oracle cannot tell which data a lost write-back cache takes with it.
+    if (!scenario().writeback()) {
+      Add(
+          "lost_cache", [this] { return &system_.RandomMount(); },
+          [](Host& host, Duration) {
+            for (const auto& [path, content] : host.disk.Files()) {
+              if (path.starts_with("/cache/")) (void)host.disk.Remove(path);
+            }
+          });
+    }
+    if (scenario().standalone()) return;
+    Add("mount_evict", pick, [this](Host& host, Duration time) {
+      admin::Cluster cluster = system_.deployment.Connect();
+      os::Trace(fmt::format("evicts: {}",
+                            ErrorOf(admin::EvictClient(cluster, static_cast<Mount&>(host).client_id()))));
+      os::Sleep(time);
+      // An evicted client cannot return.
+      host.FailPower(1s);
+    });
+  }
+
+  void AddStoreFaults() {
+    const auto all = [this] { return DisturbAllMounts(); };
+    DataStore* store = &DataStore::Get();
+    Add("store_errors", all,
+        [store](Host&, Duration time) { SetFor(time, &store->failure_rate, os::OneOf({0.05, 0.3, 1.0})); });
+    Add("store_down", all, [store](Host&, Duration time) { SetFor(time, &store->machine.powered, false); });
+    Add("store_full", all, [store](Host&, Duration time) { SetFor(time, &store->full, true); });
+    Add("store_slow", all, [store](Host&, Duration time) { SetFor<Duration>(time, &store->latency, 2s); });
+  }
+
+  // These disturb no mount, because calls must wait for the servers and lose nothing.
+  void AddServerFaults() {
+    const auto pick = [&servers = system_.deployment.servers] { return servers[os::Below(servers.size())]; };
+    for (const auto& [name, fault] : HostFaults(system_)) Add("server_" + name, pick, fault);
+    Add("server_restart", pick, [](Host& host, Duration) { host.RequestStop(); });
+    Add("blackout", pick, [this](Host&, Duration time) {
+      for (Host* server : system_.deployment.servers) server->FailPower(os::Between(time / 2, time));
+    });
+    Add("etcd_down", pick, [](Host&, Duration time) {
+      Etcd().SetDown(true);
+      os::Sleep(time);
+      Etcd().SetDown(false);
+      if (os::Chance(0.3)) Etcd().ExpireAllLeases();
+    });
+    Add("late_packets", pick, [](Host&, Duration time) { SetFor(time, &os::settings().late_packets, 0.05); });
+    Add("resets", pick, [](Host&, Duration time) { SetFor(time, &os::settings().broken_connections, 0.01); });
+  }
+
+  System& system_;
+};
+
+}  // namespace
+
+void StartFaults(System& system) {
+  static Faults faults(system);
+}
+
+}  // namespace curvefs::sim

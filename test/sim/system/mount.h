@@ -1,0 +1,81 @@
+// Mount is a host with a mount process, its supervisor, and a kernel without caches. Its methods are the
+// system calls of applications, which outlive the process. Paths are relative to the root.
+#pragma once
+
+#include <fcntl.h>
+
+#include "client/fs/file_system.h"
+#include "test/sim/system/deployment.h"
+
+namespace curvefs::sim {
+
+class Mount final : public Host {
+ public:
+  struct File {
+    std::string path;
+    int flags = 0;
+    InodeId inode{};
+    vfs::HandleId handle = 0;
+    uint64_t generation = 0;
+  };
+  using Entries = std::map<std::string, uint32_t>;  // The values are types, as in d_type.
+
+  // Start mounts the file system, and RequestStop upgrades the process. `deployment` must outlive the mount.
+  Mount(const std::string& name, const Deployment& deployment);
+
+  // Runs `call` in the mount process, and traces it. Waits while there is no such process. Returns kIo if the
+  // process dies during the call.
+  Status Call(const std::string& description, const std::function<Status(fs::FileSystem&)>& call);
+  Status Call(const std::string& description, const File& file, const std::function<Status(vfs::Vfs&)>& call);
+  void AwaitProcess();
+  static Result<InodeId> Resolve(fs::FileSystem& fs, std::string_view path);
+
+  // Opens a file, runs `use`, and closes the file. Returns the first error.
+  Status WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use);
+  Result<std::string> Read(const File& file);  // Reads all of it with one request.
+  Result<std::string> ReadFile(const std::string& path);
+  Status Write(const File& file, uint64_t offset, std::string_view data);
+  Status Copy(const File& from, uint64_t from_offset, const File& to, uint64_t to_offset, uint64_t bytes);
+  Status Sync(const File& file);
+  Status SyncDirectory(const std::string& path);
+  Status MakeDirectory(const std::string& path);
+  Status Remove(const std::string& path, bool directory = false);
+  Status Rename(const std::string& from, const std::string& to);
+  Status Link(const std::string& from, const std::string& to);
+  Result<Entries> List(const std::string& path);
+
+  // Unmounts for the rest of the run.
+  Status Unmount();
+
+  // Rises with each power failure, after which the mount knows neither its open files nor its losses.
+  uint64_t generation() const { return machine.power_failures; }
+  const std::string& client_id() const { return client_id_; }
+  // Describes the calls in progress.
+  std::string PendingCalls() const;
+
+  // A fault has occurred that allows calls to fail and unsynced changes to be lost.
+  bool disturbed = false;
+  bool is_tenant = false;  // It mounts only kWorkDirectory. Its paths still begin with that.
+
+ private:
+  Status Main() override;
+  void OnExit() override;
+  fs::FileSystemOptions ChooseOptions() const;
+  void ConfigureRestarts(fs::FileSystemOptions* options);
+  Status HandOver();
+  Status Open(fs::FileSystem& fs, File* file);
+
+  const Deployment& deployment_;
+  fs::FileSystem* file_system_ = nullptr;  // Null while no process serves calls.
+  std::multiset<std::string> calls_;
+  bool upgrading_ = false;
+
+  // What the supervisor retains for the next process.
+  std::string client_id_;
+  void* shared_memory_ = nullptr;
+  std::optional<fs::FileSystemOptions::Restart> restart_;
+  std::map<uint64_t, uint64_t> sessions_;
+  std::vector<fs::FileSystemOptions::SnapshotPart> snapshot_parts_;
+};
+
+}  // namespace curvefs::sim

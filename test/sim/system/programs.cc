@@ -1,0 +1,495 @@
+#include "test/sim/system/programs.h"
+
+#include <dirent.h>
+
+#include <algorithm>
+#include <ranges>
+
+#include "common/base/format.h"
+
+namespace curvefs::sim {
+namespace {
+
+constexpr size_t kMaxCells = 96;
+
+// With many, most programs have one to themselves, and get delegations.
+uint64_t CountSubdirectories() {
+  return scenario().Choose("subdirectories", {2, 12});
+}
+
+std::string RandomDirectory() {
+  return fmt::format("{}/{}", kWorkDirectory, os::Below(CountSubdirectories()));
+}
+
+std::string ParentOf(const std::string& path) {
+  return path.substr(0, path.rfind('/'));
+}
+
+size_t RandomCellCount() {
+  return 1 + os::Below(os::OneOf<size_t>({2, 8, kMaxCells}));
+}
+
+// Leaves time for background work and faults in the middle of a step.
+void MaybePause() {
+  if (os::Chance(0.1)) os::Sleep(os::Between(1ms, 3s));
+}
+
+void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t offset,
+                    const std::string& data, Change* change) {
+  const Status status = mount.WithFile(path, flags, [&](const Mount::File& file) -> Status {
+    RETURN_IF_ERROR(mount.Write(file, offset, data));
+    change->acknowledged = os::Now();
+    if (os::Chance(0.8)) return {};
+    MaybePause();
+    RETURN_IF_ERROR(mount.Sync(file));
+    change->durable = os::Now();
+    return {};
+  });
+  CheckError(mount, status);
+  if (status.ok()) change->closed = os::Now();
+}
+
+// Modifies a file in place. After an error, it writes the file again from the start.
+class Editor final : public Program {
+ public:
+  explicit Editor(const std::string& file) : history_(file, /*atomic=*/false) {}
+
+  void Step(Mount& mount) override {
+    if (std::exchange(generation_, mount.generation()) != generation_ && !synced_) failed_ = true;
+    const bool restart = failed_ || os::Chance(0.05);
+    synced_ = false;
+    if (restart) history_.Begin(mount, {});
+    const Status status =
+        mount.WithFile(path, O_RDWR | (restart ? O_TRUNC : 0), [&](const Mount::File& file) -> Status {
+          if (file.generation != generation_) return Code::kIo;
+          for (uint64_t left = 1 + os::Below(6); left > 0; --left, MaybePause()) {
+            RETURN_IF_ERROR(Edit(mount, file));
+            history_.latest().acknowledged = os::Now();
+          }
+          if (os::Chance(0.6)) return {};
+          // After a failure too, another mount may take over, because old data never overtakes new data.
+          const Status durable = mount.Sync(file);
+          synced_ = durable.ok() || file.generation == mount.generation();
+          if (durable.ok()) history_.latest().durable = os::Now();
+          return durable;
+        });
+    CheckError(mount, status);
+    failed_ = !status.ok();
+    if (status.ok()) history_.latest().closed = os::Now();
+  }
+
+  Status Verify(const View& view) override { return history_.Verify(view); }
+  bool runs_on_all_mounts() const override { return false; }
+  bool may_move() const override { return synced_; }
+
+ private:
+  Status Edit(Mount& mount, const Mount::File& file) {
+    const size_t unit = history_.cell_bytes;
+    Cells cells = history_.cells();
+    const size_t size = cells.size(),
+                 at = os::Chance(0.3) ? size % kMaxCells : os::Below(std::min(size + 4, kMaxCells));
+    const size_t count = std::min(RandomCellCount(), kMaxCells - at);
+    const auto begin_version = [&](const Cells& data) {
+      cells.resize(std::max(size, at + count));
+      std::ranges::copy(data, &cells[at]);
+      history_.Begin(mount, cells);
+    };
+    if (os::Chance(0.1)) {
+      cells.resize(at);
+      history_.Begin(mount, cells);
+      return mount.Call(fmt::format("ftruncate {}", at * unit), file, [&](vfs::Vfs& vfs) {
+        return ErrorOf(vfs.SetAttributes(
+            {}, file.inode, {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true}));
+      });
+    }
+    if (os::Chance(0.1)) {
+      begin_version(Cells(count));
+      return mount.Call(fmt::format("zero {}+{}", at * unit, count * unit), file, [&](vfs::Vfs& vfs) {
+        return vfs.Fallocate({}, file.inode, FALLOC_FL_ZERO_RANGE, at * unit, count * unit);
+      });
+    }
+    if (count <= std::min(at, size) && os::Chance(0.1)) {
+      begin_version(Cells(cells.data(), cells.data() + count));
+      return mount.Copy(file, 0, file, at * unit, count * unit);
+    }
+    const Cells data = NewCells(count);
+    begin_version(data);
+    return mount.Write(file, at * unit, EncodeCells(data, unit));
+  }
+
+  FileHistory history_;
+  uint64_t generation_ = 0;
+  bool failed_ = false, synced_ = true;
+};
+
+// Writes a new file, and renames it over the old one.
+class Publisher final : public Program {
+ public:
+  explicit Publisher(const std::string& file) : history_(file, /*atomic=*/true) {}
+
+  void Step(Mount& mount) override {
+    const std::string temporary =
+        fmt::format("{}/{}.{}", os::Chance(0.9) ? ParentOf(path) : RandomDirectory(), name, ++attempts_);
+    synced_ = false;
+    const Status status = Publish(mount, temporary);
+    CheckError(mount, status);
+    if (!status.ok()) (void)mount.Remove(temporary);
+  }
+
+  Status Verify(const View& view) override { return history_.Verify(view); }
+  bool runs_on_all_mounts() const override { return false; }
+  bool may_move() const override { return synced_; }
+
+ private:
+  // Fills `file` with objects that it shares with a deleted file, possibly of another partition.
+  Status WriteThroughCopy(Mount& mount, const Mount::File& file, const std::string& data) {
+    const std::string original = fmt::format("{}/{}.{}.original", RandomDirectory(), name, attempts_);
+    const Status copied =
+        mount.WithFile(original, O_RDWR | O_CREAT, [&](const Mount::File& source) -> Status {
+          RETURN_IF_ERROR(mount.Write(source, 0, data));
+          return mount.Copy(source, 0, file, 0, data.size());
+        });
+    (void)mount.Remove(original);
+    return copied;
+  }
+
+  Status Publish(Mount& mount, const std::string& temporary) {
+    const Cells cells = NewCells(RandomCellCount());
+    const std::string data = EncodeCells(cells, history_.cell_bytes);
+    const uint64_t generation = mount.generation();
+    RETURN_IF_ERROR(mount.WithFile(temporary, O_WRONLY | O_CREAT, [&](const Mount::File& file) -> Status {
+      const size_t split = os::Below(data.size());
+      if (split > 0)
+        RETURN_IF_ERROR(os::Chance(0.15) ? WriteThroughCopy(mount, file, data.substr(0, split))
+                                         : mount.Write(file, 0, data.substr(0, split)));
+      MaybePause();
+      RETURN_IF_ERROR(mount.Write(file, split, data.substr(split)));
+      return os::Chance(0.3) ? mount.Sync(file) : Status();
+    }));
+    MaybePause();
+    // A real program would not have survived a power failure.
+    mount.AwaitProcess();
+    if (generation != mount.generation()) return Code::kIo;
+    history_.Begin(mount, cells);
+    RETURN_IF_ERROR(mount.Rename(temporary, path));
+    history_.latest().acknowledged = history_.latest().closed = os::Now();
+    if (os::Chance(0.7)) return {};
+    MaybePause();
+    // Another program could otherwise receive the report of a loss in the directory.
+    RETURN_IF_ERROR(
+        mount.WithFile(path, O_RDONLY, [&](const Mount::File& file) { return mount.Sync(file); }));
+    RETURN_IF_ERROR(mount.SyncDirectory(ParentOf(path)));
+    synced_ = generation == mount.generation();
+    if (synced_) history_.latest().durable = std::min(history_.latest().durable, os::Now());
+    return {};
+  }
+
+  FileHistory history_;
+  uint64_t attempts_ = 0;
+  bool synced_ = true;
+};
+
+// Appends records to a shared log.
+class Appender final : public Program {
+ public:
+  void Step(Mount& mount) override {
+    if (records_.size() > kMaxRecords) return;
+    std::vector<Change*> written;
+    const Status status = mount.WithFile(path, O_WRONLY | O_APPEND, [&](const Mount::File& file) -> Status {
+      for (const uint32_t stamp : NewCells(os::OneOf({1, 1, 1, 2, 3, 20}))) {
+        written.push_back(&(records_[stamp] = {&mount}));
+        os::Trace(fmt::format("appends record {} to {}", stamp, path));
+        RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells({stamp}, record_bytes_)));
+      }
+      MaybePause();
+      if (os::Chance(0.6)) return {};
+      RETURN_IF_ERROR(mount.Sync(file));
+      for (Change* record : written) record->durable = os::Now();
+      return {};
+    });
+    CheckError(mount, status);
+    for (Change* record : written)
+      record->acknowledged = record->closed = status.ok() ? os::Now() : os::kNever;
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    const auto fail = [&](std::string_view problem, uint32_t stamp) {
+      os::Abort(fmt::format("wrong log: {}{} on {} {} record {}", view.root, path, view.mount.machine.name,
+                            problem, stamp));
+    };
+    std::set<uint32_t> found;
+    for (const uint32_t stamp : DecodeCells(path, bytes, record_bytes_)) {
+      if (!records_.contains(stamp) || records_[stamp].begun > view.end) fail("has the unknown", stamp);
+      if (!found.insert(stamp).second) fail("repeats", stamp);
+    }
+    for (const auto& [stamp, record] : records_) {
+      if (record.IsRequiredIn(view) && !found.contains(stamp)) fail("lacks", stamp);
+    }
+    return {};
+  }
+
+ private:
+  static constexpr size_t kMaxRecords = 900;
+  const size_t record_bytes_ = os::OneOf({16, 128, 1024});
+  std::map<uint32_t, Change> records_;  // By stamp.
+};
+
+// Lets each mount overwrite its own cell of a shared file, without a lock.
+class Sharer final : public Program {
+ public:
+  void Step(Mount& mount) override {
+    Slot& slot = slots_.try_emplace(&mount, slots_.size() * stride_).first->second;
+    const Cells stamp = NewCells(1);
+    Change& change = slot.writes[stamp[0]] = {&mount};
+    os::Trace(fmt::format("writes stamp {} to {}", stamp[0], path));
+    WriteAndRecord(mount, path, O_WRONLY, slot.cell * cell_bytes_, EncodeCells(stamp, cell_bytes_), &change);
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    const Cells cells = DecodeCells(path, bytes, cell_bytes_);
+    for (const auto& [mount, slot] : slots_) {
+      const uint32_t stamp = slot.cell < cells.size() ? cells[slot.cell] : 0;
+      const auto missed = std::find_if(slot.writes.upper_bound(stamp), slot.writes.end(),
+                                       [&](const auto& write) { return write.second.IsRequiredIn(view); });
+      if (missed != slot.writes.end() || (stamp != 0 && !slot.writes.contains(stamp)))
+        os::Abort(fmt::format("wrong cell: {} reads stamp {} from the cell of {} in {}{}",
+                              view.mount.machine.name, stamp, mount->machine.name, view.root, path));
+    }
+    return {};
+  }
+
+ private:
+  struct Slot {
+    size_t cell = 0;
+    std::map<uint32_t, Change> writes{};  // By stamp.
+  };
+  const size_t cell_bytes_ = os::OneOf({8, 1024, 4096}), stride_ = os::OneOf({1, 1, 40});
+  std::map<const Mount*, Slot> slots_;
+};
+
+// Creates many small files in a directory of its own, and deletes most of them again.
+class Unpacker final : public Program {
+ public:
+  void Step(Mount& mount) override {
+    for (uint64_t left = 1 + os::Below(6); left > 0; --left) {
+      const uint32_t stamp = NewCells(1)[0];
+      File& file = files_[stamp] = {.written = {&mount}};
+      WriteAndRecord(mount, PathOf(stamp), O_WRONLY | O_CREAT | O_EXCL, 0, ContentOf(stamp), &file.written);
+      existing_.push_back(stamp);
+    }
+    while (existing_.size() > 10) {
+      std::swap(existing_[os::Below(existing_.size())], existing_.back());
+      Change& removal = files_[existing_.back()].removed.emplace(&mount);
+      const Status status = mount.Remove(PathOf(existing_.back()));
+      CheckError(mount, status, {Code::kNotFound});
+      if (status.ok()) removal.acknowledged = removal.closed = os::Now();
+      existing_.pop_back();
+    }
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const Mount::Entries entries, view.mount.List(view.root + path));
+    for (const auto& [stamp, file] : files_) {
+      const auto fail = [&](std::string_view problem) {
+        os::Abort(fmt::format("wrong file: on {}, {}{} {}", view.mount.machine.name, view.root, PathOf(stamp),
+                              problem));
+      };
+      const bool listed = entries.contains(std::to_string(stamp));
+      if (listed && file.removed && file.removed->IsRequiredIn(view)) fail("exists after its deletion");
+      if (file.removed && file.removed->begun <= view.end) continue;
+      if (!listed && file.written.IsRequiredIn(view)) fail("is missing");
+      if (!listed || (view.live() && os::Chance(0.7))) continue;
+      ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + PathOf(stamp)));
+      if (bytes != ContentOf(stamp) && (!bytes.empty() || file.written.IsRequiredIn(view)))
+        fail(bytes.empty() ? "is empty" : "has wrong data");
+    }
+    return {};
+  }
+
+  bool runs_on_all_mounts() const override { return false; }
+
+ private:
+  struct File {
+    Change written;
+    std::optional<Change> removed{};
+  };
+  std::string PathOf(uint32_t stamp) const { return fmt::format("{}/{}", path, stamp); }
+  static std::string ContentOf(uint32_t stamp) { return EncodeCells({stamp}, size_t{512} << stamp % 8); }
+
+  std::map<uint32_t, File> files_;  // By stamp.
+  std::vector<uint32_t> existing_;
+};
+
+// Increments a shared counter under a lock.
+class Counter final : public Program {
+ public:
+  void Step(Mount& mount) override {
+    CheckError(
+        mount,
+        mount.WithFile(path, O_RDWR,
+                       [&](const Mount::File& file) -> Status {
+                         RETURN_IF_ERROR(SetLock(mount, file, meta::LockType::kWrite));
+                         ASSIGN_OR_RETURN(const std::string bytes, mount.Read(file));
+                         const uint32_t value = ValueOf(bytes) + 1;
+                         MaybePause();
+                         os::Trace(fmt::format("sets {} to {}", path, value));
+                         RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells({value}, value_bytes_)));
+                         MaybePause();
+                         RETURN_IF_ERROR(mount.Sync(file));
+                         if (!durable_.emplace(value, os::Now()).second)
+                           os::Abort(fmt::format("wrong counter: two holders of the lock have set {} to {}",
+                                                 path, value));
+                         return os::Chance(0.5) ? SetLock(mount, file, meta::LockType::kUnlock) : Status();
+                       }),
+        {Code::kWouldBlock});
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    // A mount that has lost its lock may still see its own write.
+    if (view.live() && view.mount.disturbed) return {};
+    const auto next = durable_.upper_bound(ValueOf(bytes));
+    if (next != durable_.end() && next->second <= view.begin)
+      os::Abort(fmt::format("wrong counter: {}{} is {} after it was {}", view.root, path, ValueOf(bytes),
+                            next->first));
+    return {};
+  }
+
+ private:
+  uint32_t ValueOf(const std::string& bytes) const {
+    return bytes.empty() ? 0 : DecodeCells(path, bytes, value_bytes_)[0];
+  }
+
+  Status SetLock(Mount& mount, const Mount::File& file, meta::LockType type) const {
+    return mount.Call(type == meta::LockType::kUnlock ? "unlock" : "lock", file, [&](vfs::Vfs& vfs) {
+      return vfs.SetLock(
+          file.inode, file.handle,
+          {.kind = kind_, .type = type, .owner = file.handle, .last = INT64_MAX, .handle = file.handle});
+    });
+  }
+
+  const meta::LockKind kind_ = os::OneOf({meta::LockKind::kRange, meta::LockKind::kWhole});
+  const size_t value_bytes_ = os::OneOf({8, 4096});
+  std::map<uint32_t, os::Time> durable_;  // By value.
+};
+
+// Moves a fixed set of directories into each other, and creates and removes other entries in them.
+class Mover final : public Program {
+ public:
+  static constexpr size_t kDirectories = 6;
+
+  void Step(Mount& mount) override {
+    CheckError(mount, Mutate(mount),
+               {Code::kNotFound, Code::kStale, Code::kExists, Code::kLoop, Code::kInvalid, Code::kBusy});
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(view.mount, view.root + path));
+    if (view.live()) return {};  // The walk is not atomic.
+    for (size_t i = 0; i < kDirectories; ++i) {
+      if (std::ranges::count_if(
+              paths, [&](const auto& found) { return found.ends_with(fmt::format("d{}/", i)); }) != 1)
+        os::Abort(fmt::format("wrong tree: {}{} has {}", view.root, path, fmt::join(paths, " ")));
+    }
+    return {};
+  }
+
+ private:
+  Result<std::string> PickDirectory(Mount& mount) const {
+    std::string directory = path;
+    while (os::Chance(0.7)) {
+      ASSIGN_OR_RETURN(Mount::Entries entries, mount.List(directory));
+      std::erase_if(entries, [](const auto& entry) { return !entry.first.starts_with('d'); });
+      if (entries.empty()) break;
+      directory += "/" + std::next(entries.begin(), static_cast<ptrdiff_t>(os::Below(entries.size())))->first;
+    }
+    return directory;
+  }
+
+  Status Mutate(Mount& mount) const {
+    ASSIGN_OR_RETURN(const std::string from, PickDirectory(mount));
+    ASSIGN_OR_RETURN(const std::string to, PickDirectory(mount));
+    const std::string file = from + os::OneOf({"/a", "/b"}), other = to + os::OneOf({"/a", "/b"});
+    const auto write = [&](const Mount::File& opened) -> Status {
+      MaybePause();
+      RETURN_IF_ERROR(mount.Write(opened, 0, EncodeCells(NewCells(RandomCellCount()), 256)));
+      return mount.Call("setxattr", opened, [&](vfs::Vfs& vfs) {
+        return vfs.SetXattr({}, opened.inode, "user.path", file, false, false, false);
+      });
+    };
+    return os::OneOf<std::function<Status()>>({
+        [&] { return from == path ? Status() : mount.Rename(from, to + from.substr(from.rfind('/'))); },
+        [&] { return mount.WithFile(file, O_WRONLY | O_CREAT, write); },
+        [&] { return mount.Rename(file, other); },
+        [&] { return mount.Link(file, other); },
+        [&] { return mount.Remove(file); },
+        [&] {
+          return mount.Remove(from + "/empty", /*directory=*/true).ok()
+                     ? Status()
+                     : mount.MakeDirectory(from + "/empty");
+        },
+    })();
+  }
+};
+
+}  // namespace
+
+Programs CreatePrograms(Mount& mount) {
+  const auto make_directory = [&](const std::string& path) {
+    Must(mount.MakeDirectory(path), "create " + path);
+  };
+  make_directory(kWorkDirectory);
+  for (uint64_t i = 0; i < CountSubdirectories(); ++i)
+    make_directory(fmt::format("{}/{}", kWorkDirectory, i));
+  Programs programs;
+  const auto add = [&](const std::string& kind, std::initializer_list<int64_t> counts,
+                       const std::function<Program*(const std::string&)>& make) {
+    for (int64_t i = 0; i < scenario().Choose(kind + "s", counts); ++i) {
+      const std::string name = kind + std::to_string(i), path = RandomDirectory() + "/" + name;
+      programs.emplace_back(make(path))->name = name;
+      programs.back()->path = path;
+    }
+  };
+  add("editor", {0, 1, 3}, [](const std::string& path) { return new Editor(path); });
+  add("publisher", {1, 1, 3}, [](const std::string& path) { return new Publisher(path); });
+  add("appender", {0, 0, 1}, [](const std::string&) { return new Appender; });
+  add("sharer", {0, 0, 1}, [](const std::string&) { return new Sharer; });
+  // The kernel implements the locks of a standalone file system.
+  if (!scenario().standalone()) add("counter", {0, 0, 1}, [](const std::string&) { return new Counter; });
+  for (const auto& program : programs)
+    Must(mount.WithFile(program->path, O_WRONLY | O_CREAT, [](const Mount::File&) { return Status(); }),
+         "create a file");
+  add("unpacker", {0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    return new Unpacker;
+  });
+  add("mover", {0, 0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    for (size_t i = 0; i < Mover::kDirectories; ++i) make_directory(fmt::format("{}/d{}", path, i));
+    return new Mover;
+  });
+  Must(mount.SyncDirectory(""), "sync the first files");
+  return programs;
+}
+
+Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root) {
+  std::vector<std::string> paths{"/"};
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!paths[i].ends_with('/')) continue;
+    ASSIGN_OR_RETURN(const Mount::Entries entries, mount.List(root + paths[i]));
+    for (const auto& [name, type] : entries) paths.push_back(paths[i] + name + (type == DT_DIR ? "/" : ""));
+  }
+  return paths;
+}
+
+Status RemoveTree(Mount& mount, const std::string& root) {
+  ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
+  for (const std::string& path : paths | std::views::reverse)
+    RETURN_IF_ERROR(path.ends_with('/') ? mount.Remove(ParentOf(root + path), /*directory=*/true)
+                                        : mount.Remove(root + path));
+  return {};
+}
+
+}  // namespace curvefs::sim

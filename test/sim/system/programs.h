@@ -1,0 +1,37 @@
+// The applications of a run. Each one relies on a part of docs/semantics.md, and can tell whether its files
+// are intact.
+#pragma once
+
+#include <memory>
+
+#include "test/sim/system/oracle.h"
+
+namespace curvefs::sim {
+
+class Program {
+ public:
+  virtual ~Program() = default;
+
+  // Makes a few calls, and checks their errors.
+  virtual void Step(Mount& mount) = 0;
+  // Reads the program's files, and aborts the run if they violate the contract. Returns the errors of the
+  // calls.
+  virtual Status Verify(const View& view) = 0;
+  // If true, each mount runs Step concurrently. Otherwise one thread does.
+  virtual bool runs_on_all_mounts() const { return true; }
+  // Returns whether that thread may continue on another mount.
+  virtual bool may_move() const { return false; }
+
+  std::string name;
+  std::string path;  // Its main file or directory.
+};
+using Programs = std::vector<std::unique_ptr<Program>>;
+
+// Chooses the programs, and durably creates their files.
+Programs CreatePrograms(Mount& mount);
+
+// Returns the paths below `root`, relative to it. Those of directories end with a slash.
+Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root);
+Status RemoveTree(Mount& mount, const std::string& root);
+
+}  // namespace curvefs::sim

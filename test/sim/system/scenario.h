@@ -1,0 +1,60 @@
+// Scenario is what a seed chooses before a run starts. As in swarm testing (Groce et al., 2012), each run
+// omits a random part of the features and faults, because some of them keep others from reaching rare states.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "test/sim/os/os.h"
+
+namespace curvefs::sim {
+
+using namespace std::chrono_literals;  // NOLINT
+
+class Scenario {
+ public:
+  // `overrides` has the choices of the command line.
+  void Seed(uint64_t seed, std::map<std::string, int64_t> overrides);
+  // Returns one of `values`. The result depends only on the seed and the name, so overriding or adding a
+  // choice leaves the others unchanged.
+  int64_t Choose(const std::string& name, std::initializer_list<int64_t> values);
+  // Returns true in one of `runs` runs, or only through an override if that is 0.
+  bool Enables(const std::string& name, uint64_t runs);
+  // Prints a warning for each override that has named no choice.
+  void CheckOverrides() const;
+
+  bool standalone() { return Enables("standalone", 6); }
+  enum Store { kS3, kVolume, kDirectory };
+  Store store() {
+    return static_cast<Store>(Choose("store", {kS3, kS3, kVolume, standalone() ? kDirectory : kS3}));
+  }
+  bool writeback() { return store() == kS3 && Enables("writeback", 4); }
+  bool quotas() { return Enables("quotas", 4); }
+  Duration trash() { return Choose("trash_s", {0, 0, 20, 3600}) * 1s; }
+  std::string passphrase() { return Enables("encryption", 5) ? "passphrase" : ""; }
+
+ private:
+  int64_t Record(const std::string& name, int64_t drawn);
+
+  uint64_t seed_ = 0;
+  std::map<std::string, int64_t> overrides_, choices_;
+};
+
+Scenario& scenario();
+
+// These abort the run unless an operation has succeeded.
+void Must(const Status& status, std::string_view operation);
+template <typename T>
+T Must(Result<T> result, std::string_view operation) {
+  if (!result) Must(result.error(), operation);
+  return *std::move(result);
+}
+// Repeats `attempt` until it succeeds, and aborts the run after `limit`.
+void Eventually(std::string_view operation, Duration limit, const std::function<Status()>& attempt);
+
+template <typename T>
+Status ErrorOf(const Result<T>& result) {
+  return result ? Status() : result.error();
+}
+
+}  // namespace curvefs::sim

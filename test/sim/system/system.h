@@ -1,0 +1,35 @@
+// System is everything that takes part in a run.
+#pragma once
+
+#include "test/sim/system/programs.h"
+
+namespace curvefs::sim {
+
+struct System {
+  Mount& RandomMount() const { return *mounts[os::Below(mounts.size())]; }
+  Mount& RandomFullMount() const { return *mounts[os::Below(mounts.size() - mounts.back()->is_tenant)]; }
+  // Starts a process that repeats `step`, with pauses of up to `max_pause`, until `stopping` is set.
+  void Repeat(const std::string& name, Duration max_pause, std::function<void()> step);
+  // Verifies the files of all programs.
+  Status Verify(const View& view) const;
+
+  Deployment deployment;
+  std::vector<Mount*> mounts;
+  Programs programs;
+  bool stopping = false;
+  std::multiset<std::string> running;  // The names of the processes that Repeat has started.
+
+  struct Interval {
+    os::Time begin, end;
+  };
+  std::map<uint64_t, Interval> backups;  // When each backup of the administrator was taken, by id.
+};
+
+// Injects faults until the system is stopping. Each fault is temporary.
+void StartFaults(System& system);
+// Takes snapshots and backups, and runs other administrative commands, until the system is stopping.
+void StartAdministration(System& system);
+// Call it after all faults and programs have ended. It unmounts the file system.
+void CheckFinalState(System& system);
+
+}  // namespace curvefs::sim
