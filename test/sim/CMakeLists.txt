@@ -6,7 +6,6 @@ endif()
 set(world_sources copyset_machine.cc history.cc machine.cc world.cc)
 add_library(curvefs_sim_world STATIC ${world_sources})
 target_link_libraries(curvefs_sim_world PUBLIC curvefs_raft_etcd curvefs_metaserver curvefs_test_support)
-add_subdirectory(client)
 # It replaces Disk::Posix() for all libraries but curvefs_base, which therefore has to be one translation unit.
 # Its coroutines do not notify the sanitizers of their stacks.
 if(CURVEFS_UNITY AND NOT CURVEFS_SANITIZE)

@@ -11,7 +11,7 @@
 #include <pugixml.hpp>
 #include <sstream>
 
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 #include "common/base/status.h"
 
 namespace curvefs::test {

@@ -1,6 +1,6 @@
 #include "client/cluster/cluster_calls.h"
 
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 
 namespace curvefs::client {
 

@@ -9,9 +9,9 @@
 #include "client/cluster/request_context.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
-#include "common/base/scheduler.h"
 
 namespace curvefs::client {
 namespace {

@@ -7,9 +7,9 @@
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/path_finder.h"
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
-#include "common/base/scheduler.h"
 
 namespace curvefs::fs {
 namespace {

@@ -12,6 +12,7 @@
 #include "client/data/repacker.h"
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 
 namespace curvefs::data {
 

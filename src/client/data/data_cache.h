@@ -28,6 +28,7 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/status.h"
+#include "common/base/thread.h"
 #include "store/object_store.h"
 
 namespace curvefs::data {

@@ -17,6 +17,7 @@
 #include "client/data/read_ahead_window.h"
 #include "common/base/buffer.h"
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 #include "store/object_store.h"
 
 namespace curvefs::data {

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 
 namespace curvefs::data {
 

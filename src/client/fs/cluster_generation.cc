@@ -5,7 +5,7 @@
 
 #include "client/cluster/mds/mds_routes.h"
 #include "client/cluster/rpc/admin_client.h"
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 #include "meta/proto/meta_methods.h"
 
 namespace curvefs::fs {

@@ -4,8 +4,8 @@
 #include <random>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/log.h"
-#include "common/base/scheduler.h"
 #include "meta/model/store_generation.h"
 #include "store/forwarding_store.h"
 

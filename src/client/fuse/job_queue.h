@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 
 namespace curvefs::fuse {
 

@@ -4,8 +4,7 @@
 
 #include <atomic>
 #include <limits>
-
-#include "common/base/scheduler.h"
+#include <thread>
 
 namespace curvefs {
 namespace {
@@ -25,14 +24,10 @@ class SystemClock final : public Clock {
   }
   // Follows the system clock if it is set back by more than kMaxLeadNs.
   Timestamp Wall() const override {
-    if (Scheduler::Current() != nullptr) return Scheduler::Current()->clock().Wall();
     const int64_t now = Coarse().ns, least = lower_bound_ns_.load(std::memory_order_relaxed);
     return {least > now && least - now <= kMaxLeadNs ? least : now};
   }
-  SteadyTime Steady() const override {
-    if (Scheduler::Current() != nullptr) return Scheduler::Current()->clock().Steady();
-    return SteadyTime(std::chrono::steady_clock::now());
-  }
+  SteadyTime Steady() const override { return SteadyTime(std::chrono::steady_clock::now()); }
   void ObserveKernelTime(Timestamp time) const override {
     const int64_t now = Coarse().ns;
     if (time.ns <= now || time.ns - now > kMaxLeadNs) return;
@@ -57,6 +52,10 @@ Timestamp Timestamp::From(int64_t sec, int64_t nsec) {
 Clock& Clock::System() {
   static SystemClock& clock = *new SystemClock;  // Never destroyed, because threads use it during exit.
   return clock;
+}
+
+void SleepFor(Duration time) {
+  std::this_thread::sleep_for(time);
 }
 
 }  // namespace curvefs

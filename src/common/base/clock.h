@@ -1,5 +1,5 @@
-// Wall-clock timestamps for files and monotonic time for intervals. Both come from a Clock, so that tests and
-// the simulator can control time.
+// Wall-clock timestamps for files and monotonic time for intervals. Both come from a Clock, so that tests can
+// control time.
 #pragma once
 
 #include <chrono>
@@ -35,8 +35,11 @@ class Clock {
   // afterwards. A timestamp more than a few clock ticks from the present is ignored.
   virtual void ObserveKernelTime(Timestamp) const {}
 
-  // Returns the operating system's clock. On a thread that has a Scheduler, it shows the scheduler's time.
+  // Returns the operating system's clock.
   static Clock& System();
 };
+
+// Blocks the calling thread for `time`.
+void SleepFor(Duration time);
 
 }  // namespace curvefs

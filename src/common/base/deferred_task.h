@@ -5,6 +5,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 
 namespace curvefs {
 

@@ -1,7 +1,6 @@
 // Wrappers around the standard mutexes with annotations for clang's lock analysis
-// (common/base/thread_annotations.h). They also let a simulator schedule the threads
-// (common/base/scheduler.h). Code in src/ must use these instead of the standard types, which have no
-// annotations.
+// (common/base/thread_annotations.h). Code in src/ must use these instead of the standard types, which have
+// no annotations.
 //
 //   class Counter {
 //    public:
@@ -33,7 +32,7 @@
 #include <mutex>
 #include <shared_mutex>
 
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 #include "common/base/thread_annotations.h"
 
 namespace curvefs {
@@ -45,18 +44,11 @@ class CURVEFS_CAPABILITY("mutex") Mutex {
   Mutex(const Mutex&) = delete;
   Mutex& operator=(const Mutex&) = delete;
 
-  void Lock() CURVEFS_ACQUIRE() {
-    if (Scheduler::Current() == nullptr) return mu_.lock();
-    LockScheduled(SteadyTime::max());
-  }
-  void Unlock() CURVEFS_RELEASE() {
-    mu_.unlock();
-    if (Scheduler::Current() != nullptr) Scheduler::Current()->Notify(this);
-  }
+  void Lock() CURVEFS_ACQUIRE() { mu_.lock(); }
+  void Unlock() CURVEFS_RELEASE() { mu_.unlock(); }
   [[nodiscard]] bool TryLock() CURVEFS_TRY_ACQUIRE(true) { return mu_.try_lock(); }
   // Waits for the mutex for about `timeout`. Returns false if the time ran out.
   [[nodiscard]] bool TryLockFor(std::chrono::nanoseconds timeout) CURVEFS_TRY_ACQUIRE(true) {
-    if (Scheduler::Current() != nullptr) return LockScheduled(Clock::System().Steady() + timeout);
     const int64_t ns =
         (std::chrono::system_clock::now().time_since_epoch() + timeout) / std::chrono::nanoseconds(1);
     const timespec deadline{.tv_sec = ns / 1'000'000'000, .tv_nsec = ns % 1'000'000'000};
@@ -67,7 +59,6 @@ class CURVEFS_CAPABILITY("mutex") Mutex {
 
  private:
   friend class CondVar;
-  bool LockScheduled(SteadyTime deadline);
 
   std::mutex mu_;
 };
@@ -180,7 +171,6 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] ReaderLock {
 class CondVar {
  public:
   void Wait(Mutex& mu) CURVEFS_REQUIRES(mu) {
-    if (Scheduler::Current() != nullptr) return static_cast<void>(WaitScheduled(mu, SteadyTime::max()));
     std::unique_lock lock(mu.mu_, std::adopt_lock);
     cv_.wait(lock);
     lock.release();
@@ -188,24 +178,15 @@ class CondVar {
   // Returns false on timeout. `time` is passed by value because it is read again after the wait, when the
   // caller's variable may have changed or been destroyed.
   bool WaitUntil(Mutex& mu, SteadyTime time) CURVEFS_REQUIRES(mu) {
-    if (Scheduler::Current() != nullptr) return WaitScheduled(mu, time);
     std::unique_lock lock(mu.mu_, std::adopt_lock);
     const bool woken = cv_.wait_until(lock, time) == std::cv_status::no_timeout;
     lock.release();
     return woken;
   }
-  void NotifyOne() {
-    if (Scheduler::Current() != nullptr) Scheduler::Current()->Notify(this);
-    cv_.notify_one();
-  }
-  void NotifyAll() {
-    if (Scheduler::Current() != nullptr) Scheduler::Current()->Notify(this);
-    cv_.notify_all();
-  }
+  void NotifyOne() { cv_.notify_one(); }
+  void NotifyAll() { cv_.notify_all(); }
 
  private:
-  bool WaitScheduled(Mutex& mu, SteadyTime deadline) CURVEFS_REQUIRES(mu);
-
   std::condition_variable cv_;
 };
 

@@ -13,10 +13,10 @@
 #include "common/base/buffer.h"
 #include "common/base/bytes.h"
 #include "common/base/cancellation.h"
+#include "common/base/clock.h"
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
-#include "common/base/scheduler.h"
 
 namespace curvefs::object {
 namespace {

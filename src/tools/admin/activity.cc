@@ -8,9 +8,9 @@
 #include <tuple>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
-#include "common/base/scheduler.h"
 #include "meta/proto/client_id.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/json.h"

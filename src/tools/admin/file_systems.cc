@@ -10,9 +10,9 @@
 #include "client/fs/cluster_data.h"
 #include "client/fs/cluster_generation.h"
 #include "client/fs/fs_info.h"
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/layout.h"
-#include "common/base/scheduler.h"
 #include "common/base/uuid.h"
 #include "store/codec/data_key.h"
 

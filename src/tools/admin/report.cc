@@ -5,8 +5,8 @@
 #include <thread>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/format.h"
-#include "common/base/scheduler.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/topology.h"
 

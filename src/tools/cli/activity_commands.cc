@@ -7,8 +7,8 @@
 #include <memory>
 
 #include "client/host/token_file.h"
+#include "common/base/clock.h"
 #include "common/base/printable.h"
-#include "common/base/scheduler.h"
 #include "common/config/log.h"
 #include "common/net/token.h"
 #include "tools/admin/json.h"

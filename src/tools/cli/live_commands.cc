@@ -17,7 +17,7 @@
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "client/vfs/virtual_names.h"
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 #include "common/config/values.h"
 #include "tools/admin/activity.h"
 #include "tools/bench/bench.h"

@@ -11,7 +11,7 @@
 #include <fstream>
 #include <iterator>
 
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 
 namespace curvefs::devcluster {
 namespace {

@@ -6,9 +6,9 @@
 #include <set>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
-#include "common/base/scheduler.h"
 #include "meta/kv/scratch_memory.h"
 #include "meta/model/keys.h"
 #include "meta/model/records.h"

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "client/cluster/cluster_calls.h"
+#include "common/base/clock.h"
 #include "common/base/format.h"
-#include "common/base/scheduler.h"
 #include "meta/model/keys.h"
 #include "meta/proto/metaserver.pb.h"
 

@@ -21,6 +21,7 @@
 #include "client/cluster/rpc/copyset_client.h"
 #include "common/base/injected_bug.h"
 #include "common/base/mutex.h"
+#include "common/base/thread.h"
 
 namespace curvefs::client {
 

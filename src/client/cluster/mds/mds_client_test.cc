@@ -9,7 +9,7 @@
 #include "client/cluster/mds/mds_fixture_test.h"
 #include "client/cluster/mds/mds_routes.h"
 #include "client/cluster/mds/mds_session.h"
-#include "common/base/scheduler.h"
+#include "common/base/clock.h"
 
 namespace curvefs::client {
 namespace {

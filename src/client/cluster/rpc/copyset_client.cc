@@ -8,7 +8,6 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/wait_times.h"
-#include "common/net/blocking_client.h"
 
 namespace curvefs::client {
 namespace {
@@ -31,19 +30,6 @@ constexpr Duration kExpeditedKeepAliveInterval = std::chrono::milliseconds(50);
 constexpr size_t kMaxServers = 4096;
 constexpr Duration kMinRefreshInterval = std::chrono::seconds(1);
 constexpr Duration kReplayRetryDelay = std::chrono::milliseconds(500);
-
-class RpcConnection final : public ServerConnection {
- public:
-  RpcConnection(net::ClientOptions options, net::Client::Events events)
-      : client_(std::move(options), std::move(events)) {}
-  Result<std::string> Call(net::FrameType type, std::string bytes, Duration timeout) override {
-    return client_.Call(type, std::move(bytes), timeout);
-  }
-  void Notify(net::FrameType type, std::string bytes) override { client_.Notify(type, std::move(bytes)); }
-
- private:
-  net::BlockingClient client_;
-};
 
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
   // Every response has its header in the same field; parsing skips the rest.
@@ -439,7 +425,7 @@ bool CopysetClient::Pause(Duration time) {
   return !stopped_;
 }
 
-ServerConnection& CopysetClient::server(size_t i) {
+net::BlockingClient& CopysetClient::server(size_t i) {
   MutexLock lock(servers_mu_);
   return *servers_[i].client;
 }
@@ -469,25 +455,23 @@ size_t CopysetClient::FindOrAddServer(const std::string& text) {
   options.dialer.address = *address;
   options.dialer.connection = options_.connection;
   options.dialer.hello.cluster = options_.cluster;
-  auto self = std::make_shared<std::atomic<ServerConnection*>>();
+  auto self = std::make_shared<std::atomic<net::BlockingClient*>>();
   net::Client::Events events{.push =
                                  [this, self](net::FrameType type, std::string_view bytes) {
-                                   ServerConnection* from = self->load();
+                                   net::BlockingClient* from = self->load();
                                    if (type == proto::kLeaseRecallFrame && from != nullptr)
                                      HandleRecall(*from, bytes);
                                  },
                              .up = {},
                              .down = [this, at](const Status&) { leases_.OnDisconnect(at); }};
-  servers_.push_back({*address, options_.connect
-                                    ? options_.connect(*address, std::move(events))
-                                    : std::make_unique<RpcConnection>(options, std::move(events))});
+  servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
   *self = servers_.back().client.get();
   rotation_.push_back(at);
   return at;
 }
 
 // Runs on the thread that drives the connection.
-void CopysetClient::HandleRecall(ServerConnection& from, std::string_view bytes) {
+void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view bytes) {
   proto::LeaseRecall recall;
   if (!recall.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     recall.Clear();

@@ -17,11 +17,12 @@
 #include <vector>
 
 #include "client/cluster/cache/lease_cache.h"
-#include "client/cluster/rpc/server_connection.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
+#include "common/base/thread.h"
+#include "common/net/blocking_client.h"
 #include "meta/model/transaction.h"
 #include "meta/proto/meta_methods.h"
 #include "meta/proto/meta_wire.h"
@@ -52,7 +53,6 @@ struct CopysetClientOptions {
   Duration timeout = Duration();  // The timeout of a call, over all attempts. Zero waits until Stop().
   bool leases = true;             // Whether to request read leases and cache replies in the LeaseCache.
   size_t max_cached_entries = LeaseCache::kDefaultMaxEntries;
-  Connector connect;  // If null, the client uses the RPC transport.
 };
 
 class CopysetClient {
@@ -247,12 +247,12 @@ class CopysetClient {
   void ObserveSession(uint64_t session, uint64_t term, SteadyTime sent);
   bool Pause(Duration time);  // Returns false if the client was stopped.
   Status RefreshServers();    // Returns the error of `find_servers`.
-  ServerConnection& server(size_t i);
+  net::BlockingClient& server(size_t i);
   size_t servers();
   size_t NextServer(size_t at, size_t* rotation_size);
   // Returns the server's index, or a value >= servers() if the address is invalid or the table is full.
   size_t FindOrAddServer(const std::string& address);
-  void HandleRecall(ServerConnection& from, std::string_view bytes);
+  void HandleRecall(net::BlockingClient& from, std::string_view bytes);
 
   template <typename Response>
   static Result<Response> Decode(Result<std::string> bytes) {
@@ -274,7 +274,7 @@ class CopysetClient {
   Mutex servers_mu_;  // No other mutex is acquired while this one is held.
   struct Server {
     net::Address address;
-    std::unique_ptr<ServerConnection> client;
+    std::unique_ptr<net::BlockingClient> client;
   };
   std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // Only grows, so indexes are stable.
   // The indexes of the servers that are tried in turn: the last result of `find_servers` (initially the

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <set>
 
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/gcm.h"
 #include "common/base/printable.h"
-#include "common/base/scheduler.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
 

@@ -4,10 +4,10 @@
 #include <random>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/protowire.h"
-#include "common/base/scheduler.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/meta_methods.h"
 #include "meta/proto/meta_wire.h"

@@ -10,8 +10,9 @@
 #include <tuple>
 #include <vector>
 
+#include "common/base/clock.h"
 #include "common/base/mutex.h"
-#include "common/base/scheduler.h"
+#include "common/base/thread.h"
 #include "server/metaserver/handlers/transactions.h"
 #include "server/metaserver/process/peer_routes.h"
 
