@@ -58,7 +58,6 @@ class RandomRun {
                          .trace = run.trace};
     options.voters = run.change_members ? 3 : options.machines;
     if (run.copyset) options.make = MakeCopysetMachine;
-    options.raft.bug = run.bug;
     options.lease = run.lease;
     options.quiesce = run.quiesce;
     options.raft.transfer = {.chunk_bytes = random.Between(20, 200) * (run.copyset ? 50 : 1),

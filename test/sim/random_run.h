@@ -13,7 +13,6 @@ struct RunOptions {
   uint64_t seed = 1;
   bool change_members = false;
   bool copyset = false;  // Replicate a real ReplicatedCopyset instead of a RegisterMachine.
-  InjectedBug<raft::Bug> bug;
   bool syncs_are_noops = false;
   bool sessions = false;            // Add clients that retry within a session. Requires `copyset`.
   bool lease = false;               // Enable the leader lease.

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "test/sim/random_run.h"
 #include "test/sim/seeds.h"
 
@@ -126,25 +127,25 @@ TEST(Simulator, DetectsDisksThatIgnoreSyncs) {
 }
 
 #if CURVEFS_INJECTED_BUGS
-bool DetectsRaftBug(raft::Bug bug, RunOptions options, uint64_t seeds) {
-  options.bug.Inject(bug);
+bool DetectsRaftBug(const char* name, const RunOptions& options, uint64_t seeds) {
+  const ScopedInjectedBug bug(name);
   return FirstFailingSeed(options, seeds) != 0;
 }
 
 TEST(RaftMutation, SendBeforePersist) {
-  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kSendBeforePersist, {}, 60));
+  EXPECT_TRUE(DetectsRaftBug("send_before_persist", {}, 60));
 }
 TEST(RaftMutation, ForgetVote) {
-  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kForgetVote, {.frequent_elections = true}, 200));
+  EXPECT_TRUE(DetectsRaftBug("forget_vote", {.frequent_elections = true}, 200));
 }
 TEST(RaftMutation, ReplyBeforeCommit) {
-  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kReplyBeforeCommit, {}, 20));
+  EXPECT_TRUE(DetectsRaftBug("reply_before_commit", {}, 20));
 }
 TEST(RaftMutation, ReadWithoutQuorum) {
-  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kReadWithoutQuorum, {.cut_leaders = true}, 100));
+  EXPECT_TRUE(DetectsRaftBug("read_without_quorum", {.cut_leaders = true}, 100));
 }
 TEST(RaftMutation, CountUnsyncedOwnEntries) {
-  EXPECT_TRUE(DetectsRaftBug(raft::Bug::kCountUnsyncedOwn, {}, 300));
+  EXPECT_TRUE(DetectsRaftBug("count_unsynced_own", {}, 300));
 }
 #endif
 

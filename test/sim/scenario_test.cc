@@ -2,6 +2,7 @@
 // quiescence.
 #include <gtest/gtest.h>
 
+#include "common/base/injected_bug.h"
 #include "test/sim/copyset_machine.h"
 #include "test/sim/world.h"
 
@@ -259,21 +260,13 @@ auto WithAndWithoutBug() {
 #endif
 }
 
-InjectedBug<raft::Bug> BugIf([[maybe_unused]] bool broken, [[maybe_unused]] raft::Bug kind) {
-  InjectedBug<raft::Bug> bug;
-#if CURVEFS_INJECTED_BUGS
-  if (broken) bug.Inject(kind);
-#endif
-  return bug;
-}
-
 // ---- The leader lease (ADR 0009). Each scenario ends with a read at the old leader after a new one may have
 // been elected.
 
 class LeaseScenario : public Scenario {
  protected:
-  void Begin(InjectedBug<raft::Bug> bug) {
-    Scenario::Begin({.seed = 3, .raft = {.bug = bug}, .clock_drift_percent = 0, .lease = true});
+  void Begin() {
+    Scenario::Begin({.seed = 3, .clock_drift_percent = 0, .lease = true});
     world->Run(2 * kSecond);  // Lets the no-vote period after startup pass.
     old = Leader();
     a = (old + 1) % 3;
@@ -307,7 +300,8 @@ class LeaseScenario : public Scenario {
 class LeaseTransfer : public LeaseScenario, public testing::WithParamInterface<bool> {};
 TEST_P(LeaseTransfer, EndsLease) {
   const bool broken = GetParam();
-  Begin(BugIf(broken, raft::Bug::kLeaseOverTransfer));
+  const ScopedInjectedBug bug("lease_over_transfer", broken);
+  Begin();
   GetLease();
   ASSERT_TRUE(LeaderGroup()->TransferLeadership(world->replica_on(group, a)).ok());
   world->Pump(old);
@@ -325,7 +319,7 @@ INSTANTIATE_TEST_SUITE_P(Mutation, LeaseTransfer, WithAndWithoutBug());
 class LeaseDrift : public LeaseScenario, public testing::WithParamInterface<bool> {};
 TEST_P(LeaseDrift, IsSafeOnlyWithinBound) {
   const bool beyond = GetParam();
-  Begin({});
+  Begin();
   world->SetClockRate(old, beyond ? 0.5 : 0.9);
   world->SetClockRate(a, beyond ? 2 : 1.1);
   world->SetClockRate(b, beyond ? 2 : 1.1);
@@ -342,7 +336,8 @@ INSTANTIATE_TEST_SUITE_P(BeyondBound, LeaseDrift, testing::Bool());
 class LeaseRestart : public LeaseScenario, public testing::WithParamInterface<bool> {};
 TEST_P(LeaseRestart, VoterWaitsForLeaseToExpire) {
   const bool broken = GetParam();
-  Begin(BugIf(broken, raft::Bug::kVoteAfterRestart));
+  const ScopedInjectedBug bug("vote_after_restart", broken);
+  Begin();
   world->Cut(old, b, true);
   world->Cut(b, old, true);
   world->Run(kSecond);  // b campaigns, but a rejects it.
@@ -391,9 +386,8 @@ class QuiescenceScenario : public Scenario, public testing::WithParamInterface<b
 
 TEST_P(QuiescenceScenario, IsolatedLeaderIsReplaced) {
   const bool broken = GetParam();
-  WorldOptions options;
-  options.raft.bug = BugIf(broken, raft::Bug::kIgnoreDeadLeader);
-  BeginQuiescent(options);
+  const ScopedInjectedBug bug("ignore_dead_leader", broken);
+  BeginQuiescent({});
   const size_t old = Leader();
   world->Isolate(old, true);
   EXPECT_EQ(AwaitNewLeader(old, 2 * kSecond), !broken);

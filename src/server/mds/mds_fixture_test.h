@@ -28,9 +28,6 @@ class Cluster {
     coordinators_[n] = store_.Connect("mds" + std::to_string(n));
     MdsOptions options{.random = [this] { return random_(); }};
     options.election.name = "mds" + std::to_string(n);
-#if CURVEFS_INJECTED_BUGS
-    if (unfenced) options.state_writer.bug.Inject(StateWriterOptions::Bug::kUnfenced);
-#endif
     options.session_time = session_time;
     mds_[n] = std::make_unique<Mds>(loop_, *coordinators_[n], metaservers, options);
     mds_[n]->Start();
@@ -179,7 +176,6 @@ class Cluster {
   ManualLoop loop_;
   MemoryStore store_;
   Metaservers* metaservers = nullptr;
-  bool unfenced = false;
   Duration session_time = 60s;
 
  private:

@@ -8,6 +8,7 @@
 #include <random>
 #include <set>
 
+#include "common/base/injected_bug.h"
 #include "common/base/limits.h"
 #include "server/mds/mds_fixture_test.h"
 #include "server/mds/schedule/placement.h"
@@ -588,11 +589,11 @@ TEST(MdsFailures, SurvivesEveryFaultInEveryTransaction) {
 #if CURVEFS_INJECTED_BUGS
 // Without its conditions, a delayed write of a deposed leader is applied.
 TEST(MdsFailures, TestDetectsMissingFence) {
+  const ScopedInjectedBug bug("unfenced_state_write");
   int damaged = 0;
   for (int which = 1; which <= 20; ++which) {
     Cluster c;
     c.session_time = 1h;
-    c.unfenced = true;
     Scenario scenario;
     int count = 0;
     c.store_.OnCommit([&](const std::string& client, const Transaction& t) -> MemoryStore::Fault {

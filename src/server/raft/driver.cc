@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::raft {
@@ -374,10 +375,9 @@ void Driver::RestoreCheckpoint() {
 // Writes the Ready's hard state and entries to the log, and requests a sync if the Ready needs one.
 void Driver::Persist() {
   LogStore& log = host_.log;
-  const InjectedBug<Bug>& bug = host_.options.bug;
   phase_ = Phase::kBlocked;
   std::optional<HardState> hard = ready_.hard;
-  if (hard && bug.Is(Bug::kForgetVote)) hard->vote = {};
+  if (hard && InjectedBug("forget_vote")) hard->vote = {};
   const HardState durable = state_.is_leader ? log.Info(id())->hard : HardState();
   Status s;
   if (ready_.checkpoint) {
@@ -402,10 +402,10 @@ void Driver::Persist() {
   if (!ready_.must_sync && !ready_.checkpoint && !CommitsChange(ready_)) return FinishReady();
   phase_ = Phase::kPersisting;
   sync_ticket_ = host_.RequestSync(id());
-  if (bug.Is(Bug::kSendBeforePersist)) SendMessages(std::exchange(ready_.messages, {}));
+  if (InjectedBug("send_before_persist")) SendMessages(std::exchange(ready_.messages, {}));
   SendBeforeSync(durable);
   if (stopped()) return;
-  if (state_.is_leader && bug.Is(Bug::kCountUnsyncedOwn)) return FinishReady();
+  if (state_.is_leader && InjectedBug("count_unsynced_own")) return FinishReady();
   // Committed entries that were already in the log need not wait for the sync of the new ones.
   if (!ready_.checkpoint && !ready_.entries.empty() && !CommitsChange(ready_)) {
     (void)ApplyCommitted(ready_.entries.front().index);
@@ -466,7 +466,7 @@ void Driver::SendMessages(std::vector<EngineMessage> messages) {
       // no client relies on the lease. A removed leader, which does not wait for that, retries.
       if (lease_.HasActiveGrants()) continue;
       // The message can be delayed arbitrarily, so no lease is safe for the rest of the term.
-      if (!host_.options.bug.Is(Bug::kLeaseOverTransfer)) lease_.DisableForTerm();
+      if (!InjectedBug("lease_over_transfer")) lease_.DisableForTerm();
     }
     if (quiescence_.quiescent()) {
       // A plain heartbeat from the tick in which the leader quiesced would wake the followers again.

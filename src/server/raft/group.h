@@ -9,24 +9,10 @@
 #include <functional>
 
 #include "common/base/clock.h"
-#include "common/base/injected_bug.h"
 #include "common/base/status.h"
 #include "server/raft/types.h"
 
 namespace curvefs::raft {
-
-// Bugs that mutation tests inject to prove that the simulator detects them.
-enum class Bug : uint8_t {
-  kNone,
-  kSendBeforePersist,  // Messages are sent before the state that they depend on is durable.
-  kForgetVote,         // The vote is not written to the log.
-  kReplyBeforeCommit,  // A proposal succeeds as soon as the leader has assigned it an index.
-  kReadWithoutQuorum,  // The leader serves reads without confirming its leadership.
-  kCountUnsyncedOwn,   // The leader counts its own copy of an entry before the copy is durable.
-  kLeaseOverTransfer,  // The leader lease stays valid after a leadership transfer has started.
-  kVoteAfterRestart,   // A restarted replica votes without waiting for the leader lease to expire.
-  kIgnoreDeadLeader,   // A quiescent replica does not check that its leader is alive.
-};
 
 // Configures the leader lease, which lets the leader serve reads without contacting a quorum. All replicas of
 // a group must use the same values. See ADR 0009.
@@ -61,7 +47,6 @@ struct GroupOptions {
   uint64_t promote_lag = 1'000;   // A learner that lags by more entries cannot be promoted.
   TransferOptions transfer;
   LeaseOptions lease;
-  InjectedBug<Bug> bug;
 };
 
 struct GroupStatus {

@@ -1,5 +1,7 @@
 #include "server/raft/leader_lease.h"
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::raft {
 
 void LeaderLease::Extend(SteadyTime round_start) {
@@ -20,7 +22,7 @@ bool LeaderLease::WouldBreakLease(const Message& m) const {
   // A restarted replica does not remember its last heartbeat, so it waits a full timeout before it votes.
   const bool vote_request = m.type == MessageType::kVote || m.type == MessageType::kPreVote;
   if (vote_request && enabled() && state_.ticks < options_.election_ticks &&
-      !options_.bug.Is(Bug::kVoteAfterRestart)) {
+      !InjectedBug("vote_after_restart")) {
     return true;
   }
   // A rejection with a higher term would make the engine forget its leader and become free to vote. If that

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::raft {
 
 Status ChangeInProgressError() {
@@ -28,7 +30,7 @@ void ProposalTracker::OnAppended(std::span<const EngineEntry> entries, Handle wa
     auto node = unassigned_.extract(e.handle);
     if (!node) continue;
     node.mapped().term = e.term;
-    if (options_.bug.Is(Bug::kReplyBeforeCommit)) {
+    if (InjectedBug("reply_before_commit")) {
       Complete(std::move(node.mapped()), e.index);
     } else {
       appended_.insert_or_assign(e.index, std::move(node.mapped()));

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::raft {
 
 void Quiescence::Wake() {
@@ -11,12 +13,12 @@ void Quiescence::Wake() {
 }
 
 void Quiescence::CheckPeers() {
-  if (!quiescent_ || host_.options.bug.Is(Bug::kIgnoreDeadLeader)) return;
+  if (!quiescent_) return;
   auto alive = [&](ReplicaId id) { return id == state_.self || IsAlive(id); };
   const bool all_alive = state_.is_leader ? std::ranges::all_of(state_.members.voters, alive) &&
                                                 std::ranges::all_of(state_.members.learners, alive)
                                           : state_.engine.leader && alive(state_.engine.leader);
-  if (!all_alive) Wake();
+  if (!all_alive && !InjectedBug("ignore_dead_leader")) Wake();
 }
 
 void Quiescence::OnMessage(const Message& message) {

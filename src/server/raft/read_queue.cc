@@ -2,12 +2,14 @@
 
 #include <utility>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::raft {
 
 void ReadQueue::Add(Done done) {
   ++size_;
   host_.ScheduleReads(state_.group);
-  if (!lease_.IsValid() && !host_.options.bug.Is(Bug::kReadWithoutQuorum)) {
+  if (!lease_.IsValid() && !InjectedBug("read_without_quorum")) {
     unsent_.push_back(std::move(done));
     return;
   }

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "client/cluster/delegation/delegations.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::client {
@@ -97,11 +98,12 @@ Result<proto::ApplyOperationsResponse> Delegations::Transmit(const proto::ApplyO
 void Delegations::Send(DelegationState::Batch batch) {
   OperationQueue& queue = state_.queue();
   batch.request.set_return_all(return_all_);
-  if (options_.bug.Is(DelegationBug::kReturnEarly)) {
-    for (const auto& [inode, delegation] : state_.delegations()) {
-      if (delegation.phase == Phase::kDraining) batch.request.add_returned_inode_id(inode.value);
-    }
+#if CURVEFS_INJECTED_BUGS
+  for (const auto& [inode, delegation] : state_.delegations()) {
+    if (delegation.phase == Phase::kDraining && InjectedBug("return_early"))
+      batch.request.add_returned_inode_id(inode.value);
   }
+#endif
   if (queue.taken() == queue.last()) queued_at_.reset();
   std::vector<InodeId> leaving, deleted;
   for (const InodeId delegation : batch.returned) {
@@ -132,7 +134,7 @@ void Delegations::Send(DelegationState::Batch batch) {
   }
   // The lease cache did not see the delegated operations.
   const std::vector<InodeId> dropped = state_.NoteCommitted(batch, *response);
-  if (!options_.bug.Is(DelegationBug::kKeepLeaseCache)) copyset_.leases().Invalidate(dropped);
+  if (dropped.empty() || !InjectedBug("keep_lease_cache")) copyset_.leases().Invalidate(dropped);
   changed_.NotifyAll();
 }
 
@@ -141,7 +143,7 @@ void Delegations::Reset(const Status& why, size_t lost_in_flight) {
   std::vector<SessionLoss> losses;
   const size_t lost = lost_in_flight + state_.Clear(&losses);
   copyset_.leases().Clear();
-  if (lost > 0 && !options_.bug.Is(DelegationBug::kHideLoss)) {
+  if (lost > 0 && !InjectedBug("hide_loss")) {
     counters_.lost_operations += lost;
     LogError("lost acknowledged operations that were not yet committed",
              {{"copyset", copyset_.copyset()}, {"session", session_}, {"operations", lost}, {"error", why}});

@@ -5,6 +5,7 @@
 
 #include "client/cluster/request_context.h"
 #include "common/base/blocking.h"
+#include "common/base/injected_bug.h"
 #include "common/base/wait_times.h"
 #include "meta/model/keys.h"
 
@@ -151,10 +152,10 @@ Status Delegations::AwaitReset() {
 // Returns whether the leader cannot have fenced the session yet.
 bool Delegations::IsValid(SteadyTime now) {
   if (session_ended_) return false;
-  if (now < valid_until_ || options_.bug.Is(DelegationBug::kIgnoreExpiry)) return true;
+  if (now < valid_until_) return true;
   const CopysetClient::SessionState session = copyset_.session_state();
   if (session.id == session_) valid_until_ = session.confirmed_at + validity_;
-  return now < valid_until_;
+  return now < valid_until_ || InjectedBug("ignore_expiry");
 }
 
 Status Delegations::Revalidate() {
@@ -396,7 +397,8 @@ Status Delegations::PrepareRequest(const DelegableMutation& mutation, const Atte
     if (delegation->operations < kWorthwhileOperations) policy_.BackOff(inode, now, kBackoff);
     RequestReturn(inode);
   }
-  if (!options_.bug.Is(DelegationBug::kOvertakeQueue)) RETURN_IF_ERROR(AwaitCommit());
+  if (state_.queue().committed() == state_.queue().last() || !InjectedBug("overtake_queue"))
+    RETURN_IF_ERROR(AwaitCommit());
   for (const InodeId inode : needed) RETURN_IF_ERROR(AwaitSettled(inode));
   return {};
 }
@@ -482,7 +484,7 @@ bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
       queue.deferred_files() >= kMaxDeferredFiles)
     return false;
   state_.Defer(file, now);
-  if (options_.bug.Is(DelegationBug::kCutBeforeData)) queue.NoteStalled(file);
+  if (InjectedBug("cut_before_data")) queue.NoteStalled(file);
   mutated_at_ = now;
   if (!deferred_at_) {
     deferred_at_ = now;
@@ -520,8 +522,9 @@ Status Delegations::Flush() {
 }
 
 Status Delegations::Sync(bool urgent) {
-  if (!active_ || options_.bug.Is(DelegationBug::kSyncDoesNotWait)) return {};
+  if (!active_) return {};
   const MutexLock lock(mu_);
+  if (state_.queue().committed() < state_.queue().last() && InjectedBug("sync_does_not_wait")) return {};
   return AwaitCommit(urgent);
 }
 

@@ -19,29 +19,15 @@
 #include "client/cluster/delegation/delegation_state.h"
 #include "client/cluster/meta_client.h"
 #include "client/cluster/rpc/copyset_client.h"
-#include "common/base/injected_bug.h"
 #include "common/base/mutex.h"
 #include "common/base/thread.h"
 
 namespace curvefs::client {
 
-// Injected bugs for the mutation tests in test/sim/client.
-enum class DelegationBug {
-  kNone,
-  kReturnEarly,      // Returns a delegation before its operations and deferred data are sent.
-  kIgnoreExpiry,     // Relies on delegations although the leader may have fenced the session.
-  kOvertakeQueue,    // Sends a synchronous mutation without waiting for the queue.
-  kKeepLeaseCache,   // Does not invalidate the lease cache after a return.
-  kCutBeforeData,    // Ends a batch between a close and its deferred data.
-  kHideLoss,         // Does not report lost operations.
-  kSyncDoesNotWait,  // Sync returns before the queue is committed.
-};
-
 struct DelegationOptions {
   bool enabled = false;               // If false, nothing is ever delegated.
   uint64_t memory_bytes = 128 << 20;  // The limit for cached records and queued operations.
   Duration timeout{};                 // Zero waits indefinitely.
-  InjectedBug<DelegationBug> bug{};
 };
 
 struct DelegationCounters {

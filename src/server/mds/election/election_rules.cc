@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::mds {
 namespace {
@@ -98,7 +99,7 @@ ElectionRules::Effects ElectionRules::OnCandidatesListed(SteadyTime now, uint64_
     return {InRound(
         {.kind = Kind::kWatchPredecessor, .key = predecessor->key, .revision = listing->revision + 1})};
   }
-  if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck)) {
+  if (InjectedBug("skip_key_check")) {
     phase_ = Phase::kLead;
     get_at_ = now + options_.periodic_get_time;
     return {InRound({.kind = Kind::kLead})};
@@ -145,7 +146,7 @@ ElectionRules::Effects ElectionRules::OnLeaseRenewed(SteadyTime now, uint64_t ro
 }
 
 ElectionRules::Effects ElectionRules::OnOwnKeyDeleted(SteadyTime now, Revision revision) {
-  if (options_.bug.Is(ElectionOptions::Bug::kSkipKeyCheck) && !leads()) return {};
+  if (!leads() && InjectedBug("skip_key_check")) return {};
   if (created_ != 0 && revision > created_) return EndRound(now, "the election key was deleted from etcd");
   return {};
 }

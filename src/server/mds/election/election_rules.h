@@ -20,14 +20,11 @@
 #include <vector>
 
 #include "common/base/clock.h"
-#include "common/base/injected_bug.h"
 #include "server/mds/etcd/coordinator.h"
 
 namespace curvefs::mds {
 
 struct ElectionOptions {
-  enum class Bug { kNone, kSkipKeyCheck };
-
   std::string prefix = "election/";
   std::string name;  // The value of the election key: the address at which this MDS serves.
   // The election timeout of the etcd cluster itself.
@@ -38,7 +35,6 @@ struct ElectionOptions {
   Duration periodic_get_time = std::chrono::seconds(2);
   // How long the leader waits for that read before it gives up leadership.
   Duration get_timeout = std::chrono::seconds(10);
-  InjectedBug<Bug> bug;
 
   Status Check() const;  // Returns kInvalid if the options are inconsistent.
 };

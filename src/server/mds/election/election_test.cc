@@ -9,6 +9,7 @@
 #include <random>
 #include <set>
 
+#include "common/base/injected_bug.h"
 #include "server/mds/etcd/etcd_coordinator.h"
 #include "test/support/etcd/etcd_cluster.h"
 #include "test/support/etcd/memory_store.h"
@@ -281,7 +282,7 @@ TEST_F(AllLeasesExpire, S7NoCandidateLeadsWithoutItsKey) {
 #if CURVEFS_INJECTED_BUGS
 TEST_F(AllLeasesExpire, S7DetectsSkippedKeyCheck) {
   expect_violations_ = true;
-  options_.bug.Inject(ElectionOptions::Bug::kSkipKeyCheck);
+  const ScopedInjectedBug bug("skip_key_check");
   LoseAll();
   EXPECT_GT(leaders_.begun(), begun_) << "the scenario does not depend on the key check";
 }

@@ -25,7 +25,6 @@
 #include <vector>
 
 #include "common/base/clock.h"
-#include "common/base/injected_bug.h"
 
 namespace curvefs::mds {
 
@@ -104,8 +103,6 @@ struct NextStep {
 NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const ClusterView& view);
 
 struct ScheduleOptions {
-  enum class Bug { kNone, kNoTolerance, kUnbounded };
-
   size_t replicas = 3;
   size_t max_operators[kSchedulers] = {64, 64, 32, 64};  // Concurrent operators per scheduler.
   size_t max_per_metaserver = 4;  // Concurrent incoming replicas per metaserver, and as many outgoing.
@@ -115,7 +112,6 @@ struct ScheduleOptions {
       std::chrono::hours(2);         // The minimum time between balancing moves of one copyset.
   size_t tolerance = 2;              // The accepted imbalance in replicas or leaders; at least 2.
   double relative_tolerance = 0.05;  // The same, as a fraction of the mean load. The larger applies.
-  InjectedBug<Bug> bug;
 };
 
 // An event for the log and for `curvefs status`. The text is formatted by FormatLogLine.

@@ -6,13 +6,9 @@
 #include <tuple>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::mds {
-namespace {
-
-using ScheduleBug = ScheduleOptions::Bug;
-
-}  // namespace
 
 Round::Round(Schedule& schedule, const ClusterView& view, SteadyTime now,
              const std::function<uint32_t()>& generation)
@@ -61,17 +57,17 @@ void Round::AdjustLoad(uint32_t metaserver, int replicas, int incoming) {
 bool Round::MayReceive(const Load& load) const {
   return load.view != nullptr && load.view->health == Health::kOnline && load.view->stable &&
          !load.view->retired && !load.view->full &&
-         (options_.bug.Is(ScheduleBug::kUnbounded) || load.incoming < options_.max_per_metaserver);
+         (load.incoming < options_.max_per_metaserver || InjectedBug("unbounded_operators"));
 }
 bool Round::MaySend(uint32_t metaserver) const {
   auto found = loads_.find(metaserver);
   return found != loads_.end() && found->second.view != nullptr &&
          found->second.view->health == Health::kOnline &&
-         (options_.bug.Is(ScheduleBug::kUnbounded) || found->second.outgoing < options_.max_per_metaserver);
+         (found->second.outgoing < options_.max_per_metaserver || InjectedBug("unbounded_operators"));
 }
 bool Round::MayStart(Scheduler by) const {
-  return options_.bug.Is(ScheduleBug::kUnbounded) ||
-         in_progress_[static_cast<size_t>(by)] < options_.max_operators[static_cast<size_t>(by)];
+  return in_progress_[static_cast<size_t>(by)] < options_.max_operators[static_cast<size_t>(by)] ||
+         InjectedBug("unbounded_operators");
 }
 bool Round::IsSchedulable(const CopysetView& copyset) const {
   return copyset.leader != 0 && !copyset.members.empty() && !schedule_.operators_.contains(copyset.id) &&
@@ -275,7 +271,7 @@ void Round::CheckReplicaCounts() {
 }
 
 size_t Round::Tolerance(size_t total, size_t metaservers) const {
-  if (options_.bug.Is(ScheduleBug::kNoTolerance)) return 0;
+  if (InjectedBug("no_balance_tolerance")) return 0;
   const auto relative = static_cast<size_t>(options_.relative_tolerance * static_cast<double>(total) /
                                             static_cast<double>(std::max<size_t>(metaservers, 1)));
   return std::max({options_.tolerance, relative, size_t{2}});

@@ -12,6 +12,8 @@
 #include <set>
 #include <utility>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::mds {
 namespace {
 
@@ -532,20 +534,16 @@ TEST(Schedule, RemovesDestroyedLearner) {
 }
 
 #if CURVEFS_INJECTED_BUGS
-ScheduleOptions WithBug(ScheduleOptions::Bug bug) {
-  ScheduleOptions options;
-  options.bug.Inject(bug);
-  return options;
-}
-
 TEST(Schedule, TestDetectsMissingTolerance) {
-  SimulatedCluster w(4, 5, 203, WithBug(ScheduleOptions::Bug::kNoTolerance));
+  const ScopedInjectedBug bug("no_balance_tolerance");
+  SimulatedCluster w(4, 5, 203);
   const bool ended = w.RunUntilStable(12h);
   EXPECT_TRUE(!ended || !w.faults.empty());
 }
 
 TEST(Schedule, TestDetectsMissingLimits) {
-  SimulatedCluster w(10, 20, 2'000, WithBug(ScheduleOptions::Bug::kUnbounded));
+  const ScopedInjectedBug bug("unbounded_operators");
+  SimulatedCluster w(10, 20, 2'000);
   w.RunUntilStable();
   for (uint32_t id = 1; id <= 20; ++id) w.Kill(id);
   for (int i = 0; i < 130; ++i) w.Tick();

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::mds {
@@ -102,7 +103,7 @@ void FencedStateWriter::SendNextGroup() {
   ++number_;
   const std::string serial = options_.prefix + kSerial;
   transaction_ = {};
-  if (!options_.bug.Is(StateWriterOptions::Bug::kUnfenced)) {
+  if (!InjectedBug("unfenced_state_write")) {
     transaction_.conditions = {fence_, {serial, Condition::Of::kChanged, serial_changed_}};
   }
   transaction_.changes.push_back({serial, SerialValue(), {}});

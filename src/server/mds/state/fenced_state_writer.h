@@ -17,7 +17,6 @@
 #include <string>
 #include <vector>
 
-#include "common/base/injected_bug.h"
 #include "common/base/loop.h"
 #include "server/mds/etcd/coordinator.h"
 #include "server/mds/lifetime.h"
@@ -25,13 +24,10 @@
 namespace curvefs::mds {
 
 struct StateWriterOptions {
-  enum class Bug { kNone, kUnfenced };
-
   std::string prefix;                                 // Prefix of all state keys; ends with '/'.
   Duration commit_timeout = std::chrono::seconds(1);  // Timeout of one attempt to commit.
   Duration read_timeout = std::chrono::seconds(10);   // Timeout of one read.
   size_t page = 100;  // Entries per read. This many of the largest rows must fit into one etcd reply.
-  InjectedBug<Bug> bug;
 };
 
 class FencedStateWriter {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/injected_bug.h"
 #include "meta/model/keys.h"
 #include "server/metaserver/sharing/usage_host.h"
 
@@ -24,7 +25,8 @@ bool DelegationGuard::IsChecked(std::string_view key) const {
 }
 
 bool DelegationGuard::IsExempt(const DelegationTable::Entry& entry) const {
-  if (!request_.mutation && table_.bug().Is(DelegationTable::Bug::kNoRecallOnRead)) return true;
+  if (!request_.mutation && entry.session != request_.session && InjectedBug("no_recall_on_read"))
+    return true;
   return entry.session == request_.session &&
          (!request_.mutation || request_.mode.on_delegation == OnDelegation::kHolder);
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <ranges>
 
+#include "common/base/injected_bug.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "meta/model/keys.h"
@@ -49,8 +50,11 @@ void DelegationManager::Tick() {
   std::erase_if(barred_until_, [this](const auto& barred) { return barred.second < clock_.Steady(); });
   if (table_.size() == 0) return;
   // The margin allows for the drift of both clocks.
-  const bool early = table_.bug().Is(DelegationTable::Bug::kFenceEarly);
-  const SteadyTime silent_since = clock_.Steady() - validity() * (early ? 2 : 7) / 5;
+  const SteadyTime silent_since = clock_.Steady() - validity() * 7 / 5;
+  const auto is_silent = [&](SteadyTime last_contact) {
+    return last_contact < silent_since ||
+           (last_contact < silent_since + validity() && InjectedBug("fence_early"));
+  };
   std::vector<uint64_t> silent;
   for (const auto& [session, holder] : table_.holders()) {
     for (const auto& [partition, account] : holder.accounts) {
@@ -61,7 +65,7 @@ void DelegationManager::Tick() {
       SteadyTime& barred = barred_until_[{partition.first, account.subtree}];
       barred = std::max(barred, clock_.Steady() + BarAfterRecall(time));
     }
-    if (!holder.recalled.empty() && session_table_.LastContact(session) < silent_since &&
+    if (!holder.recalled.empty() && is_silent(session_table_.LastContact(session)) &&
         fencing_.insert(session).second)
       silent.push_back(session);
   }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/injected_bug.h"
 #include "meta/model/keys.h"
 #include "meta/proto/meta_methods.h"
 
@@ -30,13 +31,12 @@ Status DelegationTable::Load(const kv::View& state) {
   entries_.clear();
   delegated_files_.clear();
   for (auto& [session, holder] : holders_) holder = {.link = holder.link};
-  if (bug_.Is(Bug::kForgetAtFailover)) return {};
   for (const meta::KeyKind kind : {meta::KeyKind::kDelegation, meta::KeyKind::kAccount}) {
     const std::string begin = meta::KindPrefix(FsId(0), PartitionId(0), kind);
     Status failure;
     RETURN_IF_ERROR(
         state.Scan(begin, kv::PrefixEnd(begin), [&](std::string_view key, std::string_view value) {
-          failure = Put(key, value);
+          if (!InjectedBug("forget_at_failover")) failure = Put(key, value);
           return failure.ok();
         }));
     RETURN_IF_ERROR(failure);

@@ -18,7 +18,6 @@
 #include <vector>
 
 #include "common/base/clock.h"
-#include "common/base/injected_bug.h"
 #include "common/base/status.h"
 #include "meta/copyset/inode_ref.h"
 #include "meta/kv/view.h"
@@ -59,14 +58,6 @@ class DelegationTable {
   struct Counters {
     uint64_t grants = 0, recalls = 0, fenced_holders = 0;
     Duration recall_time{};  // The sum over all completed recalls.
-  };
-
-  // Injected bugs for the mutation tests in test/sim/client.
-  enum class Bug {
-    kNone,
-    kNoRecallOnRead,    // Serves reads of records that another session holds.
-    kForgetAtFailover,  // A new leader starts without delegations.
-    kFenceEarly,        // Fences a holder that may still rely on its delegations.
   };
 
   explicit DelegationTable(const Clock& clock) : clock_(clock) {}
@@ -143,7 +134,6 @@ class DelegationTable {
   bool unguarded() const { return unguarded_ > 0; }
 
   Counters& counters() { return counters_; }
-  InjectedBug<Bug>& bug() { return bug_; }
 
  private:
   struct Waiter {
@@ -168,7 +158,6 @@ class DelegationTable {
   SteadyTime draining_until_{}, no_tenants_until_{};
   int unguarded_ = 0;
   Counters counters_;
-  InjectedBug<Bug> bug_;
 };
 
 }  // namespace curvefs::metaserver
