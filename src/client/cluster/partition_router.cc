@@ -11,6 +11,7 @@
 #include "common/base/cancellation.h"
 #include "common/base/clock.h"
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::client {
@@ -193,6 +194,7 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
         wait && !first && (opened.error() == Code::kUnavailable || opened.error() == Code::kIo) &&
         (options.timeout == Duration() || now - begin < options.timeout) && !CallerWasKilled();
     if (!token_may_be_new && !wait_for_leader) return Fail(opened.error());
+    if (opened.error() == Code::kIo && InjectedBug("lost_open_session_reply")) return Fail(opened.error());
   }
 }
 

@@ -10,6 +10,7 @@
 
 #include "common/base/directory_id.h"
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/layout.h"
 #include "common/base/private_path.h"
 #include "common/base/toml.h"
@@ -152,7 +153,8 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   if (!engine) return damaged(engine.error().message());
   d.engine = *engine;
   if (!UuidBytes(d.uuid)) return damaged("no valid uuid");
-  if (Layout::Make(d.block_size, d.chunk_size) != Layout{d.block_size, d.chunk_size}) {
+  if (Layout::Make(d.block_size, d.chunk_size) != Layout{d.block_size, d.chunk_size} ||
+      (d.chunk_size != kChunkSize && InjectedBug("restored_layout_refused"))) {
     return damaged(fmt::format("unsupported chunk size {} or block size {}", d.chunk_size, d.block_size));
   }
   return d;

@@ -9,6 +9,7 @@
 #include "client/cluster/trash_cursor.h"
 #include "client/vfs/permissions.h"
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/printable.h"
 #include "meta/model/acl.h"
 #include "meta/model/squash.h"
@@ -145,15 +146,15 @@ bool TrashIndex::PrecedesRestoredRemoval(const Entry& entry) const {
   const meta::Tombstone& tombstone = entry.tombstone;
   const Result<meta::Inode> dir =
       entry.path == path_ ? meta_.Lookup(tombstone.parent, tombstone.name) : meta_.GetInode(tombstone.parent);
-  return dir && entry.id().time < dir->restored_since;
+  return dir && entry.id().time < dir->restored_since && !InjectedBug("restore_repeats");
 }
 
 // Goes back in time, so that a directory comes before its former entries.
 Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
-  auto candidates =
-      std::views::reverse(entries_) | std::views::filter([this](const Entry& entry) {
-        return !entry.tombstone.deletion.temporary || entry.inode.is_dir() || entry.path == path_;
-      });
+  auto candidates = std::views::reverse(entries_) | std::views::filter([this](const Entry& entry) {
+                      return !entry.tombstone.deletion.temporary || entry.inode.is_dir() ||
+                             entry.path == path_ || InjectedBug("restore_temporary_file");
+                    });
   if (candidates.empty()) {
     return Fail(Code::kNotFound,
                 "the trash has only files that the deleting process had created, such as journals; "
@@ -184,9 +185,10 @@ Result<std::vector<const TrashIndex::Entry*>> TrashIndex::LastRemoval() const {
     listed = std::max(listed, deletion.listed);
     bool earlier = !paths.insert(path).second || skipped.contains(entry.tombstone.parent);
     for (size_t end = path_.size(); end < path.size(); end = path.find('/', end + 1))
-      earlier |= deletion.time < began[path.substr(0, end)];
+      earlier |= deletion.time < began[path.substr(0, end)] && !InjectedBug("restore_ignores_listing");
     if (path != path_)
-      earlier |= deletion.time < directories_.at(entry.tombstone.parent)->inode.restored_since;
+      earlier |= deletion.time < directories_.at(entry.tombstone.parent)->inode.restored_since &&
+                 !InjectedBug("restore_repeats");
     if (earlier) {
       skipped.insert(entry.inode.id);
       continue;
@@ -216,6 +218,8 @@ Result<TrashIndex::Restored> TrashIndex::Restore(std::optional<Timestamp> since,
   for (const Entry& entry : entries_) {
     if (since && entry.id().time >= *since) chosen.push_back(&entry);
   }
+  if (!since && chosen.size() < entries_.size() && InjectedBug("restore_older_deletions"))
+    return Restore(Timestamp(), changed);
   if (chosen.empty()) {
     return Fail(Code::kNotFound, fmt::format("the trash has nothing from {} that you may restore",
                                              path_.empty() ? "/" : ToPrintable(path_)));
@@ -249,6 +253,7 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
   const Timestamp began = std::ranges::min(chosen, {}, &Entry::id)->id().time;
   for (const Entry* entry : chosen) {
     const meta::Tombstone& tombstone = entry->tombstone;
+    if (entry->inode.is_file() && entry->inode.nlink > 0 && InjectedBug("restore_omits_hard_links")) continue;
     const auto fail = [&](uint64_t* reason) { ++*(failures[tombstone.inode] = reason); };
     if (failures.contains(tombstone.parent)) {
       fail(failures[tombstone.parent]);

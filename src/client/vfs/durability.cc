@@ -3,6 +3,7 @@
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::vfs {
@@ -25,7 +26,7 @@ Status VfsCore::Flush(Node& node, bool durable_soon) {
 
 // The application may repeat its work on another mount, and the old data must not overwrite that.
 void VfsCore::NoteFailureReported(Node& node) {
-  if (!meta.shared() || node.GetUncommitted().end == 0) return;
+  if (!meta.shared() || node.GetUncommitted().end == 0 || InjectedBug("failed_write_overtakes")) return;
   node.buffer()->RequireUnchanged();
   node.failure_reported = true;
 }
@@ -69,6 +70,9 @@ Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
   const NodeRef node = c.nodes.Activate(inode);
   Status synced = c.Store(*node);
   if (synced.ok()) synced = c.syncer.SyncNode(*node);
+  if (c.nodes.has_losses() && InjectedBug("other_fsync_takes_error")) {
+    for (const NodeRef& lost : c.nodes.ListLost()) (void)lost->ReportToSync(/*handle=*/0);
+  }
   RETURN_IF_ERROR(node->ReportToSync(handle));
   return synced;
 }
@@ -149,6 +153,10 @@ void VfsCore::RecordSessionLoss(const client::SessionLoss& loss) {
   if (loss.deleted && !loss.creation) (void)nodes.SetOrphan(loss.inode, false);
   // The directory reports a lost deletion. The file matters only if it comes back without its data.
   if (loss.deleted && !open && (loss.creation || !lacks_data)) return;
+  if (lacks_data && !open && InjectedBug("fence_forgets_closed_file")) {
+    if (node->buffer() != nullptr) node->buffer()->Discard();
+    return nodes.RecordLoss(*nodes.Activate(meta.root()), {Loss::Kind::kSyncOnly});
+  }
   const bool of_data = lacks_data || (loss.creation && (node->HasWriters() || node->buffer() != nullptr));
   nodes.RecordLoss(*node,
                    {of_data ? Loss::Kind::kData : Loss::Kind::kMetadata, "the mount was fenced or evicted"});
@@ -160,7 +168,7 @@ Status VfsImpl::CheckLossesReported() {
   for (LostPath& lost : core_->syncer.ListLosses()) {
     if (!lost.reported) paths.push_back(std::move(lost.path));
   }
-  if (paths.empty()) return {};
+  if (paths.empty() || InjectedBug("umount_hides_loss")) return {};
   const size_t named = std::min(paths.size(), kMaxNamed);
   return {Code::kIo,
           fmt::format("unsynced changes to {}{} were lost, and no call has reported that",
@@ -217,7 +225,9 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
   for (RecoveryTable::NodeSlot* slot : slots) {
     const NodeRef node = c.nodes.Activate(InodeId(slot->inode.get()));
     const Node::Restored restored = c.nodes.Restore(*node, *slot);
-    if (restored.lost_data || restored.lost_metadata)
+    const bool forgotten =
+        restored.lost_data && !node->HasWriters() && InjectedBug("crash_forgets_closed_file");
+    if ((restored.lost_data || restored.lost_metadata) && !forgotten)
       c.nodes.RecordLoss(*node, {restored.lost_data ? Loss::Kind::kData : Loss::Kind::kMetadata, cause});
     if (restored.deleted && !c.nodes.IsOpen(*node)) {
       if (const Node::Fate fate = FateOf(c.meta.GetInode(node->id)); fate != Node::Fate::kLives)

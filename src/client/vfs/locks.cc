@@ -5,6 +5,7 @@
 #include "client/vfs/vfs_core.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::vfs {
 
@@ -40,7 +41,10 @@ Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
 }
 
 void VfsCore::NoteLocks(Node& node, HandleId acquired_by) {
-  const auto is_advisory = [](const meta::FileLock& held) { return held.kind != meta::LockKind::kAppend; };
+  const auto is_advisory = [](const meta::FileLock& held) {
+    if (held.type == meta::LockType::kRead && InjectedBug("crash_forgets_read_lock")) return false;
+    return held.kind != meta::LockKind::kAppend;
+  };
   const MutexLock lock(locks_mu);
   node.NoteLocks(meta.HoldsLock(node.id, is_advisory) || meta.HasLostLock(node.id), acquired_by);
 }
@@ -135,7 +139,7 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
     if (appends) {
       at = std::max(stored.length, dirty_end);
       // Another mount can append there first, if the append lock ends with a delegation or a session.
-      buffer.HideFrom(*at);
+      if (!InjectedBug("pending_append_hides_data")) buffer.HideFrom(*at);
     }
     buffered = true;
     const Status written = BufferWrite(node, *at, bytes, {.time = clock.Wall(), .discards = discards});

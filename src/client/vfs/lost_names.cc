@@ -4,6 +4,8 @@
 
 #include <map>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::vfs {
 namespace {
 
@@ -93,7 +95,7 @@ Status LostNames::CheckTreeIntact(InodeId top) {
       const auto lost = inode ? std::nullopt : nodes_.Activate(at)->GetLoss();
       at = inode ? inode->parent : lost && !lost->names.empty() ? lost->names.back().parent : InodeId();
     }
-    if (!is_inside[at]) continue;
+    if (!is_inside[at] || InjectedBug("rename_of_lost_tree")) continue;
     for (const InodeId below : path) is_inside[below] = true;
     node->MarkReported(/*by_rename_of_tree=*/true);
     intact = {Code::kIo, "the directory or something in it has lost changes; see 'curvefs status'"};

@@ -4,6 +4,7 @@
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -134,7 +135,9 @@ Result<Entry> VfsImpl::Link(const Caller&, InodeId inode, InodeId parent, std::s
     }
     // Programs publish a complete O_TMPFILE file by linking it, and can close it only afterward. Other mounts
     // must never find the name without the data.
-    RETURN_IF_ERROR(c.PrepareToPublish(inode, /*flush=*/c.meta.shared() && c.nodes.IsOrphan(inode)));
+    const bool flush =
+        c.meta.shared() && c.nodes.IsOrphan(inode) && !(dirty && InjectedBug("link_before_data"));
+    RETURN_IF_ERROR(c.PrepareToPublish(inode, flush));
     const client::MutationPrecondition precondition(no_loss);
     return c.meta.Execute(meta::LinkOp{inode, parent, name});
   }));
@@ -201,7 +204,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   ASSIGN_OR_RETURN(const meta::Inode target, meta.Lookup(rename.new_parent, rename.new_name));
   RETURN_IF_ERROR(lost_names.Resolve(rename.new_parent));
   return target.is_dir() ? lost_names.CheckTreeIntact(target.id)
-                         : PrepareToPublish(target.id, /*flush=*/true);
+                         : PrepareToPublish(target.id, /*flush=*/!InjectedBug("exchange_before_data"));
 }
 
 Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/vfs/process_info.h"
+#include "common/base/injected_bug.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -111,7 +112,8 @@ void Node::AddHandle(Handle handle) {
   const MutexLock lock(mu_);
   CURVEFS_CHECK(handle.id != 0 && Find(handle.id) == nullptr);
   if (handle.slot != nullptr) {
-    const uint64_t state = handle.slot->state.get();
+    uint64_t state = handle.slot->state.get();
+    if ((state & kSawLoss) != 0 && InjectedBug("restart_forgets_failed_handle")) state &= kAppendOnlyHandle;
     handle.sync_error = ErrorIf(state, kSyncError);
     handle.write_error = ErrorIf(state, kWriteError);
     handle.stale = (state & kStaleHandle) != 0;
@@ -119,6 +121,8 @@ void Node::AddHandle(Handle handle) {
     handle.append_only = (state & kAppendOnlyHandle) != 0;
   } else {
     if (loss_) handle.sync_error = loss_->sync_error;
+    if (handle.sync_error != Code::kOk && InjectedBug("new_descriptor_misses_loss"))
+      handle.sync_error = Code::kOk;
     if (loss_ && handle.writes()) handle.write_error = loss_->write_error;
     if (table_ != nullptr) handle.slot = table_->AddHandle(handle.id, id, handle.flags, StateOf(handle));
   }
@@ -203,6 +207,7 @@ Result<uint64_t> Node::BeginWrite(HandleId handle_id, bool from_page_cache) {
     if (handle != nullptr) {
       if (const Code own = std::exchange(handle->write_error, Code::kOk); own != Code::kOk) error = own;
       if (handle->stale) error = Code::kIo;
+      if (error != Code::kOk && !handle->saw_loss && InjectedBug("write_after_loss")) error = Code::kOk;
       Persist(*handle);
     }
     RETURN_IF_ERROR(Report(error));
@@ -369,6 +374,7 @@ Status Node::CheckIntact() {
   const MutexLock lock(mu_);
   if (!loss_) return {};
   if (!loss_->damaged) return Report(std::exchange(loss_->write_error, Code::kOk));  // See Loss::Kind::kName.
+  if (InjectedBug("rename_of_lost_file")) return {};
   return {Report(Code::kIo).code(), "the file has lost data; write it again from the start, or delete it"};
 }
 
@@ -407,6 +413,8 @@ Node::Restored Node::Restore(const RecoveryTable::NodeSlot& slot) {
                           .locked = has(kLocked),
                           .deleted = has(kDeleted)};
   if (!has(kHasLoss | kUnsyncedData | kUnsyncedMetadata | kFurtherName)) return restored;
+  if (has(kDamaged) && InjectedBug("restart_forgets_lost_data")) return restored;
+  if (has(kSyncError) && !has(kDamaged) && InjectedBug("restart_forgets_lost_names")) return restored;
   const MutexLock lock(mu_);
   if (!loss_) loss_ = std::make_unique<LossState>(LossState{.cause = kEarlierLoss});
   if (has(kSyncError)) loss_->sync_error = Code::kIo;

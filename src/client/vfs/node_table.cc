@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::vfs {
 namespace {
 
@@ -285,7 +287,7 @@ void NodeTable::PassOnName(const LostName& lost, bool gone, InodeId heir, std::o
     }
     if (inherits) resolved_.clear();
   }
-  if (inherits) {
+  if (inherits && !InjectedBug("lost_name_not_inherited")) {
     const NodeRef node = Activate(heir);
     const bool was_reported = !loss->unreported && !node->GetLoss().value_or(Node::LossState()).unreported;
     node->RecordLoss({*kind, loss->cause});

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/injected_bug.h"
 #include "common/base/limits.h"
 
 namespace curvefs::vfs {
@@ -34,7 +35,7 @@ Result<bool> QuotaGuard::MayBuffer(Node& node, uint64_t length, uint64_t end) {
   }
   node.quota.admitted_end = admitted_end;
   node.quota.admitted_until = now + kCreditLifetime;
-  return end <= admitted_end;
+  return end <= admitted_end || InjectedBug("quota_discards_write");
 }
 
 Status QuotaGuard::Charge(Node& node, uint64_t end, bool from_page_cache) {

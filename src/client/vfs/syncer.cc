@@ -5,6 +5,7 @@
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/path_finder.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::vfs {
@@ -66,6 +67,9 @@ void Syncer::RunRound() {
       return may_lose ? meta_.SyncPartition(id, /*urgent=*/false) : Status();
     });
     nodes_.Requeue(std::move(nodes));
+  }
+  if (meta_.shared() && nodes_.has_losses() && InjectedBug("background_sync_takes_error")) {
+    for (const NodeRef& lost : nodes_.ListLost()) (void)lost->ReportToSync(/*handle=*/0);
   }
   LogLosses();
 }

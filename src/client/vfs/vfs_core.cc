@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/base/injected_bug.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/protection.h"
 
@@ -269,7 +270,8 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request) {
   node.version = reply->version;
   node.quota.admitted_end = 0;
   nodes.CollectRefusal(node);
-  nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
+  if (size > 0 || !InjectedBug("crash_forgets_truncation"))
+    nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
   if (size == 0) node.Supersede();
   // Dirty data beyond `size` no longer counts toward quotas.
   if (meta.quotas().tracks_usage()) (void)meta.quotas().AnnounceLength(node.id, size, /*exactly=*/true);

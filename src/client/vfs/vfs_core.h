@@ -23,6 +23,7 @@
 #include "client/vfs/syncer.h"
 #include "client/vfs/vfs_impl.h"
 #include "client/vfs/virtual_names.h"
+#include "common/base/injected_bug.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::vfs {
@@ -218,7 +219,8 @@ struct VfsCore final : Appender::Target {
   auto RetryAfterLoss(F publish) {
     for (;;) {
       const uint64_t losses = nodes.loss_count();
-      auto result = publish([&] { return nodes.loss_count() == losses; });
+      auto result =
+          publish([&] { return nodes.loss_count() == losses || InjectedBug("rename_races_with_loss"); });
       if (result || result.error().code() != Code::kFenced || nodes.loss_count() == losses) return result;
     }
   }

@@ -6,6 +6,7 @@
 #include <array>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/net/connection_rep.h"
 
 namespace curvefs::net {
@@ -599,7 +600,8 @@ bool Connection::stalled() const {
   tcp_info info{};
   socklen_t size = sizeof(info);
   return getsockopt(rep_->socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
-         (info.tcpi_retransmits > 0 || info.tcpi_probes > 0 || info.tcpi_backoff > 0);
+         (info.tcpi_retransmits > 0 || info.tcpi_probes > 0 || info.tcpi_backoff > 0) &&
+         !InjectedBug("failed_commit_arrives_late");
 }
 
 HostLimit::Share Connection::frame_share() const {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "meta/model/owner_subject.h"
 
 namespace curvefs::metaserver {
@@ -234,7 +235,7 @@ Status UsageTree::CheckWithExcess(std::span<const meta::UsageChange> changes) {
     const uint64_t left = Describe(*node).Headroom().bytes;
     const uint64_t before = left == 0 && node->shared ? node->shared->excess_bytes : 0;
     const uint64_t excess = before + static_cast<uint64_t>(delta.bytes) - left;
-    if (excess > kMaxQuotaExcess + node->quota.bytes / 16) return fits;
+    if (excess > kMaxQuotaExcess + node->quota.bytes / 16 || InjectedBug("quota_discards_write")) return fits;
     excesses.emplace_back(node->id, excess);
   }
   for (const auto& [subject, excess] : excesses) {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "store/cache/disk_cache_store.h"
@@ -66,7 +67,8 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
     }
     // Only the store can tell whether a cached name is still taken, or whether it accepts writes again.
     // A compacted object replaces data that is already safe, which must not come to depend on a cache disk.
-    write_through = known != nullptr || ownership_lost_ || name.compaction > 0;
+    write_through = known != nullptr || ownership_lost_ ||
+                    (name.compaction > 0 && !InjectedBug("compaction_into_writeback"));
   }
   // The cached copy stays if the store refuses, so that the name remains known.
   std::optional<uint32_t> stored;

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "common/base/cancellation.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 
 namespace curvefs::client {
@@ -99,7 +100,8 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
     MutexLock guard(mu_);
     session = SyncSession();
     // The owner would write on the basis of what it read before other mounts could change the file.
-    if (const auto lost = lost_.find(inode); lost != lost_.end() && ConvertsReadLock(lost->second, lock)) {
+    if (const auto lost = lost_.find(inode); lost != lost_.end() && ConvertsReadLock(lost->second, lock) &&
+                                             !InjectedBug("convert_lost_read_lock")) {
       *again = false;
       return {Code::kIo, "the read lock was lost when the metaserver session expired; release it first"};
     }
@@ -196,7 +198,11 @@ bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>&
 
 bool HeldLocks::HasLost(InodeId inode) {
   MutexLock guard(mu_);
-  return lost_.contains(inode);
+  const auto lost = lost_.find(inode);
+  if (lost == lost_.end()) return false;
+  if (std::ranges::any_of(lost->second.all(), GuardsData))
+    return !InjectedBug("restart_forgets_lost_write_lock");
+  return !InjectedBug("restart_forgets_lost_read_lock");
 }
 
 std::vector<FileLock> HeldLocks::HeldOrLost(InodeId inode) {

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/injected_bug.h"
+
 namespace curvefs::metaserver {
 namespace {
 
@@ -314,6 +316,7 @@ void LeaseTable::RemoveSession(uint64_t session) {
 void LeaseTable::FenceSession(uint64_t session) {
   const auto it = sessions_.find(session);
   if (it == sessions_.end()) return;
+  if (!it->second.items.empty() && InjectedBug("fence_drops_read_leases")) return RemoveSession(session);
   it->second.fenced = true;
   full_recalls_ += std::exchange(it->second.full_recall, kUntilExpiry) == 0;
 }

@@ -3,6 +3,7 @@
 #include <random>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/private_path.h"
 #include "common/base/toml.h"
 
@@ -28,9 +29,10 @@ Result<Registration> Registration::LoadOrCreate(Disk& disk, const std::string& d
     if (text.error().code() != Code::kNotFound) return Fail(text.error());
     // The directory may be new. It is not if this user cannot read its parent, or if that is on a read-only
     // image.
-    if (const Status s = disk.SyncDir(ParentDirectory(dir.substr(0, dir.find_last_not_of('/') + 1)));
-        s != Code::kAccessDenied && s != Code::kInvalid)
-      RETURN_IF_ERROR(s);
+    if (!InjectedBug("new_directory_not_synced")) {
+      const Status s = disk.SyncDir(ParentDirectory(dir.substr(0, dir.find_last_not_of('/') + 1)));
+      if (s != Code::kAccessDenied && s != Code::kInvalid) RETURN_IF_ERROR(s);
+    }
     Registration made{.uuid = RandomHex(), .token = RandomHex()};
     RETURN_IF_ERROR(made.Write(disk, dir));
     return made;
