@@ -5,7 +5,8 @@ target_compile_options(sim_os PRIVATE $<$<CONFIG:RelWithDebInfo>:-O2>)
 target_link_libraries(sim_os PUBLIC curvefs_test_support)
 add_library(sim_services OBJECT data_store.cc grpc.cc servers.cc)
 target_link_libraries(sim_services PUBLIC curvefs_fake_etcd curvefs_mds_process curvefs_metaserver_process curvefs_raft_etcd)
-add_executable(simulate administration.cc deployment.cc faults.cc host.cc main.cc mount.cc oracle.cc programs.cc scenario.cc)
+add_executable(simulate administration.cc call_history.cc deployment.cc faults.cc host.cc main.cc mount.cc oracle.cc
+               programs.cc racer.cc scenario.cc)
 target_link_libraries(simulate PRIVATE sim_os sim_services curvefs_cli)
 curvefs_link_first(simulate vfs client data fs tools metaserver metaserver_process raft)
 set_target_properties(simulate PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
@@ -30,3 +31,8 @@ set_tests_properties(simulation_detects_lost_objects PROPERTIES PASS_REGULAR_EXP
 set_tests_properties(simulation_detects_ignored_syncs PROPERTIES PASS_REGULAR_EXPRESSION "violation at [0-9.]+ s: wrong")
 get_directory_property(tests TESTS)
 set_tests_properties(${tests} PROPERTIES LABELS long TIMEOUT 600 RUN_SERIAL ON)
+
+add_executable(call_history_test call_history.cc call_history_test.cc)
+target_link_libraries(call_history_test PRIVATE curvefs_test_support GTest::gtest_main)
+curvefs_use_headers(call_history_test common_headers)
+add_test(NAME call_history COMMAND call_history_test)

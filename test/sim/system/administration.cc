@@ -245,6 +245,7 @@ void CheckFinalState(System& system) {
   for (Mount* mount : system.mounts)
     Eventually("read all files", mount->disturbed ? 3min : 0min,
                [&] { return system.Verify({*mount, "", os::Now(), os::Now()}); });
+  for (const auto& program : system.programs) program->Finish();
   for (Mount* mount : system.mounts) CheckError(*mount, mount->Unmount());
   if (!scenario().standalone())
     Eventually("become healthy", 5min, [&] { return system.deployment.CheckHealth(); });

@@ -6,6 +6,7 @@
 #include <ranges>
 
 #include "common/base/format.h"
+#include "test/sim/system/racer.h"
 
 namespace curvefs::sim {
 namespace {
@@ -469,6 +470,10 @@ Programs CreatePrograms(Mount& mount) {
     make_directory(path);
     for (size_t i = 0; i < Mover::kDirectories; ++i) make_directory(fmt::format("{}/d{}", path, i));
     return new Mover;
+  });
+  add("racer", {0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    return CreateRacer(mount, path).release();
   });
   Must(mount.SyncDirectory(""), "sync the first files");
   return programs;

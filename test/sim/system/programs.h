@@ -17,6 +17,8 @@ class Program {
   // Reads the program's files, and aborts the run if they violate the contract. Returns the errors of the
   // calls.
   virtual Status Verify(const View& view) = 0;
+  // Makes the checks that need the whole run. All faults have ended, and all mounts are synced.
+  virtual void Finish() {}
   // If true, each mount runs Step concurrently. Otherwise one thread does.
   virtual bool runs_on_all_mounts() const { return true; }
   // Returns whether that thread may continue on another mount.
