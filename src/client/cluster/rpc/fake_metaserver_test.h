@@ -75,6 +75,10 @@ class FakeServer {
     MutexLock lock(mu_);
     hook_ = std::move(hook);
   }
+  void LoseNextOpenSessionReply() {
+    MutexLock lock(mu_);
+    loses_open_reply_ = true;
+  }
   // Stops replying to any request.
   void Hang() {
     MutexLock lock(mu_);
@@ -97,6 +101,7 @@ class FakeServer {
     if (call == proto::MetaCall::kOpenSession) {
       proto::OpenSessionResponse response;
       response.set_session_id(++sessions_);
+      if (std::exchange(loses_open_reply_, false)) return;
       response.set_lease_ms(60'000);
       return reply(response.SerializeAsString());
     }
@@ -164,6 +169,7 @@ class FakeServer {
   std::function<void()> hook_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool hangs_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool loses_open_reply_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;
 };
 
