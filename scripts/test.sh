@@ -112,7 +112,7 @@ run_group() {
       local libraries=(base kv net http proto meta object data fuse client)
       build asan "${libraries[@]/%/_test}" && run_ctest asan -R "^($(IFS='|' && echo "${libraries[*]}"))(_long)?\$"
       ;;
-    mutation) build asan mds_test sim_test && run_ctest asan -R "_mutation$" ;;
+    mutation) build asan mds_test raft_group_test && run_ctest asan -R "_mutation$" ;;
     asan | tsan | debug) build "$1" all && run_ctest "$1" -LE "full|real" ;;
     slow)
       build release all && run_ctest release -L full

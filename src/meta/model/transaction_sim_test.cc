@@ -2,7 +2,7 @@
 // crash between any two calls, replies are lost and duplicates arrive late. After the leftover transactions
 // are resolved, the tree must be consistent and contain every acknowledged operation.
 //
-// Runs are deterministic by seed. test/sim runs the same load on replicated copysets.
+// Runs are deterministic by seed.
 #include <gtest/gtest.h>
 
 #include <deque>

@@ -52,8 +52,6 @@ class TreeLoad {
     }
   }
 
-  // New directories go to the partitions below `count`.
-  void set_partitions(uint32_t count) { options_.partitions = count; }
   const std::deque<LinkChange>& changes() const { return changes_; }
   uint64_t acknowledged() const { return acknowledged_; }
 

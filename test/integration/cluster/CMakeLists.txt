@@ -2,7 +2,7 @@
 if(NOT CURVEFS_RAFT)
   return()
 endif()
-add_library(curvefs_test_cluster STATIC client.cc servers.cc cluster.cc load.cc workers.cc ${CMAKE_SOURCE_DIR}/test/sim/history.cc)
+add_library(curvefs_test_cluster STATIC client.cc servers.cc cluster.cc load.cc workers.cc ${CMAKE_SOURCE_DIR}/test/integration/raft/history.cc)
 target_include_directories(curvefs_test_cluster PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(curvefs_test_cluster PUBLIC curvefs_metaserver_process)
 add_executable(cluster_bench cluster_bench.cc)

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "test/integration/cluster/cluster.h"
-#include "test/sim/history.h"
+#include "test/integration/raft/history.h"
 
 namespace curvefs::cluster {
 

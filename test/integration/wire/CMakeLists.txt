@@ -2,7 +2,7 @@
 if(NOT CURVEFS_RAFT)
   return()
 endif()
-add_library(curvefs_test_wire STATIC process.cc ${CMAKE_SOURCE_DIR}/test/sim/machine.cc)
+add_library(curvefs_test_wire STATIC process.cc ${CMAKE_SOURCE_DIR}/test/integration/raft/machine.cc)
 target_include_directories(curvefs_test_wire PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(curvefs_test_wire PUBLIC curvefs_metaserver curvefs_raft_etcd curvefs_test_support)
 add_executable(wire_test wire_test.cc)

@@ -12,7 +12,7 @@
 #include "common/net/listener.h"
 #include "server/raft/host.h"
 #include "server/raft/net_transport.h"
-#include "test/sim/machine.h"
+#include "test/integration/raft/machine.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::test {

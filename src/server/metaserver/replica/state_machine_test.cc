@@ -1,4 +1,5 @@
-// Tests Raft checkpoint transfer between state machines, without a Raft group. test/sim tests whole groups.
+// Tests Raft checkpoint transfer between state machines, without a Raft group. test/integration/raft tests
+// whole groups.
 #include "server/metaserver/replica/state_machine.h"
 
 #include <gtest/gtest.h>

@@ -1,5 +1,5 @@
 // A fixture that runs a single replica with the real engine. The test controls its disk, transport, clock and
-// state machine. Tests of entire groups are in test/sim.
+// state machine. Tests of entire groups are in test/integration/raft.
 #pragma once
 
 #include <gtest/gtest.h>

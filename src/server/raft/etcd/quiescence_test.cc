@@ -1,4 +1,5 @@
-// Tests of quiescence (quiescence.h) on a single replica. Tests of entire groups are in test/sim.
+// Tests of quiescence (quiescence.h) on a single replica. Tests of entire groups are in
+// test/integration/raft.
 #include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {

@@ -1,4 +1,4 @@
-#include "test/sim/faults.h"
+#include "test/integration/raft/faults.h"
 
 namespace curvefs::sim {
 

@@ -1,4 +1,4 @@
-#include "test/sim/copyset_machine.h"
+#include "test/integration/raft/copyset_machine.h"
 
 #include <sys/stat.h>
 
@@ -14,10 +14,42 @@
 namespace curvefs::sim {
 namespace {
 
+const meta::FsContext kFs{.fs = FsId(1), .hash_seed = 7};
 constexpr std::string_view kAttribute = "user.value";
 
 std::string FileOf(uint64_t key) {
   return "register" + std::to_string(key);
+}
+
+// Depending on `value`, either updates the register's file or renames a new file over it.
+Status WriteRegister(meta::Txn& txn, uint64_t key, uint64_t value, size_t padding) {
+  const std::string text = std::to_string(value), name = FileOf(key), temporary = "new" + text;
+  if (!txn.GetInode(kRootInode)) meta::MakeRoot(txn, 0755, 0, 0);
+  auto there = meta::Lookup(txn, kRootInode, name);
+  if (there && value % 3 != 0) {
+    ASSIGN_OR_RETURN(auto changed,
+                     meta::SetXattr(txn, {.inode = there->id, .name = kAttribute, .value = text}));
+    return {};
+  }
+  ASSIGN_OR_RETURN(meta::Inode file,
+                   meta::Create(txn, {.parent = kRootInode, .name = temporary, .mode = S_IFREG | 0644}));
+  ASSIGN_OR_RETURN(auto changed, meta::SetXattr(txn, {.inode = file.id, .name = kAttribute, .value = text}));
+  ASSIGN_OR_RETURN(
+      changed,
+      meta::SetXattr(txn, {.inode = file.id, .name = "user.padding", .value = std::string(padding, 'p')}));
+  ASSIGN_OR_RETURN(auto moved, meta::Rename(txn, {.parent = kRootInode,
+                                                  .name = temporary,
+                                                  .new_parent = kRootInode,
+                                                  .new_name = name,
+                                                  .kind = meta::RenameKind::kReplace}));
+  return {};
+}
+
+Result<uint64_t> ReadRegister(const meta::Reader& reader, uint64_t key) {
+  auto file = meta::Lookup(reader, kRootInode, FileOf(key));
+  if (!file) return 0;
+  ASSIGN_OR_RETURN(std::string text, meta::GetXattr(reader, file->id, kAttribute));
+  return std::stoull(text);
 }
 
 // After some writes, takes a file system snapshot or deletes the old ones. The secret of a snapshot records
@@ -61,10 +93,9 @@ class JumpingClock final : public Clock {
 class CopysetMachine final : public Machine, public metaserver::Background {
  public:
   CopysetMachine(Disk& disk, const Clock& clock, const std::string& dir, const raft::Members& first,
-                 Watcher watcher, const metaserver::ReplicatedOptions& options, bool jumping_clock)
+                 Watcher watcher, const metaserver::ReplicatedOptions& options)
       : watcher_(std::move(watcher)), clock_(clock) {
-    auto copyset = metaserver::ReplicatedCopyset::Open(disk, dir, first, kFs, jumping_clock ? clock_ : clock,
-                                                       *this, options);
+    auto copyset = metaserver::ReplicatedCopyset::Open(disk, dir, first, kFs, clock_, *this, options);
     if (!copyset) CheckFailed(__FILE__, __LINE__, "the copyset opens", copyset.error().ToString());
     copyset_ = *std::move(copyset);
   }
@@ -153,59 +184,7 @@ class CopysetMachine final : public Machine, public metaserver::Background {
 std::unique_ptr<Machine> MakeCopysetMachine(Disk& disk, const Clock& clock, const std::string& dir,
                                             const raft::Members& first, Watcher watcher) {
   const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(1)};
-  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, true);
-}
-
-std::unique_ptr<Machine> MakeClusterMachine(Disk& disk, const Clock& clock, const std::string& dir,
-                                            const raft::Members& first, Watcher watcher) {
-  const metaserver::ReplicatedOptions options{.session_timeout = std::chrono::seconds(2)};
-  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, false);
-}
-
-std::unique_ptr<Machine> MakeMetaserverMachine(Disk& disk, const Clock& clock, const std::string& dir,
-                                               const raft::Members& first, Watcher watcher) {
-  const metaserver::ReplicatedOptions options;
-  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options, false);
-}
-
-void Format(Machine& machine, const std::vector<PartitionId>& partitions, std::function<void(Status)> done) {
-  const meta::SuperBlock super{.fs = kFs.fs,
-                               .uuid = std::string(16, 'u'),
-                               .root = kRootInode,
-                               .chunk_size = kChunkSize,
-                               .block_size = kBlockSize,
-                               .hash_seed = kFs.hash_seed};
-  machine.copyset()->Format(super, partitions, 0755, 0, 0, std::move(done));
-}
-
-Status WriteRegister(meta::Txn& txn, uint64_t key, uint64_t value, size_t padding) {
-  const std::string text = std::to_string(value), name = FileOf(key), temporary = "new" + text;
-  if (!txn.GetInode(kRootInode)) meta::MakeRoot(txn, 0755, 0, 0);
-  auto there = meta::Lookup(txn, kRootInode, name);
-  if (there && value % 3 != 0) {
-    ASSIGN_OR_RETURN(auto changed,
-                     meta::SetXattr(txn, {.inode = there->id, .name = kAttribute, .value = text}));
-    return {};
-  }
-  ASSIGN_OR_RETURN(meta::Inode file,
-                   meta::Create(txn, {.parent = kRootInode, .name = temporary, .mode = S_IFREG | 0644}));
-  ASSIGN_OR_RETURN(auto changed, meta::SetXattr(txn, {.inode = file.id, .name = kAttribute, .value = text}));
-  ASSIGN_OR_RETURN(
-      changed,
-      meta::SetXattr(txn, {.inode = file.id, .name = "user.padding", .value = std::string(padding, 'p')}));
-  ASSIGN_OR_RETURN(auto moved, meta::Rename(txn, {.parent = kRootInode,
-                                                  .name = temporary,
-                                                  .new_parent = kRootInode,
-                                                  .new_name = name,
-                                                  .kind = meta::RenameKind::kReplace}));
-  return {};
-}
-
-Result<uint64_t> ReadRegister(const meta::Reader& reader, uint64_t key) {
-  auto file = meta::Lookup(reader, kRootInode, FileOf(key));
-  if (!file) return 0;
-  ASSIGN_OR_RETURN(std::string text, meta::GetXattr(reader, file->id, kAttribute));
-  return std::stoull(text);
+  return std::make_unique<CopysetMachine>(disk, clock, dir, first, std::move(watcher), options);
 }
 
 }  // namespace curvefs::sim

@@ -1,4 +1,4 @@
-#include "test/sim/world.h"
+#include "test/integration/raft/world.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -216,7 +216,7 @@ std::string World::Path(GroupId group, ReplicaId id) const {
 
 void World::Start(size_t machine) {
   Server& m = machines_[machine];
-  if (m.host || m.lost) return;
+  if (m.host) return;
   ++m.epoch;
   Trace("start " + std::to_string(machine));
   raft::LogOptions log_options{
@@ -305,11 +305,6 @@ void World::CrashFor(size_t machine, Time time) {
   if (!up(machine)) return;
   Crash(machine);
   At(time, [this, machine] { Start(machine); });
-}
-
-void World::Lose(size_t machine) {
-  Crash(machine);
-  machines_[machine].lost = true;
 }
 
 void World::Cut(size_t from, size_t to, bool cut) {
@@ -438,23 +433,14 @@ void World::Campaign(GroupId group, size_t machine) {
 
 ReplicaId World::Join(GroupId group, size_t machine) {
   const ReplicaId id(next_replica_++);
-  Place(group, machine, id, {});
-  return id;
-}
-
-void World::Place(GroupId group, size_t machine, ReplicaId id, const Members& first) {
   Server& m = machines_[machine];
   CURVEFS_CHECK(m.host && !m.replicas.contains(group));
-  if (first_members_.try_emplace(group, first).second) {
-    histories_[group];
-    newest_members_[group] = {1, first};
-    ever_members_[group].insert(first.voters.begin(), first.voters.end());
-  }
-  m.replicas[group] = {.id = id, .joined = first.voters.empty()};
+  m.replicas[group] = {.id = id, .joined = true};
   routes_[group][id] = machine;
   Trace("replica " + std::to_string(id.value) + " on " + std::to_string(machine));
   OpenReplica(machine, group, true);
   Pump(machine);
+  return id;
 }
 
 bool World::WasRemoved(GroupId group, size_t machine) const {

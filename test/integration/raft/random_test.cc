@@ -5,8 +5,8 @@
 
 #include "common/base/format.h"
 #include "common/base/injected_bug.h"
-#include "test/sim/random_run.h"
-#include "test/sim/seeds.h"
+#include "test/integration/raft/random_run.h"
+#include "test/integration/raft/seeds.h"
 
 namespace curvefs::sim {
 namespace {
@@ -21,8 +21,6 @@ void RunMany(RunOptions options) {
     sum.crashes += result.crashes;
     sum.checkpoints += result.checkpoints;
     sum.changes += result.changes;
-    sum.repeated += result.repeated;
-    sum.fenced += result.fenced;
     sum.quiescent += result.quiescent;
   });
   fmt::print(
@@ -30,13 +28,9 @@ void RunMany(RunOptions options) {
       "{} membership changes, {} quiescent ticks\n",
       count, sum.events, sum.acknowledged, sum.reads, sum.crashes, sum.checkpoints, sum.changes,
       sum.quiescent);
-  if (options.sessions) fmt::print("{} requests retried, {} sessions fenced\n", sum.repeated, sum.fenced);
   // Check that the runs exercised what they are meant to.
   if (count < 10) return;
   EXPECT_GT(sum.acknowledged, 50 * count);
-  if (options.sessions) {
-    EXPECT_GT(sum.repeated, 5 * count);
-  }
   if (!options.cut_leaders) {
     EXPECT_GT(sum.crashes, 2 * count);
   }
@@ -63,13 +57,6 @@ TEST(Random, LeasesAndChangingMembers) {
 TEST(Random, Copysets) {
   RunMany({.change_members = true, .copyset = true});
 }
-// Clients retry their requests within sessions.
-TEST(Random, Sessions) {
-  RunMany({.copyset = true, .sessions = true});
-}
-TEST(Random, SessionsLeasesAndChangingMembers) {
-  RunMany({.change_members = true, .copyset = true, .sessions = true, .lease = true});
-}
 
 // These seeds once exposed the bugs below. A change of the engine or of any timing changes what a seed does.
 TEST(Simulator, RegressionSeeds) {
@@ -81,15 +68,6 @@ TEST(Simulator, RegressionSeeds) {
   // Requests that waited for a dropped proposal never got a reply.
   EXPECT_EQ(
       RunSeed(RunOptions{.seed = 429, .change_members = true, .copyset = true, .quiesce = false}).failure,
-      "");
-}
-
-// HostTest.AcceptsOlderCheckpointFromNewerLeader reproduces this bug directly.
-TEST(Simulator, RegressionSeedForOlderCheckpoint) {
-  EXPECT_EQ(
-      RunSeed(
-          RunOptions{.seed = 806, .change_members = true, .copyset = true, .sessions = true, .lease = true})
-          .failure,
       "");
 }
 

@@ -5,8 +5,8 @@
 #include <gtest/gtest.h>
 
 #include "server/metaserver/process/server_dir.h"
-#include "test/sim/copyset_machine.h"
-#include "test/sim/world.h"
+#include "test/integration/raft/copyset_machine.h"
+#include "test/integration/raft/world.h"
 
 namespace curvefs::sim {
 namespace {

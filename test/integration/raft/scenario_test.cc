@@ -3,8 +3,8 @@
 #include <gtest/gtest.h>
 
 #include "common/base/injected_bug.h"
-#include "test/sim/copyset_machine.h"
-#include "test/sim/world.h"
+#include "test/integration/raft/copyset_machine.h"
+#include "test/integration/raft/world.h"
 
 namespace curvefs::sim {
 namespace {

@@ -17,8 +17,8 @@
 #include <vector>
 
 #include "server/raft/host.h"
-#include "test/sim/history.h"
-#include "test/sim/machine.h"
+#include "test/integration/raft/history.h"
+#include "test/integration/raft/machine.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::sim {
@@ -89,7 +89,6 @@ class World {
   void Crash(size_t machine);  // A power failure, which loses part of the unsynced data.
   void Start(size_t machine);
   void CrashFor(size_t machine, Time time);
-  void Lose(size_t machine);  // A permanent failure.
   bool up(size_t machine) const { return machines_[machine].host != nullptr; }
   void Cut(size_t from, size_t to, bool cut);  // Blocks or unblocks one direction.
   void Isolate(size_t machine, bool cut);      // The same for both directions and all other machines.
@@ -103,7 +102,6 @@ class World {
   void StopRandomFaults();  // Ends message loss, duplication and delays, and slow or failed syncs.
                             // Sets the speed of the machine's clock relative to true time.
   void SetClockRate(size_t machine, double rate);
-  void AdvanceWallClocks(Duration time) { wall_ahead_ += time; }
   test::SimDisk& disk(size_t machine) { return *machines_[machine].disk; }
   WorldOptions& options() { return options_; }
 
@@ -116,11 +114,8 @@ class World {
   void Campaign(GroupId group, size_t machine);
   // Creates an empty replica with a new id. The caller then adds it to the group.
   ReplicaId Join(GroupId group, size_t machine);
-  // Creates a replica with the given id. It is a founding member if `first` has voters, and otherwise empty.
-  void Place(GroupId group, size_t machine, ReplicaId id, const Members& first);
   // True if the machine's replica was a member and any replica has applied its removal.
   bool WasRemoved(GroupId group, size_t machine) const;
-  const Members& newest_members(GroupId group) const { return newest_members_.at(group).second; }
   void Leave(GroupId group, size_t machine);  // Destroys the replica, including its log and state.
 
   // ---- Operations, which are recorded in the history
@@ -128,10 +123,6 @@ class World {
   void Write(GroupId group, size_t machine, uint64_t key, Done done = {});
   void Read(GroupId group, size_t machine, uint64_t key, Done done = {});
   const std::vector<Operation>& history(GroupId group) const { return histories_.at(group); }
-  // Lets a client that calls the copyset directly record its operations.
-  std::vector<Operation>& history(GroupId group) { return histories_.at(group); }
-  uint64_t NewValue() { return next_value_++; }
-  void Acknowledged() { ++acknowledged_; }
   void Pump(size_t machine);
   size_t acknowledged() const { return acknowledged_; }
 
@@ -161,7 +152,7 @@ class World {
   // A machine's own clock, which drifts from the others.
   struct MachineClock final : Clock {
     explicit MachineClock(const World& w) : world(w) {}
-    Timestamp Wall() const override { return {(Steady().time_since_epoch() + world.wall_ahead_).count()}; }
+    Timestamp Wall() const override { return {Steady().time_since_epoch().count()}; }
     SteadyTime Steady() const override {
       const auto since = static_cast<double>(world.now_ - from) * 1000;
       return SteadyTime(at + Duration(static_cast<int64_t>(since * rate)));
@@ -185,7 +176,6 @@ class World {
     std::unique_ptr<test::SimDisk> disk;
     std::unique_ptr<MachineClock> clock;
     uint64_t epoch = 0;  // The number of starts.
-    bool lost = false;
     Time tick = 0;
     std::map<GroupId, Replica> replicas;  // The ids survive a crash.
     std::unique_ptr<raft::LogStore> log;
@@ -218,7 +208,6 @@ class World {
   WorldOptions options_;
   Random random_;
   Time now_ = 0;
-  Duration wall_ahead_{};
   uint64_t events_ = 0, event_number_ = 0;
   std::map<std::pair<Time, uint64_t>, std::function<void()>> queue_;
   std::vector<Server> machines_;

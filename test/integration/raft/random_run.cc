@@ -1,10 +1,9 @@
-#include "test/sim/random_run.h"
+#include "test/integration/raft/random_run.h"
 
 #include <algorithm>
 
-#include "test/sim/copyset_machine.h"
-#include "test/sim/faults.h"
-#include "test/sim/session_client.h"
+#include "test/integration/raft/copyset_machine.h"
+#include "test/integration/raft/faults.h"
 
 namespace curvefs::sim {
 namespace {
@@ -20,13 +19,6 @@ class RandomRun {
 
   RunResult Run() {
     for (size_t i = 0; i < kClients; ++i) NextOperation(i);
-    if (options_.sessions) {
-      for (size_t i = 0; i < 2 * world_.options().groups; ++i) {
-        GroupId group = world_.group(i % world_.options().groups);
-        sessions_.push_back(std::make_unique<SessionClient>(world_, group, i, kKeys));
-        sessions_.back()->Start();
-      }
-    }
     InjectNextFault();
     if (options_.quiesce) ScheduleIdlePeriods();
     world_.Run(kFaultPeriod);
@@ -41,10 +33,6 @@ class RandomRun {
     result_.acknowledged = world_.acknowledged();
     result_.checkpoints = world_.checkpoints_installed();
     result_.end = world_.now();
-    for (const auto& client : sessions_) {
-      result_.repeated += client->repeated();
-      result_.fenced += client->fenced();
-    }
     return result_;
   }
 
@@ -179,11 +167,6 @@ class RandomRun {
     for (size_t i = 0; i < world_.options().machines; ++i) world_.Start(i);
     for (size_t g = 0; g < world_.options().groups; ++g) HealGroup(world_.group(g));
     clients_running_ = false;
-    for (const auto& client : sessions_) client->Stop();
-    const bool idle = world_.RunUntil([&] {
-      return std::all_of(sessions_.begin(), sessions_.end(), [](const auto& c) { return c->idle(); });
-    });
-    if (!idle && world_.failure().empty()) world_.Fail("a client got no reply after the faults ended");
     world_.options().maintenance = false;
     world_.Run(5 * kSecond);  // Lets all operations finish.
     for (size_t g = 0; g < world_.options().groups && world_.failure().empty(); ++g) {
@@ -249,7 +232,6 @@ class RandomRun {
   World world_;
   Random& random_;
   RunResult result_;
-  std::vector<std::unique_ptr<SessionClient>> sessions_;
   bool faults_enabled_ = true, clients_running_ = true;
   uint64_t operation_[kClients] = {};
 };

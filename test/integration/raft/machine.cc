@@ -1,4 +1,4 @@
-#include "test/sim/machine.h"
+#include "test/integration/raft/machine.h"
 
 #include <algorithm>
 

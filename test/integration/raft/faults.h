@@ -2,7 +2,7 @@
 // transfers and checkpoints.
 #pragma once
 
-#include "test/sim/world.h"
+#include "test/integration/raft/world.h"
 
 namespace curvefs::sim {
 

@@ -1,4 +1,4 @@
-#include "test/sim/history.h"
+#include "test/integration/raft/history.h"
 
 #include <algorithm>
 #include <map>

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "server/raft/group.h"
-#include "test/sim/world.h"
+#include "test/integration/raft/world.h"
 
 namespace curvefs::sim {
 
@@ -14,7 +14,6 @@ struct RunOptions {
   bool change_members = false;
   bool copyset = false;  // Replicate a real ReplicatedCopyset instead of a RegisterMachine.
   bool syncs_are_noops = false;
-  bool sessions = false;            // Add clients that retry within a session. Requires `copyset`.
   bool lease = false;               // Enable the leader lease.
   bool cut_leaders = false;         // Instead of random faults, isolate one leader after another.
   bool frequent_elections = false;  // Instead of random faults, crash replicas during elections.
@@ -25,8 +24,7 @@ struct RunOptions {
 struct RunResult {
   std::string failure;  // Empty if all checks passed.
   uint64_t trace_hash = 0, events = 0, acknowledged = 0, reads = 0, crashes = 0, checkpoints = 0, changes = 0;
-  uint64_t repeated = 0, fenced = 0;  // Retried requests and fenced sessions.
-  uint64_t quiescent = 0;             // Ticks that replicas skipped while faults were enabled.
+  uint64_t quiescent = 0;  // Ticks that replicas skipped while faults were enabled.
   Time end = 0;
 };
 
