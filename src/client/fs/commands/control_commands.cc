@@ -124,6 +124,8 @@ ControlFields OwnerFields(const client::Limit& q) {
 Result<InodeId> QuotaSubject(FileSystem& fs, const ControlFields& arguments) {
   for (const auto& [name, subject] :
        {std::pair("uid", &meta::UserSubject), std::pair("gid", &meta::GroupSubject)}) {
+    if (NumberIn(arguments, name) > UINT32_MAX)
+      return Fail(Code::kInvalid, fmt::format("the {} is too large", name));
     if (arguments.contains(name)) return subject(static_cast<uint32_t>(NumberIn(arguments, name)));
   }
   ASSIGN_OR_RETURN(meta::Inode dir,
