@@ -1,34 +1,16 @@
 #include "client/control/control_server.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <type_traits>
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/json.h"
 
 namespace curvefs::fs {
 namespace {
 
 using WireJson = nlohmann::json;
-
-constexpr int kMaxDepth = 8;  // The maximum nesting of brackets. The JSON parser has no limit of its own.
-
-bool TooDeep(std::string_view text) {
-  int depth = 0;
-  bool quoted = false;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '"') quoted = !quoted;
-    if (quoted) {
-      i += text[i] == '\\';
-    } else if (text[i] == '[' || text[i] == '{') {
-      if (++depth > kMaxDepth) return true;
-    } else if (text[i] == ']' || text[i] == '}') {
-      --depth;
-    }
-  }
-  return false;
-}
 
 Result<ControlValue> ValueOf(const std::string& name, const WireJson& j) {
   auto numbers = [](const WireJson& item) { return item.is_number_unsigned(); };
@@ -59,11 +41,6 @@ WireJson ToJson(const ControlFields& fields) {
 
 std::string EncodeLine(const char* kind, WireJson body) {
   return WireJson{{kind, std::move(body)}}.dump(-1, ' ', false, WireJson::error_handler_t::replace);
-}
-
-WireJson ParseJson(std::string_view text) {
-  if (TooDeep(text)) return WireJson(WireJson::value_t::discarded);
-  return WireJson::parse(text, nullptr, /*allow_exceptions=*/false);
 }
 
 }  // namespace

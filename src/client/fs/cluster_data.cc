@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 #include <utility>
 #include <vector>
 
@@ -10,6 +9,7 @@
 #include "client/host/mount_table.h"
 #include "client/tree/backup.h"
 #include "common/base/format.h"
+#include "common/base/json.h"
 #include "common/base/private_path.h"
 #include "store/codec/data_key.h"
 #include "store/s3/location.h"
@@ -49,7 +49,7 @@ FsDescription OwnerOf(const proto::FsInfo& fs) {
 Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo& fs) {
   auto text = disk.ReadWholeFile(directory + kMarker, kMaxMarker);
   if (!text) return text.error();
-  const Json j = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  const Json j = ParseJson<Json>(*text);
   if (j.is_object() && j.contains("curvefs") && j["curvefs"] > 1)
     return {Code::kUnsupportedVersion,
             fmt::format("{}{} was written by a newer version of CurveFS; upgrade", directory, kMarker)};

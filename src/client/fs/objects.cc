@@ -9,12 +9,12 @@
 #include <atomic>
 #include <cstdlib>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 #include <random>
 #include <utility>
 
 #include "client/host/mount_table.h"
 #include "common/base/format.h"
+#include "common/base/json.h"
 #include "common/base/log.h"
 #include "common/base/mutex.h"
 #include "meta/model/store_generation.h"
@@ -197,7 +197,7 @@ Result<Json> ReadMarkerFile(Disk& disk, const std::string& directory, const std:
   // On NFS, an open file becomes stale when another machine replaces it.
   if (!text && text.error().code() != Code::kNotFound) text = disk.ReadWholeFile(path, kMaxMarkerBytes);
   if (!text) return Fail(text.error());
-  Json marker = Json::parse(*text, nullptr, /*allow_exceptions=*/false);
+  Json marker = ParseJson<Json>(*text);
   if (marker.is_object() && marker.contains("curvefs") && marker["curvefs"] > 1)
     return Fail(Code::kUnsupportedVersion, path + " was written by a newer version of CurveFS; upgrade");
   if (marker.is_object() && marker.contains("uuid") && marker["uuid"] == uuid) return marker;

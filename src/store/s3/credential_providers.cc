@@ -13,13 +13,13 @@
 #include <algorithm>
 #include <cerrno>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <pugixml.hpp>
 #include <utility>
 #include <vector>
 
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
+#include "common/base/json.h"
 #include "common/base/printable.h"
 #include "store/s3/encoding.h"
 #include "store/s3/location.h"
@@ -103,19 +103,6 @@ Result<Credentials> WithExpiration(Credentials credentials, const std::string& e
     return Fail(Code::kInvalid, "the expiration of the credentials is not an RFC 3339 time");
   credentials.expires = {std::max<int64_t>(absl::ToUnixNanos(time), 1)};
   return credentials;
-}
-
-// A process and the two endpoints use the same fields, except for the name of the session token.
-Result<Credentials> ParseJsonCredentials(std::string_view text, const char* token_field) {
-  const auto json = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
-  if (!json.is_object()) return Fail(Code::kInvalid, "the credentials are not a JSON object");
-  if (json.contains("Version") && json["Version"] != 1)
-    return Fail(Code::kInvalid, "the credentials have a Version other than 1");
-  const auto field = [&](const char* name) {
-    return json.contains(name) && json[name].is_string() ? json[name].get<std::string>() : std::string();
-  };
-  return WithExpiration({field("AccessKeyId"), field("SecretAccessKey"), field(token_field)},
-                        field("Expiration"));
 }
 
 // Returns false if the time runs out or the output is too long.
@@ -212,6 +199,18 @@ Result<Credentials> CallTokenService(const RoleRequest& role, const std::string&
 }
 
 }  // namespace
+
+Result<Credentials> ParseJsonCredentials(std::string_view text, const char* token_field) {
+  const auto json = ParseJson(text);
+  if (!json.is_object()) return Fail(Code::kInvalid, "the credentials are not a JSON object");
+  if (json.contains("Version") && json["Version"] != 1)
+    return Fail(Code::kInvalid, "the credentials have a Version other than 1");
+  const auto field = [&](const char* name) {
+    return json.contains(name) && json[name].is_string() ? json[name].get<std::string>() : std::string();
+  };
+  return WithExpiration({field("AccessKeyId"), field("SecretAccessKey"), field(token_field)},
+                        field("Expiration"));
+}
 
 Result<Credentials> RunCredentialProcess(const std::string& command) {
   int pipe[2];

@@ -12,6 +12,9 @@
 
 namespace curvefs::object::s3 {
 
+// A process and the two endpoints use the same fields, except for the name of the session token.
+Result<Credentials> ParseJsonCredentials(std::string_view text, const char* token_field);
+
 // Runs a shell command that prints credentials as JSON. Kills it after a minute.
 Result<Credentials> RunCredentialProcess(const std::string& command);
 

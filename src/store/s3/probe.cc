@@ -1,10 +1,10 @@
 // The checks before an S3 store is used: that it supports the required requests, and which file system it
 // belongs to.
-#include <nlohmann/json.hpp>
 #include <random>
 
 #include "common/base/format.h"
 #include "common/base/hash.h"
+#include "common/base/json.h"
 #include "common/base/log.h"
 #include "store/s3/encoding.h"
 #include "store/s3/store.h"
@@ -31,26 +31,7 @@ Status ProbeMismatch(const char* step, const Location& location, const std::stri
 
 Result<Owner> ReadMarker(Client& client, const Location& location) {
   ASSIGN_OR_RETURN(const std::string text, client.Get(location.Key(kMarker)));
-  const Json j = Json::parse(text, nullptr, /*allow_exceptions=*/false);
-  auto field = [&j](const char* name) {
-    return j.is_object() && j.contains(name) && j[name].is_string() ? j[name].get<std::string>()
-                                                                    : std::string();
-  };
-  Owner owner{field("uuid"), field("name")};
-  if (owner.uuid.empty()) {
-    return Fail(Code::kCorrupt,
-                fmt::format("{}/{} is not a valid CurveFS marker; restore it, or choose another prefix",
-                            location.ToString(), kMarker));
-  }
-  if (j.value("curvefs", 0) > kMarkerVersion)
-    return Fail(Code::kUnsupportedVersion,
-                fmt::format("{} was created by a newer version of CurveFS; upgrade", location.ToString()));
-  if (j.contains("generation") && j["generation"].is_number_unsigned())
-    owner.generation = j["generation"].get<uint64_t>();
-  for (const Json& id : j.value("directories", Json::array())) {
-    if (id.is_string()) owner.directories.push_back(id.get<std::string>());
-  }
-  return owner;
+  return ParseMarker(text, location);
 }
 
 Status OtherOwner(const Location& location, const Owner& owner) {
@@ -105,6 +86,29 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
 }
 
 }  // namespace
+
+Result<Owner> ParseMarker(std::string_view text, const Location& location) {
+  const Json j = ParseJson<Json>(text);
+  auto field = [&j](const char* name) {
+    return j.is_object() && j.contains(name) && j[name].is_string() ? j[name].get<std::string>()
+                                                                    : std::string();
+  };
+  Owner owner{field("uuid"), field("name")};
+  if (owner.uuid.empty() || (j.contains("curvefs") && !j["curvefs"].is_number_unsigned())) {
+    return Fail(Code::kCorrupt,
+                fmt::format("{}/{} is not a valid CurveFS marker; restore it, or choose another prefix",
+                            location.ToString(), kMarker));
+  }
+  if (j.value("curvefs", uint64_t{0}) > kMarkerVersion)
+    return Fail(Code::kUnsupportedVersion,
+                fmt::format("{} was created by a newer version of CurveFS; upgrade", location.ToString()));
+  if (j.contains("generation") && j["generation"].is_number_unsigned())
+    owner.generation = j["generation"].get<uint64_t>();
+  for (const Json& id : j.value("directories", Json::array())) {
+    if (id.is_string()) owner.directories.push_back(id.get<std::string>());
+  }
+  return owner;
+}
 
 Status Probe(Client& client, const Location& location, bool read_only, bool* may_delete) {
   if (read_only) {

@@ -40,6 +40,8 @@ struct Owner {
   uint64_t generation = 0;
   std::vector<std::string> directories;
 };
+// Parses the marker of the store at `location`. Returns kCorrupt or kUnsupportedVersion.
+Result<Owner> ParseMarker(std::string_view text, const Location& location);
 
 // Assigns the location to the file system `uuid` by writing the marker. Succeeds if it is already assigned to
 // it. Returns kExists if it belongs to another file system, or has objects but no marker. On success, stores

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "common/base/blocking.h"
 #include "common/base/buffer.h"
@@ -16,6 +15,7 @@
 #include "common/base/clock.h"
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
+#include "common/base/json.h"
 #include "common/base/log.h"
 
 namespace curvefs::object {
@@ -52,7 +52,7 @@ Result<VolumeSuperblock> DecodeSuperblock(std::string_view slot) {
   const auto crc = reader.Le<uint32_t>();
   const std::string_view text = reader.Bytes(length);
   if (!reader.ok() || Crc32c(text) != crc) return Fail(Code::kCorrupt);
-  nlohmann::json json = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  nlohmann::json json = ParseJson(text);
   if (!json.is_object() || !json["uuid"].is_string() || !json["name"].is_string() ||
       !json["generation"].is_number_unsigned())
     return Fail(Code::kCorrupt);

@@ -2,13 +2,13 @@
 
 #include <algorithm>
 #include <istream>
-#include <nlohmann/json.hpp>
 #include <ostream>
 #include <utility>
 
 #include "client/fs/data_stack.h"
 #include "client/host/token_file.h"
 #include "common/base/format.h"
+#include "common/base/json.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "meta/copyset/space.h"
@@ -330,6 +330,8 @@ Result<Pair> PairFromObject(Json& j) {
     pair.value = MapValue(f, key, "");
   }
   RETURN_IF_ERROR(f.status());
+  if (pair.key.empty() || pair.key.size() > kMaxKey || pair.value.size() > kMaxValue)
+    return Fail(Code::kInvalid, "key or value too long");
   return pair;
 }
 
@@ -371,10 +373,6 @@ Status MapHeader(Fields& f, Original& original) {
   return f.status();
 }
 
-Json ParseLine(std::string_view line) {
-  return Json::parse(line, nullptr, /*allow_exceptions=*/false);
-}
-
 Status ReadDumpRecords(std::istream& in, const fs::RecordSink& sink) {
   std::string line;
   for (uint64_t pairs = 0;; ++pairs) {
@@ -382,15 +380,13 @@ Status ReadDumpRecords(std::istream& in, const fs::RecordSink& sink) {
       return Status(Code::kInvalid, fmt::format("line {}: {}", pairs + 2, what));
     };
     if (!std::getline(in, line)) return wrong("the dump is truncated: its end line is missing");
-    Json j = ParseLine(line);
+    Json j = ParseJson<Json>(line);
     if (j.is_object() && j["kind"] == "end") {
       if (j["pairs"] == pairs) return {};
       return wrong("the dump is incomplete: the number of records does not match its end line");
     }
     const auto pair = PairFromObject(j);
     if (!pair) return wrong(pair.error().message());
-    if (pair->key.empty() || pair->key.size() > kMaxKey || pair->value.size() > kMaxValue)
-      return wrong("key or value too long");
     RETURN_IF_ERROR(sink(pair->key, pair->value));
   }
 }
@@ -414,7 +410,7 @@ std::string PairToJson(std::string_view key, std::string_view value) {
 }
 
 Result<Pair> PairFromJson(std::string_view line) {
-  Json j = ParseLine(line);
+  Json j = ParseJson<Json>(line);
   return PairFromObject(j);
 }
 
@@ -459,11 +455,15 @@ Status Dump(Disk& disk, const std::string& path, std::ostream& out) {
 Result<Original> OpenDump(std::istream& in) {
   std::string line;
   if (!std::getline(in, line)) return Fail(Code::kInvalid, "the dump is empty");
-  Json first = ParseLine(line);
+  Json first = ParseJson<Json>(line);
   if (!first.contains("curvefs_dump")) return Fail(Code::kInvalid, "line 1: not the header of a dump");
   Original original{.records = [&in](const fs::RecordSink& sink) { return ReadDumpRecords(in, sink); }};
   Fields f(first, Fields::kRead);
   RETURN_IF_ERROR(MapHeader(f, original));
+  if (original.image.chunk_size() != 0) {
+    original.description.chunk_size = original.image.chunk_size();
+    original.description.block_size = original.image.block_size();
+  }
   return original;
 }
 

@@ -152,6 +152,14 @@ class DumpOfAFileSystem : public ::testing::Test {
   SimDisk disk_;
 };
 
+TEST_F(DumpOfAFileSystem, ImportRejectsHugeName) {
+  std::stringstream dump(DumpLines("/fs").front());
+  Original original = OpenDump(dump).value();
+  original.standalone_dump = false;
+  original.image.set_name(std::string(kMaxValue, 'n'));
+  EXPECT_EQ(ImportStandalone(disk_, "/new", original).code(), Code::kCorrupt);
+}
+
 TEST_F(DumpOfAFileSystem, LoadReproducesFileSystem) {
   auto lines = DumpLines("/fs");
   ASSERT_TRUE(LoadLines(lines, "/copy").ok());

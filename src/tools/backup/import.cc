@@ -57,8 +57,10 @@ Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
                          .encrypted = !image.wrapped_key().empty(),
                          .original_fs = FsId(image.object_fs_id())};
   ASSIGN_OR_RETURN(super.uuid, UuidBytes(image.uuid()));
+  const std::string encoded = meta::EncodeSuperBlock(super);
+  if (encoded.size() > kMaxValue) return {Code::kCorrupt, "the name of the file system is too long"};
   kv::WriteBatch batch;
-  batch.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
+  batch.Set(meta::SuperBlockKey(super.fs), encoded);
   return store.Commit(batch);
 }
 
@@ -141,6 +143,10 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
     description.engine = original.description.engine;
   }
   description.state = fs::FsDescription::State::kLoading;
+  if (const auto readable =
+          fs::ParseDescription(fs::FormatDescription(description), "the description of the file system");
+      !readable)
+    return readable.error();
   ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, description,
                                                    {.command = "load"}, /*read_only=*/false));
   ASSIGN_OR_RETURN(const auto store, OfflineStore::Open(disk, *dir, {.write = true}));
