@@ -17,7 +17,7 @@
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
 #   kubernetes the CSI driver and the Helm charts
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
-#   fuzz       each fuzzer for 15 seconds
+#   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
 #   full       all of the above, which is what `make test-full` runs
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1

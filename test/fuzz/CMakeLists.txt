@@ -1,53 +1,34 @@
-# Each decoder of untrusted input has a fuzz target: <name>_fuzz.cc, which defines LLVMFuzzerTestOneInput, and corpus/<name>.
-#
-# With CURVEFS_FUZZ (clang, preset "fuzz"), the targets are libFuzzer programs, and `scripts/test.sh fuzz` runs each for
-# 15 seconds. In other builds they are ordinary tests that replay their corpus.
+# The program `fuzzer` contains all fuzzers (fuzzer.h). Each has a file NAME_fuzz.cc, a directory corpus/NAME and a test
+# fuzz_NAME. With CURVEFS_FUZZ the test runs libFuzzer, and otherwise it replays the corpus.
+set(names backup control fuse http journal object s3 text volume wire)
+add_executable(fuzzer fuzzer.cc)
+target_link_libraries(fuzzer PRIVATE curvefs_cli curvefs_raft curvefs_test_support)
+target_compile_definitions(fuzzer PRIVATE CURVEFS_FUZZ=$<BOOL:${CURVEFS_FUZZ}> CURVEFS_RAFT=$<BOOL:${CURVEFS_RAFT}>)
+target_link_options(fuzzer PRIVATE $<$<BOOL:${CURVEFS_FUZZ}>:-fsanitize=fuzzer>)
 add_custom_target(fuzzers)
-function(curvefs_fuzz name)
-  cmake_parse_arguments(ARG "" "" "USES" ${ARGN})
+add_dependencies(fuzzers fuzzer)
+if(CURVEFS_RAFT)
+  list(APPEND names rpc)
+  target_sources(fuzzer PRIVATE random_messages.cc)
+  target_link_libraries(fuzzer PRIVATE curvefs_fake_etcd curvefs_mds_process curvefs_metaserver_process curvefs_raft_etcd
+                        GTest::gtest)
+endif()
+
+foreach(name ${names})
+  target_sources(fuzzer PRIVATE ${name}_fuzz.cc)
   set(corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
-  add_executable(${name}_fuzz ${name}_fuzz.cc)
-  add_dependencies(fuzzers ${name}_fuzz)
-  target_include_directories(${name}_fuzz PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/../..)
-  target_link_libraries(${name}_fuzz PRIVATE ${ARG_USES})
   if(CURVEFS_FUZZ)
-    target_link_options(${name}_fuzz PRIVATE -fsanitize=fuzzer)
     file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/found/${name})
-    add_test(NAME fuzz_${name} COMMAND ${name}_fuzz -max_total_time=15 -artifact_prefix=${name}- found/${name} ${corpus})
+    add_test(NAME fuzz_${name} COMMAND sh -c [[exec "$@" "-max_total_time=${FUZZ_SECONDS:-15}"]] sh $<TARGET_FILE:fuzzer>
+             --name=${name} -max_len=20000 -timeout=60 -artifact_prefix=${name}- found/${name} ${corpus})
   else()
-    target_sources(${name}_fuzz PRIVATE replay_main.cc)
-    add_test(NAME fuzz_${name} COMMAND ${name}_fuzz ${corpus})
+    add_test(NAME fuzz_${name} COMMAND fuzzer --name=${name} ${corpus})
     set_tests_properties(fuzz_${name} PROPERTIES LABELS long)
   endif()
-endfunction()
-
-curvefs_fuzz(write_batch USES curvefs_kv)
-curvefs_fuzz(checkpoint USES curvefs_kv curvefs_test_support)
-curvefs_fuzz(journal USES curvefs_kv curvefs_test_support)
-curvefs_fuzz(raft_log USES curvefs_raft curvefs_test_support)
-curvefs_fuzz(raft_message USES curvefs_raft)
-curvefs_fuzz(wire USES curvefs_raft)
-curvefs_fuzz(fuse_request USES curvefs_fuse)
-curvefs_fuzz(record USES curvefs_meta)
-curvefs_fuzz(dir_archive USES curvefs_kv curvefs_test_support)
-curvefs_fuzz(text USES curvefs_cli)
-curvefs_fuzz(object_footer USES curvefs_object)
-curvefs_fuzz(object_name USES curvefs_object)
-curvefs_fuzz(chunk_record USES curvefs_data)
-curvefs_fuzz(transaction_part USES curvefs_proto curvefs_meta)
-curvefs_fuzz(control_request USES curvefs_tools)
-curvefs_fuzz(cache_order USES curvefs_object)
-curvefs_fuzz(coded_object USES curvefs_object)
-curvefs_fuzz(wrapped_key USES curvefs_object)
-curvefs_fuzz(writeback_mark USES curvefs_tools)
-curvefs_fuzz(s3_xml USES curvefs_object)
-curvefs_fuzz(s3_credentials USES curvefs_object)
-curvefs_fuzz(s3_location USES curvefs_object)
-curvefs_fuzz(s3_header USES curvefs_object)
+endforeach()
 
 # The services are stateful and take structured requests, which these tests generate from a seed (random_messages.h).
 if(CURVEFS_RAFT)
-  curvefs_fuzz(server_files USES curvefs_metaserver_process curvefs_test_support)
   add_executable(requests_test random_messages.cc mds_requests_test.cc metaserver_requests_test.cc admin_requests_test.cc
                  metaserver_replies_test.cc)
   target_link_libraries(requests_test PRIVATE curvefs_vfs curvefs_fake_etcd curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support

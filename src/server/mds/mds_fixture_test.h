@@ -29,6 +29,7 @@ class Cluster {
     MdsOptions options{.random = [this] { return random_(); }};
     options.election.name = "mds" + std::to_string(n);
     options.session_time = session_time;
+    options.master_key = master_key;
     mds_[n] = std::make_unique<Mds>(loop_, *coordinators_[n], metaservers, options);
     mds_[n]->Start();
   }
@@ -177,6 +178,7 @@ class Cluster {
   MemoryStore store_;
   Metaservers* metaservers = nullptr;
   Duration session_time = 60s;
+  std::optional<MasterKey> master_key;
 
  private:
   std::mt19937_64 random_{1};

@@ -47,20 +47,22 @@ void MutateAndRecord(Mds& mds, const net::Caller& caller, const Request& request
 
 class GrpcServiceImpl final : public GrpcService {
  public:
-  GrpcServiceImpl(Loop& loop, Reporter reporter) : loop_(loop), reporter_(std::move(reporter)) {}
-
-  Status Listen(const std::string& address, const net::TlsFiles& tls) {
+  GrpcServiceImpl(Loop& loop, Reporter reporter) : loop_(loop), reporter_(std::move(reporter)) {
     AddMdsService();
     AddTopologyService();
     AddHeartbeatServices();
     AddMonitorService();
+  }
+
+  std::vector<net::GrpcMethod> TakeMethods() { return std::move(methods_); }
+  Status Listen(const std::string& address, const net::TlsFiles& tls) {
     const net::GrpcPortOptions options{.address = address,
                                        .tls = tls,
                                        .max_request = kMaxMessage,
                                        .max_reply = kMaxReplyBytes,
                                        .shutdown_timeout = kShutdownTimeout,
                                        .encode_failure = [](const Status& s) { return EncodeFailure(s); }};
-    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open(options, std::move(methods_)));
+    ASSIGN_OR_RETURN(port_, net::GrpcPort::Open(options, TakeMethods()));
     SetServing(false);
     return {};
   }
@@ -293,6 +295,13 @@ Result<std::unique_ptr<GrpcService>> GrpcService::Listen(Loop& loop, const std::
                                                          const net::TlsFiles& tls, Reporter reporter) {
   auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter));
   RETURN_IF_ERROR(owner->Listen(address, tls));
+  return owner;
+}
+
+std::unique_ptr<GrpcService> GrpcService::WithoutPort(Loop& loop, Reporter reporter,
+                                                      std::vector<net::GrpcMethod>* methods) {
+  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter));
+  *methods = owner->TakeMethods();
   return owner;
 }
 

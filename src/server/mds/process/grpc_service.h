@@ -9,6 +9,7 @@
 
 #include "common/base/loop.h"
 #include "common/base/status.h"
+#include "common/net/grpc/port.h"
 #include "common/net/tls.h"
 #include "server/mds/mds.h"
 
@@ -27,6 +28,9 @@ class GrpcService {
   // cannot be bound, and kInvalid for bad TLS files.
   static Result<std::unique_ptr<GrpcService>> Listen(Loop& loop, const std::string& address,
                                                      const net::TlsFiles& tls, Reporter reporter);
+  // For tests, which call `methods` directly. The result supports only Attach and requests.
+  static std::unique_ptr<GrpcService> WithoutPort(Loop& loop, Reporter reporter,
+                                                  std::vector<net::GrpcMethod>* methods);
   // Completes the requests in progress. The loop must keep running until the destructor returns.
   virtual ~GrpcService() = default;
 
