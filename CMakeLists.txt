@@ -6,7 +6,7 @@ set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
-set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread")
+set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread (clang only)")
 option(CURVEFS_TESTS "Build the tests and benchmarks" ON)
 option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests turn on (src/common/base/injected_bug.h)" OFF)
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
@@ -37,8 +37,7 @@ else()
   add_compile_options(-Wno-subobject-linkage)
 endif()
 if(CURVEFS_SANITIZE)
-  add_compile_options(-fsanitize=${CURVEFS_SANITIZE} -fno-sanitize-recover=all)
-  add_link_options(-fsanitize=${CURVEFS_SANITIZE})
+  include(scripts/sanitizers.cmake)
 endif()
 if(CURVEFS_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
@@ -82,9 +81,16 @@ endif()
 
 include(scripts/precompiled_headers.cmake)
 
+# With clang, -Og takes as long as -O1, which is twice as long as -O0.
+if(CURVEFS_SANITIZE)
+  set(CURVEFS_LIGHT_OPTIMIZATION -O0)
+else()
+  set(CURVEFS_LIGHT_OPTIMIZATION $<$<CONFIG:RelWithDebInfo>:-Og>)
+endif()
+
 # Shortens the compile time of the targets that follow in this directory. It is for code that serves no file operations.
 macro(curvefs_optimize_lightly)
-  add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
+  add_compile_options(${CURVEFS_LIGHT_OPTIMIZATION})
 endmacro()
 
 # The linker keeps the first copy of each template instantiation. This function lists fully optimized libraries first,
@@ -146,7 +152,7 @@ function(curvefs_test name)
                              CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/support/golden")
   # Optimizing assertions takes longer than running them. The exceptions are tests with large simulations.
   if(name MATCHES "^(data|mds|meta)$")
-    target_compile_options(${name}_test PRIVATE -Og)
+    target_compile_options(${name}_test PRIVATE ${CURVEFS_LIGHT_OPTIMIZATION})
     curvefs_use_headers(${name}_test common_headers)
   else()
     target_compile_options(${name}_test PRIVATE -O0)

@@ -1,11 +1,14 @@
-# Precompiles the third-party headers that most files include. Only the release build with GCC does so; the other
-# presets detect missing includes.
-if(NOT CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo" OR NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+# Precompiles the third-party headers that most files include, in the release build with GCC and under the sanitizers.
+# The other presets detect missing includes.
+if(NOT CURVEFS_SANITIZE AND (NOT CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo" OR NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU"))
   function(curvefs_use_headers)
   endfunction()
   return()
 endif()
 
+# ccache cannot reuse a precompiled header that contains a timestamp. Without validation, clang accepts one from another
+# optimization level.
+add_compile_options("$<$<CXX_COMPILER_ID:Clang>:SHELL:-Xclang -fno-pch-timestamp -Xclang -fno-validate-pch>")
 file(CONFIGURE OUTPUT empty.cc CONTENT "")
 function(curvefs_precompile name)
   add_library(${name} OBJECT ${CMAKE_BINARY_DIR}/empty.cc)

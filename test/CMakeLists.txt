@@ -1,5 +1,5 @@
 # Fully optimizing test code takes longer than running it.
-add_compile_options($<$<CONFIG:RelWithDebInfo>:-Og>)
+curvefs_optimize_lightly()
 
 add_subdirectory(support)
 add_subdirectory(posix)

@@ -3,7 +3,6 @@ if(NOT CURVEFS_RAFT)
   return()
 endif()
 # It replaces Disk::Posix() for all libraries but curvefs_base, which therefore has to be one translation unit.
-# Its coroutines do not notify the sanitizers of their stacks.
-if(CURVEFS_UNITY AND NOT CURVEFS_SANITIZE)
+if(CURVEFS_UNITY)
   add_subdirectory(system)
 endif()

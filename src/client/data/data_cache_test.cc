@@ -99,7 +99,7 @@ TEST_F(DataCacheTest, HiddenDataDoesNotCoverCommittedData) {
   FilePtr file = cache_->Pin(kFile);
   ASSERT_TRUE(Write(0, "theirs").ok());
   ASSERT_TRUE(cache_->Flush(kFile, true).ok());
-  ASSERT_TRUE(file->flush_mu.LockUnlessCancelled());
+  file->flush_mu.lock();
   const FlushLockGuard no_flush(file->flush_mu, std::adopt_lock);
   file->HideFrom(2);
   ASSERT_TRUE(Write(2, "mine").ok());

@@ -38,7 +38,7 @@ bool WriteMessage(int fd, std::span<const iovec> iov) {
 // exiting, and its successor could not get its file locks. The write therefore runs in a child process that
 // shares the memory, as after vfork(2), and keeps no other descriptor open.
 bool WriteBlockingMessage(int fd, std::span<const iovec> iov) {
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(CURVEFS_ASAN) || defined(CURVEFS_TSAN)
   return WriteMessage(fd, iov);  // The sanitizers do not support this use of clone(2).
 #else
   struct Job {

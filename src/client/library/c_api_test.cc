@@ -242,7 +242,7 @@ TEST_F(LibraryTest, ReadersSeeWholeFileWhileThreadsReplaceIt) {
 }
 
 // The sanitizers do not support new threads in the child of a process that has several.
-#if !defined(__SANITIZE_THREAD__) && !defined(__SANITIZE_ADDRESS__)
+#if !defined(CURVEFS_TSAN) && !defined(CURVEFS_ASAN)
 
 TEST_F(LibraryTest, ClosedFilesSurviveAbruptExit) {
   ASSERT_EQ(curvefs_disconnect(fs_), 0);

@@ -98,7 +98,7 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
   std::unique_ptr<Copyset> c;
 };
 
-#ifdef __SANITIZE_THREAD__
+#ifdef CURVEFS_TSAN
 // The packaged RocksDB is not instrumented, so the sanitizer cannot see how it synchronizes.
 const auto kEngines = testing::Values(MetaEngine::kMemory);
 #else

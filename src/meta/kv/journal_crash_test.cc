@@ -152,7 +152,7 @@ class CrashRun {
   std::string error_;
 };
 
-#ifdef __SANITIZE_THREAD__
+#ifdef CURVEFS_TSAN
 constexpr uint64_t kSeeds = 40;  // The test is single-threaded, and slow under ThreadSanitizer.
 #else
 constexpr uint64_t kSeeds = 400;

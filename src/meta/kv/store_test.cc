@@ -112,7 +112,7 @@ class StoreTest : public testing::TestWithParam<std::string> {
   std::unique_ptr<KVStore> store_;
 };
 
-#ifdef __SANITIZE_THREAD__
+#ifdef CURVEFS_TSAN
 // The packaged RocksDB is not instrumented, so ThreadSanitizer cannot see its synchronization.
 const auto kEngines = testing::Values("memory");
 #else
@@ -339,7 +339,7 @@ TEST_P(StoreTest, BarrierRunsBeforeStateBecomesDurable) {
 // ---- RocksDB engine, which flushes automatically when its memtables are full
 
 using RocksStoreTest = StoreTest;
-#ifndef __SANITIZE_THREAD__
+#ifndef CURVEFS_TSAN
 INSTANTIATE_TEST_SUITE_P(Rocks, RocksStoreTest, testing::Values("rocksdb"));
 #endif
 GTEST_ALLOW_UNINSTANTIATED_PARAMETERIZED_TEST(RocksStoreTest);
@@ -381,7 +381,7 @@ TEST_P(RocksStoreTest, AutomaticFlushWaitsForBarrier) {
   EXPECT_EQ(Dump(*store_).size(), store_->applied());
 }
 
-#ifndef __SANITIZE_THREAD__
+#ifndef CURVEFS_TSAN
 TEST_P(RocksStoreTest, ReturnsBusyOnlyWhenLocked) {
   EXPECT_EQ(MakeRocksStore(dir_, {})->Load().code(), Code::kBusy);
   // An error is not a lock error merely because its text contains "lock", as "block" does.

@@ -10,7 +10,7 @@
 
 #include "test/sim/os/internal.h"
 
-#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+#if !defined(CURVEFS_ASAN) && !defined(CURVEFS_TSAN)
 // Abseil seeds its hashes with this address, which would otherwise be in a shared library.
 const void* const absl::hash_internal::MixingHashState::kSeed = &kSeed;
 

@@ -251,7 +251,7 @@ TEST_P(StateMachineTest, OpenRemovesLeftoverDirectories) {
 }
 
 // The packaged RocksDB is not instrumented, so the thread sanitizer cannot see how it synchronizes.
-#if defined(__SANITIZE_THREAD__)
+#if defined(CURVEFS_TSAN)
 const auto kEngines = testing::Values(MetaEngine::kMemory);
 #else
 const auto kEngines = testing::Values(MetaEngine::kMemory, MetaEngine::kRocksdb);

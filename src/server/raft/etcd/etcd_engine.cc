@@ -357,7 +357,7 @@ void SeedEtcdEngines(int64_t seed) {
 }
 
 void StartEngineThread(std::function<void()> main) {
-#ifdef __SANITIZE_THREAD__
+#ifdef CURVEFS_TSAN
   // ThreadSanitizer does not see the Go runtime's synchronization and would report false races.
   return std::thread(std::move(main)).detach();
 #endif
