@@ -39,6 +39,10 @@ struct Task {
   const void* awaited = nullptr;
   bool detached = false;
   int static_initializers = 0;  // Those in progress. Other threads would wait for them in the real kernel.
+  void* sanitizer_state = nullptr;
+  // The test's threads and the main thread of each process coordinate without locks. For ThreadSanitizer,
+  // they are ordered with each other, and with the start and the end of each body of Spawn.
+  bool coordinates = false;
 };
 
 // Null on the threads that the simulation does not control, such as those of the Go runtime.

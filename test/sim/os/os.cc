@@ -1,7 +1,9 @@
 // The scheduler. A thread that blocks runs the due events itself, and then switches to the next
 // thread.
+#include <dlfcn.h>
 #include <link.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -42,14 +44,24 @@ struct State {
 };
 State& state = *new State;
 
+// Bypasses the wrapper of AddressSanitizer, which would forget the bounds of all variables on the stack.
+const auto swap_context =
+    reinterpret_cast<decltype(&::swapcontext)>(::dlsym(::dlopen("libc.so.6", RTLD_LAZY), "swapcontext"));
+
+bool BelongsToTest(const Process& process) {
+  return &process.machine == &state.machines.front();
+}
+
 [[noreturn]] void Exit(int status) {
+  const IgnoreRaces ignore;
   state.counters["trace hash"] = state.trace_hash;
   state.counters["simulated seconds"] = static_cast<uint64_t>(state.now / 1s);
   state.counters["thread switches"] = state.switches;
   for (const auto& [name, value] : state.counters) fmt::print("count {} {}\n", value, name);
   std::fflush(stdout);
   if (__gcov_dump != nullptr) __gcov_dump();
-  ::_exit(status);
+  ::syscall(SYS_exit_group, status);  // In _exit, ThreadSanitizer would object to IgnoreRaces.
+  std::unreachable();
 }
 
 void ResumeAt(Task& task, Time time) {
@@ -81,33 +93,48 @@ void Switch(Task& from, Task& to) {
   std::ranges::copy(to.thread_locals, state.thread_locals.begin());
   std::atomic_signal_fence(std::memory_order_seq_cst);
   current_task = &to;
-  ::swapcontext(&from.context, &to.context);
+  SIM_IF_ASAN(__sanitizer_start_switch_fiber(&from.sanitizer_state, to.stack.data(), to.stack.size()));
+  SIM_IF_TSAN(__tsan_switch_to_fiber(to.sanitizer_state, __tsan_switch_to_fiber_no_sync));
+  swap_context(&from.context, &to.context);
+  SIM_IF_ASAN(__sanitizer_finish_switch_fiber(from.sanitizer_state, nullptr, nullptr));
 }
 
 void Suspend() {
+  const IgnoreRaces ignore;
   const int saved_errno = errno;
-  if (Task& next = RunUntilNextTask(); &next != current_task) Switch(*current_task, next);
+  Task& task = *current_task;
+  HappensBefore(&task.process->machine);  // If the process is killed, its successor sees what it has done.
+  if (task.coordinates) HappensBefore(&state);
+  if (Task& next = RunUntilNextTask(); &next != &task) Switch(task, next);
+  if (task.coordinates) HappensAfter(&state);
   errno = saved_errno;
 }
 
-// The first object that dl_iterate_phdr reports is the program.
-int FindThreadLocals(dl_phdr_info* program, size_t, void*) {
-  for (const auto& segment : std::span(program->dlpi_phdr, program->dlpi_phnum)) {
-    if (segment.p_type != PT_TLS) continue;
-    state.thread_locals = {static_cast<char*>(program->dlpi_tls_data), segment.p_memsz};
-    state.initial_thread_locals.assign(reinterpret_cast<char*>(program->dlpi_addr + segment.p_vaddr),
+int FindThreadLocals(dl_phdr_info* object, size_t, void*) {
+  for (const auto& segment : std::span(object->dlpi_phdr, object->dlpi_phnum)) {
+    if (segment.p_type != PT_TLS || object->dlpi_tls_data == nullptr) continue;
+    SIM_IF_TSAN(AnnotateBenignRaceSized(__FILE__, __LINE__, object->dlpi_tls_data, segment.p_memsz, "TLS"));
+    if (!state.thread_locals.empty()) continue;  // The first object is the program.
+    state.thread_locals = {static_cast<char*>(object->dlpi_tls_data), segment.p_memsz};
+    state.initial_thread_locals.assign(reinterpret_cast<char*>(object->dlpi_addr + segment.p_vaddr),
                                        segment.p_filesz);
     state.initial_thread_locals.resize(segment.p_memsz);
   }
-  return 1;
+  return 0;
 }
 
 void RunTask() {
+  SIM_IF_ASAN(__sanitizer_finish_switch_fiber(nullptr, nullptr, nullptr));
+  std::optional<IgnoreRaces> ignore(std::in_place);
   for (Task& task = *current_task;; Suspend()) {
+    HappensAfter(&task);
     {
       const auto body = std::exchange(task.body, [] {});  // The destructors of its captures may block.
+      if (!BelongsToTest(*task.process)) ignore.reset();
       body();
     }
+    ignore.emplace();
+    HappensBefore(&task);
     task.body = nullptr;
     task.detached ? state.idle_tasks.push_back(&task) : Notify(&task);
   }
@@ -118,6 +145,7 @@ void RunTask() {
 constinit thread_local Task* current_task = nullptr;
 
 Task& StartTask(Process& process, std::function<void()> body) {
+  const IgnoreRaces ignore;
   if (state.idle_tasks.empty()) {
     Task* task = state.idle_tasks.emplace_back(new Task);
     void* stack = ::mmap(nullptr, kStackBytes, PROT_READ | PROT_WRITE,
@@ -128,22 +156,28 @@ Task& StartTask(Process& process, std::function<void()> body) {
     ::getcontext(&task->context);
     task->context.uc_stack = {.ss_sp = stack, .ss_size = kStackBytes};
     ::makecontext(&task->context, &RunTask, 0);
+    SIM_IF_TSAN(task->sanitizer_state = __tsan_create_fiber(0));
   }
   Task& task = *state.idle_tasks.back();
   state.idle_tasks.pop_back();
   task.process = &process;
   task.body = std::move(body);
   task.detached = false;
+  task.coordinates = BelongsToTest(process);
+  HappensBefore(&task);
   ResumeAt(task, state.now);
   return task;
 }
 
 void JoinTask(pthread_t thread) {
-  for (Task* task = reinterpret_cast<Task*>(thread); task->body;) Wait(task);
+  Task* task = reinterpret_cast<Task*>(thread);
+  while (task->body) Wait(task);
+  HappensAfter(task);
   DetachTask(thread);
 }
 
 void DetachTask(pthread_t thread) {
+  const IgnoreRaces ignore;
   Task* task = reinterpret_cast<Task*>(thread);
   task->detached = true;
   if (!task->body) state.idle_tasks.push_back(task);
@@ -153,18 +187,35 @@ Process::Process(Machine& host, std::string process_name)
     : machine(host), name(std::move(process_name)), pid(kFirstPid + state.processes++) {}
 
 void Process::Spawn(std::function<void()> body) {
-  if (alive_) StartTask(*this, std::move(body)).detached = true;
+  if (!alive_) return;
+  const IgnoreRaces ignore;
+  const bool is_main = !std::exchange(has_main_thread_, true);
+  Task& task = StartTask(*this, [this, is_main, body = std::move(body)]() mutable {
+    if (is_main) HappensAfter(&machine);
+    HappensAfter(&state);
+    std::exchange(body, nullptr)();
+    HappensBefore(&state);
+  });
+  task.detached = true;
+  task.coordinates |= is_main;
 }
 
 void Process::Deliver(std::function<void()> body) {
+  const IgnoreRaces ignore;
+  HappensBefore(&inbox_);
   inbox_.push_back(std::move(body));
   if (inbox_.size() > 1) return;
   Spawn([this] {
-    for (; !inbox_.empty(); inbox_.pop_front()) std::exchange(inbox_.front(), nullptr)();
+    const IgnoreRaces ignore_delivery;
+    for (; !inbox_.empty(); inbox_.pop_front()) {
+      HappensAfter(&inbox_);
+      std::exchange(inbox_.front(), nullptr)();
+    }
   });
 }
 
 bool Process::Run(const std::function<void()>& body) {
+  const IgnoreRaces ignore;
   const auto done = std::make_unique<bool>(false);  // Unlike those on a stack, its address is deterministic.
   Spawn([&] {
     body();
@@ -178,6 +229,7 @@ bool Process::Run(const std::function<void()>& body) {
 }
 
 void Process::Kill() {
+  const IgnoreRaces ignore;
   if (!std::exchange(alive_, false)) return;
   CloseDescriptors(*this);
   for (const void* caller : callers_) Notify(caller);
@@ -185,6 +237,7 @@ void Process::Kill() {
 }
 
 void Process::Pause(Duration time) {
+  const IgnoreRaces ignore;
   paused_until_ = std::max(paused_until_, state.now + time);
 }
 
@@ -194,6 +247,7 @@ Settings& settings() {
 }
 
 void Boot(uint64_t seed, const std::function<void()>& main) {
+  const IgnoreRaces ignore;
   ::dl_iterate_phdr(&FindThreadLocals, nullptr);
   state.random.seed(seed);
   (new Process(AddMachine("operator"), "test"))->Spawn([&main] {
@@ -231,15 +285,18 @@ Time DeadlineAfter(Duration timeout) {
 }
 
 void Sleep(Duration time) {
+  const IgnoreRaces ignore;
   ResumeAt(*current_task, state.now + time);
   Suspend();
 }
 
 void After(Duration delay, std::function<void()> call) {
+  const IgnoreRaces ignore;
   state.events.emplace(state.now + std::max(delay, 0ns), Event{.call = std::move(call)});
 }
 
 bool Wait(const void* event, Time deadline) {
+  const IgnoreRaces ignore;
   Task& task = *current_task;
   task.awaited = event;
   state.waiters.emplace(event, &task);
@@ -253,6 +310,7 @@ bool Wait(const void* event, Time deadline) {
 }
 
 void NotifyOne(const void* event) {
+  const IgnoreRaces ignore;
   const auto waiter = state.waiters.find(event);
   if (waiter == state.waiters.end()) return;
   waiter->second->awaited = nullptr;
@@ -265,10 +323,12 @@ void Notify(const void* event) {
 }
 
 uint64_t Below(uint64_t bound) {
+  const IgnoreRaces ignore;
   return bound == 0 ? 0 : state.random() % bound;
 }
 
 bool Chance(double probability) {
+  const IgnoreRaces ignore;
   return probability > 0 && static_cast<double>(state.random()) < probability * 0x1p64;
 }
 
@@ -283,6 +343,7 @@ Duration PacketDelay() {
 }
 
 void Trace(std::string_view text) {
+  const IgnoreRaces ignore;
   state.trace_hash = state.trace_hash * 1'000'003 + Xxh3(text) + static_cast<uint64_t>(state.now.count());
   // This must not use operator new, because addresses influence the run.
   if (settings().print_trace)
@@ -291,7 +352,14 @@ void Trace(std::string_view text) {
 }
 
 void Count(const std::string& counter) {
+  const IgnoreRaces ignore;
   ++state.counters[counter];
 }
 
 }  // namespace curvefs::sim::os
+
+#ifdef CURVEFS_TSAN
+extern "C" const char* __tsan_default_options() {  // NOLINT
+  return "halt_on_error=1";
+}
+#endif

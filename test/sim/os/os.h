@@ -19,6 +19,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/disk.h"
+#include "test/sim/os/sanitizers.h"
 
 namespace curvefs::sim::os {
 
@@ -69,7 +70,7 @@ class Process {
   const int pid;
 
  private:
-  bool alive_ = true;
+  bool alive_ = true, has_main_thread_ = false;
   Time paused_until_{};
   std::deque<std::function<void()>> inbox_;
   std::set<const void*> callers_;  // The events for which calls of Run wait.

@@ -95,6 +95,7 @@ void Descriptor::Close() {
 }
 
 DescriptorPtr NewDescriptor(Process& process) {
+  const IgnoreRaces ignore;
   auto descriptor = std::make_shared<Descriptor>();
   descriptor->process = &process;
   descriptor->power_failures = process.machine.power_failures;
@@ -102,6 +103,7 @@ DescriptorPtr NewDescriptor(Process& process) {
 }
 
 int Install(DescriptorPtr descriptor = NewDescriptor(CurrentProcess())) {
+  const IgnoreRaces ignore;
   descriptors[next_descriptor] = std::move(descriptor);
   return next_descriptor++;
 }
@@ -147,6 +149,7 @@ void CloseDescriptors(const Process& process) {
 }
 
 SIM_REPLACE(int, close, int fd) {
+  const IgnoreRaces ignore;
   if (fd < kFirstDescriptor) return real_close(fd);
   descriptors.at(fd)->Close();
   descriptors.erase(fd);
@@ -160,8 +163,10 @@ SIM_REPLACE(int, epoll_create1, int) {
 }
 
 SIM_REPLACE(int, epoll_ctl, int epoll, int operation, int fd, epoll_event* event) {
+  const IgnoreRaces ignore;
   Descriptor& descriptor = *descriptors.at(fd);
   const DescriptorPtr& instance = descriptors.at(epoll);
+  HappensBefore(instance.get());
   if (std::exchange(descriptor.signaled, false)) std::erase(instance->ready, descriptors.at(fd));
   descriptor.epoll = operation == EPOLL_CTL_DEL ? nullptr : instance;
   descriptor.epoll_data = event->data;
@@ -170,12 +175,14 @@ SIM_REPLACE(int, epoll_ctl, int epoll, int operation, int fd, epoll_event* event
 }
 
 SIM_REPLACE(int, epoll_wait, int fd, epoll_event* events, int capacity, int timeout_ms) {
+  const IgnoreRaces ignore;
   const DescriptorPtr epoll = descriptors.at(fd);
   if (epoll->ready.empty() && timeout_ms != 0)
     Wait(epoll.get(), timeout_ms < 0 ? kNever : DeadlineAfter(timeout_ms * 1ms));
   // asio polls without a pause during the last microsecond before a deadline.
   epoll->polls = timeout_ms == 0 ? epoll->polls + 1 : 0;
   if (epoll->polls > 20) Sleep(0ns);
+  HappensAfter(epoll.get());
   int count = 0;
   for (; count < capacity && !epoll->ready.empty(); epoll->ready.pop_front()) {
     Descriptor& next = *epoll->ready.front();
@@ -214,17 +221,20 @@ SIM_REPLACE(int, socket, int, int, int) {
 }
 
 SIM_REPLACE(int, bind, int fd, const sockaddr_in* address, socklen_t) {
+  const IgnoreRaces ignore;
   descriptors.at(fd)->local = *address;
   hosts[address->sin_addr.s_addr] = &CurrentProcess().machine;
   return 0;
 }
 
 SIM_REPLACE(int, listen, int fd, int) {
+  const IgnoreRaces ignore;
   descriptors.at(fd)->listens = true;
   return 0;
 }
 
 SIM_REPLACE(int, accept, int fd, sockaddr_in* address, socklen_t* size) {
+  const IgnoreRaces ignore;
   std::deque<DescriptorPtr>& backlog = descriptors.at(fd)->ready;
   if (backlog.empty()) return FailWith(EAGAIN);
   CopyAddress(backlog.front()->remote, address, size);
@@ -234,6 +244,7 @@ SIM_REPLACE(int, accept, int fd, sockaddr_in* address, socklen_t* size) {
 }
 
 SIM_REPLACE(int, connect, int fd, const sockaddr_in* address, socklen_t) {
+  const IgnoreRaces ignore;
   const DescriptorPtr socket = descriptors.at(fd);
   socket->local = socket->remote = *address;
   socket->local.sin_addr.s_addr = ::inet_addr(CurrentProcess().machine.address.c_str());
@@ -245,6 +256,7 @@ SIM_REPLACE(int, connect, int fd, const sockaddr_in* address, socklen_t) {
 }
 
 SIM_REPLACE(ssize_t, send, int fd, const char* data, size_t size, int) {
+  const IgnoreRaces ignore;
   Descriptor& socket = *descriptors.at(fd);
   if (socket.error != 0) return FailWith(socket.error);
   socket.Send([&socket, bytes = std::string(data, size)] {
@@ -263,6 +275,7 @@ SIM_REPLACE(ssize_t, sendmsg, int fd, const msghdr* message, int flags) {
 }
 
 SIM_REPLACE(ssize_t, recv, int fd, char* out, size_t size, int) {
+  const IgnoreRaces ignore;
   Descriptor& socket = *descriptors.at(fd);
   if (socket.error != 0) return FailWith(socket.error);
   if (socket.received.empty()) return socket.at_end ? 0 : FailWith(EAGAIN);

@@ -33,6 +33,7 @@ template <typename Lock>
 int Acquire(int (*try_lock)(Lock*), Lock* lock, Time deadline = kNever) {
   if (current_task->static_initializers == 0 && Chance(settings().preemption)) Sleep(Between(1us, 10ms));
   while (try_lock(lock) != 0) {
+    const IgnoreRaces ignore;
     ++lock_waiters;
     const bool released = Wait(lock, deadline);
     --lock_waiters;
@@ -96,12 +97,14 @@ SIM_REPLACE(int, sched_yield) {
 }
 
 SIM_REPLACE(int, __cxa_guard_acquire, void* guard) {
+  const IgnoreRaces ignore;
   const int first = real___cxa_guard_acquire(guard);
   if (current_task) current_task->static_initializers += first;
   return first;
 }
 
 SIM_REPLACE(void, __cxa_guard_release, void* guard) {
+  const IgnoreRaces ignore;
   if (current_task) --current_task->static_initializers;
   real___cxa_guard_release(guard);
 }
@@ -183,12 +186,14 @@ SIM_REPLACE_SYMBOL("_ZNSt18condition_variable10notify_allEv", void, notify_all, 
 
 SIM_REPLACE_SYMBOL(SIM_FUTEX "19_M_futex_wait_until" SIM_FUTEX_WAIT_PARAMETERS, bool, wait_for_future, void*,
                    unsigned* word, unsigned value, bool timed, std::chrono::seconds seconds, Duration rest) {
+  const IgnoreRaces ignore;
   return *word != value || Wait(word, timed ? DeadlineAt(CLOCK_REALTIME, seconds + rest) : kNever);
 }
 
 SIM_REPLACE_SYMBOL(SIM_FUTEX "26_M_futex_wait_until_steady" SIM_FUTEX_WAIT_PARAMETERS, bool,
                    wait_for_future_steady, void*, unsigned* word, unsigned value, bool timed,
                    std::chrono::seconds seconds, Duration rest) {
+  const IgnoreRaces ignore;
   return *word != value || Wait(word, timed ? DeadlineAt(CLOCK_MONOTONIC, seconds + rest) : kNever);
 }
 

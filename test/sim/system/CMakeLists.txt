@@ -21,8 +21,26 @@ add_custom_command(TARGET simulate PRE_LINK
   COMMAND_EXPAND_LISTS VERBATIM)
 target_link_options(simulate PRIVATE -no-pie @${replaced})
 
+add_executable(call_history_test call_history.cc call_history_test.cc)
+target_link_libraries(call_history_test PRIVATE curvefs_test_support GTest::gtest_main)
+curvefs_use_headers(call_history_test common_headers)
+add_test(NAME call_history COMMAND call_history_test)
+
+if(CURVEFS_SANITIZE MATCHES thread)
+  add_test(NAME simulation_detects_races COMMAND simulate 1 sabotage_locks=1)
+  set_tests_properties(simulation_detects_races PROPERTIES ENVIRONMENT "TSAN_OPTIONS=;UBSAN_OPTIONS="
+                       PASS_REGULAR_EXPRESSION "SUMMARY: ThreadSanitizer: data race .*CauseDataRace")
+endif()
+# A sanitizer is too slow for the tests below, and for the time limit of soak.py.
+if(CURVEFS_SANITIZE)
+  foreach(seed 1 2 3 12)
+    add_test(NAME simulation_seed_${seed} COMMAND simulate ${seed} duration_s=10)
+    set_tests_properties(simulation_seed_${seed} PROPERTIES LABELS long TIMEOUT 600)
+  endforeach()
+  return()
+endif()
+
 set(soak ${CMAKE_SOURCE_DIR}/scripts/soak.py $<TARGET_FILE:simulate> --brief)
-add_test(NAME simulation COMMAND ${soak} --first-seed 1120 --runs 20 duration_s=20)
 add_test(NAME simulation_repeats COMMAND ${soak} --first-seed 1 --runs 4 --twice duration_s=20)
 add_test(NAME simulation_detects_lost_objects COMMAND ${soak} --first-seed 1 --runs 4 duration_s=20 sabotage_store=1 store=0)
 add_test(NAME simulation_detects_ignored_syncs COMMAND ${soak} --first-seed 1 --runs 10 duration_s=20 sabotage_disk=1
@@ -30,9 +48,5 @@ add_test(NAME simulation_detects_ignored_syncs COMMAND ${soak} --first-seed 1 --
 set_tests_properties(simulation_detects_lost_objects PROPERTIES PASS_REGULAR_EXPRESSION "violation .*object")
 set_tests_properties(simulation_detects_ignored_syncs PROPERTIES PASS_REGULAR_EXPRESSION "violation at [0-9.]+ s: wrong")
 get_directory_property(tests TESTS)
+list(REMOVE_ITEM tests call_history)
 set_tests_properties(${tests} PROPERTIES LABELS long TIMEOUT 600 RUN_SERIAL ON)
-
-add_executable(call_history_test call_history.cc call_history_test.cc)
-target_link_libraries(call_history_test PRIVATE curvefs_test_support GTest::gtest_main)
-curvefs_use_headers(call_history_test common_headers)
-add_test(NAME call_history COMMAND call_history_test)

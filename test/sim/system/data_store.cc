@@ -121,6 +121,7 @@ Bucket bucket;
 
 // Returns kTimedOut at once if there will be no reply.
 Exchange::Outcome SendToBucket(Exchange& e) {
+  const os::IgnoreRaces ignore;
   enum class Fault { kNone, kError, kStall, kLate, kLostReply };
   using enum Fault;
   const Fault fault = os::Chance(DataStore::Get().failure_rate)
@@ -166,6 +167,7 @@ class SimulatedDevice final : public object::BlockDevice {
  private:
   static Status ForEachBlock(VolumeExtent range, SteadyTime start_by,
                              const std::function<void(uint64_t)>& apply) {
+    const os::IgnoreRaces ignore;
     os::Sleep(StoreDelay());
     if (Clock::System().Steady() > start_by) return object::WriteLeaseExpired();
     if (!StoreIsReachable()) return {Code::kUnavailable, "the volume is unreachable"};
@@ -231,14 +233,17 @@ void Transport::Run(std::span<Exchange* const> exchanges) {
 }
 
 void Transport::FailFastUntil(Lane lane, SteadyTime until) {
+  const sim::os::IgnoreRaces ignore;
   driver_->fails_fast_until[lane] = until;
 }
 
 bool Transport::FailsFast(Lane lane) const {
+  const sim::os::IgnoreRaces ignore;
   return Clock::System().Steady() < driver_->fails_fast_until[lane];
 }
 
 void Transport::GiveUp() {
+  const sim::os::IgnoreRaces ignore;
   driver_->gave_up = true;
 }
 

@@ -17,7 +17,7 @@ using namespace std::chrono_literals;
 struct GrpcServer {
   os::Process* process = nullptr;
   std::map<std::string, net::GrpcMethod> methods;  // By path.
-  int unfinished = 0;                              // Running handlers and pending replies.
+  std::atomic<int> unfinished = 0;                 // Running handlers and pending replies.
   bool closed = false;
 };
 std::map<std::string, std::shared_ptr<GrpcServer>> grpc_servers;  // By address.
@@ -29,6 +29,7 @@ void SendMessage(const os::Machine& from, const os::Machine& to, std::function<v
 
 Result<std::string> CallGrpc(const std::string& address, const std::string& path, std::string request,
                              Duration timeout, const std::atomic<bool>& stopped) {
+  const os::IgnoreRaces ignore;
   const os::Machine& client = os::CurrentProcess().machine;
   const std::shared_ptr<GrpcServer> server = grpc_servers[address];
   if (!server) return Fail(Code::kUnavailable, "connection refused");
@@ -121,22 +122,28 @@ class EtcdClient final : public mds::Coordinator {
 
   void List(const mds::KeyRange& range, size_t count, mds::Revision at, Duration timeout,
             Done<mds::Listing> done) override {
+    const os::IgnoreRaces ignore;
     etcd_->List(range, count, at, timeout, callbacks_.Bind(done));
   }
   void Commit(mds::Transaction transaction, Duration timeout, Done<mds::CommitResult> done) override {
+    const os::IgnoreRaces ignore;
     etcd_->Commit(std::move(transaction), timeout, callbacks_.Bind(done));
   }
   void Grant(Duration time, Duration timeout, Done<mds::LeaseId> done) override {
+    const os::IgnoreRaces ignore;
     etcd_->Grant(time, timeout, callbacks_.Bind(done));
   }
   void KeepAlive(mds::LeaseId lease, Duration timeout, Done<Duration> done) override {
+    const os::IgnoreRaces ignore;
     etcd_->KeepAlive(lease, timeout, callbacks_.Bind(done));
   }
   void Revoke(mds::LeaseId lease, Duration timeout, Done<std::monostate> done) override {
+    const os::IgnoreRaces ignore;
     etcd_->Revoke(lease, timeout, callbacks_.Bind(done));
   }
   std::unique_ptr<mds::Watch> StartWatch(const mds::KeyRange& range, mds::Revision from,
                                          Events events) override {
+    const os::IgnoreRaces ignore;
     auto watch = std::make_unique<QueuedWatch>(loop_);
     watch->inner = etcd_->StartWatch(range, from, watch->Bind(events));
     return watch;

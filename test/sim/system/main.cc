@@ -2,6 +2,7 @@
 #include <absl/strings/numbers.h>
 
 #include <cstdlib>
+#include <thread>
 
 #include "common/base/format.h"
 #include "common/base/log.h"
@@ -67,6 +68,16 @@ void AddTenant(System& system) {
   tenant.AwaitProcess();
 }
 
+// Increments a counter on two threads without a lock, to show that ThreadSanitizer notices.
+void CauseDataRace() {
+  int counter = 0;
+  const auto increment = [&counter] {
+    os::Sleep(1ms);
+    ++counter;
+  };
+  const std::jthread first(increment), second(increment);
+}
+
 void Simulate() {
   SetLogSink(&TraceLogLine);
   os::CurrentProcess().machine.disk = new test::SimDisk;
@@ -92,6 +103,7 @@ void Simulate() {
   // These two break the assumptions of CurveFS, to show that the oracle notices.
   DataStore::Get().drops_objects = scenario().Enables("sabotage_store", 0);
   system.mounts.front()->disk.SetIgnoreSyncs(scenario().Enables("sabotage_disk", 0));
+  if (scenario().Enables("sabotage_locks", 0)) system.mounts.front()->process().Run(&CauseDataRace);
 
   StartPrograms(system);
   StartAdministration(system);

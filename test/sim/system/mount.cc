@@ -72,8 +72,14 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
 
 // Follows the function of this name in client/mount/mount.cc.
 void Mount::ConfigureRestarts(fs::FileSystemOptions* options) {
-  options->on_session = [this](uint64_t copyset, uint64_t session) { sessions_[copyset] = session; };
-  options->on_snapshot_part = [this](auto part) { snapshot_parts_.push_back(part); };
+  options->on_session = [this](uint64_t copyset, uint64_t session) {
+    const os::IgnoreRaces ignore;
+    sessions_[copyset] = session;
+  };
+  options->on_snapshot_part = [this](auto part) {
+    const os::IgnoreRaces ignore;
+    snapshot_parts_.push_back(part);
+  };
   if (!restart_) {
     sessions_.clear();
     snapshot_parts_.clear();

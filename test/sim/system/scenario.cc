@@ -24,6 +24,7 @@ bool Scenario::Enables(const std::string& name, uint64_t runs) {
 }
 
 int64_t Scenario::Record(const std::string& name, int64_t drawn) {
+  const os::IgnoreRaces ignore;
   const auto [choice, first] =
       choices_.try_emplace(name, overrides_.contains(name) ? overrides_[name] : drawn);
   if (first) os::Trace(fmt::format("chooses {}={}", name, choice->second));
