@@ -43,11 +43,11 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter long lint package kubernetes gateways,$(EXTRA_TESTS))
+	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package kubernetes gateways,$(EXTRA_TESTS))
 	@scripts/test.sh $(EXTRA_TESTS) unit e2e python
 
 test-full:
-	@scripts/deps.sh build test long lint package kubernetes gateways full
+	@scripts/deps.sh build test long lint asan package kubernetes gateways full
 	@scripts/test.sh full
 
 soak:

@@ -8,7 +8,8 @@
 #   python  to build the Python package, in addition to build
 #   test    to build and run the tests of `make test`
 #   long    for the long tests and the benchmarks, in addition to build and test
-#   lint    for the format check and the lock analysis
+#   lint    for the format check and the test of the lock analysis
+#   asan    for the sanitizers and the fuzzers; tsan and asan-ci are the same
 #   package for `make package` and the tests of its results
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
@@ -27,10 +28,11 @@ test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout pyth
 long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit faketime prometheus chromium chromium-driver python3-selenium
       fonts-liberation zsh fish)
 lint=(clang-19 clang-format-19)
+sanitizers=(clang-19 libclang-rt-19-dev llvm-19)
 package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
 kubernetes=(python3-grpcio python3-yaml python3-venv)
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
-full=(libclang-rt-19-dev ceph-mon ceph-osd ceph-common radosgw)
+full=(ceph-mon ceph-osd ceph-common radosgw)
 
 wanted=("${run[@]}")
 for group in "$@"; do
@@ -41,11 +43,12 @@ for group in "$@"; do
     test) wanted+=("${test[@]}" "${python[@]}") ;;
     long) wanted+=("${long[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
+    asan | tsan | asan-ci) wanted+=("${sanitizers[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, package, kubernetes, gateways or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, asan, package, kubernetes, gateways or full" >&2; exit 2 ;;
   esac
 done
 

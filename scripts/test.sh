@@ -7,11 +7,11 @@
 #   e2e        end-to-end tests on real mounts (pytest)
 #   python     builds the Python package, and tests it on real clusters
 #   long       adds the long tests to the three groups above, which otherwise run only the quick ones
-#   lint       formatting, source rules, documentation links and clang's lock analysis
+#   lint       formatting, source rules and documentation links
 #   nemesis    one minute of random faults in a cluster
-#   libraries  unit tests of the libraries that parse untrusted input, under AddressSanitizer
-#   mutation   the tests that inject bugs into Raft and the MDS, under AddressSanitizer
-#   asan, tsan all unit tests under a sanitizer, including the mutation tests
+#   soak       two minutes of the simulator, with seeds that depend on the commit
+#   asan, tsan the unit tests, the simulator and some end-to-end tests under a sanitizer
+#   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
 #   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
@@ -26,7 +26,13 @@ jobs=${JOBS:-$(nproc)}
 python=${PYTHON:-/usr/bin/python3}
 results=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; rm -rf "$results"' EXIT
-export TSAN_OPTIONS="suppressions=$PWD/test/tsan.supp${TSAN_OPTIONS:+ $TSAN_OPTIONS}"
+
+# The sanitizers write their reports to files, because a test may not notice that a daemon has failed.
+mkdir -m 1777 "$results/reports" && chmod a+x "$results"
+export ASAN_OPTIONS="log_path=$results/reports/report ${ASAN_OPTIONS:-}"
+export UBSAN_OPTIONS="log_path=$results/reports/report print_stacktrace=1 ${UBSAN_OPTIONS:-}"
+export TSAN_OPTIONS="log_path=$results/reports/report suppressions=$PWD/test/tsan.supp ${TSAN_OPTIONS:-}"
+client_tests=(data client vfs fuse fs library setup mount)
 
 [ $# -gt 0 ] || set -- unit e2e python
 case " $* " in
@@ -65,18 +71,32 @@ run_ctest() {
     --output-junit "$out/ctest.xml" "$@"
 }
 
-# [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
+# [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
-  local out
-  build release curvefs-programs e2e-tools ${long:+hostile_tenant} || return
+  local out preset=${preset:-release}
+  build "$preset" curvefs-programs e2e-tools ${long:+hostile_tenant} || return
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
-  "$python" -m pytest "${tests:-test/e2e}" --build-dir build/release --junitxml "$out/pytest.xml" "$@"
+  "$python" -m pytest "${tests:-test/e2e}" --build-dir "build/$preset" --junitxml "$out/pytest.xml" "$@"
   echo $? >"$out/exit_code"
 }
 
 check_format() {
   find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
+}
+
+# Prints and removes the reports of the sanitizers, and fails if there are any.
+no_reports() {
+  ! find "$results/reports" -type f -exec cat {} \; -delete | grep ""
+}
+
+finish_asan_ci() {
+  local start=$SECONDS
+  wait "$asan_build"
+  build asan "${asan_targets[@]}" || return
+  run_ctest asan -R "^($(IFS='|' && echo "${client_tests[*]}")|simulation_seed_.*)\$"
+  check "asan: no reports" no_reports
+  echo "== the rest of asan-ci took $((SECONDS - start)) s"
 }
 
 run_group() {
@@ -103,17 +123,26 @@ run_group() {
       check "source rules" "$python" scripts/lint/tidy.py .
       check "source rules detect bad samples" "$python" scripts/lint/tidy.py --self-test
       check "lock analysis detects bad samples" sh scripts/lint/lock_analysis_self_test.sh .
-      build release curvefs-programs || return
-      # The analysis takes minutes. It uses the CPU time during which the tests of the following groups wait.
-      chrt --idle 0 "$python" scripts/lint/lock_analysis.py build/release >"$results/lock_analysis.log" 2>&1 &
-      lock_analysis=$!
       ;;
-    libraries)
-      local libraries=(base kv net http proto meta object data fuse client)
-      build asan "${libraries[@]/%/_test}" && run_ctest asan -R "^($(IFS='|' && echo "${libraries[*]}"))(_long)?\$"
+    soak)
+      local commit
+      commit=$(git rev-parse HEAD) || commit=1
+      build release simulate &&
+        check "soak" scripts/soak.py build/release/simulate --brief --first-seed $((16#${commit:0:10})) --seconds 120
       ;;
-    mutation) build asan mds_test raft_group_test && run_ctest asan -R "_mutation$" ;;
-    asan | tsan | debug) build "$1" all && run_ctest "$1" -LE "full|real" ;;
+    asan-ci)
+      # The build uses the CPU time during which the tests of the following groups wait. finish_asan_ci shows its errors.
+      asan_targets=(curvefs-programs simulate "${client_tests[@]/%/_test}")
+      WITH_TESTS=ON chrt --idle 0 scripts/build.sh asan "${asan_targets[@]}" >/dev/null 2>&1 &
+      asan_build=$!
+      ;;
+    asan | tsan)
+      build "$1" all || return
+      run_ctest "$1" -LE "full|real"
+      preset=$1 run_pytest -m "sanitized and not full" -n 0
+      check "$1: no reports" no_reports
+      ;;
+    debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
       build release all && run_ctest release -L full
       run_pytest -m full -n 0
@@ -131,7 +160,7 @@ run_group() {
       ;;
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in lint unit e2e python nemesis asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
+    full) for group in lint unit e2e python nemesis soak asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2
@@ -145,8 +174,5 @@ for group in "$@"; do
   run_group "$group"
   echo "== $group took $((SECONDS - start)) s"
 done
-if [ "${lock_analysis:-}" ]; then
-  check "lock analysis" wait "$lock_analysis"
-  cat "$results/lock_analysis.log"
-fi
+[ ! "${asan_build:-}" ] || finish_asan_ci
 "$python" scripts/count_tests.py "$results"

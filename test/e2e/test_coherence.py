@@ -35,6 +35,7 @@ def test_data_and_attribute_changes_are_visible_at_once(views):
     assert_missing(b / "d/g")
 
 
+@pytest.mark.sanitized
 def test_repeated_changes_recall_cached_modes_and_names(views):
     a, b = views[:2]
     (a / "f").touch()
@@ -47,6 +48,7 @@ def test_repeated_changes_recall_cached_modes_and_names(views):
         assert not (b / f"f{i}").exists() and (b / "f").exists()
 
 
+@pytest.mark.sanitized
 def test_tree_is_visible_on_the_other_mount(box, views, scale):
     source = sample_tree(scale("small", "medium"))
     box.run("cp", "-r", source, views[0] / "tree")

@@ -120,6 +120,7 @@ OPERATIONS = {
 
 
 @both_layouts
+@pytest.mark.sanitized
 def test_delegated_operation_is_visible_at_once(fs):
     holder, other = fs.mount(), fs.mount()
     directories = {name: new_directory(holder) for name in OPERATIONS}

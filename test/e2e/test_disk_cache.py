@@ -145,6 +145,7 @@ def key_option(box, fs, cache):
     return option
 
 
+@pytest.mark.sanitized
 def test_objects_and_cache_are_compressed_and_encrypted(box, fs, cache, key_option):
     assert disk_usage(fs.dir / "objects") < 500 * KIB
     box.run("grep", "-rl", "a secret", fs.dir / "objects", cache, code=1)

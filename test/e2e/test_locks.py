@@ -107,6 +107,7 @@ sys.stdin.read()
 
 
 @pytest.mark.parametrize("kind", LOCK_FUNCTIONS)
+@pytest.mark.sanitized
 def test_waiting_for_a_lock_ends_on_release_signal_or_kill(box, views, kind):
     def start_holder(view):
         process = box.spawn(sys.executable, "-c", HOLDER, view / "f", kind, stdin=subprocess.PIPE,

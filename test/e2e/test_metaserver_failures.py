@@ -150,6 +150,7 @@ def test_data_that_unlock_cannot_store_does_not_overwrite_the_next_holder(fs, gr
         assert (second / "f").read_bytes() == b"b"
 
 
+@pytest.mark.sanitized
 def test_leader_failover_under_load_causes_no_error_or_loss(box, fs, group, scale):
     a, b = fs.mount(), fs.mount()
     load = SyncedFiles(box, a / "load")

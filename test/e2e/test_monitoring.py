@@ -136,6 +136,7 @@ def test_stats_and_profile(box, any_mount):
         box.curvefs("profile", any_mount, "--count", 1, "--interval", "200ms", says="OPERATION")
 
 
+@pytest.mark.sanitized
 def test_trace_shows_path_process_and_result(box, any_mount):
     (any_mount / "dir").mkdir()
     with tracing(box, any_mount) as find:

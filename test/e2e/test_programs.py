@@ -195,6 +195,7 @@ def test_parallel_and_incremental_make(work, run, scale):
 
 
 @on_both_engines
+@pytest.mark.sanitized
 def test_rsync_preserves_everything(box, work, run, scale):
     require_programs("rsync", "setfacl", "setfattr")
     source, copy, back = box.mkdir("source"), work / "copy", box / "back"
@@ -234,6 +235,7 @@ def test_cp_preserves_holes(work, run, scale):
 
 
 @on_both_engines
+@pytest.mark.sanitized
 def test_parallel_unpack_rename_and_remove(box, work, run, scale):
     source, archive = sample_tree(scale("small", "medium")), box / "tree.tar"
     trees = [work / f"t{i}" for i in range(scale(4, 8))]

@@ -69,6 +69,7 @@ def is_locked(path):
     return False
 
 
+@pytest.mark.sanitized
 def test_open_files_mappings_and_working_directories_survive(box, fs, restart):
     mount = fs.mount()
     data = os.urandom(3 * MIB)

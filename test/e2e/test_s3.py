@@ -99,6 +99,7 @@ def test_small_files_that_are_renamed_or_copied_share_objects(box, fs):
     assert [has_data(path, data) for path in mount.path.iterdir()] == [True] * 200
 
 
+@pytest.mark.sanitized
 def test_crash_during_uploads(fs, writer, scale):
     mount = fs.create()
     for round_number in range(scale(2, 10)):

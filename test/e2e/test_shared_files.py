@@ -116,6 +116,7 @@ def test_counters_in_one_page_never_go_back(box, views, scale):
 
 
 @pytest.mark.parametrize("stride", [0, 8], ids=["overwrite", "extend"])
+@pytest.mark.sanitized
 def test_concurrent_open_readers_see_synced_data(box, views, stride, scale):
     """One reader's attribute request must not let another reader continue before stale pages are dropped."""
     synced, started = shared_integers(1), shared_integers(4)

@@ -141,6 +141,7 @@ def test_diff_equals_a_comparison_of_the_trees(box, fs):
         assert sorted((row["change"], row["path"]) for row in snapshot(mount, "diff", i, j)) == sorted(expected)
 
 
+@pytest.mark.sanitized
 def test_snapshot_is_one_moment_of_all_mounts_and_partitions(box, cluster):
     fs = cluster.create_fs(box, "--partitions", 3)
     writer, admin = fs.mount(), fs.mount()
@@ -222,6 +223,7 @@ def test_overdue_backup_is_a_health_warning(box, private_cluster):
         private_cluster.wait_for_finding("backups", object=fs.name)
 
 
+@pytest.mark.sanitized
 def test_clone_shares_the_data(box, fs):
     mount = fs.mount()
     fill_tree(mount / "tree")

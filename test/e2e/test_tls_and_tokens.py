@@ -219,6 +219,7 @@ def test_metaservers_enforce_tokens_on_clients_that_bypass_the_mds(protected, to
     assert send("docs", "UpdateInode", ".", {3: 0o777}) == ACCESS_DENIED
 
 
+@pytest.mark.sanitized
 def test_revocation_cuts_off_only_the_mounts_of_that_token(protected, tokens):
     token_id, path = protected.create_token("revoked")
     revoked, other = protected.mount("--token-file", path), protected.mount("--token-file", tokens["reader"])

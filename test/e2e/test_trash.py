@@ -44,6 +44,7 @@ def test_deleted_inodes_behave_as_without_a_trash(box, pair):
         assert os.listdir(b) == ["other"]
 
 
+@pytest.mark.sanitized
 def test_restore_revives_inodes_that_are_still_open(box, pair):
     a, b = pair
     (a / "d").mkdir()

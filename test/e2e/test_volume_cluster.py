@@ -84,6 +84,7 @@ def test_reservations_are_recalled_before_enospc(box, cluster):
     wait_until(lambda: reserved_bytes(fs) == 0, "all space is free")
 
 
+@pytest.mark.sanitized
 def test_files_that_were_closed_survive_a_full_volume(box, cluster):
     """Two mounts compete for the last space, and their delegations defer the data of closed files."""
     fs = cluster.create_fs(box, "--partitions", 3, data=f"volume:{image_file(box, 128 * MIB)}")
