@@ -194,7 +194,13 @@ void Delegations::StoreDeferred(bool stalled) {
   if (!stalled) deferred_at_.reset();
   mu_.Unlock();
   std::vector<InodeId> failed = files;
-  if (const MutexLock running(handler_mu_); handler_) failed = handler_(files, urgent);
+  {
+    const MutexLock running(handler_mu_);
+    mu_.Lock();
+    const DeferredDataHandler handler = handler_;
+    mu_.Unlock();
+    if (handler) failed = handler(files, urgent);
+  }
   mu_.Lock();
 
   std::ranges::sort(failed);

@@ -480,7 +480,7 @@ bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
   const DelegationState::Delegation& delegation = *state_.Find(node->delegation);
   if (delegation.phase != Phase::kHeld || delegation.under_quota || !IsValid(now)) return false;
   OperationQueue& queue = state_.queue();
-  if (stop_ || !has_handler_ || deferrals_paused_ || now < no_deferrals_until_ || queue.stalled_files() > 0 ||
+  if (stop_ || !handler_ || deferrals_paused_ || now < no_deferrals_until_ || queue.stalled_files() > 0 ||
       queue.deferred_files() >= kMaxDeferredFiles)
     return false;
   state_.Defer(file, now);
@@ -501,10 +501,9 @@ bool Delegations::IsDataDeferred(InodeId file) {
 }
 
 void Delegations::SetDataHandler(DeferredDataHandler handler) {
-  const MutexLock running(handler_mu_);
-  handler_ = std::move(handler);
-  const MutexLock lock(mu_);
-  has_handler_ = handler_ != nullptr;
+  // PartitionRouter sets the first handler under its own mutex, which a running handler acquires.
+  if (const MutexLock lock(mu_); !std::exchange(handler_, std::move(handler))) return;
+  const MutexLock wait_for_old_handler(handler_mu_);
 }
 
 // ---- Flushing and recalls

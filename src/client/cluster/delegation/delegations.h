@@ -133,7 +133,6 @@ class Delegations {
   std::atomic<bool> active_{false};  // Lets callers skip the mutex while nothing is delegated.
 
   Mutex handler_mu_;  // Held while `handler_` runs. Acquired before `mu_`.
-  DeferredDataHandler handler_ CURVEFS_GUARDED_BY(handler_mu_);
 
   Mutex mu_;  // Not held during RPCs. Acquired before the mutexes of the CopysetClient and its LeaseCache.
   CondVar changed_, sender_wake_, writer_wake_;
@@ -155,7 +154,7 @@ class Delegations {
   std::optional<SteadyTime> queued_at_ CURVEFS_GUARDED_BY(mu_), deferred_at_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime mutated_at_ CURVEFS_GUARDED_BY(mu_){};
 
-  bool has_handler_ CURVEFS_GUARDED_BY(mu_) = false;
+  DeferredDataHandler handler_ CURVEFS_GUARDED_BY(mu_);
   bool deferrals_paused_ CURVEFS_GUARDED_BY(mu_) = false;  // Until a batch can end somewhere.
   SteadyTime no_deferrals_until_ CURVEFS_GUARDED_BY(mu_){};
 
