@@ -84,8 +84,10 @@ include(scripts/precompiled_headers.cmake)
 # With clang, -Og takes as long as -O1, which is twice as long as -O0.
 if(CURVEFS_SANITIZE)
   set(CURVEFS_LIGHT_OPTIMIZATION -O0)
+  set(CURVEFS_TEST_TIMEOUT 7200)
 else()
   set(CURVEFS_LIGHT_OPTIMIZATION $<$<CONFIG:RelWithDebInfo>:-Og>)
+  set(CURVEFS_TEST_TIMEOUT 600)
 endif()
 
 # Shortens the compile time of the targets that follow in this directory. It is for code that serves no file operations.
@@ -161,7 +163,7 @@ function(curvefs_test name)
   target_link_libraries(${name}_test PRIVATE ${ARG_USES} curvefs_test_support GTest::gtest_main)
   add_test(NAME ${name} COMMAND ${name}_test)
   add_dependencies(quick-tests ${name}_test)
-  set_tests_properties(${name} PROPERTIES TIMEOUT 600)
+  set_tests_properties(${name} PROPERTIES TIMEOUT ${CURVEFS_TEST_TIMEOUT})
 endfunction()
 
 # Moves the cases of the test NAME that match the GoogleTest patterns into the test NAME_LABEL, which has that label.
@@ -171,7 +173,7 @@ function(curvefs_label_cases name label)
   endif()
   list(JOIN ARGN : filter)
   add_test(NAME ${name}_${label} COMMAND ${name}_test --gtest_filter=${filter})
-  set_tests_properties(${name}_${label} PROPERTIES LABELS ${label} TIMEOUT 600)
+  set_tests_properties(${name}_${label} PROPERTIES LABELS ${label} TIMEOUT ${CURVEFS_TEST_TIMEOUT})
   set_property(TARGET ${name}_test APPEND_STRING PROPERTY LABELED_CASES :${filter})
   get_property(labeled TARGET ${name}_test PROPERTY LABELED_CASES)
   set_tests_properties(${name} PROPERTIES ENVIRONMENT GTEST_FILTER=-${labeled})

@@ -12,7 +12,7 @@ curvefs_optimize_lightly()
 curvefs_folder(setup DIRS setup USES curvefs_fs curvefs_config)
 curvefs_folder(mount DIRS mount USES curvefs_fuse curvefs_http curvefs_setup)
 
-curvefs_label_cases(data long *DataCacheModel*)
+curvefs_label_cases(data long *DataCacheModel* *DirtyMapModel*)
 curvefs_label_cases(client long *LeaseProtocol* *.MatchesPlainStoreDespiteLateFetches *.EveryBatchEndsAtPrefixOfHistory
                     MdsTlsTest.Explains* *.WritesThroughWhenRegistrationFails *WhenAnotherClientFillsVolume)
 curvefs_label_cases(fs long *.ReadDuringTruncateReturnsNoZeros *.CreationSurvivesCrashAtAnyPoint)

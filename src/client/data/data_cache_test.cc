@@ -49,9 +49,13 @@ class DataCacheTest : public testing::Test {
     return n;
   }
   static std::string Pattern(size_t n, int seed = 0) {
-    std::string s(n, '\0');
-    for (size_t i = 0; i < n; ++i)
-      s[i] = static_cast<char>((i * 131 + i / 4096 * 7 + static_cast<size_t>(seed)) % 251);
+    // Copies whole pages, because a loop over all bytes takes minutes under a sanitizer.
+    std::string cycle, s;
+    for (size_t i = 0; i < std::min<size_t>(n, 4096) + 251; ++i) cycle += static_cast<char>(i * 131 % 251);
+    for (size_t i = 0; i < n; i += 4096) {
+      const auto first = static_cast<char>((i * 131 + i / 4096 * 7 + static_cast<size_t>(seed)) % 251);
+      s.append(cycle, cycle.find(first), std::min<size_t>(n - i, 4096));
+    }
     return s;
   }
 

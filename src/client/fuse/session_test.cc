@@ -621,6 +621,8 @@ TEST_F(SessionTest, SharedMountDoesNotCacheDotEntries) {
   for (const char* name : {".", ".."})
     EXPECT_EQ(Call(FUSE_LOOKUP, 2, Name(name)).As<fuse_entry_out>().entry_valid_nsec, 0u) << name;
   EXPECT_TRUE(fake().watcher.names_recalled({.all = true}, nullptr));
+  // Unlike close(2), a request shows ThreadSanitizer that the session resets the watcher later.
+  EXPECT_EQ(Call(FUSE_LOOKUP, 2, Name(".")).error, 0);
 }
 
 TEST_F(SessionTest, SharedMountForwardsLocks) {

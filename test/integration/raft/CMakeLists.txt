@@ -11,7 +11,7 @@ add_test(NAME raft_group_full COMMAND raft_group_test --gtest_filter=Random.*)
 if(CURVEFS_INJECTED_BUGS)
   add_test(NAME raft_group_mutation COMMAND raft_group_test --gtest_filter=RaftMutation.*:*/*)
 endif()
-set_tests_properties(raft_group PROPERTIES LABELS long TIMEOUT 600)
+set_tests_properties(raft_group PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT})
 set_tests_properties(raft_group_full PROPERTIES TIMEOUT 3600 LABELS full ENVIRONMENT CURVEFS_SIM_SEEDS=1500)
 # curvefs must not contain a Go runtime (ADR 0005). The check of raft_group_test shows that the search would find one.
 foreach(name curvefs raft_group_test)
