@@ -6,6 +6,7 @@ import mmap
 import os
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -335,6 +336,23 @@ def test_quota_never_discards_a_write_that_succeeded(request, box, kind):
     mount.umount()
     with fs.mount() as again:
         assert {name: len(Path(again / "limited" / name).read_bytes().strip(b"\0")) for name in accepted} == accepted
+
+
+def test_refused_write_is_not_a_loss_for_a_concurrent_fsync(box, cluster_fs):
+    mount = cluster_fs.mount("--sync-metadata")
+    (mount / "limited").mkdir()
+    box.curvefs("quota", "set", mount / "limited", "--bytes", MIB)
+    with opened(mount / "limited/file") as fd, opened(mount.path, os.O_RDONLY) as root, ThreadPoolExecutor() as pool:
+        def write_beyond_the_quota():
+            for _ in range(300):
+                with raises_errno(errno.EDQUOT):
+                    os.pwrite(fd, b"data", 2 * MIB)
+
+        writer = pool.submit(write_beyond_the_quota)
+        while not writer.done():
+            os.fsync(root)
+        writer.result()
+        os.fsync(fd)
 
 
 def test_chown_does_not_make_a_quota_refuse_buffered_data(box, cluster_fs):

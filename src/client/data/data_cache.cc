@@ -212,6 +212,14 @@ Status DataCache::Flush(InodeId inode, bool durable_soon) {
   return s;
 }
 
+Status DataCache::FlushDuringMutation(const DirtyFile& locked) {
+  const FilePtr file = files_.Find(locked.inode);
+  if (file.get() != &locked) return {};  // The file has been deleted.
+  const WaitScope wait(WaitKind::kStore);
+  file->flush_mu.AssertHeld();
+  return flusher_.FlushLocked(file, FlushMode::kDurableSoon);
+}
+
 Status DataCache::FlushAll() {
   const WaitScope wait(WaitKind::kStore);
   Status first;

@@ -67,6 +67,8 @@ class DataCache {
   // sync the metadata next, so small amounts of data are staged. Succeeds if the data is refused; see
   // DirtyFile::refusal.
   Status Flush(InodeId inode, bool durable_soon);
+  // Like a `durable_soon` flush, but it must run inside the `commit` of a MutateRange on the same file.
+  Status FlushDuringMutation(const DirtyFile& locked);
   // Returns true if a `durable_soon` flush of `bytes` would be staged now, and so would not need the object
   // store.
   bool MayStage(uint64_t bytes) const { return compactor_.MayStage(bytes); }

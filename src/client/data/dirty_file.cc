@@ -98,10 +98,14 @@ void DirtyFile::HideFrom(uint64_t offset) {
   hidden_from = offset;
 }
 
-void DirtyFile::EndSynchronousWrite() {
+void DirtyFile::EndSynchronousWrite(Range failed) {
   const MutexLock lock(mu);
   acknowledged_ = true;
   expected_length_.reset();
+  if (failed.size() == 0) return;
+  dirty.Remove(failed.begin, failed.end, nullptr);
+  dirty_bytes = dirty.bytes();
+  space_error = Code::kOk;
 }
 
 VersionRun DirtyFile::GetOwnVersions() const {

@@ -82,7 +82,8 @@ struct DirtyFile {
   // These bracket a write that is flushed at once. With `length`, commits fail with kBusy if another client
   // has changed the file's length. Unless the write is `acknowledged`, they obey quotas strictly.
   void BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged);
-  void EndSynchronousWrite();
+  // Drops the data in `failed`, which may be empty. The caller holds flush_mu from the one call to the other.
+  void EndSynchronousWrite(Range failed);
   // Hides the uncommitted data from `offset` on, until ShowAll. It is for an append whose position is not
   // final.
   void HideFrom(uint64_t offset);

@@ -57,9 +57,13 @@ std::vector<meta::ChunkRecord> ZeroRecords(const Layout& layout, const DirtyMap&
 }
 
 Status FileFlusher::FlushFile(const FilePtr& file, FlushMode mode) {
-  if (mode == FlushMode::kDurableSoon) counters_.syncs.fetch_add(1, std::memory_order_relaxed);
   if (!file->flush_mu.LockUnlessCancelled()) return CancelledError();
   FlushLockGuard flush_lock(file->flush_mu, std::adopt_lock);
+  return FlushLocked(file, mode);
+}
+
+Status FileFlusher::FlushLocked(const FilePtr& file, FlushMode mode) {
+  if (mode == FlushMode::kDurableSoon) counters_.syncs.fetch_add(1, std::memory_order_relaxed);
   if (!BeginFlush(*file, mode)) return {};
   return EndFlush(file, StoreFlushing(*file, mode));
 }

@@ -37,6 +37,7 @@ class FileFlusher : private DataPart {
 
   // Acquires flush_mu and runs a complete flush. The Packer calls the following steps itself.
   Status FlushFile(const FilePtr& file, FlushMode mode);
+  Status FlushLocked(const FilePtr& file, FlushMode mode) CURVEFS_REQUIRES(file->flush_mu);
 
   // Moves the data to be flushed to `flushing`, and returns false if there is none. Otherwise the caller must
   // hold flush_mu until it has called EndFlush.

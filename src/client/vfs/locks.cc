@@ -132,8 +132,10 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
   data::DirtyFile& buffer = *node.buffer();
   const bool appends = !at;
   bool buffered = false, deferred = false;
-  // No flush may commit the bytes before they are either deferred or subject to their conditions.
-  Status s = data.MutateRange(node.id, 0, 0, [&]() -> Status {
+  const auto invalidate = [&] { node.WithPages(std::mem_fn(&KernelPages::Invalidate)); };
+  // No other flush may see the bytes unless they are deferred. It would take their refusal for its own
+  // failure.
+  const Status s = data.MutateRange(node.id, 0, 0, [&]() -> Status {
     const uint64_t dirty_end = node.GetUncommitted().end;
     ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(node.id));
     if (appends) {
@@ -142,31 +144,24 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
       if (!InjectedBug("pending_append_hides_data")) buffer.HideFrom(*at);
     }
     buffered = true;
-    const Status written = BufferWrite(node, *at, bytes, {.time = clock.Wall(), .discards = discards});
+    Status written = BufferWrite(node, *at, bytes, {.time = clock.Wall(), .discards = discards});
     deferred = appends && written.ok() && HasSpaceToDefer() && meta.DeferData(node.id, stored.version);
     if (deferred) buffer.ShowAll();
-    if (!deferred)
-      buffer.BeginSynchronousWrite(appends ? std::optional(stored.length) : std::nullopt, acknowledged);
+    if (appends) invalidate();
+    if (deferred) return {};
+    buffer.BeginSynchronousWrite(appends ? std::optional(stored.length) : std::nullopt, acknowledged);
+    if (written.ok()) written = data.FlushDuringMutation(buffer);
+    // A conflict with another mount's write to a small file is not a failure.
+    while (!appends && written == Code::kBusy) written = data.FlushDuringMutation(buffer);
+    // The next append uses the same offset, and a write that has failed must never be stored later.
+    const bool withdraws = !written.ok() && node.GetUncommitted().discards == discards;
+    buffer.EndSynchronousWrite({*at, *at + (withdraws ? bytes.size : 0)});
+    if (withdraws && node.GetUncommitted().end == 0) buffer.ClearWriteTime();
+    buffer.ShowAll();
+    if (appends || withdraws) invalidate();
     return written;
   });
-  const auto invalidate = [&] { node.WithPages(std::mem_fn(&KernelPages::Invalidate)); };
-  if (appends) invalidate();
   if (deferred || !buffered) return s;
-  if (s.ok()) s = data.Flush(node.id, true);
-  // A conflict with another mount's write to a small file is not a failure.
-  while (!appends && s.code() == Code::kBusy) s = data.Flush(node.id, true);
-  // The next append uses the same offset, and a write that has failed must never be stored later.
-  if (!s.ok() && node.GetUncommitted().discards == discards) {
-    const CancellationScope uninterruptible(nullptr);
-    (void)data.MutateRange(node.id, *at, bytes.size, [] { return Status(); });
-    if (node.GetUncommitted().end == 0) buffer.ClearWriteTime();
-    invalidate();
-  }
-  if (appends) {
-    buffer.ShowAll();
-    invalidate();
-  }
-  buffer.EndSynchronousWrite();
   nodes.CollectRefusal(node);
   if (node.GetUncommitted().discards == discards) return s;
   if (!acknowledged) node.MarkReported();
