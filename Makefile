@@ -51,7 +51,7 @@ test-full:
 	@scripts/test.sh full
 
 soak:
-	@scripts/deps.sh build test
+	@scripts/deps.sh build test $(if $(filter release debug,$(PRESET)),,asan)
 	@WITH_TESTS=ON scripts/build.sh $(PRESET) simulate
 	@scripts/soak.py $(BUILD)/simulate $(SOAK)
 

@@ -14,31 +14,84 @@ import threading
 import time
 
 SOURCES = pathlib.Path(__file__).resolve().parent.parent / "src"
+MEASURED = ("client", "meta", "server")
 # The simulator does not run the code above the Vfs.
-UNSIMULATED = ("client/fuse", "client/mount", "client/library")
+UNSIMULATED = ("client/fuse", "client/mount", "client/library", "client/host", "client/setup")
 CPU_SECONDS_PER_RUN = 60
+BUG_LIST = SOURCES.parent / "docs/reference/injected-bugs.md"
+CPU_SECONDS_PER_BUG = 600  # Five minutes on two cores.
 
 
-def run(command):
-    """Returns the violation, or None, and the counters of one run."""
+def run(command, profiles=None):
+    """Returns the violation, or None, and the counters of one run. Its coverage goes to the directory `profiles`."""
     result = subprocess.run(["prlimit", f"--cpu={CPU_SECONDS_PER_RUN}", "timeout", str(4 * CPU_SECONDS_PER_RUN), *command],
-                            text=True, errors="replace", capture_output=True, check=False, start_new_session=True)
+                            text=True, errors="replace", capture_output=True, check=False, start_new_session=True,
+                            env={**os.environ, "LLVM_PROFILE_FILE": f"{profiles}/%m.profraw" if profiles else os.devnull})
     counters = {name: int(value) for value, name in re.findall(r"^count (\d+) (.*)", result.stdout, re.M)}
     if result.returncode == 0:
         return None, counters
     violation = re.search(r"^violation .*", result.stdout, re.M)
-    return violation[0] if violation else f"exit status {result.returncode}: {result.stderr[:2000].strip()}", counters
+    return violation[0] if violation else f"exit status {result.returncode}: {result.stderr[-4000:].strip()}", counters
 
 
 def rare_branches():
     """Returns the fixed texts of the log lines in the simulated code."""
     texts = set()
-    for path in itertools.chain(*((SOURCES / folder).rglob("*.cc") for folder in ("client", "meta", "server"))):
+    for path in itertools.chain(*((SOURCES / folder).rglob("*.cc") for folder in MEASURED)):
         if path.stem.endswith("_test") or str(path.relative_to(SOURCES)).startswith(UNSIMULATED):
             continue
         for pieces in re.findall(r'Log(?:Info|Warning|Error)\(((?:\s*"[^"]*")+)', path.read_text()):
             texts.add("".join(re.findall(r'"([^"]*)"', pieces)))
     return texts
+
+
+def report_coverage(simulator, profiles):
+    """Prints the lines that create or log an error and have not run, and the line coverage of each directory."""
+    subprocess.run(["llvm-profdata-19", "merge", "-o", profiles / "merged", *profiles.glob("*.profraw")], check=True)
+    records = subprocess.check_output(["llvm-cov-19", "export", "--format=lcov", "--skip-functions", "--skip-branches",
+                                       f"--instr-profile={profiles}/merged", simulator, SOURCES], text=True)
+    lines, covered = collections.Counter(), collections.Counter()
+    for path, record in re.findall(r"^SF:(.*?)$(.*?)^end_of_record", records, re.M | re.S):
+        name, text = os.path.relpath(path, SOURCES), pathlib.Path(path).read_text().splitlines()
+        if name.startswith(UNSIMULATED) or not name.startswith(MEASURED):
+            continue
+        for number, count in re.findall(r"^DA:(\d+),(\d+)", record, re.M):
+            for group in (os.path.dirname(name) + "/*", name.split("/")[0], "total"):
+                lines[group] += 1
+                covered[group] += count != "0"
+            if count == "0" and re.search(r"(return |[({])Code::k|Fail\(|Log(Warning|Error)", text[int(number) - 1]):
+                print(f"error path not covered: src/{name}:{number}: {text[int(number) - 1].strip()}")
+    for group, total in sorted(lines.items()):
+        print(f"{100 * covered[group] / total:5.1f} % of {total:5} lines in {group}")
+
+
+class BugHunt:
+    """Measures the CPU time that the simulator needs to find each injected bug, if it is the only one.
+
+    A run is the same with and without a bug until it reaches a guard of that bug. One run without bugs therefore stands
+    for the runs with all the bugs whose guards it has not reached.
+    """
+
+    def __init__(self, names):
+        listed = re.findall(r"^\| `(\w+)`", BUG_LIST.read_text().split("\n## ")[1], re.M)
+        self.seconds, self.found = dict.fromkeys(names or listed, 0.0), set()
+
+    def pending(self):
+        return [name for name, spent in self.seconds.items() if name not in self.found and spent < CPU_SECONDS_PER_BUG]
+
+    def try_seed(self, command, clean_counters):
+        for name in self.pending():
+            buggy = [*command, f"--bug={name}"]
+            violation, counters = run(buggy) if f"guard: {name}" in clean_counters else (None, clean_counters)
+            self.seconds[name] += counters.get("CPU milliseconds", 0) / 1000
+            if violation and name not in self.found:
+                self.found.add(name)
+                print(f"found after {self.seconds[name]:.0f} CPU seconds: {' '.join(buggy)}    # {violation}", flush=True)
+
+    def report(self):
+        for name in sorted(self.seconds.keys() - self.found):
+            print(f"not found in {self.seconds[name]:.0f} CPU seconds: {name}")
+        print(f"found {len(self.found)} of {len(self.seconds)} injected bugs")
 
 
 def report(totals, seconds, verbose):
@@ -65,18 +118,23 @@ def main():
     parser.add_argument("--seconds", type=float, default=float("inf"), help="start no run after this time")
     parser.add_argument("--twice", action="store_true", help="check that each seed gives the same trace again")
     parser.add_argument("--brief", action="store_true", help="omit the counters and the branches")
+    parser.add_argument("--bugs", nargs="*", metavar="NAME", help="look for these injected bugs, or for all past losses")
+    parser.add_argument("--coverage", type=pathlib.Path, metavar="DIR", help="collect the line coverage in DIR")
     args = parser.parse_intermixed_args()
+    hunt = None if args.bugs is None else BugHunt(args.bugs)
     seeds = iter(range(args.first_seed, args.first_seed + args.runs))
     totals, lock, stop, start = collections.Counter(), threading.Lock(), threading.Event(), time.monotonic()
 
     def work(cpu):
         os.sched_setaffinity(0, [cpu])
         for seed in seeds:
-            if stop.is_set() or time.monotonic() - start > args.seconds:
+            if stop.is_set() or time.monotonic() - start > args.seconds or (hunt and not hunt.pending()):
                 return
             command = [args.simulator, str(seed), *args.choices]
-            violation, counters = run(command)
-            if args.twice and run([*command, "--trace"]) != (violation, counters):
+            violation, counters = run(command, args.coverage)
+            if hunt and not violation:
+                hunt.try_seed(command, counters)
+            if args.twice and run([*command, "--trace"])[1].get("trace hash") != counters.get("trace hash"):
                 violation = "a second run has another trace"
             with lock:
                 totals.update(counters, runs=1, failures=int(violation is not None))
@@ -90,7 +148,11 @@ def main():
         except KeyboardInterrupt:
             stop.set()
     report(totals, time.monotonic() - start, not args.brief)
-    return 1 if totals["failures"] else 0
+    if args.coverage:
+        report_coverage(args.simulator, args.coverage)
+    if hunt:
+        hunt.report()
+    return 1 if totals["failures"] or (hunt and len(hunt.found) < len(hunt.seconds)) else 0
 
 
 if __name__ == "__main__":

@@ -26,6 +26,14 @@ struct Block {
 Block* free_blocks[64];
 uintptr_t heap_used = 0;
 
+// This must precede the start of the Go runtime, whose heap has a random address.
+[[gnu::constructor(101)]] void MapHeap() {
+  void* const start = reinterpret_cast<void*>(kHeapStart);
+  CURVEFS_CHECK(::mmap(start, kHeapBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE,
+                       -1, 0) == start);
+  ::madvise(start, kHeapBytes, MADV_HUGEPAGE);
+}
+
 }  // namespace
 
 [[gnu::noinline]] void* operator new(size_t size) {
@@ -36,11 +44,6 @@ uintptr_t heap_used = 0;
     return block + 1;
   }
   auto* block = reinterpret_cast<Block*>(kHeapStart + heap_used);
-  if (heap_used == 0) {
-    CURVEFS_CHECK(::mmap(block, kHeapBytes, PROT_READ | PROT_WRITE,
-                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0) == block);
-    ::madvise(block, kHeapBytes, MADV_HUGEPAGE);
-  }
   heap_used += size_t{1} << order;
   CURVEFS_CHECK(heap_used < kHeapBytes);
   block->order = order;

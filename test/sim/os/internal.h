@@ -31,6 +31,8 @@ struct Task {
   pthread_t id() const { return reinterpret_cast<pthread_t>(this); }
 
   ucontext_t context{};
+  void* registers[5] = {};  // The buffer of __builtin_setjmp.
+  bool started = false;
   std::span<char> stack;
   std::string thread_locals;  // Their values while the task is suspended.
   Process* process = nullptr;

@@ -18,7 +18,7 @@
 #include "common/base/hash.h"
 #include "test/sim/os/internal.h"
 
-extern "C" [[gnu::weak]] void __gcov_dump();  // NOLINT: exists in a coverage build.
+extern "C" [[gnu::weak]] int __llvm_profile_write_file();  // NOLINT: exists in a coverage build.
 
 namespace curvefs::sim::os {
 namespace {
@@ -45,7 +45,7 @@ struct State {
 State& state = *new State;
 
 // Bypasses the wrapper of AddressSanitizer, which would forget the bounds of all variables on the stack.
-const auto swap_context =
+[[maybe_unused]] const auto swap_context =
     reinterpret_cast<decltype(&::swapcontext)>(::dlsym(::dlopen("libc.so.6", RTLD_LAZY), "swapcontext"));
 
 bool BelongsToTest(const Process& process) {
@@ -56,10 +56,11 @@ bool BelongsToTest(const Process& process) {
   const IgnoreRaces ignore;
   state.counters["trace hash"] = state.trace_hash;
   state.counters["simulated seconds"] = static_cast<uint64_t>(state.now / 1s);
+  state.counters["CPU milliseconds"] = static_cast<uint64_t>(std::clock() / (CLOCKS_PER_SEC / 1000));
   state.counters["thread switches"] = state.switches;
   for (const auto& [name, value] : state.counters) fmt::print("count {} {}\n", value, name);
   std::fflush(stdout);
-  if (__gcov_dump != nullptr) __gcov_dump();
+  if (__llvm_profile_write_file != nullptr) __llvm_profile_write_file();
   ::syscall(SYS_exit_group, status);  // In _exit, ThreadSanitizer would object to IgnoreRaces.
   std::unreachable();
 }
@@ -87,6 +88,15 @@ Task& RunUntilNextTask() {
   }
 }
 
+#ifndef __clang__
+// GCC's built-in functions make no system call, unlike swapcontext, and run no cleanup handlers, unlike
+// longjmp.
+[[gnu::noinline]] void JumpTo(Task& task) {
+  if (std::exchange(task.started, true)) __builtin_longjmp(task.registers, 1);
+  ::setcontext(&task.context);
+}
+#endif
+
 void Switch(Task& from, Task& to) {
   ++state.switches;
   from.thread_locals.assign(state.thread_locals.data(), state.thread_locals.size());
@@ -95,7 +105,11 @@ void Switch(Task& from, Task& to) {
   current_task = &to;
   SIM_IF_ASAN(__sanitizer_start_switch_fiber(&from.sanitizer_state, to.stack.data(), to.stack.size()));
   SIM_IF_TSAN(__tsan_switch_to_fiber(to.sanitizer_state, __tsan_switch_to_fiber_no_sync));
+#ifdef __clang__
   swap_context(&from.context, &to.context);
+#else
+  if (__builtin_setjmp(from.registers) == 0) JumpTo(to);
+#endif
   SIM_IF_ASAN(__sanitizer_finish_switch_fiber(from.sanitizer_state, nullptr, nullptr));
 }
 

@@ -58,6 +58,7 @@ struct Descriptor : std::enable_shared_from_this<Descriptor> {
   std::deque<std::pair<Time, std::function<void()>>> packets;
   std::string received;
   bool listens = false, closed = false, at_end = false;
+  bool aborted = false;  // It was closed with SO_LINGER, which discards the data that has not arrived.
   int error = 0;
   uint64_t power_failures = 0;  // Those of its machine before it was created.
 };
@@ -260,6 +261,7 @@ SIM_REPLACE(ssize_t, send, int fd, const char* data, size_t size, int) {
   Descriptor& socket = *descriptors.at(fd);
   if (socket.error != 0) return FailWith(socket.error);
   socket.Send([&socket, bytes = std::string(data, size)] {
+    if (socket.aborted) return;
     if (socket.peer->closed) return socket.Fail(ECONNRESET);
     socket.peer->received += bytes;
     socket.peer->Signal();
@@ -306,7 +308,9 @@ SIM_REPLACE(int, getsockopt, int fd, int, int option, int* value, socklen_t*) {
   return 0;
 }
 
-SIM_REPLACE(int, setsockopt, int, int, int, const void*, socklen_t) {
+SIM_REPLACE(int, setsockopt, int fd, int level, int option, const int* value, socklen_t) {
+  const IgnoreRaces ignore;
+  if (level == SOL_SOCKET && option == SO_LINGER && *value != 0) descriptors.at(fd)->aborted = true;
   return 0;
 }
 

@@ -1,5 +1,3 @@
-#include "client/tree/clone_tree.h"
-#include "client/tree/snapshot_service.h"
 #include "common/base/format.h"
 #include "common/base/hash.h"
 #include "test/sim/system/system.h"
@@ -15,8 +13,9 @@ Result<std::map<std::string, std::string>> HashTree(Mount& mount, const std::str
   ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
   std::map<std::string, std::string> hashes;
   for (const std::string& path : paths) {
-    ASSIGN_OR_RETURN(const std::string bytes,
-                     path.ends_with('/') ? std::string() : mount.ReadFile(root + path));
+    ASSIGN_OR_RETURN(const std::string bytes, path.ends_with('/') || path.ends_with('@')
+                                                  ? std::string()
+                                                  : mount.ReadFile(root + path));
     hashes[path] = fmt::format("{}:{:x}", bytes.size(), Xxh3(bytes));
   }
   return hashes;
@@ -34,13 +33,11 @@ class Snapshots {
     if (copy->is_snapshot && scenario().Enables("clones", 2) && os::Chance(0.3))
       return static_cast<void>(Clone(mount, *copy));
     CheckError(mount, Verify(mount, *copy));
+    if (copy->is_snapshot && os::Chance(0.1))
+      (void)mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}});
     if (os::Chance(0.6)) return;
-    (void)(!copy->is_snapshot ? RemoveTree(mount, copy->name)
-                              : mount.Call("delete " + copy->name, [&](fs::FileSystem& fs) {
-                                  return fs.snapshots().Delete([&](const proto::Snapshot& snapshot) {
-                                    return snapshot.name() == copy->name;
-                                  });
-                                }));
+    (void)(copy->is_snapshot ? ErrorOf(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
+                             : RemoveTree(mount, copy->name));
     copies_.erase(copy);
   }
 
@@ -56,9 +53,8 @@ class Snapshots {
 
   void Create(Mount& mount) {
     Copy copy{.name = fmt::format("snapshot{}", ++last_number_), .taken = {.begin = os::Now()}};
-    const Status status = mount.Call("create " + copy.name, [&](fs::FileSystem& fs) {
-      return ErrorOf(fs.snapshots().Create(copy.name, proto::Snapshot::MANUAL));
-    });
+    os::Trace("creates " + copy.name);
+    const Status status = ErrorOf(mount.Command("snapshot_create", {{"name", Base64Encode(copy.name)}}));
     copy.taken.end = os::Now();
     if (status.ok()) copies_.push_back(copy);
   }
@@ -66,15 +62,13 @@ class Snapshots {
   Status Clone(Mount& mount, const Copy& snapshot) {
     const Copy clone{fmt::format("clone{}", ++last_number_), false, snapshot.taken, snapshot.hashes};
     RETURN_IF_ERROR(mount.MakeDirectory(clone.name));
-    RETURN_IF_ERROR(
-        mount.Call("clone " + snapshot.name + " to " + clone.name, [&](fs::FileSystem& fs) -> Status {
-          const uint64_t losses = fs.vfs().CountLosses();
-          ASSIGN_OR_RETURN(const InodeId source, Mount::Resolve(fs, snapshot.root() + kWorkDirectory));
-          ASSIGN_OR_RETURN(const InodeId parent, Mount::Resolve(fs, clone.name));
-          RETURN_IF_ERROR(ErrorOf(fs::CloneTree(fs.snapshot_meta(), fs.snapshots().client(), fs.vfs(), source,
-                                                parent, kWorkDirectory, [](uint64_t) { return Status(); })));
-          return fs.vfs().SyncMetadata(losses);
-        }));
+    ASSIGN_OR_RETURN(const uint64_t parent, mount.InodeNumber(clone.name));
+    ASSIGN_OR_RETURN(const uint64_t source, mount.InodeNumber(snapshot.root() + kWorkDirectory));
+    const std::string client = mount.client_id();
+    RETURN_IF_ERROR(ErrorOf(mount.Command(
+        "clone", {{"source", source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}})));
+    if (client != mount.client_id())
+      return Code::kStale;  // A new mount has other inode numbers for snapshots.
     copies_.push_back(clone);
     return {};
   }
@@ -97,32 +91,81 @@ class Snapshots {
   int last_number_ = 0;
 };
 
-void CheckFindings(const tools::FsckReport& report) {
-  for (const tools::Finding& finding : report.findings) {
-    if (finding.level != tools::Finding::Level::kNote)
-      os::Abort(fmt::format("fsck reports {}: {}", finding.kind, finding.what));
-  }
-  os::Count("checked: fsck");
-}
-
-Status TakeBackup(System& system, fs::FileSystem& fs) {
+Status TakeBackup(System& system, Mount& mount) {
   const os::Time begin = os::Now();
-  RETURN_IF_ERROR(
-      fs.snapshots().UpdateSchedule([](proto::SnapshotSchedule& schedule) { schedule.set_backups(2); }));
-  ASSIGN_OR_RETURN(const auto manifest, fs.snapshots().Backup([](uint64_t) { return Status(); }));
-  system.backups[manifest.id()] = {begin, os::Now()};
+  RETURN_IF_ERROR(ErrorOf(mount.Command("schedule", {{"backups", uint64_t{2}}})));
+  ASSIGN_OR_RETURN(const fs::ControlFields backup, mount.Command("backup_create"));
+  system.backups[fs::NumberIn(backup, "id")] = {begin, os::Now()};
   return {};
 }
 
-Status SetQuota(fs::FileSystem& fs) {
-  ASSIGN_OR_RETURN(const InodeId directory,
-                   Mount::Resolve(fs, kWorkDirectory + std::string(os::OneOf({"", "/0", "/1"}))));
-  const meta::Quota quota{os::OneOf<uint64_t>({0, 1 << 20, 1 << 30}), os::OneOf<uint64_t>({0, 30, 1'000})};
-  os::Trace(fmt::format("limits inode {} to {} bytes and {} inodes", directory, quota.bytes, quota.inodes));
-  return fs.meta().quotas().SetQuota(directory, quota);
+Status SetQuota(Mount& mount) {
+  ASSIGN_OR_RETURN(const uint64_t directory,
+                   mount.InodeNumber(kWorkDirectory + std::string(os::OneOf({"", "/0", "/1"}))));
+  fs::ControlFields quota{{"bytes", os::OneOf<uint64_t>({0, 256 << 10, 1 << 20, 1 << 30})},
+                          {"inodes", os::OneOf<uint64_t>({0, 50, 1'000})}};
+  os::Chance(0.8) ? quota["inode"] = directory : quota[os::OneOf({"uid", "gid"})] = kOtherUser;
+  return ErrorOf(mount.Command("quota_set", quota));
+}
+
+// Sends one of the commands that change no file.
+Status Examine(Mount& mount, uint64_t inode) {
+  const auto [name, arguments] = os::OneOf<fs::ControlRequest>({
+      {"probe"},
+      {"losses"},
+      {"quota_list"},
+      {"quota_report"},
+      {"quota_check"},
+      {"snapshot_list"},
+      {"trash_list"},
+      {"backup_list", {{"verify", true}}},
+      {"locks", {{"inode", inode}}},
+      {"quota_get", {{"inode", inode}}},
+      {"warmup", {{"inodes", std::vector{inode}}, {os::OneOf({"check", "evict"}), os::Chance(0.5)}}},
+      {"schedule", {{"hourly", uint64_t{1}}}},
+  });
+  ASSIGN_OR_RETURN(const fs::ControlFields result, mount.Command(name, arguments));
+  if (fs::NumberIn(result, "wrong") > 0) os::Abort("wrong usage: the counters differ from a recount");
+  return mount.Call("metrics", [](fs::FileSystem& fs) { return fs.MetricsText(), Status(); });
+}
+
+void StartOperator(System& system) {
+  const Deployment& d = system.deployment;
+  if (scenario().Enables("monitoring", 4)) {
+    system.Repeat("monitoring", 40s, [&d] {
+      (void)d.Administer(
+          os::OneOf({"status", "top --count 1", "client list", "events", "fs list", "fs info fs",
+                     "partition list fs", "topology list", "topology list metaserver", "copyset list"}));
+    });
+  }
+  if (scenario().Enables("copyset_commands", 4)) {
+    system.Repeat("copysets", 20s, [&d] {
+      const std::string command = os::OneOf({"status", "digest", "checkpoint", "transfer", "transfer"});
+      (void)RunCommand(fmt::format("copyset {} {}{} --server {}:8400", command, 1 + os::Below(2),
+                                   command == "transfer" ? os::OneOf({" 1", " 2", " 3"}) : "",
+                                   d.metaservers[os::Below(3)]->machine.address));
+    });
+  }
+  if (!scenario().Enables("neighbors", 6)) return;
+  system.Repeat("neighbors", 60s, [&d, number = 0]() mutable {
+    const std::string name = fmt::format("neighbor{}", ++number);
+    for (const char* command :
+         {"fs create {0} --data s3://bucket/{0} --s3-endpoint http://store",
+          "fs token create {} --expires 10s", "fs update {} --capacity 1GiB --trash 1h", "fs token list {}",
+          "fs recovery-key replace {} --yes", "fs token revoke {} 1"}) {
+      if (!d.Administer(fmt::format(fmt::runtime(command), name)).ok()) break;
+    }
+    (void)d.Administer("fs delete --yes --data " + name);
+    Eventually("delete " + name, 20min, [&] {
+      const Status status = d.Administer("fs delete --yes " + name);
+      return status == Code::kNotFound ? Status() : status;
+    });
+    os::Sleep(10s);
+  });
 }
 
 void StartClusterCommands(System& system) {
+  StartOperator(system);
   const Deployment& d = system.deployment;
   const auto add = [&](const std::string& name, const std::function<Status(admin::Cluster&)>& command) {
     if (!scenario().Enables(name, 4)) return;
@@ -155,71 +198,18 @@ void StartClusterCommands(System& system) {
   });
 }
 
-// Restores each retained backup as a standalone file system, and reads it.
-void CheckBackups(System& system) {
-  const Deployment& original = system.deployment;
-  tools::OpenBackupOptions options{.store = original.store,
-                                   .secret = original.codecs.secret,
-                                   .progress = [](uint64_t) { return Status(); }};
-  if (!original.access.token.empty()) {
-    admin::Cluster cluster = original.Connect();
-    options.recovery_key =
-        Must(admin::UpdateRecoveryKey(cluster, Deployment::kFsName, {}), "get the recovery key");
-  }
-  const auto store = Must(fs::OpenStoreOfUnknownFs(Disk::Posix(), options.store), "open the data store");
-  bool retained = system.backups.empty();
-  for (const fs::ListedBackup& listed : Must(fs::ListBackups(*store), "list the backups")) {
-    if (!listed.manifest) continue;
-    retained = retained || listed.id >= system.backups.rbegin()->first;
-    options.id = listed.id;
-    const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
-    if (!system.backups.contains(listed.id)) continue;
-    auto* copy = new Deployment(original);
-    copy->servers.clear();
-    copy->source = "/restored";
-    auto* mount = new Mount("restored", *copy);
-    tools::Original image{.image = backup.image,
-                          .records = [&](const auto& sink) { return backup.ReadRecords(sink); }};
-    image.description.url =
-        Must(fs::ResolveStoreUrl({}, /*fresh=*/true, options.store, copy->source), "name the store");
-    Must(tools::ImportStandalone(mount->disk, copy->source, image), "restore a backup");
-    mount->Start();
-    const System::Interval taken = system.backups[listed.id];
-    Must(system.Verify({*mount, "", taken.begin, taken.end}), "read a restored backup");
-    Must(mount->Unmount(), "unmount a restored backup");
-    os::Count("checked: restored backup");
-  }
-  if (!retained) os::Abort("the newest backup is missing");
-}
-
-void CheckUnmounted(System& system, bool may_leak) {
-  const Deployment& d = system.deployment;
-  Disk& disk = system.mounts.front()->disk;
-  if (scenario().store() != Scenario::kVolume) {
-    const tools::GcOptions options{.remove = true, .older_than = 0s};
-    Eventually("collect garbage", 3min, [&]() -> Status {
-      ASSIGN_OR_RETURN(const auto report,
-                       scenario().standalone()
-                           ? tools::Gc(disk, Clock::System(), d.source, options)
-                           : tools::RunClusterGc(d.source, d.access, options, /*idle=*/true));
-      if (report.found > 0 && !may_leak)
-        os::Abort(fmt::format("objects have leaked: {}, such as {}", report.found,
-                              report.objects.front().name.ToString()));
-      return {};
-    });
-  }
-  const tools::FsckOptions options{.deep = true, .secret = d.codecs.secret};
-  CheckFindings(Must(scenario().standalone() ? tools::Fsck(disk, d.source, options)
-                                             : tools::RunClusterFsck(d.source, d.access, options),
-                     "run fsck"));
-}
-
 }  // namespace
 
 // A command may fail at any time. Only what it reports as done must hold.
 void StartAdministration(System& system) {
-  const auto on_mounts = [&](const std::string& name, const std::function<Status(fs::FileSystem&)>& command) {
-    system.Repeat(name, 20s, [&system, name, command] { (void)system.RandomMount().Call(name, command); });
+  const auto on_mounts = [&](const std::string& name, const std::function<Status(Mount&)>& command) {
+    system.Repeat(name, 20s, [&system, command] { (void)command(system.RandomMount()); });
+  };
+  const auto on_files = [&](const std::string& name, const std::function<Status(Mount&, uint64_t)>& command) {
+    on_mounts(name, [&programs = system.programs, command](Mount& mount) -> Status {
+      ASSIGN_OR_RETURN(const uint64_t inode, mount.InodeNumber(programs[os::Below(programs.size())]->path));
+      return command(mount, inode);
+    });
   };
   if (scenario().Enables("snapshots", 2))
     system.Repeat("snapshots", 10s, std::bind_front(&Snapshots::Step, Snapshots(system)));
@@ -227,30 +217,12 @@ void StartAdministration(System& system) {
     on_mounts("backup", std::bind_front(&TakeBackup, std::ref(system)));
   if (scenario().quotas()) on_mounts("quota", &SetQuota);
   if (scenario().Enables("compaction", 3)) {
-    on_mounts("compact", [&programs = system.programs](fs::FileSystem& fs) -> Status {
-      ASSIGN_OR_RETURN(const InodeId file, Mount::Resolve(fs, programs[os::Below(programs.size())]->path));
-      return fs.vfs().admin().Compact(file, nullptr);
+    on_files("compact", [](Mount& mount, uint64_t inode) {
+      return ErrorOf(mount.Command("compact", {{"inode", inode}}));
     });
   }
+  if (scenario().Enables("examination", 3)) on_files("examination", &Examine);
   if (!scenario().standalone()) StartClusterCommands(system);
-}
-
-void CheckFinalState(System& system) {
-  bool may_leak = scenario().Enables("upgrade", 3) || scenario().Enables("server_faults", 2);
-  for (Mount* mount : system.mounts) {
-    may_leak |= mount->disturbed;
-    Eventually("sync " + mount->machine.name, mount->disturbed ? 3min : 0min,
-               [&] { return mount->SyncDirectory(""); });
-  }
-  for (Mount* mount : system.mounts)
-    Eventually("read all files", mount->disturbed ? 3min : 0min,
-               [&] { return system.Verify({*mount, "", os::Now(), os::Now()}); });
-  for (const auto& program : system.programs) program->Finish();
-  for (Mount* mount : system.mounts) CheckError(*mount, mount->Unmount());
-  if (!scenario().standalone())
-    Eventually("become healthy", 5min, [&] { return system.deployment.CheckHealth(); });
-  CheckUnmounted(system, may_leak);
-  if (scenario().store() == Scenario::kS3) CheckBackups(system);
 }
 
 }  // namespace curvefs::sim

@@ -64,6 +64,7 @@ class Bucket {
   }
 
   void Put(Exchange& e, const std::string& key, const std::string& body) {
+    DataStore::Get().has_been_full |= DataStore::Get().full;
     if (DataStore::Get().full) return Refuse(e, 403, "QuotaExceeded");
     if (objects_.contains(key) && RequestHeader(e, "if-none-match") == "*")
       return Refuse(e, 412, "PreconditionFailed");

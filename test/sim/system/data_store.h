@@ -13,6 +13,7 @@ struct DataStore {
   // The probability that a request fails, stalls, takes effect late, or loses its reply.
   double failure_rate = 0;
   bool full = false;
+  bool has_been_full = false;  // The bucket has refused an upload because of its own quota.
   bool drops_objects = false;  // Sabotage: some uploads are acknowledged, but not stored.
 };
 

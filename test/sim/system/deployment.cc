@@ -1,10 +1,15 @@
 #include "test/sim/system/deployment.h"
 
+#include <absl/strings/str_split.h>
+
 #include "common/base/format.h"
+#include "common/config/command_line.h"
+#include "test/sim/system/grpc.h"
 #include "test/sim/system/servers.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/health.h"
+#include "tools/cli/commands.h"
 #include "tools/maintenance/service.h"
 
 namespace curvefs::sim {
@@ -29,6 +34,7 @@ void CreateFileSystem(Deployment& deployment) {
   admin::CreateFsOptions options{.store = deployment.store, .codecs = deployment.codecs};
   options.limits.trash_seconds = scenario().trash() / 1s;
   options.partitions = scenario().Choose("partitions", {1, 2, 3});
+  if (scenario().Enables("capacity", 6)) options.limits.capacity_bytes = uint64_t{1} << 30;
   if (scenario().Enables("small_chunks", 2)) options.block_size = options.chunk_size = 256 << 10;
   admin::Cluster cluster = deployment.Connect();
   Eventually("create the file system", 2min,
@@ -45,6 +51,7 @@ Deployment::Deployment() {
   if (scenario().store() == Scenario::kVolume) store.data = "nbd://store";
   codecs.compress = static_cast<object::Compression>(scenario().Choose("compression", {0, 0, 1, 2}));
   codecs.secret.passphrase = access.secret.passphrase = scenario().passphrase();
+  StartEmptyEtcd();
   if (scenario().standalone()) return;
 
   std::vector<std::string> addresses;
@@ -65,6 +72,18 @@ admin::Cluster Deployment::Connect() const {
   return Must(admin::Cluster::Connect({.mds = mds_addresses}), "connect to the MDS");
 }
 
+Status RunCommand(const std::string& line) {
+  const auto root = cli::MakeRootCommand();
+  const config::ParsedCommandLine parsed = config::ParseCommandLine(*root, absl::StrSplit(line, ' '));
+  Must(parsed.error, "parse " + line);
+  os::Trace("runs curvefs " + line);
+  const Result<int> exit_code = parsed.command->action()();
+  const Status status =
+      exit_code.value_or(0) == 0 ? ErrorOf(exit_code) : Status(Code::kIo, "the exit code is not 0");
+  os::Trace(fmt::format("curvefs {} = {}", line, status));
+  return status;
+}
+
 Status Deployment::CheckHealth() const {
   admin::Cluster cluster = Connect();
   ASSIGN_OR_RETURN(const auto report, admin::CollectClusterReport(cluster, admin::Verification::kScrub));
@@ -74,6 +93,10 @@ Status Deployment::CheckHealth() const {
     return {Code::kUnavailable, fmt::format("{}: {}: {}", check.name, finding.object, finding.cause)};
   }
   return {};
+}
+
+void Deployment::AwaitHealth() const {
+  if (!servers.empty()) Eventually("become healthy", 10min, [this] { return CheckHealth(); });
 }
 
 }  // namespace curvefs::sim

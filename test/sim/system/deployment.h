@@ -10,6 +10,9 @@ namespace curvefs::sim {
 // All programs work below this directory, in its subdirectories "0", "1" and so on.
 inline constexpr char kWorkDirectory[] = "work";
 
+// Runs the program curvefs in the calling process. Single spaces separate the arguments.
+Status RunCommand(const std::string& line);
+
 struct Deployment {
   static constexpr char kFsName[] = "fs";
 
@@ -17,8 +20,11 @@ struct Deployment {
   Deployment();
 
   admin::Cluster Connect() const;
+  Status Administer(const std::string& line) const { return RunCommand(line + " --mds " + mds_addresses); }
   // Returns an error that describes a failed health check. A full quota does not count.
   Status CheckHealth() const;
+  // Aborts the run unless the cluster, if there is one, becomes healthy.
+  void AwaitHealth() const;
 
   std::vector<Host*> metaservers, servers;  // The second list also has each MDS and the maintenance service.
   std::string mds_addresses;

@@ -60,32 +60,69 @@ std::map<std::string, Fault> HostFaults(const System& system) {
   };
 }
 
+// The errors of a loss must survive another restart.
+void RestartAgain(Mount& mount) {
+  mount.AwaitProcess();
+  os::Sleep(os::Between(100ms, 4s));
+  os::Trace("FAULT: another restart of " + mount.machine.name);
+  os::Chance(0.5) ? mount.Kill(10ms) : mount.RequestStop();
+  os::Sleep(1s);
+}
+
 class Faults {
  public:
   explicit Faults(System& system) : system_(system) {
-    if (scenario().Enables("mount_faults", 2)) AddMountFaults();
-    if (scenario().Enables("store_faults", 3)) AddStoreFaults();
-    if (scenario().Enables("server_faults", 2) && !scenario().standalone()) AddServerFaults();
+    if (scenario().mount_faults()) AddMountFaults();
+    if (scenario().store_faults()) AddStoreFaults();
+    if (scenario().server_faults()) AddServerFaults();
+    // An outage below four seconds must not make the leader fence a mount.
+    if (!scenario().server_faults()) {
+      Add(
+          "hiccup", [this] { return system_.mounts.front(); },
+          [](Host& host, Duration) {
+            host.process().Pause(os::Between(1s, 3500ms));
+            os::Sleep(10s);
+          });
+    }
     Add(
         "upgrade", [this] { return &system_.RandomMount(); },
         [](Host& host, Duration) { host.RequestStop(); });
+    Add(
+        "remount", [this] { return &system_.RandomMount(); },
+        [](Host& host, Duration) {
+          Mount& mount = static_cast<Mount&>(host);
+          CheckError(mount, mount.Remount());
+        });
   }
 
  private:
   void Add(const std::string& name, const std::function<Host*()>& pick_target, const Fault& fault) {
-    if (!scenario().Enables(name, 3)) return;
+    if (!scenario().Enables(name, name == "mount_kill" ? 2 : 3)) return;
     const Duration max_pause = scenario().Choose("fault_pause_s", {20, 100}) * 1s;
-    system_.Repeat(name, max_pause, [=] {
+    system_.Repeat(name, max_pause, [=, this] {
       Host& host = *pick_target();
       // Most bugs need a fault while changes are in flight.
-      if (os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s)) os::Sleep(os::Between(100us, 100ms));
+      const bool aimed = name.starts_with("mount_") && os::Chance(0.7);
+      if (aimed || os::Chance(0.3)) system_.WakePrograms();
+      const bool invited = aimed && host.AwaitInvitation(1s);
+      if (!aimed && os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s))
+        os::Sleep(os::Between(100us, 100ms));
       const Duration time = os::Between(200ms, scenario().Choose("max_fault_s", {3, 12, 50, 90}) * 1s);
       const os::Time end = os::Now() + time;
       os::Trace(fmt::format("FAULT on {} for {}", host.machine.name, FormatDuration(time)));
       os::Count("fault: " + name);
       fault(host, time);
       os::Sleep(end - os::Now());
+      if (!invited) return;
+      LetOtherMountsWork();
+      if (scenario().Enables("double_faults", 2) && os::Chance(0.7)) RestartAgain(static_cast<Mount&>(host));
+      host.ResumePrograms();
     });
+  }
+
+  void LetOtherMountsWork() {
+    system_.WakePrograms();
+    os::Sleep(500ms);
   }
 
   Host* DisturbAllMounts() {
@@ -104,9 +141,14 @@ class Faults {
   void AddMountFaults() {
     const auto pick = [this] { return DisturbMount(); };
     for (const auto& [name, fault] : HostFaults(system_)) Add("mount_" + name, pick, fault);
-    Add("mount_no_store", pick,
-        [](Host& host, Duration time) { Partition(host.machine, {&DataStore::Get().machine}, time); });
-    // The oracle cannot tell which data a lost write-back cache takes with it.
+    Add("mount_no_store", pick, [this](Host& host, Duration time) {
+      const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
+      host.ResumePrograms();
+      os::Sleep(os::Chance(0.5) ? time : scenario().store_timeout() + 8s);
+      LetOtherMountsWork();
+      host.machine.cut_to.erase(cut);
+    });
+    // The loss of a write-back cache is one of the disasters.
     if (!scenario().writeback()) {
       Add(
           "lost_cache", [this] { return &system_.RandomMount(); },
@@ -117,6 +159,21 @@ class Faults {
           });
     }
     if (scenario().standalone()) return;
+    if (scenario().Enables("metadata_timeout", 4)) {
+      Mount* impatient = static_cast<Mount*>(DisturbMount());
+      impatient->metadata_timeout = 2s;
+      impatient->RequestStop();
+    }
+    // Only a call that waits for a delegation makes the leader fence its holder.
+    Add("mount_fence", pick, [this](Host& host, Duration) {
+      host.process().Pause(os::Between(7s, 10s));
+      for (const auto& program : system_.programs) ReadFiles(*program, *system_.mounts.front());
+      os::Sleep(std::max(host.process().paused_until() - os::Now(), 0ns) + 2s);
+    });
+    Add("mount_expiry", pick, [](Host& host, Duration) {
+      host.process().Pause(35s);
+      os::Sleep(38s);
+    });
     Add("mount_evict", pick, [this](Host& host, Duration time) {
       admin::Cluster cluster = system_.deployment.Connect();
       os::Trace(fmt::format("evicts: {}",

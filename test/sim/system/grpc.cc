@@ -167,12 +167,16 @@ struct TrueTimeLoop final : Loop, Clock {
   SteadyTime Steady() const override { return SteadyTime(os::Now()); }
 };
 
+mds::MemoryStore* current_etcd = nullptr;
+
 }  // namespace
 
 mds::MemoryStore& Etcd() {
-  static TrueTimeLoop loop;
-  static mds::MemoryStore store(loop);
-  return store;
+  return *current_etcd;
+}
+
+void StartEmptyEtcd() {
+  current_etcd = new mds::MemoryStore(*new TrueTimeLoop);
 }
 
 SIM_REPLACE_SYMBOL("_ZN7curvefs3mds11ConnectEtcdERNS_4LoopENS0_11EtcdOptionsE",

@@ -8,5 +8,7 @@ namespace curvefs::sim {
 
 // Its clients are named after their machines.
 mds::MemoryStore& Etcd();
+// Existing connections continue to use the previous one.
+void StartEmptyEtcd();
 
 }  // namespace curvefs::sim

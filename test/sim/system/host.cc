@@ -27,6 +27,7 @@ void Host::Start() {
   process_ = new os::Process(machine, machine.name);
   process_->Spawn([this, unsynced] {
     disk.Crash(os::Below(UINT64_MAX), unsynced);
+    if (before_start) std::exchange(before_start, nullptr)();
     os::Trace("starts");
     const Status status = Main();
     os::Trace(fmt::format("exits: {}", status));
@@ -52,8 +53,31 @@ void Host::RequestStop() {
   os::Notify(&stop_requested_);
 }
 
-void Host::AwaitStopRequest() {
-  while (!std::exchange(stop_requested_, false)) os::Wait(&stop_requested_);
+void Host::InviteFault() {
+  if (waiting_faults_ == 0) return;
+  os::Notify(&waiting_faults_);
+  os::Wait(&paused_programs_, os::Now() + os::OneOf<Duration>({100ms, 1min, 1min, 1min}));
+}
+
+bool Host::AwaitInvitation(Duration limit) {
+  ++waiting_faults_;
+  const bool invited = os::Wait(&waiting_faults_, os::Now() + limit);
+  if (invited) os::Sleep(os::Between(1ms, 100ms));  // Meanwhile other programs reach their pauses.
+  --waiting_faults_;
+  return invited;
+}
+
+void Host::Erase(const std::string& path) {
+  for (const std::string& name : disk.List(path).value_or(std::vector<std::string>()))
+    Erase(path + "/" + name);
+  if (disk.RemoveDir(path).ok() || disk.Remove(path).ok())
+    (void)disk.SyncDir(path.substr(0, std::max<size_t>(path.rfind('/'), 1)));
+}
+
+void Host::AwaitStopRequest(const std::function<void()>& scrape) {
+  while (!std::exchange(stop_requested_, false)) {
+    if (!os::Wait(&stop_requested_, os::Now() + 1min) && scrape) scrape();
+  }
 }
 
 }  // namespace curvefs::sim

@@ -19,25 +19,36 @@ class Host {
   void FailPower(Duration downtime);
   // Asks the service to exit in an orderly way.
   void RequestStop();
+  // If a fault is waiting for the middle of a program's step, lets it happen now, and waits for its end.
+  void InviteFault();
+  // Returns false after `limit`. Otherwise the caller must call ResumePrograms after its fault.
+  bool AwaitInvitation(Duration limit);
+  void ResumePrograms() { os::Notify(&paused_programs_); }
+  // Durably removes a file or a tree from the disk, if it exists.
+  void Erase(const std::string& path);
 
   os::Process& process() { return *process_; }
 
   os::Machine& machine;
   test::SimDisk disk;
   Duration max_sync_time = 2ms;
-  char activity =
-      0;  // An event that is notified when the host begins a write, a rename or a sync of its disk.
+  // An event that is notified when the host begins a write, a rename or a sync of its disk.
+  char activity = 0;
+  std::function<void()> before_start;  // If set, it runs once, in the next process.
 
  protected:
   // Runs the service in a new process, which ends when this returns.
   virtual Status Main() = 0;
   // Runs when the process ends. It must not block.
   virtual void OnExit() {}
-  void AwaitStopRequest();
+  // Meanwhile it calls `scrape`, unless that is null, as a monitoring system would.
+  void AwaitStopRequest(const std::function<void()>& scrape = nullptr);
 
  private:
   os::Process* process_ = nullptr;
   bool stop_requested_ = false;
+  int waiting_faults_ = 0;
+  char paused_programs_ = 0;  // An event.
 };
 
 }  // namespace curvefs::sim

@@ -1,10 +1,12 @@
 // Runs one simulation of the whole system. See docs/simulation.md.
 #include <absl/strings/numbers.h>
+#include <sys/prctl.h>
 
 #include <cstdlib>
 #include <thread>
 
 #include "common/base/format.h"
+#include "common/base/injected_bug.h"
 #include "common/base/log.h"
 #include "test/sim/system/data_store.h"
 #include "test/sim/system/servers.h"
@@ -13,9 +15,14 @@
 
 namespace curvefs::sim {
 
-void System::Repeat(const std::string& name, Duration max_pause, std::function<void()> step) {
+void System::Repeat(const std::string& name, Duration max_pause, std::function<void()> step,
+                    bool is_program) {
   (new os::Process(os::CurrentProcess().machine, name))->Spawn([=, this, entry = running.insert(name)] {
-    while (!stopping && !os::Wait(&stopping, os::Now() + os::Between(max_pause / 100, max_pause))) step();
+    const void* event = is_program ? static_cast<const void*>(&programs) : &stopping;
+    while (!stopping) {
+      os::Wait(event, os::Now() + os::Between(max_pause / 100, max_pause));
+      if (!stopping) step();
+    }
     running.erase(entry);
   });
 }
@@ -34,25 +41,33 @@ void TraceLogLine(LogLevel, const std::string& line) {
   os::Count("log: " + line.substr(0, field == line.npos ? field : line.rfind(' ', field)));
 }
 
-void StartPrograms(System& system) {
-  const Duration pause = scenario().Choose("program_pause_ms", {1'000, 4'000, 20'000}) * 1ms;
+void StartPrograms(System& system, Duration duration) {
+  // A run is either short and busy, or long and calm, because many cheap runs find more than a few costly
+  // ones.
+  const Duration pause = duration / scenario().Choose("activity", {1, 3, 10});
   for (const auto& owned : system.programs) {
     Program* program = owned.get();
     for (Mount* mount : program->runs_on_all_mounts() ? system.mounts : std::vector{&system.RandomMount()}) {
-      system.Repeat(program->name, pause, [&system, program, mount]() mutable {
-        // A mount asks for a delegation only after several changes in a row.
-        for (int steps = os::OneOf({1, 1, 1, 5}); steps > 0 && !system.stopping; --steps)
-          program->Step(*mount);
-        if (program->may_move() && os::Chance(0.3)) mount = &system.RandomMount();
-      });
+      system.Repeat(
+          program->name, pause,
+          [&system, program, mount]() mutable {
+            // A mount asks for a delegation only after several changes in a row.
+            for (int steps = os::OneOf({1, 1, 4}); steps > 0 && !system.stopping; --steps)
+              program->Step(*mount);
+            // A reader directly after a change finds the caches that have not been invalidated.
+            if (scenario().Enables("eager_readers", 3) && os::Chance(0.5))
+              ReadFiles(*program, system.RandomMount());
+            if (program->may_move() && os::Chance(0.5)) mount = &system.RandomMount();
+          },
+          /*is_program=*/true);
     }
   }
   for (Mount* mount : system.mounts) {
-    system.Repeat("reader", pause * scenario().Choose("reader_slowness", {1, 10}),
-                  [&programs = system.programs, mount] {
-                    CheckError(*mount, programs[os::Below(programs.size())]->Verify(View::Live(*mount)),
-                               {Code::kNotFound, Code::kStale});
-                  });
+    system.Repeat(
+        "reader", pause * scenario().Choose("reader_slowness", {1, 10}),
+        [&programs = system.programs, mount] { ReadFiles(*programs[os::Below(programs.size())], *mount); });
+    if (scenario().Enables("sync_all", 2))
+      system.Repeat("sync", 30s, [mount] { CheckError(*mount, mount->SyncAll()); });
   }
 }
 
@@ -87,7 +102,7 @@ void Simulate() {
   const Duration duration = scenario().Choose("duration_s", {20, 60, 150}) * 1s;
 
   System& system = *new System;
-  os::After(duration + 20min, [&system] {
+  os::After(duration + 30min, [&system] {
     std::string calls;
     for (const Mount* mount : system.mounts) calls += " " + mount->PendingCalls();
     os::Abort(
@@ -105,16 +120,22 @@ void Simulate() {
   system.mounts.front()->disk.SetIgnoreSyncs(scenario().Enables("sabotage_disk", 0));
   if (scenario().Enables("sabotage_locks", 0)) system.mounts.front()->process().Run(&CauseDataRace);
 
-  StartPrograms(system);
+  StartPrograms(system, duration);
   StartAdministration(system);
   StartFaults(system);
   os::Sleep(duration);
   system.stopping = true;
   os::Notify(&system.stopping);
+  system.WakePrograms();
   while (!system.running.empty()) os::Sleep(500ms);
   os::Trace("all programs and faults have ended");
   CheckFinalState(system);
   scenario().CheckOverrides();
+}
+
+// The Go runtime starts before main. Its monitor thread would otherwise wake up every 20 microseconds.
+[[gnu::constructor(101)]] void CoarsenRealTimers() {
+  ::prctl(PR_SET_TIMERSLACK, 2'000'000);
 }
 
 }  // namespace
@@ -123,6 +144,7 @@ void Simulate() {
 int main(int argc, char** argv) {
   using namespace curvefs::sim;
   uint64_t seed = 0;
+  std::string bug;
   std::map<std::string, int64_t> overrides;
   bool valid = argc > 1 && absl::SimpleAtoi(argv[1], &seed);
   for (int i = 2; i < argc; ++i) {
@@ -130,15 +152,30 @@ int main(int argc, char** argv) {
     const size_t equals = argument.find('=');
     if (argument == "--trace") {
       os::settings().print_trace = true;
+    } else if (argument.starts_with("--bug=")) {
+      bug = argument.substr(equals + 1);
     } else {
       valid &= equals != argument.npos &&
                absl::SimpleAtoi(argument.substr(equals + 1), &overrides[argument.substr(0, equals)]);
     }
   }
   if (!valid) {
-    fmt::print(stderr, "usage: {} SEED [--trace] [CHOICE=NUMBER...]\n", argv[0]);
+    fmt::print(stderr, "usage: {} SEED [--trace] [--bug=NAME] [CHOICE=NUMBER...]\n", argv[0]);
     return 2;
   }
+#if CURVEFS_INJECTED_BUGS
+  curvefs::SetInjectedBugs([&bug](std::string_view name) {
+    const os::IgnoreRaces ignore;
+    os::Count(fmt::format("guard: {}", name));
+    if (name == bug) os::Trace("BUG " + bug);
+    return name == bug;
+  });
+#else
+  if (!bug.empty()) {
+    fmt::print(stderr, "this build has no injected bugs; use the preset 'simulation'\n");
+    return 2;
+  }
+#endif
   std::setvbuf(stdout, nullptr, _IOLBF, 0);  // The trace must survive a crash.
   SeedRaftEngines(seed);
   ::clearenv();

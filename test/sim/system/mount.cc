@@ -4,13 +4,31 @@
 #include <sys/mman.h>
 
 #include "client/cluster/request_context.h"
+#include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
+#include "common/base/inode_number.h"
 #include "meta/proto/client_id.h"
+#include "test/sim/system/data_store.h"
 
 namespace curvefs::sim {
 namespace {
 
-constexpr size_t kMaxFileBytes = 1 << 20;
+constexpr size_t kReadBytes = 1 << 20;
+
+// The application whose call this thread serves. The mount cannot look up simulated processes in /proc, and
+// therefore distinguishes them by their users.
+constinit thread_local uint32_t calling_user = 0;
+
+vfs::Caller caller() {
+  return {.uid = calling_user};
+}
+
+// Checks rule 7 of "Lost changes".
+Status RejectQuotaError(const Status& status, const Mount::File& file) {
+  if (status == Code::kQuotaExceeded && !DataStore::Get().has_been_full)
+    os::Abort("wrong error: a quota has discarded a write to " + file.path);
+  return status;
+}
 
 struct NameInDirectory {
   InodeId directory;
@@ -27,6 +45,35 @@ Result<InodeId> Forget(fs::FileSystem& fs, const Result<vfs::Entry>& entry) {
   if (!entry) return Fail(entry.error());
   fs.vfs().Forget(entry->inode.id, 1);
   return entry->inode.id;
+}
+
+// Appends the result of one read to `bytes`, and returns its size.
+Result<size_t> ReadMore(vfs::Vfs& vfs, const Mount::File& file, std::string* bytes) {
+  const size_t offset = bytes->size();
+  ASSIGN_OR_RETURN(const BufferList data, vfs.Read(file.inode, file.handle, offset, kReadBytes));
+  bytes->resize(offset + TotalSize(data));
+  CopyOut(data, bytes->data() + offset);
+  return TotalSize(data);
+}
+
+Result<std::string> ReadToEnd(vfs::Vfs& vfs, const Mount::File& file) {
+  for (std::string bytes;;) {
+    ASSIGN_OR_RETURN(const size_t size, ReadMore(vfs, file, &bytes));
+    if (size < kReadBytes) return bytes;
+  }
+}
+
+Result<fs::ControlFields> Exchange(vfs::Vfs& vfs, const Mount::File& control, const std::string& request) {
+  RETURN_IF_ERROR(
+      ErrorOf(vfs.Write(control.inode, control.handle, 0, BufferSlice::CopyOf(request + "\n"), {})));
+  std::string reply;
+  for (size_t size = 1; size > 0;) {
+    ASSIGN_OR_RETURN(size, ReadMore(vfs, control, &reply));
+  }
+  const std::vector<std::string> lines = absl::StrSplit(reply, '\n', absl::SkipEmpty());
+  ASSIGN_OR_RETURN(const fs::ControlLine last, fs::DecodeControlLine(lines.empty() ? "" : lines.back()));
+  RETURN_IF_ERROR(last.error);
+  return last.fields;
 }
 
 }  // namespace
@@ -53,12 +100,14 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
                        .location = "/mnt",
                        .client_id = client_id_,
                        .version = CURVEFS_VERSION,
-                       .delegations = !s.Enables(machine.name + ".sync_metadata", 6)};
+                       .delegations = !s.Enables(machine.name + ".sync_metadata", 8)};
+    options.cluster.metadata_cache_bytes = s.Choose("metadata_cache_bytes", {64 << 10, 256 << 20, 256 << 20});
+    options.cluster.timeout = metadata_timeout;
     options.vfs.sync_interval = 250ms;
   }
   options.vfs.kernel_times = false;
   options.objects.s3_uploads = 4;
-  options.objects.s3_timeout = s.Choose("s3_timeout_s", {5, 20, 60}) * 1s;
+  options.objects.s3_timeout = s.store_timeout();
   options.data.inline_max = s.Choose("inline_max", {0, 256, 4 << 10, 4 << 10});
   options.data.staged_max = s.Choose("staged_max", {0, 8 << 10, 128 << 10});
   options.data.read_cache_bytes = options.data.write_cache_bytes =
@@ -95,6 +144,7 @@ void Mount::ConfigureRestarts(fs::FileSystemOptions* options) {
 
 Status Mount::Main() {
   if (!restart_) {
+    last_sync_error_ = last_error_ = os::Now();
     client_id_ = proto::MakeClientId(os::Below(UINT64_MAX));
     shared_memory_ = ::mmap(nullptr, vfs::RecoveryTable::kBytes, PROT_READ | PROT_WRITE,
                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -106,12 +156,16 @@ Status Mount::Main() {
   ASSIGN_OR_RETURN(auto opened, fs::FileSystem::Open(disk, Clock::System(), deployment_.source, options));
   if (restart_) opened->vfs().Recover(restart_->crashed, [](InodeId, uint64_t) {});
   restart_ = {.crashed = true, .live_root = opened->live_root(), .uuid = opened->uuid()};
+  // A descriptor of an earlier process could modify a file without the knowledge of the new model.
+  const bool caches = opened->meta().shared() && open_files_ == 0 && scenario().Enables("kernel_caches", 2);
+  kernel_ = caches ? new Kernel(opened->vfs()) : nullptr;
   os::Trace("serves");
-  for (fs::FileSystem* const file_system = opened.release();;) {
-    file_system_ = file_system;
+  for (opened_ = opened.release();;) {
+    file_system_ = opened_;
     os::Notify(this);
     upgrading_ = false;
-    AwaitStopRequest();
+    do AwaitStopRequest();
+    while (file_system_ == nullptr);
     upgrading_ = true;
     os::Trace(fmt::format("refuses the upgrade: {}", HandOver()));
   }
@@ -146,9 +200,55 @@ void Mount::OnExit() {
   if (!machine.powered) restart_.reset();
 }
 
+Status Mount::Shutdown(fs::FileSystem& fs) {
+  const os::Time begin = os::Now();
+  file_system_ = nullptr;
+  restart_.reset();
+  if (kernel_ != nullptr) kernel_->Evict();
+  RETURN_IF_ERROR(std::unique_ptr<fs::FileSystem>(&fs)->Shutdown());
+  confirmations_.push_back({last_error_, begin, os::Now()});
+  return {};
+}
+
+Status Mount::Remount() {
+  for (int polls = 0; file_system_ == nullptr || upgrading_ || open_files_ > 0 || !calls_.empty(); ++polls) {
+    if (polls == 100) return {};
+    os::Sleep(50ms);
+  }
+  fs::FileSystem& fs = *std::exchange(file_system_, nullptr);
+  restart_.reset();
+  Status status(Code::kIo, "the mount process has died");
+  os::Trace(machine.name + " is being unmounted");
+  process().Run([&] { status = Shutdown(fs); });
+  os::Trace(fmt::format("{}: umount = {}", machine.name, status));
+  remounts_after_faults_ += disturbed;
+  Kill(10ms);
+  AwaitProcess();
+  return status;
+}
+
 Status Mount::Unmount() {
   while (upgrading_) os::Sleep(100ms);
-  return Call("umount", [](fs::FileSystem& fs) { return std::unique_ptr<fs::FileSystem>(&fs)->Shutdown(); });
+  return Call("umount", [this](fs::FileSystem& fs) { return Shutdown(fs); });
+}
+
+Status Mount::SyncAll() {
+  const os::Time begin = os::Now();
+  const Status status = Call("fsync /", [](fs::FileSystem& fs) -> Status {
+    ASSIGN_OR_RETURN(const vfs::Opened root, fs.vfs().OpenDir(fs.root()));
+    const Status synced = fs.vfs().FsyncDir({}, fs.root(), root.handle);
+    fs.vfs().Release(fs.root(), root.handle);
+    return synced;
+  });
+  if (!status.ok()) last_sync_error_ = os::Now();
+  if (status.ok()) confirmations_.push_back({last_sync_error_, begin, os::Now()});
+  return status;
+}
+
+bool Mount::Confirms(os::Time begun, os::Time closed, os::Time deadline) const {
+  return std::ranges::any_of(confirmations_, [&](const Confirmation& c) {
+    return c.from < begun && closed <= c.to && c.at <= deadline;
+  });
 }
 
 // ---- System calls
@@ -167,11 +267,14 @@ Status Mount::Call(const std::string& description, const std::function<Status(fs
   const os::Time begin = os::Now();
   const auto pending = calls_.insert(description);
   Status status(Code::kIo, "the mount process has died");
-  const bool finished = process().Run([&, &fs = *file_system_] {
+  const bool finished = process().Run([&, &fs = *file_system_, user = os::CurrentProcess().pid] {
+    calling_user = static_cast<uint32_t>(user);
     const client::RequestContext context(0);
     status = call(fs);
   });
   calls_.erase(pending);
+  if (!status.ok() && finished && status != Code::kWouldBlock && status != Code::kNotFound)
+    last_error_ = os::Now();
   if (!finished) AwaitProcess();
   os::Trace(
       fmt::format("{}: {} = {} ({})", machine.name, description, status, FormatDuration(os::Now() - begin)));
@@ -203,17 +306,29 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
   const int flags = file->flags & ~O_CREAT;
   file->generation = generation();
   ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, file->path));
-  Result<vfs::Entry> entry = vfs.Lookup({}, at.directory, at.name);
+  const bool cached = kernel_ != nullptr && flags == O_RDONLY;
+  Result<vfs::Entry> entry =
+      cached ? kernel_->Lookup(at.directory, at.name) : vfs.Lookup({}, at.directory, at.name);
   Result<vfs::Opened> opened;
-  if (entry) {
+  if (entry && (flags & O_TMPFILE) == O_TMPFILE) {
+    ASSIGN_OR_RETURN(const auto created, vfs.TmpFile(caller(), *Forget(fs, entry), 0644, flags & ~O_TMPFILE));
+    entry = created.entry;
+    opened = created.opened;
+  } else if (entry) {
     opened = entry->inode.is_dir() ? vfs.OpenDir(entry->inode.id) : vfs.Open({}, entry->inode.id, flags);
   } else if (entry.error() == Code::kNotFound && (file->flags & O_CREAT) != 0) {
-    ASSIGN_OR_RETURN(const auto created, vfs.Create({}, at.directory, at.name, 0644, flags));
+    ASSIGN_OR_RETURN(const auto created, vfs.Create(caller(), at.directory, at.name, 0644, flags));
     entry = created.entry;
     opened = created.opened;
   }
-  ASSIGN_OR_RETURN(file->inode, Forget(fs, entry));
+  if (!entry) return entry.error();
+  file->inode = entry->inode.id;
   if (opened) file->handle = opened->handle;
+  if (opened && kernel_ != nullptr) {
+    file->kernel = kernel_;
+    kernel_->NoteOpen(file->inode, (flags & O_ACCMODE) != O_RDONLY, opened->keep_cache);
+  }
+  if (!cached) vfs.Forget(file->inode, 1);
   return ErrorOf(opened);
 }
 
@@ -223,32 +338,34 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
       fmt::format("open {}{}{}", path, (flags & O_ACCMODE) == O_RDONLY ? "" : " for writing",
                   (flags & O_TRUNC) != 0 ? " O_TRUNC" : "");
   RETURN_IF_ERROR(Call(description, [&](fs::FileSystem& fs) { return Open(fs, &file); }));
+  ++open_files_;
   const Status used = use(file);
   bool released = false;
   const auto close = [&](vfs::Vfs& vfs) {
-    const Status flushed = (flags & O_DIRECTORY) != 0 || deployment_.servers.empty()
-                               ? Status()
-                               : vfs.Flush(file.inode, file.handle);
+    const Status flushed =
+        flags == O_DIRECTORY || deployment_.servers.empty() ? Status() : vfs.Flush(file.inode, file.handle);
     vfs.Release(file.inode, file.handle);
     released = true;
+    if (kernel_ != nullptr && file.kernel == kernel_)
+      kernel_->NoteRelease(file.inode, (flags & O_ACCMODE) != O_RDONLY);
     return flushed;
   };
-  const Status closed = Call("close", file, close);
+  const Status closed = RejectQuotaError(Call("close", file, close), file);
   if (!released)
     (void)Call("release", file,
                [&](vfs::Vfs& vfs) { return vfs.Release(file.inode, file.handle), Status(); });
+  --open_files_;
   return used.ok() ? closed : used;
 }
 
 Result<std::string> Mount::Read(const File& file) {
-  std::string bytes;
-  RETURN_IF_ERROR(Call("read", file, [&](vfs::Vfs& vfs) -> Status {
-    ASSIGN_OR_RETURN(const BufferList data, vfs.Read(file.inode, file.handle, 0, kMaxFileBytes));
-    bytes.resize(TotalSize(data));
-    CopyOut(data, bytes.data());
-    return {};
+  Result<std::string> result;
+  RETURN_IF_ERROR(Call("read", file, [&](vfs::Vfs& vfs) {
+    const auto fetch = [&] { return ReadToEnd(vfs, file); };
+    return ErrorOf(result = kernel_ != nullptr && file.kernel == kernel_ ? kernel_->Read(file.inode, fetch)
+                                                                         : fetch());
   }));
-  return bytes;
+  return result;
 }
 
 Result<std::string> Mount::ReadFile(const std::string& path) {
@@ -293,46 +410,61 @@ Status Mount::Copy(const File& from, uint64_t from_offset, const File& to, uint6
 
 Status Mount::Sync(const File& file) {
   return Call("fsync", file, [&](vfs::Vfs& vfs) {
-    return (file.flags & O_DIRECTORY) != 0 ? vfs.FsyncDir({}, file.inode, file.handle)
-                                           : vfs.Fsync(file.inode, file.handle, /*data_only=*/false);
+    return (file.flags & O_DIRECTORY) != 0
+               ? vfs.FsyncDir({}, file.inode, file.handle)
+               : RejectQuotaError(vfs.Fsync(file.inode, file.handle, /*data_only=*/os::Chance(0.3)), file);
   });
 }
 
 Status Mount::SyncDirectory(const std::string& path) {
-  if (path.empty())
-    return Call("fsync /", [](fs::FileSystem& fs) { return fs.vfs().FsyncDir({}, fs.root(), 0); });
   return WithFile(path, O_RDONLY | O_DIRECTORY, [this](const File& directory) { return Sync(directory); });
 }
 
 Status Mount::MakeDirectory(const std::string& path) {
   return Call("mkdir " + path, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, path));
-    return ErrorOf(Forget(fs, fs.vfs().MkDir({}, at.directory, at.name, 0755)));
+    return ErrorOf(Forget(fs, fs.vfs().MkDir(caller(), at.directory, at.name, 0755)));
+  });
+}
+
+Status Mount::ChangeNames(const std::string& description,
+                          const std::function<Status(fs::FileSystem&)>& call) {
+  return Call(description, [&](fs::FileSystem& fs) {
+    return kernel_ != nullptr ? kernel_->ChangeNames([&] { return call(fs); }) : call(fs);
   });
 }
 
 Status Mount::Remove(const std::string& path, bool directory) {
-  return Call("remove " + path, [&](fs::FileSystem& fs) -> Status {
+  return ChangeNames("remove " + path, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, path));
-    return directory ? fs.vfs().RmDir({}, at.directory, at.name) : fs.vfs().Unlink({}, at.directory, at.name);
+    return directory ? fs.vfs().RmDir(caller(), at.directory, at.name)
+                     : fs.vfs().Unlink(caller(), at.directory, at.name);
   });
 }
 
-Status Mount::Rename(const std::string& from, const std::string& to) {
+Status Mount::Rename(const std::string& from, const std::string& to, meta::RenameKind kind) {
   os::Notify(&activity);
-  return Call("rename " + from + " " + to, [&](fs::FileSystem& fs) -> Status {
-    ASSIGN_OR_RETURN(const auto source, ResolveParent(fs, from));
-    ASSIGN_OR_RETURN(const auto target, ResolveParent(fs, to));
-    return fs.vfs().Rename({}, source.directory, source.name, target.directory, target.name,
-                           meta::RenameKind::kReplace);
-  });
+  return ChangeNames((kind == meta::RenameKind::kExchange ? "exchange " : "rename ") + from + " " + to,
+                     [&](fs::FileSystem& fs) -> Status {
+                       ASSIGN_OR_RETURN(const auto source, ResolveParent(fs, from));
+                       ASSIGN_OR_RETURN(const auto target, ResolveParent(fs, to));
+                       return fs.vfs().Rename(caller(), source.directory, source.name, target.directory,
+                                              target.name, kind);
+                     });
 }
 
 Status Mount::Link(const std::string& from, const std::string& to) {
   return Call("link " + from + " " + to, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const InodeId inode, Resolve(fs, from));
     ASSIGN_OR_RETURN(const auto target, ResolveParent(fs, to));
-    return ErrorOf(Forget(fs, fs.vfs().Link({}, inode, target.directory, target.name)));
+    return ErrorOf(Forget(fs, fs.vfs().Link(caller(), inode, target.directory, target.name)));
+  });
+}
+
+Status Mount::Link(const File& file, const std::string& to) {
+  return Call("linkat " + to + " from", file, [&](vfs::Vfs& vfs) -> Status {
+    ASSIGN_OR_RETURN(const auto target, ResolveParent(*opened_, to));
+    return ErrorOf(Forget(*opened_, vfs.Link(caller(), file.inode, target.directory, target.name)));
   });
 }
 
@@ -340,6 +472,7 @@ Result<Mount::Entries> Mount::List(const std::string& path) {
   Entries entries;
   RETURN_IF_ERROR(Call("list " + path, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const InodeId directory, Resolve(fs, path));
+    fs.vfs().NoteListing(caller(), directory);
     return fs.vfs().ReadDir(directory, 0, /*attributes=*/os::Chance(0.5), [&](const vfs::DirEntry& entry) {
       if (entry.entry != nullptr) fs.vfs().Forget(entry.inode, 1);
       if (!entry.name.starts_with('.')) entries.emplace(entry.name, entry.type);
@@ -347,6 +480,26 @@ Result<Mount::Entries> Mount::List(const std::string& path) {
     });
   }));
   return entries;
+}
+
+Result<uint64_t> Mount::InodeNumber(const std::string& path) {
+  Result<InodeId> inode;
+  RETURN_IF_ERROR(
+      Call("stat " + path, [&](fs::FileSystem& fs) { return ErrorOf(inode = Resolve(fs, path)); }));
+  return InodeNumberOf(*inode);
+}
+
+Result<fs::ControlFields> Mount::Command(const std::string& name, const fs::ControlFields& arguments) {
+  const std::string request = fs::EncodeControlRequest({name, arguments});
+  Result<fs::ControlFields> result;
+  RETURN_IF_ERROR(Call(request, [&](fs::FileSystem& fs) -> Status {
+    ASSIGN_OR_RETURN(const InodeId inode, Forget(fs, fs.vfs().Lookup({}, fs.root(), vfs::kControlName)));
+    ASSIGN_OR_RETURN(const vfs::Opened opened, fs.vfs().Open({}, inode, O_RDWR));
+    result = Exchange(fs.vfs(), {.inode = inode, .handle = opened.handle}, request);
+    fs.vfs().Release(inode, opened.handle);
+    return ErrorOf(result);
+  }));
+  return result;
 }
 
 }  // namespace curvefs::sim

@@ -1,4 +1,4 @@
-// Mount is a host with a mount process, its supervisor, and a kernel without caches. Its methods are the
+// Mount is a host with a mount process, its supervisor, and a kernel. Its methods are the
 // system calls of applications, which outlive the process. Paths are relative to the root.
 #pragma once
 
@@ -6,6 +6,7 @@
 
 #include "client/fs/file_system.h"
 #include "test/sim/system/deployment.h"
+#include "test/sim/system/kernel.h"
 
 namespace curvefs::sim {
 
@@ -17,6 +18,7 @@ class Mount final : public Host {
     InodeId inode{};
     vfs::HandleId handle = 0;
     uint64_t generation = 0;
+    Kernel* kernel = nullptr;  // The caches that know the descriptor, if any.
   };
   using Entries = std::map<std::string, uint32_t>;  // The values are types, as in d_type.
 
@@ -32,7 +34,7 @@ class Mount final : public Host {
 
   // Opens a file, runs `use`, and closes the file. Returns the first error.
   Status WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use);
-  Result<std::string> Read(const File& file);  // Reads all of it with one request.
+  Result<std::string> Read(const File& file);  // Reads all of it, with one request per MiB.
   Result<std::string> ReadFile(const std::string& path);
   Status Write(const File& file, uint64_t offset, std::string_view data);
   Status Copy(const File& from, uint64_t from_offset, const File& to, uint64_t to_offset, uint64_t bytes);
@@ -40,22 +42,34 @@ class Mount final : public Host {
   Status SyncDirectory(const std::string& path);
   Status MakeDirectory(const std::string& path);
   Status Remove(const std::string& path, bool directory = false);
-  Status Rename(const std::string& from, const std::string& to);
+  Status Rename(const std::string& from, const std::string& to,
+                meta::RenameKind kind = meta::RenameKind::kReplace);
   Status Link(const std::string& from, const std::string& to);
+  Status Link(const File& file, const std::string& to);
   Result<Entries> List(const std::string& path);
+  Result<uint64_t> InodeNumber(const std::string& path);
+  // Sends a request through the control file, as the tools do.
+  Result<fs::ControlFields> Command(const std::string& name, const fs::ControlFields& arguments = {});
 
+  // Calls fsync on the mount point. Only one thread at a time may do so.
+  Status SyncAll();
+  // Unmounts and mounts again, unless the mount stays busy for some seconds.
+  Status Remount();
   // Unmounts for the rest of the run.
   Status Unmount();
+  // Returns whether one of those three has confirmed, by `deadline`, that a change of this mount is durable.
+  bool Confirms(os::Time begun, os::Time closed, os::Time deadline) const;
 
-  // Rises with each power failure, after which the mount knows neither its open files nor its losses.
-  uint64_t generation() const { return machine.power_failures; }
+  // Rises whenever the mount forgets its open files and its losses, as in a power failure.
+  uint64_t generation() const { return machine.power_failures + remounts_after_faults_; }
   const std::string& client_id() const { return client_id_; }
   // Describes the calls in progress.
   std::string PendingCalls() const;
 
   // A fault has occurred that allows calls to fail and unsynced changes to be lost.
   bool disturbed = false;
-  bool is_tenant = false;  // It mounts only kWorkDirectory. Its paths still begin with that.
+  Duration metadata_timeout{};  // The option --timeout of the next process.
+  bool is_tenant = false;       // It mounts only kWorkDirectory. Its paths still begin with that.
 
  private:
   Status Main() override;
@@ -64,11 +78,26 @@ class Mount final : public Host {
   void ConfigureRestarts(fs::FileSystemOptions* options);
   Status HandOver();
   Status Open(fs::FileSystem& fs, File* file);
+  Status ChangeNames(const std::string& description, const std::function<Status(fs::FileSystem&)>& call);
+  Status Shutdown(fs::FileSystem& fs);
 
   const Deployment& deployment_;
   fs::FileSystem* file_system_ = nullptr;  // Null while no process serves calls.
+  fs::FileSystem* opened_ = nullptr;       // That of the latest process.
   std::multiset<std::string> calls_;
+  Kernel* kernel_ = nullptr;  // Null if the run has no kernel caches.
+  int open_files_ = 0;
   bool upgrading_ = false;
+  uint64_t remounts_after_faults_ = 0;
+
+  // At the time `at`, all changes that were made between `from` and `to` were durable.
+  struct Confirmation {
+    os::Time from, to, at;
+  };
+  std::vector<Confirmation> confirmations_;
+  // The last times at which SyncAll, and any call, may have reported a loss, or the mount may have forgotten
+  // one.
+  os::Time last_sync_error_{}, last_error_{};
 
   // What the supervisor retains for the next process.
   std::string client_id_;

@@ -34,11 +34,12 @@ void CheckError(const Mount& mount, const Status& status, std::initializer_list<
 
 bool Change::IsRequiredIn(const View& view) const {
   if (durable <= view.begin) return true;
-  if (mount->disturbed) return false;
+  if (mount->disturbed) return mount->Confirms(begun, closed, view.begin);
   return (view.live() && &view.mount == mount ? acknowledged : closed) <= view.begin;
 }
 
 Cells NewCells(size_t count) {
+  const os::IgnoreRaces ignore;
   static uint32_t last_stamp = 0;
   Cells cells(count);
   for (uint32_t& cell : cells) cell = ++last_stamp;
@@ -65,7 +66,7 @@ Cells DecodeCells(const std::string& path, std::string_view bytes, size_t cell_b
 
 FileHistory::FileHistory(std::string file_path, bool atomic)
     : path(std::move(file_path)),
-      cell_bytes(os::OneOf({8, 64, 512, 4096})),
+      cell_bytes(os::OneOf({8, 64, 512, 4096, scenario().Enables("large_files", 10) ? 32768 : 4096})),
       atomic_(atomic),
       versions_{{.change = {.durable = 0s}}} {}
 

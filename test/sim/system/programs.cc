@@ -31,7 +31,8 @@ size_t RandomCellCount() {
 }
 
 // Leaves time for background work and faults in the middle of a step.
-void MaybePause() {
+void MaybePause(Mount& mount) {
+  if (os::Chance(0.3)) mount.InviteFault();
   if (os::Chance(0.1)) os::Sleep(os::Between(1ms, 3s));
 }
 
@@ -41,7 +42,7 @@ void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t o
     RETURN_IF_ERROR(mount.Write(file, offset, data));
     change->acknowledged = os::Now();
     if (os::Chance(0.8)) return {};
-    MaybePause();
+    MaybePause(mount);
     RETURN_IF_ERROR(mount.Sync(file));
     change->durable = os::Now();
     return {};
@@ -57,26 +58,26 @@ class Editor final : public Program {
 
   void Step(Mount& mount) override {
     if (std::exchange(generation_, mount.generation()) != generation_ && !synced_) failed_ = true;
-    const bool restart = failed_ || os::Chance(0.05);
+    const bool restart = failed_ || os::Chance(0.1);
     synced_ = false;
     if (restart) history_.Begin(mount, {});
-    const Status status =
+    Status status =
         mount.WithFile(path, O_RDWR | (restart ? O_TRUNC : 0), [&](const Mount::File& file) -> Status {
           if (file.generation != generation_) return Code::kIo;
-          for (uint64_t left = 1 + os::Below(6); left > 0; --left, MaybePause()) {
+          if (restart) MaybePause(mount);
+          for (uint64_t left = os::Below(6); left > 0; --left, MaybePause(mount)) {
             RETURN_IF_ERROR(Edit(mount, file));
             history_.latest().acknowledged = os::Now();
           }
-          if (os::Chance(0.6)) return {};
-          // After a failure too, another mount may take over, because old data never overtakes new data.
-          const Status durable = mount.Sync(file);
-          synced_ = durable.ok() || file.generation == mount.generation();
-          if (durable.ok()) history_.latest().durable = os::Now();
-          return durable;
+          return os::Chance(0.7) ? Status() : Sync(mount, file);
         });
+    if (status.ok()) history_.latest().closed = std::min(history_.latest().closed, os::Now());
+    if (status.ok() && !synced_ && os::Chance(0.2)) {
+      MaybePause(mount);
+      status = mount.WithFile(path, O_RDONLY, [&](const Mount::File& file) { return Sync(mount, file); });
+    }
     CheckError(mount, status);
     failed_ = !status.ok();
-    if (status.ok()) history_.latest().closed = os::Now();
   }
 
   Status Verify(const View& view) override { return history_.Verify(view); }
@@ -84,6 +85,15 @@ class Editor final : public Program {
   bool may_move() const override { return synced_; }
 
  private:
+  Status Sync(Mount& mount, const Mount::File& file) {
+    if (file.generation != generation_) return Code::kIo;
+    const Status status = mount.Sync(file);
+    // After a failure too, another mount may take over, because old data never overtakes new data.
+    synced_ = status.ok() || file.generation == mount.generation();
+    if (status.ok()) history_.latest().durable = std::min(history_.latest().durable, os::Now());
+    return status;
+  }
+
   Status Edit(Mount& mount, const Mount::File& file) {
     const size_t unit = history_.cell_bytes;
     Cells cells = history_.cells();
@@ -106,7 +116,10 @@ class Editor final : public Program {
     if (os::Chance(0.1)) {
       begin_version(Cells(count));
       return mount.Call(fmt::format("zero {}+{}", at * unit, count * unit), file, [&](vfs::Vfs& vfs) {
-        return vfs.Fallocate({}, file.inode, FALLOC_FL_ZERO_RANGE, at * unit, count * unit);
+        return vfs.Fallocate(
+            {}, file.inode,
+            at + count <= size ? FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE : FALLOC_FL_ZERO_RANGE, at * unit,
+            count * unit);
       });
     }
     if (count <= std::min(at, size) && os::Chance(0.1)) {
@@ -123,10 +136,12 @@ class Editor final : public Program {
   bool failed_ = false, synced_ = true;
 };
 
-// Writes a new file, and renames it over the old one.
+// Writes a new file, and renames it over the old one. If the file is in a directory of its own, it exchanges
+// the directories instead.
 class Publisher final : public Program {
  public:
-  explicit Publisher(const std::string& file) : history_(file, /*atomic=*/true) {}
+  explicit Publisher(const std::string& file)
+      : history_(file, /*atomic=*/true), in_directory_(file.ends_with("/file")) {}
 
   void Step(Mount& mount) override {
     const std::string temporary =
@@ -154,38 +169,64 @@ class Publisher final : public Program {
     return copied;
   }
 
-  Status Publish(Mount& mount, const std::string& temporary) {
-    const Cells cells = NewCells(RandomCellCount());
-    const std::string data = EncodeCells(cells, history_.cell_bytes);
+  Status WriteNewFile(Mount& mount, const std::string& temporary, const std::string& data) {
+    const size_t split = os::Below(data.size());
+    const bool reopens = os::Chance(0.3);
     const uint64_t generation = mount.generation();
+    const auto finish = [&](const Mount::File& file) -> Status {
+      MaybePause(mount);
+      RETURN_IF_ERROR(mount.Write(file, split, data.substr(split)));
+      return os::Chance(0.2) ? mount.Sync(file) : Status();
+    };
     RETURN_IF_ERROR(mount.WithFile(temporary, O_WRONLY | O_CREAT, [&](const Mount::File& file) -> Status {
-      const size_t split = os::Below(data.size());
       if (split > 0)
         RETURN_IF_ERROR(os::Chance(0.15) ? WriteThroughCopy(mount, file, data.substr(0, split))
                                          : mount.Write(file, 0, data.substr(0, split)));
-      MaybePause();
-      RETURN_IF_ERROR(mount.Write(file, split, data.substr(split)));
-      return os::Chance(0.3) ? mount.Sync(file) : Status();
+      return reopens ? Status() : finish(file);
     }));
-    MaybePause();
+    MaybePause(mount);
+    if (!reopens) return {};
+    // Like the second of two redirections in a shell, this creates the file if it has been lost.
+    RETURN_IF_ERROR(mount.WithFile(temporary, O_WRONLY | O_CREAT, finish));
+    if (!mount.disturbed) return {};
+    ASSIGN_OR_RETURN(const std::string written, mount.ReadFile(temporary));
+    if (generation == mount.generation() && split > 4 && written.size() > split &&
+        written.starts_with(std::string(4, '\0')))
+      os::Abort("wrong data: a write has built on the lost start of " + temporary);
+    return {};
+  }
+
+  Status Publish(Mount& mount, const std::string& temporary) {
+    const Cells cells = NewCells(RandomCellCount());
+    const uint64_t generation = mount.generation();
+    if (in_directory_) RETURN_IF_ERROR(mount.MakeDirectory(temporary));
+    const bool links = !in_directory_ && os::Chance(0.1);
+    const std::string file = temporary + (in_directory_ ? "/file" : links ? ".link" : "");
+    RETURN_IF_ERROR(WriteNewFile(mount, file, EncodeCells(cells, history_.cell_bytes)));
+    if (links) RETURN_IF_ERROR(mount.Link(file, temporary));
+    if (links) RETURN_IF_ERROR(mount.Remove(file));
     // A real program would not have survived a power failure.
     mount.AwaitProcess();
     if (generation != mount.generation()) return Code::kIo;
     history_.Begin(mount, cells);
-    RETURN_IF_ERROR(mount.Rename(temporary, path));
+    const bool exchanges = in_directory_ || os::Chance(0.15);
+    RETURN_IF_ERROR(exchanges ? mount.Rename(path, temporary, meta::RenameKind::kExchange)
+                              : mount.Rename(temporary, path));
     history_.latest().acknowledged = history_.latest().closed = os::Now();
-    if (os::Chance(0.7)) return {};
-    MaybePause();
+    if (exchanges && !in_directory_) RETURN_IF_ERROR(mount.Remove(temporary));
+    if (!in_directory_ && os::Chance(0.7)) return {};
+    MaybePause(mount);
     // Another program could otherwise receive the report of a loss in the directory.
-    RETURN_IF_ERROR(
-        mount.WithFile(path, O_RDONLY, [&](const Mount::File& file) { return mount.Sync(file); }));
-    RETURN_IF_ERROR(mount.SyncDirectory(ParentOf(path)));
+    RETURN_IF_ERROR(mount.WithFile(path, in_directory_ ? O_DIRECTORY : O_RDONLY,
+                                   [&](const Mount::File& opened) { return mount.Sync(opened); }));
+    if (in_directory_ || os::Chance(0.5)) RETURN_IF_ERROR(mount.SyncDirectory(ParentOf(path)));
     synced_ = generation == mount.generation();
     if (synced_) history_.latest().durable = std::min(history_.latest().durable, os::Now());
-    return {};
+    return synced_ && in_directory_ ? RemoveTree(mount, temporary) : Status();
   }
 
   FileHistory history_;
+  const bool in_directory_;
   uint64_t attempts_ = 0;
   bool synced_ = true;
 };
@@ -202,7 +243,7 @@ class Appender final : public Program {
         os::Trace(fmt::format("appends record {} to {}", stamp, path));
         RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells({stamp}, record_bytes_)));
       }
-      MaybePause();
+      MaybePause(mount);
       if (os::Chance(0.6)) return {};
       RETURN_IF_ERROR(mount.Sync(file));
       for (Change* record : written) record->durable = os::Now();
@@ -277,7 +318,11 @@ class Unpacker final : public Program {
     for (uint64_t left = 1 + os::Below(6); left > 0; --left) {
       const uint32_t stamp = NewCells(1)[0];
       File& file = files_[stamp] = {.written = {&mount}};
-      WriteAndRecord(mount, PathOf(stamp), O_WRONLY | O_CREAT | O_EXCL, 0, ContentOf(stamp), &file.written);
+      if (os::Chance(0.05)) {
+        CheckError(mount, WriteAndLink(mount, stamp));
+      } else {
+        WriteAndRecord(mount, PathOf(stamp), O_WRONLY | O_CREAT | O_EXCL, 0, ContentOf(stamp), &file.written);
+      }
       existing_.push_back(stamp);
     }
     while (existing_.size() > 10) {
@@ -316,6 +361,16 @@ class Unpacker final : public Program {
     Change written;
     std::optional<Change> removed{};
   };
+  // The data of an O_TMPFILE file is visible as soon as it has a name.
+  Status WriteAndLink(Mount& mount, uint32_t stamp) {
+    return mount.WithFile(path, O_TMPFILE | O_WRONLY, [&](const Mount::File& file) -> Status {
+      RETURN_IF_ERROR(mount.Write(file, 0, ContentOf(stamp)));
+      RETURN_IF_ERROR(mount.Link(file, PathOf(stamp)));
+      files_[stamp].written.acknowledged = files_[stamp].written.closed = os::Now();
+      os::Sleep(os::Between(50ms, 1s));
+      return {};
+    });
+  }
   std::string PathOf(uint32_t stamp) const { return fmt::format("{}/{}", path, stamp); }
   static std::string ContentOf(uint32_t stamp) { return EncodeCells({stamp}, size_t{512} << stamp % 8); }
 
@@ -323,28 +378,82 @@ class Unpacker final : public Program {
   std::vector<uint32_t> existing_;
 };
 
+// Deletes a synced tree, and restores it from the trash.
+class Undeleter final : public Program {
+ public:
+  void Step(Mount& mount) override {
+    if (mount.is_tenant) return;
+    const std::string tree = fmt::format("{}/{}", path, ++trees_);
+    CheckError(mount, DeleteAndRestore(mount, tree));
+    CheckError(mount, RemoveTree(mount, tree), {Code::kNotFound});
+    if (os::Chance(0.2)) CheckError(mount, ErrorOf(mount.Command("trash_empty", Argument(path))));
+    os::Sleep(1s);
+  }
+
+  Status Verify(const View& view) override { return ErrorOf(view.mount.List(view.root + path)); }
+  bool runs_on_all_mounts() const override { return false; }
+  bool may_move() const override { return true; }
+
+ private:
+  static fs::ControlFields Argument(const std::string& tree) { return {{"path", Base64Encode("/" + tree)}}; }
+
+  static Status DeleteAndRestore(Mount& mount, const std::string& tree) {
+    std::map<std::string, std::string> files;
+    for (const std::string& directory : {tree, tree + "/inner"}) {
+      RETURN_IF_ERROR(mount.MakeDirectory(directory));
+      const std::string& data = files[directory + "/file"] = EncodeCells(NewCells(RandomCellCount()), 512);
+      RETURN_IF_ERROR(
+          mount.WithFile(directory + "/file", O_WRONLY | O_CREAT, [&](const Mount::File& file) -> Status {
+            RETURN_IF_ERROR(mount.Write(file, 0, data));
+            return mount.Sync(file);
+          }));
+    }
+    const std::string journal = tree + "/journal";
+    const auto use_journal = [&](bool lists) -> Status {
+      RETURN_IF_ERROR(
+          mount.WithFile(journal, O_WRONLY | O_CREAT, [](const Mount::File&) { return Status(); }));
+      if (lists) RETURN_IF_ERROR(ErrorOf(mount.List(tree)));
+      return mount.Remove(journal);
+    };
+    if (os::Chance(0.3)) RETURN_IF_ERROR(mount.Link(tree + "/file", tree + ".link"));
+    const os::Time begin = os::Now();
+    const os::Process* process = &mount.process();
+    RETURN_IF_ERROR(use_journal(/*lists=*/os::Chance(0.5)));
+    RETURN_IF_ERROR(RemoveTree(mount, tree));
+    MaybePause(mount);
+    const Status restored = ErrorOf(mount.Command("trash_restore", Argument(tree)));
+    // Otherwise entries can expire, or the removal can be split into several.
+    const auto is_exact = [&] {
+      return !scenario().quotas() && !mount.disturbed && os::Now() - begin < 19s &&
+             process == &mount.process();
+    };
+    const bool complete = is_exact();
+    if (complete) RETURN_IF_ERROR(restored);
+    if (complete && os::Chance(0.5)) {
+      RETURN_IF_ERROR(use_journal(/*lists=*/false));
+      (void)mount.Command("trash_restore", Argument(tree));
+    }
+    if (mount.ReadFile(journal) && is_exact())
+      os::Abort("wrong restore: the stale journal " + journal + " is back");
+    for (const auto& [file, data] : files) {
+      const Result<std::string> bytes = mount.ReadFile(file);
+      if (bytes && *bytes != data) os::Abort("wrong data: the trash has changed " + file);
+      if (complete) RETURN_IF_ERROR(ErrorOf(bytes));
+    }
+    os::Count("checked: restore from the trash");
+    return {};
+  }
+
+  uint64_t trees_ = 0;
+};
+
 // Increments a shared counter under a lock.
 class Counter final : public Program {
  public:
   void Step(Mount& mount) override {
-    CheckError(
-        mount,
-        mount.WithFile(path, O_RDWR,
-                       [&](const Mount::File& file) -> Status {
-                         RETURN_IF_ERROR(SetLock(mount, file, meta::LockType::kWrite));
-                         ASSIGN_OR_RETURN(const std::string bytes, mount.Read(file));
-                         const uint32_t value = ValueOf(bytes) + 1;
-                         MaybePause();
-                         os::Trace(fmt::format("sets {} to {}", path, value));
-                         RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells({value}, value_bytes_)));
-                         MaybePause();
-                         RETURN_IF_ERROR(mount.Sync(file));
-                         if (!durable_.emplace(value, os::Now()).second)
-                           os::Abort(fmt::format("wrong counter: two holders of the lock have set {} to {}",
-                                                 path, value));
-                         return os::Chance(0.5) ? SetLock(mount, file, meta::LockType::kUnlock) : Status();
-                       }),
-        {Code::kWouldBlock});
+    CheckError(mount,
+               mount.WithFile(path, O_RDWR, [&](const Mount::File& file) { return Increment(mount, file); }),
+               {Code::kWouldBlock});
   }
 
   Status Verify(const View& view) override {
@@ -359,19 +468,40 @@ class Counter final : public Program {
   }
 
  private:
+  Status Increment(Mount& mount, const Mount::File& file) {
+    const bool converts = kind_ == meta::LockKind::kRange && os::Chance(0.5);
+    RETURN_IF_ERROR(SetLock(mount, file, converts ? meta::LockType::kRead : meta::LockType::kWrite));
+    ASSIGN_OR_RETURN(const std::string bytes, mount.Read(file));
+    const uint32_t value = ValueOf(bytes) + 1;
+    if (os::Chance(0.7)) mount.InviteFault();
+    if (converts) RETURN_IF_ERROR(SetLock(mount, file, meta::LockType::kWrite));
+    os::Trace(fmt::format("sets {} to {}", path, value));
+    RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells({value}, value_bytes_)));
+    MaybePause(mount);
+    RETURN_IF_ERROR(mount.Sync(file));
+    if (!durable_.emplace(value, os::Now()).second)
+      os::Abort(fmt::format("wrong counter: two holders of the lock have set {} to {}", path, value));
+    return os::Chance(0.5) ? SetLock(mount, file, meta::LockType::kUnlock) : Status();
+  }
+
   uint32_t ValueOf(const std::string& bytes) const {
     return bytes.empty() ? 0 : DecodeCells(path, bytes, value_bytes_)[0];
   }
 
   Status SetLock(Mount& mount, const Mount::File& file, meta::LockType type) const {
-    return mount.Call(type == meta::LockType::kUnlock ? "unlock" : "lock", file, [&](vfs::Vfs& vfs) {
-      return vfs.SetLock(
-          file.inode, file.handle,
-          {.kind = kind_, .type = type, .owner = file.handle, .last = INT64_MAX, .handle = file.handle});
-    });
+    return mount.Call(
+        type == meta::LockType::kUnlock ? "unlock"
+        : type == meta::LockType::kRead ? "lock for reading"
+                                        : "lock",
+        file, [&](vfs::Vfs& vfs) {
+          return vfs.SetLock(
+              file.inode, file.handle,
+              {.kind = kind_, .type = type, .owner = file.handle, .last = INT64_MAX, .handle = file.handle});
+        });
   }
 
-  const meta::LockKind kind_ = os::OneOf({meta::LockKind::kRange, meta::LockKind::kWhole});
+  const meta::LockKind kind_ =
+      os::OneOf({meta::LockKind::kRange, meta::LockKind::kRange, meta::LockKind::kWhole});
   const size_t value_bytes_ = os::OneOf({8, 4096});
   std::map<uint32_t, os::Time> durable_;  // By value.
 };
@@ -414,7 +544,7 @@ class Mover final : public Program {
     ASSIGN_OR_RETURN(const std::string to, PickDirectory(mount));
     const std::string file = from + os::OneOf({"/a", "/b"}), other = to + os::OneOf({"/a", "/b"});
     const auto write = [&](const Mount::File& opened) -> Status {
-      MaybePause();
+      MaybePause(mount);
       RETURN_IF_ERROR(mount.Write(opened, 0, EncodeCells(NewCells(RandomCellCount()), 256)));
       return mount.Call("setxattr", opened, [&](vfs::Vfs& vfs) {
         return vfs.SetXattr({}, opened.inode, "user.path", file, false, false, false);
@@ -441,6 +571,10 @@ Programs CreatePrograms(Mount& mount) {
   const auto make_directory = [&](const std::string& path) {
     Must(mount.MakeDirectory(path), "create " + path);
   };
+  const auto make_file = [&](const std::string& path) {
+    Must(mount.WithFile(path, O_WRONLY | O_CREAT, [](const Mount::File&) { return Status(); }),
+         "create " + path);
+  };
   make_directory(kWorkDirectory);
   for (uint64_t i = 0; i < CountSubdirectories(); ++i)
     make_directory(fmt::format("{}/{}", kWorkDirectory, i));
@@ -458,10 +592,25 @@ Programs CreatePrograms(Mount& mount) {
   add("appender", {0, 0, 1}, [](const std::string&) { return new Appender; });
   add("sharer", {0, 0, 1}, [](const std::string&) { return new Sharer; });
   // The kernel implements the locks of a standalone file system.
-  if (!scenario().standalone()) add("counter", {0, 0, 1}, [](const std::string&) { return new Counter; });
-  for (const auto& program : programs)
-    Must(mount.WithFile(program->path, O_WRONLY | O_CREAT, [](const Mount::File&) { return Status(); }),
-         "create a file");
+  if (!scenario().standalone()) add("counter", {0, 1}, [](const std::string&) { return new Counter; });
+  for (const auto& program : programs) make_file(program->path);
+  // While the store fails, only the rename of the file itself waits for its data.
+  if (!scenario().store_faults() && !scenario().Enables("mount_no_store", 3) && !scenario().standalone()) {
+    add("releaser", {0, 1}, [&](const std::string& path) {
+      make_directory(path);
+      make_file(path + "/file");
+      return new Publisher(path + "/file");
+    });
+  }
+  if (scenario().trash() > 0s)
+    add("undeleter", {0, 1}, [&](const std::string& path) {
+      make_directory(path);
+      return new Undeleter;
+    });
+  add("tinkerer", {0, 0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    return NewTinkerer();
+  });
   add("unpacker", {0, 1}, [&](const std::string& path) {
     make_directory(path);
     return new Unpacker;
@@ -471,12 +620,16 @@ Programs CreatePrograms(Mount& mount) {
     for (size_t i = 0; i < Mover::kDirectories; ++i) make_directory(fmt::format("{}/d{}", path, i));
     return new Mover;
   });
-  add("racer", {0, 1}, [&](const std::string& path) {
+  add("racer", {0, 0, 1}, [&](const std::string& path) {
     make_directory(path);
     return CreateRacer(mount, path).release();
   });
-  Must(mount.SyncDirectory(""), "sync the first files");
+  Must(mount.SyncAll(), "sync the first files");
   return programs;
+}
+
+void ReadFiles(Program& program, Mount& mount) {
+  CheckError(mount, program.Verify(View::Live(mount)), {Code::kNotFound, Code::kStale});
 }
 
 Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root) {
@@ -484,7 +637,8 @@ Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root)
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!paths[i].ends_with('/')) continue;
     ASSIGN_OR_RETURN(const Mount::Entries entries, mount.List(root + paths[i]));
-    for (const auto& [name, type] : entries) paths.push_back(paths[i] + name + (type == DT_DIR ? "/" : ""));
+    for (const auto& [name, type] : entries)
+      paths.push_back(paths[i] + name + (type == DT_DIR ? "/" : type == DT_REG ? "" : "@"));
   }
   return paths;
 }
@@ -493,7 +647,7 @@ Status RemoveTree(Mount& mount, const std::string& root) {
   ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
   for (const std::string& path : paths | std::views::reverse)
     RETURN_IF_ERROR(path.ends_with('/') ? mount.Remove(ParentOf(root + path), /*directory=*/true)
-                                        : mount.Remove(root + path));
+                                        : mount.Remove(root + path.substr(0, path.find('@'))));
   return {};
 }
 

@@ -8,6 +8,9 @@
 
 namespace curvefs::sim {
 
+// The uid and gid of the files that do not belong to root.
+inline constexpr uint64_t kOtherUser = 1000;
+
 class Program {
  public:
   virtual ~Program() = default;
@@ -32,7 +35,14 @@ using Programs = std::vector<std::unique_ptr<Program>>;
 // Chooses the programs, and durably creates their files.
 Programs CreatePrograms(Mount& mount);
 
-// Returns the paths below `root`, relative to it. Those of directories end with a slash.
+// Verifies the live files of a program, and checks the errors.
+void ReadFiles(Program& program, Mount& mount);
+
+// Returns a program that makes the less common calls on shared names in its directory. The caller owns it.
+Program* NewTinkerer();
+
+// Returns the paths below `root`, relative to it. Those of directories end with a slash, and those of
+// symbolic links and special files with "@".
 Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root);
 Status RemoveTree(Mount& mount, const std::string& root);
 

@@ -49,7 +49,8 @@ uint64_t ParseRecords(std::string_view bytes) {
 bool ClosedDataIsOrdered() {
   Scenario& s = scenario();
   return !s.standalone() && s.store() == Scenario::kS3 && !s.writeback() && !s.Enables("store_faults", 0) &&
-         !s.Enables("mount_no_store", 0) && !s.Enables("mount_pause", 0);
+         !s.Enables("mount_no_store", 0) && !s.Enables("mount_pause", 0) && !s.Enables("mount_fence", 0) &&
+         !s.Enables("mount_expiry", 0);
 }
 
 struct RacedInode {

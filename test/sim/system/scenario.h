@@ -23,7 +23,7 @@ class Scenario {
   // Prints a warning for each override that has named no choice.
   void CheckOverrides() const;
 
-  bool standalone() { return Enables("standalone", 6); }
+  bool standalone() { return Enables("standalone", 4); }
   enum Store { kS3, kVolume, kDirectory };
   Store store() {
     return static_cast<Store>(Choose("store", {kS3, kS3, kVolume, standalone() ? kDirectory : kS3}));
@@ -32,6 +32,10 @@ class Scenario {
   bool quotas() { return Enables("quotas", 4); }
   Duration trash() { return Choose("trash_s", {0, 0, 20, 3600}) * 1s; }
   std::string passphrase() { return Enables("encryption", 5) ? "passphrase" : ""; }
+  bool mount_faults() { return Choose("mount_faults", {0, 1, 1}) != 0; }
+  bool store_faults() { return Enables("store_faults", 3); }
+  Duration store_timeout() { return Choose("s3_timeout_s", {5, 5, 20, 60}) * 1s; }
+  bool server_faults() { return !standalone() && Enables("server_faults", 2); }
 
  private:
   int64_t Record(const std::string& name, int64_t drawn);

@@ -64,7 +64,7 @@ class MetaserverHost final : public Host {
     const std::string grpc_address = machine.address + ":8401";
     ASSIGN_OR_RETURN(auto grpc, metaserver::ServeGrpc(*server, grpc_address));
     ASSIGN_OR_RETURN(auto heartbeats, metaserver::Heartbeats::Start(mds_, *server, grpc_address));
-    AwaitStopRequest();
+    AwaitStopRequest([&] { server->MetricsText(); });
     heartbeats.reset();
     server->HandOver();
     grpc.reset();

@@ -9,7 +9,10 @@ struct System {
   Mount& RandomMount() const { return *mounts[os::Below(mounts.size())]; }
   Mount& RandomFullMount() const { return *mounts[os::Below(mounts.size() - mounts.back()->is_tenant)]; }
   // Starts a process that repeats `step`, with pauses of up to `max_pause`, until `stopping` is set.
-  void Repeat(const std::string& name, Duration max_pause, std::function<void()> step);
+  void Repeat(const std::string& name, Duration max_pause, std::function<void()> step,
+              bool is_program = false);
+  // Ends the current pause of each program. The programs thus do most of their work around the faults.
+  void WakePrograms() const { os::Notify(&programs); }
   // Verifies the files of all programs.
   Status Verify(const View& view) const;
 
@@ -29,6 +32,11 @@ struct System {
 void StartFaults(System& system);
 // Takes snapshots and backups, and runs other administrative commands, until the system is stopping.
 void StartAdministration(System& system);
+// Causes one of the losses of docs/disaster-recovery.md, or none, and follows its runbook. The mounts must be
+// idle and synced. Returns false if data has been lost, as documented, so that the run cannot continue.
+bool SurviveDisaster(System& system);
+// Aborts the run if fsck has found a problem.
+void CheckFindings(const tools::FsckReport& report);
 // Call it after all faults and programs have ended. It unmounts the file system.
 void CheckFinalState(System& system);
 
