@@ -9,6 +9,7 @@ struct System {
   Mount& RandomMount() const { return *mounts[os::Below(mounts.size())]; }
   Mount& RandomFullMount() const { return *mounts[os::Below(mounts.size() - mounts.back()->is_tenant)]; }
   // Starts a process that repeats `step`, with pauses of up to `max_pause`, until `stopping` is set.
+  // WakePrograms affects the process only if `is_program` is true.
   void Repeat(const std::string& name, Duration max_pause, std::function<void()> step,
               bool is_program = false);
   // Ends the current pause of each program. The programs thus do most of their work around the faults.
