@@ -8,6 +8,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <utility>
 
 #include "common/base/format.h"
 
@@ -76,8 +77,13 @@ Result<std::unique_ptr<ControlSocket>> ControlSocket::Listen(const std::string& 
 }
 
 ControlSocket::~ControlSocket() {
+  StopListening();
   for (int fd : waiting_) ::close(fd);
-  ::close(fd_);
+}
+
+void ControlSocket::StopListening() {
+  if (fd_ < 0) return;
+  ::close(std::exchange(fd_, -1));
   (void)::unlink((dir_ + "/control").c_str());
 }
 

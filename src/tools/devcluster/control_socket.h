@@ -28,11 +28,13 @@ class ControlSocket {
   // waits for ReplyToWaiters.
   void Serve(const std::function<std::optional<Json>(const Json&)>& handler);
   void ReplyToWaiters(const Json& reply);
+  // Closes and removes the socket, as the destructor does. Clients that are waiting stay connected.
+  void StopListening();
 
  private:
   ControlSocket(std::string dir, int fd) : dir_(std::move(dir)), fd_(fd) {}
   const std::string dir_;
-  const int fd_;
+  int fd_;  // -1 after StopListening.
   std::vector<int> waiting_;
 };
 

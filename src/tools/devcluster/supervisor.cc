@@ -56,7 +56,6 @@ class Supervisor {
         control_.Serve([this](const Json& request) { return HandleRequest(request); });
       Tick();
     }
-    control_.ReplyToWaiters(Json{{"ok", true}});
     return {};
   }
 
@@ -276,6 +275,10 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
   ready();
   const Status status = Supervisor(std::move(processes), *control).Run(signals);
   ::close(signals);
+  // The caller of "down" may remove the directory, or start the next supervisor, as soon as it has the reply.
+  control->StopListening();
+  lock->reset();
+  if (status.ok()) control->ReplyToWaiters(Json{{"ok", true}});
   return status;
 }
 

@@ -33,7 +33,8 @@ struct ProcessState {
 // supervisor is running or if there is no process `name`.
 Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir);
 // "kill" sends SIGKILL to the process `name`, which is then not restarted until "start". "start" has no
-// effect on a running process. "down" needs no name, and returns when all processes have exited.
+// effect on a running process. "down" needs no name. It returns when all processes have exited, and the
+// supervisor has removed its socket and released its lock.
 Status CommandSupervisor(const std::string& dir, const std::string& command, const std::string& name = "");
 
 }  // namespace curvefs::devcluster

@@ -2,6 +2,7 @@
 #include "tools/devcluster/supervisor.h"
 
 #include <gtest/gtest.h>
+#include <sched.h>
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -10,8 +11,10 @@
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <thread>
 
 #include "common/base/clock.h"
+#include "common/base/disk.h"
 
 namespace curvefs::devcluster {
 namespace {
@@ -104,6 +107,21 @@ TEST_F(SupervisorTest, RejectsSecondSupervisorAndStopsAllChildren) {
   EXPECT_EQ(status, 0);
   EXPECT_NE(::kill(pid, 0), 0);
   EXPECT_EQ(SupervisorStatus(dir_).error().code(), Code::kNotFound);
+}
+
+TEST_F(SupervisorTest, ReleasesDirectoryBeforeItRepliesToDown) {
+  std::jthread([&] {
+    // On one CPU and at a lower priority, the supervisor stops running as soon as it has sent the reply.
+    cpu_set_t cpus;
+    CPU_ZERO(&cpus);
+    CPU_SET(::sched_getcpu(), &cpus);
+    for (const pid_t pid : {0, pid_}) ASSERT_EQ(::sched_setaffinity(pid, sizeof cpus, &cpus), 0);
+    const sched_param priority{};
+    ASSERT_EQ(::sched_setscheduler(pid_, SCHED_IDLE, &priority), 0);
+    ASSERT_TRUE(CommandSupervisor(dir_, "down").ok());
+    EXPECT_FALSE(std::filesystem::exists(dir_ + "/control"));
+    EXPECT_TRUE(Disk::Posix().Lock(dir_ + "/LOCK").has_value());
+  }).join();
 }
 
 TEST_F(SupervisorTest, ChildrenExitWhenSupervisorIsKilled) {
