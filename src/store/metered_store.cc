@@ -19,7 +19,7 @@ class MeteredStore final : public ForwardingStore {
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
     const SteadyTime began = meter_.Begin();
     auto digest = inner_->Put(name, data);
-    meter_.End(StoreMeter::kPut, began, digest ? Status() : digest.error(), TotalSize(data));
+    meter_.End(StoreMeter::kPut, began, StatusOnly(digest), TotalSize(data));
     return digest;
   }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
@@ -33,7 +33,7 @@ class MeteredStore final : public ForwardingStore {
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
     const SteadyTime began = meter_.Begin();
     auto whole = inner_->ReadWhole(name, digest);
-    meter_.End(StoreMeter::kGet, began, whole ? Status() : whole.error(), whole ? (*whole)->size() : 0);
+    meter_.End(StoreMeter::kGet, began, StatusOnly(whole), whole ? (*whole)->size() : 0);
     return whole;
   }
   Status DeleteMany(std::span<const ObjectName> names) override {

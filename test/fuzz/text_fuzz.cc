@@ -81,7 +81,7 @@ Status ReadAll(Disk& disk) {
   ASSIGN_OR_RETURN(const auto access, Access::Open(disk, "/dir"));
   (void)access->Check({.fs = 1, .token = "token", .mutates = true}, {});
   const auto registration = Registration::LoadOrCreate(disk, "/dir");
-  return registration ? Status() : registration.error();
+  return StatusOnly(registration);
 }
 
 // Fuzzes the small state files in a metaserver's directory; the first byte selects the file. The file must

@@ -24,7 +24,7 @@ inline std::string CompareStatus(const Status& want, const Status& got) {
 
 template <typename T>
 Status StatusOf(const Result<T>& r) {
-  return r ? Status() : r.error();
+  return StatusOnly(r);
 }
 
 }  // namespace curvefs::test

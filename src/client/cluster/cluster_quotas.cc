@@ -139,7 +139,7 @@ Status ClusterQuotas::SetQuota(InodeId dir, const meta::Quota& quota) {
   request.set_inodes(quota.inodes);
   // SetQuota is idempotent, so it needs no sequence number.
   auto set = session->client->Read<proto::SetQuotaResponse>(proto::MetaCall::kSetQuota, request);
-  return set ? Status() : set.error();
+  return StatusOnly(set);
 }
 
 Result<std::set<CopysetSessionPtr>> ClusterQuotas::AllSessions() {

@@ -16,7 +16,7 @@ Status MetaClient::NoteAccess(InodeId inode, Timestamp time) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
   if (session) return session->meta->NoteAccess(inode, time);
   const auto updated = Execute(meta::SetAttrOp{.inode = inode, .atime = time, .touch_atime = true});
-  return updated ? Status() : updated.error();
+  return StatusOnly(updated);
 }
 
 Result<meta::Inode> MetaClient::OpenInode(InodeId inode) {
@@ -60,7 +60,7 @@ Status MetaClient::CheckLocks(InodeId inode) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
   if (!session) return {};
   const auto fence = session->meta->SessionFor(inode);
-  return fence ? Status() : fence.error();
+  return StatusOnly(fence);
 }
 
 bool MetaClient::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {

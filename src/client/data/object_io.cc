@@ -87,7 +87,7 @@ Status ObjectIo::Put(meta::ChunkRecord* record, const BufferList& bytes) {
                                          "does not exist: {}",
                                          object::DirectoryStorePath(name), digest.error()));
   }
-  if (digest || !IsCancelled()) breaker_.Record(digest ? Status() : digest.error());
+  if (digest || !IsCancelled()) breaker_.Record(StatusOnly(digest));
   if (!digest) {
     // The object may exist, in part or completely, or may still arrive. Deleting it now could block for
     // another timeout.

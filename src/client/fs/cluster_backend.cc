@@ -220,7 +220,7 @@ class ClusterBackend final : public Backend {
     RETURN_IF_ERROR(session_->CheckAdmission());
     if (info.fs().has_volume()) return {};  // A device may not allow a second user.
     const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
-    return store ? Status() : store.error();
+    return StatusOnly(store);
   }
 
   Status ShutdownMetadata() override {

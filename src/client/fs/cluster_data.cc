@@ -192,7 +192,7 @@ Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions&
   }
   if (fs.has_volume()) {
     const auto claimed = OpenClusterVolume(fs, options, ObjectsUse::kCreate, nullptr);
-    return claimed ? Status() : claimed.error();
+    return StatusOnly(claimed);
   }
   ASSIGN_OR_RETURN(const StoreUrl url, S3StoreUrl(fs, options));
   ASSIGN_OR_RETURN(const OpenedObjects claimed,

@@ -134,7 +134,7 @@ class StandaloneBackend final : public Backend {
     ASSIGN_OR_RETURN(const StoreUrl url,
                      ResolveStoreUrl(found.url, /*fresh=*/false, objects_options_, path_));
     const auto store = OpenS3Objects(disk_, found, url, objects_options_, ObjectsUse::kRead);
-    return store ? Status() : store.error();
+    return StatusOnly(store);
   }
 
   // Preserves the metadata of the files that were flushed.

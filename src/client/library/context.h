@@ -50,7 +50,7 @@ class Context {
   Status FinishMutation(Status result);
   template <typename T>
   Status FinishMutation(const Result<T>& result) {
-    return FinishMutation(result ? Status() : result.error());
+    return FinishMutation(StatusOnly(result));
   }
   // Serializes the modifications of a file, as the kernel's inode lock does. It is held during I/O. Files can
   // share a mutex, so a thread must hold only one.

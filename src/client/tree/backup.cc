@@ -96,7 +96,7 @@ class BackupWriter {
     if (!recovery_key.empty()) manifest_.set_tag(ManifestTag(manifest_, recovery_key));
     const auto digest =
         PutDurably(store_, BackupObjectName(manifest_.id(), 0, fs_), manifest_.SerializeAsString());
-    return digest ? Status() : digest.error();
+    return StatusOnly(digest);
   }
 
  private:

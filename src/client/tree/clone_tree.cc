@@ -127,13 +127,13 @@ class TreeCloner {
   Status CopyEntry(const meta::Inode& source, InodeId parent, const std::string& name) {
     if (source.is_dir() || source.nlink <= 1) {
       const auto copy = CopyInode(source, parent, name);
-      return copy ? Status() : copy.error();
+      return StatusOnly(copy);
     }
     const MutexLock lock(links_mu_);
     InodeId& copy = links_[source.id];
     if (copy) {
       const auto linked = meta_.Execute(meta::LinkOp{copy, parent, name});
-      return linked ? Status() : linked.error();
+      return StatusOnly(linked);
     }
     ASSIGN_OR_RETURN(copy, CopyInode(source, parent, name));
     return {};
@@ -197,7 +197,7 @@ class TreeCloner {
     meta::SetAttrOp op{.inode = copy, .atime = source.atime, .mtime = source.mtime};
     if (!source.is_symlink()) op.mode = source.mode & 07777;
     const auto set = meta_.Execute(op);
-    return set ? Status() : set.error();
+    return StatusOnly(set);
   }
 
   client::SnapshotMeta& meta_;

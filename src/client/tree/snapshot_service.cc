@@ -180,7 +180,7 @@ void SnapshotService::RunSchedule() {
   next_run_ = Clock::System().Steady() + kScheduleInterval;
   if (cancelled_ || !CheckWritable().ok()) return;
   const auto catalog = client::ReadCatalog(client_);
-  std::vector<Status> results{catalog ? Status() : catalog.error()};
+  std::vector<Status> results{StatusOnly(catalog)};
   if (catalog) {
     const proto::SnapshotSchedule& schedule = catalog->schedule();
     results = {TakeScheduled(*catalog, proto::Snapshot::HOURLY, schedule.hourly()),

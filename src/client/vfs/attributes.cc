@@ -189,7 +189,7 @@ Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
   RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id)));
   const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
   if (set) c.nodes.NoteChange(id);
-  return set ? Status() : set.error();
+  return StatusOnly(set);
 }
 
 Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
@@ -205,7 +205,7 @@ Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view n
   if (const auto mode =
           name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(*node, value) : std::nullopt) {
     const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
-    return set ? Status() : set.error();
+    return StatusOnly(set);
   }
   // An ACL changes the mode, and a change of owner removes capabilities, so deferred attributes must be
   // committed first.
@@ -217,7 +217,7 @@ Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view n
                                            .replace = replace,
                                            .kill_sgid = kill_sgid});
   if (r) c.nodes.NoteChange(*node, {});
-  return r ? Status() : r.error();
+  return StatusOnly(r);
 }
 
 Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
@@ -265,7 +265,7 @@ Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name)
   RETURN_IF_ERROR(CheckXattrName(name));
   auto r = c.meta.Execute(meta::RemoveXattrOp{inode, name});
   if (r) c.nodes.NoteChange(inode);
-  return r ? Status() : r.error();
+  return StatusOnly(r);
 }
 
 Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {

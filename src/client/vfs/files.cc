@@ -176,7 +176,7 @@ Status VfsCore::BeginDataChange(Node& node) {
   if (meta.shared()) (void)meta.GetInode(node.id);
   nodes.CollectRefusal(node);
   const Result<uint64_t> begun = node.BeginWrite(/*handle=*/0);
-  return begun ? Status() : begun.error();
+  return StatusOnly(begun);
 }
 
 Status VfsCore::BufferWrite(Node& node, uint64_t at, BufferSlice bytes, data::WriteOptions write) {
@@ -394,7 +394,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
   if (r) node->NoteMtime(*r);
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
   if (r) c.nodes.NoteChange(*node, {.data = true, .length = keep_size ? 0 : offset + len});
-  return r ? Status() : r.error();
+  return StatusOnly(r);
 }
 
 // Cloning would force a dirty source into an object of its own. In a cluster it also costs a commit that

@@ -125,6 +125,12 @@ inline std::unexpected<Status> Fail(Status status) {
   return std::unexpected(std::move(status));
 }
 
+// Discards the value of a result.
+template <typename T>
+Status StatusOnly(const Result<T>& result) {
+  return result ? Status() : result.error();
+}
+
 // Converts the errno of a failed system call to a Status with the message "WHAT: STRERROR". The reverse
 // conversion is in common/base/error_numbers.h.
 Status FromErrno(int error, std::string_view what);

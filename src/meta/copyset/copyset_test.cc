@@ -61,7 +61,7 @@ class CopysetTest : public testing::TestWithParam<MetaEngine> {
                         .object_size = bytes.size()};
     ASSIGN_OR_RETURN(r.digest, objects->Put({object_id, 0, 0, FsId(1), inode}, {BufferSlice::CopyOf(bytes)}));
     auto reply = c->Mutate([&](Txn& t) { return meta::AppendChunks(t, {.inode = inode, .records = {r}}); });
-    return reply ? Status() : reply.error();
+    return StatusOnly(reply);
   }
   Result<std::string> ReadObject(InodeId inode) {
     auto records =

@@ -171,7 +171,7 @@ class UsageTest : public testing::Test {
   }
   Status Unlink(InodeId dir, const std::string& name) {
     auto r = c->Mutate([&](Txn& t) { return meta::Unlink(t, dir, name); });
-    return r ? Status() : r.error();
+    return StatusOnly(r);
   }
   Status Rename(InodeId dir, const std::string& name, InodeId to, const std::string& new_name,
                 meta::RenameKind kind = meta::RenameKind::kReplace) {
@@ -179,7 +179,7 @@ class UsageTest : public testing::Test {
       return meta::Rename(
           t, {.parent = dir, .name = name, .new_parent = to, .new_name = new_name, .kind = kind});
     });
-    return r ? Status() : r.error();
+    return StatusOnly(r);
   }
   meta::Inode Get(InodeId id) {
     return c->Read([&](const meta::Reader& r) { return r.GetInode(id); }).value_or(meta::Inode());

@@ -244,7 +244,7 @@ Result<Decision> Client::Resolve(PartitionId coordinator, const TransactionId& i
   ++sim_.resolved;
   Status s = Mutate(coordinator, [&](Txn& t) -> Status {
     decision = meta::Resolve(t, coordinator, id);
-    return decision ? Status() : decision.error();
+    return StatusOnly(decision);
   });
   if (sim_.sabotage == Sabotage::kResolveForgets && decision && !decision->committed)
     sim_.partitions.Of(coordinator).map.erase(DecisionKey(sim_.fs.fs, coordinator, id));
@@ -274,7 +274,7 @@ Result<InodeId> Client::Local(PartitionId at, const Operation& operation, Locked
   LocalView view(ignore_locks ? static_cast<const kv::View&>(store) : guard, store, sim_.partitions);
   Txn txn(view, sim_.fs, Now());
   const auto inode = operation(txn);
-  Status s = inode ? Status() : inode.error();
+  Status s = StatusOnly(inode);
   if (s.ok() && txn.moves_directory() && !ignore_locks) s = guard.CheckDirectoryRename();
   const kv::WriteBatch batch = txn.ToBatch().value();
   if (s.ok() && !ignore_locks) s = guard.CheckWrites(batch);

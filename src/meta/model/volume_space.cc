@@ -369,7 +369,7 @@ Status MoveSpace(Txn& txn, const SpaceAccount& from, const SpaceAccount& to,
   if (from == to || is_counted(from) || is_counted(to))
     return {Code::kInvalid, "volume space can be moved only between two different reservations"};
   const auto moved = Transfer(txn, from, to, extents);
-  return moved ? Status() : moved.error();
+  return StatusOnly(moved);
 }
 
 // ---- Objects

@@ -131,7 +131,7 @@ class TransactionCalls : public meta::PartitionCalls {
   template <typename Request>
   Status CallForStatus(MetaCall call, Request request, meta::LockedBy* by = nullptr) {
     const auto response = Call<FinishTransactionResponse>(call, std::move(request), by);
-    return response ? Status() : response.error();
+    return StatusOnly(response);
   }
 
  private:

@@ -90,7 +90,7 @@ void Mds::OnElected() {
 }
 
 void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
-  Status status = pairs ? Status() : pairs.error();
+  Status status = StatusOnly(pairs);
   // Check the format first, because the rows of a newer format may look corrupt.
   if (pairs) std::ranges::stable_partition(*pairs, [](const auto& pair) { return pair.first == "format"; });
   for (size_t i = 0; status.ok() && i < pairs->size(); ++i)

@@ -437,7 +437,7 @@ class Scenario {
       Retry([&] {
         auto created = c.MakeFs(name, std::string("uuid-") + name);
         if (created) fs = created->fs_id();
-        return created ? Status() : created.error();
+        return StatusOnly(created);
       });
       EXPECT_TRUE(file_systems.insert(fs).second) << "a file system id was reused";
       Retry([&] {
@@ -455,7 +455,7 @@ class Scenario {
       Retry([&] {
         auto mount = c.Mount(name, "/mnt", "client");
         if (mount) session = mount->session_id();
-        return mount ? Status() : mount.error();
+        return StatusOnly(mount);
       });
       EXPECT_TRUE(sessions.insert(session).second) << "a session id was reused";
     }

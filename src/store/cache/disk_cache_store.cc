@@ -147,7 +147,7 @@ bool DiskCacheStore::ReserveSpace(uint16_t disk, uint64_t bytes) {
   CacheShard& shard = shards_[disk];
   if (!shard.disk->IsAttached()) return false;
   auto space = shard.disk->Space();
-  shard.disk->RecordResult(space ? Status() : space.error());
+  shard.disk->RecordResult(StatusOnly(space));
   uint64_t lacking = 0;  // The shortfall against free_space_ratio.
   if (space) {
     const auto keep =

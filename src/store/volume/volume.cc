@@ -159,7 +159,7 @@ Result<VolumeSuperblock> Volume::ReadSuperblock() {
   RETURN_IF_ERROR(RetryLoop(
       [&] {
         superblock = ReadSuperblockOnce();
-        return superblock ? Status() : superblock.error();
+        return StatusOnly(superblock);
       },
       /*verify=*/false));
   return superblock;
@@ -223,7 +223,7 @@ Status Volume::Claim(const std::string& name) {
                             /*verify=*/false));
   // A device has no compare-and-swap. The loser of a race notices here, or else at its first mount.
   const auto claimed = ReadSuperblock();
-  return claimed ? Status() : claimed.error();
+  return StatusOnly(claimed);
 }
 
 Status Volume::Unclaim() {

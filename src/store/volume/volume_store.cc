@@ -92,7 +92,7 @@ Result<uint32_t> VolumeStore::Put(const ObjectName& name, const BufferList& data
   Result<VolumeLocation> location;
   const Status written = volume_->Retry([&] {
     location = WriteOnce(*space, name, buffer->data(), length);
-    return location ? Status() : location.error();
+    return StatusOnly(location);
   });
   if (!written.ok()) return Fail(WithObjectName(name, written));
   location->data_bytes = size;

@@ -52,10 +52,4 @@ class Cluster {
   std::optional<Result<std::string>> token_;
 };
 
-// Discards the value of a result.
-template <typename T>
-Status StatusOnly(const Result<T>& result) {
-  return result ? Status() : result.error();
-}
-
 }  // namespace curvefs::admin

@@ -100,7 +100,7 @@ class DeploymentWriter {
 
   static Status Issue(net::Authority& authority, const std::string& stem, const std::string& host, Use use) {
     const auto issued = authority.Issue(stem, {host}, kCertificateValidity, use);
-    return issued ? Status() : issued.error();
+    return StatusOnly(issued);
   }
 
   Status CopyAuthority(std::string_view name, const std::string& target) {

@@ -9,7 +9,6 @@
 namespace curvefs::cli {
 namespace {
 
-using admin::StatusOnly;
 using client::AdminCall;
 
 struct CopysetArgs : MdsArgs {

@@ -134,7 +134,7 @@ Status FollowOperations(const std::string& path, Duration duration,
   ASSIGN_OR_RETURN(const std::string mount_point, FindMountPoint(path));
   const auto milliseconds =
       static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(duration).count());
-  return admin::StatusOnly(
+  return StatusOnly(
       fs::ControlClient(mount_point).Call({"trace", {{"milliseconds", milliseconds}}}, on_line));
 }
 
@@ -316,8 +316,8 @@ Status RunLocks(Connections& connections, const LiveArgs& args) {
                        !fs::IsClusterSource(fs::FindMount(root.path).value_or(fs::MountEntry()).source))) {
     locks = ReadKernelLocks(st);
   } else {
-    RETURN_IF_ERROR(admin::StatusOnly(file.Call(
-        {"locks", {{"inode", st.st_ino}}}, [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
+    RETURN_IF_ERROR(StatusOnly(file.Call({"locks", {{"inode", st.st_ino}}},
+                                         [&](const fs::ControlFields& lock) { locks.push_back(lock); })));
   }
   Json json{{"holders", Json::array()}, {"waiters", Json::array()}};
   Table table({{"STATE"}, {"KIND"}, {"MODE"}, {"BYTES"}, {"PID", Table::kRight}, {"CLIENT"}, {"MOUNT"}});

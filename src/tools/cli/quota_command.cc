@@ -103,14 +103,14 @@ Result<int> RunQuotaSet(Connections& connections, const QuotaArgs& args) {
 Result<int> RunQuotaRemove(Connections& connections, const QuotaArgs& args) {
   fs::ControlFields no_limits = {{"bytes", uint64_t{0}}, {"inodes", uint64_t{0}}};
   if (args.json) return CallAndPrintQuota(connections, args, "quota_set", std::move(no_limits));
-  RETURN_IF_ERROR(admin::StatusOnly(CallQuotaCommand(connections, args, "quota_set", std::move(no_limits))));
+  RETURN_IF_ERROR(StatusOnly(CallQuotaCommand(connections, args, "quota_set", std::move(no_limits))));
   return kExitOk;
 }
 
 Result<int> RunQuotaList(Connections& connections, const QuotaArgs& args, const std::string& command) {
   std::vector<fs::ControlFields> quotas;
-  RETURN_IF_ERROR(admin::StatusOnly(CallQuotaCommand(
-      connections, args, command, {}, [&](const fs::ControlFields& row) { quotas.push_back(row); })));
+  RETURN_IF_ERROR(StatusOnly(CallQuotaCommand(connections, args, command, {},
+                                              [&](const fs::ControlFields& row) { quotas.push_back(row); })));
   if (args.json) {
     Json all = Json::array();
     for (const fs::ControlFields& quota : quotas) all.push_back(QuotaToJson(quota));

@@ -100,8 +100,8 @@ Status RunSnapshotDelete(Connections& connections, const SnapshotArgs& args) {
 
 Status RunSnapshotList(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(
-      CallFileSystem(connections, args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
+  RETURN_IF_ERROR(
+      StatusOnly(CallFileSystem(connections, args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
   Table table({{"NAME"}, {"CREATED"}, {"RETAINED", Table::kRight}, {"UNIQUE", Table::kRight}});
   for (const auto& row : rows)
     table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"), SizeIn(row, "retained_bytes"),
@@ -112,12 +112,12 @@ Status RunSnapshotList(Connections& connections, const SnapshotArgs& args) {
 
 Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(connections, args,
-                                                   {"snapshot_diff",
-                                                    {{"old", Base64Encode(args.name)},
-                                                     {"new", Base64Encode(args.other)},
-                                                     {"present", args.other.empty()}}},
-                                                   "comparing", &rows)));
+  RETURN_IF_ERROR(StatusOnly(CallFileSystem(connections, args,
+                                            {"snapshot_diff",
+                                             {{"old", Base64Encode(args.name)},
+                                              {"new", Base64Encode(args.other)},
+                                              {"present", args.other.empty()}}},
+                                            "comparing", &rows)));
   if (args.json) PrintJson(RowsToJson(rows));
   for (size_t i = 0; !args.json && i < rows.size(); ++i)
     Print("{} {}\n", TextIn(rows[i], "change"), PathIn(rows[i]));
@@ -164,8 +164,8 @@ Result<std::vector<fs::ControlFields>> ShowBackups(Connections& connections, con
                                                    const fs::ControlFields& request) {
   const bool verify = request.contains("verify");
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallFileSystem(connections, args, {"backup_list", request},
-                                                   verify ? "verifying" : "listing the backups", &rows)));
+  RETURN_IF_ERROR(StatusOnly(CallFileSystem(connections, args, {"backup_list", request},
+                                            verify ? "verifying" : "listing the backups", &rows)));
   Table table({{"BACKUP"}, {"CREATED"}, {"INODES", Table::kRight}, {"SIZE", Table::kRight}, {"STATE"}});
   for (const auto& row : rows) {
     const std::string state = row.contains("error") ? "unusable: " + TextIn(row, "error")
@@ -181,14 +181,14 @@ Result<std::vector<fs::ControlFields>> ShowBackups(Connections& connections, con
 }
 
 Status RunBackupList(Connections& connections, const SnapshotArgs& args) {
-  return admin::StatusOnly(ShowBackups(connections, args, {}));
+  return StatusOnly(ShowBackups(connections, args, {}));
 }
 
 Status RunBackupVerify(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> all;
   if (!args.id && !args.all)
-    RETURN_IF_ERROR(admin::StatusOnly(
-        CallFileSystem(connections, args, {"backup_list", {}}, "listing the backups", &all)));
+    RETURN_IF_ERROR(
+        StatusOnly(CallFileSystem(connections, args, {"backup_list", {}}, "listing the backups", &all)));
   std::erase_if(all, [](const auto& row) { return row.contains("incomplete"); });
   fs::ControlFields request{{"verify", true}};
   if (args.id || !all.empty()) request["id"] = args.id ? *args.id : NumberIn(all.back(), "id");
@@ -276,7 +276,7 @@ Result<fs::ControlFields> CallTrash(Connections& connections, const SnapshotArgs
 
 Status RunTrashList(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(admin::StatusOnly(CallTrash(connections, args, {"trash_list"}, &rows)));
+  RETURN_IF_ERROR(StatusOnly(CallTrash(connections, args, {"trash_list"}, &rows)));
   Table table({{"DELETED"}, {"UID", Table::kRight}, {"SIZE", Table::kRight}, {"PATH"}});
   for (const auto& row : rows) {
     const bool is_dir = FlagIn(row, "directory");

@@ -45,7 +45,7 @@ Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
                    net::Authority::Make(prefix + "etcd", "CurveFS etcd " + plan.name, kValidity));
   auto issue = [&](net::Authority& ca, const std::string& name, Use use) {
     const auto issued = ca.Issue(prefix + name, {"127.0.0.1", "localhost"}, kValidity, use);
-    return issued ? Status() : issued.error();
+    return StatusOnly(issued);
   };
   RETURN_IF_ERROR(issue(*cluster_ca, "client", Use::kAny));
   RETURN_IF_ERROR(issue(*cluster_ca, "mount", Use::kClient));

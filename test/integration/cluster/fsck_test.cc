@@ -76,12 +76,12 @@ class FsckTest : public testing::Test {
   tools::FsckReport Check() { return tools::FsckCluster(*Connect(), *Store(), {}).value(); }
   Status Repair() {
     const auto report = tools::FsckCluster(*Connect(), *Store(), {.repair = true});
-    return report ? Status() : report.error();
+    return StatusOnly(report);
   }
   Status Gc() {
     const auto report =
         tools::GcCluster(*Connect(), Clock::System(), *Store(), {.remove = true, .older_than = Duration()});
-    return report ? Status() : report.error();
+    return StatusOnly(report);
   }
 
   const std::string root =

@@ -45,7 +45,7 @@ class TlsTest : public testing::Test {
     request.set_fs_id(1);
     ASSIGN_OR_RETURN(auto server, client::AdminClient::To(Address(i), "", tls, std::chrono::seconds(10)));
     const auto reply = server.template Call<Response>(call, request);
-    return reply ? Status() : reply.error();
+    return StatusOnly(reply);
   }
   Status CreateReplica(size_t i, const net::TlsFiles& tls) {
     proto::CreateCopysetRequest request;

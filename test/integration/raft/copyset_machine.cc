@@ -65,7 +65,7 @@ Status UpdateSnapshots(meta::Txn& txn, uint64_t key, uint64_t value) {
   if (value % 8 != 3 || highest.value <= 3) return {};
   const auto cursor =
       meta::PruneSnapshots(txn, partition, {SnapshotId(1)}, SnapshotId(highest.value - 2), "");
-  return cursor ? Status() : cursor.error();
+  return StatusOnly(cursor);
 }
 
 // Checks that each snapshot still has the value that was written just before it.

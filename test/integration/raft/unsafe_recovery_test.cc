@@ -102,7 +102,7 @@ TEST(RecoverCopyset, ChecksPreconditions) {
   auto recover = [&](uint64_t group, uint64_t replica, bool yes) {
     auto r = metaserver::RecoverCopyset(disk, "/server", GroupId(group), ReplicaId(replica), yes);
     EXPECT_FALSE(r.has_value());
-    return r ? Status() : r.error();
+    return StatusOnly(r);
   };
   EXPECT_EQ(recover(5, 7, true).code(), Code::kNotFound) << "not the directory of a metaserver";
   auto running = metaserver::ServerDir::Open(disk, "/server", 7);

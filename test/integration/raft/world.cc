@@ -547,7 +547,7 @@ void World::Write(GroupId group, size_t machine, uint64_t key, Done done) {
             } else if (index.error().code() != Code::kTimedOut) {
               op.key = kRefused;
             }
-            if (done) done(index ? Status() : index.error());
+            if (done) done(StatusOnly(index));
           });
   Pump(machine);
 }
@@ -565,7 +565,7 @@ void World::Read(GroupId group, size_t machine, uint64_t key, Done done) {
           history.push_back(
               {.key = key, .value = *value, .begin = begin, .end = now_, .id = history.size() + 1});
         }
-        if (done) done(value ? Status() : value.error());
+        if (done) done(StatusOnly(value));
       });
   Pump(machine);
 }

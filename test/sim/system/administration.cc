@@ -36,8 +36,9 @@ class Snapshots {
     if (copy->is_snapshot && os::Chance(0.1))
       (void)mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}});
     if (os::Chance(0.6)) return;
-    (void)(copy->is_snapshot ? ErrorOf(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
-                             : RemoveTree(mount, copy->name));
+    (void)(copy->is_snapshot
+               ? StatusOnly(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
+               : RemoveTree(mount, copy->name));
     copies_.erase(copy);
   }
 
@@ -54,7 +55,7 @@ class Snapshots {
   void Create(Mount& mount) {
     Copy copy{.name = fmt::format("snapshot{}", ++last_number_), .taken = {.begin = os::Now()}};
     os::Trace("creates " + copy.name);
-    const Status status = ErrorOf(mount.Command("snapshot_create", {{"name", Base64Encode(copy.name)}}));
+    const Status status = StatusOnly(mount.Command("snapshot_create", {{"name", Base64Encode(copy.name)}}));
     copy.taken.end = os::Now();
     if (status.ok()) copies_.push_back(copy);
   }
@@ -65,7 +66,7 @@ class Snapshots {
     ASSIGN_OR_RETURN(const uint64_t parent, mount.InodeNumber(clone.name));
     ASSIGN_OR_RETURN(const uint64_t source, mount.InodeNumber(snapshot.root() + kWorkDirectory));
     const std::string client = mount.client_id();
-    RETURN_IF_ERROR(ErrorOf(mount.Command(
+    RETURN_IF_ERROR(StatusOnly(mount.Command(
         "clone", {{"source", source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}})));
     if (client != mount.client_id())
       return Code::kStale;  // A new mount has other inode numbers for snapshots.
@@ -93,7 +94,7 @@ class Snapshots {
 
 Status TakeBackup(System& system, Mount& mount) {
   const os::Time begin = os::Now();
-  RETURN_IF_ERROR(ErrorOf(mount.Command("schedule", {{"backups", uint64_t{2}}})));
+  RETURN_IF_ERROR(StatusOnly(mount.Command("schedule", {{"backups", uint64_t{2}}})));
   ASSIGN_OR_RETURN(const fs::ControlFields backup, mount.Command("backup_create"));
   system.backups[fs::NumberIn(backup, "id")] = {begin, os::Now()};
   return {};
@@ -105,7 +106,7 @@ Status SetQuota(Mount& mount) {
   fs::ControlFields quota{{"bytes", os::OneOf<uint64_t>({0, 256 << 10, 1 << 20, 1 << 30})},
                           {"inodes", os::OneOf<uint64_t>({0, 50, 1'000})}};
   os::Chance(0.8) ? quota["inode"] = directory : quota[os::OneOf({"uid", "gid"})] = kOtherUser;
-  return ErrorOf(mount.Command("quota_set", quota));
+  return StatusOnly(mount.Command("quota_set", quota));
 }
 
 // Sends one of the commands that change no file.
@@ -176,22 +177,22 @@ void StartClusterCommands(System& system) {
     });
   };
   add("online_gc", [&d](admin::Cluster&) {
-    return ErrorOf(tools::RunClusterGc(
+    return StatusOnly(tools::RunClusterGc(
         d.source, d.access, {.remove = true, .older_than = tools::kMaxCommitDelay}, /*idle=*/false));
   });
   add("online_fsck", [&d](admin::Cluster&) {
     const auto report = tools::RunClusterFsck(d.source, d.access, {});
     if (report) CheckFindings(*report);
-    return ErrorOf(report);
+    return StatusOnly(report);
   });
   add("growth", [](admin::Cluster& cluster) {
-    return ErrorOf(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
+    return StatusOnly(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
   });
   // Metaservers 1 and 4 are in one zone.
   if (d.metaservers.size() < 4) return;
   add("retirement", [](admin::Cluster& cluster) {
     const std::string id = os::OneOf({"1", "4"});
-    const Status retired = ErrorOf(admin::SetMetaserverRetired(cluster, id, true));
+    const Status retired = StatusOnly(admin::SetMetaserverRetired(cluster, id, true));
     os::Sleep(os::Between(5s, 40s));
     while (!admin::SetMetaserverRetired(cluster, id, false)) os::Sleep(1s);
     return retired;
@@ -218,7 +219,7 @@ void StartAdministration(System& system) {
   if (scenario().quotas()) on_mounts("quota", &SetQuota);
   if (scenario().Enables("compaction", 3)) {
     on_files("compact", [](Mount& mount, uint64_t inode) {
-      return ErrorOf(mount.Command("compact", {{"inode", inode}}));
+      return StatusOnly(mount.Command("compact", {{"inode", inode}}));
     });
   }
   if (scenario().Enables("examination", 3)) on_files("examination", &Examine);

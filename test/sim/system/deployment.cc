@@ -38,7 +38,7 @@ void CreateFileSystem(Deployment& deployment) {
   if (scenario().Enables("small_chunks", 2)) options.block_size = options.chunk_size = 256 << 10;
   admin::Cluster cluster = deployment.Connect();
   Eventually("create the file system", 2min,
-             [&] { return ErrorOf(admin::CreateFs(cluster, Deployment::kFsName, options)); });
+             [&] { return StatusOnly(admin::CreateFs(cluster, Deployment::kFsName, options)); });
   if (scenario().Enables("tokens", 3))
     deployment.access.token =
         Must(admin::CreateToken(cluster, Deployment::kFsName, {}), "create a token").secret;
@@ -79,7 +79,7 @@ Status RunCommand(const std::string& line) {
   os::Trace("runs curvefs " + line);
   const Result<int> exit_code = parsed.command->action()();
   const Status status =
-      exit_code.value_or(0) == 0 ? ErrorOf(exit_code) : Status(Code::kIo, "the exit code is not 0");
+      exit_code.value_or(0) == 0 ? StatusOnly(exit_code) : Status(Code::kIo, "the exit code is not 0");
   os::Trace(fmt::format("curvefs {} = {}", line, status));
   return status;
 }

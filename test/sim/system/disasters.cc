@@ -63,7 +63,7 @@ void LoseMajority(System& system) {
   d.metaservers[0]->Kill(1s);
   for (const int number : {2, 3}) ReplaceDisk(*d.metaservers[number - 1]);
   for (const char* id : {"2", "3"})
-    Must(ErrorOf(admin::SetMetaserverRetired(cluster, id, true)), "retire a metaserver");
+    Must(StatusOnly(admin::SetMetaserverRetired(cluster, id, true)), "retire a metaserver");
   os::Sleep(20s);
   d.AwaitHealth();
   Must(tools::TakeOverClusterStore(d.source, d.access), "take over the store");

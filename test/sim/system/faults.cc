@@ -96,13 +96,16 @@ class Faults {
   }
 
  private:
-  void Add(const std::string& name, const std::function<Host*()>& pick_target, const Fault& fault) {
-    if (!scenario().Enables(name, name == "mount_kill" ? 2 : 3)) return;
+  // If `disturbs_mount`, the target is a mount, and the fault mostly waits for the middle of a program's
+  // step.
+  void Add(const std::string& name, const std::function<Host*()>& pick_target, const Fault& fault,
+           bool disturbs_mount = false) {
+    if (!scenario().Injects(name)) return;
     const Duration max_pause = scenario().Choose("fault_pause_s", {20, 100}) * 1s;
     system_.Repeat(name, max_pause, [=, this] {
       Host& host = *pick_target();
       // Most bugs need a fault while changes are in flight.
-      const bool aimed = name.starts_with("mount_") && os::Chance(0.7);
+      const bool aimed = disturbs_mount && os::Chance(0.7);
       if (aimed || os::Chance(0.3)) system_.WakePrograms();
       const bool invited = aimed && host.AwaitInvitation(1s);
       if (!aimed && os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s))
@@ -139,9 +142,11 @@ class Faults {
   }
 
   void AddMountFaults() {
-    const auto pick = [this] { return DisturbMount(); };
-    for (const auto& [name, fault] : HostFaults(system_)) Add("mount_" + name, pick, fault);
-    Add("mount_no_store", pick, [this](Host& host, Duration time) {
+    const auto add = [this](const std::string& name, const Fault& fault) {
+      Add(name, [this] { return DisturbMount(); }, fault, /*disturbs_mount=*/true);
+    };
+    for (const auto& [name, fault] : HostFaults(system_)) add("mount_" + name, fault);
+    add("mount_no_store", [this](Host& host, Duration time) {
       const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
       host.ResumePrograms();
       os::Sleep(os::Chance(0.5) ? time : scenario().store_timeout() + 8s);
@@ -165,19 +170,19 @@ class Faults {
       impatient->RequestStop();
     }
     // Only a call that waits for a delegation makes the leader fence its holder.
-    Add("mount_fence", pick, [this](Host& host, Duration) {
+    add("mount_fence", [this](Host& host, Duration) {
       host.process().Pause(os::Between(7s, 10s));
       for (const auto& program : system_.programs) ReadFiles(*program, *system_.mounts.front());
       os::Sleep(std::max(host.process().paused_until() - os::Now(), 0ns) + 2s);
     });
-    Add("mount_expiry", pick, [](Host& host, Duration) {
+    add("mount_expiry", [](Host& host, Duration) {
       host.process().Pause(35s);
       os::Sleep(38s);
     });
-    Add("mount_evict", pick, [this](Host& host, Duration time) {
+    add("mount_evict", [this](Host& host, Duration time) {
       admin::Cluster cluster = system_.deployment.Connect();
       os::Trace(fmt::format("evicts: {}",
-                            ErrorOf(admin::EvictClient(cluster, static_cast<Mount&>(host).client_id()))));
+                            StatusOnly(admin::EvictClient(cluster, static_cast<Mount&>(host).client_id()))));
       os::Sleep(time);
       // An evicted client cannot return.
       host.FailPower(1s);

@@ -97,10 +97,9 @@ void CheckFiles(System& system) {
 // A client of a cluster leaves objects to gc if it stops between an upload and its commit.
 bool MayHaveLeaked(const System& system) {
   Scenario& s = scenario();
-  if (s.store_faults()) return true;  // A request that has failed can still take effect.
-  if (s.standalone()) return s.mount_faults() && s.Enables("mount_no_store", 3);
-  return std::ranges::any_of(system.mounts, &Mount::disturbed) || s.Enables("upgrade", 3) ||
-         s.server_faults();
+  if (s.store_requests_fail()) return true;
+  if (s.standalone()) return false;
+  return std::ranges::any_of(system.mounts, &Mount::disturbed) || s.Injects("upgrade") || s.server_faults();
 }
 
 }  // namespace

@@ -41,12 +41,6 @@ Result<NameInDirectory> ResolveParent(fs::FileSystem& fs, const std::string& pat
   return NameInDirectory{directory, path.substr(name)};
 }
 
-Result<InodeId> Forget(fs::FileSystem& fs, const Result<vfs::Entry>& entry) {
-  if (!entry) return Fail(entry.error());
-  fs.vfs().Forget(entry->inode.id, 1);
-  return entry->inode.id;
-}
-
 // Appends the result of one read to `bytes`, and returns its size.
 Result<size_t> ReadMore(vfs::Vfs& vfs, const Mount::File& file, std::string* bytes) {
   const size_t offset = bytes->size();
@@ -65,7 +59,7 @@ Result<std::string> ReadToEnd(vfs::Vfs& vfs, const Mount::File& file) {
 
 Result<fs::ControlFields> Exchange(vfs::Vfs& vfs, const Mount::File& control, const std::string& request) {
   RETURN_IF_ERROR(
-      ErrorOf(vfs.Write(control.inode, control.handle, 0, BufferSlice::CopyOf(request + "\n"), {})));
+      StatusOnly(vfs.Write(control.inode, control.handle, 0, BufferSlice::CopyOf(request + "\n"), {})));
   std::string reply;
   for (size_t size = 1; size > 0;) {
     ASSIGN_OR_RETURN(size, ReadMore(vfs, control, &reply));
@@ -77,6 +71,12 @@ Result<fs::ControlFields> Exchange(vfs::Vfs& vfs, const Mount::File& control, co
 }
 
 }  // namespace
+
+Result<InodeId> Forget(vfs::Vfs& vfs, const Result<vfs::Entry>& entry) {
+  if (!entry) return Fail(entry.error());
+  vfs.Forget(entry->inode.id, 1);
+  return entry->inode.id;
+}
 
 // ---- The process
 
@@ -296,7 +296,7 @@ Result<InodeId> Mount::Resolve(fs::FileSystem& fs, std::string_view path) {
   InodeId inode = fs.root();
   if (inode != kRootInode) path.remove_prefix(std::string_view(kWorkDirectory).size());
   for (const auto name : absl::StrSplit(std::string(path), '/', absl::SkipEmpty())) {
-    ASSIGN_OR_RETURN(inode, Forget(fs, fs.vfs().Lookup({}, inode, std::string(name))));
+    ASSIGN_OR_RETURN(inode, Forget(fs.vfs(), fs.vfs().Lookup({}, inode, std::string(name))));
   }
   return inode;
 }
@@ -311,7 +311,8 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
       cached ? kernel_->Lookup(at.directory, at.name) : vfs.Lookup({}, at.directory, at.name);
   Result<vfs::Opened> opened;
   if (entry && (flags & O_TMPFILE) == O_TMPFILE) {
-    ASSIGN_OR_RETURN(const auto created, vfs.TmpFile(caller(), *Forget(fs, entry), 0644, flags & ~O_TMPFILE));
+    ASSIGN_OR_RETURN(const auto created,
+                     vfs.TmpFile(caller(), *Forget(vfs, entry), 0644, flags & ~O_TMPFILE));
     entry = created.entry;
     opened = created.opened;
   } else if (entry) {
@@ -329,7 +330,7 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
     kernel_->NoteOpen(file->inode, (flags & O_ACCMODE) != O_RDONLY, opened->keep_cache);
   }
   if (!cached) vfs.Forget(file->inode, 1);
-  return ErrorOf(opened);
+  return StatusOnly(opened);
 }
 
 Status Mount::WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use) {
@@ -362,8 +363,8 @@ Result<std::string> Mount::Read(const File& file) {
   Result<std::string> result;
   RETURN_IF_ERROR(Call("read", file, [&](vfs::Vfs& vfs) {
     const auto fetch = [&] { return ReadToEnd(vfs, file); };
-    return ErrorOf(result = kernel_ != nullptr && file.kernel == kernel_ ? kernel_->Read(file.inode, fetch)
-                                                                         : fetch());
+    return StatusOnly(result = kernel_ != nullptr && file.kernel == kernel_ ? kernel_->Read(file.inode, fetch)
+                                                                            : fetch());
   }));
   return result;
 }
@@ -378,7 +379,7 @@ Result<std::string> Mount::ReadFile(const std::string& path) {
       return bytes ? Status()
                    : Status(Code::kIo, fmt::format("cannot read an open file again: {}", bytes.error()));
     }
-    return ErrorOf(bytes = Read(file));
+    return StatusOnly(bytes = Read(file));
   }));
   return bytes;
 }
@@ -388,8 +389,8 @@ Status Mount::Write(const File& file, uint64_t offset, std::string_view data) {
   const bool append = (file.flags & O_APPEND) != 0;
   return Call(fmt::format("write {}+{}", append ? "end" : std::to_string(offset), data.size()), file,
               [&](vfs::Vfs& vfs) {
-                return ErrorOf(vfs.Write(file.inode, file.handle, offset, BufferSlice::CopyOf(data),
-                                         {.append = append, .at_end = append}));
+                return StatusOnly(vfs.Write(file.inode, file.handle, offset, BufferSlice::CopyOf(data),
+                                            {.append = append, .at_end = append}));
               });
 }
 
@@ -423,7 +424,7 @@ Status Mount::SyncDirectory(const std::string& path) {
 Status Mount::MakeDirectory(const std::string& path) {
   return Call("mkdir " + path, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, path));
-    return ErrorOf(Forget(fs, fs.vfs().MkDir(caller(), at.directory, at.name, 0755)));
+    return StatusOnly(Forget(fs.vfs(), fs.vfs().MkDir(caller(), at.directory, at.name, 0755)));
   });
 }
 
@@ -457,14 +458,14 @@ Status Mount::Link(const std::string& from, const std::string& to) {
   return Call("link " + from + " " + to, [&](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const InodeId inode, Resolve(fs, from));
     ASSIGN_OR_RETURN(const auto target, ResolveParent(fs, to));
-    return ErrorOf(Forget(fs, fs.vfs().Link(caller(), inode, target.directory, target.name)));
+    return StatusOnly(Forget(fs.vfs(), fs.vfs().Link(caller(), inode, target.directory, target.name)));
   });
 }
 
 Status Mount::Link(const File& file, const std::string& to) {
   return Call("linkat " + to + " from", file, [&](vfs::Vfs& vfs) -> Status {
     ASSIGN_OR_RETURN(const auto target, ResolveParent(*opened_, to));
-    return ErrorOf(Forget(*opened_, vfs.Link(caller(), file.inode, target.directory, target.name)));
+    return StatusOnly(Forget(vfs, vfs.Link(caller(), file.inode, target.directory, target.name)));
   });
 }
 
@@ -485,7 +486,7 @@ Result<Mount::Entries> Mount::List(const std::string& path) {
 Result<uint64_t> Mount::InodeNumber(const std::string& path) {
   Result<InodeId> inode;
   RETURN_IF_ERROR(
-      Call("stat " + path, [&](fs::FileSystem& fs) { return ErrorOf(inode = Resolve(fs, path)); }));
+      Call("stat " + path, [&](fs::FileSystem& fs) { return StatusOnly(inode = Resolve(fs, path)); }));
   return InodeNumberOf(*inode);
 }
 
@@ -493,11 +494,12 @@ Result<fs::ControlFields> Mount::Command(const std::string& name, const fs::Cont
   const std::string request = fs::EncodeControlRequest({name, arguments});
   Result<fs::ControlFields> result;
   RETURN_IF_ERROR(Call(request, [&](fs::FileSystem& fs) -> Status {
-    ASSIGN_OR_RETURN(const InodeId inode, Forget(fs, fs.vfs().Lookup({}, fs.root(), vfs::kControlName)));
+    ASSIGN_OR_RETURN(const InodeId inode,
+                     Forget(fs.vfs(), fs.vfs().Lookup({}, fs.root(), vfs::kControlName)));
     ASSIGN_OR_RETURN(const vfs::Opened opened, fs.vfs().Open({}, inode, O_RDWR));
     result = Exchange(fs.vfs(), {.inode = inode, .handle = opened.handle}, request);
     fs.vfs().Release(inode, opened.handle);
-    return ErrorOf(result);
+    return StatusOnly(result);
   }));
   return result;
 }

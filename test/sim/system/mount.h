@@ -10,6 +10,9 @@
 
 namespace curvefs::sim {
 
+// Releases the reference that a successful lookup or creation has returned.
+Result<InodeId> Forget(vfs::Vfs& vfs, const Result<vfs::Entry>& entry);
+
 class Mount final : public Host {
  public:
   struct File {

@@ -109,7 +109,7 @@ class Editor final : public Program {
       cells.resize(at);
       history_.Begin(mount, cells);
       return mount.Call(fmt::format("ftruncate {}", at * unit), file, [&](vfs::Vfs& vfs) {
-        return ErrorOf(vfs.SetAttributes(
+        return StatusOnly(vfs.SetAttributes(
             {}, file.inode, {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true}));
       });
     }
@@ -386,11 +386,11 @@ class Undeleter final : public Program {
     const std::string tree = fmt::format("{}/{}", path, ++trees_);
     CheckError(mount, DeleteAndRestore(mount, tree));
     CheckError(mount, RemoveTree(mount, tree), {Code::kNotFound});
-    if (os::Chance(0.2)) CheckError(mount, ErrorOf(mount.Command("trash_empty", Argument(path))));
+    if (os::Chance(0.2)) CheckError(mount, StatusOnly(mount.Command("trash_empty", Argument(path))));
     os::Sleep(1s);
   }
 
-  Status Verify(const View& view) override { return ErrorOf(view.mount.List(view.root + path)); }
+  Status Verify(const View& view) override { return StatusOnly(view.mount.List(view.root + path)); }
   bool runs_on_all_mounts() const override { return false; }
   bool may_move() const override { return true; }
 
@@ -412,7 +412,7 @@ class Undeleter final : public Program {
     const auto use_journal = [&](bool lists) -> Status {
       RETURN_IF_ERROR(
           mount.WithFile(journal, O_WRONLY | O_CREAT, [](const Mount::File&) { return Status(); }));
-      if (lists) RETURN_IF_ERROR(ErrorOf(mount.List(tree)));
+      if (lists) RETURN_IF_ERROR(StatusOnly(mount.List(tree)));
       return mount.Remove(journal);
     };
     if (os::Chance(0.3)) RETURN_IF_ERROR(mount.Link(tree + "/file", tree + ".link"));
@@ -421,7 +421,7 @@ class Undeleter final : public Program {
     RETURN_IF_ERROR(use_journal(/*lists=*/os::Chance(0.5)));
     RETURN_IF_ERROR(RemoveTree(mount, tree));
     MaybePause(mount);
-    const Status restored = ErrorOf(mount.Command("trash_restore", Argument(tree)));
+    const Status restored = StatusOnly(mount.Command("trash_restore", Argument(tree)));
     // Otherwise entries can expire, or the removal can be split into several.
     const auto is_exact = [&] {
       return !scenario().quotas() && !mount.disturbed && os::Now() - begin < 19s &&
@@ -438,7 +438,7 @@ class Undeleter final : public Program {
     for (const auto& [file, data] : files) {
       const Result<std::string> bytes = mount.ReadFile(file);
       if (bytes && *bytes != data) os::Abort("wrong data: the trash has changed " + file);
-      if (complete) RETURN_IF_ERROR(ErrorOf(bytes));
+      if (complete) RETURN_IF_ERROR(StatusOnly(bytes));
     }
     os::Count("checked: restore from the trash");
     return {};
@@ -595,7 +595,7 @@ Programs CreatePrograms(Mount& mount) {
   if (!scenario().standalone()) add("counter", {0, 1}, [](const std::string&) { return new Counter; });
   for (const auto& program : programs) make_file(program->path);
   // While the store fails, only the rename of the file itself waits for its data.
-  if (!scenario().store_faults() && !scenario().Enables("mount_no_store", 3) && !scenario().standalone()) {
+  if (!scenario().store_requests_fail() && !scenario().standalone()) {
     add("releaser", {0, 1}, [&](const std::string& path) {
       make_directory(path);
       make_file(path + "/file");

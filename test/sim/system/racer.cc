@@ -45,12 +45,11 @@ uint64_t ParseRecords(std::string_view bytes) {
 }
 
 // Returns whether the data of a closed file keeps its place among the operations. That takes a cluster, and
-// uploads that neither fail nor time out. Call it after the faults have been chosen.
+// uploads that neither fail nor time out.
 bool ClosedDataIsOrdered() {
   Scenario& s = scenario();
-  return !s.standalone() && s.store() == Scenario::kS3 && !s.writeback() && !s.Enables("store_faults", 0) &&
-         !s.Enables("mount_no_store", 0) && !s.Enables("mount_pause", 0) && !s.Enables("mount_fence", 0) &&
-         !s.Enables("mount_expiry", 0);
+  return !s.standalone() && s.store() == Scenario::kS3 && !s.writeback() && !s.store_requests_fail() &&
+         !s.long_mount_pauses();
 }
 
 struct RacedInode {
@@ -84,7 +83,7 @@ class CallRecorder {
     FsCall call{.kind = kLookup, .name = name};
     const bool found = Record(dir, &call, [&](vfs::Vfs& vfs) -> Status {
       ASSIGN_OR_RETURN(const vfs::Entry entry, vfs.Lookup({}, dir.inode, std::to_string(name)));
-      node = Forget(vfs, entry);
+      node = ToNode(vfs, entry);
       mode = entry.inode.mode & 0777;
       call.value = node.id;
       return {};
@@ -129,12 +128,12 @@ class CallRecorder {
       const vfs::Caller owner{.uid = call.other};
       if (directory) {
         ASSIGN_OR_RETURN(const auto entry, vfs.MkDir(owner, dir.inode, std::to_string(name), kInitialMode));
-        node = Forget(vfs, entry);
+        node = ToNode(vfs, entry);
         return {};
       }
       ASSIGN_OR_RETURN(const auto file,
                        vfs.Create(owner, dir.inode, std::to_string(name), kInitialMode, O_WRONLY | O_EXCL));
-      node = Forget(vfs, file.entry);
+      node = ToNode(vfs, file.entry);
       return Retain(node, file.opened);
     });
     if (created && !directory) Append(node);
@@ -151,7 +150,7 @@ class CallRecorder {
     const bool closed = Record(file, &call, [&](vfs::Vfs& vfs) -> Status {
       if (append) RETURN_IF_ERROR(Retain(file, vfs.Open({}, file.inode, O_WRONLY | O_APPEND)));
       const vfs::HandleId handle = open_->handle;
-      RETURN_IF_ERROR(ErrorOf(
+      RETURN_IF_ERROR(StatusOnly(
           vfs.Write(file.inode, handle, 0, BufferSlice::CopyOf(text), {.append = append, .at_end = append})));
       call.synced = os::Chance(0.05);
       if (call.synced) RETURN_IF_ERROR(vfs.Fsync(file.inode, handle, /*data_only=*/false));
@@ -189,7 +188,7 @@ class CallRecorder {
     const auto mode = static_cast<uint32_t>(os::Below(01000));
     FsCall call{.kind = kChmod, .value = mode};
     Record(node, &call, [&](vfs::Vfs& vfs) {
-      return ErrorOf(vfs.SetAttributes({}, node.inode, {.what = vfs::SetAttr::kMode, .mode = mode}));
+      return StatusOnly(vfs.SetAttributes({}, node.inode, {.what = vfs::SetAttr::kMode, .mode = mode}));
     });
   }
 
@@ -214,15 +213,14 @@ class CallRecorder {
  private:
   using enum FsCall::Kind;
 
-  static Node Forget(vfs::Vfs& vfs, const vfs::Entry& entry) {
+  static Node ToNode(vfs::Vfs& vfs, const vfs::Entry& entry) {
     const meta::Inode& inode = entry.inode;
-    vfs.Forget(inode.id, 1);
-    return {inode.uid, inode.id, inode.is_file() ? static_cast<uint32_t>(inode.length) : 0};
+    return {inode.uid, *Forget(vfs, entry), inode.is_file() ? static_cast<uint32_t>(inode.length) : 0};
   }
 
   Status Retain(const Node& file, const Result<vfs::Opened>& opened) {
     if (opened) open_ = {fmt::format("n{}", file.id), 0, file.inode, opened->handle, mount_.generation()};
-    return ErrorOf(opened);
+    return StatusOnly(opened);
   }
 
   void Release() {

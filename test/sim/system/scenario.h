@@ -36,6 +36,14 @@ class Scenario {
   bool store_faults() { return Enables("store_faults", 3); }
   Duration store_timeout() { return Choose("s3_timeout_s", {5, 5, 20, 60}) * 1s; }
   bool server_faults() { return !standalone() && Enables("server_faults", 2); }
+  // Returns whether the run has the fault of this name, provided that it has faults of that class.
+  bool Injects(const std::string& fault) { return Enables(fault, fault == "mount_kill" ? 2 : 3); }
+  // Returns whether a request to the data store can fail. Such a request can still take effect.
+  bool store_requests_fail() { return store_faults() || (mount_faults() && Injects("mount_no_store")); }
+  // Returns whether a mount can be paused for so long that its requests time out.
+  bool long_mount_pauses() {
+    return mount_faults() && (Injects("mount_pause") || Injects("mount_fence") || Injects("mount_expiry"));
+  }
 
  private:
   int64_t Record(const std::string& name, int64_t drawn);
@@ -55,10 +63,5 @@ T Must(Result<T> result, std::string_view operation) {
 }
 // Repeats `attempt` until it succeeds, and aborts the run after `limit`.
 void Eventually(std::string_view operation, Duration limit, const std::function<Status()>& attempt);
-
-template <typename T>
-Status ErrorOf(const Result<T>& result) {
-  return result ? Status() : result.error();
-}
 
 }  // namespace curvefs::sim

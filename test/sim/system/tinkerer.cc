@@ -14,11 +14,6 @@ std::string SampleAcl() {
   return {reinterpret_cast<const char*>(kWords), sizeof kWords};
 }
 
-Status Drop(vfs::Vfs& vfs, const Result<vfs::Entry>& entry) {
-  if (entry) vfs.Forget(entry->inode.id, 1);
-  return ErrorOf(entry);
-}
-
 class Tinkerer final : public Program {
  public:
   void Step(Mount& mount) override {
@@ -52,7 +47,7 @@ class Tinkerer final : public Program {
                              os::Abort("wrong data: a symbolic link has changed");
                            if (vfs.GetXattr(inode, "trusted.tag").value_or("value") != "value")
                              os::Abort("wrong data: an extended attribute has changed");
-                           return ErrorOf(vfs.ListXattr({}, inode));
+                           return StatusOnly(vfs.ListXattr({}, inode));
                          }));
     }
     return {};
@@ -77,19 +72,25 @@ class Tinkerer final : public Program {
         .uid = kOtherUser, .gid = kOtherUser, .umask = 022, .groups = std::span<uint32_t>()};
     const auto [verb, call] = os::OneOf<Action>({
         {"symlink",
-         [&](vfs::Vfs& vfs, InodeId dir) { return Drop(vfs, vfs.Symlink(user, dir, entry, "target")); }},
-        {"mkfifo", [&](vfs::Vfs& vfs,
-                       InodeId dir) { return Drop(vfs, vfs.MkNod(user, dir, entry, S_IFIFO | 0644, 0)); }},
-        {"mkdir", [&](vfs::Vfs& vfs, InodeId dir) { return Drop(vfs, vfs.MkDir(user, dir, entry, 0755)); }},
+         [&](vfs::Vfs& vfs, InodeId dir) {
+           return StatusOnly(Forget(vfs, vfs.Symlink(user, dir, entry, "target")));
+         }},
+        {"mkfifo",
+         [&](vfs::Vfs& vfs, InodeId dir) {
+           return StatusOnly(Forget(vfs, vfs.MkNod(user, dir, entry, S_IFIFO | 0644, 0)));
+         }},
+        {"mkdir", [&](vfs::Vfs& vfs,
+                      InodeId dir) { return StatusOnly(Forget(vfs, vfs.MkDir(user, dir, entry, 0755))); }},
         {"O_TMPFILE",
          [&](vfs::Vfs& vfs, InodeId dir) -> Status {
            ASSIGN_OR_RETURN(const auto file, vfs.TmpFile(user, dir, 04755, O_RDWR));
            const InodeId inode = file.entry.inode.id;
            Status status =
-               ErrorOf(vfs.Write(inode, file.opened.handle, 0,
-                                 BufferSlice::CopyOf(EncodeCells(NewCells(1), os::OneOf({8, 8192}))),
-                                 {.kill_suid_gid = true, .caller = user}));
-           if (status.ok() && os::Chance(0.7)) status = Drop(vfs, vfs.Link(user, inode, dir, entry));
+               StatusOnly(vfs.Write(inode, file.opened.handle, 0,
+                                    BufferSlice::CopyOf(EncodeCells(NewCells(1), os::OneOf({8, 8192}))),
+                                    {.kill_suid_gid = true, .caller = user}));
+           if (status.ok() && os::Chance(0.7))
+             status = StatusOnly(Forget(vfs, vfs.Link(user, inode, dir, entry)));
            vfs.Release(inode, file.opened.handle);
            vfs.Forget(inode, 1);
            return status;
@@ -108,17 +109,17 @@ class Tinkerer final : public Program {
     const char* acl = os::OneOf({"system.posix_acl_access", "system.posix_acl_default"});
     const char* shown = os::OneOf({acl, "curvefs.inode", "curvefs.dir.rbytes", "security.capability"});
     const auto [verb, call] = os::OneOf<Action>({
-        {"setattr", [&](vfs::Vfs& vfs, InodeId id) { return ErrorOf(vfs.SetAttributes({}, id, change)); }},
+        {"setattr", [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.SetAttributes({}, id, change)); }},
         {"setxattr",
          [&](vfs::Vfs& vfs, InodeId id) {
            return vfs.SetXattr({}, id, "trusted.tag", "value", os::Chance(0.3), false, false);
          }},
         {"setfacl", [&](vfs::Vfs& vfs,
                         InodeId id) { return vfs.SetXattr({}, id, acl, SampleAcl(), false, false, false); }},
-        {"getxattr", [&](vfs::Vfs& vfs, InodeId id) { return ErrorOf(vfs.GetXattr(id, shown)); }},
+        {"getxattr", [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.GetXattr(id, shown)); }},
         {"removexattr",
          [&](vfs::Vfs& vfs, InodeId id) { return vfs.RemoveXattr({}, id, os::OneOf({acl, "trusted.tag"})); }},
-        {"statfs", [&](vfs::Vfs& vfs, InodeId id) { return ErrorOf(vfs.GetStatFs(id)); }},
+        {"statfs", [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.GetStatFs(id)); }},
         {"chattr",
          [&](vfs::Vfs& vfs, InodeId id) -> Status {
            // The flags would discard the writes of other mounts.
@@ -144,24 +145,25 @@ class Tinkerer final : public Program {
       const auto [verb, call] = os::OneOf<Action>({
           {"write",
            [&](vfs::Vfs& vfs, InodeId id) {
-             return ErrorOf(vfs.Write(id, file.handle, at, BufferSlice::CopyOf(std::string(bytes, 'x')),
-                                      {.sync = os::Chance(0.3)}));
+             return StatusOnly(vfs.Write(id, file.handle, at, BufferSlice::CopyOf(std::string(bytes, 'x')),
+                                         {.sync = os::Chance(0.3)}));
            }},
-          {"read", [&](vfs::Vfs& vfs, InodeId id) { return ErrorOf(vfs.Read(id, file.handle, at, bytes)); }},
-          {"lseek", [&](vfs::Vfs& vfs, InodeId id) { return ErrorOf(vfs.Seek(id, at, os::Chance(0.5))); }},
+          {"read",
+           [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.Read(id, file.handle, at, bytes)); }},
+          {"lseek", [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.Seek(id, at, os::Chance(0.5))); }},
           {"fallocate",
            [&](vfs::Vfs& vfs, InodeId id) {
              return vfs.Fallocate({}, id, os::OneOf({0, FALLOC_FL_KEEP_SIZE}), at, bytes);
            }},
           {"ftruncate",
            [&](vfs::Vfs& vfs, InodeId id) {
-             return ErrorOf(
+             return StatusOnly(
                  vfs.SetAttributes({}, id, {.what = vfs::SetAttr::kSize, .size = at, .by_handle = true}));
            }},
           {"F_SETLK",
            [&](vfs::Vfs& vfs, InodeId id) { return locks ? vfs.SetLock(id, file.handle, lock) : Status(); }},
-          {"F_GETLK",
-           [&](vfs::Vfs& vfs, InodeId id) { return locks ? ErrorOf(vfs.LockConflict(id, lock)) : Status(); }},
+          {"F_GETLK", [&](vfs::Vfs& vfs,
+                          InodeId id) { return locks ? StatusOnly(vfs.LockConflict(id, lock)) : Status(); }},
           {"close a duplicate",
            [&](vfs::Vfs& vfs, InodeId id) {
              return locks && vfs.ReleaseLocks(id, lock.owner) ? vfs.Flush(id, file.handle) : Status();

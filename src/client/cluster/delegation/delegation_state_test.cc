@@ -78,7 +78,7 @@ class DelegationStateTest : public testing::Test {
   Outcome Mutate(const Op& op, Kind kind = Kind::kMetadata) {
     return Evaluate(op.operands(), kind, [&](meta::Txn& txn) {
       const auto reply = op.Evaluate(txn);
-      return reply ? Status() : reply.error();
+      return StatusOnly(reply);
     });
   }
   Outcome Create(InodeId dir, const char* name, uint32_t type = S_IFREG) {
@@ -254,7 +254,7 @@ TEST_F(DelegationStateTest, DeferredDataDelaysReturnEvenIfStalled) {
   EXPECT_EQ(Evaluate({&file, 1}, Kind::kAppend,
                      [&](meta::Txn& txn) {
                        const auto reply = meta::AppendChunks(txn, append);
-                       return reply ? Status() : reply.error();
+                       return StatusOnly(reply);
                      }),
             Outcome::kDone);
   EXPECT_TRUE(status_.ok()) << status_.ToString();

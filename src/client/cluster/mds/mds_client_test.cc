@@ -96,7 +96,7 @@ TEST(MdsClientTest, DistinguishesUnreachableFromLeaderless) {
     auto quick = Connect({closed_port}, 2s, 1s);
     EXPECT_TRUE(Becomes([&] {
       auto list = ListAll(*quick);
-      status = list ? Status() : list.error();
+      status = StatusOnly(list);
       return status.message().starts_with("no MDS is the leader");
     })) << status.ToString();
     EXPECT_EQ(status.code(), Code::kUnavailable);

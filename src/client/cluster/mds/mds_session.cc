@@ -153,7 +153,7 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
 
 Status MdsSession::CheckAdmission() {
   const auto mounted = MountOnce();  // A repeated request returns the same session.
-  return mounted ? Status() : mounted.error();
+  return StatusOnly(mounted);
 }
 
 Status MdsSession::Mount() {

@@ -32,7 +32,7 @@ class MdsTlsTest : public testing::Test {
         MdsClient::Create({.servers = servers, .tls = tls, .timeout = 4 * silence, .silence = silence});
     if (!mds) return mds.error();
     auto all = (*mds)->Call<proto::ListFsInfoResponse>("MdsService/ListFsInfo", proto::ListFsInfoRequest());
-    return all ? Status() : all.error();
+    return StatusOnly(all);
   }
   static void ExpectErrorContains(const Status& status, const std::string& text) {
     EXPECT_FALSE(status.ok());

@@ -102,7 +102,7 @@ Status WritebackRegistry::SendUpdate(bool done) {
     cache->set_round(known.round);
   }
   auto sent = mds_->Call<proto::SetWritebackCachesResponse>("MdsService/SetWritebackCaches", request);
-  return sent ? Status() : sent.error();
+  return StatusOnly(sent);
 }
 
 Status WritebackRegistry::Announce() {

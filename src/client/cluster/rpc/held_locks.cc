@@ -128,7 +128,7 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
     locks.Apply(change);
     if (locks.empty()) held_.erase(inode);
   }
-  return response ? Status() : response.error();
+  return StatusOnly(response);
 }
 
 Status HeldLocks::Set(InodeId inode, const FileLock& lock) {

@@ -205,7 +205,7 @@ Status OpenInodes::Created(const Creating& creating, InodeId inode) {
     if (entry.confirmed) return {};
   }
   auto opened = SendOpen(inode);
-  return opened ? Status() : opened.error();
+  return StatusOnly(opened);
 }
 
 size_t OpenInodes::size() {

@@ -57,7 +57,7 @@ Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret) {
     for (const PartitionId partition : member.partitions) capture.add_partition_id(partition.value);
     const auto captured =
         member.client->Read<proto::UpdateSnapshotsResponse>(MetaCall::kCaptureSnapshot, request);
-    return captured ? Status() : captured.error();
+    return StatusOnly(captured);
   };
   ConsistentCut cut(partitions);
   Status s = cut.ForAll(drain, kDrainTime);

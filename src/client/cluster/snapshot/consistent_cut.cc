@@ -24,7 +24,7 @@ Status ConsistentCut::Member::Resume() {
   proto::ResumeChangesRequest request;
   request.set_pin(pin);
   const auto resumed = client->Read<proto::ResumeChangesResponse>(proto::MetaCall::kResumeChanges, request);
-  return resumed ? Status() : resumed.error();
+  return StatusOnly(resumed);
 }
 
 Status ConsistentCut::Member::Unpin() {

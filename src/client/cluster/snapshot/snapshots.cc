@@ -308,7 +308,7 @@ Status UpdateCatalog(SnapshotClient& client, const std::function<Status(Snapshot
     if (catalog.SerializeAsString() == unchanged) return {};
     catalog.set_version(catalog.version() + 1);
     const auto updated = client.UpdateSnapshots(PartitionId(0), std::move(request));
-    if (updated || updated.error().code() != Code::kBusy) return updated ? Status() : updated.error();
+    if (updated || updated.error().code() != Code::kBusy) return StatusOnly(updated);
   }
 }
 

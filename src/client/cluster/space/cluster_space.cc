@@ -91,7 +91,7 @@ Status ClusterSpace::Deallocate(uint64_t owner, const VolumeExtents& extents) {
   ToWire(extents, request.mutable_extents());
   const auto response =
       root->Mutate<proto::DeallocateSpaceResponse>(proto::MetaCall::kDeallocateSpace, std::move(request));
-  return response ? Status() : response.error();
+  return StatusOnly(response);
 }
 
 Status ClusterSpace::Move(const meta::SpaceAccount& from, const meta::SpaceAccount& to,
@@ -105,7 +105,7 @@ Status ClusterSpace::Move(const meta::SpaceAccount& from, const meta::SpaceAccou
   if (source == target) {
     const auto response =
         source->Mutate<proto::MoveSpaceResponse>(proto::MetaCall::kMoveSpace, std::move(request));
-    return response ? Status() : response.error();
+    return StatusOnly(response);
   }
   // This must not flush the delegated operations, which may be waiting for the space.
   proto::RunTransactionRequest transaction;

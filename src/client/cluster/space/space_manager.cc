@@ -225,7 +225,7 @@ Result<VolumeLocation> SpaceManager::Allocate(PartitionId partition, uint64_t by
   Result<VolumeLocation> location;
   const auto attempt = [&] {
     location = AllocateOnce(partition, bytes, purpose);
-    return location ? Status() : location.error();
+    return StatusOnly(location);
   };
   const bool rewrite = purpose == Purpose::kRewrite;
   RETURN_IF_ERROR(RetryUntilFull(rewrite ? options_.max_rewrite_wait : options_.max_wait, attempt, [&] {

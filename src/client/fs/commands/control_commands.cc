@@ -248,7 +248,7 @@ Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, Control
     // This needs a session, which an evicted mount does not have.
     if (!fs.is_cluster()) return Status();
     const auto locks = fs.meta().ListLocks(fs.meta().root());
-    return locks ? Status() : locks.error();
+    return StatusOnly(locks);
   });
   timed("store", [&]() -> Status {
     ASSIGN_OR_RETURN(const std::optional<Timestamp> now, fs.ProbeStore());

@@ -83,7 +83,7 @@ class ControlTest : public testing::Test {
   }
   Status SendRequest(vfs::HandleId handle, const std::string& text) {
     auto n = vfs().Write(inode_, handle, 0, BufferSlice::CopyOf(text), {});
-    return n ? Status() : n.error();
+    return StatusOnly(n);
   }
 
   test::SimDisk disk_;

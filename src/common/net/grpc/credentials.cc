@@ -20,7 +20,7 @@ Result<std::string> ReadTlsFile(const std::string& path) {
 // Validates the files up front. gRPC would report a bad file only at the first handshake, in its own log.
 Status Check(const TlsFiles& tls) {
   auto loaded = LoadTls(tls);
-  return loaded ? Status() : loaded.error();
+  return StatusOnly(loaded);
 }
 
 }  // namespace

@@ -307,7 +307,7 @@ Result<std::vector<Status>> ReplaceChunks(Txn& txn, const std::vector<ReplaceReq
     const bool duplicate =
         !before.empty() && !chunks.emplace(inode, ChunkOf(txn, before.front().offset)).second;
     auto plan = duplicate ? Fail(inode ? Code::kBusy : Code::kNotFound) : PlanRequest(txn, requests[i]);
-    statuses.push_back(plan ? Status() : plan.error());
+    statuses.push_back(StatusOnly(plan));
     if (plan) {
       plans[i] = *std::move(plan);
       RETURN_IF_ERROR(objects.Add(txn, inode, after));

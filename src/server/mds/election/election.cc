@@ -63,7 +63,7 @@ void Election::RunOne(const Effect& e) {
   switch (e.kind) {
     case Kind::kGrant:
       coordinator_.Grant(options_.lease_time, e.timeout, alive_.Guard([=, this](const Result<LeaseId>& r) {
-        LogCampaignError(r ? Status() : r.error());
+        LogCampaignError(StatusOnly(r));
         Run(rules_.OnLeaseGranted(now(), round, r));
       }));
       break;

@@ -119,7 +119,7 @@ class Client {
   Status Revoke(LeaseId lease) {
     auto done =
         Wait<std::monostate>(subject_, [&](auto cb) { coordinator_->Revoke(lease, kCallTimeout, cb); });
-    return done ? Status() : done.error();
+    return StatusOnly(done);
   }
   void Close() { coordinator_.reset(); }
 
@@ -412,7 +412,7 @@ TEST(EtcdCoordinator, SupportsMutualTls) {
   auto read_with = [&](net::TlsFiles tls) {
     auto coordinator = *ConnectEtcd(loop, {.endpoints = etcd.endpoints(), .tls = std::move(tls)});
     std::optional<Status> status;
-    coordinator->Get("k", 2s, [&](Result<std::optional<Entry>> r) { status = r ? Status() : r.error(); });
+    coordinator->Get("k", 2s, [&](Result<std::optional<Entry>> r) { status = StatusOnly(r); });
     EXPECT_TRUE(loop.RunUntil([&] { return status.has_value(); }, 10s));
     return status.value_or(Status(Code::kInterrupted));
   };

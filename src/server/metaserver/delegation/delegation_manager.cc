@@ -235,7 +235,7 @@ Status DelegationTxn::Return(InodeId inode) {
   if (!delegation->under_quota) return {};
   --added_under_quota_;
   const auto account = AccountOf(PartitionOf(inode));  // Finish may release the allowance.
-  return account ? Status() : account.error();
+  return StatusOnly(account);
 }
 
 Status DelegationTxn::ReturnAll() {

@@ -34,7 +34,7 @@ Status ConfineOperation(const MetaTarget& target, const meta::Reader& reader, ui
 template <typename Request>
 Status CheckInSubtree(const MetaTarget& target, const meta::Reader& reader, Request* request) {
   const auto top = Confine(target, reader, request->header().session_id(), request);
-  return top ? Status() : top.error();
+  return StatusOnly(top);
 }
 
 }  // namespace curvefs::metaserver

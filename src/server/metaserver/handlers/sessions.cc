@@ -52,7 +52,7 @@ Status OpenInode(const MetaTarget& target, const meta::Reader& reader, const pro
   if (!in.with_inodes()) unguarded.emplace(target.copyset->delegations().table());
   for (const uint64_t id : in.inode_id()) {
     const Result<meta::Inode> inode = MayOpen(target, reader, InodeId(id), in.replay());
-    Status s = inode ? Status() : inode.error();
+    Status s = StatusOnly(inode);
     // A replay must not wait for a transaction whose coordinator may be unreachable for a long time.
     if (in.replay() && s.code() == Code::kLocked) s = {};
     if (s.ok()) s = target.copyset->session_table().RecordOpen(session, {target.fs, InodeId(id)}, in.order());

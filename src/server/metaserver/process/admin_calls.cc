@@ -313,8 +313,7 @@ void ChangePeers(const CopysetCall& call, HostedCopyset& hosted, const proto::Ch
   }
   raft::MemberChange change{
       .kind = kKinds[kind], .replica = replica, .context = call.server.AddressOf(replica)};
-  hosted.group->ChangeMembers(
-      change, [call](Result<raft::Index> index) { call.Finish(index ? Status() : index.error()); });
+  hosted.group->ChangeMembers(change, [call](Result<raft::Index> index) { call.Finish(StatusOnly(index)); });
 }
 
 void Transfer(const CopysetCall& call, HostedCopyset& hosted, const proto::TransferLeaderRequest& in) {

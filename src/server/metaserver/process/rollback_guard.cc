@@ -358,8 +358,7 @@ void RollbackGuard::RunReporter() {
     const auto recorded = options_.mds->Report(report);
     lock.Lock();
     if (stop_reporter_) return;
-    LogFirstFailure("failed to report the log position to the MDS", recorded ? Status() : recorded.error(),
-                    &failing);
+    LogFirstFailure("failed to report the log position to the MDS", StatusOnly(recorded), &failing);
     mds_is_fast_ = !failing && Now() - now <= options_.mds_wait;
     if (recorded) CheckRecord(kMds, *recorded, /*run_is_durable=*/true);
     if (recorded && is_progress) progress_reported_ = now;

@@ -260,7 +260,7 @@ Result<std::vector<CopysetDescription>> ServerDir::Copysets() const {
     const std::string path = CopysetDir(raft::GroupId(*id)) + std::string(kCopysetFile);
     auto text = disk_.ReadWholeFile(path, 64 << 10);
     if (!text && text.error().code() == Code::kNotFound) continue;  // An interrupted creation.
-    RETURN_IF_ERROR(text ? Status() : text.error());
+    RETURN_IF_ERROR(StatusOnly(text));
     ASSIGN_OR_RETURN(const CopysetDescription description, ParseCopyset(*text, path));
     if (description.id.value != *id) {
       return Fail(Code::kCorrupt,

@@ -347,7 +347,7 @@ TEST_F(ServerTest, StartRejectsUnusableDirectories) {
   Start();
   auto refused = [&](ServerOptions options) {
     auto started = MetaServer::Start(std::move(options));
-    return started ? Status() : started.error();
+    return StatusOnly(started);
   };
   EXPECT_EQ(refused(Options()).code(), Code::kBusy);
   ServerOptions taken = Options();

@@ -154,7 +154,7 @@ class TransactionDriver::Calls final : public proto::TransactionCalls<Calls> {
 
   Status RunClone() {
     const auto lent = Send<proto::LendRangeResponse>(proto::MetaCall::kLendRange, job_.lend);
-    Status s = lent ? Status() : lent.error();
+    Status s = StatusOnly(lent);
     if (!lent && !IsNoReply(s.code())) return s;
     if (lent) {
       proto::ConcludeTransactionRequest request;

@@ -9,7 +9,7 @@ Status ProposalQueue::Propose(const kv::WriteBatch& batch, Done done) {
   auto payload = raft::MakePayload(batch.encoded());
   auto finished = [this, number, payload, done = std::move(done)](Result<raft::Index> index) {
     overlay_.Remove(*payload, number);
-    const Status s = index ? Status() : index.error();
+    const Status s = StatusOnly(index);
     auto proposal = pending_.extract(number);
     done(s);
     for (Done& waiter : proposal.mapped()) waiter(s);
