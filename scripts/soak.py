@@ -25,7 +25,7 @@ CPU_SECONDS_PER_BUG = 600  # Five minutes on two cores.
 def run(command, profiles=None):
     """Returns the violation, or None, and the counters of one run. Its coverage goes to the directory `profiles`."""
     result = subprocess.run(["prlimit", f"--cpu={CPU_SECONDS_PER_RUN}", "timeout", str(4 * CPU_SECONDS_PER_RUN), *command],
-                            text=True, errors="replace", capture_output=True, check=False, start_new_session=True,
+                            text=True, errors="replace", capture_output=True, check=False, process_group=0,
                             env={**os.environ, "LLVM_PROFILE_FILE": f"{profiles}/%m.profraw" if profiles else os.devnull})
     counters = {name: int(value) for value, name in re.findall(r"^count (\d+) (.*)", result.stdout, re.M)}
     if result.returncode == 0:
