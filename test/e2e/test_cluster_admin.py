@@ -7,7 +7,7 @@ import time
 import pytest
 
 from harness import disks
-from harness.s3 import SECRET_KEY, WITHOUT_KEYS
+from harness.s3 import SECRET_KEY, WITHOUT_KEYS, FaultProxy
 from harness.sandbox import ANY_FAILURE
 from harness.util import (FSCK_ERRORS_LEFT, KIB, MIB, MOUNT_FAILED, OPERATION_FAILED, USAGE_ERROR,
                           directory_usage, files_below, has_data, mode_of, opened, raises_errno, require_fuse,
@@ -309,6 +309,18 @@ def test_mds_distributes_s3_keys_without_exposing_them(box, cluster, home, s3_fs
 
 
 @pytest.mark.long
+def test_gc_keeps_a_recent_object_of_compaction_with_and_without_delete(box, s3, s3_fs):
+    proxy = FaultProxy(box, s3.endpoint, hold=r"^PUT .*/objects/.*/\d+_\d+_1_")
+    mount = s3_fs.mount("--s3-endpoint", proxy.endpoint)
+    write_in_synced_pieces(mount / "pieces", os.urandom(8 * 256 * KIB), 256 * KIB)
+    box.spawn(box.program("curvefs"), "compact", mount)
+    wait_until(lambda: proxy.injected, "the compaction uploads an object")
+    mount.kill()
+    for options in ([], ["--delete", "--idle"]):  # The first uses the local clock, and the second that of the store.
+        report = s3_fs.json("gc", s3_fs.url, "--older-than", "0s", *options)
+        assert report["found"] == 0 and report["kept_young"] >= 1
+
+
 def test_data_in_s3_is_shared_and_deleted_with_the_file_system(box, cluster, s3, s3_fs):
     require_fuse()
     helper, path, data = box / "mount.curvefs", box.mkdir("fstab"), os.urandom(9_000_001)

@@ -11,7 +11,7 @@
 #include <pugixml.hpp>
 #include <sstream>
 
-#include "common/base/clock.h"
+#include "common/base/format.h"
 #include "common/base/status.h"
 
 namespace curvefs::test {
@@ -440,7 +440,7 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
     pugi::xml_node entry = root.append_child("Contents");
     Add(entry, "Key", encode ? EncodeForList(it->first) : it->first);
     Add(entry, "Size", std::to_string(it->second.content->size()));
-    Add(entry, "LastModified", "2026-01-31T17:50:30.000Z");
+    Add(entry, "LastModified", FormatTime(it->second.modified, 3));
     last = it->first;
   }
   const bool more = it != bucket.end() && it->first.starts_with(prefix);

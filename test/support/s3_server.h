@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/clock.h"
 #include "test/support/http_server.h"
 
 namespace curvefs::test {
@@ -95,6 +96,7 @@ class S3Server {
   struct Object {
     std::shared_ptr<const std::string> content;
     std::string etag;
+    Timestamp modified = Clock::System().Wall();
   };
   struct Upload {
     std::string bucket, key;

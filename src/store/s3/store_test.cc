@@ -77,10 +77,12 @@ TEST_F(S3StoreTest, PutDoesNotOverwriteWithoutConditionalWrites) {
 }
 
 TEST_F(S3StoreTest, ReportsWriteTime) {
+  const Timestamp before = Clock::System().Wall();
   ASSERT_TRUE(store_->Put(Name(5), One("five")));
   auto at = store_->WrittenAt(Name(5));
   ASSERT_TRUE(at) << at.error().ToString();
-  EXPECT_EQ(at->sec(), 1'769'881'830);
+  EXPECT_GE(at->sec(), before.sec());
+  EXPECT_LE(*at, Clock::System().Wall());
   EXPECT_EQ(store_->WrittenAt(Name(50)).error().code(), Code::kNotFound);
 }
 
