@@ -69,7 +69,8 @@ Run OpenJournal(Disk& disk, bool read_only, bool cut) {
       &recovery);
   if (!journal) {
     run.status = journal.error();
-    CURVEFS_CHECK(run.status.code() == Code::kCorrupt || run.status.code() == Code::kUnsupportedVersion);
+    CURVEFS_CHECK(run.status == Code::kCorrupt || run.status == Code::kUnsupportedVersion ||
+                  run.status == Code::kInvalid);
     return run;
   }
   CURVEFS_CHECK(recovery.last == run.batches.size());
@@ -98,7 +99,7 @@ void FuzzJournal(std::string_view input) {
   Run first = OpenJournal(disk, false, false);
   CURVEFS_CHECK(first.status == looked.status && first.batches == looked.batches);
   if (!first.status.ok()) first = OpenJournal(disk, false, /*cut=*/true);
-  if (!first.status.ok()) return;  // A malformed batch with a valid checksum, or a newer version.
+  if (!first.status.ok()) return;  // A malformed batch with a valid checksum, or another format.
 
   WriteBatch next;
   next.Set("next", "batch");
