@@ -8,6 +8,7 @@ import os
 import pathlib
 import re
 import secrets
+import signal
 import subprocess
 import sys
 import threading
@@ -20,6 +21,12 @@ UNSIMULATED = ("client/fuse", "client/mount", "client/library", "client/host", "
 CPU_SECONDS_PER_RUN = 60
 BUG_LIST = SOURCES.parent / "docs/reference/injected-bugs.md"
 CPU_SECONDS_PER_BUG = 600  # Five minutes on two cores.
+# A choice that none of this many runs has used is probably misspelled.
+RUNS_TO_USE_A_CHOICE = 20
+
+
+class UsageError(Exception):
+    """An argument is wrong, so that further runs would be useless."""
 
 
 def run(command, profiles=None):
@@ -27,7 +34,10 @@ def run(command, profiles=None):
     result = subprocess.run(["prlimit", f"--cpu={CPU_SECONDS_PER_RUN}", "timeout", str(4 * CPU_SECONDS_PER_RUN), *command],
                             text=True, errors="replace", capture_output=True, check=False, process_group=0,
                             env={**os.environ, "LLVM_PROFILE_FILE": f"{profiles}/%m.profraw" if profiles else os.devnull})
+    if result.returncode == os.EX_USAGE:
+        raise UsageError(result.stderr.strip())
     counters = {name: int(value) for value, name in re.findall(r"^count (\d+) (.*)", result.stdout, re.M)}
+    counters |= {f"unused choice: {name}": 1 for name in re.findall(r"no choice named (.*)", result.stderr)}
     if result.returncode == 0:
         return None, counters
     violation = re.search(r"^violation .*", result.stdout, re.M)
@@ -75,6 +85,8 @@ class BugHunt:
     def __init__(self, names):
         _, historical, synthetic, *_ = BUG_LIST.read_text().split("\n## ")
         listed = re.findall(r"^\| `(\w+)`", historical, re.M) + re.findall(r"^\| `(\w+)` \| Delegations", synthetic, re.M)
+        if unknown := set(names) - set(re.findall(r"^\| `(\w+)`", historical + synthetic, re.M)):
+            raise UsageError(f"{BUG_LIST} does not list {', '.join(sorted(unknown))}")
         self.seconds, self.found = dict.fromkeys(names or listed, 0.0), set()
 
     def pending(self):
@@ -93,6 +105,12 @@ class BugHunt:
         for name in sorted(self.seconds.keys() - self.found):
             print(f"not found in {self.seconds[name]:.0f} CPU seconds: {name}")
         print(f"found {len(self.found)} of {len(self.seconds)} injected bugs")
+
+
+def check_choices(totals):
+    for name, runs in totals.items():
+        if name.startswith("unused choice: ") and runs == totals["runs"]:
+            raise UsageError(f"none of {runs} runs had a choice named {name.split(': ')[1]}")
 
 
 def report(totals, seconds, verbose):
@@ -141,14 +159,22 @@ def main():
                 totals.update(counters, runs=1, failures=int(violation is not None))
                 if violation:
                     print(f"{' '.join(command)} --trace    # {violation}", flush=True)
+                if totals["runs"] >= RUNS_TO_USE_A_CHOICE:
+                    check_choices(totals)
 
+    def interrupt(*_):
+        print("waiting for the current runs to finish", file=sys.stderr)
+        stop.set()
+
+    signal.signal(signal.SIGINT, interrupt)
     cpus = os.sched_getaffinity(0)
     with concurrent.futures.ThreadPoolExecutor(len(cpus)) as pool:
-        try:
-            list(pool.map(work, cpus))
-        except KeyboardInterrupt:
-            stop.set()
+        for worker in concurrent.futures.as_completed([pool.submit(work, cpu) for cpu in cpus]):
+            if error := worker.exception():
+                stop.set()
+                raise error
     report(totals, time.monotonic() - start, not args.brief)
+    check_choices(totals)
     if args.coverage:
         report_coverage(args.simulator, args.coverage)
     if hunt:
@@ -157,4 +183,8 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except UsageError as error:
+        print(f"soak.py: {error}", file=sys.stderr)
+        sys.exit(os.EX_USAGE)

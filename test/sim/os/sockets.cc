@@ -72,7 +72,7 @@ void Descriptor::Transmit() {
   if (power_failures != process->machine.power_failures) return;
   if (!process->machine.Reaches(*remote_machine)) return TransmitAfter(kRetransmissionDelay);
   if (peer && Chance(settings().broken_connections)) {
-    Count("fault: broken connection");
+    Count("network: broken connection");
     for (const DescriptorPtr& end : {shared_from_this(), peer})
       After(Between(1ms, 500ms), [end] { end->Fail(ECONNRESET); });
     return;

@@ -8,6 +8,14 @@
 namespace curvefs::sim {
 namespace {
 
+// A command may fail in a run with faults. Only what it reports as done must hold then.
+void CheckCommand(const Status& status) {
+  // Commands conflict with each other, with upgrades and with quotas.
+  if (status.ok() || status == Code::kBusy || (status == Code::kQuotaExceeded && scenario().quotas())) return;
+  if (scenario().is_calm())
+    os::Abort(fmt::format("no fault explains the error of {}: {}", os::CurrentProcess().name, status));
+}
+
 // Returns the size and the hash of each file below `root`.
 Result<std::map<std::string, std::string>> HashTree(Mount& mount, const std::string& root) {
   ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
@@ -31,14 +39,15 @@ class Snapshots {
     if (copies_.empty() || (copies_.size() < 4 && os::Chance(0.3))) return Create(mount);
     const auto copy = copies_.begin() + static_cast<ptrdiff_t>(os::Below(copies_.size()));
     if (copy->is_snapshot && scenario().Enables("clones", 2) && os::Chance(0.3))
-      return static_cast<void>(Clone(mount, *copy));
+      return CheckCommand(Clone(mount, *copy));
     CheckError(mount, Verify(mount, *copy));
     if (copy->is_snapshot && os::Chance(0.1))
-      (void)mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}});
+      CheckCommand(
+          StatusOnly(mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}})));
     if (os::Chance(0.6)) return;
-    (void)(copy->is_snapshot
-               ? StatusOnly(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
-               : RemoveTree(mount, copy->name));
+    CheckCommand(copy->is_snapshot
+                     ? StatusOnly(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
+                     : RemoveTree(mount, copy->name));
     copies_.erase(copy);
   }
 
@@ -57,6 +66,7 @@ class Snapshots {
     os::Trace("creates " + copy.name);
     const Status status = StatusOnly(mount.Command("snapshot_create", {{"name", Base64Encode(copy.name)}}));
     copy.taken.end = os::Now();
+    CheckCommand(status);
     if (status.ok()) copies_.push_back(copy);
   }
 
@@ -66,10 +76,10 @@ class Snapshots {
     ASSIGN_OR_RETURN(const uint64_t parent, mount.InodeNumber(clone.name));
     ASSIGN_OR_RETURN(const uint64_t source, mount.InodeNumber(snapshot.root() + kWorkDirectory));
     const std::string client = mount.client_id();
-    RETURN_IF_ERROR(StatusOnly(mount.Command(
-        "clone", {{"source", source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}})));
-    if (client != mount.client_id())
-      return Code::kStale;  // A new mount has other inode numbers for snapshots.
+    const Status cloned = StatusOnly(mount.Command(
+        "clone", {{"source", source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}}));
+    if (client != mount.client_id()) return {};  // A new mount has other inode numbers for snapshots.
+    RETURN_IF_ERROR(cloned);
     copies_.push_back(clone);
     return {};
   }
@@ -125,8 +135,11 @@ Status Examine(Mount& mount, uint64_t inode) {
       {"warmup", {{"inodes", std::vector{inode}}, {os::OneOf({"check", "evict"}), os::Chance(0.5)}}},
       {"schedule", {{"hourly", uint64_t{1}}}},
   });
-  ASSIGN_OR_RETURN(const fs::ControlFields result, mount.Command(name, arguments));
-  if (fs::NumberIn(result, "wrong") > 0) os::Abort("wrong usage: the counters differ from a recount");
+  const Result<fs::ControlFields> result = mount.Command(name, arguments);
+  // Some of the commands need a directory, a disk cache or S3.
+  if (!result && (result.error() == Code::kNotDirectory || result.error() == Code::kNotSupported)) return {};
+  if (!result) return result.error();
+  if (fs::NumberIn(*result, "wrong") > 0) os::Abort("wrong usage: the counters differ from a recount");
   return mount.Call("metrics", [](fs::FileSystem& fs) { return fs.MetricsText(), Status(); });
 }
 
@@ -172,13 +185,24 @@ void StartClusterCommands(System& system) {
     if (!scenario().Enables(name, 4)) return;
     system.Repeat(name, 60s, [&d, command] {
       admin::Cluster cluster = d.Connect();
-      os::Trace(fmt::format("ends: {}", command(cluster)));
+      const Status status = command(cluster);
+      os::Trace(fmt::format("ends: {}", status));
+      CheckCommand(status);
       os::Sleep(5s);
     });
   };
-  add("online_gc", [&d](admin::Cluster&) {
-    return StatusOnly(tools::RunClusterGc(
-        d.source, d.access, {.remove = true, .older_than = tools::kMaxCommitDelay}, /*idle=*/false));
+  add("online_gc", [&d](admin::Cluster&) -> Status {
+    // No object of a run reaches the age that the command requires. A lower one is safe unless a commit is
+    // delayed.
+    Scenario& s = scenario();
+    const bool commits_promptly = !s.server_faults() && !s.store_faults() &&
+                                  (!s.mount_faults() || s.only_mount_fault() == "mount_kill");
+    const Duration age = commits_promptly ? 15s : tools::kMaxCommitDelay;
+    ASSIGN_OR_RETURN(const auto report,
+                     tools::RunClusterGc(d.source, d.access, {.remove = true, .older_than = age},
+                                         /*idle=*/commits_promptly));
+    if (report.deleted > 0) os::Count("reached: gc deletes objects of a mounted file system");
+    return {};
   });
   add("online_fsck", [&d](admin::Cluster&) {
     const auto report = tools::RunClusterFsck(d.source, d.access, {});
@@ -186,7 +210,9 @@ void StartClusterCommands(System& system) {
     return StatusOnly(report);
   });
   add("growth", [](admin::Cluster& cluster) {
-    return StatusOnly(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
+    const Status status =
+        StatusOnly(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
+    return status == Code::kInvalid ? Status() : status;  // It may have more partitions already.
   });
   // Metaservers 1 and 4 are in one zone.
   if (d.metaservers.size() < 4) return;
@@ -201,15 +227,19 @@ void StartClusterCommands(System& system) {
 
 }  // namespace
 
-// A command may fail at any time. Only what it reports as done must hold.
 void StartAdministration(System& system) {
   const auto on_mounts = [&](const std::string& name, const std::function<Status(Mount&)>& command) {
-    system.Repeat(name, 20s, [&system, command] { (void)command(system.RandomMount()); });
+    system.Repeat(name, 20s, [&system, command] {
+      Mount& mount = system.RandomMount();
+      const Status status = command(mount);
+      if (!mount.is_tenant) CheckCommand(status);  // A tenant may use only some commands.
+    });
   };
   const auto on_files = [&](const std::string& name, const std::function<Status(Mount&, uint64_t)>& command) {
     on_mounts(name, [&programs = system.programs, command](Mount& mount) -> Status {
       ASSIGN_OR_RETURN(const uint64_t inode, mount.InodeNumber(programs[os::Below(programs.size())]->path));
-      return command(mount, inode);
+      const Status status = command(mount, inode);
+      return status == Code::kNotFound ? Status() : status;  // The file may have been replaced.
     });
   };
   if (scenario().Enables("snapshots", 2))

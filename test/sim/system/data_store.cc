@@ -123,10 +123,10 @@ Bucket bucket;
 // Returns kTimedOut at once if there will be no reply.
 Exchange::Outcome SendToBucket(Exchange& e) {
   const os::IgnoreRaces ignore;
-  enum class Fault { kNone, kError, kStall, kLate, kLostReply };
+  enum class Fault { kNone, kError, kStall, kLate, kLostReply, kTruncatedReply };
   using enum Fault;
   const Fault fault = os::Chance(DataStore::Get().failure_rate)
-                          ? os::OneOf({kError, kError, kStall, kLate, kLostReply, kLostReply})
+                          ? os::OneOf({kError, kError, kStall, kLate, kLostReply, kTruncatedReply})
                           : kNone;
   if (fault == kStall || !StoreIsReachable()) return Exchange::Outcome::kTimedOut;
   std::string body(e.body != nullptr ? TotalSize(*e.body) : 0, '\0');
@@ -137,9 +137,14 @@ Exchange::Outcome SendToBucket(Exchange& e) {
   }
   fault == kError ? Bucket::Refuse(e, 503, "SlowDown") : bucket.Serve(e, body);
   if (fault == kLostReply) return Exchange::Outcome::kBroken;
-  if (e.status >= 300 || e.into.empty()) return Exchange::Outcome::kReplied;
-  for (const std::span<char> piece : e.into)
-    e.received += e.text.copy(piece.data(), piece.size(), e.received);
+  if (fault == kTruncatedReply) e.text.resize(os::Below(e.text.size()));
+  const bool into_buffers = e.status < 300 && !e.into.empty();
+  if (into_buffers) {
+    for (const std::span<char> piece : e.into)
+      e.received += e.text.copy(piece.data(), piece.size(), e.received);
+  }
+  if (fault == kTruncatedReply) return Exchange::Outcome::kBroken;
+  if (!into_buffers) return Exchange::Outcome::kReplied;
   return e.received == std::exchange(e.text, {}).size() ? Exchange::Outcome::kReplied
                                                         : Exchange::Outcome::kTooLong;
 }

@@ -10,7 +10,7 @@ struct DataStore {
 
   os::Machine& machine = os::AddMachine("store");  // A request stalls while the network cannot deliver it.
   Duration latency = std::chrono::milliseconds(5);
-  // The probability that a request fails, stalls, takes effect late, or loses its reply.
+  // The probability that a request fails, stalls, takes effect late, or loses all or part of its reply.
   double failure_rate = 0;
   bool full = false;
   bool has_been_full = false;  // The bucket has refused an upload because of its own quota.

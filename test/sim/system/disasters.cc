@@ -67,7 +67,7 @@ void LoseMajority(System& system) {
   os::Sleep(20s);
   d.AwaitHealth();
   Must(tools::TakeOverClusterStore(d.source, d.access), "take over the store");
-  for (Mount* mount : system.mounts) mount->Kill(10ms);
+  for (Mount* mount : system.mounts) mount->MountAgain();
 }
 
 void AbandonCaches(const Deployment& d, Mount& mount) {
@@ -127,28 +127,27 @@ void LoseWritebackCache(System& system) {
              [&] { return reader.WithFile("archive", O_RDONLY, compare); });
   if (reader.ReadFile("archive").value_or(data).compare(0, data.size(), data) != 0)
     os::Abort("wrong data: the loss of the cache is not reported");
-  Eventually("read all files", 1min, [&] { return system.Verify({reader, "", os::Now(), os::Now()}); });
+  Eventually("discard the archive", 1min, [&] {
+    return reader.WithFile("archive", O_WRONLY | O_TRUNC,
+                           [&](const Mount::File& file) { return reader.Sync(file); });
+  });
 }
 
 }  // namespace
 
-bool SurviveDisaster(System& system) {
+void SurviveDisaster(System& system) {
   const auto cause = [&](const std::string& name, void (*disaster)(System&)) {
     os::Trace("DISASTER " + name);
     os::Count("fault: " + name);
     disaster(system);
   };
-  if (scenario().writeback()) {
-    cause("lost write-back cache", &LoseWritebackCache);
-    return false;
-  }
-  if (scenario().standalone()) return true;
+  if (scenario().writeback()) return cause("lost write-back cache", &LoseWritebackCache);
+  if (scenario().standalone()) return;
   system.deployment.AwaitHealth();
-  const int64_t kind = scenario().Choose("disaster_kind", {0, 1, 2});
+  const int64_t kind = scenario().ChooseKind("disaster_kind", {0, 1, 2});
   if (kind == 0) cause("lost metaserver disk", &LoseMetaserverDisk);
   if (kind == 1) cause("lost etcd", &LoseEtcd);
   if (kind == 2 && system.deployment.metaservers.size() == 3) cause("lost majority", &LoseMajority);
-  return true;
 }
 
 }  // namespace curvefs::sim

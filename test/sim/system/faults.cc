@@ -101,16 +101,16 @@ class Faults {
   void Add(const std::string& name, const std::function<Host*()>& pick_target, const Fault& fault,
            bool disturbs_mount = false) {
     if (!scenario().Injects(name)) return;
-    const Duration max_pause = scenario().Choose("fault_pause_s", {20, 100}) * 1s;
+    const bool frequent = name == scenario().only_mount_fault();
+    const Duration max_pause = frequent ? 3s : scenario().Choose("fault_pause_s", {20, 100}) * 1s;
+    const Duration max_time = frequent ? 3s : scenario().Choose("max_fault_s", {3, 12, 50, 90}) * 1s;
     system_.Repeat(name, max_pause, [=, this] {
       Host& host = *pick_target();
       // Most bugs need a fault while changes are in flight.
-      const bool aimed = disturbs_mount && os::Chance(0.7);
-      if (aimed || os::Chance(0.3)) system_.WakePrograms();
-      const bool invited = aimed && host.AwaitInvitation(1s);
-      if (!aimed && os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s))
-        os::Sleep(os::Between(100us, 100ms));
-      const Duration time = os::Between(200ms, scenario().Choose("max_fault_s", {3, 12, 50, 90}) * 1s);
+      const bool aimed = disturbs_mount && (frequent || os::Chance(0.7));
+      const bool invited = aimed && AwaitInvitation(static_cast<Mount&>(host));
+      if (!aimed) AwaitActivity(host);
+      const Duration time = os::Between(200ms, max_time);
       const os::Time end = os::Now() + time;
       os::Trace(fmt::format("FAULT on {} for {}", host.machine.name, FormatDuration(time)));
       os::Count("fault: " + name);
@@ -119,8 +119,29 @@ class Faults {
       if (!invited) return;
       LetOtherMountsWork();
       if (scenario().Enables("double_faults", 2) && os::Chance(0.7)) RestartAgain(static_cast<Mount&>(host));
-      host.ResumePrograms();
+      static_cast<Mount&>(host).ResumePrograms();
     });
+  }
+
+  bool AwaitInvitation(Mount& mount) {
+    // A mount acquires delegations only while it is busy.
+    for (int wakeups = scenario().faults_await_queue() ? 6 : 1; wakeups > 0; --wakeups) {
+      system_.WakePrograms();
+      if (mount.AwaitInvitation(wakeups > 1 ? 200ms : 1s)) return true;
+    }
+    return false;
+  }
+
+  void AwaitActivity(Host& host) {
+    if (scenario().faults_await_queue() && os::Chance(0.5)) {
+      for (int polls = 0; polls < 30 && !system_.RandomMount().HasQueuedOperations(); ++polls) {
+        if (polls % 10 == 0) system_.WakePrograms();
+        os::Sleep(20ms);
+      }
+      return;
+    }
+    if (os::Chance(0.3)) system_.WakePrograms();
+    if (os::Chance(0.7) && os::Wait(&host.activity, os::Now() + 3s)) os::Sleep(os::Between(100us, 100ms));
   }
 
   void LetOtherMountsWork() {
@@ -148,13 +169,13 @@ class Faults {
     for (const auto& [name, fault] : HostFaults(system_)) add("mount_" + name, fault);
     add("mount_no_store", [this](Host& host, Duration time) {
       const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
-      host.ResumePrograms();
+      static_cast<Mount&>(host).ResumePrograms();
       os::Sleep(os::Chance(0.5) ? time : scenario().store_timeout() + 8s);
       LetOtherMountsWork();
       host.machine.cut_to.erase(cut);
     });
     // The loss of a write-back cache is one of the disasters.
-    if (!scenario().writeback()) {
+    if (scenario().disk_cache() && !scenario().writeback()) {
       Add(
           "lost_cache", [this] { return &system_.RandomMount(); },
           [](Host& host, Duration) {

@@ -6,9 +6,9 @@ namespace curvefs::sim {
 
 Host::Host(const std::string& name) : machine(os::AddMachine(name)) {
   machine.disk = &disk;
-  // Two clocks then differ by less than the 5 % that leases tolerate.
+  // Leases tolerate a drift of 5 % in each clock.
   if (scenario().Enables("clock_drift", 2))
-    machine.clock_rate = 0.98 + static_cast<double>(os::Below(400)) / 1e4;
+    machine.clock_rate = 0.95 + static_cast<double>(os::Below(1001)) / 1e4;
   machine.wall_clock_error = os::Between(1us, 100ms);
   disk.SetCapacity(kDiskBytes);
   disk.SetHook([this](test::SimDisk::Op op, const std::string&) {
@@ -51,20 +51,6 @@ void Host::FailPower(Duration downtime) {
 void Host::RequestStop() {
   stop_requested_ = true;
   os::Notify(&stop_requested_);
-}
-
-void Host::InviteFault() {
-  if (waiting_faults_ == 0) return;
-  os::Notify(&waiting_faults_);
-  os::Wait(&paused_programs_, os::Now() + os::OneOf<Duration>({100ms, 1min, 1min, 1min}));
-}
-
-bool Host::AwaitInvitation(Duration limit) {
-  ++waiting_faults_;
-  const bool invited = os::Wait(&waiting_faults_, os::Now() + limit);
-  if (invited) os::Sleep(os::Between(1ms, 100ms));  // Meanwhile other programs reach their pauses.
-  --waiting_faults_;
-  return invited;
 }
 
 void Host::Erase(const std::string& path) {

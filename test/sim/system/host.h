@@ -19,11 +19,6 @@ class Host {
   void FailPower(Duration downtime);
   // Asks the service to exit in an orderly way.
   void RequestStop();
-  // If a fault is waiting for the middle of a program's step, lets it happen now, and waits for its end.
-  void InviteFault();
-  // Returns false after `limit`. Otherwise the caller must call ResumePrograms after its fault.
-  bool AwaitInvitation(Duration limit);
-  void ResumePrograms() { os::Notify(&paused_programs_); }
   // Durably removes a file or a tree from the disk, if it exists.
   void Erase(const std::string& path);
 
@@ -47,8 +42,6 @@ class Host {
  private:
   os::Process* process_ = nullptr;
   bool stop_requested_ = false;
-  int waiting_faults_ = 0;
-  char paused_programs_ = 0;  // An event.
 };
 
 }  // namespace curvefs::sim

@@ -1,6 +1,7 @@
 // Runs one simulation of the whole system. See docs/simulation.md.
 #include <absl/strings/numbers.h>
 #include <sys/prctl.h>
+#include <sysexits.h>
 
 #include <cstdlib>
 #include <thread>
@@ -161,7 +162,7 @@ int main(int argc, char** argv) {
   }
   if (!valid) {
     fmt::print(stderr, "usage: {} SEED [--trace] [--bug=NAME] [CHOICE=NUMBER...]\n", argv[0]);
-    return 2;
+    return EX_USAGE;
   }
 #if CURVEFS_INJECTED_BUGS
   curvefs::SetInjectedBugs([&bug](std::string_view name) {
@@ -173,7 +174,7 @@ int main(int argc, char** argv) {
 #else
   if (!bug.empty()) {
     fmt::print(stderr, "this build has no injected bugs; use the preset 'simulation'\n");
-    return 2;
+    return EX_USAGE;
   }
 #endif
   std::setvbuf(stdout, nullptr, _IOLBF, 0);  // The trace must survive a crash.

@@ -112,7 +112,7 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
   options.data.staged_max = s.Choose("staged_max", {0, 8 << 10, 128 << 10});
   options.data.read_cache_bytes = options.data.write_cache_bytes =
       s.Choose("memory_cache_bytes", {8 << 20, 32 << 20});
-  if (s.writeback() || s.Enables("disk_cache", 4)) options.stack.cache_dirs = {"/cache"};
+  if (s.disk_cache()) options.stack.cache_dirs = {"/cache"};
   options.stack.cache_bytes = s.Choose("disk_cache_bytes", {4 << 20, 1 << 30});
   options.stack.writeback = s.writeback();
   options.stack.upload_threads = 2;
@@ -251,6 +251,33 @@ bool Mount::Confirms(os::Time begun, os::Time closed, os::Time deadline) const {
   });
 }
 
+// ---- The timing of faults
+
+void Mount::InviteFault() {
+  if (waiting_faults_ == 0 || (scenario().faults_await_queue() && !HasQueuedOperations())) return;
+  if (waiting_faults_ == 0) return;
+  os::Notify(&waiting_faults_);
+  os::Wait(&paused_programs_, os::Now() + os::OneOf<Duration>({100ms, 1min, 1min, 1min}));
+}
+
+bool Mount::AwaitInvitation(Duration limit) {
+  ++waiting_faults_;
+  const bool invited = os::Wait(&waiting_faults_, os::Now() + limit);
+  // Meanwhile other programs reach their pauses. A queued operation is sent after 30 ms.
+  if (invited) os::Sleep(os::Between(1ms, scenario().faults_await_queue() ? 30ms : 100ms));
+  --waiting_faults_;
+  return invited;
+}
+
+bool Mount::HasQueuedOperations() {
+  bool queued = false;
+  (void)Call("read the statistics", [&](fs::FileSystem& fs) {
+    queued = !fs.meta().StatsText().contains("delegation_queued_operations 0\n");
+    return Status();
+  });
+  return queued;
+}
+
 // ---- System calls
 
 void Mount::AwaitProcess() {
@@ -330,7 +357,8 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
     kernel_->NoteOpen(file->inode, (flags & O_ACCMODE) != O_RDONLY, opened->keep_cache);
   }
   if (!cached) vfs.Forget(file->inode, 1);
-  return StatusOnly(opened);
+  // The file was deleted after the lookup. The FUSE layer makes the kernel resolve the path again.
+  return !opened && opened.error() == Code::kNotFound ? Status(Code::kStale) : StatusOnly(opened);
 }
 
 Status Mount::WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use) {

@@ -58,10 +58,20 @@ class Mount final : public Host {
   Status SyncAll();
   // Unmounts and mounts again, unless the mount stays busy for some seconds.
   Status Remount();
-  // Unmounts for the rest of the run.
+  // After this, calls wait for MountAgain.
   Status Unmount();
-  // Returns whether one of those three has confirmed, by `deadline`, that a change of this mount is durable.
+  void MountAgain() { Kill(10ms); }
+  // Returns whether SyncAll or an unmount has confirmed, by `deadline`, that a change of this mount is
+  // durable.
   bool Confirms(os::Time begun, os::Time closed, os::Time deadline) const;
+
+  // If a fault is waiting for the middle of a program's step, lets it happen now, and waits for its end.
+  void InviteFault();
+  // Returns false after `limit`. Otherwise the caller must call ResumePrograms after its fault.
+  bool AwaitInvitation(Duration limit);
+  void ResumePrograms() { os::Notify(&paused_programs_); }
+  // Returns whether some operations under a delegation are not committed yet.
+  bool HasQueuedOperations();
 
   // Rises whenever the mount forgets its open files and its losses, as in a power failure.
   uint64_t generation() const { return machine.power_failures + remounts_after_faults_; }
@@ -92,6 +102,8 @@ class Mount final : public Host {
   int open_files_ = 0;
   bool upgrading_ = false;
   uint64_t remounts_after_faults_ = 0;
+  int waiting_faults_ = 0;
+  char paused_programs_ = 0;  // An event.
 
   // At the time `at`, all changes that were made between `from` and `to` were durable.
   struct Confirmation {

@@ -34,6 +34,8 @@ size_t RandomCellCount() {
 void MaybePause(Mount& mount) {
   if (os::Chance(0.3)) mount.InviteFault();
   if (os::Chance(0.1)) os::Sleep(os::Between(1ms, 3s));
+  // This is long enough for a batch to be committed, and short enough for the mount to keep its delegations.
+  if (scenario().faults_await_queue() && os::Chance(0.2)) os::Sleep(os::Between(40ms, 150ms));
 }
 
 void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t offset,
@@ -593,7 +595,10 @@ Programs CreatePrograms(Mount& mount) {
   add("sharer", {0, 0, 1}, [](const std::string&) { return new Sharer; });
   // The kernel implements the locks of a standalone file system.
   if (!scenario().standalone()) add("counter", {0, 1}, [](const std::string&) { return new Counter; });
-  for (const auto& program : programs) make_file(program->path);
+  for (const auto& program : programs) {
+    make_file(program->path);
+    program->has_one_file = true;
+  }
   // While the store fails, only the rename of the file itself waits for its data.
   if (!scenario().store_requests_fail() && !scenario().standalone()) {
     add("releaser", {0, 1}, [&](const std::string& path) {
@@ -629,7 +634,8 @@ Programs CreatePrograms(Mount& mount) {
 }
 
 void ReadFiles(Program& program, Mount& mount) {
-  CheckError(mount, program.Verify(View::Live(mount)), {Code::kNotFound, Code::kStale});
+  const Status status = program.Verify(View::Live(mount));
+  if (status != Code::kNotFound || program.has_one_file) CheckError(mount, status, {Code::kStale});
 }
 
 Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root) {
@@ -645,7 +651,7 @@ Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root)
 
 Status RemoveTree(Mount& mount, const std::string& root) {
   ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
-  for (const std::string& path : paths | std::views::reverse)
+  for (const std::string& path : paths | std::views::drop(root.empty() ? 1 : 0) | std::views::reverse)
     RETURN_IF_ERROR(path.ends_with('/') ? mount.Remove(ParentOf(root + path), /*directory=*/true)
                                         : mount.Remove(root + path.substr(0, path.find('@'))));
   return {};

@@ -28,7 +28,8 @@ class Program {
   virtual bool may_move() const { return false; }
 
   std::string name;
-  std::string path;  // Its main file or directory.
+  std::string path;           // Its main file or directory.
+  bool has_one_file = false;  // `path` is a file, and that name always exists.
 };
 using Programs = std::vector<std::unique_ptr<Program>>;
 
@@ -44,6 +45,7 @@ Program* NewTinkerer();
 // Returns the paths below `root`, relative to it. Those of directories end with a slash, and those of
 // symbolic links and special files with "@".
 Result<std::vector<std::string>> ListTree(Mount& mount, const std::string& root);
+// If `root` is empty, removes everything below the mount point.
 Status RemoveTree(Mount& mount, const std::string& root);
 
 }  // namespace curvefs::sim

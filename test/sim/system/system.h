@@ -34,8 +34,8 @@ void StartFaults(System& system);
 // Takes snapshots and backups, and runs other administrative commands, until the system is stopping.
 void StartAdministration(System& system);
 // Causes one of the losses of docs/disaster-recovery.md, or none, and follows its runbook. The mounts must be
-// idle and synced. Returns false if data has been lost, as documented, so that the run cannot continue.
-bool SurviveDisaster(System& system);
+// idle and synced.
+void SurviveDisaster(System& system);
 // Aborts the run if fsck has found a problem.
 void CheckFindings(const tools::FsckReport& report);
 // Call it after all faults and programs have ended. It unmounts the file system.

@@ -43,9 +43,13 @@ class Tinkerer final : public Program {
       RETURN_IF_ERROR(At(view.mount, "inspect", view.root + path + "/" + entry,
                          [&](vfs::Vfs& vfs, InodeId inode) -> Status {
                            ASSIGN_OR_RETURN(const meta::Inode attributes, vfs.GetAttr(inode));
-                           if (S_ISLNK(attributes.mode) && vfs.ReadLink(inode).value_or("target") != "target")
-                             os::Abort("wrong data: a symbolic link has changed");
-                           if (vfs.GetXattr(inode, "trusted.tag").value_or("value") != "value")
+                           if (S_ISLNK(attributes.mode)) {
+                             ASSIGN_OR_RETURN(const std::string target, vfs.ReadLink(inode));
+                             if (target != "target") os::Abort("wrong data: a symbolic link has changed");
+                           }
+                           const Result<std::string> tag = vfs.GetXattr(inode, "trusted.tag");
+                           if (!tag && tag.error() != Code::kNoAttribute) return tag.error();
+                           if (tag && *tag != "value")
                              os::Abort("wrong data: an extended attribute has changed");
                            return StatusOnly(vfs.ListXattr({}, inode));
                          }));
