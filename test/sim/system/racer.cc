@@ -63,6 +63,12 @@ struct RaceLog {
   CallHistory history;
   uint64_t clock = 0;
   uint32_t last_node = 0, last_record = 0;
+
+  // The threads of the mounts call this.
+  uint64_t Tick() {
+    const os::IgnoreRaces ignore;
+    return ++clock;
+  }
 };
 
 // Makes calls on one mount, one at a time, and records them. After a failure or a loss, it ignores further
@@ -259,9 +265,9 @@ class CallRecorder {
     const Status status =
         mount_.Call(fmt::format("race on n{} (inode {})", node.id, node.inode), [&](fs::FileSystem& fs) {
           if (NoticeLoss(fs.vfs())) return Status();
-          call->begin = ++log_.clock;
+          call->begin = log_.Tick();
           const Status result = body(fs.vfs());
-          call->end = ++log_.clock;
+          call->end = log_.Tick();
           call->precedes_loss = NoticeLoss(fs.vfs());  // The call may have run before the loss or after it.
           return result;
         });
