@@ -80,7 +80,9 @@ Result<DelegationAccount> DecodeAccount(std::string_view value) {
     if (r.field() == 9) account.subtree = InodeId(r.number());
     if (r.field() == 10) account.owners.emplace_back(r.number());
   }
-  if (!r.ok()) return Fail(Code::kCorrupt, "malformed delegation account record");
+  const auto is_valid = [](const InodeRange& range) { return 0 < range.begin && range.begin <= range.end; };
+  if (!r.ok() || !std::ranges::all_of(account.inode_ids, is_valid))
+    return Fail(Code::kCorrupt, "malformed delegation account record");
   return account;
 }
 

@@ -30,6 +30,7 @@ TEST(DelegationRecords, CodecsMatchProtobuf) {
 
   EXPECT_EQ(DecodeDelegation("\x08\xff").error().code(), Code::kCorrupt);
   EXPECT_EQ(DecodeAccount("\x08\xff").error().code(), Code::kCorrupt);
+  EXPECT_FALSE(DecodeAccount(EncodeAccount({.inode_ids = {{5, 4}}})));
 }
 
 TEST(DelegationRecords, KeysBelongToTheSessionAndNameTheFileSystem) {
