@@ -255,7 +255,7 @@ bool Mount::Confirms(os::Time begun, os::Time closed, os::Time deadline) const {
 
 void Mount::InviteFault() {
   if (waiting_faults_ == 0 || (scenario().faults_await_queue() && !HasQueuedOperations())) return;
-  if (waiting_faults_ == 0) return;
+  if (waiting_faults_ == 0) return;  // The fault may have stopped waiting during that call.
   os::Notify(&waiting_faults_);
   os::Wait(&paused_programs_, os::Now() + os::OneOf<Duration>({100ms, 1min, 1min, 1min}));
 }
