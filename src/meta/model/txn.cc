@@ -9,6 +9,7 @@
 namespace curvefs::meta {
 
 Result<Inode> Reader::GetInode(InodeId id) const {
+  if (!id) return Fail(Code::kNotFound);  // Also in a copyset that lacks partition 0.
   std::string value;
   RETURN_IF_ERROR(view_.Get(InodeKey(fs_.fs, id), &value));
   return DecodeInode(id, value);

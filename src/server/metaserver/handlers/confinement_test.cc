@@ -101,6 +101,31 @@ TEST_F(ConfinementTest, OneFileOutsideDoesNotFailTheOthers) {
   EXPECT_EQ(std::vector(replayed.lost().begin(), replayed.lost().end()), (std::vector<uint32_t>{0, 2}));
 }
 
+// The id 0, which replaces that of such an inode, belongs to the range of partition 0.
+TEST_F(ConfinementTest, MissingInodeDoesNotFailABatchInAnotherPartition) {
+  ASSERT_TRUE(Format(2, "other", {PartitionId(1)}).ok());
+  now = 2;
+  target.fs = FsId(2);
+  target.subdir = std::make_shared<std::string>("/");
+  const uint64_t missing = (uint64_t{1} << 40) + 5;
+  ASSERT_EQ(PartitionOf(InodeId(missing)), PartitionId(1));
+  proto::OpenInodeRequest replay;
+  replay.mutable_header()->set_session_id(session);
+  replay.set_replay(true);
+  replay.add_inode_id(missing);
+  const auto replayed = Call<proto::OpenInodeResponse>("OpenInode", replay);
+  ASSERT_EQ(CodeOf(replayed), Code::kOk);
+  EXPECT_EQ(replayed.status(0), proto::NOT_FOUND);
+  proto::TouchInodesRequest touch;
+  touch.add_touched()->set_inode_id(missing);
+  EXPECT_EQ(CodeOf(Call<proto::TouchInodesResponse>("TouchInodes", touch)), Code::kOk);
+  proto::AppendChunksRequest append;
+  append.mutable_header()->set_session_id(session);
+  append.mutable_header()->set_sequence(1);
+  append.add_file()->set_inode_id(0);
+  EXPECT_EQ(CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", append)), Code::kOk);
+}
+
 // Parsed as a CreateResponse, the cached reply to this AppendChunks names the root inode.
 TEST_F(ConfinementTest, CachedReplyOfAnotherMethodOpensNoInode) {
   proto::AppendChunksRequest append;
