@@ -178,10 +178,13 @@ void Compactor::Run() {
   Duration pause = kNow;
   while (!stop_ && !finished_) {
     if (clock_.Steady() >= next_repack) {
+      compacting_ = true;
       lock.Unlock();
       io_.DeleteDeferred();
       if (options_.compact_existing_data) (void)repacker_.Repack();  // Best effort.
       lock.Lock();
+      compacting_ = false;
+      batch_done_.NotifyAll();
       next_repack = clock_.Steady() + options_.idle;
       continue;
     }

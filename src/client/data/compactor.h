@@ -80,7 +80,7 @@ class Compactor : private DataPart {
   CondVar work_, batch_done_;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   bool finished_ CURVEFS_GUARDED_BY(mu_) = false;    // Finish has run, so nothing more starts.
-  bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // The thread is working on a batch.
+  bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // The thread is working on a batch or on packs.
   std::map<ChunkKey, Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   std::multimap<SteadyTime, ChunkKey> jobs_by_time_ CURVEFS_GUARDED_BY(mu_);
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // The staged bytes of jobs_.

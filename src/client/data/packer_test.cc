@@ -372,6 +372,25 @@ TEST_F(PackTest, MutationsDuringRepackSurvive) {
   EXPECT_EQ(StoredObjects(), 1u) << "the remaining data of the changed files must move too";
 }
 
+// Otherwise an unmount between the upload and its commit would leak the new pack.
+TEST_F(PackTest, FinishCompactionWaitsForBackgroundRepack) {
+  Start();
+  for (uint64_t file = 1; file <= 20; ++file) Write(file, 20'000);
+  ASSERT_TRUE(cache_->FlushAll().ok());
+  for (uint64_t file = 5; file <= 20; ++file) index_.Remove(InodeId(file));
+  const ObjectId old_pack = index_.All(InodeId(1)).at(0).object_id;
+  objects_.HoldPuts(true);
+  options_.idle = std::chrono::milliseconds(1);
+  Start();
+  objects_.AwaitBlockedPuts(1);
+  const std::jthread store([&] {
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    objects_.HoldPuts(false);
+  });
+  cache_->FinishCompaction(std::chrono::minutes(1));
+  EXPECT_NE(index_.All(InodeId(1)).at(0).object_id, old_pack);
+}
+
 TEST_F(PackTest, DeferredFilesNeverSharePackWithOthers) {
   index_.SetDeferred({InodeId(1), InodeId(3), InodeId(5)});
   Start();
