@@ -117,6 +117,11 @@ Status DeleteEverything(Mount& mount) {
 // gc and fsck accept an inode or an object that some record still refers to, even if it is never freed.
 void CheckThatAllSpaceIsFreed(System& system) {
   Mount& mount = *system.mounts.front();
+  if (!scenario().is_calm()) {
+    // The temporary snapshot of an interrupted command expires after a day.
+    for (Host* host : system.deployment.servers) host->machine.wall_clock_error += 25h;
+    mount.machine.wall_clock_error += 25h;
+  }
   Eventually("free all space", 10min, [&]() -> Status {
     mount.MountAgain();
     const Status deleted = DeleteEverything(mount);

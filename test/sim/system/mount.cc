@@ -142,6 +142,14 @@ void Mount::ConfigureRestarts(fs::FileSystemOptions* options) {
   options->snapshot_parts = snapshot_parts_;
 }
 
+// Follows fuse::Recovery::Resume, which makes the kernel replace the inode of a file that has become shorter.
+void Mount::Recover(vfs::Vfs& vfs) {
+  vfs.Recover(restart_->crashed, [&](InodeId id, uint64_t kernel_length) {
+    if (!restart_->crashed || !deployment_.servers.empty() || kernel_length == 0) return;
+    if (const auto inode = vfs.GetAttr(id); inode && inode->length < kernel_length) replaced_[id] = os::Now();
+  });
+}
+
 Status Mount::Main() {
   if (!restart_) {
     last_sync_error_ = last_error_ = os::Now();
@@ -154,7 +162,7 @@ Status Mount::Main() {
   options.vfs.recovery = &table;
   ConfigureRestarts(&options);
   ASSIGN_OR_RETURN(auto opened, fs::FileSystem::Open(disk, Clock::System(), deployment_.source, options));
-  if (restart_) opened->vfs().Recover(restart_->crashed, [](InodeId, uint64_t) {});
+  if (restart_) Recover(opened->vfs());
   restart_ = {.crashed = true, .live_root = opened->live_root(), .uuid = opened->uuid()};
   // A descriptor of an earlier process could modify a file without the knowledge of the new model.
   const bool caches = opened->meta().shared() && open_files_ == 0 && scenario().Enables("kernel_caches", 2);
@@ -332,6 +340,7 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
   vfs::Vfs& vfs = fs.vfs();
   const int flags = file->flags & ~O_CREAT;
   file->generation = generation();
+  file->opened = os::Now();
   ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, file->path));
   const bool cached = kernel_ != nullptr && flags == O_RDONLY;
   Result<vfs::Entry> entry =
@@ -390,6 +399,8 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
 Result<std::string> Mount::Read(const File& file) {
   Result<std::string> result;
   RETURN_IF_ERROR(Call("read", file, [&](vfs::Vfs& vfs) {
+    if (replaced_.contains(file.inode) && file.opened < replaced_.at(file.inode))
+      return Status(Code::kIo, "a crash has made the file shorter");
     const auto fetch = [&] { return ReadToEnd(vfs, file); };
     return StatusOnly(result = kernel_ != nullptr && file.kernel == kernel_ ? kernel_->Read(file.inode, fetch)
                                                                             : fetch());

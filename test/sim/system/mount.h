@@ -21,6 +21,7 @@ class Mount final : public Host {
     InodeId inode{};
     vfs::HandleId handle = 0;
     uint64_t generation = 0;
+    os::Time opened{};
     Kernel* kernel = nullptr;  // The caches that know the descriptor, if any.
   };
   using Entries = std::map<std::string, uint32_t>;  // The values are types, as in d_type.
@@ -89,6 +90,7 @@ class Mount final : public Host {
   void OnExit() override;
   fs::FileSystemOptions ChooseOptions() const;
   void ConfigureRestarts(fs::FileSystemOptions* options);
+  void Recover(vfs::Vfs& vfs);
   Status HandOver();
   Status Open(fs::FileSystem& fs, File* file);
   Status ChangeNames(const std::string& description, const std::function<Status(fs::FileSystem&)>& call);
@@ -98,7 +100,8 @@ class Mount final : public Host {
   fs::FileSystem* file_system_ = nullptr;  // Null while no process serves calls.
   fs::FileSystem* opened_ = nullptr;       // That of the latest process.
   std::multiset<std::string> calls_;
-  Kernel* kernel_ = nullptr;  // Null if the run has no kernel caches.
+  Kernel* kernel_ = nullptr;              // Null if the run has no kernel caches.
+  std::map<InodeId, os::Time> replaced_;  // Descriptors that were opened before these times cannot read.
   int open_files_ = 0;
   bool upgrading_ = false;
   uint64_t remounts_after_faults_ = 0;
