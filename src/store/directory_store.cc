@@ -93,6 +93,7 @@ class DirectoryStore final : public ObjectStore {
   Status Sync(std::span<const ObjectName> names) override;
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
   Status Delete(const ObjectName& name) override;
+  Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return disk_.ModifiedAt(Path(name)); }
   Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
@@ -374,6 +375,16 @@ Status DirectoryStore::Delete(const ObjectName& name) {
   }
   Status s = disk_.Remove(Path(name));
   return s.code() == Code::kNotFound ? Status() : s;
+}
+
+Status DirectoryStore::DeleteMany(std::span<const ObjectName> names) {
+  RETURN_IF_ERROR(ObjectStore::DeleteMany(names));
+  std::set<uint64_t> dirs;
+  for (const ObjectName& name : names) dirs.insert(DirOf(name));
+  for (const uint64_t dir : dirs) {
+    if (Status s = disk_.SyncDir(DirPath(dir)); !s.ok() && s.code() != Code::kNotFound) return s;
+  }
+  return {};
 }
 
 Result<ObjectStat> DirectoryStore::Stat(const ObjectName& name) {

@@ -102,8 +102,8 @@ class ObjectStore {
   // then reuses its space at once. The space of a committed object is released through the metadata.
   virtual Status Delete(const ObjectName& name) = 0;
 
-  // Deletes the objects in as few requests as possible, and returns the first error. After an error any of
-  // them may be gone, and the caller may retry all of them.
+  // Deletes the objects durably, in as few requests as possible, and returns the first error. After an error
+  // any of them may be gone, and the caller may retry all of them.
   virtual Status DeleteMany(std::span<const ObjectName> names);
 
   // Returns the size and digest from the object's trailer, without reading its data. Returns kNotFound or

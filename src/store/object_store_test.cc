@@ -406,6 +406,14 @@ TEST_F(DirectoryTest, PutCompletesAnInterruptedPut) {
   }
 }
 
+TEST_F(DirectoryTest, DeleteManySurvivesPowerFailure) {
+  ASSERT_TRUE(store_->Put(Name(5), One("bytes")));
+  ASSERT_TRUE(store_->Sync(std::vector{Name(5)}).ok());
+  ASSERT_TRUE(store_->DeleteMany(std::vector{Name(5), Name(100'000)}).ok());
+  disk_.Crash(1, test::SimDisk::Keep::kNothing);
+  EXPECT_FALSE(disk_.Files().contains(path_));
+}
+
 TEST_F(DirectoryTest, SyncAfterFailedSyncMakesObjectDurable) {
   const std::string bytes = RandomBytes(20'000);
   auto digest = store_->Put(Name(5), One(bytes));
