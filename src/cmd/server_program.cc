@@ -72,10 +72,11 @@ Status RunServer(const config::ServerConfig& config, const std::function<Status(
 }
 
 void AwaitShutdownSignal(const std::string& ready_line) {
-  std::puts(ready_line.c_str());
-  std::fflush(stdout);
+  // From now on the kernel prefers this thread. ThreadSanitizer never runs a handler on a thread of Go.
   const sigset_t signals = Signals();
   ::pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
+  std::puts(ready_line.c_str());
+  std::fflush(stdout);
   for (;;) {
     while (::sem_wait(&signal_received) != 0) CURVEFS_CHECK(errno == EINTR);
     if (shutdown_requested) break;

@@ -5,7 +5,13 @@ curvefs_library(mds_process DIRS process USES curvefs_mds curvefs_http curvefs_g
 
 # Elections on a real etcd have real timeouts, so these tests do not run under the sanitizers.
 curvefs_label_cases(mds real Etcd* */etcd)
-curvefs_label_cases(mds long MdsFailures.* ElectionTest.RandomFaults Schedule.Converges* Schedule.TestDetects*)
+set(long_cases MdsFailures.* ElectionTest.RandomFaults Schedule.TestDetects*)
+if(CURVEFS_SANITIZE)
+  curvefs_label_cases(mds full Schedule.Converges*)  # It would take many minutes.
+else()
+  list(APPEND long_cases Schedule.Converges*)
+endif()
+curvefs_label_cases(mds long ${long_cases})
 if(CURVEFS_TESTS AND CURVEFS_INJECTED_BUGS)
   add_test(NAME mds_mutation COMMAND mds_test --gtest_filter=*Detects*)
 endif()

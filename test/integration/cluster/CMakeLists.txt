@@ -15,7 +15,10 @@ target_include_directories(large_files_test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(large_files_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                       GTest::gtest_main)
 add_test(NAME large_files COMMAND large_files_test)
-set_tests_properties(large_files PROPERTIES LABELS long TIMEOUT 300 RUN_SERIAL ON)
+set_tests_properties(large_files PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT} RUN_SERIAL ON)
+if(CURVEFS_SANITIZE)
+  set_tests_properties(large_files PROPERTIES ENVIRONMENT GTEST_FILTER=-*ManyExtents)  # It would take many minutes.
+endif()
 
 add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)
 target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_tools curvefs_test_support GTest::gtest_main)
@@ -23,6 +26,6 @@ target_compile_definitions(cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FIL
   CURVEFS_PROGRAM="$<TARGET_FILE:curvefs>")
 add_dependencies(cluster_test curvefs-metaserver curvefs)
 add_test(NAME cluster COMMAND cluster_test)
-set_tests_properties(cluster PROPERTIES LABELS long TIMEOUT 300 RUN_SERIAL ON)
+set_tests_properties(cluster PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT} RUN_SERIAL ON)
 add_test(NAME cluster_full COMMAND cluster_test --gtest_filter=*AnyOfThree*)
 set_tests_properties(cluster_full PROPERTIES TIMEOUT 1200 LABELS full ENVIRONMENT CURVEFS_CLUSTER_SECONDS=300)

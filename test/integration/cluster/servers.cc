@@ -14,6 +14,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <set>
 
 extern char** environ;
 
@@ -52,7 +53,9 @@ uint16_t FreePort() {
 
 Servers::Servers(std::string program, std::string root, size_t count, std::vector<std::string> flags)
     : program_(std::move(program)), root_(std::move(root)), flags_(std::move(flags)), pids_(count) {
-  for (size_t i = 0; i < count; ++i) addresses_.push_back({"127.0.0.1", FreePort()});
+  std::set<uint16_t> ports;  // FreePort can return a port twice.
+  while (ports.size() < count) ports.insert(FreePort());
+  for (const uint16_t port : ports) addresses_.push_back({"127.0.0.1", port});
 }
 
 Servers::~Servers() {
