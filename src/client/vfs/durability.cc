@@ -28,7 +28,7 @@ Status VfsCore::Flush(Node& node, bool durable_soon) {
 void VfsCore::NoteFailureReported(Node& node) {
   if (!meta.shared() || node.GetUncommitted().end == 0 || InjectedBug("failed_write_overtakes")) return;
   node.buffer()->RequireUnchanged();
-  node.failure_reported = true;
+  node.NoteFailureReported();
 }
 
 // On a shared file system, data that fails for lack of space is discarded, because it would fill the write

@@ -329,6 +329,11 @@ bool Node::HasDataAtRisk() {
   return unsynced_data_ || (loss_ && loss_->damaged);
 }
 
+void Node::NoteFailureReported() {
+  const MutexLock lock(mu_);
+  if (!writer_left_) failure_reported = true;
+}
+
 Status Node::Report(Code error) {
   if (error == Code::kOk) return {};
   if (loss_) loss_->unreported = false;

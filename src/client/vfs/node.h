@@ -172,6 +172,8 @@ class Node {
   // Returns whether the file would lack data if its latest changes were lost, even if the deletion is among
   // them.
   bool HasDataAtRisk();
+  // Sets `failure_reported`, unless some of the data is from a writer that has closed the file before.
+  void NoteFailureReported();
   // Reports the loss to an fsync, once. Without a handle, each process that was running at the time of the
   // loss counts as one, because the kernel opens the directories of a standalone mount without a request.
   Status ReportToSync(HandleId handle, uint32_t pid = 0);
@@ -228,7 +230,7 @@ class Node {
   std::atomic<uint64_t> version = 0;           // The Inode::version at the last open or write.
   std::atomic<Timestamp> data_mtime{};         // The mtime that was seen last, or 0 if the file was empty.
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
-  std::atomic<bool> failure_reported = false;  // A call has failed because the dirty data is not stored.
+  std::atomic<bool> failure_reported = false;  // The writers know that the dirty data is not stored.
   std::atomic<bool> acl_changed = false;       // An ACL may have changed the mode while the file had writers.
 
  private:

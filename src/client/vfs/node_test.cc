@@ -96,6 +96,23 @@ TEST_F(NodeTest, OpenWriterDoesNotReportForOneThatHasClosedTheFile) {
   EXPECT_EQ(Write(Open()), Code::kOk);
 }
 
+TEST_F(NodeTest, FailureOfALaterWriterDoesNotReportForOneThatHasClosedTheFile) {
+  const NodeRef node = Get();
+  const HandleId closed = Open();
+  ASSERT_EQ(Write(closed), Code::kOk);
+  ASSERT_TRUE(data_.Write(kInode, 0, BufferSlice::CopyOf("data")).ok());
+  nodes_->NoteChange(kInode, {.data = true});
+  Close(closed);
+  const HandleId later = Open();
+  node->buffer()->RequireUnchanged();
+  node->NoteFailureReported();
+  Close(later);
+  node->buffer()->CheckUnchanged(/*version=*/9);
+  nodes_->CollectRefusal(*node);
+  EXPECT_EQ(Sync(Open()), Code::kIo);
+  EXPECT_EQ(Sync(0, kRootInode), Code::kIo);
+}
+
 TEST_F(NodeTest, DamageReturnsIfTheDeletionIsLost) {
   Lose();
   nodes_->NoteDeleted(*Get(), Node::Fate::kDeleted);
