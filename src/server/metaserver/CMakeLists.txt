@@ -14,4 +14,4 @@ curvefs_test(metaserver_calls DIRS handlers USES curvefs_metaserver curvefs_raft
 curvefs_folder(metaserver_process DIRS process USES curvefs_metaserver curvefs_http curvefs_grpc_port
                TEST_USES curvefs_raft_etcd PkgConfig::CURVEFS_HTTPLIB)
 
-curvefs_label_cases(metaserver_process long Rollback.* *.HundredsOfCopysets*)
+curvefs_label_cases(metaserver_process long Rollback.* *.HundredsOfCopysets* *AfterFullDisk)

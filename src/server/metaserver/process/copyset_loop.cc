@@ -102,8 +102,12 @@ Status CopysetLoop::OpenOne(const CopysetDescription& d) {
   Status opened = OpenState(*hosted);
   if (opened.code() == Code::kNotFound) return {Code::kCorrupt, opened.message()};
   RETURN_IF_ERROR(opened);
+  return AddExisting(std::move(hosted));
+}
+
+Status CopysetLoop::AddExisting(std::unique_ptr<HostedCopyset> hosted) {
   // A replica without a log was not completely created, so it has not taken part in Raft yet.
-  const bool create = !parts_.log->Info(d.id).has_value();
+  const bool create = !parts_.log->Info(hosted->description.id).has_value();
   if (create && hosted->copyset->state_machine().checkpoint().index > 1) {
     return {Code::kNotFound,
             "the Raft log of this replica is missing, so it could lose acknowledged entries or vote twice; "
@@ -201,7 +205,7 @@ void CopysetLoop::Reopen(const CopysetDescription& d) {
   auto open = [this, work] { work->status = OpenState(*work->opened); };
   auto add = [this, work, d] {
     creating_.erase(d.id);
-    if (work->status.ok()) work->status = Add(std::move(work->opened), false);
+    if (work->status.ok()) work->status = AddExisting(std::move(work->opened));
     if (work->status.ok()) {
       broken_.erase(d.id);
       return;

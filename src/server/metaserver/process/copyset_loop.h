@@ -129,6 +129,7 @@ class CopysetLoop {
   void PurgeRetained();
   std::unique_ptr<HostedCopyset> NewHostedCopyset(const CopysetDescription& description);
   Status Add(std::unique_ptr<HostedCopyset> hosted, bool create);
+  Status AddExisting(std::unique_ptr<HostedCopyset> hosted);  // Completes an interrupted creation.
 
   const size_t number_;
   const Parts parts_;

@@ -5,6 +5,7 @@
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 #include <httplib.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 #include <condition_variable>
@@ -23,6 +24,7 @@
 #include "server/metaserver/process/last_ids.h"
 #include "server/metaserver/process/retained_replicas.h"
 #include "server/raft/etcd/etcd_engine.h"
+#include "test/support/eventually.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -395,6 +397,23 @@ TEST_F(ServerTest, StartCleansUpInterruptedCreationAndDestruction) {
   EXPECT_EQ(Create(1), Code::kOk);
   EXPECT_EQ(Create(2), Code::kOk);
   EXPECT_EQ(Copysets(), 2u);
+}
+
+TEST_F(ServerTest, CompletesInterruptedCreationAfterFullDisk) {
+  Start();
+  Stop();
+  const raft::ReplicaId self(1);
+  const CopysetDescription description{raft::GroupId(1), self, {.voters = {self}}, FsId(1)};
+  ASSERT_TRUE(ServerDir::Open(Disk::Posix(), root + "/1", 0).value()->WriteDescription(description).ok());
+  const std::string store = root + "/1/copysets/0000000000000001/store";
+  std::filesystem::create_directories(store);
+  if (::mount("tmpfs", store.c_str(), "tmpfs", 0, "size=4k") != 0) GTEST_SKIP() << "needs root";
+  std::ofstream(store + "/filler") << "x";
+  Start();
+  ::umount2(store.c_str(), MNT_DETACH);
+  ASSERT_EQ(Create(1), Code::kBusy);
+  ASSERT_TRUE(test::Eventually([&] { return Create(1) == Code::kOk; }));
+  Format(1);
 }
 
 TEST_F(ServerTest, RestartsWithStoredAccessRules) {
