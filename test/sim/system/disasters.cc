@@ -34,9 +34,10 @@ void LoseEtcd(System& system) {
   for (Host* server : d.servers) {
     if (server->machine.name.starts_with("mds")) server->Kill(os::Between(1s, 10s));
   }
+  size_t next = os::Below(3);  // The command succeeds only with the newest copy of the state.
   Eventually("restore the MDS state", 3min, [&] {
     Status status;
-    (new os::Process(d.metaservers[os::Below(3)]->machine, "restore-mds"))->Run([&] {
+    (new os::Process(d.metaservers[next++ % d.metaservers.size()]->machine, "restore-mds"))->Run([&] {
       status = d.Administer("restore-mds /metaserver");
     });
     return status;
