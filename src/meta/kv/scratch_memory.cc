@@ -13,6 +13,10 @@
 
 #include "common/base/log.h"
 
+#ifdef CURVEFS_ASAN
+#include <sanitizer/asan_interface.h>
+#endif
+
 namespace curvefs::kv {
 
 ScratchMemory::~ScratchMemory() {
@@ -32,6 +36,9 @@ void* ScratchMemory::do_allocate(size_t bytes, size_t alignment) {
 }
 
 void ScratchMemory::do_deallocate(void* block, size_t bytes, size_t) {
+#ifdef CURVEFS_ASAN
+  ASAN_UNPOISON_MEMORY_REGION(block, bytes);  // Abseil's B-tree leaves the unused slots of a node poisoned.
+#endif
   const size_t units = std::max<size_t>((bytes + kAlignment - 1) / kAlignment, 1);
   if (units < free_lists_.size()) *static_cast<void**>(block) = std::exchange(free_lists_[units], block);
 }
