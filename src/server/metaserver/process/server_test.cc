@@ -407,7 +407,7 @@ TEST_F(ServerTest, CompletesInterruptedCreationAfterFullDisk) {
   ASSERT_TRUE(ServerDir::Open(Disk::Posix(), root + "/1", 0).value()->WriteDescription(description).ok());
   const std::string store = root + "/1/copysets/0000000000000001/store";
   std::filesystem::create_directories(store);
-  if (::mount("tmpfs", store.c_str(), "tmpfs", 0, "size=4k") != 0) GTEST_SKIP() << "needs root";
+  if (::mount("tmpfs", store.c_str(), "tmpfs", 0, "size=4k,mode=700") != 0) GTEST_SKIP() << "needs root";
   std::ofstream(store + "/filler") << "x";
   Start();
   ::umount2(store.c_str(), MNT_DETACH);
