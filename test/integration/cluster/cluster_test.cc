@@ -219,15 +219,14 @@ TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
   EXPECT_NE(code, 0);
   EXPECT_NE(refused.find("was created with the rocksdb engine"), refused.npos) << refused;
   workers.Begin();
-  RunFor(std::chrono::seconds(6), workers);
-  proto::SnapshotCopysetRequest snapshot;
-  for (uint64_t c = 1; c <= kCopysets; ++c) {
-    for (size_t i : {0u, 2u}) {
-      snapshot.mutable_header()->set_copyset_id(c);
-      EXPECT_TRUE(cluster->Admin<proto::SnapshotCopysetResponse>(i, "SnapshotCopyset", snapshot).has_value());
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::minutes(5);
+  for (size_t i : {0u, 2u}) {
+    while (cluster->Find(i, 1).value_or(proto::CopysetStatus()).first() < 500) {
+      ASSERT_LT(Clock::System().Steady(), deadline) << "the log is not compacted";
+      ASSERT_EQ(workers.first_violation(), "");
+      RunFor(std::chrono::milliseconds(500), workers);
     }
   }
-  RunFor(std::chrono::seconds(1), workers);
   const Status s = servers.Start(1);
   ASSERT_TRUE(s.ok()) << s.ToString();
   CheckAll(workers);
