@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <future>
 #include <map>
 #include <set>
 #include <string>
@@ -383,11 +384,10 @@ TEST_F(PackTest, FinishCompactionWaitsForBackgroundRepack) {
   options_.idle = std::chrono::milliseconds(1);
   Start();
   objects_.AwaitBlockedPuts(1);
-  const std::jthread store([&] {
-    std::this_thread::sleep_for(std::chrono::milliseconds(50));
-    objects_.HoldPuts(false);
-  });
-  cache_->FinishCompaction(std::chrono::minutes(1));
+  auto finished = std::async(std::launch::async, [&] { cache_->FinishCompaction(std::chrono::minutes(1)); });
+  EXPECT_EQ(finished.wait_for(std::chrono::milliseconds(50)), std::future_status::timeout);
+  objects_.HoldPuts(false);
+  finished.get();
   EXPECT_NE(index_.All(InodeId(1)).at(0).object_id, old_pack);
 }
 
