@@ -109,7 +109,11 @@ class Editor final : public Program {
     };
     if (os::Chance(0.1)) {
       cells.resize(at);
+      const os::Time previous = history_.latest().begun;
       history_.Begin(mount, cells);
+      // Unlike a write, a truncation can succeed after a loss, and retains what is left of the earlier
+      // version.
+      if (mount.disturbed && at > 0) history_.latest().begun = previous;
       return mount.Call(fmt::format("ftruncate {}", at * unit), file, [&](vfs::Vfs& vfs) {
         return StatusOnly(vfs.SetAttributes(
             {}, file.inode, {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true}));
