@@ -101,6 +101,8 @@ void LoseWritebackCache(System& system) {
       return {};
     });
   };
+  // A scheduled snapshot would retain the data that is about to be lost, and fsck would report that.
+  Must(StatusOnly(mount.Command("schedule", {{"hourly", uint64_t{0}}})), "stop the scheduled snapshots");
   Must(append(2 + os::Below(10)), "write the archive");
   const std::string stored = data;
   CheckError(mount, mount.Remount());  // This waits for the uploads.
