@@ -85,7 +85,7 @@ check_format() {
   find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
 }
 
-# Prints and removes the reports of the sanitizers, and fails if there are any. A notice about fibers is no report.
+# Prints and removes the reports of the sanitizers, and fails if there are any. Ignores the warning about swapcontext.
 no_reports() {
   ! find "$results/reports" -type f -exec cat {} \; -delete | grep -v "doesn't fully support makecontext"
 }

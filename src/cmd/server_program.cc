@@ -72,7 +72,8 @@ Status RunServer(const config::ServerConfig& config, const std::function<Status(
 }
 
 void AwaitShutdownSignal(const std::string& ready_line) {
-  // From now on the kernel prefers this thread. ThreadSanitizer never runs a handler on a thread of Go.
+  // Unblock the signals before the ready line, so that the kernel delivers them to this thread. Under
+  // ThreadSanitizer, a signal that reaches a thread of the Go runtime is never handled.
   const sigset_t signals = Signals();
   ::pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
   std::puts(ready_line.c_str());

@@ -331,7 +331,8 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   const Status stored = store ? c.Store(*node) : Status();
   c.nodes.CollectRefusal(*node);
   RETURN_IF_ERROR(node->ReportToClose(handle));
-  // The earlier failure may have been reported to another program.
+  // This writer's close succeeds, and an earlier error may have gone to another program. If the dirty data is
+  // dropped later, that loss must therefore be reported.
   if (stored.ok() && node->failure_reported && node->FindHandle(handle).value_or(Handle()).writes())
     node->failure_reported = false;
   return stored;

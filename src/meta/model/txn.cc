@@ -9,7 +9,8 @@
 namespace curvefs::meta {
 
 Result<Inode> Reader::GetInode(InodeId id) const {
-  if (!id) return Fail(Code::kNotFound);  // Also in a copyset that lacks partition 0.
+  // No inode has the id 0. A read would return kWrongPartition in a copyset that lacks partition 0.
+  if (!id) return Fail(Code::kNotFound);
   std::string value;
   RETURN_IF_ERROR(view_.Get(InodeKey(fs_.fs, id), &value));
   return DecodeInode(id, value);
