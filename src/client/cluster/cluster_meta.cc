@@ -176,14 +176,11 @@ class OperationRunner {
     RETURN_IF_ERROR(GuessEntry(request.new_parent, request.new_name, target ? &*target : nullptr, &guesses));
     const bool whiteout =
         request.kind == meta::RenameKind::kWhiteout || request.kind == meta::RenameKind::kWhiteoutNoReplace;
-    if (whiteout) {
-      ASSIGN_OR_RETURN(const meta::Inode reserved,
-                       session->meta->Reserve(PartitionOf(request.parent), S_IFCHR));
+    if (!whiteout) return transactions_.Run(PartitionOf(source.id), op, std::move(guesses));
+    return WithReservedInode(PartitionOf(request.parent), S_IFCHR, [&](const meta::Inode& reserved) {
       op.whiteout = reserved.id;
-    }
-    auto moved = transactions_.Run(PartitionOf(source.id), op, std::move(guesses));
-    if (whiteout) session->meta->NoteClosed(op.whiteout);
-    return moved;
+      return transactions_.Run(PartitionOf(source.id), op, std::exchange(guesses, {}));
+    });
   }
 
   Result<meta::CloneReply> Run(const meta::CloneRangeOp& op) {
@@ -204,17 +201,29 @@ class OperationRunner {
     if (partition == PartitionOf(request.parent)) return Route(request);
     meta::Guesses guesses;
     RETURN_IF_ERROR(GuessEntry(request.parent, request.name, nullptr, &guesses));
-    ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-    ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, request.mode));
-    guesses[meta::InodeKey(context_.fs, reserved.id)] = meta::EncodeInode(reserved);
-    meta::CreateOp op = request;
-    op.reserved = reserved.id;
-    auto created = transactions_.Run(partition, op, std::move(guesses));
-    session->meta->NoteClosed(op.reserved);
-    return created;
+    return WithReservedInode(partition, request.mode, [&](const meta::Inode& reserved) {
+      guesses[meta::InodeKey(context_.fs, reserved.id)] = meta::EncodeInode(reserved);
+      meta::CreateOp op = request;
+      op.reserved = reserved.id;
+      return transactions_.Run(partition, op, std::exchange(guesses, {}));
+    });
   }
 
  private:
+  // Reserves an inode, and runs the transaction that gives it a name. If the session expires in between, the
+  // leader purges the inode, and the transaction fails with kNotFound although its operands exist. A second
+  // attempt with a new inode distinguishes that from a missing operand.
+  template <typename F>
+  std::invoke_result_t<F, meta::Inode> WithReservedInode(PartitionId partition, uint32_t mode, F run) {
+    for (bool first = true;; first = false) {
+      ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+      ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, mode));
+      auto reply = run(reserved);
+      session->meta->NoteClosed(reserved.id);
+      if (reply || reply.error().code() != Code::kNotFound || !first) return reply;
+    }
+  }
+
   // Sends `op` to the copyset of its routing inode. If the operation turns out to span partitions, runs it as
   // a transaction.
   template <typename Op>
