@@ -94,9 +94,7 @@ class BackupWriter {
   Status Finish(const std::string& recovery_key) {
     RETURN_IF_ERROR(WritePart(/*last=*/true));
     if (!recovery_key.empty()) manifest_.set_tag(ManifestTag(manifest_, recovery_key));
-    const auto digest =
-        PutDurably(store_, BackupObjectName(manifest_.id(), 0, fs_), manifest_.SerializeAsString());
-    return StatusOnly(digest);
+    return {};
   }
 
  private:
@@ -126,8 +124,13 @@ class BackupWriter {
   std::string part_;
 };
 
-Status WriteBackup(const BackupSite& site, SnapshotId snapshot, const BackupProgress& progress,
-                   proto::BackupManifest* manifest) {
+Status OvertakenError() {
+  return {Code::kStale, "the backup took so long that a later one replaced it"};
+}
+
+// Stores the parts and fills in the manifest. Returns the name under which the manifest must be stored.
+Result<object::ObjectName> WriteParts(const BackupSite& site, SnapshotId snapshot,
+                                      const BackupProgress& progress, proto::BackupManifest* manifest) {
   ASSIGN_OR_RETURN(std::vector<PartitionId> partitions, site.client.ListPartitions());
   proto::FsImage image = site.image;
   RETURN_IF_ERROR(client::ForEachRecord(site.client, snapshot, PartitionId(0), meta::KeyKind::kSuperBlock,
@@ -158,9 +161,24 @@ Status WriteBackup(const BackupSite& site, SnapshotId snapshot, const BackupProg
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(site.client));
   const auto entry = std::ranges::find(catalog.snapshot(), snapshot.value, &proto::Snapshot::id);
   if (entry == catalog.snapshot().end() || entry->state() != proto::Snapshot::READY)
-    return {Code::kStale, "the backup took so long that a later one replaced it"};
+    return Fail(OvertakenError());
   manifest->set_schedule(catalog.schedule().SerializeAsString());
-  return writer.Finish(site.keys.recovery);
+  RETURN_IF_ERROR(writer.Finish(site.keys.recovery));
+  return BackupObjectName(manifest->id(), 0, FsId(image.object_fs_id()));
+}
+
+// Returns false if a later backup is complete, because ExpireBackups may then be deleting this one.
+bool MarkUploaded(proto::SnapshotCatalog& catalog, uint32_t snapshot) {
+  auto& entries = *catalog.mutable_snapshot();
+  const auto entry = std::ranges::find(entries, snapshot, &proto::Snapshot::id);
+  const auto overtakes = [&](const proto::Snapshot& other) {
+    return other.uploaded() && other.id() > snapshot && other.backup_id() > entry->backup_id();
+  };
+  if (entry == entries.end() || entry->state() != proto::Snapshot::READY ||
+      std::ranges::any_of(entries, overtakes))
+    return false;
+  entry->set_uploaded(true);
+  return true;
 }
 
 // Returns the objects of each backup, with the manifest first if there is one.
@@ -252,21 +270,38 @@ Result<proto::BackupManifest> CreateBackup(
   manifest.set_recovery_key_id(entry.recovery_key_id());
   manifest.set_id(entry.backup_id());
   manifest.set_created_ns(entry.created_ns());
-  if (const Status s = WriteBackup(site, SnapshotId(snapshot->id()), progress, &manifest); !s.ok()) {
+  const auto is_this = [&](uint64_t id) { return id == manifest.id(); };
+  const auto name = WriteParts(site, SnapshotId(snapshot->id()), progress, &manifest);
+  if (!name) {
     // Without a manifest, the snapshot is not needed even if the parts cannot be deleted now.
-    const auto is_this = [&](uint64_t id) { return id == manifest.id(); };
     if (!DeleteBackups(site, is_this).ok())
       (void)client::MarkDeleted(site.client,
                                 [&](const proto::Snapshot& other) { return is_this(other.backup_id()); });
-    return Fail(s);
+    return Fail(name.error());
   }
+  // A request that has failed may still store the manifest, so the parts and the snapshot must remain.
+  RETURN_IF_ERROR(StatusOnly(PutDurably(site.store, *name, manifest.SerializeAsString())));
+  bool overtaken = false;
   RETURN_IF_ERROR(client::UpdateCatalog(site.client, [&](proto::SnapshotCatalog& catalog) {
-    for (proto::Snapshot& other : *catalog.mutable_snapshot()) {
-      if (other.id() == snapshot->id()) other.set_uploaded(true);
-    }
+    overtaken = !MarkUploaded(catalog, snapshot->id());
     return Status();
   }));
-  return manifest;
+  if (!overtaken) return manifest;
+  RETURN_IF_ERROR(DeleteBackups(site, is_this));
+  return Fail(OvertakenError());
+}
+
+Status ReleaseInterruptedBackups(const BackupSite& site, const proto::SnapshotCatalog& catalog,
+                                 Timestamp before) {
+  const auto interrupted = [&](const proto::Snapshot& s) {
+    return s.kind() == proto::Snapshot::BACKUP && !s.uploaded() && s.created_ns() < before.ns;
+  };
+  if (std::ranges::none_of(catalog.snapshot(), interrupted)) return {};
+  ASSIGN_OR_RETURN(const auto backups, ListBackupObjects(site.store));
+  return client::MarkDeleted(site.client, [&](const proto::Snapshot& s) {
+    const auto objects = backups.find(s.backup_id());
+    return interrupted(s) && (objects == backups.end() || objects->second.front().block != 0);
+  });
 }
 
 Status ExpireBackups(const BackupSite& site) {

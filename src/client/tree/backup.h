@@ -41,7 +41,8 @@ struct BackupSite {
   bool may_delete = true;  // See OpenedObjects::may_delete.
 };
 
-// Creates a backup. `precondition` is as for CreateSnapshot. After a failure, the backup is removed.
+// Creates a backup. `precondition` is as for CreateSnapshot. After a failure, the backup is removed,
+// unless the store may have its manifest. Returns kStale if a later backup has completed first.
 Result<proto::BackupManifest> CreateBackup(
     const BackupSite& site, const BackupProgress& progress,
     const std::function<Status(const proto::SnapshotCatalog&)>& precondition);
@@ -49,6 +50,10 @@ Result<proto::BackupManifest> CreateBackup(
 // before the recovery key of the newest one. Their snapshots are only marked. Needs neither keys nor an
 // image.
 Status ExpireBackups(const BackupSite& site);
+// Marks the snapshots of the backups in `catalog` that began before `before` and have no manifest. Needs
+// neither keys nor an image.
+Status ReleaseInterruptedBackups(const BackupSite& site, const proto::SnapshotCatalog& catalog,
+                                 Timestamp before);
 
 struct ListedBackup {
   uint64_t id = 0;  // The time of its creation in UTC, as the decimal number YYYYMMDDhhmmss.

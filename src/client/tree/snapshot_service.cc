@@ -12,6 +12,7 @@ namespace curvefs::fs {
 namespace {
 
 constexpr Duration kScheduleTick = std::chrono::seconds(1), kScheduleInterval = std::chrono::minutes(1);
+constexpr Duration kAbandonedAfter = std::chrono::hours(24);
 
 // The name identifies the period, so only one mount succeeds in taking its snapshot.
 std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now) {
@@ -28,9 +29,7 @@ std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now) {
 bool IsAbandoned(const proto::Snapshot& snapshot, Timestamp now) {
   const Duration age(now.ns - snapshot.created_ns());
   if (snapshot.state() == proto::Snapshot::CREATING) return age > std::chrono::minutes(10);
-  const bool unfinished = snapshot.kind() == proto::Snapshot::TEMPORARY ||
-                          (snapshot.kind() == proto::Snapshot::BACKUP && !snapshot.uploaded());
-  return unfinished && age > std::chrono::hours(24);
+  return snapshot.kind() == proto::Snapshot::TEMPORARY && age > kAbandonedAfter;
 }
 
 }  // namespace
@@ -186,9 +185,11 @@ void SnapshotService::RunSchedule() {
     results = {TakeScheduled(*catalog, proto::Snapshot::HOURLY, schedule.hourly()),
                TakeScheduled(*catalog, proto::Snapshot::DAILY, schedule.daily()),
                TakeScheduled(*catalog, proto::Snapshot::WEEKLY, schedule.weekly()), BackUpIfDue(*catalog)};
+    const Timestamp now = Clock::System().Wall();
+    results.push_back(
+        ReleaseInterruptedBackups({client_, store_}, *catalog, {now.ns - kAbandonedAfter.count()}));
     if (!catalog->snapshot().empty())
-      results.push_back(Delete(
-          [now = Clock::System().Wall()](const auto& snapshot) { return IsAbandoned(snapshot, now); }));
+      results.push_back(Delete([now](const auto& snapshot) { return IsAbandoned(snapshot, now); }));
   }
   const auto failure = std::ranges::find(results, false, &Status::ok);
   if (!std::exchange(failing_, failure != results.end()) && failing_ && !cancelled_)
