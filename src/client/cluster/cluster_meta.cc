@@ -211,16 +211,20 @@ class OperationRunner {
 
  private:
   // Reserves an inode, and runs the transaction that gives it a name. If the session expires in between, the
-  // leader purges the inode, and the transaction fails with kNotFound although its operands exist. A second
-  // attempt with a new inode distinguishes that from a missing operand.
+  // leader purges the inode, and the transaction fails with kNotFound although its operands exist. In that
+  // case, starts again with a new inode.
   template <typename F>
   std::invoke_result_t<F, meta::Inode> WithReservedInode(PartitionId partition, uint32_t mode, F run) {
-    for (bool first = true;; first = false) {
+    for (;;) {
       ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
+      const uint64_t session_id = session->client->session();
       ASSIGN_OR_RETURN(const meta::Inode reserved, session->meta->Reserve(partition, mode));
       auto reply = run(reserved);
       session->meta->NoteClosed(reserved.id);
-      if (reply || reply.error().code() != Code::kNotFound || !first) return reply;
+      if (reply) return *std::move(reply);
+      if (reply.error().code() != Code::kNotFound) return Fail(reply.error());
+      RETURN_IF_ERROR(session->client->RenewSession());
+      if (session->client->session() == session_id) return Fail(reply.error());
     }
   }
 

@@ -10,14 +10,14 @@ target_link_libraries(cluster_bench PRIVATE curvefs_test_cluster)
 add_dependencies(cluster_bench curvefs-metaserver)
 
 # Metadata clients against three in-process metaservers.
-add_executable(large_files_test large_files_test.cc)
-target_include_directories(large_files_test PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(large_files_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
+add_executable(cluster_meta_test large_files_test.cc reserved_inodes_test.cc)
+target_include_directories(cluster_meta_test PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(cluster_meta_test PRIVATE curvefs_vfs curvefs_metaserver_process curvefs_raft_etcd curvefs_test_support
                       GTest::gtest_main)
-add_test(NAME large_files COMMAND large_files_test)
-set_tests_properties(large_files PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT} RUN_SERIAL ON)
+add_test(NAME cluster_meta COMMAND cluster_meta_test)
+set_tests_properties(cluster_meta PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT} RUN_SERIAL ON)
 if(CURVEFS_SANITIZE)
-  set_tests_properties(large_files PROPERTIES ENVIRONMENT GTEST_FILTER=-*ManyExtents)  # It would take many minutes.
+  set_tests_properties(cluster_meta PROPERTIES ENVIRONMENT GTEST_FILTER=-*ManyExtents)  # It would take many minutes.
 endif()
 
 add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)

@@ -1,4 +1,4 @@
-// A metadata client for a single-partition file system in copyset 1 of three in-process metaservers.
+// A metadata client for a file system on three in-process metaservers.
 #pragma once
 
 #include "client/cluster/cluster_meta.h"
@@ -6,12 +6,17 @@
 
 namespace curvefs::client {
 
-inline std::unique_ptr<ClusterMeta> OpenMeta(const std::array<net::Address, 3>& servers) {
+// Partition i must be in copyset i + 1.
+inline std::unique_ptr<ClusterMeta> OpenMeta(const std::array<net::Address, 3>& servers,
+                                             uint32_t partitions = 1) {
   ClusterMetaOptions options;
   options.client.fs = FsId(1);
   options.client.owner = "test";
-  options.routes.partitions.push_back({.id = PartitionId(0), .copyset = 1, .grows = true});
-  options.routes.copysets[1] = {servers.begin(), servers.end()};
+  options.routes.hash_seed = 0x5eed;  // That of ThreeServers::MakeCopyset.
+  for (uint32_t i = 0; i < partitions; ++i) {
+    options.routes.partitions.push_back({.id = PartitionId(i), .copyset = i + 1, .grows = true});
+    options.routes.copysets[i + 1] = {servers.begin(), servers.end()};
+  }
   auto opened = ClusterMeta::Open(std::move(options));
   CURVEFS_CHECK(opened.has_value());
   return *std::move(opened);

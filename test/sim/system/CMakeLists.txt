@@ -45,8 +45,6 @@ add_test(NAME simulation_repeats COMMAND ${soak} --first-seed 1 --runs 4 --twice
 add_test(NAME simulation_detects_lost_objects COMMAND ${soak} --first-seed 1 --runs 4 duration_s=20 sabotage_store=1 store=0)
 add_test(NAME simulation_detects_ignored_syncs COMMAND ${soak} --first-seed 1 --runs 10 duration_s=20 sabotage_disk=1
          standalone=1 mount_faults=1 mount_power=1 no_torn_writes=1)
-# With this seed, a session expired during a mkdir across partitions. Changes to the code can alter the run.
-add_test(NAME simulation_expired_reservation COMMAND simulate 309803557465)
 set_tests_properties(simulation_detects_lost_objects PROPERTIES PASS_REGULAR_EXPRESSION "violation .*object")
 set_tests_properties(simulation_detects_ignored_syncs PROPERTIES PASS_REGULAR_EXPRESSION "violation at [0-9.]+ s: wrong")
 get_directory_property(tests TESTS)
