@@ -13,6 +13,11 @@ namespace {
 
 class LargeFiles : public OneCopyset {
  protected:
+  // On a busy machine, a large request can outlast the short election timeout of the base fixture.
+  void Adjust(size_t, metaserver::ServerOptions* options) override {
+    options->tick = std::chrono::milliseconds(200);
+  }
+
   // Creates a file with `n` inline extents of `len` bytes, `step` bytes apart.
   static InodeId Make(ClusterMeta& meta, const std::string& name, uint64_t n, uint64_t len, uint64_t step) {
     const InodeId file =
