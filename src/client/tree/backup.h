@@ -50,8 +50,8 @@ Result<proto::BackupManifest> CreateBackup(
 // before the recovery key of the newest one. Their snapshots are only marked. Needs neither keys nor an
 // image.
 Status ExpireBackups(const BackupSite& site);
-// Marks the snapshots of the backups in `catalog` that began before `before` and have no manifest. Needs
-// neither keys nor an image.
+// Marks as deleted the snapshots of the backups in `catalog` that began before `before` and have no manifest.
+// Needs neither keys nor an image.
 Status ReleaseInterruptedBackups(const BackupSite& site, const proto::SnapshotCatalog& catalog,
                                  Timestamp before);
 
