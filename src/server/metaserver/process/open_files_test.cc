@@ -1,6 +1,8 @@
 // Tests that open files survive a change of leader.
 #include <gtest/gtest.h>
 
+#include <map>
+
 #include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::metaserver {
@@ -54,7 +56,7 @@ TEST_F(OpenFiles, SurviveLeaderChangeWhenReplayed) {
   MakeCopyset(1);
   const uint64_t kept = Make("kept"), unlinked = Make("unlinked"), dropped = Make("dropped");
   const uint64_t alive = OpenSession(), silent = OpenSession();
-  const uint64_t term = Renew(alive);
+  uint64_t term = Renew(alive);
   EXPECT_EQ(OpenInode(alive, kept, 1, false), Code::kOk);
   EXPECT_EQ(OpenInode(alive, unlinked, 2, false), Code::kOk);
   EXPECT_EQ(OpenInode(silent, dropped, 1, false), Code::kOk);
@@ -67,9 +69,19 @@ TEST_F(OpenFiles, SurviveLeaderChangeWhenReplayed) {
   EXPECT_EQ(OpenInode(alive, unlinked, 1, false), Code::kNotFound) << "only a replay may open an orphan";
   EXPECT_EQ(OpenInode(alive, kept, 1, true), Code::kOk);
   EXPECT_EQ(OpenInode(alive, unlinked, 2, true), Code::kOk);
+  // A client must replay in every term, and a busy machine can cause an election at any time.
+  MoveLeader(1);
+  std::map<uint64_t, uint64_t> order_of_open = {{kept, 1}, {unlinked, 2}};
+  const auto keep_alive = [&] {
+    const uint64_t current = Renew(alive);
+    EXPECT_NE(current, 0u);
+    if (std::exchange(term, current) == current) return;
+    for (const auto& [inode, order] : order_of_open)
+      EXPECT_EQ(OpenInode(alive, inode, order, true), Code::kOk);
+  };
   // The other session never replays, and is fenced.
   EXPECT_TRUE(Eventually([&] {
-    EXPECT_NE(Renew(alive), 0u);
+    keep_alive();
     return !Exists(dropped);
   }));
   EXPECT_EQ(Renew(silent), 0u);
@@ -82,8 +94,9 @@ TEST_F(OpenFiles, SurviveLeaderChangeWhenReplayed) {
   close.add_inode_id(kept);
   close.set_order(3);
   EXPECT_EQ(CodeOf(CallLeader<proto::CloseInodeResponse>(1, Meta("CloseInode"), close)), Code::kOk);
+  order_of_open.erase(kept);
   EXPECT_TRUE(Eventually([&] {
-    EXPECT_NE(Renew(alive), 0u);
+    keep_alive();
     return !Exists(kept);
   }));
   EXPECT_TRUE(Exists(unlinked));
