@@ -399,8 +399,31 @@ TEST_F(FileData, TruncationStepScansOnlyTheEndOfTheFile) {
     Inode inode = Get(a);
     inode.length = length;
     EXPECT_FALSE(TruncateRecords(txn, &inode, 0, 100).value());
-    EXPECT_EQ(inode.length, request.records[kRecords - 101].end());
+    EXPECT_EQ(inode.length, request.records[kRecords - 100].offset);
     EXPECT_LT(counting.scanned, kRecords / 5);
+  }
+}
+
+TEST_F(FileData, EachTruncationStepShortensFileWithNestedRecords) {
+  std::mt19937_64 rng(1);
+  for (uint64_t i = 0; i < 20; ++i) {
+    std::string bytes;
+    const ChunkRecord record = Record(rng, i, 100 - 2 * i, &bytes);
+    ASSERT_TRUE(Mutate([&](Txn& t) { return AppendChunks(t, {.inode = a, .records = {record}}); }));
+  }
+  const std::string content = ReadFile(a);
+  constexpr uint64_t kLength = 3;
+  for (bool finished = false; !finished;) {
+    Inode inode = Get(a);
+    const uint64_t before = inode.length;
+    finished = Mutate([&](Txn& txn) {
+                 const Result<bool> all = TruncateRecords(txn, &inode, kLength, 5);
+                 txn.PutInode(inode);
+                 return all;
+               }).value();
+    ASSERT_LT(inode.length, before);
+    EXPECT_EQ(finished, inode.length == kLength);
+    EXPECT_EQ(ReadFile(a), content.substr(0, inode.length));
   }
 }
 

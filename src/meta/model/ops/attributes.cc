@@ -8,7 +8,8 @@ namespace curvefs::meta {
 namespace {
 
 // The number of records that one truncation may remove. A larger truncation takes several transactions.
-constexpr uint32_t kMaxTruncatedRecords = 20'000;
+// Each must take far less than an election timeout, or the leader is deposed before it can commit.
+constexpr uint32_t kMaxTruncatedRecords = 5'000;
 
 Status SetSize(Txn& txn, Inode* inode, uint64_t size) {
   if (inode->is_dir()) return Code::kIsDirectory;

@@ -501,11 +501,12 @@ Result<std::vector<ChunkRecord>> LastRecords(const Txn& txn, const Inode& inode,
 
 Result<bool> TruncateRecords(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records) {
   ASSIGN_OR_RETURN(auto cut, LastRecords(txn, *inode, length, max_records));
-  bool all = cut.size() <= max_records;
-  if (!all) {
-    // Remove only the last records, and end the file where the remaining ones end.
-    length = cut[cut.size() - max_records - 1].end();
-    cut.erase(cut.begin(), cut.end() - max_records);
+  const uint64_t requested = length;
+  if (cut.size() > max_records) {
+    // End the file at the start of a record. Cutting at an end makes no progress if many records share it.
+    const auto first_removed = cut.end() - max_records;
+    std::ranges::nth_element(cut, first_removed, {}, &ChunkRecord::offset);
+    length = std::max(length, first_removed->offset);
   }
   for (const auto& r : cut) {
     if (r.offset >= length) {
@@ -515,7 +516,7 @@ Result<bool> TruncateRecords(Txn& txn, Inode* inode, uint64_t length, uint32_t m
     }
   }
   inode->length = length;
-  return all;
+  return length == requested;
 }
 
 Result<bool> PurgeOrphan(Txn& txn, InodeId id, uint32_t max_records) {

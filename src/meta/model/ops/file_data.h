@@ -137,8 +137,9 @@ struct CloneRangeOp {
   Result<Reply> Evaluate(Txn& txn) const { return CloneRange(txn, *this); }
 };
 
-// Truncates the file to `length`, removing at most `max_records` records. If that is not enough, leaves the
-// file longer and returns false. Sets inode->length; the caller stores the inode.
+// Truncates the file to `length`. If that would remove more than `max_records` records (at least 1),
+// truncates it only to the start of the last `max_records` records and returns false. Sets inode->length; the
+// caller stores the inode.
 Result<bool> TruncateRecords(Txn& txn, Inode* inode, uint64_t length, uint32_t max_records);
 
 // Removes up to `max_records` chunk records of an orphan, and the inode itself once none are left. Returns
