@@ -1,4 +1,5 @@
 """File data in a cluster: compression, encryption, custom block sizes, and the write-back cache."""
+import json
 import os
 
 import pytest
@@ -6,6 +7,7 @@ import pytest
 from harness import disks
 from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
+from harness.s3 import WITHOUT_KEYS, FaultProxy
 from harness.util import (KIB, MIB, OPERATION_FAILED, disk_usage, files_below, has_data, wait_until,
                           write_in_synced_pieces, write_synced)
 
@@ -154,6 +156,23 @@ def test_pending_uploads_survive_a_crash_of_the_writer(box, cluster_fs):
     wait_until(lambda: not pending_caches(fs), "the MDS learns that the uploads have finished")
     wait_until(lambda: not [path for path in files_below(store) if path.name.endswith(f"_{deleted_inode}")],
                "the object of the deleted file is freed")
+
+
+def test_fsck_notices_uploads_that_begin_after_it(box, cluster, s3):
+    proxy = FaultProxy(box, s3.endpoint, deny="^PUT .*/objects/")
+    fs = cluster.create_fs(box, "--s3-endpoint", proxy.endpoint, "--s3-region", s3.region, data="s3://bucket/fs")
+    writer = mount_with_writeback(fs)
+    os.mkfifo(box / "keys")
+    config = box.write("config", f"[default]\ncredential_process = cat '{box / 'keys'}'\n")
+    fsck = box.fork(lambda: fs.curvefs("fsck", fs.url, env={**WITHOUT_KEYS, "AWS_CONFIG_FILE": config},
+                                       code=OPERATION_FAILED, says="run fsck after the uploads have finished"))
+    keys = json.dumps({"Version": 1, "AccessKeyId": s3.access_key, "SecretAccessKey": s3.secret_key})
+    with open(box / "keys", "w") as pipe:  # fsck has queried the MDS, and now waits for its credentials
+        write_synced(writer / "f", os.urandom(MIB))
+        box.write("later_keys", keys).rename(box / "keys")
+        pipe.write(keys)
+    fsck.join()
+    writer.umount("--no-wait")
 
 
 def test_next_mount_finishes_uploads_after_umount_no_wait(box, cluster_fs):

@@ -108,6 +108,16 @@ Result<OpenedCluster> OpenCluster(const std::string& name, const ClusterAccess& 
   return cluster;
 }
 
+Status CheckNoPendingUploads(const std::string& source, const proto::FsInfo& info) {
+  std::string caches;
+  for (const auto& cache : info.writeback_cache())
+    caches += (caches.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
+  if (caches.empty()) return {};
+  return {Code::kBusy, fmt::format("{} has pending uploads in {}, which fsck would report as lost; run "
+                                   "fsck after the uploads have finished",
+                                   source, caches)};
+}
+
 }  // namespace
 
 Result<FsckReport> RunClusterFsck(const std::string& source, const ClusterAccess& access,
@@ -120,19 +130,16 @@ Result<FsckReport> RunClusterFsck(const std::string& source, const ClusterAccess
                             "--encrypt-rsa-key, or set CURVEFS_PASSPHRASE",
                             source));
   }
-  std::string caches;
-  for (const auto& cache : cluster.info.writeback_cache())
-    caches += (caches.empty() ? "" : ", ") + cache.host() + ":" + cache.dir();
-  if (!caches.empty()) {
-    return Fail(Code::kBusy, fmt::format("{} has pending uploads in {}, which fsck would report as lost; run "
-                                         "fsck after the uploads have finished",
-                                         source, caches));
-  }
+  RETURN_IF_ERROR(CheckNoPendingUploads(source, cluster.info));
   if (options.repair && cluster.info.mount_num() > 0) {
     return Fail(Code::kBusy, fmt::format("{} is mounted ({}); unmount it everywhere before a repair. {}",
                                          source, fs::DescribeMounts(cluster.info), fs::kDeadMountHint));
   }
-  return FsckCluster(*cluster.state, *cluster.opened.store, options);
+  // A mount may commit pending uploads until the metadata is copied.
+  return FsckCluster(*cluster.state, *cluster.opened.store, options, [&]() -> Status {
+    ASSIGN_OR_RETURN(const proto::FsInfo info, fs::FindFs(*cluster.mds, cluster.info.fs_name()));
+    return CheckNoPendingUploads(source, info);
+  });
 }
 
 Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& access,

@@ -90,14 +90,12 @@ Status OmitUnrepairableRecords(kv::KVStore& copy) {
   return batch.empty() ? Status() : copy.Apply(batch.encoded(), copy.applied() + 1);
 }
 
-Result<FsckReport> RepairCluster(ClusterState& state, object::ObjectStore& objects,
-                                 const FsckOptions& options) {
-  ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(state));
-  ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+Result<FsckReport> RepairCluster(RepairLock& lock, const ClusterState::Copy& copy,
+                                 object::ObjectStore& objects, const FsckOptions& options) {
   RETURN_IF_ERROR(OmitUnrepairableRecords(*copy.store));
   meta::VersionKeeper versions;
   const auto commit = [&](const kv::WriteBatch& batch) -> Status {
-    RETURN_IF_ERROR(lock->Write(batch));
+    RETURN_IF_ERROR(lock.Write(batch));
     return meta::ApplyWithVersions(*copy.store, versions, batch.encoded(), copy.store->applied() + 1);
   };
   FsckReport report;
@@ -254,10 +252,15 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   return report;
 }
 
-Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects,
-                               const FsckOptions& options) {
-  if (options.repair) return RepairCluster(state, objects, options);
+Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
+                               const std::function<Status()>& check_uploaded) {
+  std::unique_ptr<RepairLock> lock;
+  if (options.repair) {
+    ASSIGN_OR_RETURN(lock, RepairLock::Acquire(state));
+  }
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
+  if (check_uploaded) RETURN_IF_ERROR(check_uploaded());
+  if (options.repair) return RepairCluster(*lock, copy, objects, options);
   Checker checker(*copy.store, objects, DepthOf(options.deep), options.progress,
                   [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
   for (const Finding& found : copy.findings) checker.AddFinding(found.level, found.kind, found.what);

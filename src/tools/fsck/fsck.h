@@ -63,6 +63,9 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& o
 
 // Checks a cluster file system, which may be in use unless `options.repair` is set. Unreferenced objects are
 // left to gc. Returns the errors of ClusterState::ReadCopy and RepairLock.
-Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options);
+// `check_uploaded`, unless null, runs after the metadata is copied. It must fail if a write-back cache has
+// pending uploads.
+Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
+                               const std::function<Status()>& check_uploaded = nullptr);
 
 }  // namespace curvefs::tools
