@@ -18,8 +18,9 @@ import pytest
 from harness import system
 from harness.cluster import MetaserverGroup
 from harness.filesystem import counter_at
+from harness.messages import mentions
 from harness.sandbox import join_all
-from harness.util import DEADLINE, full, opened, require_programs, wait_until
+from harness.util import DEADLINE, MIB, fsync, full, opened, require_programs, retry, wait_until, write_synced
 
 LOCK_FUNCTIONS = {"flock": fcntl.flock, "lockf": fcntl.lockf}
 
@@ -388,3 +389,27 @@ def test_transaction_whose_read_lock_expired_cannot_overwrite_a_later_one(box):
         database.rollback()
         database.execute("insert into t values (4)")
     assert box.run("sqlite3", other / "db", "select * from t").stdout.split() == ["1", "2", "4"]
+
+
+@pytest.mark.long
+def test_write_that_waits_while_its_lock_expires_is_never_stored(box, s3):
+    fs = MetaserverGroup(box, session_timeout="3s", s3=s3).fs(box)
+    expired, other = fs.mount("--memory-cache-size=16MiB", "--sync-metadata"), fs.mount()
+    write_synced(other / "file", b"0" * MIB)
+
+    def write_under_lock():
+        with contextlib.suppress(OSError), opened(expired / "file") as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            os.write(fd, b"1" * MIB)
+
+    with system.frozen(s3.pid):
+        filler = box.fork(write_synced, expired / "filler", bytes(64 * MIB))
+        waits = wait_until(lambda: expired.counter("data_writer_waits"), "the cache is full")
+        writer = box.fork(write_under_lock)
+        wait_until(lambda: expired.counter("data_writer_waits") > waits, "the write waits for memory")
+        with system.frozen(expired.pid), opened(other / "file") as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+        wait_until(lambda: mentions(expired.log(), "file locks were lost"), "the mount notices the loss")
+    join_all([filler, writer])
+    retry(lambda: fsync(expired.path), "the mount has reported the loss, and has stored everything else")
+    assert set((other / "file").read_bytes()) == set(b"0")

@@ -144,7 +144,7 @@ void VfsCore::RecordSessionLoss(const client::SessionLoss& loss) {
   const NodeRef node = nodes.Activate(loss.inode);
   if (loss.write_lock) {
     node->WithPages(std::mem_fn(&KernelPages::Invalidate));
-    if (node->GetUncommitted().end > 0)
+    if (node->pending_writes > 0 || node->GetUncommitted().end > 0)
       nodes.RecordLoss(*node, {Loss::Kind::kData, "the file lock expired with the metaserver session"});
     return;
   }

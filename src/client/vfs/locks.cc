@@ -1,4 +1,6 @@
 // VfsImpl: coherence between mounts that share a file system, including advisory locks and appends.
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <functional>
 
@@ -80,6 +82,11 @@ bool VfsImpl::ReleaseLocks(InodeId inode, uint64_t owner) {
 Status VfsCore::WriteShared(Node& node, uint64_t at, BufferSlice bytes, const data::WriteOptions& write,
                             uint64_t length) {
   if (at > layout.max_file_size() || bytes.size > layout.max_file_size() - at) return Code::kFileTooBig;
+  // The write can wait for memory, space or a quota. If its lock is lost from now on, it counts as dirty
+  // data.
+  ++node.pending_writes;
+  const absl::Cleanup finish = [&] { --node.pending_writes; };
+  RETURN_IF_ERROR(meta.CheckLocks(node.id));
   // A mapping cannot extend the file.
   ASSIGN_OR_RETURN(const bool buffered,
                    write.from_page_cache ? true : quotas.MayBuffer(node, length, at + bytes.size));

@@ -230,6 +230,7 @@ class Node {
   std::atomic<uint64_t> version = 0;           // The Inode::version at the last open or write.
   std::atomic<Timestamp> data_mtime{};         // The mtime that was seen last, or 0 if the file was empty.
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
+  std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.
   std::atomic<bool> failure_reported = false;  // The writers know that the dirty data is not stored.
   std::atomic<bool> acl_changed = false;       // An ACL may have changed the mode while the file had writers.
 

@@ -183,10 +183,10 @@ class ClusterFileSystem(FileSystem):
 class MetaserverGroup:
     """A cluster with one file system, whose metaservers the test runs itself, without the maintenance service.
 
-    The metaservers are numbered 1 to 3. Data objects are stored in the directory `store`.
+    The metaservers are numbered 1 to 3. Data objects are stored in the directory `store`, or on the server `s3`.
     """
 
-    def __init__(self, box, session_timeout="30s", store=None):
+    def __init__(self, box, session_timeout="30s", store=None, s3=None):
         require_programs("etcd")
         self._program = box.program("curvefs-metaserver")
         self.box, self.session_timeout = box, session_timeout
@@ -203,7 +203,8 @@ class MetaserverGroup:
         self.start(1, 2, 3)
         wait_until(lambda: [row["health"] for row in self._json("topology", "list", "metaserver")] == ["online"] * 3,
                    "the metaservers have registered")
-        self._json("fs", "create", "fs", "--data", f"dir:{self.store}", "--partitions", 1)
+        data = ["s3://bucket/fs", *s3.options] if s3 else [f"dir:{self.store}"]
+        self._json("fs", "create", "fs", "--data", *data, "--partitions", 1)
 
     def _json(self, *args):
         return self.box.json(*args, "--mds", self._mds)

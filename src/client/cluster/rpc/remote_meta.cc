@@ -438,6 +438,12 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::FetchRecords(InodeId inode, u
   return result;
 }
 
+Status RemoteMeta::CheckLockSession(uint64_t session) {
+  if (session == 0 || session == copyset_.session()) return {};
+  return {Code::kFenced,
+          "the file lock was lost when the metaserver session expired; acquire the lock again"};
+}
+
 Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
     const std::vector<meta::AppendRequest>& requests) {
   std::vector<InodeId> files;
@@ -449,7 +455,9 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
 
   Result<std::vector<Result<meta::AppendReply>>> evaluated;
   const auto evaluate = [&](meta::Txn& txn) {
-    return (evaluated = meta::AppendChunks(txn, requests)) ? Status() : evaluated.error();
+    const Status locked = CheckLockSession(session);
+    evaluated = locked.ok() ? meta::AppendChunks(txn, requests) : Fail(locked);
+    return StatusOnly(evaluated);
   };
   // The preconditions have been checked, and no other mount can invalidate them.
   const auto encode = [&] {

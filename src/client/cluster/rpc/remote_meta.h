@@ -97,7 +97,8 @@ class RemoteMeta final {
   // Returns the result if the mutation was evaluated under a delegation or has failed. Otherwise the caller
   // must send its RPC.
   template <typename Op>
-  std::optional<Result<typename Op::Reply>> MutateLocally(const Op& op, bool background = false) {
+  std::optional<Result<typename Op::Reply>> MutateLocally(const Op& op, bool background = false,
+                                                          uint64_t lock_session = 0) {
     using Rpc = proto::OpRpc<Op>;
     using enum DelegableMutation::Kind;
     auto operands = op.operands();
@@ -110,7 +111,12 @@ class RemoteMeta final {
                              : kMetadata,
          .method = Rpc::kCall,
          .operands = operands,
-         .evaluate = [&](meta::Txn& txn) { return (reply = op.Evaluate(txn)) ? Status() : reply.error(); },
+         .evaluate =
+             [&](meta::Txn& txn) {
+               const Status locked = CheckLockSession(lock_session);
+               reply = locked.ok() ? op.Evaluate(txn) : Result<typename Op::Reply>(Fail(locked));
+               return StatusOnly(reply);
+             },
          .encode =
              [&] {
                typename Rpc::Request request;
@@ -144,7 +150,7 @@ class RemoteMeta final {
         ASSIGN_OR_RETURN(session, SessionFor(op.routing_inode()));
       }
       before_send();
-      if (auto reply = MutateLocally(op)) return *std::move(reply);
+      if (auto reply = MutateLocally(op, /*background=*/false, session)) return *std::move(reply);
       Rpc::EncodeRequest(op, &request);
       const LeaseCache::MutationGuard bypass_cache = std::apply(
           [this](const auto&... operand) {
@@ -163,6 +169,9 @@ class RemoteMeta final {
     }
   }
 
+  // Returns kFenced unless this result of SessionFor is still current. A local mutation can wait for so long
+  // that it runs under a delegation of the next session.
+  Status CheckLockSession(uint64_t session);
   std::optional<Result<meta::Inode>> DelegatedInode(InodeId inode);
   std::optional<Result<meta::Inode>> CachedInode(InodeId inode);
   std::optional<Result<meta::Inode>> LookupCached(InodeId parent, std::string_view name, InodeId* remote);
