@@ -79,7 +79,8 @@ class Faults {
     if (!scenario().server_faults()) {
       Add(
           "hiccup", [this] { return system_.mounts.front(); },
-          [](Host& host, Duration) {
+          [this](Host& host, Duration) {
+            system_.mounts.front()->hiccups.push_back(os::Now());
             host.process().Pause(os::Between(1s, 3500ms));
             os::Sleep(10s);
           });

@@ -377,7 +377,12 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
                   (flags & O_TRUNC) != 0 ? " O_TRUNC" : "");
   RETURN_IF_ERROR(Call(description, [&](fs::FileSystem& fs) { return Open(fs, &file); }));
   ++open_files_;
-  const Status used = use(file);
+  const os::Time reported = os::Now() + 25ms;
+  Status used = use(file);
+  // A deleted file can be purged if the mount pauses before it has reported the open (docs/semantics.md).
+  if (used == Code::kNotFound &&
+      std::ranges::any_of(hiccups, [&](os::Time at) { return at >= file.opened && at <= reported; }))
+    used = Code::kStale;
   bool released = false;
   const auto close = [&](vfs::Vfs& vfs) {
     const Status flushed =

@@ -82,8 +82,9 @@ class Mount final : public Host {
 
   // A fault has occurred that allows calls to fail and unsynced changes to be lost.
   bool disturbed = false;
-  Duration metadata_timeout{};  // The option --timeout of the next process.
-  bool is_tenant = false;       // It mounts only kWorkDirectory. Its paths still begin with that.
+  std::vector<os::Time> hiccups;  // The starts of the pauses that are too short to disturb it.
+  Duration metadata_timeout{};    // The option --timeout of the next process.
+  bool is_tenant = false;         // It mounts only kWorkDirectory. Its paths still begin with that.
 
  private:
   Status Main() override;
