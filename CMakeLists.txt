@@ -66,7 +66,13 @@ target_include_directories(CurveFS::grpc INTERFACE ${CURVEFS_GRPC_INCLUDE_DIR})
 target_link_libraries(CurveFS::grpc INTERFACE ${CURVEFS_GRPC_LIBS})
 if(CURVEFS_TESTS)
   find_package(GTest REQUIRED)
-  pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
+  # Debian compiles cpp-httplib into a library. Elsewhere it consists of a header.
+  add_library(CurveFS::httplib INTERFACE IMPORTED)
+  target_compile_definitions(CurveFS::httplib INTERFACE CPPHTTPLIB_OPENSSL_SUPPORT)
+  if(NOT CURVEFS_ARCH)
+    pkg_check_modules(CURVEFS_HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
+    target_link_libraries(CurveFS::httplib INTERFACE PkgConfig::CURVEFS_HTTPLIB)
+  endif()
 endif()
 
 # Only curvefs-metaserver and its tests link the Raft engine, which is written in Go. CURVEFS_RAFT tells the other
@@ -87,6 +93,10 @@ if(CURVEFS_SANITIZE)
   set(CURVEFS_TEST_TIMEOUT 7200)
 else()
   set(CURVEFS_LIGHT_OPTIMIZATION $<$<CONFIG:RelWithDebInfo>:-Og>)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER 13 AND CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    # -O2 implies these options, and the precompiled header is valid only with them.
+    list(APPEND CURVEFS_LIGHT_OPTIMIZATION -munroll-only-small-loops -mvzeroupper)
+  endif()
   set(CURVEFS_TEST_TIMEOUT 600)
 endif()
 

@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "common/base/clock.h"
+#include "common/base/descriptors.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 
@@ -35,7 +36,7 @@ Result<pid_t> Spawn(std::vector<std::string> command, int channel, int errors) {
   ::posix_spawn_file_actions_adddup2(&actions, channel, STDIN_FILENO);
   ::posix_spawn_file_actions_adddup2(&actions, channel, STDOUT_FILENO);
   ::posix_spawn_file_actions_adddup2(&actions, errors, STDERR_FILENO);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+  CloseOtherDescriptorsOnSpawn(&actions);
   pid_t pid = 0;
   const int error = ::posix_spawn(&pid, argv[0], &actions, nullptr, argv.data(), environ);
   ::posix_spawn_file_actions_destroy(&actions);

@@ -98,6 +98,7 @@ void WarnIfEtcdIsExposed(const config::MdsConfig& config) {
 Status ServeMds(const config::MdsConfig& config) {
   ASSIGN_OR_RETURN(auto options, ToMdsServerOptions(config));
   WarnIfEtcdIsExposed(config);
+  LogInfo("waiting for the election in etcd", {{"etcd", config.etcd}});
   ASSIGN_OR_RETURN(const auto server, mds::MdsServer::Start(std::move(options)));
   LogInfo("MDS started", {{"address", server->address()}});
   std::string ready = "mds listens on " + server->address();

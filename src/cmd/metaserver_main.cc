@@ -150,6 +150,7 @@ Result<Services> StartAll(const config::MetaserverConfig& config) {
     ASSIGN_OR_RETURN(options.id, metaserver::Heartbeats::Identify(mds));
     ASSIGN_OR_RETURN(options.rollback.mds, metaserver::MakeMdsWitness(mds));
   }
+  LogInfo("loading the replicas", {{"path", options.dir}});
   ASSIGN_OR_RETURN(s.server, MetaServer::Start(std::move(options)));
   if (!mds.mds.empty() && config.maintenance) {
     const std::string name = fmt::format("metaserver {} on {}", s.server->id(), mds.host_name);

@@ -6,10 +6,14 @@
 #include <atomic>
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
+#include <future>
 
 #include "common/base/daemon.h"
 #include "common/base/format.h"
+#include "common/base/log.h"
 #include "common/base/private_path.h"
+#include "common/base/thread.h"
 #include "common/config/command_line.h"
 #include "common/config/log.h"
 #include "common/config/values.h"
@@ -53,6 +57,27 @@ void InstallShutdownHandlers() {
   ::signal(SIGPIPE, SIG_IGN);
 }
 
+// Startup can wait for other servers, or load metadata for minutes. It is safe against a crash at any point,
+// so this thread simply exits the process if startup continues for long after a shutdown signal.
+Thread startup_watcher;
+std::promise<void> startup_finished;
+
+void WatchStartup(const std::shared_future<void>& finished) {
+  const sigset_t signals = Signals();
+  ::pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
+  while (!shutdown_requested) {
+    if (finished.wait_for(std::chrono::milliseconds(100)) == std::future_status::ready) return;
+  }
+  if (finished.wait_for(std::chrono::seconds(1)) == std::future_status::ready) return;
+  LogInfo("exiting because of a signal during startup");
+  std::_Exit(0);
+}
+
+void FinishStartup() {
+  startup_finished = {};  // Abandoning a promise makes its future ready.
+  startup_watcher.Join();
+}
+
 }  // namespace
 
 int ServerMain(config::Command& command, int argc, char** argv) {
@@ -66,12 +91,15 @@ int ServerMain(config::Command& command, int argc, char** argv) {
 Status RunServer(const config::ServerConfig& config, const std::function<Status()>& serve) {
   RETURN_IF_ERROR(config::StartLog(config.log_file, config.log_level));
   InstallShutdownHandlers();
+  startup_watcher = Thread(std::bind_front(WatchStartup, startup_finished.get_future().share()));
   const Status served = serve();
+  FinishStartup();
   config::StopLog();
   return served;
 }
 
 void AwaitShutdownSignal(const std::string& ready_line) {
+  FinishStartup();
   // Unblock the signals before the ready line, so that the kernel delivers them to this thread. Under
   // ThreadSanitizer, a signal that reaches a thread of the Go runtime is never handled.
   const sigset_t signals = Signals();

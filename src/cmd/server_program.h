@@ -15,7 +15,8 @@ namespace curvefs::cmd {
 // Prepares the process, runs `command` and returns the exit code.
 int ServerMain(config::Command& command, int argc, char** argv);
 // Runs `serve` with the log and the signal handlers in place. Call it before any thread is started, so that
-// all threads inherit the signal mask and are never interrupted.
+// all threads inherit the signal mask and are never interrupted. If `serve` has not called
+// AwaitShutdownSignal about a second after SIGTERM or SIGINT, the process exits with code 0.
 Status RunServer(const config::ServerConfig& config, const std::function<Status()>& serve);
 // Prints `ready_line`, and returns when SIGTERM or SIGINT has arrived, even before this call. Until then,
 // SIGHUP reopens the log. Call it once, from `serve`.

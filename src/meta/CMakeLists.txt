@@ -1,4 +1,7 @@
-curvefs_folder(kv DIRS kv USES curvefs_base absl::btree rocksdb)
+curvefs_folder(kv DIRS kv USES curvefs_base absl::btree)
+curvefs_library(rocks DIRS kv/rocks USES curvefs_kv rocksdb)
+# A program or shared library can leave out this engine with the property WITHOUT_ROCKSDB.
+target_link_libraries(curvefs_kv INTERFACE $<$<NOT:$<BOOL:$<TARGET_PROPERTY:WITHOUT_ROCKSDB>>>:curvefs_rocks>)
 # The tests check the hand-written record codecs against the classes generated from records.proto.
 curvefs_folder(meta DIRS model model/ops USES curvefs_kv PROTO meta/proto/records.proto)
 add_subdirectory(proto)

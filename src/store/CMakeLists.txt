@@ -1,7 +1,5 @@
 find_package(CURL REQUIRED)
-find_package(pugixml REQUIRED)
-curvefs_folder(object DIRS . cache codec s3 volume USES curvefs_base CURL::libcurl OpenSSL::SSL pugixml::pugixml lz4 zstd
-               nbd blkid)
+curvefs_folder(object DIRS . cache codec s3 volume USES curvefs_base CURL::libcurl OpenSSL::SSL pugixml lz4 zstd)
 # The simulator has its own definition of this class.
 set_source_files_properties(s3/transport.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 

@@ -5,7 +5,7 @@ curvefs_folder(cli DIRS admin cli console devcluster maintenance USES curvefs_li
 target_compile_definitions(curvefs_cli PRIVATE CURVEFS_BUILD_TYPE="${CMAKE_BUILD_TYPE}")
 
 # The web console embeds the files in console/assets and Debian's build of Chart.js.
-find_file(CURVEFS_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js REQUIRED)
+find_file(CURVEFS_CHART_JS chart.min.js PATHS /usr/share /share PATH_SUFFIXES javascript/chart.js REQUIRED)
 file(GLOB assets CONFIGURE_DEPENDS console/assets/*)
 set_source_files_properties(console/assets.cc PROPERTIES
   SKIP_UNITY_BUILD_INCLUSION ON

@@ -9,7 +9,9 @@ import collections
 import contextlib
 import os
 import random
+import shutil
 import signal
+import tempfile
 import threading
 from pathlib import Path
 
@@ -31,6 +33,8 @@ def pytest_addoption(parser):
                     help="the build directory that holds the programs (default: build/release)")
     group.addoption("--s3-server", choices=sorted(third_party_s3.SERVERS),
                     help="run the S3 tests against this server instead of the built-in one")
+    group.addoption("--kernel", choices=["4.18", "5.15", "6.1"],
+                    help="hide the FUSE features and system calls that this version of Linux lacks")
     group.addoption("--keep-failed", action="store_true", help="keep the directory of each test that fails")
     group.addoption("--seed", type=int, help="the seed of the tests that inject random faults")
     group.addoption("--faults", help="a comma-separated list of the only faults that the nemesis injects")
@@ -108,6 +112,12 @@ def build_dir(pytestconfig):
     os.environ.update(AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY, LC_ALL="C.UTF-8",
                       AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull,
                       no_proxy=",".join(filter(None, ["127.0.0.1", os.environ.get("no_proxy")])))
+    if kernel := pytestconfig.getoption("kernel"):
+        # The processes of other users must be able to load the library.
+        directory = Path(tempfile.mkdtemp(prefix="curvefs-e2e."))
+        directory.chmod(0o755)
+        pytestconfig.add_cleanup(lambda: shutil.rmtree(directory))
+        os.environ.update(LD_PRELOAD=shutil.copy(path / "old_kernel.so", directory), E2E_KERNEL=kernel)
     os.umask(0o022)
     # On a busy machine, pytest-xdist occasionally runs a worker's tests on another thread, which cannot set handlers.
     if threading.current_thread() is threading.main_thread():

@@ -1,6 +1,7 @@
 """`curvefs cluster`: starting and stopping a cluster, killed servers, and power failures."""
 import shutil
 import signal
+import socket
 
 import pytest
 
@@ -8,8 +9,8 @@ from harness import system
 from harness.cluster import METASERVERS, Cluster
 from harness.messages import expect_message, mentions
 from harness.sandbox import ANY_FAILURE
-from harness.util import (DEADLINE, OPERATION_FAILED, USAGE_ERROR, has_data, retry, sample_tree, wait_until,
-                          write_synced)
+from harness.util import (DEADLINE, OPERATION_FAILED, USAGE_ERROR, has_data, read_log, retry, sample_tree,
+                          wait_until, write_synced)
 from harness.workloads import SyncedFiles
 
 
@@ -17,6 +18,21 @@ from harness.workloads import SyncedFiles
 def large_cluster(box):
     """A cluster with three processes of each kind."""
     return Cluster(box).up()
+
+
+@pytest.mark.parametrize("peer", ["refusing", "silent"])
+@pytest.mark.parametrize("server, option, waits_for", [("metaserver", "--mds", "waiting for the MDS"),
+                                                       ("mds", "--etcd", "waiting for the election in etcd")])
+def test_waiting_server_logs_why_and_stops_on_sigterm(box, peer, server, option, waits_for):
+    with socket.socket() as unreachable:
+        unreachable.bind(("127.0.0.1", 0))
+        if peer == "silent":
+            unreachable.listen()
+        process = box.spawn(box.program(f"curvefs-{server}"), option, "%s:%d" % unreachable.getsockname(), "--listen",
+                            "127.0.0.1:0", *["--dir", box / "dir"] * (server == "metaserver"), log=server)
+        wait_until(lambda: mentions(read_log(box / f"{server}.log"), waits_for), "the server logs what it waits for")
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(30) == 0  # TimeoutStopSec of the unit
 
 
 def test_status_of_a_missing_cluster_fails(box):

@@ -44,8 +44,8 @@ def restart(request):
 def old_kernel(request, box):
     """Whether the kernel can neither resend requests nor invalidate all names."""
     if request.param == "linux-6.1":
-        box.env["LD_PRELOAD"] = box.program("old_kernel.so")
-    return request.param == "linux-6.1" or tuple(map(int, os.uname().release.split(".")[:2])) < (6, 9)
+        box.env.update(LD_PRELOAD=box.program("old_kernel.so"), E2E_KERNEL=os.environ.get("E2E_KERNEL", "6.1"))
+    return request.param == "linux-6.1" or system.kernel_version() < (6, 9)
 
 
 def outcome(function, *args):

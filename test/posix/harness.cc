@@ -60,8 +60,7 @@ Registrar::Registrar(const char* area, const char* name, void (*run)(), bool nee
 }
 
 static std::string ErrnoName(int error) {
-  const char* name = strerrorname_np(error);
-  return error == 0 ? "success" : name != nullptr ? name : std::to_string(error);
+  return error == 0 ? "success" : strerror(error);
 }
 
 bool CheckResult(long rc, int error, int expected, const char* text, const char* file, int line) {

@@ -12,7 +12,7 @@ namespace {
 std::string GetXattr(const char* path, const char* name) {
   std::string value(70000, 0);
   const ssize_t n = lgetxattr(path, name, value.data(), value.size());
-  if (n < 0) return "(" + std::string(strerrorname_np(errno)) + ")";
+  if (n < 0) return strerror(errno);
   value.resize(n);
   return value;
 }
@@ -56,7 +56,7 @@ POSIX_TEST(xattr, set_get_list_remove) {
     EXPECT_OK(SetXattr("f", "user.one", "changed to something longer"));
     EXPECT_EQ(std::string("changed to something longer"), GetXattr("f", "user.one"));
     EXPECT_OK(lremovexattr("f", "user.two"));
-    EXPECT_EQ(std::string("(ENODATA)"), GetXattr("f", "user.two"));
+    EXPECT_EQ(std::string(strerror(ENODATA)), GetXattr("f", "user.two"));
     EXPECT_EQ(2u, ListXattrs("f").size());
     RemoveAny("f");
     Make(type, "f");  // A new file with the same name has no attributes.
@@ -166,8 +166,8 @@ POSIX_ROOT_TEST(xattr, namespaces_by_type) {
     Make(type, "f");
     const bool plain = type == Type::kFile || type == Type::kDir;
     EXPECT_ERRNO(plain ? 0 : EPERM, SetXattr("f", "user.a", "v"));
-    EXPECT_EQ(std::string(plain ? "v" : "(ENODATA)"),
-              GetXattr("f", "user.a") == "(EPERM)" ? "(ENODATA)" : GetXattr("f", "user.a"));
+    EXPECT_EQ(std::string(plain ? "v" : strerror(ENODATA)),
+              GetXattr("f", "user.a") == strerror(EPERM) ? strerror(ENODATA) : GetXattr("f", "user.a"));
     EXPECT_OK(SetXattr("f", "trusted.a", "trusted value"));
     EXPECT_EQ(std::string("trusted value"), GetXattr("f", "trusted.a"));
     EXPECT_OK(SetXattr("f", "security.a", "security value"));

@@ -173,8 +173,11 @@ OwnerMarker VolumeMarker(std::shared_ptr<object::Volume> volume, const FsDescrip
 }
 
 bool IsMountRoot(const std::string& path) {
+  constexpr uint64_t kMountRoot = 0x2000;  // STATX_ATTR_MOUNT_ROOT of Linux 5.8.
   struct statx st{};
-  return ::statx(AT_FDCWD, path.c_str(), 0, 0, &st) == 0 && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  if (::statx(AT_FDCWD, path.c_str(), 0, 0, &st) != 0) return false;
+  if ((st.stx_attributes_mask & kMountRoot) != 0) return (st.stx_attributes & kMountRoot) != 0;
+  return std::ranges::count(CurrentMounts(), AbsolutePath(path), &MountEntry::mount_point) > 0;
 }
 
 // A marker that root rewrites must stay readable for the user who created it. Best effort.

@@ -64,7 +64,8 @@ inline constexpr size_t kSetxattrInV1Size = FUSE_COMPAT_SETXATTR_IN_SIZE;
 // The largest payload of a READ or WRITE in bytes. This is the kernel's default limit of 256 pages.
 inline constexpr uint32_t kMaxTransfer = 1 << 20;
 
-inline constexpr uint32_t kPageSize = 4096;
+// The alignment of the payload of a WRITE in memory.
+inline constexpr uint32_t kPayloadAlignment = 4096;
 
 // The fixed part of a WRITE request; the payload follows.
 inline constexpr size_t kWriteHeader = sizeof(fuse_in_header) + sizeof(fuse_write_in);

@@ -123,7 +123,7 @@ Operation DecodeSetXattr(Body& body, Dialect dialect) {
   op.value = body.Bytes(in.size);
   op.create = in.flags & XATTR_CREATE;
   op.replace = in.flags & XATTR_REPLACE;
-  op.kill_sgid = in.setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID;
+  if (dialect.setxattr_ext) op.kill_sgid = (in.setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID) != 0;
   return op;
 }
 
@@ -317,7 +317,7 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
     case FUSE_INIT:
       return DecodeInit(body);
     case FUSE_OPENDIR:
-      return OpenDir{};
+      return OpenDir{dialect.opendir_is_optional};
     case FUSE_READDIR:
     case FUSE_READDIRPLUS: {
       auto in = body.Struct<fuse_read_in>();
@@ -377,6 +377,13 @@ Status DecodeRequest(std::string_view message, Dialect dialect, Request* request
   if (!body.ok()) {
     request->operation = Refused{EINVAL};
     return {Code::kInvalid, fmt::format("malformed FUSE request with opcode {}", header.opcode)};
+  }
+  // Before Linux 5.11, the kernel clears set-id bits itself, but misses direct writes and O_TRUNC.
+  if (!dialect.reports_privilege && header.uid != 0) {
+    if (auto* write = std::get_if<Write>(&request->operation))
+      write->flags.kill_suid_gid = !write->flags.from_page_cache;
+    if (auto* open = std::get_if<Open>(&request->operation))
+      open->kill_suid_gid = (open->flags & O_TRUNC) != 0;
   }
   return {};
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string_view>
 #include <utility>
 #include <variant>
@@ -104,7 +105,8 @@ struct Fsync {
 };
 struct SetXattr {
   std::string_view name, value;
-  bool create = false, replace = false, kill_sgid = false;
+  bool create = false, replace = false;
+  std::optional<bool> kill_sgid;  // Before Linux 5.13, the kernel leaves this decision to the mount.
 };
 struct GetXattr {
   std::string_view name;
@@ -120,7 +122,10 @@ struct Init {
   uint32_t major = 0, minor = 0, max_readahead = 0;
   uint64_t flags = 0;
 };
-struct OpenDir {};
+struct OpenDir {
+  bool optional =
+      false;  // After ENOSYS, the kernel opens directories without a request, and caches listings.
+};
 struct ReadDir {
   uint64_t cookie = 0;
   uint32_t size = 0;
@@ -190,7 +195,9 @@ struct Request {
 
 // The request formats that INIT negotiated.
 struct Dialect {
-  bool setxattr_ext = false;  // FUSE_SETXATTR_EXT
+  bool setxattr_ext = false;         // FUSE_SETXATTR_EXT
+  bool reports_privilege = false;    // FUSE_HANDLE_KILLPRIV_V2
+  bool opendir_is_optional = false;  // FUSE_NO_OPENDIR_SUPPORT
 };
 
 // Decodes one message. Returns kInvalid if it is malformed; `unique` and `opcode` are still set if the header

@@ -138,7 +138,7 @@ TEST(InitTest, FollowsPolicy) {
 
 TEST(InitTest, HandlesOtherProtocolVersions) {
   Init offer = Linux618();
-  offer.minor = 27;
+  offer.minor = 26;
   EXPECT_EQ(Negotiate(offer, {}).error().code(), Code::kUnsupportedVersion);
   offer.major = 8;
   auto agreed = Negotiate(offer, {});

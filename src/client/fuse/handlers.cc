@@ -9,6 +9,7 @@
 #include "client/cluster/request_context.h"
 #include "client/fuse/inode_flags.h"
 #include "client/fuse/observe.h"
+#include "client/vfs/process_info.h"
 #include "common/base/error_numbers.h"
 #include "common/base/limits.h"
 
@@ -129,8 +130,14 @@ void Handlers::On(Exchange& x, const SetAttributes& op) {
 }
 
 void Handlers::On(Exchange& x, const SetXattr& op) {
-  const Status s = vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace,
-                                 op.kill_sgid);
+  bool kill_sgid = op.kill_sgid.value_or(false);
+  if (!op.kill_sgid && op.name == "system.posix_acl_access") {
+    const Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
+    if (!inode) return replier_.Fail(x, inode.error());
+    kill_sgid = !vfs::InGroup(x.request.caller, inode->gid);
+  }
+  const Status s =
+      vfs_.SetXattr(x.request.caller, x.request.inode, op.name, op.value, op.create, op.replace, kill_sgid);
   // Without FUSE_POSIX_ACL, the kernel does not expect an ACL to change the mode.
   if (options_.squash.all()) InvalidateAttributes(x.reply.fd(), ToKernelInode(x.request.inode));
   replier_.ReplyStatus(x, s);

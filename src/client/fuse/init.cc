@@ -1,5 +1,7 @@
 #include "client/fuse/init.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 
 #include "common/base/format.h"
@@ -7,7 +9,8 @@
 namespace curvefs::fuse {
 namespace {
 
-constexpr uint32_t kOldestMinor = 28;  // Linux 4.20 added FUSE_MAX_PAGES.
+constexpr uint32_t kOldestMinor = 27;  // Linux 4.18.
+constexpr uint32_t kOwnMinor = 38;     // Does not depend on the headers of the build machine.
 
 constexpr uint16_t kCongestion = 48;
 
@@ -25,19 +28,25 @@ constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT
 
 }  // namespace
 
+Dialect DialectOf(uint64_t flags) {
+  return {.setxattr_ext = (flags & FUSE_SETXATTR_EXT) != 0,
+          .reports_privilege = (flags & FUSE_HANDLE_KILLPRIV_V2) != 0,
+          .opendir_is_optional = (flags & FUSE_NO_OPENDIR_SUPPORT) != 0};
+}
+
 Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   if (offer.major < FUSE_KERNEL_VERSION || (offer.major == FUSE_KERNEL_VERSION && offer.minor < kOldestMinor))
     return Fail(Code::kUnsupportedVersion,
-                fmt::format("the kernel's FUSE protocol version {}.{} is too old; CurveFS needs 7.28 "
-                            "(Linux 4.20) or later",
+                fmt::format("the kernel's FUSE protocol version {}.{} is too old; CurveFS needs 7.27 "
+                            "(Linux 4.18) or later",
                             offer.major, offer.minor));
   Negotiated agreed;
   fuse_init_out& reply = agreed.reply;
   reply.major = FUSE_KERNEL_VERSION;
-  reply.minor = std::min<uint32_t>(offer.minor, FUSE_KERNEL_MINOR_VERSION);
+  reply.minor = std::min<uint32_t>(offer.minor, kOwnMinor);
   // A kernel with a newer major version ignores the rest of the reply, and repeats INIT with our version.
   if (offer.major > FUSE_KERNEL_VERSION) {
-    reply.minor = FUSE_KERNEL_MINOR_VERSION;
+    reply.minor = kOwnMinor;
     return agreed;
   }
 
@@ -50,7 +59,7 @@ Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   if (options.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
   if (options.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
   agreed.flags = offer.flags & wanted;
-  agreed.dialect.setxattr_ext = agreed.flags & FUSE_SETXATTR_EXT;
+  agreed.dialect = DialectOf(agreed.flags);
 
   reply.flags = static_cast<uint32_t>(agreed.flags);
   reply.flags2 = static_cast<uint32_t>(agreed.flags >> 32);
@@ -58,7 +67,8 @@ Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   reply.max_background = kMaxBackground;
   reply.congestion_threshold = kCongestion;
   reply.max_write = std::min(options.max_write, kMaxTransfer);
-  reply.max_pages = static_cast<uint16_t>((reply.max_write + kPageSize - 1) / kPageSize);
+  const auto page_bytes = static_cast<uint32_t>(::getpagesize());  // 64 KiB on some Arm servers.
+  reply.max_pages = static_cast<uint16_t>((reply.max_write + page_bytes - 1) / page_bytes);
   reply.time_gran = 1;
   return agreed;
 }

@@ -18,8 +18,11 @@ struct Negotiated {
   Dialect dialect;
 };
 
-// Enables the wanted features that the kernel offers. Returns kUnsupportedVersion for protocols before 7.28
-// (Linux 4.20).
+// `flags` are the enabled FUSE_* flags.
+Dialect DialectOf(uint64_t flags);
+
+// Enables the wanted features that the kernel offers. Returns kUnsupportedVersion for protocols before 7.27
+// (Linux 4.18).
 Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options);
 
 }  // namespace curvefs::fuse

@@ -163,9 +163,8 @@ void NameHandlers::On(Exchange& x, const Create& op) {
   vfs_.Forget(inode, 1);
 }
 
-void NameHandlers::On(Exchange& x, const OpenDir&) {
-  // After ENOSYS, the kernel opens all directories without a request and caches their listings.
-  if (options_.cache_directories) return x.reply.Error(ENOSYS);
+void NameHandlers::On(Exchange& x, const OpenDir& op) {
+  if (op.optional) return x.reply.Error(ENOSYS);
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return replier_.Fail(x, opened.error());
   if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.Release(x.request.inode, opened->handle);

@@ -13,6 +13,7 @@
 #include <cstring>
 #include <vector>
 
+#include "common/base/descriptors.h"
 #include "common/base/inode_number.h"
 #include "common/base/limits.h"
 
@@ -48,9 +49,7 @@ bool WriteBlockingMessage(int fd, std::span<const iovec> iov) {
   } job{fd, iov};
   const auto run = [](void* argument) {
     Job& own = *static_cast<Job*>(argument);
-    const auto device = static_cast<unsigned>(own.fd);
-    if (::close_range(device + 1, ~0U, CLOSE_RANGE_UNSHARE) == 0 && device > 0)
-      ::close_range(0, device - 1, 0);
+    UnshareDescriptorsExcept(own.fd);
     own.error = WriteMessage(own.fd, own.iov) ? 0 : errno;
     return 0;
   };

@@ -17,14 +17,14 @@ constexpr size_t kMaxWasteFactor = 4;
 
 RequestBuffer::RequestBuffer(size_t max_write)
     : max_write_(std::max<size_t>(max_write, FUSE_MIN_READ_BUFFER)),
-      buffer_(Buffer::Make(kPageSize + max_write_)) {}
+      buffer_(Buffer::Make(kPayloadAlignment + max_write_)) {}
 
 char* RequestBuffer::start() const {
-  return buffer_->data() + kPageSize - kWriteHeader;
+  return buffer_->data() + kPayloadAlignment - kWriteHeader;
 }
 
 ssize_t RequestBuffer::Receive(int fd) {
-  if (buffer_ == nullptr) buffer_ = Buffer::Make(kPageSize + max_write_);
+  if (buffer_ == nullptr) buffer_ = Buffer::Make(kPayloadAlignment + max_write_);
   ssize_t n = ::read(fd, start(), kWriteHeader + max_write_);
   size_ = n > 0 ? static_cast<size_t>(n) : 0;
   return n;

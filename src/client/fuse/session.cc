@@ -80,7 +80,7 @@ std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, 
   auto channel = Channel::Adopt(connection.devices, options.mountpoint, connection.device);
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
   session->agreed_.flags = connection.protocol_flags;
-  session->agreed_.dialect.setxattr_ext = (connection.protocol_flags & FUSE_SETXATTR_EXT) != 0;
+  session->agreed_.dialect = DialectOf(connection.protocol_flags);
   session->handlers_.recovery().Resume(crashed);
   // No request may get a reply before Run(), because the caller can still give up until then.
   session->handlers_.lock_queue().SetPaused(true);

@@ -69,7 +69,7 @@ class Call {
     if (path != nullptr && path->text != nullptr)
       end = fmt::format_to(end, " {}", std::string_view(path->text).substr(0, sizeof last_error / 4));
     if (const int* fd = std::get_if<int>(&target_)) end = fmt::format_to(end, " descriptor {}", *fd);
-    if (reason.empty()) reason = ::strerrordesc_np(error);
+    if (reason.empty()) reason = std::strerror(error);
     *fmt::format_to_n(end, static_cast<size_t>(std::end(last_error) - end - 1), ": {}", reason).out = '\0';
     return -error;
   }

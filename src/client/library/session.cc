@@ -12,6 +12,12 @@
 #include "common/base/log.h"
 
 namespace curvefs::library {
+
+// portable/without_rocksdb.cc overrides this definition.
+[[gnu::weak, gnu::noinline]] bool HasRocksDb() {
+  return true;
+}
+
 namespace {
 
 // RocksDB has thread pools for the whole process. A child inherits their state but not their threads.
@@ -31,6 +37,9 @@ void SkipRocksDbDestructorsInChild(int exit_status, void*) {
 }
 
 Status ClaimRocksDb() {
+  if (!HasRocksDb())
+    return {Code::kNotSupported,
+            "this build of libcurvefs lacks the rocksdb engine; mount the file system instead"};
   pid_t first = 0;
   if (rocksdb_user.compare_exchange_strong(first, ::getpid()) || first == ::getpid()) return {};
   return {Code::kNotSupported,

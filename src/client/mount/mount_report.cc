@@ -6,7 +6,6 @@
 #include <signal.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -61,6 +60,16 @@ uint64_t StatusField(int64_t pid, std::string_view label, int base = 10) {
     if (line.starts_with(label)) return std::strtoull(line.c_str() + label.size(), nullptr, base);
   }
   return 0;
+}
+
+// Returns whether all threads have exited. `process` is a descriptor of /proc/PID.
+bool HasExited(int process) {
+  std::ifstream status("/proc/self/fd/" + std::to_string(process) + "/status");
+  for (std::string line; std::getline(status, line);) {
+    if (line.starts_with("State:") && !line.contains("zombie")) return false;
+    if (line.starts_with("Threads:") && line != "Threads:\t1") return false;
+  }
+  return true;
 }
 
 // Root in a container has uid 0 as well, and can gain all capabilities in a user namespace of its own.
@@ -262,8 +271,8 @@ std::vector<MountProcess> MountProcess::List(uint32_t owner) {
   for (const fs::directory_entry& process : fs::directory_iterator("/proc", ignored)) {
     const std::string pid = process.path().filename();
     if (pid.find_first_not_of("0123456789") != pid.npos) continue;
-    // The pidfd is opened first, so that it cannot refer to a later process with the same pid.
-    const int handle = static_cast<int>(::syscall(SYS_pidfd_open, std::stoi(pid), 0));
+    // The directory is opened first, so that it cannot refer to a later process with the same pid.
+    const int handle = ::open(process.path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (handle < 0) continue;
     MountProcess found(std::stoi(pid), handle, -1);
     const uint64_t uid = StatusField(found.pid(), "Uid:");
@@ -318,9 +327,13 @@ MountProcess::State MountProcess::Read() const {
 }
 
 bool MountProcess::AwaitExit(Duration timeout) const {
-  pollfd exited{handle_, POLLIN, 0};
-  return ::poll(&exited, 1, static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) >
-         0;
+  const SteadyTime start = Clock::System().Steady();
+  while (!HasExited(handle_)) {
+    const Duration waited = Clock::System().Steady() - start;
+    if (waited >= timeout) return false;
+    ::poll(nullptr, 0, waited < std::chrono::milliseconds(100) ? 1 : 10);
+  }
+  return true;
 }
 
 Status MountProcess::RequestUpgrade(const UpgradeRequest& request) const {
@@ -340,7 +353,9 @@ std::optional<Status> MountProcess::UpgradeResult(uint64_t id) const {
 }
 
 void MountProcess::Signal(int signal) const {
-  (void)::syscall(SYS_pidfd_send_signal, handle_, signal, nullptr, 0);
+  constexpr long kPidfdSendSignal = 424;  // A system call of Linux 5.1, which has one number everywhere.
+  if (::syscall(kPidfdSendSignal, handle_, signal, nullptr, 0) != 0 && !HasExited(handle_))
+    ::kill(static_cast<pid_t>(pid_), signal);
 }
 
 }  // namespace curvefs::mount

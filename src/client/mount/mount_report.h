@@ -104,7 +104,7 @@ class MountProcess {
   static std::vector<MountProcess> List(uint32_t owner);
   MountProcess(int64_t pid, int handle, int report) : pid_(pid), handle_(handle), report_(report) {}
   int64_t pid_;
-  int handle_, report_;  // `handle_` is a pidfd, which becomes readable when the process exits.
+  int handle_, report_;  // `handle_` is a descriptor of /proc/PID. A pidfd would need Linux 5.3.
 };
 
 }  // namespace curvefs::mount

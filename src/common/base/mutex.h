@@ -28,7 +28,6 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <mutex>
 #include <shared_mutex>
 
@@ -170,24 +169,31 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] ReaderLock {
 // under the mutex.
 class CondVar {
  public:
-  void Wait(Mutex& mu) CURVEFS_REQUIRES(mu) {
-    std::unique_lock lock(mu.mu_, std::adopt_lock);
-    cv_.wait(lock);
-    lock.release();
+  // With glibc before 2.30, the timeouts of std::condition_variable follow the wall clock.
+  CondVar() {
+    pthread_condattr_t attributes;
+    ::pthread_condattr_init(&attributes);
+    ::pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    ::pthread_cond_init(&cv_, &attributes);
   }
+  ~CondVar() { ::pthread_cond_destroy(&cv_); }
+  CondVar(const CondVar&) = delete;
+  CondVar& operator=(const CondVar&) = delete;
+
+  void Wait(Mutex& mu) CURVEFS_REQUIRES(mu) { ::pthread_cond_wait(&cv_, mu.mu_.native_handle()); }
   // Returns false on timeout. `time` is passed by value because it is read again after the wait, when the
   // caller's variable may have changed or been destroyed.
   bool WaitUntil(Mutex& mu, SteadyTime time) CURVEFS_REQUIRES(mu) {
-    std::unique_lock lock(mu.mu_, std::adopt_lock);
-    const bool woken = cv_.wait_until(lock, time) == std::cv_status::no_timeout;
-    lock.release();
-    return woken;
+    const int64_t ns = time.time_since_epoch() / std::chrono::nanoseconds(1);
+    const timespec deadline{.tv_sec = ns / 1'000'000'000, .tv_nsec = ns % 1'000'000'000};
+    ::pthread_cond_timedwait(&cv_, mu.mu_.native_handle(), &deadline);
+    return SteadyTime::clock::now() < time;
   }
-  void NotifyOne() { cv_.notify_one(); }
-  void NotifyAll() { cv_.notify_all(); }
+  void NotifyOne() { ::pthread_cond_signal(&cv_); }
+  void NotifyAll() { ::pthread_cond_broadcast(&cv_); }
 
  private:
-  std::condition_variable cv_;
+  pthread_cond_t cv_;
 };
 
 }  // namespace curvefs

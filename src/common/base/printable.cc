@@ -1,5 +1,6 @@
 #include "common/base/printable.h"
 
+#include <charconv>
 #include <cstdint>
 
 #include "common/base/format.h"
@@ -37,6 +38,23 @@ std::string TruncatePrintable(std::string_view bytes, size_t max_bytes) {
   std::string text = ToPrintable(bytes).substr(0, max_bytes);
   while (!IsPrintableUtf8(text)) text.pop_back();
   return text;
+}
+
+std::string UriDecode(std::string_view text) {
+  std::string out;
+  out.reserve(text.size());
+  for (size_t i = 0; i < text.size(); ++i) {
+    const char* digits = text.data() + i + 1;
+    uint8_t byte = 0;
+    if (text[i] == '%' && i + 2 < text.size() &&
+        std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2) {
+      out += static_cast<char>(byte);
+      i += 2;
+    } else {
+      out += text[i];
+    }
+  }
+  return out;
 }
 
 }  // namespace curvefs

@@ -15,4 +15,7 @@ std::string ToPrintable(std::string_view bytes);
 // Like ToPrintable, but cuts the result at a character boundary so that it has at most `max_bytes`.
 std::string TruncatePrintable(std::string_view bytes, size_t max_bytes);
 
+// Reverses percent-encoding (RFC 3986). '+' and malformed escapes are left unchanged.
+std::string UriDecode(std::string_view text);
+
 }  // namespace curvefs

@@ -1,13 +1,26 @@
 #include "common/base/uuid.h"
 
 #include <absl/strings/ascii.h>
-#include <absl/strings/escaping.h>
 #include <openssl/rand.h>
+
+#include <charconv>
 
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
 
 namespace curvefs {
+namespace {
+
+std::string DecodeHexDigits(std::string_view digits) {
+  std::string bytes;
+  for (uint8_t byte = 0; digits.size() >= 2; digits.remove_prefix(2)) {
+    std::from_chars(digits.data(), digits.data() + 2, byte, 16);
+    bytes += static_cast<char>(byte);
+  }
+  return bytes;
+}
+
+}  // namespace
 
 std::string NewUuid() {
   uint64_t bits[2];
@@ -19,7 +32,7 @@ std::string NewUuid() {
 std::string UuidFromBits(uint64_t high, uint64_t low) {
   high = (high & ~uint64_t{0xf000}) | 0x4000;  // The version is 4.
   low = (low << 2 >> 2) | uint64_t{1} << 63;   // The variant is binary 10.
-  return UuidText(absl::HexStringToBytes(fmt::format("{:016x}{:016x}", high, low)));
+  return UuidText(DecodeHexDigits(fmt::format("{:016x}{:016x}", high, low)));
 }
 
 std::string UuidText(std::string_view bytes) {
@@ -36,7 +49,7 @@ Result<std::string> UuidBytes(std::string_view text) {
     if (absl::ascii_isxdigit(static_cast<unsigned char>(c))) digits += c;
   }
   if (digits.size() == 32) {
-    std::string bytes = absl::HexStringToBytes(digits);
+    std::string bytes = DecodeHexDigits(digits);
     if (UuidText(bytes) == absl::AsciiStrToLower(std::string(text))) return bytes;
   }
   return Fail(Code::kInvalid, fmt::format("'{}' is not a UUID", text));

@@ -27,14 +27,18 @@ struct RawArgument {
 
 void RegisterArgument(CLI::App& app, RawArgument* raw) {
   const Argument& argument = *raw->argument;
+  // CLI11 2.4 rejects names such as "[SOURCE] MNT".
+  const std::string names = argument.kind == Argument::Kind::kPositional
+                                ? fmt::format("argument{}", app.get_options().size())
+                                : argument.names;
   if (argument.kind == Argument::Kind::kFlag) {
-    raw->option = app.add_flag(argument.names, raw->flag);
+    raw->option = app.add_flag(names, raw->flag);
   } else if (argument.max_values == 1) {
-    raw->option = app.add_option(argument.names, raw->value);
+    raw->option = app.add_option(names, raw->value);
     // Only a switch can omit its value.
     if (argument.min_values == 0) raw->option->expected(0, 1)->default_str("true");
   } else {
-    raw->option = app.add_option(argument.names, raw->values);
+    raw->option = app.add_option(names, raw->values);
     if (argument.kind == Argument::Kind::kPositional) return;
     if (argument.repeated) {
       raw->option->allow_extra_args(false);

@@ -322,7 +322,7 @@ std::string StandardMountOptionsMarkdown() {
       "\n### Standard options of mount(8) and fstab(5)\n\n"
       "- Passed to the kernel:{}. Cluster and snapshot mounts default to `nosuid` and `nodev`.\n"
       "- Shorthand for the options above:{}.\n"
-      "- Accepted without effect, because mount(8) or systemd handles them or they are always on:{} `x-*` "
+      "- Accepted because they concern mounting at boot, are handled by mount(8) or are always on:{} `x-*` "
       "`X-*` `comment=*`.\n"
       "- `remount` changes `ro`, `rw`, `[no]suid`, `[no]dev` and `[no]exec` on a running mount.\n"
       "- Any other option is an error.\n",

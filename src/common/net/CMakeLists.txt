@@ -16,4 +16,4 @@ target_link_libraries(curvefs_grpc_port PUBLIC curvefs_grpc_tls PRIVATE grpc++_r
 curvefs_test(grpc_port DIRS grpc USES curvefs_grpc_port)
 
 # The HTTP server for metrics and the web console.
-curvefs_folder(http DIRS http USES curvefs_net microhttpd gnutls TEST_USES PkgConfig::CURVEFS_HTTPLIB)
+curvefs_folder(http DIRS http USES curvefs_net TEST_USES CurveFS::httplib)

@@ -126,6 +126,10 @@ void TlsStream::OfferProtocol(std::string_view name) {
                                     static_cast<unsigned>(list.size())) == 0);
 }
 
+void TlsStream::AllowAnonymousPeer() {
+  SSL_set_verify(ssl_, SSL_VERIFY_NONE, nullptr);
+}
+
 void TlsStream::Feed(std::string_view bytes) {
   const int n = BIO_write(SSL_get_rbio(ssl_), bytes.data(), static_cast<int>(bytes.size()));
   CURVEFS_CHECK(n == static_cast<int>(bytes.size()));  // A write to a memory BIO is never short.

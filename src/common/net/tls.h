@@ -61,6 +61,8 @@ class TlsStream {
 
   // On the dialing side, before the handshake: offers an application protocol (ALPN, RFC 7301).
   void OfferProtocol(std::string_view name);
+  // On the accepting side, before the handshake: does not ask the peer for a certificate.
+  void AllowAnonymousPeer();
   void Feed(std::string_view bytes);
   // Advances the handshake and returns true once it is complete, after which Read and Write may be called. On
   // failure, returns kAccessDenied, and DrainOutput yields an alert for the peer.

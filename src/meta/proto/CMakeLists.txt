@@ -22,7 +22,7 @@ foreach(name metaserver backup copyset etcd heartbeat mds monitor mount space to
 endforeach()
 # The messages that serve no file operations form one lightly optimized translation unit.
 file(CONFIGURE OUTPUT ${generated_dir}/admin_messages.pb.cc CONTENT "${admin_messages}")
-set_source_files_properties(${generated_dir}/admin_messages.pb.cc PROPERTIES COMPILE_OPTIONS ${CURVEFS_LIGHT_OPTIMIZATION})
+set_source_files_properties(${generated_dir}/admin_messages.pb.cc PROPERTIES COMPILE_OPTIONS "${CURVEFS_LIGHT_OPTIMIZATION}")
 list(APPEND generated ${generated_dir}/admin_messages.pb.cc)
 set_source_files_properties(${generated} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 curvefs_folder(proto USES curvefs_meta protobuf::libprotobuf)

@@ -12,6 +12,6 @@ curvefs_test(metaserver_calls DIRS handlers USES curvefs_metaserver curvefs_raft
 
 # The metaserver process, without its command line and the Raft engine.
 curvefs_folder(metaserver_process DIRS process USES curvefs_metaserver curvefs_http curvefs_grpc_port
-               TEST_USES curvefs_raft_etcd PkgConfig::CURVEFS_HTTPLIB)
+               TEST_USES curvefs_raft_etcd CurveFS::httplib)
 
 curvefs_label_cases(metaserver_process long Rollback.* *.HundredsOfCopysets* *AfterFullDisk)

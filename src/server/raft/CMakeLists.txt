@@ -15,7 +15,8 @@ file(MAKE_DIRECTORY ${shim_dir})
 add_custom_command(
   OUTPUT ${shim} ${shim_dir}/libcurvefs_raft_shim.h
   COMMAND ${CMAKE_COMMAND} -E env --unset=GOROOT GOTOOLCHAIN=local GOWORK=off GO111MODULE=on GOFLAGS=-mod=readonly
-          CGO_ENABLED=1 ${CURVEFS_GO} build -buildmode=c-archive -buildvcs=false -trimpath -o ${shim} .
+          CGO_ENABLED=1 ${CURVEFS_GO_ENVIRONMENT}
+          ${CURVEFS_GO} build -buildmode=c-archive -buildvcs=false -trimpath -o ${shim} .
   WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/shim
   DEPENDS ${shim_sources} ${CMAKE_CURRENT_SOURCE_DIR}/shim/go.mod ${CMAKE_CURRENT_SOURCE_DIR}/shim/go.sum
   COMMENT "Building the Raft engine (Go)"

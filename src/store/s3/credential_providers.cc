@@ -17,11 +17,13 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/descriptors.h"
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
 #include "common/base/json.h"
 #include "common/base/printable.h"
 #include "store/s3/encoding.h"
+#include "store/s3/http.h"
 #include "store/s3/location.h"
 #include "store/s3/signer.h"
 
@@ -72,6 +74,8 @@ Result<ProviderReply> CallProvider(const ProviderRequest& request) {
   curl_easy_setopt(easy.get(), CURLOPT_WRITEFUNCTION, append);
   curl_easy_setopt(easy.get(), CURLOPT_WRITEDATA, &reply.body);
   if (request.method != "GET") curl_easy_setopt(easy.get(), CURLOPT_POSTFIELDS, request.body.c_str());
+  if (const std::string ca_file = SystemCaFile(); !ca_file.empty())
+    curl_easy_setopt(easy.get(), CURLOPT_CAINFO, ca_file.c_str());
   if (request.direct) curl_easy_setopt(easy.get(), CURLOPT_PROXY, "");
   if (const CURLcode code = curl_easy_perform(easy.get()); code != CURLE_OK)
     return Fail(Code::kUnavailable,
@@ -125,7 +129,7 @@ Result<pid_t> SpawnShell(const std::string& command, int output) {
   posix_spawn_file_actions_init(&actions);
   posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
   posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-  posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+  CloseOtherDescriptorsOnSpawn(&actions);
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
   sigset_t none, all;

@@ -11,8 +11,6 @@ namespace curvefs::object::s3 {
 
 // Percent-encodes every byte except letters, digits, "-._~" and, if `keep_slash`, '/'.
 std::string UriEncode(std::string_view text, bool keep_slash);
-// Reverses UriEncode. '+' and malformed escapes are left unchanged.
-std::string UriDecode(std::string_view text);
 
 std::string Sha256Hex(std::string_view bytes);
 std::string Sha256Hex(const BufferList& bytes);

@@ -1,8 +1,11 @@
 #include "store/s3/http.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cctype>
 #include <charconv>
+#include <cstdlib>
 
 namespace curvefs::object::s3 {
 
@@ -36,6 +39,18 @@ std::optional<ContentRange> ParseContentRange(std::string_view text) {
   if (!number("-", &r.first) || !number("/", &r.last) || !number("", &r.total)) return std::nullopt;
   if (r.first > r.last || r.last >= r.total) return std::nullopt;
   return r;
+}
+
+std::string SystemCaFile() {
+  if (const char* file = std::getenv("SSL_CERT_FILE"); file != nullptr && *file != '\0') return file;
+  for (const char* file : {"/etc/ssl/certs/ca-certificates.crt",                 // Debian, Ubuntu, Arch
+                           "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  // RHEL, Fedora, Amazon Linux
+                           "/etc/pki/tls/certs/ca-bundle.crt",
+                           "/etc/ssl/ca-bundle.pem",  // SUSE
+                           "/etc/ssl/cert.pem"}) {
+    if (::access(file, R_OK) == 0) return file;
+  }
+  return {};
 }
 
 }  // namespace curvefs::object::s3

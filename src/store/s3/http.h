@@ -24,4 +24,8 @@ struct ContentRange {
 // Returns nullopt if the text is malformed or the range is not within the total.
 std::optional<ContentRange> ParseContentRange(std::string_view text);
 
+// Returns the file with the system's CA certificates: $SSL_CERT_FILE, or else that of the distribution.
+// Returns an empty string if there is none. Thread-safe.
+std::string SystemCaFile();
+
 }  // namespace curvefs::object::s3

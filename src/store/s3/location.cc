@@ -4,6 +4,7 @@
 #include <cctype>
 
 #include "common/base/format.h"
+#include "common/base/printable.h"
 #include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {

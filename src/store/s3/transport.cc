@@ -165,6 +165,7 @@ class Transport::Driver {
   SteadyTime Now() const { return Clock::System().Steady(); }
 
   const TransportOptions options_;
+  const std::string ca_file_ = options_.ca_file.empty() ? SystemCaFile() : options_.ca_file;
   CURLM* multi_;
 
   mutable Mutex mu_;                                                    // A leaf in the lock order.
@@ -368,7 +369,7 @@ void Transport::Driver::SetUp(Running* r) {
   if (!down_.limited()) set(CURLOPT_SOCKOPTFUNCTION, &EnlargeReceiveWindow);
   set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(options_.connect_timeout / milliseconds(1)));
   set(CURLOPT_USERAGENT, "curvefs");
-  if (!options_.ca_file.empty()) set(CURLOPT_CAINFO, options_.ca_file.c_str());
+  if (!ca_file_.empty()) set(CURLOPT_CAINFO, ca_file_.c_str());
   set(CURLOPT_BUFFERSIZE, down_.limited() ? kLimitedBuffer : kReceiveBuffer);
   set(CURLOPT_UPLOAD_BUFFERSIZE, up_.limited() ? kLimitedBuffer : kSendBuffer);
   set(CURLOPT_WRITEFUNCTION, &Receive);

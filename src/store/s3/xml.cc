@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "common/base/format.h"
+#include "common/base/printable.h"
 #include "store/s3/encoding.h"
 
 namespace curvefs::object::s3 {

@@ -17,6 +17,7 @@
 #include "common/base/format.h"
 #include "common/base/json.h"
 #include "common/base/log.h"
+#include "common/base/shared_library.h"
 
 namespace curvefs::object {
 namespace {
@@ -64,20 +65,34 @@ Result<VolumeSuperblock> DecodeSuperblock(std::string_view slot) {
   return superblock;
 }
 
+struct LibBlkid : SharedLibrary {
+  LibBlkid() : SharedLibrary("libblkid.so.1") {}
+  CURVEFS_IMPORT(blkid_do_probe);
+  CURVEFS_IMPORT(blkid_free_probe);
+  CURVEFS_IMPORT(blkid_new_probe);
+  CURVEFS_IMPORT(blkid_probe_enable_partitions);
+  CURVEFS_IMPORT(blkid_probe_enable_superblocks);
+  CURVEFS_IMPORT(blkid_probe_lookup_value);
+  CURVEFS_IMPORT(blkid_probe_set_device);
+  CURVEFS_IMPORT(blkid_probe_set_superblocks_flags);
+};
+
 // Returns the type of the first signature that libblkid finds, such as "ext4" or "gpt", or an empty string.
 Result<std::string> FindSignature(int fd) {
-  const std::unique_ptr<blkid_struct_probe, void (*)(blkid_probe)> probe(blkid_new_probe(),
-                                                                         &blkid_free_probe);
-  if (probe == nullptr || blkid_probe_set_device(probe.get(), fd, 0, 0) != 0) return Fail(Code::kIo);
-  blkid_probe_enable_superblocks(probe.get(), 1);
-  blkid_probe_set_superblocks_flags(probe.get(), BLKID_SUBLKS_TYPE | BLKID_SUBLKS_BADCSUM);
-  blkid_probe_enable_partitions(probe.get(), 1);
-  const int result = blkid_do_probe(probe.get());
+  const LibBlkid& lib = LoadOnce<LibBlkid>();
+  RETURN_IF_ERROR(lib.status());
+  const std::unique_ptr<blkid_struct_probe, void (*)(blkid_probe)> probe(lib.blkid_new_probe(),
+                                                                         lib.blkid_free_probe);
+  if (probe == nullptr || lib.blkid_probe_set_device(probe.get(), fd, 0, 0) != 0) return Fail(Code::kIo);
+  lib.blkid_probe_enable_superblocks(probe.get(), 1);
+  lib.blkid_probe_set_superblocks_flags(probe.get(), BLKID_SUBLKS_TYPE | BLKID_SUBLKS_BADCSUM);
+  lib.blkid_probe_enable_partitions(probe.get(), 1);
+  const int result = lib.blkid_do_probe(probe.get());
   if (result < 0) return Fail(Code::kIo);
   if (result > 0) return "";
   for (const char* key : {"TYPE", "PTTYPE"}) {
     const char* type = nullptr;
-    if (blkid_probe_lookup_value(probe.get(), key, &type, nullptr) == 0) return type;
+    if (lib.blkid_probe_lookup_value(probe.get(), key, &type, nullptr) == 0) return type;
   }
   return "unknown";
 }
@@ -194,7 +209,9 @@ Status Volume::CheckNoSignature(uint64_t size) {
         return Fail(FromErrno(errno, "probe " + url_));
     }
     auto type = FindSignature(copy);
-    if (!type) return Fail(Code::kIo, "failed to check " + url_ + " for an existing file system");
+    if (!type)
+      return Fail(Code::kIo,
+                  fmt::format("failed to check {} for an existing file system: {}", url_, type.error()));
     return type;
   };
   const Result<std::string> type = probe();

@@ -30,7 +30,17 @@
 namespace curvefs::admin {
 namespace {
 
-constexpr std::pair kRecommendedKernel{5, 15};
+// What a kernel before each version lacks. docs/install.md has the same list.
+constexpr std::pair<std::pair<int, int>, const char*> kKernelLimits[] = {
+    {{4, 20},
+     "requests are limited to 128 KiB, so large transfers are slower and larger appends can interleave"},
+    {{5, 1}, "the kernel does not cache directory listings"},
+    {{5, 11}, "each write costs an additional request"},
+    {{6, 1}, "O_TMPFILE is not supported"},
+    {{6, 6}, "files have no birth time, and --direct-io prevents shared mappings"},
+    {{6, 9}, "all requests in progress fail if the mount process crashes"},
+    {{7, 4}, "sync and syncfs do not wait for the mount"}};
+constexpr std::pair kOldestKernel{4, 18};
 constexpr Duration kSlowRoundTrip = std::chrono::milliseconds(200), kSlowStoreProbe = std::chrono::seconds(2);
 constexpr std::streamoff kMaxLogTailBytes = 2 << 20;
 constexpr std::string_view kRedacted = "[redacted]";
@@ -54,10 +64,13 @@ void ExamineMachine(Diagnosis* diagnosis) {
   std::pair version{0, 0};
   std::sscanf(system.release, "%d.%d", &version.first, &version.second);
   HealthCheck& kernel = AddCheck(diagnosis, "kernel", fmt::format("Linux {}", system.release));
-  if (version < kRecommendedKernel) {
-    kernel.Add(
-        Severity::kWarning, "this machine", "its kernel lacks FUSE features that CurveFS uses",
-        fmt::format("upgrade to Linux {}.{} or later", kRecommendedKernel.first, kRecommendedKernel.second));
+  if (version < kOldestKernel)
+    kernel.Add(Severity::kError, "this machine", "its kernel is too old to mount",
+               "upgrade to Linux 4.18 or later");
+  for (const auto& [since, limit] : kKernelLimits) {
+    if (version < since)
+      kernel.Add(Severity::kNotice, "this kernel", limit,
+                 fmt::format("Linux {}.{} removes this limit", since.first, since.second));
   }
 
   HealthCheck& fuse = AddCheck(diagnosis, "fuse", "/dev/fuse can be opened");

@@ -9,6 +9,7 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <map>
 #include <memory>
 #include <sstream>
 
@@ -144,13 +145,24 @@ Duration TimeSpent(const fs::ControlFields& operation, const std::string& part) 
   return Duration(NumberIn(operation, (part + "_ns").c_str()));
 }
 
+// strerrorname_np would need glibc 2.32.
+std::string ResultName(int error) {
+#define NAMED(e) {e, #e}
+  static const std::map<int, const char*> names = {
+      {0, "ok"},      NAMED(E2BIG),   NAMED(EACCES),    NAMED(EAGAIN), NAMED(EBADF),  NAMED(EBUSY),
+      NAMED(EDEADLK), NAMED(EDQUOT),  NAMED(EEXIST),    NAMED(EFBIG),  NAMED(EINTR),  NAMED(EINVAL),
+      NAMED(EIO),     NAMED(EISDIR),  NAMED(ELOOP),     NAMED(EMFILE), NAMED(EMLINK), NAMED(ENAMETOOLONG),
+      NAMED(ENFILE),  NAMED(ENODATA), NAMED(ENOENT),    NAMED(ENOLCK), NAMED(ENOMEM), NAMED(ENOSPC),
+      NAMED(ENOSYS),  NAMED(ENOTDIR), NAMED(ENOTEMPTY), NAMED(ENOTTY), NAMED(ENXIO),  NAMED(EOPNOTSUPP),
+      NAMED(EPERM),   NAMED(EPROTO),  NAMED(ERANGE),    NAMED(EROFS),  NAMED(ESTALE), NAMED(ETIMEDOUT),
+      NAMED(ETXTBSY), NAMED(EXDEV)};
+#undef NAMED
+  return names.contains(error) ? names.at(error) : std::to_string(error);
+}
+
 void PrintOperation(const fs::ControlFields& f, bool json) {
   const auto error = static_cast<int>(NumberIn(f, "errno"));
-  const char* error_name = ::strerrorname_np(error);
-  const std::string result = NumberIn(f, "queued") != 0 ? "queued"
-                             : error == 0               ? "ok"
-                             : error_name != nullptr    ? error_name
-                                                        : std::to_string(error);
+  const std::string result = NumberIn(f, "queued") != 0 ? "queued" : ResultName(error);
   const std::string operation = TextIn(f, "operation");
   const bool transfers = operation == "read" || operation == "write";
   const Timestamp time{static_cast<int64_t>(NumberIn(f, "time_ns"))};

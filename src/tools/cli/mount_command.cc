@@ -1,5 +1,6 @@
 #include <sys/mount.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -11,9 +12,11 @@
 #include "client/mount/remount.h"
 #include "client/mount/upgrade.h"
 #include "client/setup/mount_environment.h"
+#include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/memory.h"
 #include "common/config/config.h"
+#include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
@@ -31,6 +34,17 @@ struct MountArgs {
 
 int MountExitCode(const Status& status) {
   return status.ok() ? int{kExitOk} : config::ReportError("mount", status, kExitMountFailed);
+}
+
+// After a power failure, a client can boot sooner than its servers, and systemd tries a mount only once.
+Status MountWhenReachable(const mount::MountRequest& request) {
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::minutes(15);
+  for (;;) {
+    Status s = mount::Mount(request);
+    if ((s != Code::kUnavailable && s != Code::kTimedOut) || Clock::System().Steady() > deadline) return s;
+    fmt::print(stderr, "curvefs mount: {}; retrying because of _netdev\n", s.message());
+    SleepFor(std::chrono::seconds(2));
+  }
 }
 
 int RunMount(const MountArgs& args, int usage_exit_code) {
@@ -58,7 +72,11 @@ int RunMount(const MountArgs& args, int usage_exit_code) {
   setup::MakeEnvironmentPathsAbsolute();
   setup::MakePathsAbsolute(&request);
   RetainFreedMemory();
-  return MountExitCode(mount::Mount(request));
+  const bool at_boot =
+      !args.foreground && std::ranges::any_of(args.option_lists, [](const std::string& list) {
+        return std::ranges::count(config::SplitList(list), "_netdev") > 0;
+      });
+  return MountExitCode(at_boot ? MountWhenReachable(request) : mount::Mount(request));
 }
 
 }  // namespace

@@ -23,6 +23,16 @@ _has_private_mounts = False
 _host_network = None  # a descriptor of the original network namespace, after isolate_process() has left it
 
 
+def kernel_version():
+    """Returns (major, minor) of the kernel as mounts see it, which the option --kernel can lower."""
+    return tuple(map(int, os.environ.get("E2E_KERNEL", os.uname().release).split(".")[:2]))
+
+
+def require_kernel(*version):
+    if kernel_version() < version:
+        pytest.skip(f"requires Linux {version[0]}.{version[1]}")
+
+
 def all_pids():
     return [int(name) for name in os.listdir("/proc") if name.isdigit()]
 

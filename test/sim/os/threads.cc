@@ -147,7 +147,7 @@ SIM_REPLACE(int, pthread_cond_clockwait, void* condition, pthread_mutex_t* mutex
   return notified ? 0 : ETIMEDOUT;
 }
 
-// Only asio calls this, and its condition variables use the monotonic clock.
+// Only CondVar and asio call this, and both use the monotonic clock.
 SIM_REPLACE(int, pthread_cond_timedwait, void* condition, pthread_mutex_t* mutex, const timespec* time) {
   return simulated_pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, time);
 }

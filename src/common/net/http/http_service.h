@@ -1,7 +1,8 @@
-// HttpService is a small HTTP or HTTPS server on libmicrohttpd, for metrics and the web console.
+// HttpService is a small HTTP or HTTPS server for metrics and the web console. Boost.Beast parses its
+// requests.
 //
-// The port may be exposed to untrusted clients, so the number of connections per host, their idle time and
-// the size of a request are limited. Request bodies are refused.
+// The port may be exposed to untrusted clients, so the number of connections per host, their duration and
+// the size of a request are limited. A connection serves one request, which must not have a body.
 #pragma once
 
 #include <functional>

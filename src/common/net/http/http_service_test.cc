@@ -52,6 +52,27 @@ TEST_F(HttpServiceTest, ServesOnlyHealthAndMetrics) {
   EXPECT_TRUE(Rest(Connect("POST /health HTTP/1.0\r\n\r\n")).starts_with("HTTP/1.1 405"));
 }
 
+TEST_F(HttpServiceTest, DecodesPathQueryAndHeaders) {
+  http_ = HttpService::Start({{"127.0.0.1", 0}}, [](HttpRequest r) -> HttpResponse {
+            return {200, r.path + "|" + r.query["a b"] + "|" + r.headers["x-name"]};
+          }).value();
+  EXPECT_TRUE(
+      Rest(Connect("GET /%41+?c&a+b=%26=%2b%z HTTP/1.1\r\nX-Name: V\r\n\r\n")).ends_with("\n/A+|&=+%z|V"));
+}
+
+TEST_F(HttpServiceTest, RefusesBodiesAndMalformedHeaders) {
+  Start();
+  const auto status = [&](const std::string& header) {
+    return Rest(Connect("GET /health HTTP/1.1\r\n" + header + "\r\n\r\n")).substr(9, 3);
+  };
+  EXPECT_EQ(status("Content-Length: 0"), "200");
+  EXPECT_EQ(status("Content-Length: 1"), "413");
+  EXPECT_EQ(status("Content-Length: 9999999999"), "413");
+  EXPECT_EQ(status("Transfer-Encoding: chunked"), "413");
+  EXPECT_EQ(status("no colon"), "400");
+  EXPECT_EQ(status("Folded: a\r\n " + std::string(8000, 'b')), "400");
+}
+
 TEST_F(HttpServiceTest, ClosesConnectionOnOversizedRequest) {
   Start();
   tcp::socket socket = Connect("GET /");

@@ -1,5 +1,5 @@
-// Tests the election scenarios S1 to S10 (docs/testing.md) on the in-memory store, with simulated time and
-// faults, and the main ones on a real etcd.
+// Tests the election scenarios S1 to S10 (docs/reference/election-scenarios.md) on the in-memory store, with
+// simulated time and faults, and the main ones on a real etcd.
 #include "server/mds/election/election.h"
 
 #include <gtest/gtest.h>

@@ -1,5 +1,7 @@
 #include "server/metaserver/process/heartbeats.h"
 
+#include <absl/strings/str_join.h>
+
 #include <algorithm>
 #include <future>
 #include <utility>
@@ -77,7 +79,14 @@ Result<MetaserverId> Heartbeats::Identify(const MdsOptions& options) {
   if (registration.metaserver_id != 0) return registration.metaserver_id;
   ASSIGN_OR_RETURN(const auto link, MdsLink::Create(options.mds, options.tls));
   proto::RegisterMetaserverResponse response;
-  RETURN_IF_ERROR(link->Register(RequestOf(options, registration), &response, options.register_limit));
+  LogInfo("waiting for the MDS to register this new metaserver", {{"mds", absl::StrJoin(options.mds, ",")}});
+  for (Duration limit = kFirstRegisterTimeout;;
+       limit = std::min<Duration>(2 * limit, std::chrono::minutes(1))) {
+    const Status s = link->Register(RequestOf(options, registration), &response, limit);
+    if (s.ok()) break;
+    if (s != Code::kUnavailable) return Fail(s);
+    LogWarning("failed to register with the MDS; retrying", {{"error", s}});
+  }
   registration.metaserver_id = response.metaserver().metaserver_id();
   registration.cluster = response.cluster_uuid();
   if (registration.metaserver_id == 0 || registration.cluster.empty())

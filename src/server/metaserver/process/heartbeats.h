@@ -24,14 +24,13 @@ struct MdsOptions {
   std::string dir;
   std::string pool, zone, host_name;
   std::string version;
-  net::TlsFiles tls;                                   // All three files or none.
-  Duration register_limit = std::chrono::seconds(60);  // How long Identify waits for an MDS.
+  net::TlsFiles tls;  // All three files or none.
 };
 
 class Heartbeats {
  public:
   // Returns the id of this metaserver. A new metaserver gets it from the MDS and stores it in its directory.
-  // Fails with kUnavailable if no MDS leader replies in time, and with kNotPermitted, kInvalid or kExists if
+  // It waits without limit for an MDS leader, and logs why. Fails with kNotPermitted, kInvalid or kExists if
   // the MDS rejects the registration.
   static Result<MetaserverId> Identify(const MdsOptions& options);
   // Registers the server's addresses with the MDS and starts the thread. Fails if the MDS rejects them. If
