@@ -6,7 +6,7 @@
 #   make test-full  Also run the long tests, the simulators, the sanitizers and the fuzzers.
 #   make soak       Run the simulator with new seeds until it is interrupted. SOAK has arguments for scripts/soak.py.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
-#   make package    Build Debian packages, a relocatable tarball and the OCI images in build/package.
+#   make dist       Build the portable programs, packages, wheel and images in build/dist. ARCH is x86_64 or aarch64.
 #   make deps       Install the build dependencies. The targets above do this as needed.
 #   make python-deps  Install what `pip install .` needs to build the Python package.
 #   make docs       Regenerate the reference pages that are derived from the code.
@@ -14,13 +14,17 @@
 #
 # Add CLIENT_ONLY=1 to leave out the metaserver, which needs Go.
 
-PRESET ?= release
+# Where the distribution's packages do not suffice, the default is the portable build, which brings its own toolchain.
+PRESET ?= $(shell scripts/deps.sh --supported && echo release || uname -m)
+ARCH ?= x86_64
 PREFIX ?= /usr/local
 JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
 export JOBS CLIENT_ONLY
+# The toolchain provides CMake and etcd if the system does not.
+export PATH := $(PATH):$(CURDIR)/build/toolchain/tools/bin
 
-.PHONY: all build demo test test-full soak install uninstall package clean deps python-deps docs format
+.PHONY: all build demo test test-full soak install uninstall dist clean deps python-deps docs format
 
 all: build
 
@@ -43,7 +47,7 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package kubernetes gateways,$(EXTRA_TESTS))
+	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package portable kubernetes gateways,$(EXTRA_TESTS))
 	@scripts/test.sh $(EXTRA_TESTS) unit e2e python
 
 test-full:
@@ -67,9 +71,10 @@ uninstall:
 	  share/doc/curvefs share/man/man1/curvefs.1 share/man/man1/curvefs-*.1 share/bash-completion/completions/curvefs \
 	  share/zsh/site-functions/_curvefs share/fish/vendor_completions.d/curvefs.fish
 
-package: build
-	@scripts/deps.sh package
-	@scripts/package.sh $(BUILD) build/package
+dist:
+	@scripts/deps.sh dist
+	@scripts/build.sh $(ARCH) curvefs-programs
+	@scripts/package.sh $(ARCH) build/dist $(KINDS)
 
 docs: build
 	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md

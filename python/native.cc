@@ -18,6 +18,24 @@
 #include <string>
 #include <utility>
 
+#ifndef PyBUF_SIMPLE
+// The buffer protocol (PEP 3118) joined the stable ABI in Python 3.11, unchanged from 3.10.
+extern "C" {
+struct Py_buffer {
+  void* buf;
+  PyObject* obj;
+  Py_ssize_t len, itemsize;
+  int readonly, ndim;
+  char* format;
+  Py_ssize_t *shape, *strides, *suboffsets;
+  void* internal;
+};
+PyAPI_FUNC(int) PyObject_GetBuffer(PyObject* object, Py_buffer* view, int flags);
+PyAPI_FUNC(void) PyBuffer_Release(Py_buffer* view);
+}
+constexpr int PyBUF_SIMPLE = 0, PyBUF_WRITABLE = 1;
+#endif
+
 namespace nb = nanobind;
 
 namespace {
@@ -41,12 +59,14 @@ class Path {
     PyObject* bytes = nullptr;
     if (PyUnicode_FSConverter(object.ptr(), &bytes) == 0) throw nb::python_error();
     bytes_ = nb::steal(bytes);
+    text_ = PyBytes_AsString(bytes);
   }
-  operator const char*() const { return bytes_.is_valid() ? PyBytes_AS_STRING(bytes_.ptr()) : nullptr; }
+  operator const char*() const { return text_; }
   const nb::object& object() const { return object_; }
 
  private:
   nb::object object_, bytes_;
+  const char* text_ = nullptr;
 };
 
 // The contiguous memory of an object with the buffer protocol, which cannot be resized meanwhile.
@@ -94,10 +114,9 @@ ssize_t Call(const auto& call, const Path& path = {}) {
 nb::object ReadBytes(ssize_t size, const auto& read, const Path& path = {}) {
   if (size < 0) throw nb::value_error("the size is negative");
   nb::object bytes = StealOrThrow(PyBytes_FromStringAndSize(nullptr, size));
-  const ssize_t done = Call([&] { return read(PyBytes_AS_STRING(bytes.ptr())); }, path);
-  PyObject* resized = bytes.release().ptr();
-  _PyBytes_Resize(&resized, done);
-  return StealOrThrow(resized);
+  char* data = PyBytes_AsString(bytes.ptr());
+  const ssize_t done = Call([&] { return read(data); }, path);
+  return done == size ? bytes : StealOrThrow(PyBytes_FromStringAndSize(data, done));
 }
 
 using Identity = std::tuple<uid_t, gid_t, std::vector<gid_t>, mode_t>;

@@ -4,12 +4,19 @@
 #   scripts/build.sh PRESET TARGET...
 #
 # JOBS sets the number of parallel jobs. CLIENT_ONLY=1 leaves out the metaserver, which needs Go. WITH_TESTS=ON
-# also defines the test targets, which need the "test" packages of scripts/deps.sh.
+# also defines the test targets, which need the "test" packages of scripts/deps.sh. The presets x86_64 and
+# aarch64 are the portable builds, which install their own compiler and libraries.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 preset=$1
 shift
+case $preset in
+  x86_64 | aarch64)
+    scripts/toolchain/setup.sh "$preset"
+    PATH=$PWD/build/toolchain/tools/bin:$PATH
+    ;;
+esac
 client_only=OFF
 [ "${CLIENT_ONLY:-0}" = 0 ] || client_only=ON
 if ! output=$(cmake --preset "$preset" "-DCURVEFS_CLIENT_ONLY=$client_only" "-DCURVEFS_TESTS=${WITH_TESTS:-OFF}" 2>&1); then

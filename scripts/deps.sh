@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Installs missing Debian packages. This is the only list of the project's dependencies.
+# Installs missing Debian packages. scripts/toolchain/pinned.py lists the dependencies of the portable build.
 #
 #   scripts/deps.sh GROUP...
+#   scripts/deps.sh --supported    succeeds if this distribution has the compiler and the libraries
 #
 #   build   to build the programs
 #   demo    to run the demo's cluster
@@ -10,16 +11,22 @@
 #   long    for the long tests and the benchmarks, in addition to build and test
 #   lint    for the format check and the test of the lock analysis
 #   asan    for the sanitizers and the fuzzers; tsan and asan-ci are the same
-#   package for `make package` and the tests of its results
+#   dist    for `make dist`; portable is the same
+#   package for the tests of its results, in addition to build and test
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
 #   full    for the remaining tests of `make test-full`
 set -euo pipefail
 
+is_supported() {
+  grep -qE '^VERSION_CODENAME=(bookworm|trixie)$' /etc/os-release
+}
+if [ "${1:-}" = --supported ]; then is_supported; exit; fi
+
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
        libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
-       libnbd-dev libblkid-dev prometheus-cpp-dev libmicrohttpd-dev libgnutls28-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
+       libnbd-dev libblkid-dev prometheus-cpp-dev libboost-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
 run=(fuse3)
 python=(python3-dev python3-pip python3-venv)
 demo=(etcd-server)
@@ -29,10 +36,13 @@ long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit faketime promet
       fonts-liberation zsh fish)
 lint=(clang-19 clang-format-19)
 sanitizers=(clang-19 libclang-rt-19-dev llvm-19)
-package=(debhelper dpkg-dev fakeroot lintian patchelf mmdebstrap umoci)
-kubernetes=(python3-grpcio python3-yaml python3-venv)
+bootstrap=(ca-certificates curl unzip python3-venv)
+dist=("${bootstrap[@]}" debian-archive-keyring mmdebstrap umoci qemu-user-static)
+package=("${dist[@]}" qemu-system-x86 cpio socat)
+kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containernetworking-plugins iptables socat)
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
 full=(ceph-mon ceph-osd ceph-common radosgw)
+is_supported || build=("${bootstrap[@]}") demo=()
 
 wanted=("${run[@]}")
 for group in "$@"; do
@@ -44,16 +54,31 @@ for group in "$@"; do
     long) wanted+=("${long[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
     asan | tsan | asan-ci) wanted+=("${sanitizers[@]}") ;;
+    dist | portable) wanted+=("${dist[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, asan, package, kubernetes, gateways or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways or full" >&2; exit 2 ;;
   esac
 done
 
+# Installs what Debian does not have: a recent Go, Kubernetes, and versitygw.
+setup_other_tools() {
+  case " $* " in
+    *" build "* | *" dist "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
+  esac
+  case " $* " in
+    *" kubernetes "*) "$(dirname "$0")/setup_kubernetes.sh" ;;
+  esac
+  case " $* " in
+    *" gateways "*) "$(dirname "$0")/setup_go_tools.sh" test/gateways build/gateways ;;
+  esac
+}
+
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
   echo "deps.sh: this is not a Debian system, so install the equivalents of these packages yourself: ${wanted[*]}" >&2
+  setup_other_tools "$@"
   exit 0
 fi
 
@@ -63,18 +88,6 @@ for package in "${wanted[@]}"; do
   grep -qxF "$package" <<<"$installed" || missing+=("$package")
 done
 
-# Installs what Debian does not have: a recent Go, the tools that check the Helm charts, and versitygw.
-setup_other_tools() {
-  case " $* " in
-    *" build "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
-  esac
-  case " $* " in
-    *" kubernetes "*) "$(dirname "$0")/setup_helm.sh" ;;
-  esac
-  case " $* " in
-    *" gateways "*) "$(dirname "$0")/setup_versitygw.sh" ;;
-  esac
-}
 if [ ${#missing[@]} -eq 0 ]; then
   setup_other_tools "$@"
   exit 0

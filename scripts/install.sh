@@ -3,6 +3,8 @@
 # scripts/package.sh run it.
 #
 #   scripts/install.sh BUILD DESTDIR PREFIX SYSTEMD_DIRECTORY
+#
+# For a build of another architecture, EMULATOR names the program that runs it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -33,11 +35,11 @@ install -D -m 644 -t "$doc/examples/library" examples/*
 
 pages=$(mktemp -d)
 trap 'rm -rf "$pages"' EXIT
-"$build/curvefs" manual "$pages"
+${EMULATOR:-} "$build/curvefs" manual "$pages"
 install -m 644 "$pages"/* "$share/man/man1"
-"$build/curvefs" completion bash | install -D -m 644 /dev/stdin "$share/bash-completion/completions/curvefs"
-"$build/curvefs" completion zsh | install -D -m 644 /dev/stdin "$share/zsh/site-functions/_curvefs"
-"$build/curvefs" completion fish | install -D -m 644 /dev/stdin "$share/fish/vendor_completions.d/curvefs.fish"
+${EMULATOR:-} "$build/curvefs" completion bash | install -D -m 644 /dev/stdin "$share/bash-completion/completions/curvefs"
+${EMULATOR:-} "$build/curvefs" completion zsh | install -D -m 644 /dev/stdin "$share/zsh/site-functions/_curvefs"
+${EMULATOR:-} "$build/curvefs" completion fish | install -D -m 644 /dev/stdin "$share/fish/vendor_completions.d/curvefs.fish"
 
 cp -r --no-preserve=mode deploy/monitoring "$doc/examples"
 cp -r --no-preserve=mode docs/. "$doc"

@@ -14,8 +14,10 @@
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
-#   package    builds the packages, and installs them in a fresh Debian root; needs a Debian mirror
-#   kubernetes the CSI driver and the Helm charts
+#   package    runs `make dist` for both architectures, and tests the results on other distributions and under systemd
+#   portable   the quick end-to-end tests with the portable programs, and the client's unit tests for aarch64
+#   kernels    the quick end-to-end tests with only the features of Linux 4.18, and of 5.15
+#   kubernetes the CSI driver and the Helm charts, also on a real cluster
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
 #   full       all of the above, which is what `make test-full` runs
@@ -39,7 +41,7 @@ case " $* " in
   *" long "* | *" slow "* | *" full "*) long=yes ;;
   *) long= ;;
 esac
-markers="not (full or nemesis or kubernetes or gateways)"
+markers="not (full or nemesis or kubernetes or gateways or package)"
 [ "$long" ] || markers+=" and not long"
 
 # check NAME COMMAND...: runs a command that counts as one test.
@@ -150,17 +152,28 @@ run_group() {
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
       ;;
     package)
-      build release curvefs-programs && check "build the packages" scripts/package.sh build/release build/package
-      for step in lintian deb tarball image csi; do check "package: $step" test/package/run.sh build/package $step; done
+      for arch in x86_64 aarch64; do check "make dist for $arch" make dist ARCH=$arch; done
+      preset=x86_64 run_pytest -m package -n 0
       ;;
+    portable)
+      local tests_on_arm=(base net config object kv meta proto copyset "${client_tests[@]}")
+      preset=x86_64 run_pytest -m "$markers and not long"
+      build aarch64 "${tests_on_arm[@]/%/_test}" && run_ctest aarch64 -R "^($(IFS='|' && echo "${tests_on_arm[*]}"))\$"
+      ;;
+    kernels) for kernel in 4.18 5.15; do run_pytest -m "$markers and not long" --kernel $kernel; done ;;
     kubernetes)
       check "build the CSI driver and its test tools" scripts/build_csi.sh build/kubernetes driver test-tools
       check "format, vet and unit tests of the CSI driver" scripts/build_csi.sh build/kubernetes check
+      check "build the images" make dist KINDS=images
       run_pytest -m kubernetes -n 0
       ;;
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
-    full) for group in lint unit e2e python nemesis soak asan tsan debug slow package kubernetes gateways fuzz; do run_group "$group"; done ;;
+    full)
+      for group in lint unit e2e python nemesis soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
+        run_group "$group"
+      done
+      ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2
       exit 2

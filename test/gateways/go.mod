@@ -1,4 +1,4 @@
-// This module only pins the S3 server that scripts/setup_versitygw.sh builds.
+// This module only pins the S3 server that scripts/setup_go_tools.sh builds.
 module curvefs/test/gateways
 
 go 1.26.0

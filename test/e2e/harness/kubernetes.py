@@ -22,13 +22,13 @@ from harness.util import DEADLINE, MIB, retry, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
 CHARTS = ROOT / "deploy/helm"
-TOOLS = ROOT / "build/kubernetes"  # filled by scripts/setup_helm.sh and scripts/build_csi.sh
+TOOLS = ROOT / "build/kubernetes"  # filled by scripts/setup_kubernetes.sh and scripts/build_csi.sh
 NAMESPACE = "storage"
 
 
 def helm(box, *args, values, **options):
     path = box.write("values.json", json.dumps({"image": {"repository": "example.org/curvefs"}, **values}))
-    return box.run(TOOLS / "helm/bin/helm", *args, "--values", path, "--namespace", NAMESPACE, **options)
+    return box.run(TOOLS / "conda/bin/helm", *args, "--values", path, "--namespace", NAMESPACE, **options)
 
 
 def parse_manifests(text):

@@ -1,0 +1,17 @@
+name: curvefs-server
+description: |-
+  POSIX file system for one machine or many (servers)
+  This package has the MDS and the metaserver, with their systemd units.
+overrides:
+  deb:
+    depends: ["curvefs (= ${VERSION}-${REVISION})", passwd, procps]
+    suggests: [etcd-server]
+  rpm:
+    depends: ["curvefs = ${VERSION}-${REVISION}", shadow-utils]
+scripts:
+  postinstall: scripts/server_postinstall.sh
+  preremove: scripts/server_preremove.sh
+contents:
+  - {src: usr/bin/curvefs-*, dst: /usr/bin/}
+  - {src: usr/lib/systemd/system/*, dst: /usr/lib/systemd/system/}
+  - {src: usr/lib/sysusers.d/*, dst: /usr/lib/sysusers.d/}
