@@ -1,0 +1,179 @@
+"""Follows docs/deployment.md and docs/upgrading.md on three containers in which systemd is process 1."""
+import hashlib
+import os
+import re
+import shutil
+
+import pytest
+
+from harness import system
+from harness.containers import ROOT, Machine, debian_root, guide
+from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
+from harness.util import DEADLINE, MIB, retry
+
+pytestmark = [pytest.mark.package, pytest.mark.timeout(1800)]
+
+UNITS = "curvefs-etcd", "curvefs-mds", "curvefs-metaserver"
+
+
+class Host(Machine):
+    def __init__(self, box, number):
+        super().__init__(box, f"host{number}", debian_root(box, "trixie", "systemd-sysv", "dbus", "ifupdown", "fuse3",
+                                                           "procps", "passwd", "etcd-server"))
+        self.address = f"10.0.0.{number}"
+        box.shell(f"ip link add {self.name} up master switch type veth peer eth0 netns {self.network}")
+        (self.root / "root/.aws").mkdir()
+        for path, text in {
+                "etc/hostname": self.name, "etc/machine-id": f"{number:032}",
+                # Unlike systemd-networkd, ifupdown really takes the interface down at shutdown.
+                "etc/network/interfaces": f"auto eth0\niface eth0 inet static\n address {self.address}/24",
+                "root/.aws/credentials": f"[default]\naws_access_key_id={ACCESS_KEY}\naws_secret_access_key={SECRET_KEY}",
+        }.items():
+            (self.root / path).write_text(text + "\n")
+
+    def power_on(self):
+        self.box.run("nsenter", f"--net={self.network}", "ip", "address", "flush", "eth0")
+        return self.boot("/sbin/init")
+
+    def await_unit(self, unit="multi-user.target"):
+        retry(lambda: self.shell(f"systemctl is-active {unit}"), f"{unit} is active on {self.name}")
+
+    def begin_shutdown(self):
+        self.shell("systemctl poweroff", code=None)
+
+    def finish_shutdown(self):
+        self.process.wait(2 * DEADLINE)
+
+    def assert_last_shutdown_was_clean(self):
+        journal = self.shell("journalctl -o cat _PID=1").stdout.split("Shutting down.")[-2].split("Startup finished")[-1]
+        assert not re.search("timed out|SIGKILL|Failed unmounting home|curvefs.*Failed with", journal), journal
+
+
+class Site:
+    def __init__(self, box):
+        self.box = box
+        box.shell("ip link add switch up type bridge; ip address add 10.0.0.254/24 dev switch")
+        self.s3 = start_test_server(box, "--bucket", "my-bucket", region="us-east-1")
+        box.spawn("socat", "TCP-LISTEN:9000,bind=10.0.0.254,fork,backlog=100", self.s3.endpoint.replace("http://", "TCP:"))
+        self.hosts = [Host(box, number).power_on() for number in (1, 2, 3)]
+
+    def admin(self, script, **options):
+        """Runs a script on the administrator's machine."""
+        return self.box.shell(f"[ ! -e site ] || . site/admin/env.sh\n{script}", **options,
+                              env={"HOME": self.box.path, "PATH": f"{self.box.build_dir}:{os.environ['PATH']}", "no_proxy": "*"})
+
+    def await_health(self):
+        retry(lambda: self.admin("curvefs status"), "the cluster is healthy", timeout=2 * DEADLINE)
+
+    def deploy(self):
+        self.admin(guide("deployment.md", "cluster init"))
+        for host in self.hosts:
+            host.await_unit()
+            host.shell("cd /root; cp /dist/*_amd64.deb .\n" + guide("install.md", "apt install"))
+            shutil.copytree(self.box / "site/servers" / host.address, host.root / "root/HOST")
+            host.shell("cd /root\n" + guide("deployment.md", "HOST/*"))
+        self.await_health()
+        self.admin(guide("deployment.md", "fs create").replace("https://s3.example.org", "http://10.0.0.254:9000"))
+        for host in self.hosts:
+            self.box.shell(f"cp site/client/* home.token {host.root}/etc/curvefs")
+            host.shell(guide("deployment.md", "curvefs mount") + "curvefs umount /mnt")
+            host.shell("cat >>/etc/fstab; systemctl daemon-reload; systemctl start /home", input=guide("deployment.md", "_netdev"))
+
+
+@pytest.fixture(scope="module")
+def deployed_site(module_box):
+    with system.new_network():
+        site = Site(module_box)
+        site.deploy()
+        yield site
+
+
+@pytest.fixture
+def site(deployed_site):
+    deployed_site.await_health()
+    yield deployed_site
+    for host in deployed_site.hosts:  # pytest shows this after a failure.
+        print(host.shell("journalctl -n 150 --grep '^[^{]'", code=None).output)
+
+
+def leave_dirty_data(host, path):
+    """Starts a service that writes a file, and neither closes nor syncs it. Returns the checksum."""
+    data = os.urandom(3 * MIB // 2).hex()
+    (host.root / "srv/data").write_text(data)
+    host.shell(f"""systemd-run -p RequiresMountsFor={path} perl -e \
+                     'open I, "/srv/data"; open O, ">{path}"; syswrite O, <I>; mkdir "/run/written"; sleep'""")
+    retry(lambda: host.shell("rmdir /run/written"), "the service has written the file")
+    return hashlib.md5(data.encode()).hexdigest()
+
+
+def test_units_are_valid_and_hardened(site):
+    for unit in UNITS:
+        assert site.hosts[0].shell(f"systemd-analyze verify {unit}.service").output == ""
+        print(site.hosts[0].shell(f"systemd-analyze security --threshold=20 {unit}").stdout.splitlines()[-1])
+    site.hosts[0].shell("systemctl reload curvefs-mds curvefs-metaserver")
+
+
+@pytest.mark.parametrize("index", range(3))
+def test_shutdown_stores_dirty_data_before_the_network_stops(site, index):
+    host, other = site.hosts[index], site.hosts[index - 1]
+    with system.frozen(site.s3.pid):
+        checksum = leave_dirty_data(host, f"/home/{host.name}")
+        host.begin_shutdown()
+        assert not system.has_exited(host.pid, 5)
+    host.finish_shutdown()
+    other.shell(f"md5sum /home/{host.name}", says=checksum)
+    host.power_on().await_unit("home.mount")
+    host.shell(f"md5sum /home/{host.name}", says=checksum)
+    host.assert_last_shutdown_was_clean()
+
+
+def test_servers_outlast_the_mounts_of_their_host(site):
+    host, _, down = site.hosts
+    down.shell("systemctl stop " + " ".join(UNITS))  # The majority now depends on `host`.
+    with system.frozen(site.s3.pid):
+        checksum = leave_dirty_data(host, "/home/last")
+        host.begin_shutdown()
+        assert not system.has_exited(host.pid, 5)
+    host.finish_shutdown()
+    down.shell("systemctl start " + " ".join(UNITS))
+    host.power_on().await_unit("home.mount")
+    host.shell("md5sum /home/last", says=checksum)
+    host.assert_last_shutdown_was_clean()
+
+
+def test_rolling_upgrade_does_not_disturb_a_writer(site, box):
+    with system.host_network():
+        box.run(ROOT / "scripts/package.sh", "x86_64", box / "next", "deb", env={"REVISION": 2}, timeout=600)
+    writer = site.hosts[0]
+    (writer.root / "srv/writer").write_text("""exec >/home/log
+        until [ -e /run/stop ]; do echo $((++n)); sync /home/log; sleep 0.05; done; echo $n >/run/count""")
+    writer.shell("systemd-run --unit writer bash -e /srv/writer")
+    for host in site.hosts:
+        shutil.copytree(box / "next", host.root / "next")
+        pids = "systemctl show -p MainPID " + " ".join(UNITS)
+        before = host.shell(pids).stdout
+        host.shell("cd /next; apt install ./curvefs_*.deb ./curvefs-server_*.deb")
+        assert host.shell(pids).stdout == before
+    for unit, port in ("curvefs-metaserver", 8200), ("curvefs-mds", 8300):
+        for host in site.hosts:
+            retry(lambda: site.admin(f"curvefs ok-to-stop {host.address}:{port}"), f"{unit} may stop")
+            host.shell(f"systemctl restart {unit}")
+            site.await_health()
+    for host in site.hosts:
+        host.shell("curvefs mount --upgrade /home")
+    writer.shell("systemctl is-active writer; touch /run/stop")
+    count = retry(lambda: writer.shell("grep . /run/count").stdout, "the writer finishes")
+    site.hosts[1].shell(f"seq {int(count)} | cmp - /home/log")
+
+
+def test_cluster_and_mounts_return_after_all_hosts_are_killed(site):
+    site.hosts[0].shell("echo synced >/home/synced; sync /home/synced")
+    for host in site.hosts:
+        host.cut_power()
+    first = site.hosts[0].power_on()
+    assert not system.has_exited(first.pid, 45)  # The other hosts take longer to boot.
+    for host in site.hosts[1:]:
+        host.power_on()
+    for host in site.hosts:
+        host.await_unit("home.mount")
+        host.shell("grep synced /home/synced")
