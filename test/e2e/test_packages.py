@@ -142,7 +142,7 @@ def test_wheel_has_the_command_and_the_library(box, environment):
         box.run(ROOT / "scripts/toolchain/pinned.sh", "conda", environment, prefix, timeout=600)
         box.run(prefix / "bin/python", "-m", "venv", prefix / "venv")
         box.run(prefix / "venv/bin/pip", "install", "--only-binary=:all:", artifact("*-abi3-manylinux_2_28_x86_64.whl"))
-    box.run("cp", "-al", "--parents", prefix, machine.root)
+    box.run("cp", "-al", "--parents", prefix, machine.root, cwd="/")
     machine.shell(f"""install -d -o 65534 /home/user /home/user/mnt; cd /home/user
         setpriv --reuid 65534 --regid 65534 --clear-groups env HOME=$PWD PATH={prefix}/venv/bin:$PATH sh -ec '
           curvefs mount --standalone fs mnt; echo hello >mnt/greeting; curvefs umount mnt; python -'""", input="""

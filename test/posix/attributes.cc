@@ -1,5 +1,8 @@
 // chmod, chown and access checks, and their effects on set-id bits and timestamps.
 #include <sys/syscall.h>
+#include <sys/utsname.h>
+
+#include <cstring>
 
 #include "harness.h"
 
@@ -241,9 +244,13 @@ POSIX_ROOT_TEST(setid, cleared_by_data_changes) {
          EXPECT_OK(fallocate(fd, 0, 0, 4096));
        }},
   };
+  utsname system{};
+  uname(&system);
   for (const Change& change : changes) {
     const Scope scope(change.name);
     for (mode_t mode : {06777, 04777, 02777, 02767}) {
+      // These kernels decide for a FUSE file system, and retain a setgid bit without group execute.
+      if (mode == 02767 && strverscmp(system.release, "5.11") < 0) continue;
       const Scope scope2(Fmt("mode %o", mode));
       WriteFile("f", "0123456789");
       EXPECT_OK(chown("f", kAlice.uid, kAlice.gid));

@@ -16,7 +16,7 @@ DIST = ROOT / "build/dist"  # filled by `make dist`
 _ENTER_ROOT = """
 cd "$1"; mount --bind . .; cd "$1"
 mkdir -p dist; mount -o bind,ro "$2" dist; shift 2
-mount -t proc proc proc; mount -o bind,ro proc/sys proc/sys
+mount -t proc proc proc; mount -o bind,ro proc/sys proc/sys; ln -sf ../proc/self/mounts etc/mtab
 mount -t sysfs -o ro sysfs sys; mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs dev; mount -t tmpfs -o mode=755 tmpfs run
 cp -a /dev/{null,zero,full,random,urandom,tty,fd,std*} dev; mknod -m 666 dev/fuse c 10 229
