@@ -1,4 +1,5 @@
 """`curvefs cluster`: starting and stopping a cluster, killed servers, and power failures."""
+import contextlib
 import shutil
 import signal
 import socket
@@ -33,6 +34,33 @@ def test_waiting_server_logs_why_and_stops_on_sigterm(box, peer, server, option,
         wait_until(lambda: mentions(read_log(box / f"{server}.log"), waits_for), "the server logs what it waits for")
         process.send_signal(signal.SIGTERM)
         assert process.wait(30) == 0  # TimeoutStopSec of the unit
+
+
+def test_mds_survives_calls_that_end_without_a_status(box):
+    """An etcd that uses TLS ends its calls in this way when it stops. RFC 9113 defines the frames."""
+    headers, settings, end_stream, end_headers, status_200 = 1, 4, 1, 4, b"\x88"
+
+    def frame(kind, flags=0, stream=bytes(4), payload=b""):
+        return len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream + payload
+
+    with socket.create_server(("127.0.0.1", 0)) as etcd:
+        mds = box.spawn(box.program("curvefs-mds"), "--etcd", "%s:%d" % etcd.getsockname(), "--listen", "127.0.0.1:0",
+                        log="mds")
+        etcd.settimeout(DEADLINE)
+        calls = 0
+        while calls < 3:
+            assert mds.poll() is None
+            # The MDS connects again if the handshake takes too long.
+            with etcd.accept()[0] as peer, peer.makefile("rb") as received, contextlib.suppress(ConnectionError):
+                received.read(24)  # the connection preface
+                peer.sendall(frame(settings))
+                while calls < 3 and (header := received.read(9)):
+                    received.read(int.from_bytes(header[:3], "big"))
+                    if header[3] == headers:
+                        peer.sendall(frame(headers, end_headers | end_stream, header[5:], status_200))
+                        calls += 1
+    mds.terminate()
+    assert mds.wait(DEADLINE) == 0
 
 
 def test_status_of_a_missing_cluster_fails(box):

@@ -76,13 +76,7 @@ class GrpcMetaservers final : public Metaservers {
   const std::shared_ptr<grpc::Channel>& ChannelTo(const std::string& address) {
     if (channels_.size() >= kMaxChannels) channels_.clear();
     auto& channel = channels_[address];
-    if (!channel) {
-      grpc::ChannelArguments arguments;
-      arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
-      arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-      arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);  // A new channel must not inherit a backoff.
-      channel = grpc::CreateCustomChannel(address, credentials_, arguments);
-    }
+    if (!channel) channel = grpc::CreateCustomChannel(address, credentials_, DefaultChannelArguments());
     return channel;
   }
 

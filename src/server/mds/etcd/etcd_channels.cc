@@ -45,6 +45,17 @@ void EtcdChannels::After(Duration delay, std::function<void()> task) {
   });
 }
 
+grpc::ChannelArguments DefaultChannelArguments() {
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+  // A new channel must not inherit a backoff, and closing a channel must not affect the others.
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  // gRPC's retry filter aborts the process if a peer ends a call without a status. The callers retry instead.
+  arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  return arguments;
+}
+
 void SetDeadline(grpc::ClientContext* context, Duration from_now) {
   // Use gRPC's monotonic clock, so that a step of the wall clock does not affect the deadline.
   gpr_timespec now = gpr_now(GPR_CLOCK_MONOTONIC);

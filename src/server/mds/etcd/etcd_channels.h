@@ -65,6 +65,9 @@ class EtcdChannels : public std::enable_shared_from_this<EtcdChannels> {
   size_t leaving_ CURVEFS_GUARDED_BY(mu_) = 0;
 };
 
+// Returns the settings that all channels of the MDS share.
+grpc::ChannelArguments DefaultChannelArguments();
+
 void SetDeadline(grpc::ClientContext* context, Duration from_now);
 
 // Makes one attempt of a unary call. Calls done(status, response) on the loop, unless `calls` is closed

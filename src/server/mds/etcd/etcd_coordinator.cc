@@ -142,16 +142,12 @@ Result<std::unique_ptr<Coordinator>> ConnectEtcd(Loop& loop, EtcdOptions options
                 "TLS to etcd needs a CA file, and either both a certificate and a key or neither");
   }
   ASSIGN_OR_RETURN(const auto credentials, net::MakeChannelCredentials(tls, /*anonymous=*/true));
-  grpc::ChannelArguments arguments;
+  grpc::ChannelArguments arguments = DefaultChannelArguments();
   arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 100);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
   // Pings detect a dead machine. etcd accepts at most one every 5 s.
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 10'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5'000);
-  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  // Do not share connections between coordinators, so that closing one does not affect the others.
-  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetMaxReceiveMessageSize(kMaxMessage);
   std::vector<std::shared_ptr<grpc::Channel>> channels;
   for (const std::string& endpoint : options.endpoints)
