@@ -34,8 +34,10 @@ namespace {
 constexpr std::pair<std::pair<int, int>, const char*> kKernelLimits[] = {
     {{4, 20},
      "requests are limited to 128 KiB, so large transfers are slower and larger appends can interleave"},
+    {{4, 20}, "copy_file_range copies the data instead of sharing it"},
     {{5, 1}, "the kernel does not cache directory listings"},
     {{5, 11}, "each write costs an additional request"},
+    {{5, 11}, "a write does not clear the setgid bit of a file without group execute permission"},
     {{6, 1}, "O_TMPFILE is not supported"},
     {{6, 6}, "files have no birth time, and --direct-io prevents shared mappings"},
     {{6, 9}, "all requests in progress fail if the mount process crashes"},
