@@ -8,14 +8,13 @@
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
 #   make dist       Build the portable programs, packages, wheel and images in build/dist. ARCH is x86_64 or aarch64.
 #   make deps       Install the build dependencies. The targets above do this as needed.
-#   make python-deps  Install what `pip install .` needs to build the Python package.
+#   make python-deps  Install what `pip install .` needs to build the Python package on Debian 12.
 #   make docs       Regenerate the reference pages that are derived from the code.
 #   make format     Format the C++ sources.
 #
 # Add CLIENT_ONLY=1 to leave out the metaserver, which needs Go.
 
-# Where the distribution's packages do not suffice, the default is the portable build, which brings its own toolchain.
-PRESET ?= $(shell scripts/deps.sh --supported && echo release || uname -m)
+PRESET ?= $(shell scripts/deps.sh --preset)
 ARCH ?= x86_64
 PREFIX ?= /usr/local
 JOBS ?= $(shell nproc)
@@ -55,7 +54,7 @@ test-full:
 	@scripts/test.sh full
 
 soak:
-	@scripts/deps.sh build test $(if $(filter release debug,$(PRESET)),,asan)
+	@scripts/deps.sh build test $(if $(filter release debug x86_64,$(PRESET)),,asan)
 	@WITH_TESTS=ON scripts/build.sh $(PRESET) simulate
 	@scripts/soak.py $(BUILD)/simulate $(SOAK)
 

@@ -2,7 +2,7 @@
 # Installs missing Debian packages. scripts/toolchain/pinned.py lists the dependencies of the portable build.
 #
 #   scripts/deps.sh GROUP...
-#   scripts/deps.sh --supported    succeeds if this distribution has the compiler and the libraries
+#   scripts/deps.sh --preset       prints the default CMake preset for this distribution
 #
 #   build   to build the programs
 #   demo    to run the demo's cluster
@@ -19,9 +19,10 @@
 set -euo pipefail
 
 is_supported() {
-  grep -qE '^VERSION_CODENAME=(bookworm|trixie)$' /etc/os-release
+  grep -qx VERSION_CODENAME=bookworm /etc/os-release
 }
-if [ "${1:-}" = --supported ]; then is_supported; exit; fi
+# Other distributions use the portable build, which brings its own compiler and libraries.
+if [ "${1:-}" = --preset ]; then is_supported && echo release || uname -m; exit; fi
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev

@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh [GROUP...]     The default is "unit e2e python", which is what `make test` runs.
 #
-#   unit       C++ unit and integration tests, in the release build
+#   unit       C++ unit and integration tests
 #   e2e        end-to-end tests on real mounts (pytest)
 #   python     builds the Python package, and tests it on real clusters
 #   long       adds the long tests to the three groups above, which otherwise run only the quick ones
@@ -26,6 +26,8 @@ cd "$(dirname "$0")/.." || exit 1
 
 jobs=${JOBS:-$(nproc)}
 python=${PYTHON:-/usr/bin/python3}
+default=$(scripts/deps.sh --preset)
+PATH+=:$PWD/build/toolchain/tools/bin
 results=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; rm -rf "$results"' EXIT
 
@@ -75,7 +77,7 @@ run_ctest() {
 
 # [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
-  local out preset=${preset:-release}
+  local out preset=${preset:-$default}
   build "$preset" curvefs-programs e2e-tools ${long:+hostile_tenant} || return
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
@@ -105,13 +107,13 @@ run_group() {
   case $1 in
     unit)
       if [ ! "$long" ]; then
-        build release curvefs-programs quick-tests && run_ctest release -LE "long|real|full"
+        build "$default" curvefs-programs quick-tests && run_ctest "$default" -LE "long|real|full"
         return
       fi
-      build release all || return
-      run_ctest release -LE "full|real"
+      build "$default" all || return
+      run_ctest "$default" -LE "full|real"
       # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.
-      run_ctest release -L real -LE full -j 3
+      run_ctest "$default" -L real -LE full -j 3
       ;;
     e2e) run_pytest -m "$markers" ;;
     python)
@@ -129,8 +131,8 @@ run_group() {
     soak)
       local commit
       commit=$(git rev-parse HEAD) || commit=1
-      build release simulate &&
-        check "soak" scripts/soak.py build/release/simulate --brief --first-seed $((16#${commit:0:10})) --seconds 120
+      build "$default" simulate &&
+        check "soak" scripts/soak.py "build/$default/simulate" --brief --first-seed $((16#${commit:0:10})) --seconds 120
       ;;
     asan-ci)
       # The build uses the CPU time during which the tests of the following groups wait. finish_asan_ci shows its errors.
@@ -146,7 +148,7 @@ run_group() {
       ;;
     debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
-      build release all && run_ctest release -L full
+      build "$default" all && run_ctest "$default" -L full
       run_pytest -m full -n 0
       check "install the Python package" scripts/setup_python.sh full
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
