@@ -21,6 +21,7 @@ constexpr Duration kWaitBeforeOverdraft = std::chrono::seconds(1);
 constexpr Duration kShutdownRetryInterval = std::chrono::milliseconds(100);
 
 constexpr uint64_t kMinWriteCache = 8 << 20;  // One block being filled and one being stored.
+static_assert(kMaxSharedBuffer < kMinWriteCache / 2, "a writer must wait only under memory pressure");
 
 DataOptions ClampOptions(DataOptions o) {
   o.write_cache_bytes = std::max(o.write_cache_bytes, kMinWriteCache);

@@ -103,8 +103,10 @@ FilePtr FlushQueue::WaitForFile(FlushMode* mode) {
               urgent_first_ ? PopUrgent() : PopDue([](const DirtyFile& f) { return !f.urgent; }, now))
         return file;
     }
-    if (const bool awaited = budget_.has_waiters(); awaited || budget_.under_pressure()) {
+    // Without pressure, every write fits, so a waiting writer is about to wake up.
+    if (budget_.under_pressure()) {
       // A file whose flush failed keeps its backoff, unless a writer is waiting for memory.
+      const bool awaited = budget_.has_waiters();
       *mode = FlushMode::kAll;
       if (FilePtr file =
               PopDue([&](const DirtyFile& f) { return awaited || f.failures == 0; }, SteadyTime::max()))
