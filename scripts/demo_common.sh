@@ -7,6 +7,8 @@ fail() {
 }
 curvefs=$(readlink -f "${1:-build/release/curvefs}")
 [ -x "$curvefs" ] || fail "$curvefs does not exist; run 'make' first"
+# The portable build installs no system headers, so the demo may have to copy its own sources.
+[ "${DEMO_SOURCE:-}" ] || [ -d /usr/include/linux ] || source=$(realpath "$(dirname "$0")/../src")
 [ -d "$source" ] || fail "$source does not exist; set DEMO_SOURCE to another directory"
 
 can_mount() {
