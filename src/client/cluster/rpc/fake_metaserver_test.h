@@ -27,6 +27,7 @@ struct RecordedCall {
   proto::RequestHeader header;
   std::vector<uint64_t> inodes;  // For OpenInode, CloseInode, TouchInodes and DropLeases.
   uint64_t acknowledged = 0;     // For DropLeases, the number of the recall.
+  bool replay = false;           // For OpenInode.
 };
 
 // Opens and renews sessions, and opens and closes inodes, as requested. It answers any other request with the
@@ -156,7 +157,9 @@ class FakeServer {
   const RecordedCall& Note(proto::MetaCall call, std::string_view bytes) CURVEFS_REQUIRES(mu_) {
     Request in;
     CURVEFS_CHECK(in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
-    return seen_.emplace_back(RecordedCall{call, in.header(), {in.inode_id().begin(), in.inode_id().end()}});
+    seen_.push_back({call, in.header(), {in.inode_id().begin(), in.inode_id().end()}});
+    if constexpr (requires { in.replay(); }) seen_.back().replay = in.replay();
+    return seen_.back();
   }
 
   net::AsioLoop loop_;

@@ -64,7 +64,11 @@ Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
   {
     MutexLock lock(mu_);
     request.set_order(++order_);
-    if (auto it = open_.find(inode); it != open_.end()) it->second.reported = true;
+    if (auto it = open_.find(inode); it != open_.end()) {
+      it->second.reported = true;
+      // The request can reach a new leader before Replay() does, and the inode may be unlinked.
+      request.set_replay(it->second.inherited);
+    }
   }
   ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::OpenInodeResponse>(
                                             MetaCall::kOpenInode, request,
@@ -238,6 +242,14 @@ void OpenInodes::ReportNow(InodeId inode) {
   Close(inode);
 }
 
+Status OpenInodes::Inherit(std::span<const InodeId> inodes) {
+  {
+    MutexLock lock(mu_);
+    for (const InodeId inode : inodes) open_[inode].inherited = true;
+  }
+  return Replay();
+}
+
 Status OpenInodes::Replay() {
   std::vector<InodeId> inodes;
   uint64_t order = 0;
@@ -250,10 +262,6 @@ Status OpenInodes::Replay() {
     order = ++order_;
     ++replays_;
   }
-  return SendReplay(inodes, order);
-}
-
-Status OpenInodes::SendReplay(std::span<const InodeId> inodes, uint64_t order) {
   Status failure;
   for (size_t at = 0; at < inodes.size(); at += kMaxReportedInodes) {
     proto::OpenInodeRequest request;

@@ -64,8 +64,9 @@ class OpenInodes {
 
   // Sends all open and lingering inodes to a new leader or session.
   Status Replay();
-  // Registers inodes that another session has open, so that they survive its end. Counts no open.
-  Status Inherit(std::span<const InodeId> inodes) { return SendReplay(inodes, /*order=*/0); }
+  // Registers inodes that another session has open, so that they survive its end and later failovers. Counts
+  // no open, so each stays registered until it has been opened and closed.
+  Status Inherit(std::span<const InodeId> inodes);
   size_t size();  // Returns the number of open inodes, without the lingering ones.
 
  private:
@@ -73,8 +74,8 @@ class OpenInodes {
     uint64_t count = 0;      // Zero means closed, but not reported as closed yet.
     bool reported = false;   // The leader may consider it open.
     bool confirmed = false;  // The leader has confirmed that it is open.
+    bool inherited = false;  // An earlier session had it open.
   };
-  Status SendReplay(std::span<const InodeId> inodes, uint64_t order);
   Result<meta::Inode> SendOpen(InodeId inode);
   CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
   void ReportOpened();

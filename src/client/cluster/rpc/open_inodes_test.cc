@@ -89,6 +89,18 @@ TEST(OpenInodes, ReplayIncludesLingeringInodes) {
   EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5, 6}));
 }
 
+// A new leader accepts an unlinked inode only in a replay.
+TEST(OpenInodes, InheritedInodeSurvivesFailoverBeforeItIsOpened) {
+  Fixture f(1h);
+  ASSERT_TRUE(f.inodes->Inherit({&kOpenFile, 1}).ok());
+  ASSERT_TRUE(f.inodes->Replay().ok());
+  EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 5}));
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  EXPECT_TRUE(f.server.Requests().back().replay);
+  ASSERT_TRUE(f.inodes->Open(kOther));
+  EXPECT_FALSE(f.server.Requests().back().replay);
+}
+
 // Caches the inode as if a leader had granted a read lease on it.
 void GrantLease(CopysetClient& copyset, InodeId inode, Duration time = 1h) {
   LeaseCache& leases = copyset.leases();

@@ -54,7 +54,7 @@ Status OpenInode(const MetaTarget& target, const meta::Reader& reader, const pro
     const Result<meta::Inode> inode = MayOpen(target, reader, InodeId(id), in.replay());
     Status s = StatusOnly(inode);
     // A replay must not wait for a transaction whose coordinator may be unreachable for a long time.
-    if (in.replay() && s.code() == Code::kLocked) s = {};
+    if (in.replay() && !in.with_inodes() && s.code() == Code::kLocked) s = {};
     if (s.ok()) s = target.copyset->session_table().RecordOpen(session, {target.fs, InodeId(id)}, in.order());
     if (!s.ok() && s.code() != Code::kNotFound) return s;
     target.copyset->orphans().UpdateCharge({target.fs, InodeId(id)});
