@@ -24,7 +24,7 @@ start_curvefs() {
 stop_curvefs() { "$curvefs" umount "$mnt" || detach; wait "$served" 2>/dev/null || true; served=; }
 
 # ---- CurveFS, as a local cluster with three each of etcd, MDS and metaserver. A mutation commits on two disks.
-build_cluster() { build_curvefs && { [ -x /usr/bin/etcd ] || { echo "cluster: install etcd-server first" >&2; return 1; }; }; }
+build_cluster() { build_curvefs && { command -v etcd >/dev/null || { echo "cluster: install etcd-server first" >&2; return 1; }; }; }
 start_cluster() {
   "$curvefs" cluster up "$disk/cluster" >"$base/cluster.log" 2>&1 || return 1
   CURVEFS_MDS=$("$curvefs" cluster status "$disk/cluster" --json | jq -r .mds); export CURVEFS_MDS

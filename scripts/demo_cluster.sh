@@ -12,7 +12,7 @@ skip() {
   echo "skipping the cluster demo: $1"
   exit 77
 }
-[ -x /usr/bin/etcd ] || skip "etcd is not installed (apt-get install etcd-server)"
+command -v etcd >/dev/null || skip "etcd is not installed (apt-get install etcd-server)"
 [ -x "$(dirname "$curvefs")/curvefs-metaserver" ] || skip "curvefs-metaserver is not part of a client-only build"
 
 write_one() { echo "written on the first mount" >"$one/hello"; }

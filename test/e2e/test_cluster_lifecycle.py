@@ -67,6 +67,11 @@ def test_status_of_a_missing_cluster_fails(box):
     box.curvefs("cluster", "status", box / "cluster", code=OPERATION_FAILED, says="does not contain a cluster")
 
 
+def test_cluster_looks_for_etcd_in_path(box):
+    Cluster(box)  # stops the cluster if it starts
+    box.curvefs("cluster", "up", box / "cluster", env={"PATH": box.path}, code=OPERATION_FAILED, says="etcd is not in PATH")
+
+
 def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
     cluster = Cluster(box)
     box.curvefs("cluster", "up", cluster.dir, says="metaserver3 .*ready after")

@@ -43,10 +43,9 @@ Result<std::string> FindServerPrograms() {
                             "client-only build does not include it",
                             dir, program));
   }
-  if (::access(kEtcdProgram, X_OK) != 0) {
+  if (FindEtcd().empty())
     return Fail(Code::kNotFound,
-                fmt::format("{} is missing; install it with 'apt-get install etcd-server'", kEtcdProgram));
-  }
+                "etcd is not in PATH; install it, on Debian with 'apt-get install etcd-server'");
   return dir;
 }
 

@@ -1,5 +1,9 @@
 #include "tools/devcluster/plan.h"
 
+#include <absl/strings/str_split.h>
+#include <unistd.h>
+
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -73,7 +77,7 @@ ProcessPlan PlanEtcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
   const std::string members = JoinNumbered(p.etcd, [&](uint32_t i) {
     return fmt::format("etcd{}={}127.0.0.1:{}", i, scheme, EtcdPort(p, i) + 1);
   });
-  ProcessPlan process{.command = {kEtcdProgram, "--name", name, "--data-dir", dir + "/" + name},
+  ProcessPlan process{.command = {FindEtcd(), "--name", name, "--data-dir", dir + "/" + name},
                       .address = LoopbackAddress(port),
                       .ports = {port, peer_port},
                       .health = port};
@@ -217,6 +221,15 @@ net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir) {
 
 std::string MdsList(const ClusterPlan& plan) {
   return JoinNumbered(plan.mds, [&](uint32_t n) { return LoopbackAddress(MdsPort(plan, n)); });
+}
+
+std::string FindEtcd() {
+  const char* path = std::getenv("PATH");
+  const std::vector<std::string> dirs = absl::StrSplit(path != nullptr ? path : "/usr/bin", ':');
+  for (const std::string& dir : dirs) {
+    if (dir.starts_with('/') && ::access((dir + "/etcd").c_str(), X_OK) == 0) return dir + "/etcd";
+  }
+  return "";
 }
 
 }  // namespace curvefs::devcluster

@@ -55,7 +55,8 @@ net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir);
 // Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
 inline constexpr const char* kEtcdClientSuffix = "-etcd";
 
-inline constexpr const char* kEtcdProgram = "/usr/bin/etcd";
+// Returns the path of the etcd program, from the absolute directories in PATH. It is empty if there is none.
+std::string FindEtcd();
 
 inline constexpr char kConsoleTokenFile[] = "/console.token";  // Relative to DIR. The console creates it.
 inline constexpr char kMasterKeyFile[] = "/master.key";        // Relative to DIR. The MDS servers share it.

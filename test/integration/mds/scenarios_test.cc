@@ -99,7 +99,7 @@ class Scenario : public testing::Test {
     // Processes::Start waits for a line on standard output, which etcd does not print.
     for (const std::string& arg :
          {std::string("sh"), std::string("-c"), std::string("echo begins; exec \"$@\" 1>&2"),
-          std::string("sh"), std::string("/usr/bin/etcd"), "--name=m" + std::to_string(i),
+          std::string("sh"), std::string("etcd"), "--name=m" + std::to_string(i),
           "--data-dir=" + dir_ + "/etcd" + std::to_string(i), "--listen-client-urls=" + client,
           "--advertise-client-urls=" + client, "--listen-peer-urls=" + peer,
           "--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + cluster,

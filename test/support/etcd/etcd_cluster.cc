@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <future>
@@ -23,7 +24,6 @@ extern char** environ;
 namespace curvefs::test {
 namespace {
 
-constexpr const char* kEtcd = "/usr/bin/etcd";
 constexpr const char* kSetpriv = "/usr/bin/setpriv";
 constexpr Duration kStartLimit = std::chrono::seconds(60);
 
@@ -72,7 +72,7 @@ std::vector<uint16_t> FreePorts(size_t count) {
 }
 
 bool EtcdCluster::Installed() {
-  return ::access(kEtcd, X_OK) == 0 && ::access(kSetpriv, X_OK) == 0;
+  return std::system("command -v etcd >/dev/null") == 0 && ::access(kSetpriv, X_OK) == 0;
 }
 
 EtcdCluster::EtcdCluster(EtcdClusterOptions options)
@@ -114,7 +114,7 @@ void EtcdCluster::Start(size_t i) {
   std::vector<std::string> args = {kSetpriv,
                                    "--pdeathsig",
                                    "KILL",
-                                   kEtcd,
+                                   "etcd",
                                    "--name",
                                    "m" + std::to_string(i),
                                    "--data-dir",
