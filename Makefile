@@ -46,7 +46,7 @@ demo:
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package portable kubernetes gateways,$(EXTRA_TESTS))
+	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package portable kernels kubernetes gateways,$(EXTRA_TESTS))
 	@scripts/test.sh $(EXTRA_TESTS) unit e2e python
 
 test-full:

@@ -12,7 +12,7 @@
 #   lint    for the format check and the test of the lock analysis
 #   asan    for the sanitizers and the fuzzers; tsan and asan-ci are the same
 #   dist    for `make dist`; portable is the same
-#   package for the tests of its results, in addition to build and test
+#   package for the tests of its results, in addition to build and test; kernels is the same
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
 #   full    for the remaining tests of `make test-full`
@@ -56,7 +56,7 @@ for group in "$@"; do
     lint) wanted+=("${lint[@]}") ;;
     asan | tsan | asan-ci) wanted+=("${sanitizers[@]}") ;;
     dist | portable) wanted+=("${dist[@]}") ;;
-    package) wanted+=("${package[@]}") ;;
+    package | kernels) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;

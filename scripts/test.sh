@@ -16,7 +16,7 @@
 #   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
 #   package    runs `make dist` for both architectures, and tests the results on other distributions and under systemd
 #   portable   the quick end-to-end tests with the portable programs, and the client's unit tests for aarch64
-#   kernels    the quick end-to-end tests with only the features of Linux 4.18, and of 5.15
+#   kernels    the quick end-to-end tests with only the features of Linux 4.18, and of 5.15; some also on real kernels
 #   kubernetes the CSI driver and the Helm charts, also on a real cluster
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
@@ -162,7 +162,14 @@ run_group() {
       preset=x86_64 run_pytest -m "$markers and not long"
       build aarch64 "${tests_on_arm[@]/%/_test}" && run_ctest aarch64 -R "^($(IFS='|' && echo "${tests_on_arm[*]}"))\$"
       ;;
-    kernels) for kernel in 4.18 5.15; do run_pytest -m "$markers and not long" --kernel $kernel; done ;;
+    kernels)
+      for kernel in 4.18 5.15; do run_pytest -m "$markers and not long" --kernel $kernel; done
+      for suite in bullseye bookworm; do
+        check "the kernel of $suite" scripts/on_kernel.sh $suite "$python" -m pytest -n 0 --timeout 1800 \
+          --build-dir "build/$default" -m "sanitized and not long and not full" \
+          test/e2e/test_{coherence,delegations,locks,restart,shared_files}.py
+      done
+      ;;
     kubernetes)
       check "build the CSI driver and its test tools" scripts/build_csi.sh build/kubernetes driver test-tools
       check "format, vet and unit tests of the CSI driver" scripts/build_csi.sh build/kubernetes check
