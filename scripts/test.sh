@@ -85,6 +85,10 @@ run_pytest() {
   echo $? >"$out/exit_code"
 }
 
+quick_tests_are_built() {
+  ! ctest --test-dir "build/$default" --show-only -LE "long|real|full" 2>&1 | grep "Could not find executable"
+}
+
 check_format() {
   find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
 }
@@ -106,10 +110,12 @@ finish_asan_ci() {
 run_group() {
   case $1 in
     unit)
+      build "$default" curvefs-programs quick-tests || return
       if [ ! "$long" ]; then
-        build "$default" curvefs-programs quick-tests && run_ctest "$default" -LE "long|real|full"
+        run_ctest "$default" -LE "long|real|full"
         return
       fi
+      check "make test builds all programs that it runs" quick_tests_are_built
       build "$default" all || return
       run_ctest "$default" -LE "full|real"
       # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.

@@ -25,6 +25,7 @@ add_executable(call_history_test call_history.cc call_history_test.cc)
 target_link_libraries(call_history_test PRIVATE curvefs_test_support GTest::gtest_main)
 curvefs_use_headers(call_history_test common_headers)
 add_test(NAME call_history COMMAND call_history_test)
+add_dependencies(quick-tests call_history_test)
 
 if(CURVEFS_SANITIZE MATCHES thread)
   add_test(NAME simulation_detects_races COMMAND simulate 1 sabotage_locks=1)
