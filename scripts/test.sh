@@ -81,7 +81,7 @@ run_pytest() {
   build "$preset" curvefs-programs e2e-tools ${long:+hostile_tenant} || return
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
-  "$python" -m pytest "${tests:-test/e2e}" --build-dir "build/$preset" --junitxml "$out/pytest.xml" "$@"
+  "$python" -m pytest "${tests:-test/e2e}" --build-dir="build/$preset" --junitxml "$out/pytest.xml" "$@"
   echo $? >"$out/exit_code"
 }
 
@@ -172,7 +172,7 @@ run_group() {
       for kernel in 4.18 5.15; do run_pytest -m "$markers and not long" --kernel $kernel; done
       for suite in bullseye bookworm; do
         check "the kernel of $suite" scripts/on_kernel.sh $suite "$python" -m pytest -n 0 --timeout 1800 \
-          --build-dir "build/$default" -m "sanitized and not long and not full" \
+          --build-dir="build/$default" -m "sanitized and not long and not full" \
           test/e2e/test_{coherence,delegations,locks,restart,shared_files}.py
       done
       ;;
