@@ -160,7 +160,20 @@ def test_remounts_read_only_and_back(box, fs, mount_helpers):
     assert file.read_text() == "synced by the remount"
 
 
-def test_remount_keeps_a_directory_that_was_renamed(box, cluster_fs, mount_helpers):
+@pytest.fixture
+def classic_mount(mount_helpers, monkeypatch):
+    """Prevents util-linux 2.39 and later from holding the mount point open."""
+    monkeypatch.setenv("LIBMOUNT_FORCE_MOUNT2", "always")
+
+
+def test_remount_names_the_remedy_if_the_mount_command_holds_the_mount_point(box, standalone, mount_helpers):
+    standalone.mount().umount()
+    mount = standalone.mount("--read-only")
+    box.run("sh", "-c", 'exec mount -o remount,rw "$0" 9<"$0"', mount, code=ANY_FAILURE, says="LIBMOUNT_FORCE_MOUNT2")
+    assert_read_only(mount)
+
+
+def test_remount_keeps_a_directory_that_was_renamed(box, cluster_fs, classic_mount):
     whole = cluster_fs.mount()
     (whole / "top/original").mkdir(parents=True)
     mount = cluster_fs.mount("--subdir", "/top", "--read-only")
@@ -170,7 +183,7 @@ def test_remount_keeps_a_directory_that_was_renamed(box, cluster_fs, mount_helpe
     assert os.listdir(mount) == ["original"]
 
 
-def test_remounts_writable_when_started_read_only(box, fs, mount_helpers):
+def test_remounts_writable_when_started_read_only(box, fs, classic_mount):
     fs.mount().umount()
     mount = fs.mount("-o", "ro,noexec")
     root = os.open(mount, os.O_RDONLY)

@@ -111,12 +111,27 @@ Status CheckSoleMount(const fs::MountEntry& mount) {
   return {};
 }
 
+// Since util-linux 2.39, mount(8) can hold a descriptor of the mount point while its helper runs.
+Status CheckNotHeldByMountCommand(const fs::MountEntry& mount) {
+  if (ParentMountCommand().empty()) return {};
+  std::error_code ignored;
+  const std::string descriptors = "/proc/" + std::to_string(::getppid()) + "/fd";
+  for (const auto& descriptor : std::filesystem::directory_iterator(descriptors, ignored)) {
+    if (std::filesystem::read_symlink(descriptor.path(), ignored) != mount.mount_point) continue;
+    return {Code::kBusy,
+            "it is in use by mount(8) itself; repeat the command with LIBMOUNT_FORCE_MOUNT2=always in the "
+            "environment"};
+  }
+  return {};
+}
+
 // A process that started read-only has not recovered its journal or claimed its store for writing, so it has
 // to reopen the file system. See ADR 0035.
 Status ReopenWritable(const fs::MountEntry& mount) {
   const auto process = MountProcess::Find(mount);
   if (!process) return {Code::kNotFound, "its process is not visible from this namespace"};
   RETURN_IF_ERROR(CheckSoleMount(mount));
+  RETURN_IF_ERROR(CheckNotHeldByMountCommand(mount));
   const uint64_t before = process->Read().reopens;
   process->Signal(SIGUSR2);
   while (!process->AwaitExit(std::chrono::milliseconds(10))) {
