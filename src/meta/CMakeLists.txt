@@ -10,3 +10,6 @@ curvefs_folder(copyset DIRS copyset USES curvefs_object curvefs_proto absl::flat
 curvefs_label_cases(kv long JournalCrashTest.* *EveryByte OverlayTest.Random* PairMap.*Random*)
 curvefs_label_cases(meta long *.Random* *SnapshotModel.* *.MatchesAPerByteModel)
 curvefs_label_cases(copyset long *.CrashKeepsAPrefix* *.NoRecordSurvives* *UnderRandomOperations*)
+if(CMAKE_CROSSCOMPILING_EMULATOR)
+  curvefs_label_cases(kv native *.AppliedKeyIsHiddenAndReserved/memory)  # An emulated program cannot execute itself.
+endif()

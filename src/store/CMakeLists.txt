@@ -5,3 +5,6 @@ set_source_files_properties(s3/transport.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSIO
 
 curvefs_label_cases(object long DiskCacheModel.* *Contract.ReadsEverySizeAndRange/* *Contract.EnforcesSizeLimits/*
                     *.ChangesToEncryptedObjectAreDetected *.RequestsAfterATimeoutFailFast*)
+if(CMAKE_CROSSCOMPILING_EMULATOR)
+  curvefs_label_cases(object native VolumeStoreTest.*)  # The sysroot lacks libblkid.
+endif()

@@ -22,8 +22,10 @@ def test_library_exports_exactly_the_functions_of_its_header(box, prefix):
 
 
 def test_library_does_not_load_grpc(box, prefix):
-    libraries = box.run("ldd", prefix / "lib/libcurvefs.so").stdout
-    assert "libnghttp2" in libraries and "grpc" not in libraries
+    library = prefix / "lib/libcurvefs.so"
+    loaded = box.run("ldd", library).stdout
+    assert "libc.so" in loaded and "grpc" not in loaded
+    assert b"GRPC_VERBOSITY" not in library.read_bytes()  # The portable build would link it statically.
 
 
 def test_example_builds_with_pkg_config_and_writes_to_a_cluster(box, prefix, cluster_fs):

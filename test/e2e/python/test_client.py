@@ -291,7 +291,9 @@ def test_log_stays_out_of_the_files_of_a_child_that_closed_all_descriptors(box, 
     assert "owns the disk cache" in (box / "client.log").read_text()
 
 
-def test_child_can_exit_after_its_parent_has_used_rocksdb(box):
+def test_child_can_exit_after_its_parent_has_used_rocksdb(box, build_dir):
+    if "CURVEFS_ARCH:" in (build_dir / "CMakeCache.txt").read_text():
+        pytest.skip("the portable library lacks the rocksdb engine")
     script = """if True:
         import curvefs, os, signal, sys
         client = curvefs.Client(sys.argv[1], meta_engine="rocksdb")
