@@ -163,7 +163,8 @@ def test_directory_quota_applies_to_all_mounts(box, cluster_fs):
     assert total_space(b / "q/sub") == MIB
 
     with opened(b / "q/b") as fd, raises_errno(errno.EDQUOT):
-        os.write(fd, bytes(600_000))
+        written = os.write(fd, bytes(600_000))
+        os.write(fd, bytes(600_000 - written))  # An old kernel splits the write, and its first part fits.
     with raises_errno(errno.EDQUOT):
         (a / "q/c").mkdir()
     box.curvefs("quota", "check", a, says="counters are correct")

@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from harness import system
 from harness.filesystem import acquire_delegation, counter_at, wait_until_cheap
 from harness.sandbox import join_all
 from harness.util import (GUEST, MIB, create_empty_files, full, has_data, mode_of, opened, raises_errno, sample_tree,
@@ -330,6 +331,7 @@ def test_holder_of_a_delegation_sees_a_moved_directory(views):
 
 def test_unnamed_file_is_complete_when_it_is_linked(views):
     """S3 gateways publish an object in this way, and close the file afterward."""
+    system.require_kernel(6, 1)  # for O_TMPFILE
     data = os.urandom(100_000)
     with opened(views[0], os.O_RDONLY) as directory, opened(views[0], os.O_RDWR | os.O_TMPFILE) as fd:
         os.posix_fallocate(fd, 0, len(data))

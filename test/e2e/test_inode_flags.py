@@ -85,10 +85,12 @@ def test_flags_protect_directories_across_partitions(box, pair):
     box.run("chattr", "+a", a / "log")
     assert_refused((frozen / "new").touch, (frozen / "new").mkdir, (b / "new").mkdir,
                    lambda: (frozen / "new").symlink_to("file"), lambda: os.link(plain / "file", frozen / "new"),
-                   lambda: os.open(frozen, os.O_TMPFILE | os.O_RDWR), lambda: (plain / "file").rename(frozen / "new"),
+                   lambda: (plain / "file").rename(frozen / "new"),
                    (frozen / "file").unlink, lambda: (frozen / "file").rename(plain / "new"),
                    (log / "file").unlink, lambda: (log / "file").rename(log / "new"),
                    lambda: (plain / "file").rename(log / "file"))
+    if system.kernel_version() >= (6, 1):
+        assert_refused(lambda: os.open(frozen, os.O_TMPFILE | os.O_RDWR))
     (frozen / "file").write_bytes(b"the flag does not cover the entries")
     (log / "new").touch()
     os.link(plain / "file", log / "link")
@@ -106,12 +108,13 @@ def test_append_only_file_grows_only_at_its_end(box, pair):
         fcntl.fcntl(fd, fcntl.F_SETFL, 0)
         assert_refused(lambda: os.pwrite(fd, b"x", 0), lambda: os.ftruncate(fd, 0))
     assert (a / "log").read_bytes() == b"123"
+    mapping = None
     with raises_errno(errno.EPERM, errno.ENODEV), opened(b / "log", os.O_RDWR | os.O_APPEND) as fd:
         with mmap.mmap(fd, 3) as mapping:
             mapping[0:1] = b"x"
             mapping.flush()
     wait_until(lambda: (b / "log").read_bytes() == b"123", "the refused page is dropped")
-    if a is b:  # The kernel does not tell a standalone mount that msync has reported the loss.
+    if a is b and mapping is not None:  # The kernel does not tell a standalone mount that msync has reported the loss.
         a.umount(code=OPERATION_FAILED, says="/log")
 
 

@@ -221,6 +221,7 @@ def test_directory_that_contains_a_loss_is_not_published(standalone):
 
 
 def test_upgrade_preserves_the_error_of_a_directory_for_each_process(box, standalone):
+    system.require_kernel(5, 1)  # Earlier kernels report each opendir, so the mount tracks descriptors instead.
     mount = standalone.mount("--commit-interval", "60s")
     (mount / "dir").mkdir()
     fsync(mount)

@@ -200,6 +200,7 @@ def test_backup_contains_the_trash(box, standalone):
 
 @pytest.mark.parametrize("subject", ["directory", "user"])
 def test_open_files_without_a_name_count_against_quotas(box, pair, subject):
+    system.require_kernel(6, 1)  # for O_TMPFILE
     a, b = pair
     (a / "q").mkdir()
     box.curvefs("quota", "set", *([a / "q"] if subject == "directory" else [a, "--user", 0]), "--bytes", "5M")
@@ -248,6 +249,8 @@ def test_path_descriptors_do_not_escape_a_quota(box, standalone):
 
 @pytest.mark.parametrize("reopened", [False, True])
 def test_first_write_to_a_file_without_a_name_is_checked(box, standalone, reopened):
+    if not reopened:
+        system.require_kernel(6, 1)  # for O_TMPFILE
     mount = standalone.mount()
     box.curvefs("quota", "set", mount, "--user", 0, "--bytes", "5M")
     with raises_errno(errno.EDQUOT), contextlib.ExitStack() as files:

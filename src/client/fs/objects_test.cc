@@ -383,6 +383,7 @@ TEST_F(StoreOutageTest, ServesCachedReadsAndQueuesWrites) {
   wait_ = false;
   Close();  // Like 'umount --no-wait'.
   EXPECT_TRUE(disk_.Files().contains("/fs/writeback"));
+  s3_timeout_ = std::chrono::seconds(2);  // This mount also uploads, after the outage.
   Open();
   EXPECT_EQ(Stat("cache_waiting_objects"), "1");
   SetUnreachable(false);
