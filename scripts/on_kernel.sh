@@ -43,7 +43,7 @@ chmod +x "$work/initrd/init"
 (cd "$work/initrd" && find . | cpio --quiet -o -H newc >../initrd.img)
 mkfs.ext4 -q "$work/disk" 16G >/dev/null
 
-qemu-system-x86_64 -machine accel=kvm:tcg -cpu Westmere -smp 2 -m 4G -nodefaults -display none -serial stdio -no-reboot \
+qemu-system-x86_64 -machine accel=kvm:tcg -cpu Westmere,+rdrand -smp 2 -m 4G -nodefaults -display none -serial stdio -no-reboot \
   -kernel "$kernel"/boot/vmlinuz-* -initrd "$work/initrd.img" -append "console=ttyS0 quiet panic=-1 mitigations=off" \
   -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap </dev/null | tee "$work/console"
