@@ -46,7 +46,7 @@ class Host(Machine):
 
     def assert_last_shutdown_was_clean(self):
         journal = self.shell("journalctl -o cat _PID=1").stdout.split("Shutting down.")[-2].split("Startup finished")[-1]
-        assert not re.search("timed out|SIGKILL|Failed unmounting home|curvefs.*Failed with", journal), journal
+        assert not re.search("timed out|ordering cycle|SIGKILL|Failed unmounting home|curvefs.*Failed with", journal), journal
 
 
 class Site:
@@ -138,6 +138,31 @@ def test_servers_outlast_the_mounts_of_their_host(site):
     down.shell("systemctl start " + " ".join(UNITS))
     host.power_on().await_unit("home.mount")
     host.shell("md5sum /home/last", says=checksum)
+    host.assert_last_shutdown_was_clean()
+
+
+def test_mounts_that_were_started_by_hand_outlast_their_users_but_not_the_network(site):
+    host = site.hosts[0]
+    session = "systemd-run --scope --slice user.slice -p After=systemd-user-sessions.service -p SendSIGHUP=yes"
+    cron = "systemd-run -E HOME=/root -p Type=oneshot -p RemainAfterExit=yes -p KillMode=process -p After=network.target"
+    s3 = "--s3-endpoint http://10.0.0.254:9000 --s3-region us-east-1 --data s3://my-bucket"
+    mounts = {"/home": f"{session} mount /home",
+              "/by-hand": f"{session} curvefs mount --standalone /srv/a /by-hand {s3}/a",
+              "/by-cron": f"{cron} curvefs mount --standalone /srv/b /by-cron {s3}/b",
+              "/local": f"{session} curvefs mount --standalone /srv/c /local"}
+    host.shell("systemctl stop /home")
+    for path, command in mounts.items():
+        assert "unmount" not in host.shell(f"mkdir -p {path}; {command}").output
+        host.await_unit(path)
+        host.shell(f"""systemd-run -r -p RequiresMountsFor={path} -p ExecStop='sleep 3' \
+                         -p ExecStop='dd if=/dev/urandom of={path}/late bs=1M count=3' true""")
+    host.begin_shutdown()
+    host.finish_shutdown()
+    host.power_on().await_unit("home.mount")
+    host.shell("systemctl stop /home\n" + "\n".join(mounts.values()))
+    sizes = {path: host.shell(f"stat -c %s {path}/late", code=None).output for path in mounts}
+    host.shell(f"systemctl stop {' '.join(mounts)}; systemctl start /home")
+    assert sizes == dict.fromkeys(mounts, f"{3 * MIB}\n")
     host.assert_last_shutdown_was_clean()
 
 

@@ -28,6 +28,7 @@
 #include "client/mount/restart_state.h"
 #include "client/mount/signals.h"
 #include "client/mount/supervisor.h"
+#include "client/mount/systemd.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/daemon.h"
 #include "common/base/format.h"
@@ -361,6 +362,19 @@ Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_syste
   return {};
 }
 
+void OrderShutdown(const MountRequest& r, fs::FileSystem& file_system, const Process& process) {
+  SystemdMount mount{
+      r.source(), r.mount_point,
+      /*needs_network=*/r.is_cluster() || file_system.dir()->description().url.data.contains("://")};
+  if (!r.foreground) mount.processes.push_back(::getpid());
+  if (!r.foreground && process.supervisor >= 0) mount.processes.push_back(::getppid());
+  const Status registered = RegisterWithSystemd(mount);
+  if (registered.ok()) return;
+  std::fprintf(stderr,
+               "curvefs mount: warning: unmount %s before a shutdown, which may stop it out of order: %s\n",
+               r.mount_point.c_str(), registered.message().c_str());
+}
+
 // Makes the file system record its state for the next process, and take over that of the previous one.
 void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
   // The kernel caches attributes and names under a lease for at most 350 ms; see
@@ -417,6 +431,7 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
     return s;
   }
 
+  if (!process.resumption && !process.reopening.identity) OrderShutdown(r, *file_system, process);
   process.reopening.identity = {.live_root = file_system->live_root(), .uuid = file_system->uuid()};
   MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;
   effective.root = file_system->root();
