@@ -166,6 +166,18 @@ def test_mounts_that_were_started_by_hand_outlast_their_users_but_not_the_networ
     host.assert_last_shutdown_was_clean()
 
 
+def test_network_outlasts_a_writer_that_is_not_ordered_after_the_mount(site):
+    host, other, _ = site.hosts
+    host.shell("""systemd-run perl -e 'local $SIG{TERM} = sub { sleep 6; syswrite O, "x" x 3e6; exit };
+                                       open O, ">/home/busy"; sleep'""")
+    retry(lambda: host.shell("ls /home/busy"), "the service has opened the file")
+    host.begin_shutdown()
+    host.finish_shutdown()
+    host.power_on().await_unit("home.mount")
+    assert other.shell("wc -c </home/busy").stdout == "3000000\n"
+    host.assert_last_shutdown_was_clean()
+
+
 def test_rolling_upgrade_does_not_disturb_a_writer(site, box):
     with system.host_network():
         box.run(ROOT / "scripts/package.sh", "x86_64", box / "next", "deb", env={"REVISION": 2}, timeout=600)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
@@ -27,6 +28,10 @@ bool AnyLine(const char* path, const auto& matches) {
     if (matches(line)) return true;
   }
   return false;
+}
+
+bool RunsInMountUnit() {
+  return AnyLine("/proc/self/cgroup", [](const std::string& line) { return line.ends_with(".mount"); });
 }
 
 // systemd orders such a mount before the network, so the opposite order would form a cycle.
@@ -103,9 +108,7 @@ Status RegisterWithSystemd(const SystemdMount& mount) {
   if (::geteuid() != 0 || ::access("/run/systemd/system", F_OK) != 0 ||
       !std::filesystem::equivalent("/proc/self/ns/mnt", "/proc/1/ns/mnt", ignored))
     return {};
-  // systemd is starting this mount.
-  if (AnyLine("/proc/self/cgroup", [](const std::string& line) { return line.ends_with(".mount"); }))
-    return {};
+  if (RunsInMountUnit()) return {};
   const bool after_network = mount.needs_network && !IsLocalInFstab(mount.mount_point);
   if (after_network) RETURN_IF_ERROR(RecordNetdevOption(mount));
   // A service keeps its processes, because systemd would otherwise consider it finished.
@@ -115,6 +118,10 @@ Status RegisterWithSystemd(const SystemdMount& mount) {
   if (in_session && !mount.processes.empty()) RETURN_IF_ERROR(StartScope(mount, after_network));
   if (after_network == mount.needs_network) return {};
   return {Code::kInvalid, "its line in /etc/fstab lacks the option _netdev"};
+}
+
+bool IsUnmountingForShutdown() {
+  return RunsInMountUnit() && std::system(R"sh([ "$(systemctl is-system-running)" = stopping ])sh") == 0;
 }
 
 }  // namespace curvefs::mount

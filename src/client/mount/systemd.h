@@ -21,4 +21,7 @@ struct SystemdMount {
 // error, the mount works but may be stopped out of order. Blocks for a D-Bus call. Not thread-safe.
 Status RegisterWithSystemd(const SystemdMount& mount);
 
+// Returns true if systemd runs this process as the unmount helper during a shutdown. Not thread-safe.
+bool IsUnmountingForShutdown();
+
 }  // namespace curvefs::mount
