@@ -42,6 +42,7 @@ make_stage() {
   "$tool-strip" "$stage"/usr/bin/* "$stage/usr/lib/libcurvefs.so.0"
   gzip -9n "$stage"/usr/share/man/man1/*
   install -m 644 LICENSE CHANGELOG.md "$doc"
+  install -m 644 LICENSE "$doc/copyright"
   "$python" deploy/package/third_party.py "$arch" "$VERSION" "$doc"
   cp -r deploy/package "$stage/scripts"
 }

@@ -13,5 +13,6 @@ scripts:
   preremove: scripts/server_preremove.sh
 contents:
   - {src: usr/bin/curvefs-*, dst: /usr/bin/}
-  - {src: usr/lib/systemd/system/*, dst: /usr/lib/systemd/system/}
+  - {src: usr/lib/systemd/system/curvefs-etcd.service, dst: /usr/lib/systemd/system/}
+  - {src: usr/lib/systemd/system/curvefs-m*.service, dst: /usr/lib/systemd/system/}
   - {src: usr/lib/sysusers.d/*, dst: /usr/lib/sysusers.d/}

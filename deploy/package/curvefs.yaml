@@ -8,10 +8,14 @@ overrides:
     recommends: [ca-certificates, fuse3]
     suggests: [libnbd0]
   rpm:
-    depends: [glibc >= 2.28]
+    depends: [glibc >= 2.28, findutils]
     recommends: [ca-certificates, fuse3]
     suggests: [libnbd]
+scripts:
+  postinstall: scripts/client_postinstall.sh
 contents:
+  - {src: usr/lib/systemd/system/curvefs-shutdown.service, dst: /usr/lib/systemd/system/}
+  - {src: ../curvefs-shutdown.service, dst: /usr/lib/systemd/system/multi-user.target.wants/curvefs-shutdown.service, type: symlink}
   - {dst: /etc/curvefs, type: dir}
   - {src: usr/bin/curvefs, dst: /usr/bin/}
   - {src: sbin/*, dst: /sbin/, packager: deb}

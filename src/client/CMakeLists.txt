@@ -11,6 +11,11 @@ add_subdirectory(library)
 curvefs_optimize_lightly()
 curvefs_folder(setup DIRS setup USES curvefs_fs curvefs_config)
 curvefs_folder(mount DIRS mount USES curvefs_fuse curvefs_http curvefs_setup)
+set(unit_file ${CMAKE_SOURCE_DIR}/deploy/systemd/curvefs-shutdown.service)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${unit_file})
+file(READ ${unit_file} unit)
+file(CONFIGURE OUTPUT shutdown_unit.inc CONTENT "R\"unit(@unit@)unit\"" @ONLY)
+target_include_directories(curvefs_mount PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 
 curvefs_label_cases(data long *DataCacheModel* *DirtyMapModel*)
 curvefs_label_cases(client long *LeaseProtocol* *.MatchesPlainStoreDespiteLateFetches *.EveryBatchEndsAtPrefixOfHistory

@@ -183,6 +183,19 @@ def test_sigterm_unmounts_and_flushes(standalone):
     assert (standalone.mount() / "note").read_text() == "flushed"
 
 
+def test_sigpwr_stores_open_files_and_fails_later_writes(standalone):
+    mount = standalone.mount(foreground=True)
+    file = os.open(mount / "open", os.O_CREAT | os.O_WRONLY)
+    os.write(file, b"unsynced")
+    mount.process.send_signal(signal.SIGPWR)
+    assert mount.process.wait(DEADLINE) == 0
+    with pytest.raises(OSError), open(file, "wb") as late:
+        late.write(b" and late")
+    with pytest.raises(OSError, match="not connected"):
+        (mount / "underneath").write_text("late")
+    assert (standalone.mount() / "open").read_text() == "unsynced"
+
+
 def test_fsck_reports_clean(box, populated):
     box.curvefs("fsck", "--deep", populated.dir, says="^clean$")
     assert box.json("fsck", populated.dir)["errors"] == 0

@@ -46,7 +46,7 @@ class Host(Machine):
 
     def assert_last_shutdown_was_clean(self):
         journal = self.shell("journalctl -o cat _PID=1").stdout.split("Shutting down.")[-2].split("Startup finished")[-1]
-        assert not re.search("timed out|ordering cycle|SIGKILL|Failed unmounting home|curvefs.*Failed with", journal), journal
+        assert not re.search("timed out|ordering cycle|SIGKILL|curvefs.*Failed with", journal), journal
 
 
 class Site:
@@ -141,28 +141,48 @@ def test_servers_outlast_the_mounts_of_their_host(site):
     host.assert_last_shutdown_was_clean()
 
 
-def test_mounts_that_were_started_by_hand_outlast_their_users_but_not_the_network(site):
-    host = site.hosts[0]
-    session = "systemd-run --scope --slice user.slice -p After=systemd-user-sessions.service -p SendSIGHUP=yes"
-    cron = "systemd-run -E HOME=/root -p Type=oneshot -p RemainAfterExit=yes -p KillMode=process -p After=network.target"
-    s3 = "--s3-endpoint http://10.0.0.254:9000 --s3-region us-east-1 --data s3://my-bucket"
-    mounts = {"/home": f"{session} mount /home",
-              "/by-hand": f"{session} curvefs mount --standalone /srv/a /by-hand {s3}/a",
-              "/by-cron": f"{cron} curvefs mount --standalone /srv/b /by-cron {s3}/b",
-              "/local": f"{session} curvefs mount --standalone /srv/c /local"}
-    host.shell("systemctl stop /home")
-    for path, command in mounts.items():
-        assert "unmount" not in host.shell(f"mkdir -p {path}; {command}").output
-        host.await_unit(path)
-        host.shell(f"""systemd-run -r -p RequiresMountsFor={path} -p ExecStop='sleep 3' \
-                         -p ExecStop='dd if=/dev/urandom of={path}/late bs=1M count=3' true""")
+SESSION = "systemd-run --scope --slice user.slice -p After=systemd-user-sessions.service -p SendSIGHUP=yes"
+SERVICE = "systemd-run -E HOME=/root -p Type=forking"
+CRON = "systemd-run -E HOME=/root -p Type=oneshot -p RemainAfterExit=yes -p KillMode=process"
+# These write $M/file at different times of a shutdown.
+OPENS_LATE = """systemd-run -r -p RequiresMountsFor=$M -p ExecStop='sleep 3' \
+                  -p ExecStop="dd if=/dev/urandom of=$M/file bs=1MB count=3" true"""
+WRITES_LATE = """systemd-run -p Type=forking perl -e 'open O, ">$ARGV[0]";
+                   local $SIG{TERM} = sub { sleep 3; syswrite O, "x" x 3e6; exit }; fork or sleep' $M/file"""
+NEVER_STOPS = CRON + """ perl -e 'exit if fork; open O, ">$ARGV[0]"; sleep 1 until -e "/run/nologin";
+                                  syswrite O, "x" x 3e6; sleep' $M/file"""
+SHUTDOWN_CASES = {
+    "session": f"{SESSION} $MOUNT $S3; {OPENS_LATE}",
+    "local": f"{SESSION} $MOUNT; {OPENS_LATE}",
+    "cron": f"{CRON} $MOUNT $S3; {OPENS_LATE}",
+    "bound": f"{SESSION} $MOUNT $S3; mount --mkdir --bind $M $M.2; M=$M.2; {OPENS_LATE}",
+    "nested": f"{SESSION} $MOUNT $S3; mount --mkdir -t tmpfs tmp $M/tmp; {OPENS_LATE}",
+    "upgraded": f"{SESSION} $MOUNT $S3; curvefs mount --upgrade $M; {NEVER_STOPS}",
+    "detached": f"{SESSION} $MOUNT $S3; {WRITES_LATE}; umount -l $M",
+    "service": f"{SERVICE} $MOUNT $S3; {WRITES_LATE}",
+}
+
+
+@pytest.mark.parametrize("unit", ["packaged", "missing"])
+def test_mounts_outlast_their_users_but_not_the_network(site, unit):
+    host = site.hosts[unit == "missing"]
+    if unit == "missing":
+        host.shell("""systemctl stop curvefs-shutdown; find /usr/lib/systemd -name 'curvefs-shutdown*' -delete
+                      systemctl daemon-reload; stat -f /home""")
+    def run(name, script):
+        return host.shell(f"""M=/m/{name}; mkdir -p $M; MOUNT="curvefs mount --standalone /srv/{name} $M"
+            S3="--s3-endpoint http://10.0.0.254:9000 --s3-region us-east-1 --data s3://my-bucket/{unit}/{name}"
+            {script}""")
+    for name, script in SHUTDOWN_CASES.items():
+        assert "unmount" not in run(name, script).output
+    run("ended", f"{SERVICE} $MOUNT; {OPENS_LATE}")
     host.begin_shutdown()
     host.finish_shutdown()
     host.power_on().await_unit("home.mount")
-    host.shell("systemctl stop /home\n" + "\n".join(mounts.values()))
-    sizes = {path: host.shell(f"stat -c %s {path}/late", code=None).output for path in mounts}
-    host.shell(f"systemctl stop {' '.join(mounts)}; systemctl start /home")
-    assert sizes == dict.fromkeys(mounts, f"{3 * MIB}\n")
+    assert host.shell("find /m -type f").stdout == "", "a program wrote underneath a mount point"
+    host.shell("journalctl --grep 'ended/file.*not connected'")
+    sizes = {name: run(name, "$MOUNT >&2; cat $M/file | wc -c; curvefs umount $M >&2").stdout for name in SHUTDOWN_CASES}
+    assert sizes == dict.fromkeys(SHUTDOWN_CASES, "3000000\n")
     host.assert_last_shutdown_was_clean()
 
 

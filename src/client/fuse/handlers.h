@@ -35,6 +35,7 @@ class Handlers {
   void NotifyUnmounted() { unmounted_ = true; }
   // Stops the helper threads. Requests that are queued on them get no reply. Idempotent.
   void Stop() {
+    const MutexLock lock(stop_mu_);
     unmounted_ = true;
     pages_.Stop();
     locks_.Stop();
@@ -43,6 +44,7 @@ class Handlers {
   }
 
   Replier& replier() { return replier_; }
+  PageDropper& pages() { return pages_; }
   Recovery& recovery() { return recovery_; }
   LockQueue& lock_queue() { return locks_; }
   // Returns whether a helper thread is working on a request. Queued lock requests do not count.
@@ -96,6 +98,7 @@ class Handlers {
   const SessionOptions& options_;
   PageDropper pages_;
   std::atomic<bool> unmounted_{false};
+  Mutex stop_mu_;  // Serializes Stop().
   Recovery recovery_;
   ClosingHandles closing_;  // Empty unless the file system is shared.
   LockQueue locks_;

@@ -93,7 +93,7 @@ Session::~Session() {
   vfs_.kernel_cache().WatchExternalChanges(nullptr);
   vfs_.kernel_cache().WatchAttributes({});
   handlers_.Stop();
-  (void)channel_->Unmount(true).ok();
+  if (disconnect_at_.load() == SteadyTime()) (void)channel_->Unmount(true).ok();
   if (unmounter_.joinable()) unmounter_.join();
 }
 
@@ -124,6 +124,7 @@ Status Session::Run() {
   const Lane lane{.fd = devices.blocking >= 0 ? devices.blocking : devices.main,
                   .nonblocking_fd = devices.nonblocking};
   handlers_.lock_queue().SetPaused(false);
+  std::jthread disconnector;  // Is joined after the mutex has been released.
   MutexLock lock(mu_);
   running_ = std::clamp(options_.workers, 1, 256);
   for (int i = 0; i < running_; ++i) workers_.emplace_back([this, lane] { Work(lane); });
@@ -133,6 +134,8 @@ Status Session::Run() {
   }
   for (std::thread& worker : workers_) worker.join();
   workers_.clear();
+  has_run_ = true;
+  disconnector = std::move(disconnector_);
   if (options_.on_disconnect) options_.on_disconnect();
   handlers_.Stop();
   vfs_.kernel_cache().WatchExternalChanges(nullptr);
@@ -309,7 +312,7 @@ void Session::Unpause() {
 Status Session::Quiesce(SteadyTime deadline) {
   constexpr Duration kMaxPauseAttempt = std::chrono::milliseconds(500);
   constexpr Duration kRetryDelay = std::chrono::milliseconds(50);
-  if (MutexLock lock(mu_); running_ == 0 || unmounter_.joinable())
+  if (MutexLock lock(mu_); running_ == 0 || unmounter_.joinable() || disconnector_.joinable())
     return {Code::kBusy, "the mount is starting or stopping"};
   const client::RequestContext context(0);
   const client::MetadataTimeLimit limit(deadline - Clock::System().Steady());
@@ -347,7 +350,8 @@ Status Session::Stop(StopMode mode) {
   if (mode == StopMode::kWait) {
     MutexLock lock(mu_);
     // Unmounting blocks while the kernel writes back dirty pages, and kAbort must be able to cut that short.
-    if (!unmounter_.joinable()) unmounter_ = std::thread([this] { Unmount(); });
+    if (!unmounter_.joinable() && disconnect_at_.load() == SteadyTime())
+      unmounter_ = std::thread([this] { Unmount(); });
     return {};
   }
   AbortWorkers();
@@ -368,6 +372,53 @@ void Session::Unmount() {
     status = channel_->Unmount(true);
   }
   if (!status.ok()) LogWarning("failed to unmount", {{"path", channel_->mountpoint()}, {"error", status}});
+}
+
+void Session::Disconnect(Duration grace_period, std::function<bool()> in_use) {
+  disconnect_at_ = Clock::System().Steady() + grace_period;
+  MutexLock lock(mu_);
+  if (disconnector_.joinable() || has_run_) return;
+  LogInfo("the machine is shutting down; disconnecting the mount", {{"path", channel_->mountpoint()}});
+  disconnector_ = std::jthread([this, in_use = std::move(in_use)] {
+    WriteBackPages();  // The process may be killed before the grace period ends.
+    ServeWhile([&] {
+      return Clock::System().Steady() < disconnect_at_.load() && (!OpenInodes().empty() || in_use());
+    });
+    WriteBackPages();
+    AbortWorkers();
+  });
+}
+
+std::set<InodeId> Session::OpenInodes() const {
+  std::set<InodeId> inodes;
+  if (options_.recovery == nullptr) return inodes;
+  for (const auto* handle : options_.recovery->Handles()) inodes.emplace(handle->inode.get());
+  return inodes;
+}
+
+void Session::ServeWhile(const std::function<bool()>& condition) {
+  while (condition()) {
+    MutexLock lock(mu_);
+    if (has_run_) return;
+    ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + std::chrono::milliseconds(50));
+  }
+}
+
+// Unlike syncfs(2), this works for a mount that no path leads to.
+void Session::WriteBackPages() {
+  const auto pending = std::make_shared<std::atomic<int>>(0);
+  for (const InodeId inode : OpenInodes()) {
+    if (!vfs_.kernel_cache().HasWriters(inode)) continue;
+    ++*pending;
+    handlers_.pages().Post(inode, [pending] { --*pending; });
+  }
+  ServeWhile([&] { return *pending > 0; });
+  // Before Linux 6.16, a page counts as written while its request is still queued.
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(5);
+  ServeWhile([&, idle_polls = 0]() mutable {
+    idle_polls = busy_ == 0 && finished_ == 0 ? idle_polls + 1 : 0;
+    return idle_polls < 3 && Clock::System().Steady() < deadline;
+  });
 }
 
 void Session::AbortWorkers() {

@@ -10,6 +10,7 @@
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <set>
 #include <span>
 #include <string>
 #include <thread>
@@ -45,7 +46,7 @@ class Session {
                                          bool crashed, std::span<const LockQueue::Waiter> waiters);
   // For tests: uses a message-oriented socket instead of /dev/fuse. Takes ownership of `fd`.
   static Result<std::unique_ptr<Session>> Attach(vfs::Vfs& vfs, int fd, SessionOptions options);
-  // Unmounts if necessary. Must not be called while Run() is running.
+  // Unmounts, except after Disconnect(). Must not be called while Run() is running.
   ~Session();
 
   // Serves requests until the mount ends. Call it once. Returns an error if reading from the device fails.
@@ -58,6 +59,11 @@ class Session {
   // Makes Run() return. Thread-safe and idempotent, but not async-signal-safe; the call must return before
   // the session is destroyed. kWait returns immediately and logs any failure. It may be followed by kAbort.
   Status Stop(StopMode mode);
+  // Makes Run() return once the kernel has written back its pages, but does not unmount, so that all later
+  // operations fail (ADR 0066). For up to `grace_period`, the session first continues while files are open or
+  // `in_use` returns true. Thread-safe, and returns immediately. A later call only replaces the period.
+  // Run() must be called, before or afterwards.
+  void Disconnect(Duration grace_period = {}, std::function<bool()> in_use = [] { return false; });
 
   // Stops reading requests, and waits until all but the queued lock requests have a reply. Then makes all
   // acknowledged changes durable. After a success, the process may exit and leave the connection to another
@@ -95,6 +101,9 @@ class Session {
   // and 0 if the pool has stopped. The worker is engaged on return.
   ssize_t ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* reading, int* from, bool* was_queued);
   void Unmount();
+  std::set<InodeId> OpenInodes() const;                     // Empty without a RecoveryTable.
+  void ServeWhile(const std::function<bool()>& condition);  // Polls. Returns early if the workers exit.
+  void WriteBackPages();
   void AbortWorkers();
 
   vfs::Vfs& vfs_;
@@ -110,12 +119,15 @@ class Session {
   std::atomic<int> engaged_ = 0;       // Workers that are reading or serving a request.
   std::atomic<bool> paused_ = false;
   SteadyTime paused_at_{};
+  std::atomic<SteadyTime> disconnect_at_{};  // Zero until Disconnect() is called.
 
   Mutex mu_;
   CondVar ended_, unpaused_;
   std::vector<std::thread> workers_ CURVEFS_GUARDED_BY(mu_);
   int running_ CURVEFS_GUARDED_BY(mu_) = 0;  // Workers that have not exited.
   std::thread unmounter_ CURVEFS_GUARDED_BY(mu_);
+  std::jthread disconnector_ CURVEFS_GUARDED_BY(mu_);
+  bool has_run_ CURVEFS_GUARDED_BY(mu_) = false;
   Status failure_ CURVEFS_GUARDED_BY(mu_);  // The first error of any worker.
 };
 

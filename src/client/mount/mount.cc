@@ -268,13 +268,20 @@ SignalWatch::Handlers SignalHandlers(const MountRequest& r, fs::FileSystem& file
   const auto stop = [&session](fuse::Session::StopMode mode) {
     if (const Status s = session.Stop(mode); !s.ok()) LogError("failed to unmount", {{"error", s}});
   };
-  return {.unmount = [stop] { stop(fuse::Session::StopMode::kWait); },
+  const auto unmount = [&, stop] {
+    constexpr Duration kGracePeriod =
+        std::chrono::seconds(60);  // By default, systemd kills after 90 seconds.
+    if (!IsSystemStopping()) return stop(fuse::Session::StopMode::kWait);
+    session.Disconnect(kGracePeriod, [&r] { return !fs::ProcessesUsing(r.mount_point, 1).empty(); });
+  };
+  return {.unmount = unmount,
           .abort =
               [&, stop] {
                 if (r.is_cluster())
                   file_system.GiveUp();  // Must come first, because Stop waits for requests.
                 stop(fuse::Session::StopMode::kAbort);
               },
+          .disconnect = [&] { session.Disconnect(); },
           .reopen = [&] { BeginReopening(r, session, process); },
           .upgrade =
               [&] {
@@ -362,17 +369,20 @@ Status FinishStandaloneStartup(const MountRequest& r, fs::FileSystem& file_syste
   return {};
 }
 
-void OrderShutdown(const MountRequest& r, fs::FileSystem& file_system, const Process& process) {
-  SystemdMount mount{
-      r.source(), r.mount_point,
-      /*needs_network=*/r.is_cluster() || file_system.dir()->description().url.data.contains("://")};
-  if (!r.foreground) mount.processes.push_back(::getpid());
-  if (!r.foreground && process.supervisor >= 0) mount.processes.push_back(::getppid());
-  const Status registered = RegisterWithSystemd(mount);
-  if (registered.ok()) return;
-  std::fprintf(stderr,
-               "curvefs mount: warning: unmount %s before a shutdown, which may stop it out of order: %s\n",
-               r.mount_point.c_str(), registered.message().c_str());
+void PrepareForShutdown(const MountRequest& r, fs::FileSystem& file_system, const Process& process) {
+  const bool needs_network = r.is_cluster() || file_system.dir()->description().url.data.contains("://");
+  if (!SubscribeToShutdown(needs_network) || process.resumption || process.reopening.identity) return;
+  if (const Status started = StartShutdownUnit(); !started.ok()) {
+    if (!needs_network) return;
+    std::fprintf(stderr,
+                 "curvefs mount: warning: unmount %s before a shutdown, or it can lose unsynced data: %s\n",
+                 r.mount_point.c_str(), started.message().c_str());
+    return;
+  }
+  std::vector<pid_t> processes{::getpid()};
+  if (process.supervisor >= 0) processes.push_back(::getppid());
+  if (const Status left = LeaveLoginSession(processes); !left.ok())
+    LogWarning("the mount will end with the login session", {{"error", left}});
 }
 
 // Makes the file system record its state for the next process, and take over that of the previous one.
@@ -431,7 +441,7 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
     return s;
   }
 
-  if (!process.resumption && !process.reopening.identity) OrderShutdown(r, *file_system, process);
+  PrepareForShutdown(r, *file_system, process);
   process.reopening.identity = {.live_root = file_system->live_root(), .uuid = file_system->uuid()};
   MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;
   effective.root = file_system->root();

@@ -33,7 +33,7 @@ int UpgradeSignal() {
 }
 
 sigset_t MountSignals() {
-  return SetOf({SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2, UpgradeSignal()});
+  return SetOf({SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2, SIGPWR, UpgradeSignal()});
 }
 
 void BlockMountSignals() {
@@ -72,6 +72,7 @@ void SignalWatch::Watch() {
         (signal == SIGINT || signal == SIGTERM) && !from_destructor && CountTermination(info);
     if (done_) return;
     if (signal == SIGHUP) config::ReopenLog();
+    if (signal == SIGPWR) handlers_.disconnect();
     if (signal == SIGUSR2 && !stopping) handlers_.reopen();
     if (signal == UpgradeSignal() && !stopping) handlers_.upgrade();
     if (!terminates) continue;

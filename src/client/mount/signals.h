@@ -24,8 +24,9 @@ bool ShouldStopWaiting(bool or_termination);
 class SignalWatch {
  public:
   struct Handlers {
-    std::function<void()> unmount;  // For the first SIGINT or SIGTERM.
-    std::function<void()> abort;    // For each later one.
+    std::function<void()> unmount;     // For the first SIGINT or SIGTERM.
+    std::function<void()> abort;       // For each later one.
+    std::function<void()> disconnect;  // For each SIGPWR.
     // For SIGUSR2 and UpgradeSignal(). They are not called after `unmount`.
     std::function<void()> reopen, upgrade;
   };

@@ -1,20 +1,16 @@
 #include "client/mount/systemd.h"
 
-#include <absl/cleanup/cleanup.h>
-#include <absl/strings/ascii.h>
-#include <absl/strings/str_replace.h>
-#include <fcntl.h>
-#include <mntent.h>
 #include <spawn.h>
-#include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdlib>
+#include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <string>
 
 #include "common/base/descriptors.h"
 #include "common/base/format.h"
@@ -22,106 +18,86 @@
 namespace curvefs::mount {
 namespace {
 
-bool AnyLine(const char* path, const auto& matches) {
-  std::ifstream file(path);
+constexpr char kShutdownUnit[] =
+#include "shutdown_unit.inc"
+    ;
+
+bool PathExists(const char* path) {
+  return ::access(path, F_OK) == 0;
+}
+
+bool HasSystemd() {
+  return PathExists("/run/systemd/system");
+}
+
+// Root in a container can see the host's /run, but is not expected to manage its units.
+bool ManagesUnits() {
+  std::error_code ignored;
+  return HasSystemd() && ::geteuid() == 0 &&
+         std::filesystem::equivalent("/proc/self/ns/mnt", "/proc/1/ns/mnt", ignored);
+}
+
+bool RunsInUnit(std::string_view slice, std::string_view suffix) {
+  std::ifstream file("/proc/self/cgroup");
   for (std::string line; std::getline(file, line);) {
-    if (matches(line)) return true;
+    if (line.contains(slice) && line.ends_with(suffix)) return true;
   }
   return false;
 }
 
-bool RunsInMountUnit() {
-  return AnyLine("/proc/self/cgroup", [](const std::string& line) { return line.ends_with(".mount"); });
-}
-
-// systemd orders such a mount before the network, so the opposite order would form a cycle.
-bool IsLocalInFstab(const std::string& mount_point) {
-  FILE* fstab = ::setmntent("/etc/fstab", "r");
-  if (fstab == nullptr) return false;
-  const absl::Cleanup close = [fstab] { ::endmntent(fstab); };
-  while (const mntent* entry = ::getmntent(fstab)) {
-    if (entry->mnt_dir == mount_point || entry->mnt_dir == mount_point + "/")
-      return ::hasmntopt(entry, "_netdev") == nullptr;
-  }
-  return false;
-}
-
-// The kernel does not store the option. systemd reads it from this table of libmount.
-Status RecordNetdevOption(const SystemdMount& mount) {
-  constexpr char kTable[] = "/run/mount/utab";
-  const auto escape = [](const std::string& text) {
-    return absl::StrReplaceAll(text, {{" ", "\\040"}, {"\t", "\\011"}, {"\n", "\\012"}, {"\\", "\\134"}});
-  };
-  const std::string entry =
-      fmt::format("SRC={} TARGET={} ROOT=/ OPTS=_netdev", escape(mount.source), escape(mount.mount_point));
-  const int lock = ::open("/run/mount/utab.lock", O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
-  if (lock < 0) return FromErrno(errno, "open /run/mount/utab.lock");
-  const absl::Cleanup unlock = [lock] { ::close(lock); };
-  if (::flock(lock, LOCK_EX) != 0) return FromErrno(errno, "lock /run/mount/utab.lock");
-  if (AnyLine(kTable, [&](const std::string& line) { return line == entry; })) return {};
-  if (!(std::ofstream(kTable, std::ios::app) << entry << std::endl) || ::chmod(kTable, 0644) != 0)
-    return FromErrno(errno, "write /run/mount/utab");
-  return {};
-}
-
-// Follows "String Escaping for Inclusion in Unit Names" in systemd.unit(5).
-std::string MountUnitName(const std::string& mount_point) {
-  std::string name;
-  for (const unsigned char c : mount_point.substr(1)) {
-    const bool plain = absl::ascii_isalnum(c) || c == '_' || c == ':' || (c == '.' && !name.empty());
-    name += c == '/' ? "-" : plain ? std::string(1, static_cast<char>(c)) : fmt::format("\\x{:02x}", c);
-  }
-  return name + ".mount";
-}
-
-// Moves the processes into a scope unit. Units stop in the reverse of the order that Before and After state.
-Status StartScope(const SystemdMount& mount, bool after_network) {
-  std::vector<std::string> command{"busctl", "--quiet", "--timeout=10", "--", "call"};
-  const auto add = [&](std::initializer_list<std::string> more) { command.insert(command.end(), more); };
-  add({"org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"});
-  add({"StartTransientUnit", "ssa(sv)a(sa(sv))", fmt::format("curvefs-mount-{}.scope", ::getpid()), "fail"});
-  add({/*properties=*/after_network ? "3" : "2", "Before", "as", "1", MountUnitName(mount.mount_point)});
-  if (after_network) add({"After", "as", "2", "network.target", "remote-fs-pre.target"});
-  add({"PIDs", "au", std::to_string(mount.processes.size())});
-  for (const pid_t pid : mount.processes) add({std::to_string(pid)});
-  add({/*auxiliary_units=*/"0"});
-
-  std::vector<char*> argv;
-  for (std::string& argument : command) argv.push_back(argument.data());
-  argv.push_back(nullptr);
+// Unlike system(3), it does not discard a pending SIGINT.
+Status RunShellCommand(const std::string& command) {
+  const char* argv[] = {"sh", "-c", command.c_str(), nullptr};
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
   CloseOtherDescriptorsOnSpawn(&actions);
   pid_t pid = 0;
-  const int error = ::posix_spawnp(&pid, argv[0], &actions, nullptr, argv.data(), environ);
+  const int error = ::posix_spawn(&pid, "/bin/sh", &actions, nullptr, const_cast<char**>(argv), environ);
   ::posix_spawn_file_actions_destroy(&actions);
-  if (error != 0) return FromErrno(error, "run busctl");
+  if (error != 0) return FromErrno(error, "run /bin/sh");
   int status = -1;
   TEMP_FAILURE_RETRY(::waitpid(pid, &status, 0));
-  return status == 0 ? Status() : Status(Code::kUnavailable, "busctl could not create a scope unit");
+  return status == 0 ? Status() : Status(Code::kUnavailable, fmt::format("the command '{}' failed", command));
 }
 
 }  // namespace
 
-Status RegisterWithSystemd(const SystemdMount& mount) {
-  std::error_code ignored;
-  if (::geteuid() != 0 || ::access("/run/systemd/system", F_OK) != 0 ||
-      !std::filesystem::equivalent("/proc/self/ns/mnt", "/proc/1/ns/mnt", ignored))
-    return {};
-  if (RunsInMountUnit()) return {};
-  const bool after_network = mount.needs_network && !IsLocalInFstab(mount.mount_point);
-  if (after_network) RETURN_IF_ERROR(RecordNetdevOption(mount));
-  // A service keeps its processes, because systemd would otherwise consider it finished.
-  const bool in_session = AnyLine("/proc/self/cgroup", [](const std::string& line) {
-    return line.contains("/user.slice/") && line.ends_with(".scope");
-  });
-  if (in_session && !mount.processes.empty()) RETURN_IF_ERROR(StartScope(mount, after_network));
-  if (after_network == mount.needs_network) return {};
-  return {Code::kInvalid, "its line in /etc/fstab lacks the option _netdev"};
+bool SubscribeToShutdown(bool needs_network) {
+  if (!needs_network && RunsInUnit("/system.slice/", ".mount")) return false;
+  [[maybe_unused]] static const int kMarker = ::memfd_create("curvefs-shutdown", MFD_CLOEXEC);
+  return true;
 }
 
-bool IsUnmountingForShutdown() {
-  return RunsInMountUnit() && std::system(R"sh([ "$(systemctl is-system-running)" = stopping ])sh") == 0;
+Status StartShutdownUnit() {
+  if (!HasSystemd() || PathExists("/run/curvefs-shutdown")) return {};
+  if (::geteuid() != 0)
+    return {Code::kNotPermitted, "curvefs-shutdown.service is not active, and only root can start it"};
+  // During the boot, the unit may be ordered after this mount.
+  const std::string start = "systemctl start --no-block curvefs-shutdown.service";
+  if (!ManagesUnits() || RunShellCommand(start + " 2>/dev/null").ok()) return {};
+  const std::string path = "/run/systemd/system/curvefs-shutdown.service";
+  const std::string temporary = fmt::format("{}.{}", path, ::getpid());
+  if (!(std::ofstream(temporary) << kShutdownUnit << std::flush) || ::chmod(temporary.c_str(), 0644) != 0 ||
+      std::rename(temporary.c_str(), path.c_str()) != 0)
+    return FromErrno(errno, "write " + path);
+  return RunShellCommand(start);
+}
+
+// A service keeps its processes, because systemd would otherwise consider it finished.
+Status LeaveLoginSession(const std::vector<pid_t>& processes) {
+  if (!ManagesUnits() || !RunsInUnit("/user.slice/", ".scope")) return {};
+  return RunShellCommand(
+      fmt::format("busctl --quiet --timeout=10 call org.freedesktop.systemd1 /org/freedesktop/systemd1 "
+                  "org.freedesktop.systemd1.Manager StartTransientUnit 'ssa(sv)a(sa(sv))' "
+                  "curvefs-mount-{}.scope fail 2 DefaultDependencies b false PIDs au {} {} 0",
+                  ::getpid(), processes.size(), fmt::join(processes, " ")));
+}
+
+// Other users than root reach systemd only while D-Bus is running.
+bool IsSystemStopping() {
+  return HasSystemd() &&
+         (RunShellCommand("systemctl is-system-running 2>/dev/null | grep -qx stopping").ok() ||
+          PathExists("/run/curvefs-shutdown/stopping"));
 }
 
 }  // namespace curvefs::mount

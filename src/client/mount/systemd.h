@@ -1,27 +1,29 @@
-// Gives a mount that systemd has not started the same place in the shutdown as one from fstab: after the
-// services that use it, and before the network. See docs/operations.md.
+// The part of a mount process in a shutdown by systemd. deploy/systemd/curvefs-shutdown.service has the other
+// part, and ADR 0066 explains both.
 #pragma once
 
 #include <sys/types.h>
 
-#include <string>
 #include <vector>
 
 #include "common/base/status.h"
 
 namespace curvefs::mount {
 
-struct SystemdMount {
-  std::string source, mount_point;  // As they will appear in the mount table.
-  bool needs_network = false;
-  std::vector<pid_t> processes;  // They leave the caller's login session. Empty for a foreground mount.
-};
+// Makes curvefs-shutdown.service send SIGPWR to this process before the network stops, and wait for its exit.
+// Returns false and does nothing for a local file system that systemd has mounted, which can stay mounted for
+// longer. SIGPWR must be blocked. Idempotent.
+bool SubscribeToShutdown(bool needs_network);
 
-// Call it before mounting. Does nothing unless the caller is root in systemd's mount namespace. After an
-// error, the mount works but may be stopped out of order. Blocks for a D-Bus call. Not thread-safe.
-Status RegisterWithSystemd(const SystemdMount& mount);
+// Starts curvefs-shutdown.service, and first installs it until the next boot if it is missing. Fails if the
+// unit is inactive and the caller is not root. Does nothing without systemd.
+Status StartShutdownUnit();
 
-// Returns true if systemd runs this process as the unmount helper during a shutdown. Not thread-safe.
-bool IsUnmountingForShutdown();
+// Moves root's `processes` from the caller's login session into a scope unit that a shutdown does not stop.
+// Does nothing for other users, or outside a session. Blocks for a D-Bus call.
+Status LeaveLoginSession(const std::vector<pid_t>& processes);
+
+// Returns whether systemd is shutting the machine down. May run systemctl(1).
+bool IsSystemStopping();
 
 }  // namespace curvefs::mount

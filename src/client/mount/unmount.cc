@@ -15,7 +15,6 @@
 #include "client/host/fs_dir.h"
 #include "client/host/mount_table.h"
 #include "client/mount/mount_report.h"
-#include "client/mount/systemd.h"
 #include "common/base/format.h"
 
 namespace curvefs::mount {
@@ -50,19 +49,6 @@ Status DetachMountPoint(const std::string& mount_point, const UnmountOptions& op
   return {Code::kBusy,
           fmt::format("{} is in use{}{}; stop the processes that use it, or detach it with --lazy",
                       mount_point, users.empty() ? "" : " by ", fmt::join(users, ", "))};
-}
-
-// After a failed unmount, systemd would stop the network while the users of the mount are still exiting.
-Status DetachOrAwaitUsers(const std::string& mount_point, const UnmountOptions& options) {
-  constexpr Duration kShutdownWait = std::chrono::seconds(80);  // By default, systemd waits for 90 seconds.
-  Status detached = DetachMountPoint(mount_point, options);
-  if (detached != Code::kBusy || !IsUnmountingForShutdown()) return detached;
-  const SteadyTime deadline = Clock::System().Steady() + kShutdownWait;
-  while (detached == Code::kBusy && Clock::System().Steady() < deadline) {
-    std::this_thread::sleep_for(std::chrono::milliseconds(500));
-    detached = DetachMountPoint(mount_point, options);
-  }
-  return detached;
 }
 
 // Identifies the superblock with this device number, even if the number is reused. Returns 0 if there is
@@ -147,7 +133,7 @@ Status Unmount(const std::string& path, const UnmountOptions& options) {
   ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(mount_point));
   const auto process = MountProcess::Find(mount);
   const uint64_t superblock = SuperblockId(mount.device);
-  RETURN_IF_ERROR(DetachOrAwaitUsers(mount_point, options));
+  RETURN_IF_ERROR(DetachMountPoint(mount_point, options));
   // The process ignores SIGUSR1 while it is mounted, so the signal must follow the detach. If it is lost, the
   // process only finishes its uploads.
   if (process && options.skip_uploads) process->Signal(SIGUSR1);
