@@ -1,4 +1,5 @@
 """The command line with a standalone file system: help, mount, umount, the mount helper, fsck, dump and load."""
+import contextlib
 import errno
 import os
 import re
@@ -10,7 +11,7 @@ from harness import disks, system
 from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.util import (DEADLINE, FSCK_ERRORS_LEFT, MOUNT_FAILED, OPERATION_FAILED, USAGE_ERROR, files_below,
-                          has_data, mode_of, raises_errno, read_log, require_fuse, sample_tree, write_synced)
+                          has_data, mode_of, raises_errno, read_log, require_fuse, sample_tree, write_synced, wait_until)
 
 
 @pytest.fixture
@@ -185,15 +186,23 @@ def test_sigterm_unmounts_and_flushes(standalone):
 
 def test_sigpwr_stores_open_files_and_fails_later_writes(standalone):
     mount = standalone.mount(foreground=True)
-    file = os.open(mount / "open", os.O_CREAT | os.O_WRONLY)
-    os.write(file, b"unsynced")
+    file, acknowledged = os.open(mount / "open", os.O_CREAT | os.O_WRONLY), []
+
+    def write():
+        acknowledged.append(os.write(file, b"x"))
+
+    write()
     mount.process.send_signal(signal.SIGPWR)
+    with pytest.raises(OSError, match="not connected"):
+        wait_until(write, "a write fails", interval=0.001)
     assert mount.process.wait(DEADLINE) == 0
-    with pytest.raises(OSError), open(file, "wb") as late:
-        late.write(b" and late")
+    with pytest.raises(OSError, match="not connected"):
+        write()
+    with contextlib.suppress(OSError):
+        os.close(file)
     with pytest.raises(OSError, match="not connected"):
         (mount / "underneath").write_text("late")
-    assert (standalone.mount() / "open").read_text() == "unsynced"
+    assert (standalone.mount() / "open").read_text() == "x" * len(acknowledged)
 
 
 def test_fsck_reports_clean(box, populated):

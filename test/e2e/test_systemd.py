@@ -46,7 +46,7 @@ class Host(Machine):
 
     def assert_last_shutdown_was_clean(self):
         journal = self.shell("journalctl -o cat _PID=1").stdout.split("Shutting down.")[-2].split("Startup finished")[-1]
-        assert not re.search("timed out|ordering cycle|SIGKILL|curvefs.*Failed with", journal), journal
+        assert not re.search("timed out|ordering cycle|(?m:^(?!killed).*SIGKILL)|curvefs.*Failed with", journal), journal
 
 
 class Site:
@@ -159,6 +159,8 @@ SHUTDOWN_CASES = {
     "nested": f"{SESSION} $MOUNT $S3; mount --mkdir -t tmpfs tmp $M/tmp; {OPENS_LATE}",
     "upgraded": f"{SESSION} $MOUNT $S3; curvefs mount --upgrade $M; {NEVER_STOPS}",
     "detached": f"{SESSION} $MOUNT $S3; {WRITES_LATE}; umount -l $M",
+    "impatient": f"{SERVICE} -p TimeoutStopSec=16 $MOUNT $S3; {WRITES_LATE}; {CRON} sh -c \"cd $M; sleep 999 &\"",
+    "killed": f'{CRON} -u killed -p KillMode=mixed -p ExecStop="dd if=/dev/urandom of=$M/file bs=1MB count=3" $MOUNT $S3',
     "service": f"{SERVICE} $MOUNT $S3; {WRITES_LATE}",
 }
 

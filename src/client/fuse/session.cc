@@ -140,6 +140,9 @@ Status Session::Run() {
   handlers_.Stop();
   vfs_.kernel_cache().WatchExternalChanges(nullptr);
   vfs_.kernel_cache().WatchAttributes({});
+  if (draining_) {  // A reply to SETATTR may have renewed the attributes.
+    for (const InodeId inode : OpenInodes()) InvalidateAttributes(channel_->fd(), inode);
+  }
   if (abort_) channel_->CloseDevice();  // Makes the kernel fail all pending requests.
   return failure_;
 }
@@ -175,6 +178,12 @@ bool MayBlock(const Request& request) {
   if (const auto* open = std::get_if<Open>(&request.operation)) return (open->flags & O_TRUNC) != 0;
   if (const auto* write = std::get_if<Write>(&request.operation)) return write->flags.sync;
   return IsOneOf<Read, Fsync, FsyncDir, SyncFs, Fallocate, Seek, CopyFileRange>(request);
+}
+
+// The kernel writes back times with SETATTR.
+bool CompletesEarlierWork(const Request& request) {
+  if (const auto* write = std::get_if<Write>(&request.operation)) return write->flags.from_page_cache;
+  return IsOneOf<SetAttributes, Flush, Fsync, Release, Forget, BatchForget, Interrupt, Destroy>(request);
 }
 
 // After finding this many requests in a row without waiting, a reader asks for another reader.
@@ -253,6 +262,8 @@ void Session::Work(Lane lane) {
       if (request.opcode == FUSE_FORGET || request.opcode == FUSE_BATCH_FORGET) continue;
       request.operation = Refused{EINVAL};
     }
+    if (draining_ && !CompletesEarlierWork(request)) request.operation = Refused{ENOTCONN};
+    if (draining_ && IsOneOf<Write>(request)) wrote_back_ = true;
     handlers_.TranslateRoot(&request);
     const auto* read = std::get_if<Read>(&request.operation);
     if (pooled && read != nullptr && read->size <= QuickReads::kMaxBytes) {
@@ -384,7 +395,7 @@ void Session::Disconnect(Duration grace_period, std::function<bool()> in_use) {
     ServeWhile([&] {
       return Clock::System().Steady() < disconnect_at_.load() && (!OpenInodes().empty() || in_use());
     });
-    WriteBackPages();
+    Drain();
     AbortWorkers();
   });
 }
@@ -413,11 +424,19 @@ void Session::WriteBackPages() {
     handlers_.pages().Post(inode, [pending] { --*pending; });
   }
   ServeWhile([&] { return *pending > 0; });
+}
+
+// With its writeback cache, the kernel accepts write(2) even without a connection, as long as it has the
+// file's attributes. WriteBackPages drops them and the mapped pages, and the kernel cannot fetch either
+// again.
+void Session::Drain() {
+  draining_ = true;
   // Before Linux 6.16, a page counts as written while its request is still queued.
-  const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(5);
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(10);
   ServeWhile([&, idle_polls = 0]() mutable {
-    idle_polls = busy_ == 0 && finished_ == 0 ? idle_polls + 1 : 0;
-    return idle_polls < 3 && Clock::System().Steady() < deadline;
+    WriteBackPages();
+    idle_polls = wrote_back_.exchange(false) ? 0 : idle_polls + 1;
+    return idle_polls < 4 && Clock::System().Steady() < deadline;
   });
 }
 

@@ -104,6 +104,7 @@ class Session {
   std::set<InodeId> OpenInodes() const;                     // Empty without a RecoveryTable.
   void ServeWhile(const std::function<bool()>& condition);  // Polls. Returns early if the workers exit.
   void WriteBackPages();
+  void Drain();
   void AbortWorkers();
 
   vfs::Vfs& vfs_;
@@ -114,9 +115,11 @@ class Session {
   std::atomic<bool> abort_ = false;  // Workers exit after their current request.
   ReaderPool reader_pool_;
   QuickReads quick_reads_;
-  std::atomic<int> busy_ = 0;          // Workers that are serving a request.
-  std::atomic<int64_t> finished_ = 0;  // Requests finished since the last AddWorkersIfStalled().
-  std::atomic<int> engaged_ = 0;       // Workers that are reading or serving a request.
+  std::atomic<int> busy_ = 0;             // Workers that are serving a request.
+  std::atomic<int64_t> finished_ = 0;     // Requests finished since the last AddWorkersIfStalled().
+  std::atomic<int> engaged_ = 0;          // Workers that are reading or serving a request.
+  std::atomic<bool> draining_ = false;    // Requests that could add dirty data fail.
+  std::atomic<bool> wrote_back_ = false;  // A WRITE has arrived since Drain() last checked.
   std::atomic<bool> paused_ = false;
   SteadyTime paused_at_{};
   std::atomic<SteadyTime> disconnect_at_{};  // Zero until Disconnect() is called.

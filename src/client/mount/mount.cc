@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/sysmacros.h>
+#include <syslog.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -139,6 +140,8 @@ struct Process {
       credentials;  // Read once, because ReadToken removes the token from the environment.
   std::optional<Resumption> resumption;  // Set until a restarted process serves.
   Reopening reopening;
+  // How long the mount serves its users after SIGTERM during a shutdown, when D-Bus may already be gone.
+  const Duration grace_period = std::min<Duration>(GetStopPolicy().timeout / 2, std::chrono::minutes(1));
   std::atomic<uint64_t> device{0};  // The st_dev of the current session.
 };
 
@@ -269,10 +272,8 @@ SignalWatch::Handlers SignalHandlers(const MountRequest& r, fs::FileSystem& file
     if (const Status s = session.Stop(mode); !s.ok()) LogError("failed to unmount", {{"error", s}});
   };
   const auto unmount = [&, stop] {
-    constexpr Duration kGracePeriod =
-        std::chrono::seconds(60);  // By default, systemd kills after 90 seconds.
     if (!IsSystemStopping()) return stop(fuse::Session::StopMode::kWait);
-    session.Disconnect(kGracePeriod, [&r] { return !fs::ProcessesUsing(r.mount_point, 1).empty(); });
+    session.Disconnect(process.grace_period, [&r] { return !fs::ProcessesUsing(r.mount_point, 1).empty(); });
   };
   return {.unmount = unmount,
           .abort =
@@ -321,6 +322,10 @@ Status ServeSession(const MountRequest& given, const MountRequest& r, fs::FileSy
     LogInfo("unmounted cleanly", {{"mount_point", r.mount_point}});
   } else {
     LogError("unmounted, but failed to store all data", {{"mount_point", r.mount_point}, {"error", stored}});
+    // After a shutdown, an operator looks for failures in the system's log.
+    if (LogTarget(r).starts_with('/'))
+      ::syslog(LOG_ERR, "failed to store all data of %s; see %s", r.mount_point.c_str(),
+               LogTarget(r).c_str());
   }
   return stored.ok() ? served : stored;
 }
@@ -563,8 +568,16 @@ std::optional<Status> ContinueMount() {
   return status;
 }
 
-Status Mount(const MountRequest& request) {
-  RETURN_IF_ERROR(CheckRequest(request));
+Status Mount(const MountRequest& given) {
+  RETURN_IF_ERROR(CheckRequest(given));
+  MountRequest request = given;
+  if (!request.config.read_only && GetStopPolicy().only_sigkill) {
+    request.config.sync_close = true;
+    std::fprintf(
+        stderr,
+        "curvefs mount: warning: this service has KillMode=mixed, so stopping it can kill the mount and lose "
+        "unsynced changes; using --sync-close. Set KillMode=control-group, or mount from /etc/fstab\n");
+  }
   if (request.foreground) {
     Readiness no_parent(-1);
     return Serve(request, no_parent);

@@ -1,18 +1,20 @@
 #include "client/mount/systemd.h"
 
-#include <spawn.h>
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_replace.h>
+#include <absl/strings/str_split.h>
+#include <absl/time/time.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <map>
 #include <string>
 
-#include "common/base/descriptors.h"
 #include "common/base/format.h"
 
 namespace curvefs::mount {
@@ -37,27 +39,29 @@ bool ManagesUnits() {
          std::filesystem::equivalent("/proc/self/ns/mnt", "/proc/1/ns/mnt", ignored);
 }
 
-bool RunsInUnit(std::string_view slice, std::string_view suffix) {
+// Returns a path such as "/system.slice/cron.service", from the hierarchy that systemd manages.
+std::string OwnCgroup() {
   std::ifstream file("/proc/self/cgroup");
   for (std::string line; std::getline(file, line);) {
-    if (line.contains(slice) && line.ends_with(suffix)) return true;
+    if (line.starts_with("0::") || line.contains(":name=systemd:")) return line.substr(line.find('/'));
   }
-  return false;
+  return "";
 }
 
-// Unlike system(3), it does not discard a pending SIGINT.
-Status RunShellCommand(const std::string& command) {
-  const char* argv[] = {"sh", "-c", command.c_str(), nullptr};
-  posix_spawn_file_actions_t actions;
-  ::posix_spawn_file_actions_init(&actions);
-  CloseOtherDescriptorsOnSpawn(&actions);
-  pid_t pid = 0;
-  const int error = ::posix_spawn(&pid, "/bin/sh", &actions, nullptr, const_cast<char**>(argv), environ);
-  ::posix_spawn_file_actions_destroy(&actions);
-  if (error != 0) return FromErrno(error, "run /bin/sh");
-  int status = -1;
-  TEMP_FAILURE_RETRY(::waitpid(pid, &status, 0));
-  return status == 0 ? Status() : Status(Code::kUnavailable, fmt::format("the command '{}' failed", command));
+bool RunsInUnit(std::string_view slice, std::string_view suffix) {
+  const std::string cgroup = OwnCgroup();
+  return cgroup.contains(slice) && cgroup.ends_with(suffix);
+}
+
+// Returns the output of the command, including that of errors. system(3) would discard a pending SIGINT.
+Result<std::string> RunShellCommand(const std::string& command) {
+  FILE* pipe = ::popen((command + " 2>&1").c_str(), "re");
+  if (pipe == nullptr) return Fail(FromErrno(errno, "run /bin/sh"));
+  std::string output;
+  for (int c; (c = std::fgetc(pipe)) != EOF;) output += static_cast<char>(c);
+  absl::StripAsciiWhitespace(&output);
+  if (::pclose(pipe) != 0) return Fail(Code::kUnavailable, output);
+  return output;
 }
 
 }  // namespace
@@ -74,30 +78,55 @@ Status StartShutdownUnit() {
     return {Code::kNotPermitted, "curvefs-shutdown.service is not active, and only root can start it"};
   // During the boot, the unit may be ordered after this mount.
   const std::string start = "systemctl start --no-block curvefs-shutdown.service";
-  if (!ManagesUnits() || RunShellCommand(start + " 2>/dev/null").ok()) return {};
+  if (!ManagesUnits() || RunShellCommand(start)) return {};
   const std::string path = "/run/systemd/system/curvefs-shutdown.service";
   const std::string temporary = fmt::format("{}.{}", path, ::getpid());
   if (!(std::ofstream(temporary) << kShutdownUnit << std::flush) || ::chmod(temporary.c_str(), 0644) != 0 ||
       std::rename(temporary.c_str(), path.c_str()) != 0)
     return FromErrno(errno, "write " + path);
-  return RunShellCommand(start);
+  return StatusOnly(RunShellCommand(start));
 }
 
 // A service keeps its processes, because systemd would otherwise consider it finished.
 Status LeaveLoginSession(const std::vector<pid_t>& processes) {
   if (!ManagesUnits() || !RunsInUnit("/user.slice/", ".scope")) return {};
-  return RunShellCommand(
+  return StatusOnly(RunShellCommand(
       fmt::format("busctl --quiet --timeout=10 call org.freedesktop.systemd1 /org/freedesktop/systemd1 "
                   "org.freedesktop.systemd1.Manager StartTransientUnit 'ssa(sv)a(sa(sv))' "
                   "curvefs-mount-{}.scope fail 2 DefaultDependencies b false PIDs au {} {} 0",
-                  ::getpid(), processes.size(), fmt::join(processes, " ")));
+                  ::getpid(), processes.size(), fmt::join(processes, " "))));
+}
+
+StopPolicy GetStopPolicy() {
+  StopPolicy policy;
+  const char* manager = "--system";
+  const std::string cgroup = HasSystemd() ? OwnCgroup() : "";
+  // A unit of a user's own service manager is nested in user@UID.service.
+  for (const std::string& unit : std::vector<std::string>(absl::StrSplit(cgroup, '/'))) {
+    if (!(unit.ends_with(".service") || unit.ends_with(".scope")) || unit.contains('\'')) continue;
+    const auto text = RunShellCommand(
+        fmt::format("systemctl {} show -p KillMode,MainPID,TimeoutStopUSec -- '{}'", manager, unit));
+    if (!text) break;
+    std::map<std::string, std::string> settings = absl::StrSplit(*text, absl::ByAnyChar("=\n"));
+    absl::Duration timeout = absl::InfiniteDuration();
+    absl::ParseDuration(absl::StrReplaceAll(settings["TimeoutStopUSec"], {{"min", "m"}, {" ", ""}}),
+                        &timeout);
+    if (policy.timeout == Duration() || timeout < absl::FromChrono(policy.timeout))
+      policy.timeout = absl::ToChronoNanoseconds(timeout);
+    if (!unit.starts_with("user@")) {
+      policy.only_sigkill =
+          settings["KillMode"] == "mixed" && settings["MainPID"] != std::to_string(::getpid());
+      break;
+    }
+    manager = "--user";
+  }
+  return policy;
 }
 
 // Other users than root reach systemd only while D-Bus is running.
 bool IsSystemStopping() {
-  return HasSystemd() &&
-         (RunShellCommand("systemctl is-system-running 2>/dev/null | grep -qx stopping").ok() ||
-          PathExists("/run/curvefs-shutdown/stopping"));
+  return HasSystemd() && (RunShellCommand("systemctl is-system-running 2>/dev/null | grep -qx stopping") ||
+                          PathExists("/run/curvefs-shutdown/stopping"));
 }
 
 }  // namespace curvefs::mount

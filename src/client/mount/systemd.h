@@ -6,6 +6,7 @@
 
 #include <vector>
 
+#include "common/base/clock.h"
 #include "common/base/status.h"
 
 namespace curvefs::mount {
@@ -22,6 +23,13 @@ Status StartShutdownUnit();
 // Moves root's `processes` from the caller's login session into a scope unit that a shutdown does not stop.
 // Does nothing for other users, or outside a session. Blocks for a D-Bus call.
 Status LeaveLoginSession(const std::vector<pid_t>& processes);
+
+// How systemd stops the unit of this process.
+struct StopPolicy {
+  bool only_sigkill = false;  // The process gets no SIGTERM.
+  Duration timeout{};         // From SIGTERM to SIGKILL. Zero if unknown.
+};
+StopPolicy GetStopPolicy();  // May run systemctl(1).
 
 // Returns whether systemd is shutting the machine down. May run systemctl(1).
 bool IsSystemStopping();
