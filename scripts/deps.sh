@@ -43,6 +43,7 @@ package=("${dist[@]}" qemu-system-x86 cpio socat)
 kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containernetworking-plugins iptables socat)
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
 full=(ceph-mon ceph-osd ceph-common radosgw)
+command -v npm >/dev/null || full+=(npm)
 is_supported || build=("${bootstrap[@]}") demo=()
 
 wanted=("${run[@]}")
@@ -64,7 +65,7 @@ for group in "$@"; do
   esac
 done
 
-# Installs what Debian does not have: a recent Go, Kubernetes, and versitygw.
+# Installs what Debian does not have: a recent Go, Kubernetes, versitygw, and the emulators of other clouds.
 setup_other_tools() {
   case " $* " in
     *" build "* | *" dist "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
@@ -74,6 +75,9 @@ setup_other_tools() {
   esac
   case " $* " in
     *" gateways "*) "$(dirname "$0")/setup_go_tools.sh" test/gateways build/gateways ;;
+  esac
+  case " $* " in
+    *" full "*) "$(dirname "$0")/setup_clouds.sh" ;;
   esac
 }
 

@@ -47,6 +47,7 @@ enum class Kind {
   kWriteback,
   kS3,
   kS3Cold,
+  kExternal,
   kCompressed,
   kEncrypted,
   kVolume,
@@ -61,6 +62,19 @@ std::unique_ptr<ObjectStore> S3StoreOn(test::S3Server& server) {
   auto client = s3::Client::Make(
       options, [] { return s3::Credentials{"TESTACCESSKEY", "test/secret+key", ""}; }, Clock::System());
   return s3::MakeS3Store(*std::move(client), {"bucket", "some/prefix"});
+}
+
+// CONTRACT_STORE is the URL of a bucket, whose endpoint and credentials are also in the environment.
+std::unique_ptr<ObjectStore> ExternalStore(const std::string& prefix) {
+  const auto location = s3::Location::Parse(std::getenv("CONTRACT_STORE") + ("/" + prefix)).value();
+  const s3::CredentialFinder& finder = s3::CredentialsOf(location.provider);
+  s3::ClientOptions options{.provider = location.provider, .bucket = location.bucket};
+  options.endpoint =
+      s3::Endpoint::Parse(finder.DefaultEndpoint(::getenv, Disk::Posix(), options.region).value(),
+                          location.provider)
+          .value();
+  const auto credentials = [&finder] { return finder.FindConfigured(::getenv, Disk::Posix()); };
+  return s3::MakeS3Store(s3::Client::Make(options, credentials, Clock::System()).value(), location);
 }
 
 // Writes through one store and reads through another, so that reads cannot use anything that a write cached.
@@ -131,6 +145,12 @@ class Contract : public testing::TestWithParam<Kind> {
           store_ = std::make_unique<TwoStores>(*base_, std::move(store_));
         }
         break;
+      case Kind::kExternal: {
+        const std::string prefix = std::to_string(std::random_device()());
+        base_ = ExternalStore(prefix);
+        store_ = std::make_unique<TwoStores>(*base_, ExternalStore(prefix));
+        break;
+      }
       case Kind::kVolume:
         store_ = VolumeWithPiecesOf(kMinVolumeBytes / 2);
         break;
@@ -286,6 +306,15 @@ TEST_P(Contract, EnforcesSizeLimits) {
   EXPECT_GT(store_->Space()->free_bytes, 0u);
 }
 
+TEST_P(Contract, ListsSeveralPagesFromAnId) {
+  const uint64_t count = GetParam() == Kind::kExternal ? 1100 : 20;  // A real page has 1,000 entries.
+  std::vector<ObjectName> names, seen;
+  for (uint64_t i = 1; i <= count; ++i)
+    ASSERT_TRUE(store_->Put(names.emplace_back(Name(i * 1000)), One("x")));
+  ASSERT_TRUE(store_->List(ObjectId(10'000), [&](const auto& n) { return seen.push_back(n), true; }).ok());
+  EXPECT_EQ(seen, std::vector(names.begin() + 9, names.end()));
+}
+
 TEST_P(Contract, ListsInOrderOfObjectId) {
   std::vector<ObjectName> names;
   for (uint64_t object_id : {5, 4095, 4096, 70'000, 12})
@@ -333,8 +362,8 @@ TEST_P(Contract, SyncsSmallAndLargeBatches) {
 
 std::string NameOfKind(const testing::TestParamInfo<Kind>& info) {
   constexpr const char* kNames[] = {
-      "Posix", "Sim",    "Memory",     "Faultless", "Cache",  "CacheOfDirectory", "Writeback",
-      "S3",    "S3Cold", "Compressed", "Encrypted", "Volume", "FragmentedVolume"};
+      "Posix", "Sim",    "Memory",   "Faultless",  "Cache",     "CacheOfDirectory", "Writeback",
+      "S3",    "S3Cold", "External", "Compressed", "Encrypted", "Volume",           "FragmentedVolume"};
   return kNames[static_cast<size_t>(info.param)];
 }
 INSTANTIATE_TEST_SUITE_P(Stores, Contract,
@@ -342,6 +371,10 @@ INSTANTIATE_TEST_SUITE_P(Stores, Contract,
                                          Kind::kCache, Kind::kCacheOfDirectory, Kind::kWriteback, Kind::kS3,
                                          Kind::kS3Cold, Kind::kCompressed, Kind::kEncrypted, Kind::kVolume,
                                          Kind::kFragmentedVolume),
+                         NameOfKind);
+INSTANTIATE_TEST_SUITE_P(External, Contract,
+                         testing::ValuesIn(std::vector(std::getenv("CONTRACT_STORE") != nullptr ? 1 : 0,
+                                                       Kind::kExternal)),
                          NameOfKind);
 
 TEST(ObjectNames, RoundTrip) {

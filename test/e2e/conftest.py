@@ -43,7 +43,8 @@ def pytest_addoption(parser):
 def pytest_generate_tests(metafunc):
     if "s3_kind" in metafunc.fixturenames:
         chosen = metafunc.config.getoption("s3_server")
-        metafunc.parametrize("s3_kind", [chosen] if chosen else ["builtin", full("radosgw")])
+        emulators = [] if metafunc.definition.get_closest_marker("s3_only") else third_party_s3.EMULATORS
+        metafunc.parametrize("s3_kind", [chosen] if chosen else ["builtin", *map(full, ["radosgw", *emulators])])
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -51,7 +52,8 @@ def pytest_collection_modifyitems(config, items):
     def is_redundant(item):
         """The slow back ends only run the short form of a test."""
         params = getattr(getattr(item, "callspec", None), "params", {})
-        return params.get("scale") == "full" and any(value in ("radosgw", "rocksdb") for value in params.values())
+        slow = "radosgw", "rocksdb", *third_party_s3.EMULATORS
+        return params.get("scale") == "full" and any(value in slow for value in params.values())
 
     config.hook.pytest_deselected(items=list(filter(is_redundant, items)))
     items[:] = [item for item in items if not is_redundant(item)]
@@ -107,7 +109,7 @@ def build_dir(pytestconfig):
     if not os.access(path / "curvefs", os.X_OK):
         pytest.fail(f"{path}/curvefs does not exist; build it or pass --build-dir", pytrace=False)
     for name in list(os.environ):
-        if name.startswith(("CURVEFS_", "AWS_")):
+        if name.startswith(("CURVEFS_", "AWS_", "AZURE_", "GOOGLE_", "IDENTITY_", "STORAGE_EMULATOR_")):
             del os.environ[name]
     os.environ.update(AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY, LC_ALL="C.UTF-8",
                       AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull,
@@ -205,7 +207,7 @@ def third_party_servers():
 
 @pytest.fixture
 def any_s3(s3_kind, third_party_servers, module_box, box):
-    """The built-in S3 server and, in the full set, radosgw. The option --s3-server selects another one."""
+    """The built-in S3 server and, in the full set, radosgw and the emulators. --s3-server selects another one."""
     if s3_kind == "builtin":
         return start_test_server(box)
     if s3_kind not in third_party_servers:

@@ -20,7 +20,8 @@ def work(request, box, standalone):
     """An empty directory in a mount, and the default working directory of `run`."""
     backend = getattr(request, "param", "memory")
     if backend == "s3":
-        options = ["--data", f"s3://bucket/{box.path.name}", *request.getfixturevalue("any_s3").options]
+        server = request.getfixturevalue("any_s3")
+        options = ["--data", f"{server.scheme}://bucket/{box.path.name}", *server.options]
     else:
         options = ["--meta-engine", backend]
     mount = standalone.mount(*options)

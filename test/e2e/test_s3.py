@@ -22,7 +22,7 @@ from harness.util import (MIB, fsync, full, has_data, opened, raises_errno, retr
 class S3FileSystem(Standalone):
     def __init__(self, box, server):
         super().__init__(box)
-        self.server, self.data = server, f"s3://bucket/fs/{box.path.name}"
+        self.server, self.data = server, f"{server.scheme}://bucket/fs/{box.path.name}"
         self.foreground = True
 
     def create(self, *options):
@@ -146,7 +146,7 @@ def test_crash_after_compaction_has_uploaded_an_object(box, fs):
     data = os.urandom(9_000_000)
     with fs.create() as mount:
         write_in_synced_pieces(mount / "f", data, MIB)
-    proxy = FaultProxy(box, fs.server.endpoint, hold="^PUT .*/objects/")
+    proxy = FaultProxy(box, fs.server.endpoint, hold="^(PUT|POST) .*/objects/")
     mount = fs.mount("--s3-endpoint", proxy.endpoint)
     box.spawn(box.program("curvefs"), "compact", mount)
     wait_until(lambda: proxy.injected, "the compaction uploads an object")
@@ -329,6 +329,7 @@ def measure_latencies(directory, keep_going):
 
 @pytest.mark.long
 @pytest.mark.parametrize("count", [3000, full(100_000), full(1_000_000)])
+@pytest.mark.s3_only
 def test_mass_deletion_does_not_stall_other_operations(box, fs, count):
     if count > 100_000 and fs.server.name != "builtin":
         pytest.skip("too slow for a third-party server")
@@ -377,9 +378,10 @@ def test_mount_rejects_a_different_data_location(existing_fs):
 def test_mount_rejects_a_missing_bucket(fs):
     if fs.server.name == "seaweedfs":
         pytest.skip("SeaweedFS creates buckets automatically")
-    fs.assert_mount_fails("--data", "s3://no-such-bucket/x", *fs.server.options, says="NoSuchBucket")
+    fs.assert_mount_fails("--data", f"{fs.server.scheme}://no-such-bucket/x", *fs.server.options, says="create the .* first")
 
 
+@pytest.mark.s3_only
 def test_mount_rejects_wrong_or_missing_keys(box, existing_fs):
     existing_fs.assert_mount_fails(env={"AWS_SECRET_ACCESS_KEY": "wrong"}, says="SignatureDoesNotMatch")
     existing_fs.assert_mount_fails(env={"AWS_ACCESS_KEY_ID": "unknown"}, says="InvalidAccessKeyId")
@@ -395,12 +397,14 @@ def test_mount_rejects_an_unreachable_endpoint_and_forgets_it(existing_fs):
         (mount / "new").touch()
 
 
+@pytest.mark.s3_only
 def test_storage_class_is_validated_and_remembered(fs):
     fs.create("--s3-storage-class", "STANDARD").umount()
     fs.assert_mount_fails("--s3-storage-class", "GLACIER", says="archive class")
     assert 'fs.s3_storage_class = "STANDARD"' in (fs.mount() / ".curvefs.config").read_text().splitlines()
 
 
+@pytest.mark.s3_only
 def test_relative_credentials_file_works_in_the_background(box, existing_fs):
     server = existing_fs.server
     box.write("keys", f"[default]\naws_access_key_id = {server.access_key}\n"

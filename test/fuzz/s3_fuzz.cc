@@ -6,6 +6,7 @@
 #include "store/s3/credentials.h"
 #include "store/s3/http.h"
 #include "store/s3/location.h"
+#include "store/s3/protocol.h"
 #include "store/s3/store.h"
 #include "store/s3/xml.h"
 #include "test/fuzz/fuzzer.h"
@@ -13,8 +14,8 @@
 namespace curvefs::object::s3 {
 namespace {
 
-// Fuzzes the parsers of S3 XML replies, which may fail only with kCorrupt. Also checks that keys in a
-// generated request cannot inject XML elements.
+// Fuzzes the parsers of each provider's replies, which may fail only with kCorrupt. Also checks that keys in
+// a generated request cannot inject XML elements.
 void FuzzS3Xml(std::string_view text) {
   if (auto page = ParseListPage(text)) {
     CURVEFS_CHECK(!page->truncated || !page->next.empty() || !page->objects.empty());
@@ -24,7 +25,11 @@ void FuzzS3Xml(std::string_view text) {
   if (auto failures = ParseDeleteResult(text); !failures) {
     CURVEFS_CHECK(failures.error().code() == Code::kCorrupt);
   }
-  (void)ParseError(text);
+  for (const Protocol* protocol : {&S3Protocol(), &GcsProtocol(), &AzureProtocol()}) {
+    const auto page = protocol->ParseListing({Kind::kList}, text);
+    CURVEFS_CHECK(page || page.error().code() == Code::kCorrupt);
+    (void)protocol->ReadError({.status = 404, .text = std::string(text)});
+  }
   const std::vector<std::string> words = {std::string(text.substr(0, text.size() / 2)),
                                           std::string(text.substr(text.size() / 2))};
   auto result = ParseDeleteResult(DeleteRequest(words));
@@ -108,6 +113,7 @@ void FuzzS3Json(std::string_view text) {
   const auto keys = ParseJsonCredentials(text, "Token");
   if (keys)
     CURVEFS_CHECK((keys->access_key + keys->session_token).find_first_of("\r\n") == std::string::npos);
+  if (const auto token = ParseAccessToken(text)) CURVEFS_CHECK(!token->bearer_token.contains('\n'));
   if (owner || keys) fuzz::NoteAccepted();
 }
 const fuzz::Target kFuzzS3Json("s3", 4, FuzzS3Json);

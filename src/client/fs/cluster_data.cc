@@ -134,7 +134,8 @@ std::string DataStoreText(const proto::FsInfo& fs) {
     const std::string& name = fs.volume().volume_name();
     return name.starts_with(object::kNbdScheme) ? name : std::string(object::kVolumeScheme) + name;
   }
-  return "s3://" + fs.s3().bucket() + (fs.s3().prefix().empty() ? "" : "/" + fs.s3().prefix());
+  return (object::s3::ProviderOf(fs.s3().bucket()) ? "" : "s3://") + fs.s3().bucket() +
+         (fs.s3().prefix().empty() ? "" : "/" + fs.s3().prefix());
 }
 
 Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* request) {
@@ -166,7 +167,7 @@ Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* 
         url.data.substr(url.data.starts_with(object::kVolumeScheme) ? object::kVolumeScheme.size() : 0));
     return {};
   }
-  if (!options.data->starts_with("s3://"))
+  if (!object::s3::ProviderOf(*options.data))
     return {Code::kInvalid, fmt::format("--data '{}' is neither dir:PATH nor s3://BUCKET/PREFIX nor "
                                         "volume:PATH nor nbd://HOST:PORT/EXPORT",
                                         *options.data)};
@@ -178,7 +179,10 @@ Status SetRequestedStore(const ObjectsOptions& options, proto::CreateFsRequest* 
   s3.set_style(url.s3_style);
   s3.set_sse(url.s3_sse);
   s3.set_storage_class(url.s3_storage_class);
-  s3.set_bucket(location.bucket);
+  // A client that knows only S3 rejects a name with a scheme, whereas it would ignore a new field.
+  s3.set_bucket(location.provider == object::s3::Provider::kS3
+                    ? location.bucket
+                    : object::s3::Location{location.bucket, "", location.provider}.ToString());
   s3.set_prefix(location.prefix);
   return {};
 }

@@ -41,7 +41,7 @@ constexpr uint32_t kMaxDownloads = 128;
 constexpr uint64_t kMaxThreadsPerPool = 128;
 constexpr uint64_t kRemoteReadAheadBytes = 64 << 20;  // Enough for a store in the same region.
 
-const char* AwsVariable(const char* name) {
+const char* StoreVariable(const char* name) {
   static const std::string home = [] {
     const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
     return user != nullptr ? user->pw_dir : "";
@@ -51,29 +51,48 @@ const char* AwsVariable(const char* name) {
 }
 
 // The instance's role comes last, because an EC2 machine often has one that is meant for something else.
-s3::Client::CredentialSource CredentialSourceFor(Disk& disk, const ObjectsOptions& options) {
-  return [&disk, fallback_credentials = options.fallback_credentials]() -> Result<s3::Credentials> {
-    auto own = LocalS3Credentials(disk);
+s3::Client::CredentialSource CredentialSourceFor(Disk& disk, s3::Provider provider,
+                                                 const ObjectsOptions& options) {
+  return [&disk, provider, fallback_credentials = options.fallback_credentials]() -> Result<s3::Credentials> {
+    auto own = LocalCredentials(disk, provider);
     if (own) return own;
     std::string message = own.error().message();
-    if (fallback_credentials) {
+    if (fallback_credentials && provider != s3::Provider::kGcs) {
       auto other = fallback_credentials();
       if (other) return other;
       message += ". " + other.error().message();
     }
     if (own.error().code() == Code::kNotFound) {
-      auto instance = s3::FindInstanceCredentials(AwsVariable);
+      auto instance = s3::CredentialsOf(provider).FindAmbient(StoreVariable);
       if (instance || instance.error().code() != Code::kNotFound) return instance;
     }
     return Fail(own.error().code(), std::move(message));
   };
 }
 
+Status ApplyS3OnlyOptions(s3::Provider provider, const ObjectsOptions& options, StoreUrl* url) {
+  if (provider != s3::Provider::kS3) {
+    if (!options.s3_region && !options.s3_style && !options.s3_sse && !options.s3_storage_class) return {};
+    return {Code::kInvalid, fmt::format("--s3-region, --s3-style, --s3-sse and --s3-storage-class do not "
+                                        "apply to {}; omit them, and configure the bucket's defaults instead",
+                                        url->data)};
+  }
+  if (options.s3_region) url->s3_region = *options.s3_region;
+  if (url->s3_region.empty()) url->s3_region = s3::FindRegion(StoreVariable, Disk::Posix());
+  if (url->s3_region.empty()) url->s3_region = kDefaultRegion;
+  if (options.s3_style) url->s3_style = *options.s3_style;
+  if (url->s3_style.empty()) url->s3_style = "path";
+  if (options.s3_sse) url->s3_sse = *options.s3_sse;
+  if (options.s3_storage_class) url->s3_storage_class = *options.s3_storage_class;
+  return StatusOnly(s3::ObjectSettings::Parse(url->s3_sse, url->s3_storage_class));
+}
+
 Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Location& location,
                                           const ObjectsOptions& options) {
   s3::ClientOptions o;
+  o.provider = location.provider;
   o.bucket = location.bucket;
-  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint));
+  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint, location.provider));
   o.region = url.s3_region;
   o.style = url.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
   o.sign_payload = options.s3_sign_payload;
@@ -95,8 +114,9 @@ Result<std::shared_ptr<s3::Client>> MakeProber(Disk& disk, s3::ClientOptions cli
                                                const ObjectsOptions& options) {
   client.retry_total = std::min(client.retry_total, kProbeTimeout);
   client.request_timeout = std::min(client.request_timeout, 2 * kProbeTimeout);
-  ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> prober,
-                   s3::Client::Make(std::move(client), CredentialSourceFor(disk, options), Clock::System()));
+  ASSIGN_OR_RETURN(
+      std::shared_ptr<s3::Client> prober,
+      s3::Client::Make(client, CredentialSourceFor(disk, client.provider, options), Clock::System()));
   prober->set_conditional_writes(false);  // The probe turns them on if the store supports them.
   return prober;
 }
@@ -277,16 +297,8 @@ class DirGeneration final : public MetadataGeneration {
 
 }  // namespace
 
-std::vector<std::string> S3CredentialFiles() {
-  std::vector<std::string> files{s3::CredentialsFile(AwsVariable), s3::ConfigFile(AwsVariable)};
-  for (const char* name : {"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}) {
-    if (const char* file = AwsVariable(name)) files.emplace_back(file);
-  }
-  return files;
-}
-
-Result<s3::Credentials> LocalS3Credentials(Disk& disk) {
-  return s3::FindCredentials(AwsVariable, disk);
+Result<s3::Credentials> LocalCredentials(Disk& disk, s3::Provider provider) {
+  return s3::CredentialsOf(provider).FindConfigured(StoreVariable, disk);
 }
 
 Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const ObjectsOptions& options,
@@ -322,23 +334,16 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
                     "S3, create a new file system with --data s3://BUCKET/PREFIX",
                     dir));
   }
-  if (options.s3_region) url.s3_region = *options.s3_region;
-  if (url.s3_region.empty()) url.s3_region = s3::FindRegion(AwsVariable, Disk::Posix());
-  if (url.s3_region.empty()) url.s3_region = kDefaultRegion;
-  if (options.s3_style) url.s3_style = *options.s3_style;
-  if (url.s3_style.empty()) url.s3_style = "path";
+  const s3::Provider provider = s3::ProviderOf(url.data).value_or(s3::Provider::kS3);
+  RETURN_IF_ERROR(ApplyS3OnlyOptions(provider, options, &url));
   if (options.s3_ca) url.s3_ca = *options.s3_ca;
-  if (options.s3_sse) url.s3_sse = *options.s3_sse;
-  if (options.s3_storage_class) url.s3_storage_class = *options.s3_storage_class;
-  if (auto valid = s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class); !valid)
-    return Fail(valid.error());
-  const std::string requested = options.s3_endpoint.value_or(
-      url.s3_endpoint.empty() ? s3::FindS3Endpoint(AwsVariable, Disk::Posix()) : "");
-  if (options.s3_endpoint || !requested.empty()) {
-    ASSIGN_OR_RETURN(const s3::Endpoint endpoint, s3::Endpoint::Parse(requested));
-    url.s3_endpoint = endpoint.ToString();
+  if (!options.s3_endpoint && url.s3_endpoint.empty()) {
+    ASSIGN_OR_RETURN(url.s3_endpoint, s3::CredentialsOf(provider).DefaultEndpoint(
+                                          StoreVariable, Disk::Posix(), url.s3_region));
   }
-  if (url.s3_endpoint.empty()) url.s3_endpoint = s3::Endpoint::OfAws(url.s3_region).ToString();
+  ASSIGN_OR_RETURN(const s3::Endpoint endpoint,
+                   s3::Endpoint::Parse(options.s3_endpoint.value_or(url.s3_endpoint), provider));
+  url.s3_endpoint = endpoint.ToString();
   return url;
 }
 
@@ -413,14 +418,15 @@ Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const 
 Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options) {
   if (const std::string_view prefix = "dir:"; options.data->starts_with(prefix))
     return object::MakeDirectoryStore(disk, options.data->substr(prefix.size()) + "/objects");
-  if (!options.data->starts_with("s3://"))
+  if (!s3::ProviderOf(*options.data))
     return Fail(Code::kInvalid,
                 fmt::format("'{}' is neither s3://BUCKET/PREFIX nor dir:PATH", *options.data));
   ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, *options.data));
   ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
   ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));
   ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
-                   s3::Client::Make(client_options, CredentialSourceFor(disk, options), Clock::System()));
+                   s3::Client::Make(client_options, CredentialSourceFor(disk, location.provider, options),
+                                    Clock::System()));
   return s3::MakeS3Store(client, location);
 }
 
@@ -480,16 +486,15 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                                     std::shared_ptr<MetadataGeneration> metadata, bool may_be_unreachable) {
   // These files are read again while the file system is mounted.
   RETURN_IF_ERROR(CheckOutsideMount("the S3 CA file", url.s3_ca, options.mount_point));
-  if (const char* key = std::getenv("AWS_ACCESS_KEY_ID"); key == nullptr || *key == '\0') {
-    for (const std::string& file : S3CredentialFiles())
-      RETURN_IF_ERROR(CheckOutsideMount("the S3 credentials file", file, options.mount_point));
-  }
-  OpenedObjects opened;
   ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
+  for (const std::string& file : s3::CredentialsOf(location.provider).Files(StoreVariable, disk))
+    RETURN_IF_ERROR(CheckOutsideMount("the credentials file", file, options.mount_point));
+  OpenedObjects opened;
   ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));
   ASSIGN_OR_RETURN(const std::shared_ptr<s3::Client> prober, MakeProber(disk, client_options, options));
   ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
-                   s3::Client::Make(client_options, CredentialSourceFor(disk, options), Clock::System()));
+                   s3::Client::Make(client_options, CredentialSourceFor(disk, location.provider, options),
+                                    Clock::System()));
   opened.store = s3::MakeS3Store(client, location);
   if (metadata != nullptr && use != ObjectsUse::kRead) {
     opened.ownership = std::make_shared<StoreOwnership>(

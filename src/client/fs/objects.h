@@ -45,11 +45,8 @@ struct ObjectsOptions {
   }
 };
 
-// Returns the paths of the files that the search for S3 credentials may read. They need not exist, and a path
-// is empty if it needs a home directory and there is none.
-std::vector<std::string> S3CredentialFiles();
-// Returns the credentials that the environment or the shared files configure; see s3::FindCredentials.
-Result<object::s3::Credentials> LocalS3Credentials(Disk& disk);
+// Returns the credentials that this process's environment configures; see s3::CredentialFinder.
+Result<object::s3::Credentials> LocalCredentials(Disk& disk, object::s3::Provider provider);
 
 // Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so
 // `options.data` selects the store. Otherwise the connection settings may change, but a different bucket or

@@ -80,7 +80,7 @@ std::string DescribeLockHolder(const DirLockHolder& user) {
 Status ValidateStoreUrl(const StoreUrl& url) {
   if (url.data.empty() || object::IsVolumeUrl(url.data)) return {};
   ASSIGN_OR_RETURN(auto location, object::s3::Location::Parse(url.data));
-  ASSIGN_OR_RETURN(auto endpoint, object::s3::Endpoint::Parse(url.s3_endpoint));
+  ASSIGN_OR_RETURN(auto endpoint, object::s3::Endpoint::Parse(url.s3_endpoint, location.provider));
   return {};
 }
 

@@ -17,6 +17,7 @@
 #include "meta/copyset/copyset.h"
 #include "meta/copyset/engine.h"
 #include "store/codec/coded_format.h"
+#include "store/s3/location.h"
 
 namespace curvefs::fs {
 
@@ -31,7 +32,7 @@ struct StoreUrl {
   std::string data;                                     // "s3://BUCKET/PREFIX", "volume:PATH" or "nbd://..."
   std::string s3_endpoint, s3_region, s3_style, s3_ca;  // How to reach the bucket.
   std::string s3_sse, s3_storage_class;                 // If empty, the default of the bucket applies.
-  bool in_s3() const { return data.starts_with("s3://"); }
+  bool in_s3() const { return object::s3::ProviderOf(data).has_value(); }  // Includes gs:// and az://.
   friend bool operator==(const StoreUrl&, const StoreUrl&) = default;
 };
 

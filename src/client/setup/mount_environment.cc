@@ -50,7 +50,9 @@ Result<config::MountConfig> ResolveMountConfig(Disk& disk, const std::string& di
     ignore_all(kKeyOptions);
   // For a cluster, --data names the local path of a dir: store. For a standalone mount it names a bucket.
   const char* data = getenv("CURVEFS_DATA");
-  if (data != nullptr && std::string_view(data).starts_with(dir.empty() ? "s3://" : "dir:")) ignore("data");
+  if (data != nullptr &&
+      (dir.empty() ? fs::StoreUrl{.data = data}.in_s3() : std::string_view(data).starts_with("dir:")))
+    ignore("data");
 
   if (dir.empty()) {
     ignore_all(kLocalMetadataOptions);

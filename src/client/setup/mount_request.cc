@@ -188,8 +188,10 @@ Result<Credentials> ReadCredentials(const MountRequest& r, fs::TokenVariable var
 }
 
 void MakeEnvironmentPathsAbsolute() {
-  for (const char* name : {"HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE",
-                           "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}) {
+  for (const char* name :
+       {"HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE",
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "GOOGLE_APPLICATION_CREDENTIALS", "CLOUDSDK_CONFIG",
+        "AZURE_FEDERATED_TOKEN_FILE", "AZURE_CONFIG_DIR"}) {
     const char* path = std::getenv(name);
     if (path != nullptr && *path != '\0' && *path != '~')
       ::setenv(name, Absolute(path).c_str(), /*replace=*/1);

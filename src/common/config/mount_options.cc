@@ -43,7 +43,8 @@ std::vector<row::Group> MountGroups() {
            Basic(
                Text("data", &C::data, "URL",
                     "Location of the data store. A new standalone file system takes an unused "
-                    "s3://BUCKET/PREFIX, volume:PATH or nbd://HOST:PORT/EXPORT (default: DIR/objects) and "
+                    "s3://BUCKET/PREFIX (or gs:// or az://), volume:PATH or nbd://HOST:PORT/EXPORT (default: "
+                    "DIR/objects) and "
                     "remembers it. Any mount can give the path that a shared data directory (dir:PATH) or a "
                     "volume has on this machine. S3 credentials come from the "
                     "environment or ~/.aws/credentials.")),
@@ -134,7 +135,7 @@ std::vector<row::Group> MountGroups() {
            Basic(Text(
                "s3-endpoint", &C::s3_endpoint, "URL",
                "S3 server, as https://HOST or http://HOST:PORT. Defaults to AWS_ENDPOINT_URL, or else to "
-               "Amazon S3 in --s3-region. A "
+               "Amazon S3 in --s3-region. It also applies to gs:// and az://. A "
                "standalone file system remembers the last value given.")),
            Text("s3-region", &C::s3_region, "REGION",
                 "Region of the bucket. Defaults to AWS_REGION, or else to us-east-1. Remembered like "

@@ -2,12 +2,13 @@
 
 #include <algorithm>
 #include <charconv>
+#include <deque>
 #include <optional>
 
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
-#include "store/s3/encoding.h"
+#include "store/s3/credential_providers.h"
 #include "store/s3/http.h"
 #include "store/s3/signer.h"
 
@@ -27,17 +28,26 @@ std::vector<std::span<char>> FirstBytes(const std::vector<std::span<char>>& into
   return out;
 }
 
+// Returns the first error. Stops if the store is unavailable, because each batch would wait for its own
+// timeout.
+Status InBatches(std::span<const std::string> keys, size_t size, const auto& process) {
+  Status first;
+  for (size_t i = 0; i < keys.size(); i += size) {
+    const Status s = process(keys.subspan(i, std::min(size, keys.size() - i)));
+    if (first.ok()) first = s;
+    if (s.code() == Code::kUnavailable) break;
+  }
+  return first;
+}
+
 }  // namespace
 
 // The state of one request across its attempts.
 struct Client::Request {
-  std::string key;
-  std::vector<std::pair<std::string, std::string>> query;
-  std::vector<std::pair<std::string, std::string>> headers;  // In addition to those that Prepare adds.
-  bool has_checksum = false;  // A header has a checksum of the body, so it is not hashed.
-  Exchange exchange;          // The creator sets lane, method, body and into.
+  const Operation operation;
+  const SignableRequest encoded;
+  Exchange exchange;  // The creator may set `into`.
 
-  std::string payload_hash;  // Computed once.
   Status status;
   Failure failure;  // Of the last failed attempt.
   size_t attempts = 0;
@@ -50,12 +60,10 @@ struct Client::Request {
   std::string redirect_region;       // The region to sign for there. If empty, the configured one.
   size_t redirects = 0;              // Since the last attempt at the configured endpoint.
 
-  const Kind kind;
-
-  Request(Kind which, Lane lane, std::string method, std::string k) : key(std::move(k)), kind(which) {
-    exchange.lane = lane;
-    exchange.method = std::move(method);
-  }
+  Request(const Protocol& protocol, Lane lane, Operation op)
+      : operation(std::move(op)),
+        encoded(protocol.Encode(operation)),
+        exchange{.lane = lane, .method = encoded.method, .body = operation.body} {}
 };
 
 Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSource source,
@@ -66,12 +74,19 @@ Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSo
                 "in transit");
   }
   ASSIGN_OR_RETURN(auto credentials, source());
+  if (!credentials.bearer_token.empty() && !IsTrustedForSecrets(options.endpoint.ToString())) {
+    return Fail(
+        Code::kInvalid,
+        fmt::format("an access token must not be sent to {} without encryption; use an https:// endpoint",
+                    options.endpoint.ToString()));
+  }
   return std::unique_ptr<Client>(
       new Client(std::move(options), std::move(source), std::move(credentials), clock));
 }
 
 Client::Client(ClientOptions options, CredentialSource source, Credentials credentials, const Clock& clock)
     : options_(std::move(options)),
+      protocol_(ProtocolOf(options_.provider)),
       source_(std::move(source)),
       clock_(clock),
       transport_(options_.transport),
@@ -94,8 +109,8 @@ void Client::SetEndpoint(const ClientOptions& options) {
 }
 
 ErrorContext Client::Context(std::string_view method, std::string_view key) const {
-  std::string what = std::string(method) + " s3://" + options_.bucket;
-  if (!key.empty()) what += "/" + std::string(key);
+  std::string what =
+      std::string(method) + " " + Location{options_.bucket, std::string(key), options_.provider}.ToString();
   const Target configured = target();
   return {std::move(what), configured.endpoint.ToString(), options_.bucket, configured.region};
 }
@@ -116,30 +131,19 @@ void Client::Prepare(Request* request, const Credentials& credentials) {
   const std::optional<Redirect>& redirect = request->redirect;
   const Target configured = target();
   const Endpoint& endpoint = redirect ? redirect->endpoint : configured.endpoint;
-  const Address address = redirect ? Address{endpoint.authority, redirect->path}
-                                   : AddressOf(endpoint, configured.style, options_.bucket, request->key);
+  const Address address =
+      redirect ? Address{endpoint.authority, redirect->path}
+               : protocol_.Locate(request->operation, endpoint, configured.style, options_.bucket);
   const std::string& region = request->redirect_region.empty() ? configured.region : request->redirect_region;
-  if (request->payload_hash.empty()) {
-    if (e.body == nullptr || TotalSize(*e.body) == 0) {
-      request->payload_hash = Sha256Hex(std::string_view());
-    } else {
-      request->payload_hash = request->has_checksum ? std::string(kUnsignedPayload) : Sha256Hex(*e.body);
-    }
-  }
-  const Timestamp now = clock_.Wall();
-  SignableRequest sign{e.method, address.path, request->query, request->headers, request->payload_hash};
+  SignableRequest sign = request->encoded;
+  sign.path = address.path;
   sign.headers.emplace_back("Host", address.host);
-  sign.headers.emplace_back("x-amz-content-sha256", request->payload_hash);
-  sign.headers.emplace_back("x-amz-date", AmzTime(now));
-  if (!credentials.session_token.empty())
-    sign.headers.emplace_back("x-amz-security-token", credentials.session_token);
-  const std::string authorization = Authorization(sign, credentials, now, region);
+  protocol_.Authorize(request->operation, credentials, clock_.Wall(), region, &sign);
 
   e.headers.clear();
   for (const auto& [name, value] : sign.headers) e.headers.push_back(name + ": " + value);
-  e.headers.push_back("Authorization: " + authorization);
   e.url = (endpoint.tls ? "https://" : "http://") + address.host + address.path;
-  if (!request->query.empty()) e.url += "?" + CanonicalQuery(request->query);
+  if (!sign.query.empty()) e.url += "?" + CanonicalQuery(sign.query);
   // A retry that makes no progress times out when the retry period ends.
   e.timeout = std::min(options_.request_timeout,
                        request->began && !request->slow
@@ -180,7 +184,8 @@ void Client::Execute(std::span<Request*> requests) {
       }
       again = true;
       ++retries_;
-      LogDebug("retrying an S3 request", {{"key", r->key}, {"attempts", r->attempts}, {"error", r->status}});
+      LogDebug("retrying an S3 request",
+               {{"key", r->operation.key}, {"attempts", r->attempts}, {"error", r->status}});
       if (r->transient)
         pause = std::max(pause,
                          std::min(std::max(Backoff(r->attempts), r->failure.retry_after), RetryTimeLeft(*r)));
@@ -213,7 +218,7 @@ bool Client::FollowRedirect(Request* r) {
   const Exchange& e = r->exchange;
   const bool temporary =
       e.outcome == Exchange::Outcome::kReplied && (e.status == 302 || e.status == 307 || e.status == 308);
-  if (temporary && r->redirects < kMaxRedirects) {
+  if (temporary && protocol_.features().redirects && r->redirects < kMaxRedirects) {
     r->redirect =
         ParseRedirect(e.Header("location"), r->redirect ? r->redirect->endpoint : target().endpoint);
   } else {
@@ -225,10 +230,10 @@ bool Client::FollowRedirect(Request* r) {
 }
 
 bool Client::HandleAttempt(Request* r, const Credentials& used) {
-  ++requests_[static_cast<size_t>(r->kind)];
+  ++requests_[static_cast<size_t>(r->operation.kind)];
   r->transient = false;
   if (FollowRedirect(r)) return true;
-  if (Succeeded(r->exchange)) {
+  if (Succeeded(r->exchange, protocol_)) {
     worked_ = true;
     succeeded_at_[static_cast<size_t>(r->exchange.lane)] = Clock::System().Steady();
     transport_.FailFastUntil(r->exchange.lane, SteadyTime());
@@ -236,19 +241,19 @@ bool Client::HandleAttempt(Request* r, const Credentials& used) {
     LogAvailability(*r, false);
     return false;
   }
-  r->failure = FailureOf(r->exchange);
+  r->failure = FailureOf(r->exchange, protocol_);
   ++errors_[static_cast<size_t>(ClassOf(r->failure))];
   const bool blamed = BlamesCredentials(r->failure);
   if (MayBeCredentials(r->failure) && ReloadCredentials(used) &&
       !std::exchange(r->reloaded_credentials, true))
     return true;
-  r->status = ToStatus(r->failure, Context(r->exchange.method, r->key));
+  r->status = ToStatus(r->failure, Context(r->exchange.method, r->operation.key));
   // Credentials that used to work are probably being rotated, so wait for the new ones.
   r->transient = MayRetry(r->failure) || (blamed && worked_);
   if (!r->transient) return false;
   if (IsCancelled()) {
     r->status = {Code::kUnavailable,
-                 Context(r->exchange.method, r->key).what + ": " + CancelledError().message()};
+                 Context(r->exchange.method, r->operation.key).what + ": " + CancelledError().message()};
     return false;
   }
   const Duration tried = Clock::System().Steady() - *r->began;
@@ -338,7 +343,7 @@ void Client::LogAvailability(const Request& r, bool gave_up) {
     ++failures_;
     if (!failing.exchange(true)) LogError("S3 requests are failing despite retries", {{"error", r.status}});
   } else if (failing.load(std::memory_order_relaxed) && failing.exchange(false)) {
-    LogInfo("S3 requests work again", {{"request", Context(r.exchange.method, r.key).what}});
+    LogInfo("S3 requests work again", {{"request", Context(r.exchange.method, r.operation.key).what}});
   }
 }
 
@@ -355,7 +360,7 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
     Failure failure;
     Status s = PutOnce(key, body, if_absent, requirements, &failure);
     if (s.ok()) break;
-    if (!IsRequestRejected(failure)) return s;
+    if (!protocol_.features().upload_requirements || !IsRequestRejected(failure)) return s;
     if (rejected.ok()) rejected = std::move(s);
     if (!negotiation.Advance(failure)) return rejected;
   }
@@ -395,50 +400,64 @@ Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
 
 Status Client::PutOnce(const std::string& key, const BufferList& body, bool if_absent,
                        const UploadRequirements& requirements, Failure* failure) {
-  Request r(Kind::kPut, Lane::kUpload, "PUT", key);
-  r.exchange.body = &body;
-  r.headers = ObjectHeaders(options_.object_settings, requirements);
-  r.has_checksum = !options_.sign_payload;
-  // MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.
-  if (requirements.content_md5) {
-    r.headers.emplace_back("Content-MD5", Md5Base64(body));
-  } else if (r.has_checksum) {
-    r.headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(body));
-  }
-  if (if_absent) r.headers.emplace_back("If-None-Match", "*");
+  Request r(protocol_, Lane::kUpload,
+            {.kind = Kind::kPut,
+             .key = key,
+             .body = &body,
+             .if_absent = if_absent,
+             .sign_payload = options_.sign_payload,
+             .settings = options_.object_settings,
+             .requirements = requirements});
   Execute(&r);
   *failure = r.failure;
   return r.status;
 }
 
 Result<std::string> Client::Get(const std::string& key) {
-  Request r(Kind::kGet, Lane::kDownload, "GET", key);
+  Request r(protocol_, Lane::kDownload, {Kind::kGet, key});
   Execute(&r);
   RETURN_IF_ERROR(r.status);
   return std::move(r.exchange.text);
 }
 
+std::unique_ptr<Client::Request> Client::MakeRead(const RangeRead& read, std::string range) const {
+  auto request = std::make_unique<Request>(protocol_, Lane::kDownload,
+                                           Operation{Kind::kGet, read.key, std::move(range)});
+  request->exchange.into = FirstBytes(read.into, read.bytes);
+  return request;
+}
+
 Status Client::Read(std::span<RangeRead> reads) {
   std::vector<std::unique_ptr<Request>> requests;
   std::vector<Request*> pointers;
-  for (RangeRead& read : reads) {
-    auto& r = requests.emplace_back(std::make_unique<Request>(Kind::kGet, Lane::kDownload, "GET", read.key));
-    const std::string range = read.from_end
-                                  ? fmt::format("bytes=-{}", read.bytes)
-                                  : fmt::format("bytes={}-{}", read.offset, read.offset + read.bytes - 1);
-    r->headers.emplace_back("Range", range);
-    r->exchange.into = FirstBytes(read.into, read.bytes);
-    pointers.push_back(r.get());
+  for (const RangeRead& read : reads) {
+    if (!read.from_end) {
+      requests.push_back(
+          MakeRead(read, fmt::format("bytes={}-{}", read.offset, read.offset + read.bytes - 1)));
+    } else if (protocol_.features().suffix_ranges) {
+      requests.push_back(MakeRead(read, fmt::format("bytes=-{}", read.bytes)));
+    } else {
+      requests.push_back(
+          std::make_unique<Request>(protocol_, Lane::kDownload, Operation{Kind::kHead, read.key}));
+    }
+    pointers.push_back(requests.back().get());
   }
   Execute(pointers);
-  // Some servers, such as rclone, reject a suffix range that is longer than the object. Read the whole object
-  // then.
+  // A suffix needs a second request after HEAD. So does one that is longer than the object, on servers that
+  // reject it, such as rclone.
   pointers.clear();
   for (size_t i = 0; i < reads.size(); ++i) {
-    RangeRead& read = reads[i];
-    if (!read.from_end || requests[i]->status.code() != Code::kInvalid) continue;
-    requests[i] = std::make_unique<Request>(Kind::kGet, Lane::kDownload, "GET", read.key);
-    requests[i]->exchange.into = FirstBytes(read.into, read.bytes);
+    const RangeRead& read = reads[i];
+    std::string range;
+    if (requests[i]->operation.kind == Kind::kHead) {
+      const auto size = SizeFrom(*requests[i]);
+      requests[i]->status = StatusOnly(size);
+      if (!size) continue;
+      if (*size > read.bytes) range = fmt::format("bytes={}-{}", *size - read.bytes, *size - 1);
+    } else if (!read.from_end || requests[i]->status.code() != Code::kInvalid) {
+      continue;
+    }
+    requests[i] = MakeRead(read, std::move(range));
     pointers.push_back(requests[i].get());
   }
   if (!pointers.empty()) Execute(pointers);
@@ -469,56 +488,59 @@ Status Client::Read(std::span<RangeRead> reads) {
 }
 
 Result<uint64_t> Client::Head(const std::string& key) {
-  Request r(Kind::kHead, Lane::kControl, "HEAD", key);
-  Execute(&r);
-  if (r.status.code() == Code::kNotSupported) {  // A ranged GET reports the size too.
-    char first_byte = 0;
-    RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
-    const Status s = Read(std::span(&read, 1));
-    if (s.code() == Code::kInvalid) return uint64_t{0};  // Only an empty object has no first byte.
-    RETURN_IF_ERROR(s);
-    return read.total;
+  if (protocol_.features().head) {
+    Request r(protocol_, Lane::kControl, {Kind::kHead, key});
+    Execute(&r);
+    if (r.status.code() != Code::kNotSupported) return SizeFrom(r);
   }
+  char first_byte = 0;  // A ranged GET reports the size too.
+  RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
+  const Status s = Read(std::span(&read, 1));
+  if (s.code() == Code::kInvalid) return uint64_t{0};  // Only an empty object has no first byte.
+  RETURN_IF_ERROR(s);
+  return read.total;
+}
+
+Result<uint64_t> Client::SizeFrom(const Request& r) const {
   RETURN_IF_ERROR(r.status);
   const std::string text = r.exchange.Header("content-length");
   uint64_t bytes = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), bytes);
   if (error != std::errc())
-    return Fail(Code::kIo, Context("HEAD", key).what + ": the reply has no valid Content-Length header");
+    return Fail(Code::kIo,
+                Context("HEAD", r.operation.key).what + ": the reply has no valid Content-Length header");
   return bytes;
 }
 
 Status Client::Delete(const std::string& key) {
-  Request r(Kind::kDelete, Lane::kControl, "DELETE", key);
-  Execute(&r);
-  return r.status.code() == Code::kNotFound ? Status() : r.status;
+  return DeleteEach(std::span(&key, 1));
 }
 
 Status Client::DeleteMany(std::span<const std::string> keys) {
-  Status first;
-  bool unavailable = false;  // Stop then, because each further request would wait for its own timeout.
-  auto record = [&](Status s) {
-    unavailable = s.code() == Code::kUnavailable;
-    if (first.ok()) first = std::move(s);
-  };
-  while (!keys.empty() && !unavailable) {
-    const auto batch = keys.first(std::min(keys.size(), kMaxDeleteBatch));
-    keys = keys.subspan(batch.size());
-    if (batch.size() > 1 && !no_delete_many_) {
-      Status s = DeleteBatch(batch);
-      if (s.code() != Code::kNotSupported) {
-        record(std::move(s));
-        continue;
-      }
+  return InBatches(keys, kMaxDeleteBatch, [this](std::span<const std::string> batch) {
+    if (batch.size() == 1 || !protocol_.features().batch_deletes || no_delete_many_) return DeleteEach(batch);
+    Status s = DeleteBatch(batch);
+    if (s.code() != Code::kNotSupported) return s;
+    s = DeleteEach(batch);
+    // If single deletes fail too, the cause is not the batch request, which is worth trying again later.
+    if (s.ok()) no_delete_many_ = true;
+    return s;
+  });
+}
+
+Status Client::DeleteEach(std::span<const std::string> keys) {
+  const size_t concurrency = options_.transport.max_in_flight[static_cast<size_t>(Lane::kControl)];
+  return InBatches(keys, concurrency, [this](std::span<const std::string> batch) {
+    std::deque<Request> requests;
+    std::vector<Request*> pointers;
+    for (const std::string& key : batch)
+      pointers.push_back(&requests.emplace_back(protocol_, Lane::kControl, Operation{Kind::kDelete, key}));
+    Execute(pointers);
+    for (const Request& r : requests) {
+      if (!r.status.ok() && r.status.code() != Code::kNotFound) return r.status;
     }
-    for (auto key = batch.begin(); key != batch.end() && !unavailable; ++key) {
-      Status s = Delete(*key);
-      // If single deletes fail too, the cause is not the batch request, which is worth trying again later.
-      if (s.ok() && batch.size() > 1) no_delete_many_ = true;
-      record(std::move(s));
-    }
-  }
-  return first;
+    return Status();
+  });
 }
 
 Status Client::DeleteBatch(std::span<const std::string> keys) {
@@ -526,10 +548,7 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
   const SteadyTime began = Clock::System().Steady();
   for (size_t attempts = 1;; ++attempts) {
     const BufferList body{BufferSlice::CopyOf(DeleteRequest(left))};
-    Request r(Kind::kDeleteMany, Lane::kControl, "POST", "");
-    r.query = {{"delete", ""}};
-    r.headers = {{"Content-MD5", Md5Base64(body)}, {"Content-Type", "application/xml"}};
-    r.exchange.body = &body;
+    Request r(protocol_, Lane::kControl, {.kind = Kind::kDeleteMany, .body = &body});
     const Credentials used = CurrentCredentials();
     Execute(&r);
     if (!r.status.ok() && (IsRequestRejected(r.failure) || r.status.code() == Code::kNotFound))
@@ -560,41 +579,32 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
 
 Status Client::List(const std::string& prefix, const std::string& after,
                     const std::function<bool(const ListedObject&)>& visit) {
-  std::string token;         // The continuation token of ListObjectsV2.
-  std::string last = after;  // The last key that was visited. Version 1 continues after it.
-  bool version_2 = !no_list_v2_;
+  Operation list{.kind = Kind::kList, .prefix = prefix, .after = after, .legacy_listing = legacy_listing_};
+  std::string last = after;  // The last key that was visited.
+  const auto continue_without_token = [&] {
+    list = {.kind = Kind::kList, .prefix = prefix, .after = last, .legacy_listing = true};
+  };
   for (;;) {
-    Request r(Kind::kList, Lane::kControl, "GET", "");
-    r.query = {{"prefix", prefix}};
-    if (version_2) r.query.insert(r.query.end(), {{"list-type", "2"}, {"encoding-type", "url"}});
-    if (version_2 && !token.empty()) {
-      r.query.emplace_back("continuation-token", token);
-    } else if (!last.empty()) {
-      r.query.emplace_back(version_2 ? "start-after" : "marker", last);
-    }
+    Request r(protocol_, Lane::kControl, list);
     Execute(&r);
-    if (version_2 && !r.status.ok() && IsRequestRejected(r.failure) && r.failure.status != 403) {
-      version_2 = false;
+    if (!list.legacy_listing && !r.status.ok() && IsRequestRejected(r.failure) && r.failure.status != 403) {
+      continue_without_token();
       continue;
     }
     RETURN_IF_ERROR(r.status);
-    if (!version_2) no_list_v2_ = true;
-    auto page = ParseListPage(r.exchange.text);
+    if (list.legacy_listing) legacy_listing_ = true;
+    auto page = protocol_.ParseListing(list, r.exchange.text);
     if (!page) return {Code::kIo, Context("LIST", prefix).what + ": " + page.error().message()};
-    const std::string previous_last = last;
     for (const auto& object : page->objects) {
-      if (object.key <= after) continue;  // A store without version 2 ignores start-after.
+      if (object.key <= list.after) continue;
       if (!visit(object)) return {};
       last = object.key;
     }
     if (!page->truncated) return {};
-    if (version_2 && page->next.empty()) {  // The store ignored list-type and replied with version 1.
-      version_2 = false;
-      continue;
-    }
-    if (version_2 ? page->next == token : last == previous_last)
+    if (page->next.empty() ? list.legacy_listing && last == list.after : page->next == list.page_token)
       return {Code::kIo, Context("LIST", prefix).what + ": the store returned the same page twice"};
-    token = page->next;
+    list.page_token = page->next;
+    if (page->next.empty()) continue_without_token();  // Version 1 of S3's ListObjects has no tokens.
   }
 }
 

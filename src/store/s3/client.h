@@ -1,4 +1,4 @@
-// Client makes the S3 requests that CurveFS needs on one bucket, with retries.
+// Client makes the requests that CurveFS needs on one bucket of any provider (protocol.h), with retries.
 //
 // Each call blocks until it succeeds, fails permanently, or has been retried for `retry_total`. Transient
 // errors (5xx, 429, SlowDown, connection resets, timeouts) are retried with exponential backoff and jitter.
@@ -31,6 +31,7 @@
 #include "store/s3/credentials.h"
 #include "store/s3/errors.h"
 #include "store/s3/location.h"
+#include "store/s3/protocol.h"
 #include "store/s3/transport.h"
 #include "store/s3/upload_headers.h"
 #include "store/s3/xml.h"
@@ -38,6 +39,7 @@
 namespace curvefs::object::s3 {
 
 struct ClientOptions {
+  Provider provider = Provider::kS3;
   std::string bucket;
   Endpoint endpoint;
   Style style = Style::kPath;
@@ -138,16 +140,20 @@ class Client {
   // One attempt of Put. If the store rejects it, `*failure` describes the reply.
   Status PutOnce(const std::string& key, const BufferList& body, bool if_absent,
                  const UploadRequirements& requirements, Failure* failure);
+  std::unique_ptr<Request> MakeRead(const RangeRead& read, std::string range) const;
+  Result<uint64_t> SizeFrom(const Request& head) const;
+  Status DeleteEach(std::span<const std::string> keys);  // With one request for each key.
   // Returns kNotSupported if the store rejects the request as a whole.
   Status DeleteBatch(std::span<const std::string> keys);
 
   const ClientOptions options_;
+  const Protocol& protocol_;
   const CredentialSource source_;
   const Clock& clock_;
   Transport transport_;
   std::atomic<bool> worked_ = false;               // Some request has succeeded.
   std::array<std::atomic<bool>, 3> failing_ = {};  // By Lane: a failure has been logged, and no recovery yet.
-  std::atomic<bool> no_delete_many_ = false, no_list_v2_ = false;
+  std::atomic<bool> no_delete_many_ = false, legacy_listing_ = false;
   std::array<std::atomic<SteadyTime>, 3> succeeded_at_ = {};  // By Lane.
   std::atomic<bool> conditional_writes_ = true;
   std::atomic<bool> renewal_failing_ = false;  // That has been logged.

@@ -112,7 +112,7 @@ TEST(Errors, GarageErrorsAreMappedToS3Codes) {
     e.outcome = Exchange::Outcome::kReplied;
     e.status = 403;
     e.text = "<Error><Code>AccessDenied</Code><Message>" + message + "</Message></Error>";
-    return FailureOf(e);
+    return FailureOf(e, S3Protocol());
   };
   EXPECT_EQ(of("Forbidden: Invalid signature").code, "SignatureDoesNotMatch");
   EXPECT_TRUE(BlamesCredentials(of("Forbidden: No such key: unknown")));
@@ -184,6 +184,7 @@ TEST_F(ClientTest, DeleteManyFallsBackToSingleDeletes) {
   server_.SetObject("next", "x");
   ClientOptions options = QuickOptions(server_);
   options.retry_total = std::chrono::milliseconds(50);
+  options.transport.max_in_flight = {1, 1, 1};
   EXPECT_EQ(MakeClient(options)->DeleteMany(std::vector<std::string>{"away", "next"}).code(),
             Code::kUnavailable);
   EXPECT_EQ(server_.Objects().size(), 1u) << "an unavailable store must not be tried for each key";
@@ -546,7 +547,7 @@ TEST_F(ClientTest, ConnectionErrorsNameRemedy) {
   Status s = MakeClient(options)->Put("k", One("x"));
   EXPECT_EQ(s.code(), Code::kUnavailable);
   EXPECT_TRUE(MessageContains(s, "cannot connect to http://127.0.0.1:1") &&
-              MessageContains(s, "the S3 server is running"))
+              MessageContains(s, "the server is running"))
       << s.ToString();
   options.endpoint = *Endpoint::Parse("http://" + std::string(70, 'a'));
   s = MakeClient(options)->Put("k", One("x"));

@@ -1,6 +1,6 @@
 #include "store/s3/credential_providers.h"
 
-#include <absl/time/time.h>
+#include <absl/strings/numbers.h>
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <fcntl.h>
@@ -24,26 +24,17 @@
 #include "common/base/printable.h"
 #include "store/s3/encoding.h"
 #include "store/s3/http.h"
+#include "store/s3/json_fields.h"
 #include "store/s3/location.h"
 #include "store/s3/signer.h"
 
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kMaxProviderReply = 1 << 20;
-constexpr Duration kProviderTimeout = std::chrono::seconds(10), kProcessTimeout = std::chrono::seconds(60);
-// Outside EC2, the address of the metadata service usually drops packets.
+constexpr Duration kProcessTimeout = std::chrono::seconds(60);
+// Outside the cloud, the address of the metadata service usually drops packets.
 constexpr Duration kMetadataServiceTimeout = std::chrono::seconds(1);
 
-using Fields = std::vector<std::pair<std::string, std::string>>;
-
-struct ProviderRequest {
-  std::string method, url;
-  Fields headers{};
-  std::string body{};
-  Duration timeout = kProviderTimeout;
-  bool direct = false;  // Ignore the proxy settings.
-};
 struct ProviderReply {
   long status = 0;
   std::string body;
@@ -62,7 +53,7 @@ Result<ProviderReply> CallProvider(const ProviderRequest& request) {
   }
   ProviderReply reply;
   const auto append = +[](char* bytes, size_t, size_t n, void* body) -> size_t {
-    return static_cast<std::string*>(body)->append(bytes, n).size() <= kMaxProviderReply ? n : 0;
+    return static_cast<std::string*>(body)->append(bytes, n).size() <= kMaxCredentialBytes ? n : 0;
   };
   curl_easy_setopt(easy.get(), CURLOPT_URL, request.url.c_str());
   curl_easy_setopt(easy.get(), CURLOPT_PROTOCOLS_STR, "http,https");
@@ -71,6 +62,8 @@ Result<ProviderReply> CallProvider(const ProviderRequest& request) {
   curl_easy_setopt(easy.get(), CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(easy.get(), CURLOPT_TIMEOUT_MS,
                    static_cast<long>(request.timeout / std::chrono::milliseconds(1)));
+  curl_easy_setopt(easy.get(), CURLOPT_CONNECTTIMEOUT_MS,
+                   static_cast<long>(request.connect_timeout / std::chrono::milliseconds(1)));
   curl_easy_setopt(easy.get(), CURLOPT_WRITEFUNCTION, append);
   curl_easy_setopt(easy.get(), CURLOPT_WRITEDATA, &reply.body);
   if (request.method != "GET") curl_easy_setopt(easy.get(), CURLOPT_POSTFIELDS, request.body.c_str());
@@ -92,27 +85,20 @@ Status ProviderError(const ProviderRequest& request, long status, std::string_vi
                             detail.empty() ? "" : ", ", ToPrintable(detail))};
 }
 
-Result<std::string> FetchBody(const ProviderRequest& request) {
-  ASSIGN_OR_RETURN(ProviderReply reply, CallProvider(request));
-  if (reply.status != 200) return Fail(ProviderError(request, reply.status));
-  return std::move(reply.body);
-}
-
 // `expiration` is an RFC 3339 time, or empty.
 Result<Credentials> WithExpiration(Credentials credentials, const std::string& expiration) {
   RETURN_IF_ERROR(CheckCredentials(credentials));
   if (expiration.empty()) return credentials;
-  absl::Time time;
-  if (!absl::ParseTime(absl::RFC3339_full, expiration, &time, nullptr))
+  credentials.expires = ParseRfc3339(expiration);
+  if (credentials.expires == Timestamp())
     return Fail(Code::kInvalid, "the expiration of the credentials is not an RFC 3339 time");
-  credentials.expires = {std::max<int64_t>(absl::ToUnixNanos(time), 1)};
   return credentials;
 }
 
 // Returns false if the time runs out or the output is too long.
 bool ReadProcessOutput(int fd, std::string* output) {
   const SteadyTime deadline = Clock::System().Steady() + kProcessTimeout;
-  while (output->size() <= kMaxProviderReply && Clock::System().Steady() < deadline) {
+  while (output->size() <= kMaxCredentialBytes && Clock::System().Steady() < deadline) {
     pollfd readable{.fd = fd, .events = POLLIN};
     if (::poll(&readable, 1, 100) <= 0) continue;
     char bytes[4096];
@@ -146,21 +132,6 @@ Result<pid_t> SpawnShell(const std::string& command, int output) {
   posix_spawn_file_actions_destroy(&actions);
   if (error != 0) return Fail(FromErrno(error, "start /bin/sh"));
   return pid;
-}
-
-bool MayServeContainerCredentials(const std::string& url) {
-  const std::unique_ptr<CURLU, decltype(&curl_url_cleanup)> parsed(curl_url(), &curl_url_cleanup);
-  char* text = nullptr;
-  if (curl_url_set(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK ||
-      curl_url_get(parsed.get(), CURLUPART_HOST, &text, 0) != CURLUE_OK)
-    return false;
-  const std::string host = text;
-  curl_free(text);
-  in_addr address{};
-  const bool loopback =
-      ::inet_pton(AF_INET, host.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
-  return url.starts_with("https://") || loopback || host == "localhost" || host == "[::1]" ||
-         host == "169.254.170.2" || host == "169.254.170.23" || host == "[fd00:ec2::23]";
 }
 
 // `source` is null for an unsigned request.
@@ -202,7 +173,99 @@ Result<Credentials> CallTokenService(const RoleRequest& role, const std::string&
                         keys.child_value("Expiration"));
 }
 
+Result<Credentials> AccessTokenFrom(const ProviderRequest& request, const ProviderReply& reply) {
+  if (reply.status == 200) return ParseAccessToken(reply.body);
+  const nlohmann::json json = ParseJson(reply.body);
+  std::string detail = JsonText(json, "error_description") + JsonText(JsonField(json, "error"), "message");
+  if (detail.empty()) detail = JsonText(json, "error");
+  return Fail(ProviderError(request, reply.status, detail.substr(0, detail.find_first_of("\r\n"))));
+}
+
 }  // namespace
+
+std::string Variable(const Environment& getenv, std::initializer_list<const char*> names) {
+  for (const char* name : names) {
+    if (const char* value = getenv(name); value != nullptr && *value != '\0') return value;
+  }
+  return "";
+}
+
+std::string SharedFile(const Environment& getenv, const char* variable, const char* default_path) {
+  std::string file = Variable(getenv, {variable});
+  if (file.empty()) file = default_path;
+  if (!file.starts_with("~/")) return file;
+  const std::string home = Variable(getenv, {"HOME"});
+  return home.empty() ? "" : home + file.substr(1);
+}
+
+Result<Credentials> FromSource(std::string_view source, Result<Credentials> result) {
+  if (result) return result;
+  return Fail(result.error().code() == Code::kNotFound ? Code::kInvalid : result.error().code(),
+              fmt::format("failed to get credentials from {}: {}", source, result.error().message()));
+}
+
+Result<std::string> FetchBody(const ProviderRequest& request) {
+  ASSIGN_OR_RETURN(ProviderReply reply, CallProvider(request));
+  if (reply.status != 200) return Fail(ProviderError(request, reply.status));
+  return std::move(reply.body);
+}
+
+bool IsTrustedForSecrets(const std::string& url) {
+  const std::unique_ptr<CURLU, decltype(&curl_url_cleanup)> parsed(curl_url(), &curl_url_cleanup);
+  char* text = nullptr;
+  if (curl_url_set(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK ||
+      curl_url_get(parsed.get(), CURLUPART_HOST, &text, 0) != CURLUE_OK)
+    return false;
+  const std::string host = text;
+  curl_free(text);
+  in_addr address{};
+  const bool loopback =
+      ::inet_pton(AF_INET, host.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
+  return url.starts_with("https://") || loopback || host == "localhost" || host == "[::1]" ||
+         host == "169.254.170.2" || host == "169.254.170.23" || host == "[fd00:ec2::23]";
+}
+
+Result<Credentials> ParseAccessToken(std::string_view text) {
+  const nlohmann::json json = ParseJson(text);
+  Credentials token{
+      .expires = ParseRfc3339(JsonText(json, "expireTime")),
+      .bearer_token = JsonText(json, json.contains("accessToken") ? "accessToken" : "access_token")};
+  if (token.bearer_token.empty() ||
+      std::ranges::any_of(token.bearer_token, [](char c) { return c <= ' ' || c > '~'; }))
+    return Fail(Code::kInvalid, "the reply has no valid access token");
+  if (uint32_t seconds = 0; absl::SimpleAtoi(JsonText(json, "expires_on"), &seconds)) {
+    token.expires = Timestamp::From(seconds, 0);
+  } else if (absl::SimpleAtoi(JsonText(json, "expires_in"), &seconds)) {
+    token.expires = Timestamp::From(Clock::System().Wall().sec() + seconds, 0);
+  }
+  return token;
+}
+
+Result<Credentials> FetchAccessToken(const ProviderRequest& request) {
+  if (!IsTrustedForSecrets(request.url))
+    return Fail(Code::kInvalid, fmt::format("the token endpoint '{}' must use HTTPS", request.url));
+  ASSIGN_OR_RETURN(const ProviderReply reply, CallProvider(request));
+  return AccessTokenFrom(request, reply);
+}
+
+Result<Credentials> RequestAccessToken(const std::string& url, const Fields& form) {
+  return FetchAccessToken({.method = "POST", .url = url, .body = CanonicalQuery(form)});
+}
+
+Result<Credentials> FetchMetadataToken(const std::string& url, const Fields& headers) {
+  const ProviderRequest request{.method = "GET",
+                                .url = url,
+                                .headers = headers,
+                                .connect_timeout = kMetadataServiceTimeout,
+                                .direct = true};
+  const auto reply = CallProvider(request);
+  if (!reply) return Fail(Code::kNotFound, reply.error().message());
+  auto token = AccessTokenFrom(request, *reply);
+  // The metadata service of another cloud has the same address, and refuses the request.
+  if (!token && token.error().code() != Code::kUnavailable)
+    return Fail(Code::kNotFound, token.error().message());
+  return FromSource("the metadata service", std::move(token));
+}
 
 Result<Credentials> ParseJsonCredentials(std::string_view text, const char* token_field) {
   const auto json = ParseJson(text);
@@ -210,13 +273,13 @@ Result<Credentials> ParseJsonCredentials(std::string_view text, const char* toke
   if (json.contains("Version") && json["Version"] != 1)
     return Fail(Code::kInvalid, "the credentials have a Version other than 1");
   const auto field = [&](const char* name) {
-    return json.contains(name) && json[name].is_string() ? json[name].get<std::string>() : std::string();
+    return JsonField(json, name).is_string() ? JsonText(json, name) : "";
   };
   return WithExpiration({field("AccessKeyId"), field("SecretAccessKey"), field(token_field)},
                         field("Expiration"));
 }
 
-Result<Credentials> RunCredentialProcess(const std::string& command) {
+Result<std::string> RunCredentialCommand(const std::string& command) {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) != 0) return Fail(FromErrno(errno, "create a pipe"));
   const Result<pid_t> pid = SpawnShell(command, pipe[1]);
@@ -236,11 +299,16 @@ Result<Credentials> RunCredentialProcess(const std::string& command) {
   // The status does not tell a refusal from an outage of the program's server, so a retry may succeed.
   if (status != 0)
     return Fail(Code::kUnavailable, fmt::format("the process exited with status {}", WEXITSTATUS(status)));
+  return output;
+}
+
+Result<Credentials> RunCredentialProcess(const std::string& command) {
+  ASSIGN_OR_RETURN(const std::string output, RunCredentialCommand(command));
   return ParseJsonCredentials(output, "SessionToken");
 }
 
 Result<Credentials> FetchContainerCredentials(const std::string& url, const std::string& authorization) {
-  if (!MayServeContainerCredentials(url))
+  if (!IsTrustedForSecrets(url))
     return Fail(Code::kInvalid,
                 url + " must use HTTPS, or name loopback or the credentials endpoint of ECS or EKS");
   ProviderRequest request{.method = "GET", .url = url, .direct = !url.starts_with("https://")};

@@ -12,7 +12,6 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr size_t kMaxFile = 1 << 20;
 constexpr int kMaxRoleChain = 8;
 
 std::string_view Trim(std::string_view text) {
@@ -21,25 +20,9 @@ std::string_view Trim(std::string_view text) {
   return text.substr(begin, text.find_last_not_of(" \t\r\n") - begin + 1);
 }
 
-// Returns the first of the variables that is not empty.
-std::string Variable(const Environment& getenv, std::initializer_list<const char*> names) {
-  for (const char* name : names) {
-    if (const char* value = getenv(name); value != nullptr && *value != '\0') return value;
-  }
-  return "";
-}
-
 std::string Setting(const Profile& profile, std::string_view name) {
   const auto found = profile.find(name);
   return found != profile.end() ? found->second : "";
-}
-
-std::string SharedFile(const Environment& getenv, const char* variable, const char* default_path) {
-  std::string file = Variable(getenv, {variable});
-  if (file.empty()) file = default_path;
-  if (!file.starts_with("~/")) return file;
-  const std::string home = Variable(getenv, {"HOME"});
-  return home.empty() ? "" : home + file.substr(1);
 }
 
 constexpr std::string_view kHowTo =
@@ -57,13 +40,6 @@ Result<Credentials> KeysOf(const Profile& profile, std::string_view name) {
   if (Status s = CheckCredentials(keys); !s.ok())
     return Fail(s.code(), fmt::format("profile '{}': {}", name, s.message()));
   return keys;
-}
-
-// A configured source that fails is never reported as kNotFound, which would let the caller try another.
-Result<Credentials> FromSource(std::string_view source, Result<Credentials> result) {
-  if (result) return result;
-  return Fail(result.error().code() == Code::kNotFound ? Code::kInvalid : result.error().code(),
-              fmt::format("failed to get S3 credentials from {}: {}", source, result.error().message()));
 }
 
 // One search. The methods that return an optional return nullopt if their source is not configured.
@@ -108,7 +84,7 @@ class CredentialChain {
     for (const auto& [file, section] :
          {std::pair(CredentialsFile(getenv_), name), std::pair(config, "profile " + name),
           std::pair(name == "default" ? config : "", name)}) {
-      const auto text = file.empty() ? Fail(Code::kNotFound) : disk_.ReadWholeFile(file, kMaxFile);
+      const auto text = file.empty() ? Fail(Code::kNotFound) : disk_.ReadWholeFile(file, kMaxCredentialBytes);
       if (!text && text.error().code() != Code::kNotFound) return Fail(text.error());
       auto profile = ParseProfile(text.value_or(""), section);
       if (!profile) continue;
@@ -175,7 +151,7 @@ class CredentialChain {
 
   // Kubernetes replaces the token regularly, so it is read for each request.
   Result<Credentials> FromWebIdentity(const Profile& role, const std::string& token_file) {
-    ASSIGN_OR_RETURN(const std::string token, disk_.ReadWholeFile(token_file, kMaxFile));
+    ASSIGN_OR_RETURN(const std::string token, disk_.ReadWholeFile(token_file, kMaxCredentialBytes));
     return AssumeRoleWithWebIdentity(RequestFor(role), Trim(token));
   }
 
@@ -201,8 +177,8 @@ class CredentialChain {
         relative.empty() ? Get("AWS_CONTAINER_CREDENTIALS_FULL_URI") : "http://169.254.170.2" + relative;
     if (url.empty()) return std::nullopt;
     const std::string file = Get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    const Result<std::string> token =
-        file.empty() ? Get("AWS_CONTAINER_AUTHORIZATION_TOKEN") : disk_.ReadWholeFile(file, kMaxFile);
+    const Result<std::string> token = file.empty() ? Get("AWS_CONTAINER_AUTHORIZATION_TOKEN")
+                                                   : disk_.ReadWholeFile(file, kMaxCredentialBytes);
     return FromSource(
         "the container's endpoint",
         token ? FetchContainerCredentials(url, std::string(Trim(*token))) : Fail(token.error()));
@@ -212,7 +188,34 @@ class CredentialChain {
   Disk& disk_;
 };
 
+class AwsChain final : public CredentialFinder {
+ public:
+  Result<Credentials> FindConfigured(const Environment& getenv, Disk& disk) const override {
+    return FindCredentials(getenv, disk);
+  }
+  Result<Credentials> FindAmbient(const Environment& getenv) const override {
+    return FindInstanceCredentials(getenv);
+  }
+  std::vector<std::string> Files(const Environment& getenv, Disk&) const override {
+    if (!Variable(getenv, {"AWS_ACCESS_KEY_ID"}).empty()) return {};
+    return {CredentialsFile(getenv), ConfigFile(getenv), Variable(getenv, {"AWS_WEB_IDENTITY_TOKEN_FILE"}),
+            Variable(getenv, {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"})};
+  }
+  Result<std::string> DefaultEndpoint(const Environment& getenv, Disk& disk,
+                                      std::string_view region) const override {
+    const std::string configured = FindS3Endpoint(getenv, disk);
+    return configured.empty() ? Endpoint::OfAws(region).ToString() : configured;
+  }
+};
+
 }  // namespace
+
+const CredentialFinder& CredentialsOf(Provider provider) {
+  static const CredentialFinder* const aws = new AwsChain;  // A renewal can outlast the static destructors.
+  return provider == Provider::kGcs     ? GcsCredentials()
+         : provider == Provider::kAzure ? AzureCredentials()
+                                        : *aws;
+}
 
 Status CheckCredentials(const Credentials& c) {
   if (c.access_key.empty() || c.secret_key.empty())

@@ -1,24 +1,29 @@
-// Finds S3 credentials in the places that the AWS tools use. Error messages never include them.
+// Finds credentials in the places that each provider's tools use. Error messages never include them.
 //
-// Source: "Standardized credential providers", AWS SDKs and Tools Reference Guide. See ADR 0052.
+// Source for S3: "Standardized credential providers", AWS SDKs and Tools Reference Guide. See ADR 0052.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/base/clock.h"
 #include "common/base/disk.h"
 #include "common/base/status.h"
+#include "store/s3/location.h"
 
 namespace curvefs::object::s3 {
 
+// A pair of keys, a bearer token, a SAS token or, for an emulator, nothing.
 struct Credentials {
-  std::string access_key;
+  std::string access_key;  // In Azure, the name of the account.
   std::string secret_key;
   std::string session_token;  // Empty if there is none.
   Timestamp expires{};        // 0 if they do not expire, or if the time is unknown.
+  std::string bearer_token;   // An OAuth 2.0 access token.
+  std::string sas_token;      // An Azure shared access signature, as a query string.
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
 // Returns kInvalid if a key is missing, or has a character that an HTTP header cannot carry.
@@ -26,6 +31,27 @@ Status CheckCredentials(const Credentials& credentials);
 
 // Returns the value of an environment variable, or null. The value must stay valid until the next call.
 using Environment = std::function<const char*(const char*)>;
+
+// The sources of one provider. Thread-safe. The searches may block for requests and processes. They return
+// kNotFound if no source applies, and otherwise the result of the first one that does.
+class CredentialFinder {
+ public:
+  virtual ~CredentialFinder() = default;
+  // Searches what the variables and the user's files name.
+  virtual Result<Credentials> FindConfigured(const Environment& getenv, Disk& disk) const = 0;
+  // Searches what needs no configuration, such as the machine's identity. Takes a second outside the cloud.
+  virtual Result<Credentials> FindAmbient(const Environment& getenv) const = 0;
+  // Returns the paths that a search may read. They need not exist, and may be empty.
+  virtual std::vector<std::string> Files(const Environment& getenv, Disk& disk) const = 0;
+  // Returns the URL of the store for a new file system, or kInvalid if it must be configured.
+  virtual Result<std::string> DefaultEndpoint(const Environment& getenv, Disk& disk,
+                                              std::string_view region) const = 0;
+};
+const CredentialFinder& GcsCredentials();
+const CredentialFinder& AzureCredentials();
+const CredentialFinder& CredentialsOf(Provider provider);
+
+// The remaining functions are for S3.
 
 // Return the paths of the shared files: AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials, and
 // AWS_CONFIG_FILE or

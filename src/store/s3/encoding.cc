@@ -1,13 +1,17 @@
 #include "store/s3/encoding.h"
 
 #include <absl/strings/ascii.h>
+#include <absl/time/time.h>
+#include <curl/curl.h>
 #include <openssl/evp.h>
 
 #include <algorithm>
 #include <array>
 #include <ctime>
+#include <iomanip>
 #include <iterator>
 #include <memory>
+#include <sstream>
 
 #include "common/base/bytes.h"
 #include "common/base/crc32c.h"
@@ -75,6 +79,26 @@ std::string AmzTime(Timestamp time) {
   ::gmtime_r(&seconds, &utc);
   std::array<char, 32> text;
   return {text.data(), std::strftime(text.data(), text.size(), "%Y%m%dT%H%M%SZ", &utc)};
+}
+
+std::string HttpDate(Timestamp time) {
+  const time_t seconds = time.sec();
+  std::tm utc{};
+  ::gmtime_r(&seconds, &utc);
+  std::ostringstream text;
+  text.imbue(std::locale::classic());
+  text << std::put_time(&utc, "%a, %d %b %Y %T GMT");
+  return text.str();
+}
+
+Timestamp ParseHttpDate(const std::string& text) {
+  return {absl::ToUnixNanos(absl::FromTimeT(std::max<time_t>(curl_getdate(text.c_str(), nullptr), 0)))};
+}
+
+Timestamp ParseRfc3339(const std::string& text) {
+  absl::Time time;
+  if (!absl::ParseTime(absl::RFC3339_full, text, &time, nullptr)) return {};
+  return {std::max<int64_t>(absl::ToUnixNanos(time), 1)};
 }
 
 }  // namespace curvefs::object::s3

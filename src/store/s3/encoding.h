@@ -20,4 +20,10 @@ std::string Md5Base64(const BufferList& bytes);
 // Formats a time as "20130524T000000Z". The first eight characters are the date.
 std::string AmzTime(Timestamp time);
 
+// Formats a time as "Fri, 24 May 2013 00:00:00 GMT", whatever the locale.
+std::string HttpDate(Timestamp time);
+// These return 0 if the text is malformed.
+Timestamp ParseHttpDate(const std::string& text);
+Timestamp ParseRfc3339(const std::string& text);
+
 }  // namespace curvefs::object::s3

@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "common/base/format.h"
-#include "store/s3/xml.h"
+#include "store/s3/protocol.h"
 
 namespace curvefs::object::s3 {
 namespace {
@@ -54,19 +54,36 @@ constexpr auto kKnown = std::to_array<Known>({
     {"InvalidRange", Code::kInvalid, ""},
     {"PreconditionFailed", Code::kExists, ""},
     {"NoSuchKey", Code::kNotFound, ""},
+    // Google Cloud Storage.
+    {"authError", Code::kAccessDenied,
+     "the store does not accept the access token. Check the credentials, and that STORAGE_EMULATOR_HOST is "
+     "not set"},
+    {"forbidden", Code::kAccessDenied,
+     "check that the account has the role Storage Object User, and that the access scopes of the machine "
+     "allow writes"},
+    // Azure Blob Storage.
+    {"BlobNotFound", Code::kNotFound, ""},
+    {"BlobAlreadyExists", Code::kExists, ""},
+    {"ConditionNotMet", Code::kExists, ""},
+    {"ContainerNotFound", Code::kIo, "create the container first, or correct its name in --data"},
+    {"BlobArchived", Code::kIo, "rehydrate the blob, and exclude this prefix from the lifecycle rules"},
+    {"AuthenticationFailed", Code::kAccessDenied,
+     "check the account key or SAS token, and this machine's clock"},
+    {"InvalidAuthenticationInfo", Code::kAccessDenied,
+     "check that the identity belongs to the account's tenant"},
+    {"AuthorizationFailure", Code::kAccessDenied, "check the credentials and the account's network rules"},
+    {"AuthorizationPermissionMismatch", Code::kAccessDenied,
+     "an identity needs the role Storage Blob Data Contributor, and a SAS token the permissions rwdl"},
 });
 
 constexpr std::string_view kThrottlingCodes[] = {
-    "SlowDown",         "Throttling",      "ThrottlingException",
-    "RequestThrottled", "TooManyRequests", "RequestLimitExceeded"};
-// The last two mean that the body was damaged in transit.
-constexpr std::string_view kTransientCodes[] = {"InternalError",
-                                                "ServiceUnavailable",
-                                                "RequestTimeout",
-                                                "OperationAborted",
-                                                "ConditionalRequestConflict",
-                                                "BadDigest",
-                                                "XAmzContentSHA256Mismatch"};
+    "SlowDown",        "Throttling",           "ThrottlingException", "RequestThrottled",
+    "TooManyRequests", "RequestLimitExceeded", "ServerBusy"};
+// The last three mean that the body was damaged in transit.
+constexpr std::string_view kTransientCodes[] = {
+    "InternalError",    "ServiceUnavailable",         "RequestTimeout",
+    "OperationAborted", "ConditionalRequestConflict", "BadDigest",
+    "Md5Mismatch",      "XAmzContentSHA256Mismatch"};
 
 const Known* Find(std::string_view code) {
   auto found = std::ranges::find(kKnown, code, &Known::code);
@@ -87,17 +104,12 @@ bool WrongRegion(const Failure& f, const ErrorContext& c) {
   return f.status == 301 || (!f.region.empty() && f.region != c.region && f.status == 400);
 }
 
-Failure WithDocument(const Exchange& e, Failure f) {
-  const ErrorDocument document = ParseError(e.text);
+Failure WithDocument(const Exchange& e, const ErrorDocument& document, Failure f) {
   f.status = e.status;
   f.code = document.code;
   f.message = document.message.substr(0, kMaxMessage);
-  // Garage uses AccessDenied for all authentication errors.
-  if (f.code == "AccessDenied" && f.message.contains("Invalid signature")) f.code = "SignatureDoesNotMatch";
-  if (f.code == "AccessDenied" && f.message.contains("No such key")) f.code = "InvalidAccessKeyId";
   f.region = document.region;
-  f.request_id = document.request_id.empty() ? e.Header("x-amz-request-id") : document.request_id;
-  if (f.region.empty()) f.region = e.Header("x-amz-bucket-region");
+  f.request_id = document.request_id;
   if (f.region.empty()) f.region = ExpectedRegion(document.message);
   if (const std::string after = e.Header("retry-after"); !after.empty()) {
     int seconds = 0;
@@ -115,7 +127,7 @@ Status NetworkError(const Failure& f, const ErrorContext& c) {
                           c.endpoint, f.message)};
     case Exchange::Outcome::kNoConnection:
       return {Code::kUnavailable,
-              fmt::format("{}: cannot connect to {} ({}); check that the S3 server is running, and the host, "
+              fmt::format("{}: cannot connect to {} ({}); check that the server is running, and the host, "
                           "port and scheme (http or https) of --s3-endpoint",
                           c.what, c.endpoint, f.message)};
     case Exchange::Outcome::kUntrusted:
@@ -124,40 +136,33 @@ Status NetworkError(const Failure& f, const ErrorContext& c) {
                           "with --s3-ca FILE",
                           c.what, c.endpoint, f.message)};
     case Exchange::Outcome::kTimedOut:
-      return {Code::kUnavailable,
-              fmt::format("{}: no reply from {} ({}); check the network and the S3 server", c.what,
-                          c.endpoint, f.message)};
+      return {Code::kUnavailable, fmt::format("{}: no reply from {} ({}); check the network and the server",
+                                              c.what, c.endpoint, f.message)};
     case Exchange::Outcome::kTooLong:
       return {Code::kIo, fmt::format("{}: the reply is longer than requested; check that {} is an S3 server, "
                                      "and that it and any proxy support range requests",
                                      c.what, c.endpoint)};
     default:
       return {Code::kUnavailable,
-              fmt::format("{}: lost the connection to {} ({}); check the network and the S3 server", c.what,
+              fmt::format("{}: lost the connection to {} ({}); check the network and the server", c.what,
                           c.endpoint, f.message)};
   }
 }
 
-// S3 replies to a PUT with an ETag and no body. A body without an ETag comes from a proxy, such as a
-// maintenance page with status 200.
-bool IsProxyPage(const Exchange& e) {
-  return e.method == "PUT" && !e.text.empty() && e.Header("etag").empty();
-}
-
 }  // namespace
 
-bool Succeeded(const Exchange& e) {
-  return e.outcome == Exchange::Outcome::kReplied && e.status / 100 == 2 && !IsProxyPage(e);
+bool Succeeded(const Exchange& e, const Protocol& protocol) {
+  return e.outcome == Exchange::Outcome::kReplied && e.status / 100 == 2 && !protocol.IsProxyPage(e);
 }
 
-Failure FailureOf(const Exchange& e) {
+Failure FailureOf(const Exchange& e, const Protocol& protocol) {
   Failure f;
   f.outcome = e.outcome;
   if (e.outcome == Exchange::Outcome::kReplied) {
-    f = WithDocument(e, f);
+    f = WithDocument(e, protocol.ReadError(e), f);
     // A proxy that has lost its backend may reply "404 page not found", which must not be taken for a missing
     // key.
-    const bool page = f.status / 100 == 2 && IsProxyPage(e);
+    const bool page = f.status / 100 == 2 && protocol.IsProxyPage(e);
     if (page || (f.status == 404 && f.code.empty() && !e.text.empty())) {
       f.message = fmt::format(
           "the actual status was {}, but the reply is not from an S3 server, so it "
@@ -186,11 +191,13 @@ ErrorClass ClassOf(const Failure& f) {
   if (f.outcome == Exchange::Outcome::kTimedOut) return ErrorClass::kTimeOut;
   if (f.outcome != Exchange::Outcome::kReplied) return ErrorClass::kNetwork;
   if (std::ranges::count(kThrottlingCodes, f.code) > 0) return ErrorClass::kThrottled;
+  if (f.code == "BlobAlreadyExists") return ErrorClass::kExpected;
   switch (f.status) {
     case 404:
     case 412:
     case 416:
-      return f.code == "NoSuchBucket" ? ErrorClass::kOther : ErrorClass::kExpected;
+      return f.code == "NoSuchBucket" || f.code == "ContainerNotFound" ? ErrorClass::kOther
+                                                                       : ErrorClass::kExpected;
     case 408:
       return ErrorClass::kTimeOut;
     case 429:
@@ -204,8 +211,10 @@ ErrorClass ClassOf(const Failure& f) {
 }
 
 bool BlamesCredentials(const Failure& f) {
-  constexpr std::array<std::string_view, 5> kBlaming = {
-      "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "TokenRefreshRequired"};
+  constexpr std::array<std::string_view, 8> kBlaming = {"InvalidAccessKeyId",   "SignatureDoesNotMatch",
+                                                        "ExpiredToken",         "InvalidToken",
+                                                        "TokenRefreshRequired", "authError",
+                                                        "AuthenticationFailed", "InvalidAuthenticationInfo"};
   return std::ranges::find(kBlaming, f.code) != kBlaming.end();
 }
 

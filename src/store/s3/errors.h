@@ -1,4 +1,4 @@
-// Classifies failed S3 requests and turns them into error messages. Does no I/O.
+// Classifies failed requests to a bucket and turns them into error messages. Does no I/O.
 #pragma once
 
 #include <array>
@@ -16,14 +16,15 @@ namespace curvefs::object::s3 {
 struct Failure {
   Exchange::Outcome outcome = Exchange::Outcome::kReplied;
   int status = 0;           // The HTTP status, or 0 if there was no reply.
-  std::string code;         // The S3 error code, such as "SlowDown". A reply to HEAD never has one.
+  std::string code;         // The error code, such as "SlowDown". S3 sends none for HEAD.
   std::string message;      // From the store or from libcurl.
   std::string region;       // The bucket's region, if the reply names it.
   std::string request_id;   // Identifies the request to the store's operator.
   Duration retry_after{0};  // From the Retry-After header.
 };
-bool Succeeded(const Exchange& exchange);
-Failure FailureOf(const Exchange& exchange);
+class Protocol;
+bool Succeeded(const Exchange& exchange, const Protocol& protocol);
+Failure FailureOf(const Exchange& exchange, const Protocol& protocol);
 
 // Returns true if the same request may succeed later.
 bool MayRetry(const Failure& failure);

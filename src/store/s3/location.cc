@@ -10,7 +10,7 @@
 namespace curvefs::object::s3 {
 namespace {
 
-constexpr std::string_view kScheme = "s3://";
+constexpr std::string_view kSchemes[] = {"s3://", "gs://", "az://"};  // By Provider.
 constexpr size_t kMaxBucket = 255;  // AWS allows 63, but other stores allow more.
 constexpr size_t kMaxPrefix = 512;  // A whole key may have 1024 bytes.
 
@@ -20,14 +20,22 @@ bool HostChar(char c) {
 
 }  // namespace
 
+std::optional<Provider> ProviderOf(std::string_view url) {
+  for (size_t i = 0; i < std::size(kSchemes); ++i) {
+    if (url.starts_with(kSchemes[i])) return static_cast<Provider>(i);
+  }
+  return std::nullopt;
+}
+
 Result<Location> Location::Parse(std::string_view text) {
+  Location location{.provider = ProviderOf(text).value_or(Provider::kS3)};
+  const std::string_view scheme = kSchemes[static_cast<size_t>(location.provider)];
   auto wrong = [&](const std::string& what) {
-    return Fail(Code::kInvalid,
-                fmt::format("'{}' {}; use s3://BUCKET/PREFIX, for example s3://my-bucket/home", text, what));
+    return Fail(Code::kInvalid, fmt::format("'{0}' {1}; use {2}BUCKET/PREFIX, for example {2}my-bucket/home",
+                                            text, what, scheme));
   };
-  if (!text.starts_with(kScheme)) return wrong("is not an S3 URL");
-  std::string_view rest = text.substr(kScheme.size());
-  Location location;
+  if (!text.starts_with(scheme)) return wrong("is not an s3://, gs:// or az:// URL");
+  std::string_view rest = text.substr(scheme.size());
   location.bucket = rest.substr(0, rest.find('/'));
   rest.remove_prefix(std::min(location.bucket.size() + 1, rest.size()));
   while (rest.ends_with('/')) rest.remove_suffix(1);
@@ -49,14 +57,14 @@ Result<Location> Location::Parse(std::string_view text) {
 }
 
 std::string Location::ToString() const {
-  return std::string(kScheme) + bucket + (prefix.empty() ? "" : "/" + prefix);
+  return std::string(kSchemes[static_cast<size_t>(provider)]) + bucket + (prefix.empty() ? "" : "/" + prefix);
 }
 
 std::string Location::Key(std::string_view rest) const {
   return prefix.empty() ? std::string(rest) : prefix + "/" + std::string(rest);
 }
 
-Result<Endpoint> Endpoint::Parse(std::string_view text) {
+Result<Endpoint> Endpoint::Parse(std::string_view text, Provider provider) {
   auto wrong = [&](const std::string& what) {
     return Fail(Code::kInvalid,
                 fmt::format("'{}' {}; use https://HOST or http://HOST:PORT, without a path", text, what));
@@ -73,6 +81,14 @@ Result<Endpoint> Endpoint::Parse(std::string_view text) {
     return Fail(Code::kInvalid,
                 "the S3 endpoint must not contain credentials; set AWS_ACCESS_KEY_ID and "
                 "AWS_SECRET_ACCESS_KEY instead");
+  }
+  if (rest.contains('?'))
+    return Fail(Code::kInvalid, "the endpoint must not have a query, such as a SAS token");
+  if (const size_t slash = rest.find('/'); provider == Provider::kAzure && slash != rest.npos) {
+    endpoint.path = rest.substr(slash);
+    if (endpoint.path == "/" || !std::ranges::all_of(rest.substr(slash + 1), HostChar))
+      return wrong("has an invalid account name");
+    rest = rest.substr(0, slash);
   }
   size_t host_end = rest.find(':');
   if (rest.starts_with('[')) host_end = rest.find(']') == rest.npos ? 0 : rest.find(']') + 1;
@@ -100,7 +116,7 @@ Endpoint Endpoint::OfAws(std::string_view region) {
 }
 
 std::string Endpoint::ToString() const {
-  return (tls ? "https://" : "http://") + authority;
+  return (tls ? "https://" : "http://") + authority + path;
 }
 
 std::optional<Redirect> ParseRedirect(std::string_view location, const Endpoint& from) {
@@ -122,7 +138,7 @@ std::optional<Redirect> ParseRedirect(std::string_view location, const Endpoint&
 Address AddressOf(const Endpoint& endpoint, Style style, std::string_view bucket, std::string_view key) {
   const std::string encoded = UriEncode(key, true);
   if (style == Style::kVirtual) return {std::string(bucket) + "." + endpoint.authority, "/" + encoded};
-  return {endpoint.authority, "/" + std::string(bucket) + (key.empty() ? "" : "/" + encoded)};
+  return {endpoint.authority, endpoint.path + "/" + std::string(bucket) + (key.empty() ? "" : "/" + encoded)};
 }
 
 }  // namespace curvefs::object::s3

@@ -9,10 +9,16 @@
 
 namespace curvefs::object::s3 {
 
-// "s3://BUCKET/PREFIX". The prefix may be empty, and has no leading or trailing '/'.
+enum class Provider { kS3, kGcs, kAzure };
+// Returns the provider that the scheme of `url` selects, which is s3://, gs:// or az://.
+std::optional<Provider> ProviderOf(std::string_view url);
+
+// "s3://BUCKET/PREFIX", or the same with another provider's scheme. The prefix may be empty, and has no
+// leading or trailing '/'.
 struct Location {
   std::string bucket;
   std::string prefix;
+  Provider provider = Provider::kS3;
 
   static Result<Location> Parse(std::string_view text);  // Returns kInvalid if `text` is malformed.
   std::string ToString() const;
@@ -22,12 +28,14 @@ struct Location {
 // Whether the bucket's name is the first component of the path or of the host name.
 enum class Style { kPath, kVirtual };
 
-// The S3 server, such as "https://HOST" or "http://HOST:PORT".
+// The server, such as "https://HOST" or "http://HOST:PORT".
 struct Endpoint {
   bool tls = true;
   std::string authority;  // The host, and the port unless it is the scheme's default.
+  std::string path;  // Empty, or "/ACCOUNT" for an Azure server whose host name does not include the account.
 
-  static Result<Endpoint> Parse(std::string_view text);  // Returns kInvalid if `text` is malformed.
+  // Returns kInvalid if `text` is malformed.
+  static Result<Endpoint> Parse(std::string_view text, Provider provider = Provider::kS3);
   static Endpoint OfAws(std::string_view region);
   std::string ToString() const;
 };

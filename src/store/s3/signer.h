@@ -16,16 +16,18 @@ namespace curvefs::object::s3 {
 
 inline constexpr std::string_view kUnsignedPayload = "UNSIGNED-PAYLOAD";
 
+using Fields = std::vector<std::pair<std::string, std::string>>;  // Names and values.
+
 struct SignableRequest {
   std::string method;
-  std::string path;                                          // As sent: percent-encoded, starting with '/'.
-  std::vector<std::pair<std::string, std::string>> query;    // Not encoded, in any order.
-  std::vector<std::pair<std::string, std::string>> headers;  // All headers to sign, including Host.
-  std::string payload_hash;                                  // SHA-256 in hex, or kUnsignedPayload.
+  std::string path;          // As sent: percent-encoded, starting with '/'.
+  Fields query;              // Not encoded, in any order.
+  Fields headers;            // All headers to sign, including Host.
+  std::string payload_hash;  // SHA-256 in hex, or kUnsignedPayload.
 };
 
 // Returns the encoded and sorted query string, such as "a=1&b=", which is both sent and signed.
-std::string CanonicalQuery(const std::vector<std::pair<std::string, std::string>>& query);
+std::string CanonicalQuery(const Fields& query);
 
 // Returns the value of the Authorization header. The request's x-amz-date header must be AmzTime(time).
 std::string Authorization(const SignableRequest& request, const Credentials& credentials, Timestamp time,

@@ -65,7 +65,12 @@ Status ConfirmNewToken(Cluster& cluster, const std::string& fs_name) {
 // Wrong credentials would break every mount, so they must open the data store first.
 Result<proto::S3Keys> VerifiedLocalKeys(Cluster& cluster, const proto::FsInfo& fs, bool read_only,
                                         const fs::ObjectsOptions& store) {
-  ASSIGN_OR_RETURN(const auto credentials, fs::LocalS3Credentials(Disk::Posix()));
+  ASSIGN_OR_RETURN(const auto location, object::s3::Location::Parse(fs::DataStoreText(fs)));
+  ASSIGN_OR_RETURN(const auto credentials, fs::LocalCredentials(Disk::Posix(), location.provider));
+  if (credentials.secret_key.empty())
+    return Fail(
+        Code::kInvalid,
+        "the MDS distributes only S3 keys and Azure account keys; give each mount its own credentials");
   if (credentials.expires != Timestamp()) {
     return Fail(Code::kInvalid,
                 "the S3 credentials of this environment are temporary, and the MDS cannot renew them; "

@@ -314,7 +314,9 @@ Result<Diagnosis> Diagnose(const std::string& mount_point, ClusterOptions cluste
 std::string RedactSecrets(std::string text) {
   constexpr size_t kMinSecretBytes = 6;
   for (const char* name : {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN",
-                           "AWS_CONTAINER_AUTHORIZATION_TOKEN", "CURVEFS_TOKEN", "CURVEFS_PASSPHRASE"}) {
+                           "AWS_CONTAINER_AUTHORIZATION_TOKEN", "AZURE_STORAGE_CONNECTION_STRING",
+                           "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET",
+                           "IDENTITY_HEADER", "CURVEFS_TOKEN", "CURVEFS_PASSPHRASE"}) {
     const char* value = std::getenv(name);
     if (value != nullptr && std::strlen(value) >= kMinSecretBytes)
       absl::StrReplaceAll({{value, std::string(kRedacted)}}, &text);

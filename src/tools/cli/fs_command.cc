@@ -122,7 +122,9 @@ void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* b
   table.AddRow("state", admin::FsStateName(fs));
   table.AddRow("data", fs::DataStoreText(fs));
   if (fs.has_volume()) table.AddRow("volume size", config::FormatSize(fs.volume().volume_size()));
-  if (fs.has_s3()) table.AddRow("endpoint", fmt::format("{} ({})", fs.s3().endpoint(), fs.s3().region()));
+  if (fs.has_s3())
+    table.AddRow("endpoint",
+                 fs.s3().endpoint() + (fs.s3().region().empty() ? "" : " (" + fs.s3().region() + ")"));
   if (!fs.s3().sse().empty()) table.AddRow("S3 SSE", fs.s3().sse());
   if (!fs.s3().storage_class().empty()) table.AddRow("S3 class", fs.s3().storage_class());
   if (fs.has_s3_keys()) table.AddRow("S3 keys", "distributed to read-write mounts");
@@ -352,7 +354,8 @@ void AddFsCreateCommand(Command& parent) {
       .Required();
   command.AddOption(
       "--data", "URL", &options.store.data,
-      "Location of the data store, which must be unused: s3://BUCKET/PREFIX, dir:PATH for a shared "
+      "Location of the data store, which must be unused: s3://BUCKET/PREFIX (or gs:// or az://), dir:PATH "
+      "for a shared "
       "directory, volume:PATH for a shared block device or image file, or nbd://HOST:PORT/EXPORT. "
       "Required.");
   AddLimitOptions(command, &options.limits);

@@ -142,8 +142,10 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
 // Creates the file system, and prints what the operator must know next. `total_records` is 0 if unknown.
 Status ImportFileSystem(ImportArgs& args, tools::Original original, uint64_t total_records) {
   const proto::FsImage& image = original.image;
-  if (!image.s3_sse().empty()) args.store.s3_sse = image.s3_sse();
-  if (!image.s3_storage_class().empty()) args.store.s3_storage_class = image.s3_storage_class();
+  // The objects may have been copied to a store that lacks these settings.
+  const bool in_s3 = args.store.data.value_or("").starts_with("s3://");
+  if (in_s3 && !image.s3_sse().empty()) args.store.s3_sse = image.s3_sse();
+  if (in_s3 && !image.s3_storage_class().empty()) args.store.s3_storage_class = image.s3_storage_class();
   uint64_t records = 0;
   original.records = [&, read = original.records](const fs::RecordSink& sink) {
     ProgressLine progress("loading");
@@ -301,7 +303,8 @@ void AddRestoreCommand(Command& parent) {
       "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.");
   command.AddPositional("FS", &args->fs,
                         "A new name or URL, or a missing or empty directory. Default: the original name.");
-  command.AddOption("--from", "URL", &args->store.data, "The data store: s3://BUCKET/PREFIX or dir:PATH.");
+  command.AddOption("--from", "URL", &args->store.data,
+                    "The data store: s3://BUCKET/PREFIX (or gs:// or az://) or dir:PATH.");
   command.AddOption("--backup", "ID", &args->backup.id, "The backup to restore. Default: the newest.");
   command.AddOption("--standalone", "DIR", &args->dir,
                     "Restore into this missing or empty directory instead of a cluster.");

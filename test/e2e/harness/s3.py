@@ -11,6 +11,7 @@ import struct
 import subprocess
 import threading
 import time
+import urllib.parse
 
 ACCESS_KEY, SECRET_KEY = "TESTACCESSKEY", "test-secret-key"  # conftest.py puts them in the environment
 WITHOUT_KEYS = {"AWS_ACCESS_KEY_ID": None, "AWS_SECRET_ACCESS_KEY": None}
@@ -26,13 +27,23 @@ class S3Server:
     pid: int
     access_key: str = ACCESS_KEY
     secret_key: str = SECRET_KEY
+    scheme: str = "s3"
+
+    @property
+    def path(self):
+        return urllib.parse.urlsplit(self.endpoint).path
 
     @property
     def options(self):
-        return ["--s3-endpoint", self.endpoint, "--s3-region", self.region]
+        return ["--s3-endpoint", self.endpoint, *(["--s3-region", self.region] if self.scheme == "s3" else [])]
 
     @property
     def env(self):
+        if self.scheme == "gs":
+            return {"STORAGE_EMULATOR_HOST": self.endpoint}
+        if self.scheme == "az":
+            return {"AZURE_STORAGE_CONNECTION_STRING":
+                    f"AccountName={self.access_key};AccountKey={self.secret_key};BlobEndpoint={self.endpoint};"}
         return {"AWS_ACCESS_KEY_ID": self.access_key, "AWS_SECRET_ACCESS_KEY": self.secret_key}
 
 
@@ -50,8 +61,9 @@ class _Proxy(socketserver.ThreadingTCPServer):
 
     def __init__(self, box, upstream, handler):
         super().__init__(("127.0.0.1", 0), handler)
-        self.upstream = ("127.0.0.1", int(upstream.rsplit(":", 1)[1]))
-        self.endpoint = f"http://127.0.0.1:{self.server_address[1]}"
+        url = urllib.parse.urlsplit(upstream)
+        self.upstream = ("127.0.0.1", url.port)
+        self.endpoint = f"http://127.0.0.1:{self.server_address[1]}{url.path}"
         self.closed = False
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         box.defer(self.close)
@@ -117,7 +129,7 @@ class FaultProxy(_Proxy):
         def serve(self):
             length = int(self.headers.get("Content-Length", 0))
             body = self.rfile.read(length)
-            fault = self.server.next_fault(self.requestline)
+            fault = self.server.next_fault(urllib.parse.unquote(self.requestline))
             if fault == "held":
                 self.forward(body)
             if fault:

@@ -1,10 +1,15 @@
-"""Starts S3 servers of other projects on loopback, and installs them first if necessary."""
+"""Starts object stores of other projects on loopback, and installs them first if necessary."""
+import base64
+import dataclasses
 import glob
 import hashlib
+import hmac
 import json
 import os
 import shutil
+import urllib.parse
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -201,8 +206,40 @@ def _start_rclone(box):
                    "--auth-key", f"{ACCESS_KEY},{SECRET_KEY}", box.mkdir("data/bucket").parent)
 
 
+def _emulator(path):
+    program = Path(__file__).resolve().parents[3] / "build/clouds" / path
+    assert program.exists(), "run scripts/setup_clouds.sh first"
+    return program
+
+
+def _start_fake_gcs(box):
+    (port,) = system.free_ports(1)
+    server = _launch(box, "fake-gcs", port, _emulator("fake-gcs-server"), "-scheme", "http", "-host", "127.0.0.1",
+                     "-port", port, "-backend", "memory", "-log-level", "error")
+    box.run("curl", "-fsS", "--json", '{"name": "bucket"}', f"{server.endpoint}/storage/v1/b")
+    return dataclasses.replace(server, scheme="gs")
+
+
+def azure_sas():
+    """Returns a shared access signature for the whole account in Azurite."""
+    fields = {"sp": "rwdlc", "ss": "b", "srt": "sco", "st": "", "se": "2100-01-01T00:00:00Z", "sip": "", "spr": "", "sv": "2019-12-12"}
+    signed = "\n".join(["account", *fields.values(), ""])
+    fields["sig"] = base64.b64encode(hmac.digest(SECRET_KEY.encode(), signed.encode(), "sha256"))
+    return urllib.parse.urlencode({name: value for name, value in fields.items() if value})
+
+
+def _start_azurite(box):
+    (port,), key = system.free_ports(1), base64.b64encode(SECRET_KEY.encode()).decode()
+    server = _launch(box, "azurite", port, _emulator("node_modules/.bin/azurite-blob"), "--blobPort", port, "--silent",
+                     "--inMemoryPersistence", "--disableTelemetry", env={"AZURITE_ACCOUNTS": f"account:{key}"})
+    endpoint = f"{server.endpoint}/account"
+    box.run("curl", "-fsS", "-X", "PUT", f"{endpoint}/bucket?restype=container&{azure_sas()}")
+    return dataclasses.replace(server, scheme="az", endpoint=endpoint, access_key="account", secret_key=key)
+
+
+EMULATORS = {"fake-gcs": _start_fake_gcs, "azurite": _start_azurite}
 SERVERS = {"radosgw": _start_radosgw, "minio": _start_minio, "seaweedfs": _start_seaweedfs,
-           "garage": _start_garage, "rclone": _start_rclone}
+           "garage": _start_garage, "rclone": _start_rclone, **EMULATORS}
 
 
 def start(box, name):
