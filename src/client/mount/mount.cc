@@ -571,7 +571,8 @@ std::optional<Status> ContinueMount() {
 Status Mount(const MountRequest& given) {
   RETURN_IF_ERROR(CheckRequest(given));
   MountRequest request = given;
-  if (!request.config.read_only && GetStopPolicy().only_sigkill) {
+  const std::optional<pid_t> recipient = GetStopPolicy().sole_recipient;
+  if (!request.config.read_only && recipient && !(request.foreground && recipient == ::getpid())) {
     request.config.sync_close = true;
     std::fprintf(
         stderr,

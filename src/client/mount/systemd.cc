@@ -10,6 +10,7 @@
 
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <map>
@@ -43,7 +44,8 @@ bool ManagesUnits() {
 std::string OwnCgroup() {
   std::ifstream file("/proc/self/cgroup");
   for (std::string line; std::getline(file, line);) {
-    if (line.starts_with("0::") || line.contains(":name=systemd:")) return line.substr(line.find('/'));
+    if ((line.starts_with("0::") || line.contains(":name=systemd:")) && line.contains(".slice/"))
+      return line.substr(line.find('/'));
   }
   return "";
 }
@@ -114,8 +116,7 @@ StopPolicy GetStopPolicy() {
     if (policy.timeout == Duration() || timeout < absl::FromChrono(policy.timeout))
       policy.timeout = absl::ToChronoNanoseconds(timeout);
     if (!unit.starts_with("user@")) {
-      policy.only_sigkill =
-          settings["KillMode"] == "mixed" && settings["MainPID"] != std::to_string(::getpid());
+      if (settings["KillMode"] == "mixed") policy.sole_recipient = std::atoi(settings["MainPID"].c_str());
       break;
     }
     manager = "--user";

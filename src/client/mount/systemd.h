@@ -4,6 +4,7 @@
 
 #include <sys/types.h>
 
+#include <optional>
 #include <vector>
 
 #include "common/base/clock.h"
@@ -26,8 +27,8 @@ Status LeaveLoginSession(const std::vector<pid_t>& processes);
 
 // How systemd stops the unit of this process.
 struct StopPolicy {
-  bool only_sigkill = false;  // The process gets no SIGTERM.
-  Duration timeout{};         // From SIGTERM to SIGKILL. Zero if unknown.
+  std::optional<pid_t> sole_recipient;  // If set, all other processes get SIGKILL without SIGTERM.
+  Duration timeout{};                   // From SIGTERM to SIGKILL. Zero if unknown.
 };
 StopPolicy GetStopPolicy();  // May run systemctl(1).
 
