@@ -15,6 +15,7 @@ from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.s3 import UNREACHABLE_ENDPOINT, WITHOUT_KEYS, FaultProxy
 from harness.system import frozen
+from harness.third_party_s3 import EMULATORS
 from harness.util import (MIB, fsync, full, has_data, opened, raises_errno, retry, wait_until,
                           write_in_synced_pieces, write_synced)
 
@@ -364,6 +365,24 @@ def existing_fs(fs):
     with fs.create() as mount:
         (mount / "file").write_text("x")
     return fs
+
+
+@pytest.mark.long
+def test_delayed_write_of_the_marker_does_not_undo_a_takeover(box, existing_fs):
+    if existing_fs.server.name not in ("builtin", *EMULATORS):
+        pytest.skip("the server may not support If-Match")
+    proxy, copy = FaultProxy(box, existing_fs.server.endpoint), Standalone(box, "copy")
+    box.run("cp", "-a", existing_fs.dir, copy.dir)
+    proxy.throttle = "^(PUT|POST) .*curvefs.json"
+    former = box.spawn(box.program("curvefs"), "mount", "--standalone", existing_fs.dir, box.mkdir("former"),
+                       "--s3-endpoint", proxy.endpoint)
+    wait_until(lambda: proxy.injected, "the former owner writes the marker")
+    box.curvefs("takeover", copy.dir)
+    proxy.throttle = None
+    former.wait()
+    box.curvefs("umount", box / "former", code=None)
+    with existing_fs.mount() as mount, raises_errno(errno.EROFS):
+        (mount / "new").touch()
 
 
 def test_mount_rejects_the_store_of_another_file_system(box, existing_fs):

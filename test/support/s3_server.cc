@@ -363,6 +363,9 @@ HttpReply S3Server::OnObject(const HttpRequest& request, const std::string& buck
   if (request.method == "PUT") {
     if (conditions_ && request.Header("if-none-match") == "*" && found != objects.end())
       return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
+    if (const std::string etag = request.Header("if-match");
+        conditions_ && !etag.empty() && (found == objects.end() || found->second.etag != etag))
+      return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
     objects[key] = {std::make_shared<const std::string>(request.body),
                     "\"" + HexOf(DigestOf(EVP_md5(), request.body)) + "\""};
     return {.status = 200, .headers = {{"ETag", objects[key].etag}}};

@@ -42,6 +42,8 @@ dataStore:
   volumeMounts: []
   # Annotations that assign a cloud role to the service accounts.
   serviceAccountAnnotations: {}
+  # Labels such as azure.workload.identity/use. On GKE, a mounter has the identity of its node, whose network it uses.
+  podLabels: {}
 
 controller:
   nodeSelector: {kubernetes.io/os: linux}

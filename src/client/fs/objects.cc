@@ -65,6 +65,7 @@ s3::Client::CredentialSource CredentialSourceFor(Disk& disk, s3::Provider provid
     if (own.error().code() == Code::kNotFound) {
       auto instance = s3::CredentialsOf(provider).FindAmbient(StoreVariable);
       if (instance || instance.error().code() != Code::kNotFound) return instance;
+      if (provider != s3::Provider::kS3) message += " (" + instance.error().message() + ")";
     }
     return Fail(own.error().code(), std::move(message));
   };

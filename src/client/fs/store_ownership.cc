@@ -179,7 +179,7 @@ Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
   ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, step, /*wait=*/false));
   RETURN_IF_ERROR(Evaluate(record, state));
   if (!due) return {};
-  // Stores have no portable compare-and-swap. Reading again narrows the window in which the write could undo
+  // Not every store has a compare-and-swap. Reading again narrows the window in which the write could undo
   // a takeover, and TakeOver covers the rest.
   ASSIGN_OR_RETURN(record, marker_.read());
   if (record.generation >= state.generation) return {};

@@ -72,6 +72,7 @@ class AzureChain final : public CredentialFinder {
  public:
   Result<Credentials> FindConfigured(const Environment& getenv, Disk& disk) const override {
     Profile account = StorageAccount(getenv);
+    for (auto& [name, value] : account) absl::StripAsciiWhitespace(&value);
     if (const Credentials key{account["accountname"], account["accountkey"]}; !key.secret_key.empty()) {
       if (CheckCredentials(key).ok() && Base64Decode(key.secret_key)) return key;
       return Fail(

@@ -51,6 +51,7 @@ class AzureApi final : public Protocol {
       request = {.method = "PUT", .headers = {{"x-ms-blob-type", "BlockBlob"}}};
       if (op.sign_payload) request.headers.emplace_back("Content-MD5", Md5Base64(*op.body));
       if (op.if_absent) request.headers.emplace_back("If-None-Match", "*");
+      if (!op.if_version.empty()) request.headers.emplace_back("If-Match", op.if_version);
     } else if (op.kind == Kind::kList) {
       // With the default of 5,000 entries, a reply could exceed kMaxReplyText.
       request.query = {{"restype", "container"}, {"comp", "list"}, {"maxresults", "1000"}};
@@ -58,7 +59,8 @@ class AzureApi final : public Protocol {
       if (!op.page_token.empty()) request.query.emplace_back("marker", op.page_token);
       if (!op.after.empty() && !op.legacy_listing) {
         version = "2026-02-06";
-        if (op.page_token.empty()) request.query.emplace_back("startFrom", op.after);
+        if (op.page_token.empty())
+          request.query.emplace_back("startFrom", op.after.substr(0, op.after.find_last_not_of('/') + 1));
       }
     }
     if (!op.range.empty()) request.headers.emplace_back("x-ms-range", op.range);

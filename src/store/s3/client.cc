@@ -74,7 +74,8 @@ Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSo
                 "in transit");
   }
   ASSIGN_OR_RETURN(auto credentials, source());
-  if (!credentials.bearer_token.empty() && !IsTrustedForSecrets(options.endpoint.ToString())) {
+  if (!(credentials.bearer_token + credentials.sas_token).empty() &&
+      !IsTrustedForSecrets(options.endpoint.ToString())) {
     return Fail(
         Code::kInvalid,
         fmt::format("an access token must not be sent to {} without encryption; use an https:// endpoint",
@@ -347,7 +348,8 @@ void Client::LogAvailability(const Request& r, bool gave_up) {
   }
 }
 
-Status Client::Put(const std::string& key, const BufferList& body, bool if_absent) {
+Status Client::Put(const std::string& key, const BufferList& body, bool if_absent,
+                   const std::string& if_version) {
   UploadRequirements known;
   {
     MutexLock lock(mu_);
@@ -356,13 +358,20 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
   Status rejected;  // The error of the first attempt. Later errors only reject guessed headers.
   for (;;) {
-    const UploadRequirements& requirements = negotiation.current();
-    Failure failure;
-    Status s = PutOnce(key, body, if_absent, requirements, &failure);
-    if (s.ok()) break;
-    if (!protocol_.features().upload_requirements || !IsRequestRejected(failure)) return s;
-    if (rejected.ok()) rejected = std::move(s);
-    if (!negotiation.Advance(failure)) return rejected;
+    Request r(protocol_, Lane::kUpload,
+              {.kind = Kind::kPut,
+               .key = key,
+               .body = &body,
+               .if_absent = if_absent,
+               .if_version = if_version,
+               .sign_payload = options_.sign_payload,
+               .settings = options_.object_settings,
+               .requirements = negotiation.current()});
+    Execute(&r);
+    if (r.status.ok()) break;
+    if (!protocol_.features().upload_requirements || !IsRequestRejected(r.failure)) return r.status;
+    if (rejected.ok()) rejected = r.status;
+    if (!negotiation.Advance(r.failure)) return rejected;
   }
   if (negotiation.current() == known) return {};
   {
@@ -398,25 +407,11 @@ Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
   return size.error().code() == Code::kNotFound ? Put(key, body) : size.error();
 }
 
-Status Client::PutOnce(const std::string& key, const BufferList& body, bool if_absent,
-                       const UploadRequirements& requirements, Failure* failure) {
-  Request r(protocol_, Lane::kUpload,
-            {.kind = Kind::kPut,
-             .key = key,
-             .body = &body,
-             .if_absent = if_absent,
-             .sign_payload = options_.sign_payload,
-             .settings = options_.object_settings,
-             .requirements = requirements});
-  Execute(&r);
-  *failure = r.failure;
-  return r.status;
-}
-
-Result<std::string> Client::Get(const std::string& key) {
+Result<std::string> Client::Get(const std::string& key, std::string* version) {
   Request r(protocol_, Lane::kDownload, {Kind::kGet, key});
   Execute(&r);
   RETURN_IF_ERROR(r.status);
+  if (version != nullptr) *version = protocol_.VersionOf(r.exchange);
   return std::move(r.exchange.text);
 }
 

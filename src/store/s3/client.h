@@ -82,8 +82,11 @@ class Client {
   ~Client();
 
   // With `if_absent`, returns kExists if the key exists. That includes the case that an earlier attempt of
-  // this call created it and the reply was lost; the caller can read the object to find out.
-  Status Put(const std::string& key, const BufferList& body, bool if_absent = false);
+  // this call created it and the reply was lost; the caller can read the object to find out. With an
+  // `if_version` from Get, likewise returns kExists if the object has changed. Some S3 stores ignore that
+  // condition, and others always reject it.
+  Status Put(const std::string& key, const BufferList& body, bool if_absent = false,
+             const std::string& if_version = "");
   // As Put with `if_absent`, on any store. Without conditional writes it sends HEAD and then PUT, which does
   // not exclude a concurrent writer.
   Status PutIfAbsent(const std::string& key, const BufferList& body);
@@ -91,7 +94,7 @@ class Client {
   bool conditional_writes() const { return conditional_writes_; }
   void set_conditional_writes(bool honored) { conditional_writes_ = honored; }
   // Returns a whole object, which must not exceed kMaxReplyText bytes.
-  Result<std::string> Get(const std::string& key);
+  Result<std::string> Get(const std::string& key, std::string* version = nullptr);
   // Runs the reads concurrently, sets the status of each, and returns the first error.
   Status Read(std::span<RangeRead> reads);
   // Returns the object's size. A missing bucket gives kNotFound too, because a HEAD reply has no error code.
@@ -137,9 +140,6 @@ class Client {
   bool Wait(Duration pause);  // Returns false after GiveUp.
   void LogAvailability(const Request& request, bool gave_up);
   bool FollowRedirect(Request* request);  // Returns true if the request must go to another address.
-  // One attempt of Put. If the store rejects it, `*failure` describes the reply.
-  Status PutOnce(const std::string& key, const BufferList& body, bool if_absent,
-                 const UploadRequirements& requirements, Failure* failure);
   std::unique_ptr<Request> MakeRead(const RangeRead& read, std::string range) const;
   Result<uint64_t> SizeFrom(const Request& head) const;
   Status DeleteEach(std::span<const std::string> keys);  // With one request for each key.

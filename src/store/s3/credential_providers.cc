@@ -78,9 +78,9 @@ Result<ProviderReply> CallProvider(const ProviderRequest& request) {
 }
 
 Status ProviderError(const ProviderRequest& request, long status, std::string_view detail = "") {
-  const Code code = status == 404                    ? Code::kNotFound
-                    : status >= 500 || status == 429 ? Code::kUnavailable
-                                                     : Code::kAccessDenied;
+  const Code code = status == 404                                     ? Code::kNotFound
+                    : status >= 500 || status == 429 || status == 410 ? Code::kUnavailable
+                                                                      : Code::kAccessDenied;
   return {code, fmt::format("{} {}: HTTP status {}{}{}", request.method, request.url, status,
                             detail.empty() ? "" : ", ", ToPrintable(detail))};
 }
@@ -258,7 +258,13 @@ Result<Credentials> FetchMetadataToken(const std::string& url, const Fields& hea
                                 .headers = headers,
                                 .connect_timeout = kMetadataServiceTimeout,
                                 .direct = true};
-  const auto reply = CallProvider(request);
+  auto reply = CallProvider(request);
+  // The service throttles its clients, and Azure's replies with 410 during an update.
+  for (Duration pause = std::chrono::milliseconds(500); pause <= std::chrono::seconds(2); pause *= 2) {
+    if (!reply || ProviderError(request, reply->status).code() != Code::kUnavailable) break;
+    SleepFor(pause);
+    reply = CallProvider(request);
+  }
   if (!reply) return Fail(Code::kNotFound, reply.error().message());
   auto token = AccessTokenFrom(request, *reply);
   // The metadata service of another cloud has the same address, and refuses the request.

@@ -221,7 +221,8 @@ bool BlamesCredentials(const Failure& f) {
 bool MayBeCredentials(const Failure& f) {
   if (BlamesCredentials(f)) return true;
   if (f.code.empty()) return f.status == 400 || f.status == 401 || f.status == 403;
-  return f.status == 401 || f.code == "AccessDenied";
+  return f.status == 401 || f.code == "AccessDenied" || f.code == "forbidden" ||
+         f.code == "AuthorizationFailure" || f.code == "AuthorizationPermissionMismatch";
 }
 
 bool IsRequestRejected(const Failure& f) {

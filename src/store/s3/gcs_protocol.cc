@@ -21,6 +21,7 @@ class GcsApi final : public Protocol {
                  .headers = {{"Content-Type", "application/octet-stream"},
                              {"X-Goog-Hash", "crc32c=" + Crc32cBase64(*op.body)}}};
       if (op.if_absent) request.query.emplace_back("ifGenerationMatch", "0");
+      if (!op.if_version.empty()) request.query.emplace_back("ifGenerationMatch", op.if_version);
     } else if (op.kind == Kind::kGet) {
       request.query = {{"alt", "media"}};
       if (!op.range.empty()) request.headers = {{"Range", op.range}};
@@ -62,6 +63,8 @@ class GcsApi final : public Protocol {
     }
     return page;
   }
+
+  std::string VersionOf(const Exchange& e) const override { return e.Header("x-goog-generation"); }
 
   // A failed download has a line of text instead of a JSON document, so the status determines the code.
   ErrorDocument ReadError(const Exchange& e) const override {

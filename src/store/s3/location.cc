@@ -34,6 +34,8 @@ Result<Location> Location::Parse(std::string_view text) {
     return Fail(Code::kInvalid, fmt::format("'{0}' {1}; use {2}BUCKET/PREFIX, for example {2}my-bucket/home",
                                             text, what, scheme));
   };
+  if (location.provider == Provider::kAzure && text.contains("sig="))
+    return Fail(Code::kInvalid, "the URL must not contain a SAS token; set AZURE_STORAGE_SAS_TOKEN instead");
   if (!text.starts_with(scheme)) return wrong("is not an s3://, gs:// or az:// URL");
   std::string_view rest = text.substr(scheme.size());
   location.bucket = rest.substr(0, rest.find('/'));
@@ -69,6 +71,8 @@ Result<Endpoint> Endpoint::Parse(std::string_view text, Provider provider) {
     return Fail(Code::kInvalid,
                 fmt::format("'{}' {}; use https://HOST or http://HOST:PORT, without a path", text, what));
   };
+  if (text.contains('?'))
+    return Fail(Code::kInvalid, "the endpoint must not have a query, such as a SAS token");
   Endpoint endpoint;
   if (text.starts_with("http://")) {
     endpoint.tls = false;
@@ -82,8 +86,6 @@ Result<Endpoint> Endpoint::Parse(std::string_view text, Provider provider) {
                 "the S3 endpoint must not contain credentials; set AWS_ACCESS_KEY_ID and "
                 "AWS_SECRET_ACCESS_KEY instead");
   }
-  if (rest.contains('?'))
-    return Fail(Code::kInvalid, "the endpoint must not have a query, such as a SAS token");
   if (const size_t slash = rest.find('/'); provider == Provider::kAzure && slash != rest.npos) {
     endpoint.path = rest.substr(slash);
     if (endpoint.path == "/" || !std::ranges::all_of(rest.substr(slash + 1), HostChar))

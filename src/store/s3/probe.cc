@@ -18,6 +18,7 @@ constexpr std::string_view kMarker = "curvefs.json";
 // All clients that cannot delete probe with this one object, and write the same data to it.
 constexpr std::string_view kSharedProbe = "probe";
 constexpr int kMarkerVersion = 1;
+constexpr int kMarkerAttempts = 10;
 constexpr size_t kProbeBytes = 20'000;
 
 Status ProbeError(const char* step, const Location& location, const Status& s) {
@@ -29,8 +30,8 @@ Status ProbeMismatch(const char* step, const Location& location, const std::stri
                     {Code::kIo, what + "; check for a faulty proxy or cache in front of the store"});
 }
 
-Result<Owner> ReadMarker(Client& client, const Location& location) {
-  ASSIGN_OR_RETURN(const std::string text, client.Get(location.Key(kMarker)));
+Result<Owner> ReadMarker(Client& client, const Location& location, std::string* version = nullptr) {
+  ASSIGN_OR_RETURN(const std::string text, client.Get(location.Key(kMarker), version));
   return ParseMarker(text, location);
 }
 
@@ -76,7 +77,10 @@ Status ProbeWrites(Client& client, const Location& location, const std::string& 
     return ProbeMismatch("reading ranges", location, "it returned different data than was requested");
   }
   bool listed = false;
-  Status s = client.List(key, "", [&](const ListedObject& object) {
+  // Some Azure endpoints reply with an empty listing if it has a starting point, which would hide the
+  // backups.
+  const std::string start = location.provider == Provider::kAzure ? key.substr(0, key.size() - 1) : "";
+  Status s = client.List(start.empty() ? key : start, start, [&](const ListedObject& object) {
     listed |= object.key == key;
     return true;
   });
@@ -177,7 +181,17 @@ Status Unclaim(Client& client, const Location& location, const std::string& uuid
 }
 
 Status WriteMarker(Client& client, const Location& location, const Owner& owner) {
-  return client.Put(location.Key(kMarker), MarkerText(owner));
+  std::string refused_version;
+  for (int attempt = 1;; ++attempt) {
+    std::string version;
+    ASSIGN_OR_RETURN(const Owner current, ReadMarker(client, location, &version));
+    if (current.generation >= owner.generation) return {};
+    // A store that has refused the current version does not implement the condition.
+    if (version == refused_version) version.clear();
+    const Status s = client.Put(location.Key(kMarker), MarkerText(owner), /*if_absent=*/false, version);
+    if (s.ok() || s.code() == Code::kUnavailable || version.empty() || attempt == kMarkerAttempts) return s;
+    refused_version = version;
+  }
 }
 
 }  // namespace curvefs::object::s3

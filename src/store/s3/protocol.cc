@@ -89,6 +89,7 @@ class S3Api final : public Protocol {
       headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(*op.body));
     }
     if (op.if_absent) headers.emplace_back("If-None-Match", "*");
+    if (!op.if_version.empty()) headers.emplace_back("If-Match", op.if_version);
     return headers;
   }
 

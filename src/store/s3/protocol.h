@@ -24,6 +24,7 @@ struct Operation {
 
   // For kPut.
   bool if_absent = false;
+  std::string if_version;  // Empty, or a result of Protocol::VersionOf that the object must still have.
   bool sign_payload = true;
   ObjectSettings settings;
   UploadRequirements requirements;
@@ -58,6 +59,8 @@ class Protocol {
 
   // Returns kCorrupt if `text` is not a reply to kList.
   virtual Result<ListPage> ParseListing(const Operation& operation, std::string_view text) const = 0;
+  // Identifies the contents in a reply to kGet. Empty if the store does not.
+  virtual std::string VersionOf(const Exchange& exchange) const { return exchange.Header("etag"); }
   // The code is empty if the reply has none, or does not come from the store. errors.cc interprets it.
   virtual ErrorDocument ReadError(const Exchange& exchange) const = 0;
   // Returns true for a 2xx reply to an upload that does not come from the store, such as a maintenance page.

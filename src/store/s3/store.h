@@ -52,7 +52,8 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found = nullptr);
 // Deletes the marker if it belongs to `uuid`. Otherwise fails like CheckClaim.
 Status Unclaim(Client& client, const Location& location, const std::string& uuid);
-// Replaces PREFIX/curvefs.json unconditionally.
+// Replaces PREFIX/curvefs.json unless its generation is at least that of `owner`. Where the store has
+// conditional writes, this is atomic, so a delayed request cannot undo a takeover.
 Status WriteMarker(Client& client, const Location& location, const Owner& owner);
 
 }  // namespace curvefs::object::s3

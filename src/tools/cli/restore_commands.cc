@@ -191,6 +191,9 @@ Status LoadDump(LoadArgs& args) {
                 .s3_region = unless_empty(url.s3_region),
                 .s3_style = unless_empty(url.s3_style),
                 .s3_ca = unless_empty(url.s3_ca)};
+  // The credentials of one provider must not be sent to the endpoint of another.
+  if (object::s3::ProviderOf(args.store.data.value_or("")) != object::s3::ProviderOf(url.data))
+    args.store = {.data = args.store.data};
   return ImportFileSystem(args, original, 0);
 }
 

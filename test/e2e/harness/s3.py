@@ -101,7 +101,7 @@ class FaultProxy(_Proxy):
 
     With `every`, each n-th request gets the next of `faults`. With `hold`, the first request whose request
     line matches that pattern is executed, but its response is withheld. `injected` lists the faults so far.
-    Requests that match `deny` fail as if a policy forbade them.
+    Requests that match `deny` fail as if a policy forbade them, and those that match `throttle` get SlowDown.
     """
 
     ERRORS = {"InternalError": 500, "SlowDown": 503, "TooManyRequests": 429}
@@ -157,7 +157,7 @@ class FaultProxy(_Proxy):
         do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
     def __init__(self, box, upstream, every=0, faults=(), hold=None, deny=None):
-        self.injected = []
+        self.injected, self.throttle = [], None
         self._every, self._hold, self._deny = every, hold, deny
         # Only the first cycle can include the black hole, because a client needs many seconds to give up.
         self._faults = itertools.chain(faults, itertools.cycle(self.QUICK_FAULTS))
@@ -166,6 +166,8 @@ class FaultProxy(_Proxy):
         super().__init__(box, upstream, self.Handler)
 
     def next_fault(self, request_line):
+        if (throttle := self.throttle) and re.search(throttle, request_line):
+            return "SlowDown"
         if self._deny and re.search(self._deny, request_line):
             return "AccessDenied"
         with self._lock:

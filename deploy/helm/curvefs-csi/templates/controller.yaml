@@ -15,6 +15,7 @@ spec:
   template:
     metadata:
       labels: {{- include "csi.labels" $self | nindent 8 }}
+        {{- with .Values.dataStore.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ .Release.Name }}-controller
       enableServiceLinks: false

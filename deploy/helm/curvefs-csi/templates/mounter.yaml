@@ -11,6 +11,7 @@ spec:
   template:
     metadata:
       labels: {{- include "csi.labels" $self | nindent 8 }}
+        {{- with .Values.dataStore.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "csi.nodePodSettings" . | nindent 6 }}
       serviceAccountName: {{ .Release.Name }}-mounter
