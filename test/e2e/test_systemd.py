@@ -177,6 +177,9 @@ def test_mounts_outlast_their_users_but_not_the_network(site, unit):
             {script}""")
     for name, script in SHUTDOWN_CASES.items():
         assert "unmount" not in run(name, script).output
+    run("unprivileged", f"""useradd -m user; chown user $M
+        systemd-run --uid user -p Type=forking -p After=curvefs-shutdown.service -E DBUS_SYSTEM_BUS_ADDRESS=unix:path=/missing \\
+          curvefs mount --standalone /var/tmp/unprivileged $M; {OPENS_LATE}""")
     run("ended", f"{SERVICE} $MOUNT; {OPENS_LATE}")
     host.begin_shutdown()
     host.finish_shutdown()

@@ -124,10 +124,12 @@ StopPolicy GetStopPolicy() {
   return policy;
 }
 
-// Other users than root reach systemd only while D-Bus is running.
+// Other users than root reach systemd only through D-Bus, which a shutdown may already have stopped.
 bool IsSystemStopping() {
-  return HasSystemd() && (RunShellCommand("systemctl is-system-running 2>/dev/null | grep -qx stopping") ||
-                          PathExists("/run/curvefs-shutdown/stopping"));
+  if (!HasSystemd()) return false;
+  if (PathExists("/run/curvefs-shutdown/stopping")) return true;
+  const auto state = RunShellCommand("timeout 2 systemctl show --value -p SystemState");
+  return state ? state->contains("stopping") : PathExists("/run/curvefs-shutdown");
 }
 
 }  // namespace curvefs::mount

@@ -32,7 +32,8 @@ struct StopPolicy {
 };
 StopPolicy GetStopPolicy();  // May run systemctl(1).
 
-// Returns whether systemd is shutting the machine down. May run systemctl(1).
+// Returns whether systemd is shutting the machine down. If systemd does not reply, assumes so, because a
+// needless disconnect loses nothing. Blocks for up to two seconds.
 bool IsSystemStopping();
 
 }  // namespace curvefs::mount
