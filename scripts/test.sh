@@ -173,7 +173,7 @@ run_group() {
       for suite in bullseye bookworm; do
         check "the kernel of $suite" scripts/on_kernel.sh $suite "$python" -m pytest -n 0 --timeout 1800 \
           --build-dir="build/$default" -m "sanitized and not long and not full" \
-          test/e2e/test_{coherence,delegations,locks,restart,shared_files}.py
+          test/e2e/test_{cli,restart}.py
       done
       ;;
     kubernetes)

@@ -184,6 +184,7 @@ def test_sigterm_unmounts_and_flushes(standalone):
     assert (standalone.mount() / "note").read_text() == "flushed"
 
 
+@pytest.mark.sanitized
 def test_sigpwr_stores_open_files_and_fails_later_writes(standalone):
     mount = standalone.mount(foreground=True)
     file, acknowledged = os.open(mount / "open", os.O_CREAT | os.O_WRONLY), []
