@@ -42,7 +42,7 @@ dist=("${bootstrap[@]}" debian-archive-keyring mmdebstrap umoci qemu-user-static
 package=("${dist[@]}" qemu-system-x86 cpio socat)
 kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containernetworking-plugins iptables socat)
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
-full=(ceph-mon ceph-osd ceph-common radosgw)
+full=(ceph-mon ceph-osd ceph-common radosgw rclone s3fs)
 command -v npm >/dev/null || full+=(npm)
 is_supported || build=("${bootstrap[@]}") demo=()
 

@@ -312,7 +312,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(auto object, Open(name));
-  if (object->table.digest == digest) return object;
+  if (object->table.digest == digest || name.foreign) return object;
   open_.Erase(name);  // A repaired file is then picked up without a restart.
   return Fail(Damaged(name, "its digest does not match the metadata"));
 }

@@ -28,6 +28,12 @@
 
 namespace curvefs::object {
 
+// The bytes [offset, offset + size) of a foreign object. See foreign_store.h.
+struct ForeignBlock {
+  std::string object;  // An encoded ForeignObject.
+  uint64_t object_size = 0, offset = 0, size = 0;
+};
+
 // The name of an object.
 struct ObjectName {
   ObjectId object_id;       // Unique within the file system.
@@ -37,6 +43,8 @@ struct ObjectName {
   InodeId inode;  // The file that the object was first written for. Other files may share it.
   // A volume has no directory, so it needs this to find an object. It is not part of the object's identity.
   VolumeLocation location;
+  // Set if the name stands for such a block, which has no digest and is never encoded. Likewise not compared.
+  std::shared_ptr<const ForeignBlock> foreign;
 
   std::string ToString() const;  // "<object_id>_<block>_<compaction>_<fs>_<inode>", in decimal.
   static Result<ObjectName> Parse(std::string_view text);

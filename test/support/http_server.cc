@@ -22,7 +22,7 @@ namespace curvefs::test {
 namespace {
 
 constexpr size_t kMaxHead = 64 << 10;
-constexpr size_t kMaxBody = 256 << 20;
+constexpr size_t kMaxBody = 512 << 20;
 
 std::string PemOf(const std::function<int(BIO*)>& write) {
   BIO* bio = BIO_new(BIO_s_mem());

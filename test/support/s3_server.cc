@@ -69,6 +69,8 @@ std::string EncodeForList(std::string_view text) {
   for (unsigned char c : text) {
     if (std::isalnum(c) != 0 || c == '/' || c == '-' || c == '_' || c == '.') {
       out += static_cast<char>(c);
+    } else if (c == ' ') {
+      out += '+';
     } else {
       std::snprintf(three, sizeof three, "%%%02X", c);
       out += three;
@@ -118,6 +120,18 @@ HttpReply Error(int status, const std::string& code, const std::string& message,
   if (!region.empty()) Add(root, "Region", region);
   Add(root, "RequestId", "req-1");
   return HttpReply::Text(status, Xml(document));
+}
+
+std::string EtagOf(std::string_view content) {
+  return "\"" + HexOf(DigestOf(EVP_md5(), content)) + "\"";
+}
+// Returns the headers that are stored with an object.
+std::map<std::string, std::string> MetadataOf(const HttpRequest& request) {
+  std::map<std::string, std::string> metadata;
+  for (const auto& [name, value] : request.headers) {
+    if (name.starts_with("x-amz-meta-") || name == "x-amz-storage-class") metadata[name] = value;
+  }
+  return metadata;
 }
 
 }  // namespace
@@ -174,7 +188,8 @@ std::map<std::string, std::string> S3Server::Objects(const std::string& bucket) 
 }
 void S3Server::SetObject(const std::string& key, std::string content, const std::string& bucket) {
   std::lock_guard lock(mu_);
-  buckets_[bucket][key] = {std::make_shared<const std::string>(std::move(content)), "\"set\""};
+  const std::string etag = EtagOf(content);
+  buckets_[bucket][key] = {std::make_shared<const std::string>(std::move(content)), etag};
 }
 uint64_t S3Server::requests(const std::string& method) const {
   std::lock_guard lock(mu_);
@@ -313,7 +328,9 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
   if (options_.expiring_tokens && std::chrono::milliseconds(std::atoll(token.c_str())) < now)
     return Error(400, "ExpiredToken", "The provided token has expired.");
   const std::string hash = request.Header("x-amz-content-sha256");
-  std::vector<std::string> query = Split(request.query, '&');
+  std::string encoded;  // s3fs sends slashes as they are, but signs their encoding.
+  for (const char c : request.query) encoded += c == '/' ? "%2F" : std::string(1, c);
+  std::vector<std::string> query = Split(encoded, '&');
   std::ranges::sort(query);
   std::string canonical = request.method + "\n" + request.path + "\n";
   for (size_t i = 0; i < query.size(); ++i) canonical += (i == 0 ? "" : "&") + query[i];
@@ -350,7 +367,7 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
 }
 
 HttpReply S3Server::OnBucket(const HttpRequest& request, const std::string& bucket, const Query& query) {
-  if (request.method == "GET" && query.contains("prefix")) return List(buckets_[bucket], query);
+  if (request.method == "GET" && !query.contains("versions")) return List(buckets_[bucket], query);
   if (request.method == "POST" && query.contains("delete")) return DeleteMany(request, buckets_[bucket]);
   return Error(501, "NotImplemented", "this is a test server");
 }
@@ -358,16 +375,17 @@ HttpReply S3Server::OnBucket(const HttpRequest& request, const std::string& buck
 HttpReply S3Server::OnObject(const HttpRequest& request, const std::string& bucket, const std::string& key,
                              const Query& query) {
   Bucket& objects = buckets_[bucket];
-  if (query.contains("uploads") || query.contains("uploadId")) return Multipart(request, bucket, key, query);
   auto found = objects.find(key);
+  const std::string etag = request.Header("if-match");
+  if (conditions_ &&
+      (found == objects.end()
+           ? !etag.empty() && (request.method == "PUT" || request.method == "POST")
+           : request.Header("if-none-match") == "*" || (!etag.empty() && found->second.etag != etag)))
+    return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
+  if (query.contains("uploads") || query.contains("uploadId")) return Multipart(request, bucket, key, query);
   if (request.method == "PUT") {
-    if (conditions_ && request.Header("if-none-match") == "*" && found != objects.end())
-      return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
-    if (const std::string etag = request.Header("if-match");
-        conditions_ && !etag.empty() && (found == objects.end() || found->second.etag != etag))
-      return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
-    objects[key] = {std::make_shared<const std::string>(request.body),
-                    "\"" + HexOf(DigestOf(EVP_md5(), request.body)) + "\""};
+    objects[key] = {std::make_shared<const std::string>(request.body), EtagOf(request.body),
+                    MetadataOf(request)};
     return {.status = 200, .headers = {{"ETag", objects[key].etag}}};
   }
   if (request.method == "DELETE") {
@@ -379,13 +397,22 @@ HttpReply S3Server::OnObject(const HttpRequest& request, const std::string& buck
     if (request.method == "HEAD") r.bytes = 0;
     return r;
   }
-  if (request.method == "GET") return Get(request, found->second);
-  if (request.method == "HEAD") {
-    return {.status = 200,
-            .headers = {{"Content-Length", std::to_string(found->second.content->size())},
-                        {"ETag", found->second.etag}}};
-  }
-  return Error(405, "MethodNotAllowed", "The method is not allowed.");
+  if (request.method == "POST") return Error(405, "MethodNotAllowed", "The method is not allowed.");
+  const Object& object = found->second;
+  if (request.method == "GET" && object.storage_class() == "GLACIER")
+    return Error(403, "InvalidObjectState", "The operation is not valid for the storage class.");
+  HttpReply reply = request.method == "GET"
+                        ? Get(request, object)
+                        : HttpReply{.status = 200,
+                                    .headers = {{"Content-Length", std::to_string(object.content->size())},
+                                                {"ETag", object.etag}}};
+  const std::time_t seconds = object.modified.sec();
+  char date[40];
+  std::tm utc{};
+  std::strftime(date, sizeof date, "%a, %d %b %Y %T GMT", ::gmtime_r(&seconds, &utc));
+  reply.headers.emplace_back("Last-Modified", date);
+  reply.headers.insert(reply.headers.end(), object.metadata.begin(), object.metadata.end());
+  return reply;
 }
 
 HttpReply S3Server::Get(const HttpRequest& request, const Object& object) {
@@ -440,7 +467,18 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
   size_t n = 0;
   std::string last;
   for (; it != bucket.end() && it->first.starts_with(prefix) && n < page; ++it, ++n) {
+    if (const size_t slash = it->first.find('/', prefix.size());
+        slash != std::string::npos && value("delimiter") == "/") {
+      const std::string common = it->first.substr(0, slash + 1);
+      if (common > after)
+        Add(root.append_child("CommonPrefixes"), "Prefix", encode ? EncodeForList(common) : common);
+      it = std::prev(bucket.lower_bound(common.substr(0, slash) + '0'));
+      last = it->first;
+      continue;
+    }
     pugi::xml_node entry = root.append_child("Contents");
+    Add(entry, "ETag", it->second.etag);
+    Add(entry, "StorageClass", it->second.storage_class());
     Add(entry, "Key", encode ? EncodeForList(it->first) : it->first);
     Add(entry, "Size", std::to_string(it->second.content->size()));
     Add(entry, "LastModified", FormatTime(it->second.modified, 3));
@@ -449,6 +487,7 @@ HttpReply S3Server::List(Bucket& bucket, const Query& query) {
   const bool more = it != bucket.end() && it->first.starts_with(prefix);
   Add(root, "IsTruncated", more ? "true" : "false");
   if (more && version_2) Add(root, "NextContinuationToken", "next+" + last);
+  root.append_attribute("xmlns").set_value("http://s3.amazonaws.com/doc/2006-03-01/");
   return HttpReply::Text(200, Xml(document));
 }
 
@@ -481,7 +520,7 @@ HttpReply S3Server::Multipart(const HttpRequest& request, const std::string& buc
                               const Query& query) {
   if (request.method == "POST" && query.contains("uploads")) {
     const std::string id = "upload/" + std::to_string(next_upload_++) + "+=";
-    uploads_[id] = {bucket, key, {}};
+    uploads_[id] = {bucket, key, {}, MetadataOf(request)};
     pugi::xml_document document;
     Add(document.append_child("InitiateMultipartUploadResult"), "UploadId", id);
     return HttpReply::Text(200, Xml(document));
@@ -490,7 +529,7 @@ HttpReply S3Server::Multipart(const HttpRequest& request, const std::string& buc
   if (upload == uploads_.end() || upload->second.key != key)
     return Error(404, "NoSuchUpload", "The specified upload does not exist.");
   if (request.method == "PUT") {
-    const std::string etag = "\"" + HexOf(DigestOf(EVP_md5(), request.body)) + "\"";
+    const std::string etag = EtagOf(request.body);
     upload->second.parts[Number(query.at("partNumber"))] = {std::make_shared<const std::string>(request.body),
                                                             etag};
     return {.status = 200, .headers = {{"ETag", etag}}};
@@ -508,12 +547,12 @@ HttpReply S3Server::Multipart(const HttpRequest& request, const std::string& buc
       return Error(400, "InvalidPart", "One or more of the specified parts could not be found.");
     whole += *found->second.content;
   }
-  if (conditions_ && request.Header("if-none-match") == "*" && buckets_[bucket].contains(key))
-    return Error(412, "PreconditionFailed", "At least one of the preconditions did not hold");
-  buckets_[bucket][key] = {std::make_shared<const std::string>(std::move(whole)), "\"multipart\""};
+  const std::string etag = EtagOf(request.body).insert(33, "-" + std::to_string(upload->second.parts.size()));
+  buckets_[bucket][key] = {std::make_shared<const std::string>(std::move(whole)), etag,
+                           upload->second.metadata};
   uploads_.erase(upload);
   pugi::xml_document out;
-  Add(out.append_child("CompleteMultipartUploadResult"), "Key", key);
+  Add(out.append_child("CompleteMultipartUploadResult"), "ETag", etag);
   return HttpReply::Text(200, Xml(out));
 }
 

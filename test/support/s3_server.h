@@ -96,11 +96,16 @@ class S3Server {
   struct Object {
     std::shared_ptr<const std::string> content;
     std::string etag;
+    std::map<std::string, std::string> metadata;  // By the name of the header.
     Timestamp modified = Clock::System().Wall();
+    std::string storage_class() const {
+      return metadata.contains("x-amz-storage-class") ? metadata.at("x-amz-storage-class") : "STANDARD";
+    }
   };
   struct Upload {
     std::string bucket, key;
     std::map<uint64_t, Object> parts;
+    std::map<std::string, std::string> metadata;
   };
   using Bucket = std::map<std::string, Object>;
   using Query = std::map<std::string, std::string>;

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/data/object_io.h"
 #include "client/tree/walk_tree.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
@@ -52,7 +53,7 @@ class WarmupPool {
     while (queue_.size() >= kMaxQueue) {
       if (!progress_.WaitUntil(mu_, until) && queue_.size() >= kMaxQueue) return false;
     }
-    if (!seen_.insert(item.name.object_id).second) return true;
+    if (!seen_.emplace(item.name.object_id, item.name.inode).second) return true;
     ++totals_["objects"];
     totals_["bytes"] += item.bytes;
     queue_.push_back(item);
@@ -136,7 +137,7 @@ class WarmupPool {
   Mutex mu_;
   CondVar work_, progress_;
   std::deque<WarmupObject> queue_ CURVEFS_GUARDED_BY(mu_);
-  std::set<ObjectId> seen_ CURVEFS_GUARDED_BY(mu_);
+  std::set<std::pair<ObjectId, InodeId>> seen_ CURVEFS_GUARDED_BY(mu_);
   std::vector<std::pair<object::ObjectName, uint64_t>> filled_
       CURVEFS_GUARDED_BY(mu_);  // Names and sizes in bytes.
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
@@ -161,6 +162,10 @@ Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const meta
   }
   for (size_t i : visible) {
     const curvefs::meta::ChunkRecord& r = (*records)[i];
+    if (r.is_foreign()) {
+      for (const data::ObjectRef& block : data::ForeignBlocks(r, {r.offset, r.end()}))
+        out.push_back({.name = block.name, .bytes = block.size, .file = file.id});
+    }
     if (!r.in_object()) continue;
     out.push_back({{r.object_id, r.block, r.compaction, meta.object_fs(), r.object_inode, r.location},
                    r.digest,

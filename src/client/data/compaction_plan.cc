@@ -97,10 +97,10 @@ Records& AddTo(std::vector<Records>* lists, uint64_t* bytes, uint64_t more, cons
 }  // namespace
 
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records records, uint64_t inline_max,
-                              CompactionGoal goal) {
+                              CompactionGoal goal, bool read_foreign) {
   const meta::ChunkState load = LoadOf(0, records);
   const bool crowded = goal != CompactionGoal::kSpace && TooManyRecords(load),
-             manual = goal == CompactionGoal::kManual;
+             manual = goal >= CompactionGoal::kManual;
   const bool packs = !manual || load.live_bytes <= PackThreshold(layout);
   std::vector<Records> merged;
   Records others;
@@ -110,7 +110,10 @@ CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, Records recor
     // Inline data is part of the request that replaces it, so large amounts are moved one block at a time
     // instead.
     const uint64_t inline_bytes = LoadOf(0, merge.records).inline_bytes;
-    if (inline_bytes > 2 * kBlockSize || !ShouldMerge(merge, crowded, manual)) {
+    const bool foreign = std::ranges::any_of(merge.records, &meta::ChunkRecord::is_foreign);
+    const bool wanted =
+        (foreign && goal == CompactionGoal::kNoForeign) || ShouldMerge(merge, crowded, manual);
+    if (inline_bytes > 2 * kBlockSize || !wanted || (foreign && !read_foreign)) {
       std::ranges::move(merge.records, std::back_inserter(others));
       continue;
     }

@@ -30,10 +30,12 @@ enum class CompactionGoal {
   kSpace,       // Mostly unused objects and inline data. Used while the chunk is still being written.
   kFewRecords,  // Blocks that consist of many records.
   kManual,      // Everything that saves a record or an object. Used when the user requests a compaction.
+  kNoForeign,   // Also copies all foreign data into the data store.
 };
 
-// `records` are all records of one chunk, ordered by sequence number. There must be at least one.
+// `records` are all records of one chunk, ordered by sequence number. There must be at least one. Without
+// `read_foreign`, the plan needs no foreign data.
 CompactionPlan PlanCompaction(const Layout& layout, InodeId inode, std::vector<meta::ChunkRecord> records,
-                              uint64_t inline_max, CompactionGoal goal);
+                              uint64_t inline_max, CompactionGoal goal, bool read_foreign = true);
 
 }  // namespace curvefs::data

@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "client/data/extents.h"
+#include "client/data/workers.h"
+#include "common/base/cancellation.h"
 #include "common/base/format.h"
 
 namespace curvefs::data {
@@ -35,7 +37,8 @@ uint32_t NextCompaction(const std::vector<meta::ChunkRecord>& records) {
 
 // Returns true if the file is small enough to stay inline permanently.
 bool IsSmallFile(const std::vector<meta::ChunkRecord>& records, uint64_t inline_max) {
-  return std::ranges::all_of(records, [&](const auto& r) { return !r.in_object() && r.end() <= inline_max; });
+  return std::ranges::all_of(records,
+                             [&](const auto& r) { return !r.in_any_object() && r.end() <= inline_max; });
 }
 
 // Returns true if the chunk consists of staged inline data that is small enough to go into a pack.
@@ -264,7 +267,48 @@ Status Compactor::Compact(InodeId inode, uint32_t chunk_index, CompactionGoal go
   return s;
 }
 
-Status Compactor::TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGoal goal, bool exclusive) {
+// The small extents go into packs first, in the order of `chunks`. Compaction then copies whatever is left.
+std::vector<Status> Compactor::CopyForeign(std::span<const ChunkKey> chunks) {
+  constexpr size_t kThreads = 32, kWindow = 128;  // The data of one window is in memory.
+  Workers workers(static_cast<uint32_t>(std::min(kThreads, chunks.size())), "cfs-copy");
+  const auto records_of = [this](const ChunkKey& chunk) {
+    return index_.Records(chunk.first, chunk.second * options_.layout.chunk_size, options_.layout.chunk_size);
+  };
+  const auto is_small = [this](const meta::ChunkRecord& r) {
+    return r.is_foreign() && r.len <= PackThreshold(options_.layout);
+  };
+  std::vector<Status> statuses(chunks.size());
+  Repacker::Batch pack;
+  Status stored;
+  for (size_t first = 0; first < chunks.size() && stored.ok() && !IsCancelled(); first += kWindow) {
+    std::vector<Repacker::Batch> read(std::min(kWindow, chunks.size() - first));
+    workers.Run(read.size(), [&](size_t i) {
+      const ChunkKey& chunk = chunks[first + i];
+      if (const auto records = records_of(chunk); records && records->size() == 1)
+        statuses[first + i] = repacker_.Collect(chunk.first, *records, is_small, &read[i]);
+    });
+    for (size_t i = 0; i < read.size() && stored.ok(); ++i) stored = repacker_.Add(std::move(read[i]), &pack);
+  }
+  if (stored.ok()) stored = repacker_.Store(std::move(pack));
+  const auto copy_rest = [&](const ChunkKey& chunk) -> Status {
+    for (int attempt = 0; attempt < kMaxCompactionAttempts; ++attempt) {
+      if (IsCancelled()) return CancelledError();
+      const auto records = records_of(chunk);
+      if (!records) return records.error().code() == Code::kNotFound ? Status() : records.error();
+      if (std::ranges::none_of(*records, &meta::ChunkRecord::is_foreign)) return {};
+      RETURN_IF_ERROR(stored);
+      RETURN_IF_ERROR(Compact(chunk.first, chunk.second, CompactionGoal::kNoForeign));
+    }
+    return {Code::kBusy, "the file is being modified; repeat the command later"};
+  };
+  workers.Run(chunks.size(), [&](size_t i) {
+    if (statuses[i].ok()) statuses[i] = copy_rest(chunks[i]);
+  });
+  return statuses;
+}
+
+Status Compactor::TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGoal goal, bool exclusive,
+                             bool read_foreign) {
   ASSIGN_OR_RETURN(auto records, index_.Records(file.inode, chunk_index * options_.layout.chunk_size,
                                                 options_.layout.chunk_size));
   if (IsSmallFile(records, options_.inline_max)) return {};
@@ -289,16 +333,21 @@ Status Compactor::TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGo
     io_.DeleteObjects(after);
     return s;
   };
-  const auto plan =
-      PlanCompaction(options_.layout, file.inode, std::move(records), options_.inline_max, goal);
+  const auto plan = PlanCompaction(options_.layout, file.inode, std::move(records), options_.inline_max, goal,
+                                   read_foreign);
   Status conflict;  // A block that changes concurrently does not prevent the compaction of the others.
   for (const Merge& merge : plan.merges) {
     const SteadyTime began = clock_.Steady();
     const uint64_t syncs = counters_.syncs;
     Status s = step(merge.records, [&](auto* after) { return RewriteVisible(file.inode, merge, after); });
-    if (!s.ok() && s.code() != Code::kBusy) return s;
+    if (!s.ok() && s.code() != Code::kBusy) {
+      // A foreign object may be permanently gone, and must not keep staged data in the metadata.
+      const bool skip = goal < CompactionGoal::kManual &&
+                        std::ranges::any_of(merge.records, &meta::ChunkRecord::is_foreign);
+      return skip ? TryCompact(file, chunk_index, goal, exclusive, /*read_foreign=*/false) : s;
+    }
     if (!s.ok()) conflict = std::move(s);
-    if (goal != CompactionGoal::kManual && !exclusive && counters_.syncs != syncs &&
+    if (goal < CompactionGoal::kManual && !exclusive && counters_.syncs != syncs &&
         left <= kMaxRecordsForThrottling)
       Throttle(kThrottleFactor * (clock_.Steady() - began));
   }
@@ -346,13 +395,15 @@ Result<BufferSlice> Compactor::Gather(InodeId inode, const std::vector<meta::Chu
   char* to = out.buffer->data();
   // Thousands of pieces can come from one old object, so each object is read once, from the first piece to
   // the last.
-  std::map<object::ObjectName, std::vector<Copy>> by_object;
+  // A foreign object can be huge, so each of its extents is read separately.
+  std::map<std::pair<object::ObjectName, uint64_t>, std::vector<Copy>> by_object;
   for (const Range& part : plan.parts) {
     for (auto p = std::ranges::upper_bound(pieces, part.begin, {}, &Piece::offset) - 1;
          p != pieces.end() && p->offset < part.end; ++p) {
       const auto& r = records[static_cast<size_t>(p->record)];
       const Range range{std::max(part.begin, p->offset), std::min(part.end, p->end())};
-      by_object[io_.NameOf(r)].push_back({&r, range, std::exchange(to, to + range.size())});
+      by_object[{io_.NameOf(r), r.is_foreign() ? r.sequence + 1 : 0}].push_back(
+          {&r, range, std::exchange(to, to + range.size())});
     }
   }
   for (const auto& [name, copies] : by_object) {
@@ -363,7 +414,7 @@ Result<BufferSlice> Compactor::Gather(InodeId inode, const std::vector<meta::Chu
     whole.offset = whole.object_offset = 0;
     whole.len = whole.object_size;
     std::optional<BufferSlice> read;
-    if (whole.in_object()) {
+    if (whole.in_any_object()) {
       auto bytes = io_.ReadPiece(inode, whole, hull, false);
       // After kCorrupt the pieces are read one by one, because the damage may be between them.
       if (!bytes && bytes.error().code() != Code::kCorrupt) return bytes;

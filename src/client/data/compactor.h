@@ -41,6 +41,8 @@ class Compactor : private DataPart {
 
   // Compacts one chunk on the calling thread. Succeeds if the file has been deleted.
   Status Compact(InodeId inode, uint32_t chunk_index, CompactionGoal goal);
+  // See DataCache::CopyForeign.
+  std::vector<Status> CopyForeign(std::span<const ChunkKey> chunks);
   Status Repack() { return repacker_.Repack(); }
   // See DataCache::FinishCompaction.
   void Finish(Duration timeout);
@@ -66,7 +68,8 @@ class Compactor : private DataPart {
   bool stopping() const;
 
   // `exclusive` means that the caller holds the file's flush_mu.
-  Status TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGoal goal, bool exclusive);
+  Status TryCompact(DirtyFile& file, uint32_t chunk_index, CompactionGoal goal, bool exclusive,
+                    bool read_foreign = true);
   Status RewriteVisible(InodeId inode, const Merge& merge, std::vector<meta::ChunkRecord>* after);
   Result<BufferSlice> Gather(InodeId inode, const std::vector<meta::ChunkRecord>& records,
                              const std::vector<Piece>& pieces, const PlannedObject& plan);

@@ -110,6 +110,10 @@ class DataCache {
     return compactor_.Compact(inode, chunk_index, goal);
   }
 
+  // Copies the foreign data of these distinct chunks into the data store, in parallel, and packs small files.
+  // The files stay usable. Returns a status for each chunk, which is OK if it has no foreign extent any more.
+  std::vector<Status> CopyForeign(std::span<const ChunkKey> chunks) { return compactor_.CopyForeign(chunks); }
+
   // Runs all scheduled compactions now, because the schedule is lost at unmount. This moves staged data to
   // objects and frees truncated and overwritten data. Best effort; returns after about `timeout` at the
   // latest. No compaction starts afterwards.

@@ -13,6 +13,10 @@
 
 namespace curvefs::data {
 
+// The read-ahead from a bucket. The window is enough for a store in the same region.
+inline constexpr uint32_t kRemoteAheadThreads = 64;
+inline constexpr uint64_t kRemoteReadAheadBytes = 64 << 20;
+
 struct DataOptions {
   Layout layout;                           // The block and chunk sizes of the file system.
   uint64_t write_cache_bytes = 256 << 20;  // The memory limit for data that is dirty or being flushed.
@@ -31,6 +35,8 @@ struct DataOptions {
   // Returns the time that the store needs to start a reply, or 0 if that is unknown. Null means that the
   // window does not grow. Must not block.
   std::function<Duration()> store_latency;
+  // The same for the buckets of imports. Null means that the store cannot read foreign blocks.
+  std::function<Duration()> foreign_latency;
   Duration flush_age = std::chrono::seconds(1);  // Dirty data is flushed in the background at this age.
   Duration idle = std::chrono::seconds(5);       // A chunk is compacted after this time without writes.
   // Whether background compaction also covers data that this cache did not just write: underused packs,

@@ -146,7 +146,7 @@ Result<bool> FileFlusher::MergeSmallFile(const DirtyFile& file, PendingCommit* s
   ASSIGN_OR_RETURN(const auto records, index_.Records(file.inode, 0, options_.inline_max + 1));
   uint64_t end = file.being_stored().end();
   for (const auto& r : records) {
-    if (r.in_object() || r.end() > options_.inline_max) return false;
+    if (r.in_any_object() || r.end() > options_.inline_max) return false;
     // Merging would give damaged data a valid checksum.
     if (r.is_inline() && Crc32c(r.inline_data) != r.inline_crc) return false;
     end = std::max(end, r.end());

@@ -8,6 +8,7 @@
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
 #include "common/base/wait_times.h"
+#include "store/foreign_store.h"
 
 namespace curvefs::data {
 namespace {
@@ -34,6 +35,16 @@ bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r) {
 
 ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r) {
   return {name, r.digest, r.object_size};
+}
+
+std::vector<ObjectRef> ForeignBlocks(const meta::ChunkRecord& r, Range range) {
+  std::vector<ObjectRef> blocks;
+  const uint64_t begin = r.object_offset + (range.begin - r.offset);
+  for (uint64_t at = begin - begin % kBlockSize; at < begin + range.size(); at += kBlockSize) {
+    const object::ObjectName name = object::ForeignBlockName(r.foreign, r.object_size, at);
+    blocks.push_back({.name = name, .size = name.foreign->size});
+  }
+  return blocks;
 }
 
 meta::ChunkRecord NextPartRecord(meta::ChunkRecord* stored, const Range& part) {
@@ -157,9 +168,31 @@ Result<BufferSlice> ObjectIo::ReadPiece(InodeId inode, const meta::ChunkRecord& 
     }
     return BufferSlice::CopyOf(std::string_view(r.inline_data).substr(range.begin - r.offset, n));
   }
-  if (!r.in_object()) return BufferSlice::Zeros(n);
+  if (r.is_foreign()) return ReadForeign(inode, r, range, sequential);
+  return r.in_object() ? ReadObject(inode, NameOf(r), r, range, sequential) : BufferSlice::Zeros(n);
+}
 
-  const object::ObjectName name = NameOf(r);
+Result<BufferSlice> ObjectIo::ReadForeign(InodeId inode, const meta::ChunkRecord& r, Range range,
+                                          bool sequential) {
+  if (!options_.foreign_latency) return Fail(Code::kNotSupported, "this client cannot read imported data");
+  const uint64_t begin = r.object_offset + (range.begin - r.offset);
+  BufferList parts;
+  for (const ObjectRef& block : ForeignBlocks(r, range)) {
+    const meta::ChunkRecord whole{
+        .offset = block.name.foreign->offset, .len = block.size, .object_size = block.size};
+    const Range part{std::max(begin, whole.offset), std::min(begin + range.size(), whole.end())};
+    ASSIGN_OR_RETURN(parts.emplace_back(), ReadObject(inode, block.name, whole, part, sequential));
+  }
+  if (parts.size() == 1) return std::move(parts.front());
+  BufferSlice joined{Buffer::Make(range.size()), 0, range.size()};
+  CopyOut(parts, joined.buffer->data());
+  return joined;
+}
+
+Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const object::ObjectName& name,
+                                         const meta::ChunkRecord& r, Range range, bool sequential) {
+  const size_t n = range.size();
+  const bool remote = options_.high_latency_store || name.foreign;
   const uint64_t at = r.object_offset + (range.begin - r.offset);
   // Find waits if the object is being read ahead.
   const WaitScope wait(WaitKind::kStore);
@@ -174,7 +207,7 @@ Result<BufferSlice> ObjectIo::ReadPiece(InodeId inode, const meta::ChunkRecord& 
       options_.high_latency_store && IsInPack(options_.layout, r) && read_cache_.RecordPackRead(name, inode);
   const bool whole_object =
       (sequential && !IsPackedFile(options_.layout, r)) || r.object_size <= kReadWhole || pack_is_hot;
-  if (options_.high_latency_store || sequential || n > kReadWhole) AboutToBlock();
+  if (remote || sequential || n > kReadWhole) AboutToBlock();
   if (whole_object) {
     auto whole = read_cache_.Get(RefOf(name, r));
     // Damage in another part of the object must not fail this read.
@@ -191,7 +224,7 @@ Result<BufferSlice> ObjectIo::ReadPiece(InodeId inode, const meta::ChunkRecord& 
     if (part.error().code() != Code::kCorrupt) return Fail(MissingObject(part.error()));
   }
   if (!whole_object && n <= kReadWhole)
-    read_cache_.RecordPartialRead(RefOf(name, r), options_.high_latency_store ? kFarRequest : kNearRequest);
+    read_cache_.RecordPartialRead(RefOf(name, r), remote ? kFarRequest : kNearRequest);
   BufferSlice slice{Buffer::Make(n), 0, n};
   if (Status s = objects_.Read(name, r.digest, at, slice.buffer->data(), n); !s.ok()) {
     if (s.code() == Code::kCorrupt) return Fail(s.code(), fmt::format("inode {}: {}", inode, s.message()));

@@ -25,6 +25,8 @@ bool IsInPack(const Layout& layout, const meta::ChunkRecord& r);
 // Guesses whether the record is a whole small file in a pack, so that the rest of the object is other files.
 bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r);
 ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r);
+// Returns the blocks that hold the file range `range` of a foreign extent, in order.
+std::vector<ObjectRef> ForeignBlocks(const meta::ChunkRecord& r, Range range);
 // Returns the record that maps the file range `part` to the next bytes of the object `stored`, and advances
 // stored->object_offset past them.
 meta::ChunkRecord NextPartRecord(meta::ChunkRecord* stored, const Range& part);
@@ -66,6 +68,10 @@ class ObjectIo {
   const CircuitBreaker& breaker() const { return breaker_; }
 
  private:
+  Result<BufferSlice> ReadForeign(InodeId inode, const meta::ChunkRecord& record, Range range,
+                                  bool sequential);
+  Result<BufferSlice> ReadObject(InodeId inode, const object::ObjectName& name,
+                                 const meta::ChunkRecord& record, Range range, bool sequential);
   void DeleteLater(std::span<const object::ObjectName> names);
 
   const DataOptions& options_;

@@ -22,10 +22,10 @@ void ReadAheadWindow::RecordPrefetch(uint64_t bytes_in_flight, Duration took) {
                           std::memory_order_relaxed);
 }
 
-uint64_t ReadAheadWindow::BytesFor(Duration latency) const {
+uint64_t ReadAheadWindow::BytesFor(Duration latency, uint64_t min_bytes, uint64_t max_bytes) const {
   const double product = bytes_per_second_.load(std::memory_order_relaxed) *
                          std::chrono::duration<double>(latency).count() * kRoundTripsPerWindow;
-  return std::max(min_bytes_, static_cast<uint64_t>(std::min(product, static_cast<double>(max_bytes_))));
+  return std::max(min_bytes, static_cast<uint64_t>(std::min(product, static_cast<double>(max_bytes))));
 }
 
 }  // namespace curvefs::data

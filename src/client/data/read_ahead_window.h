@@ -24,7 +24,8 @@ class ReadAheadWindow {
   void RecordPrefetch(uint64_t bytes_in_flight, Duration took);
 
   // Returns the window for a store that starts to reply after `latency`.
-  uint64_t BytesFor(Duration latency) const;
+  uint64_t BytesFor(Duration latency) const { return BytesFor(latency, min_bytes_, max_bytes_); }
+  uint64_t BytesFor(Duration latency, uint64_t min_bytes, uint64_t max_bytes) const;
 
  private:
   const uint64_t min_bytes_, max_bytes_;

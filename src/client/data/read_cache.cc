@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/data/data_options.h"
 #include "common/base/cancellation.h"
 
 namespace curvefs::data {
@@ -20,7 +21,11 @@ Result<std::shared_ptr<Buffer>> Fetch(object::ObjectStore& objects, const Object
 ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
                      ReadAheadWindow& window)
     : objects_(objects), limit_(limit_bytes), window_(window) {
-  for (uint32_t i = 0; i < threads; ++i) {
+  StartThreads(threads);
+}
+
+void ReadCache::StartThreads(uint32_t total) {
+  for (size_t i = threads_.size(); i < total; ++i) {
     threads_.emplace_back([this] { ReadAheadMain(); });
     threads_.back().SetName(("cfs-ahead-" + std::to_string(i)).c_str());
   }
@@ -185,6 +190,7 @@ bool ReadCache::Prefetch(const ObjectRef& object) {
   MutexLock lock(mu_);
   if (entries_.contains(key)) return true;
   if (queue_.size() >= kMaxQueue || stop_) return false;
+  if (object.name.foreign) StartThreads(kRemoteAheadThreads);
   auto entry = std::make_shared<Entry>();
   entry->object = object;
   entries_[key] = entry;

@@ -33,7 +33,8 @@ struct ObjectRef {
 // Thread-safe.
 class ReadCache {
  public:
-  // Reports each prefetch to `window`, which must outlive this object.
+  // Reports each prefetch to `window`, which must outlive this object. The first prefetch of a foreign block
+  // raises the number of threads to that for a bucket.
   ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window);
   ~ReadCache();
 
@@ -93,6 +94,7 @@ class ReadCache {
   static constexpr size_t kMaxConsumed =
       2;  // Few, so that their memory is reused while it is in the CPU cache.
 
+  void StartThreads(uint32_t total);
   void ReadAheadMain();
   Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry) CURVEFS_REQUIRES(mu_);
   void Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
@@ -118,7 +120,7 @@ class ReadCache {
   std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
   uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<Thread> threads_;
+  std::vector<Thread> threads_;  // After construction, it grows only under mu_ and before stop_ is set.
 };
 
 }  // namespace curvefs::data

@@ -50,6 +50,8 @@ class ReadStream {
   // Reports that the advice from `offset` on was not followed, so that RecordRead repeats it.
   void RetryPrefetchFrom(uint64_t offset);
 
+  std::atomic<bool> foreign = false;  // The read-ahead has found a foreign extent.
+
  private:
   struct Run {
     Range read;

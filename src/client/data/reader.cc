@@ -104,11 +104,18 @@ Result<BufferList> Reader::ReadOnce(InodeId inode, Range range, bool sequential)
   return list;
 }
 
-ReadStream::Limits Reader::ReadAheadLimits() const {
+ReadStream::Limits Reader::ReadAheadLimits(bool foreign) const {
   ReadStream::Limits limits{options_.layout.block_size, options_.readahead_bytes,
                             options_.read_cache_bytes / 2};
-  const Duration latency = options_.store_latency ? options_.store_latency() : Duration();
-  const uint64_t window = io_.read_ahead_window().BytesFor(latency);
+  const auto& measure = foreign ? options_.foreign_latency : options_.store_latency;
+  const Duration latency = measure ? measure() : Duration();
+  uint64_t window = io_.read_ahead_window().BytesFor(latency);
+  if (foreign) {  // The options describe the data store, which may be a local disk.
+    limits.ahead_bytes = std::max(limits.ahead_bytes, kRemoteReadAheadBytes);
+    window = io_.read_ahead_window().BytesFor(
+        latency, limits.ahead_bytes,
+        std::min(kRemoteAheadThreads * kBlockSize, options_.read_cache_bytes / 4 * 3));
+  }
   if (window <= limits.ahead_bytes) return limits;
   limits.acceleration = std::max<uint64_t>(1, static_cast<uint64_t>(latency / kNearbyLatency));
   limits.ahead_bytes = window;
@@ -120,9 +127,10 @@ ReadStream::Limits Reader::ReadAheadLimits() const {
 // reading whole.
 bool Reader::Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
   if (stream == nullptr || range.size() == length) return false;
-  const auto advice = stream->RecordRead(
-      range, streamed_bytes_.fetch_add(range.size()),
-      access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)), ReadAheadLimits());
+  const auto advice =
+      stream->RecordRead(range, streamed_bytes_.fetch_add(range.size()),
+                         access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)),
+                         ReadAheadLimits(stream->foreign));
   for (const Range& ahead : advice.fetch) {
     if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
     if (ahead.end > length) stream->RetryPrefetchFrom(length);  // The file may grow.
@@ -192,6 +200,12 @@ void Reader::ReadAhead(InodeId inode, Range range, ReadStream& stream) {
   for (const Piece& p : Resolve(*records, range.begin, range.size())) {
     if (p.record < 0) continue;
     const auto& r = (*records)[static_cast<size_t>(p.record)];
+    if (r.is_foreign() && options_.foreign_latency) {
+      stream.foreign = true;
+      for (const ObjectRef& block : ForeignBlocks(r, {p.offset, p.end()})) {
+        if (!io_.read_cache().Prefetch(block)) return stream.RetryPrefetchFrom(p.offset);
+      }
+    }
     if (r.in_object() && !IsPackedFile(options_.layout, r) &&
         !io_.read_cache().Prefetch(RefOf(io_.NameOf(r), r)))
       return stream.RetryPrefetchFrom(p.offset);
@@ -233,7 +247,7 @@ Result<uint64_t> Reader::Seek(InodeId inode, uint64_t offset, uint64_t length, u
     auto is_data = [&](const Piece& p) {
       if (p.record < 0) return false;
       const auto& r = records[static_cast<size_t>(p.record)];
-      return r.in_object() || r.is_inline();
+      return !r.is_zeros();
     };
     std::vector<std::pair<Range, bool>> runs;
     for (const Segment& s : dirty) runs.push_back({{s.offset, s.end()}, !s.bytes.is_zero()});

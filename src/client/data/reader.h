@@ -29,7 +29,7 @@ class Reader : private DataPart {
   std::vector<Segment> CollectDirty(InodeId inode, Range range) const;
   Result<BufferList> ReadOnce(InodeId inode, Range range, bool sequential);
   Result<BufferList> WaitForUploads(InodeId inode, Range range, bool sequential);
-  ReadStream::Limits ReadAheadLimits() const;
+  ReadStream::Limits ReadAheadLimits(bool foreign) const;
   bool Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadAhead(InodeId inode, Range range, ReadStream& stream);
   void ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first);

@@ -21,7 +21,8 @@ class Backend {
     std::optional<DataKey> new_key;   // The data key of an encrypted file system that is being created.
     bool read_only = false;           // The token allows only reads.
     meta::Squash squash;              // The users that the token squashes.
-    bool in_s3 = false;
+    StoreUrl url;  // With the settings of this mount. May be empty unless the store is a bucket.
+    ObjectsOptions options;
   };
 
   virtual ~Backend() = default;
@@ -61,6 +62,8 @@ class Backend {
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   // See FileSystem::CheckRestartable.
   virtual Status CheckRestartable() = 0;
+  // See FileSystem::EnableImports. A metaserver needs no notice.
+  virtual Status EnableImports() { return {}; }
   virtual const FsDir* dir() const { return nullptr; }
   virtual metaserver::Copyset* copyset() { return nullptr; }
 

@@ -97,7 +97,8 @@ class ClusterBackend final : public Backend {
     store.owner.emplace(description_, name(), [this] { return registry_->Announce(); });
     store.read_only = session_->read_only();
     store.squash = session_->squash();
-    store.in_s3 = fs.has_s3();
+    ASSIGN_OR_RETURN(store.url, fs.has_s3() ? S3StoreUrl(fs, objects) : StoreUrl());
+    store.options = objects;
     config_text_ = fmt::format("fs.data = \"{}\"\n", DataStoreText(fs));
     if (!options.stack.cache_dirs.empty())
       config_text_ +=

@@ -7,6 +7,7 @@
 
 #include "client/cluster/snapshot/snapshot_meta.h"
 #include "client/fs/backend.h"
+#include "client/fs/bucket/buckets.h"
 #include "client/fs/commands/control_commands.h"
 #include "client/host/mount_source.h"
 #include "client/tree/snapshot_service.h"
@@ -14,6 +15,7 @@
 #include "client/tree/walk_tree.h"
 #include "client/vfs/vfs_impl.h"
 #include "common/base/format.h"
+#include "store/foreign_store.h"
 
 namespace curvefs::fs {
 namespace {
@@ -29,6 +31,11 @@ Result<meta::Squash> CombineSquash(const meta::Squash& options, meta::Squash tok
   }
   token.mode = std::max(token.mode, options.mode);
   return token;
+}
+
+Status RefuseToCache(const object::ForeignBlock&, uint64_t, std::span<char>) {
+  return {Code::kNotSupported,
+          "the disk cache of an encrypted file system holds no imported data; run 'curvefs import --copy'"};
 }
 
 }  // namespace
@@ -79,8 +86,16 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   read_only_ = options.vfs.read_only || store.read_only || !opened_.writable.ok();
   options.vfs.read_only = read_only_;
   const StackUse use = read_only_ ? StackUse::kMountReadOnly : StackUse::kMount;
+  buckets_ = std::make_unique<Buckets>(disk, store.url, store.options);
+  options.data.foreign_latency = [this] { return buckets_->latency(); };
+  // Foreign data is plaintext, so in an encrypted file system it enters the stack above the disk cache.
+  const bool encrypted = !description.wrapped_key.empty();
+  const object::ForeignReader read_foreign = std::bind_front(&Buckets::Read, buckets_.get());
+  opened_.store =
+      object::MakeForeignStore(std::move(opened_.store), encrypted ? &RefuseToCache : read_foreign);
   ASSIGN_OR_RETURN(
       stack_, MakeDataStack(disk, *store.owner, std::move(opened_.store), options.stack, use, store.new_key));
+  if (encrypted) stack_.objects = object::MakeForeignStore(std::move(stack_.objects), read_foreign);
   if (stack_.cache == nullptr) options.stack.cache_dirs.clear();  // A borrowed cache is not this client's.
   RETURN_IF_ERROR(backend_->OpenMetadata(options, opened_, stack_));
   const auto top = options.restart
@@ -92,14 +107,14 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   }
   backend_->SetRoot(*top);
 
-  if (store.in_s3) TuneForS3(options.objects, &options.data);
+  if (store.url.in_s3()) TuneForS3(options.objects, &options.data);
   options.data.store_latency = opened_.latency;
   if (opened_.volume != nullptr) {
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
     TuneForVolume(space.total_bytes, &options.data);
   }
   options.data.compact_existing_data = !read_only_;
-  if (!description.wrapped_key.empty()) {
+  if (encrypted) {
     options.data.encrypted = true;
     options.data.inline_max = options.data.staged_max = 0;  // The metadata is not encrypted.
   }
@@ -117,6 +132,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     return opened_.stats_text() + (stack_.cache != nullptr ? CacheStatsText(stack_.cache->stats()) : "") +
            meters_.StatsText();
   };
+  buckets_->Attach(backend_->snapshots(), stack_.key);
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
   meta_->RestoreParts(options.snapshot_parts, options.on_snapshot_part);
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
@@ -137,7 +153,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
           : Status();
   snapshots_ = std::make_unique<SnapshotService>(
       backend_->snapshots(), *vfs_, *uncached_store_,
-      SnapshotService::Options{writable, store.in_s3, opened_.volume != nullptr, stack_.key,
+      SnapshotService::Options{writable, store.url.in_s3(), opened_.volume != nullptr, stack_.key,
                                [this] { return backend_->Image(); },
                                [this] { return backend_->RecoveryKey(); }, opened_.may_delete});
   if (options.standalone.copyset.background) snapshots_->Start();
@@ -154,6 +170,7 @@ FileSystem::FileSystem() = default;
 FileSystem::~FileSystem() {
   if (backend_ == nullptr) return;
   if (snapshots_) snapshots_->Cancel();
+  if (buckets_) buckets_->GiveUp();
   backend_->DetachVfs();
   trash_.reset();
   if (snapshots_) snapshots_->Stop();
@@ -217,6 +234,7 @@ Result<std::optional<Timestamp>> FileSystem::ProbeStore() {
 
 void FileSystem::GiveUp() {
   gave_up_ = true;
+  buckets_->GiveUp();
   backend_->GiveUp();
 }
 
@@ -226,6 +244,10 @@ client::MetaClient& FileSystem::meta() {
 
 InodeId FileSystem::root() const {
   return meta_->root();
+}
+
+Status FileSystem::EnableImports() {
+  return backend_->EnableImports();
 }
 
 Status FileSystem::CheckRestartable() {

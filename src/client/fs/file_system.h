@@ -36,6 +36,7 @@ namespace curvefs::fs {
 
 class TrashLoop;
 class Backend;
+class Buckets;
 class SnapshotService;
 
 struct FileSystemOptions {
@@ -132,6 +133,9 @@ class FileSystem {
   client::MetaClient& meta();
   client::SnapshotMeta& snapshot_meta() { return *meta_; }  // The same object as meta().
   SnapshotService& snapshots() { return *snapshots_; }
+  Buckets& buckets() { return *buckets_; }
+  // Call it before the first import, so that programs that cannot read imports refuse the file system.
+  Status EnableImports();
   object::ObjectStore& objects() { return *stack_.objects; }
   object::DiskCacheStore* cache() { return stack_.cache; }  // Null if there is no disk cache.
   MountMeters& meters() { return meters_; }
@@ -176,6 +180,7 @@ class FileSystem {
   MountMeters meters_;
   std::unique_ptr<Backend> backend_;
   OpenedObjects opened_;  // Its `store` has been moved into `stack_`.
+  std::unique_ptr<Buckets> buckets_;
   DataStack stack_;
   object::ObjectStore* uncached_store_ = nullptr;  // Owned by `stack_`.
   std::unique_ptr<client::SnapshotMeta> meta_;

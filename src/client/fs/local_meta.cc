@@ -88,6 +88,13 @@ Result<proto::CloneEntriesResponse> LocalMeta::CloneEntries(proto::CloneEntriesR
   return response;
 }
 
+Result<proto::ImportEntriesResponse> LocalMeta::ImportEntries(proto::ImportEntriesRequest request) {
+  proto::ImportEntriesResponse response;
+  RETURN_IF_ERROR(
+      copyset_.Mutate([&](Txn& txn) { return metaserver::ImportEntries(txn, request, &response); }));
+  return response;
+}
+
 Result<meta::AnyReply> LocalMeta::ExecuteAny(const meta::AnyOp& any) {
   return std::visit([this](const auto& op) -> Result<meta::AnyReply> { return Run(op); }, any);
 }

@@ -62,6 +62,7 @@ class LocalMeta final : public client::MetaClient, public client::QuotaClient, p
                                                          proto::UpdateSnapshotsRequest request) override;
   Status Capture(SnapshotId id, const std::string& secret) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
+  Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 
  private:
   template <typename Op>

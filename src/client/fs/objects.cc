@@ -35,40 +35,13 @@ constexpr Duration kProbeTimeout =
     std::chrono::seconds(5);  // Short, because a user is waiting for the mount.
 constexpr const char* kMarkerFile = "/curvefs.json";
 constexpr size_t kMaxMarkerBytes = 64 << 10;
-constexpr const char* kDefaultRegion = "us-east-1";
 constexpr uint32_t kRemoteFlushThreads = 8;
-constexpr uint32_t kMaxDownloads = 128;
+constexpr uint32_t kMaxDownloads = 2 * data::kRemoteAheadThreads;
 constexpr uint64_t kMaxThreadsPerPool = 128;
-constexpr uint64_t kRemoteReadAheadBytes = 64 << 20;  // Enough for a store in the same region.
 
-const char* StoreVariable(const char* name) {
-  static const std::string home = [] {
-    const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
-    return user != nullptr ? user->pw_dir : "";
-  }();
-  const char* value = std::getenv(name);
-  return value == nullptr && std::string_view(name) == "HOME" ? home.c_str() : value;
-}
-
-// The instance's role comes last, because an EC2 machine often has one that is meant for something else.
 s3::Client::CredentialSource CredentialSourceFor(Disk& disk, s3::Provider provider,
                                                  const ObjectsOptions& options) {
-  return [&disk, provider, fallback_credentials = options.fallback_credentials]() -> Result<s3::Credentials> {
-    auto own = LocalCredentials(disk, provider);
-    if (own) return own;
-    std::string message = own.error().message();
-    if (fallback_credentials && provider != s3::Provider::kGcs) {
-      auto other = fallback_credentials();
-      if (other) return other;
-      message += ". " + other.error().message();
-    }
-    if (own.error().code() == Code::kNotFound) {
-      auto instance = s3::CredentialsOf(provider).FindAmbient(StoreVariable);
-      if (instance || instance.error().code() != Code::kNotFound) return instance;
-      if (provider != s3::Provider::kS3) message += " (" + instance.error().message() + ")";
-    }
-    return Fail(own.error().code(), std::move(message));
-  };
+  return [&disk, provider, options] { return FindStoreCredentials(disk, provider, options, StoreVariable); };
 }
 
 Status ApplyS3OnlyOptions(s3::Provider provider, const ObjectsOptions& options, StoreUrl* url) {
@@ -86,28 +59,6 @@ Status ApplyS3OnlyOptions(s3::Provider provider, const ObjectsOptions& options, 
   if (options.s3_sse) url->s3_sse = *options.s3_sse;
   if (options.s3_storage_class) url->s3_storage_class = *options.s3_storage_class;
   return StatusOnly(s3::ObjectSettings::Parse(url->s3_sse, url->s3_storage_class));
-}
-
-Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Location& location,
-                                          const ObjectsOptions& options) {
-  s3::ClientOptions o;
-  o.provider = location.provider;
-  o.bucket = location.bucket;
-  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint, location.provider));
-  o.region = url.s3_region;
-  o.style = url.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
-  o.sign_payload = options.s3_sign_payload;
-  ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class));
-  o.retry_total = options.s3_timeout;
-  o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);
-  // A stalled request must fail early enough for the operation to meet its timeout.
-  o.transport.stall_timeout = std::min<Duration>(o.transport.stall_timeout, options.s3_timeout);
-  o.transport.ca_file = url.s3_ca;
-  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
-  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kDownload)] = kMaxDownloads;
-  o.transport.upload_bytes_per_second = options.s3_upload_limit;
-  o.transport.download_bytes_per_second = options.s3_download_limit;
-  return o;
 }
 
 // A client with short timeouts, for the checks that precede the use of a store.
@@ -298,6 +249,56 @@ class DirGeneration final : public MetadataGeneration {
 
 }  // namespace
 
+const char* StoreVariable(const char* name) {
+  static const std::string home = [] {
+    const passwd* user = ::getpwuid(::geteuid());  // systemd does not set HOME for a mount unit
+    return user != nullptr ? user->pw_dir : "";
+  }();
+  const char* value = std::getenv(name);
+  return value == nullptr && std::string_view(name) == "HOME" ? home.c_str() : value;
+}
+
+Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Location& location,
+                                          const ObjectsOptions& options) {
+  s3::ClientOptions o;
+  o.provider = location.provider;
+  o.bucket = location.bucket;
+  ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint, location.provider));
+  o.region = url.s3_region;
+  o.style = url.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
+  o.sign_payload = options.s3_sign_payload;
+  ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class));
+  o.retry_total = options.s3_timeout;
+  o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);
+  // A stalled request must fail early enough for the operation to meet its timeout.
+  o.transport.stall_timeout = std::min<Duration>(o.transport.stall_timeout, options.s3_timeout);
+  o.transport.ca_file = url.s3_ca;
+  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kUpload)] = options.s3_uploads;
+  o.transport.max_in_flight[static_cast<size_t>(s3::Lane::kDownload)] = kMaxDownloads;
+  o.transport.upload_bytes_per_second = options.s3_upload_limit;
+  o.transport.download_bytes_per_second = options.s3_download_limit;
+  return o;
+}
+
+// The instance's role comes last, because an EC2 machine often has one that is meant for something else.
+Result<s3::Credentials> FindStoreCredentials(Disk& disk, s3::Provider provider, const ObjectsOptions& options,
+                                             const s3::Environment& environment) {
+  auto own = s3::CredentialsOf(provider).FindConfigured(environment, disk);
+  if (own) return own;
+  std::string message = own.error().message();
+  if (options.fallback_credentials && provider != s3::Provider::kGcs) {
+    auto other = options.fallback_credentials();
+    if (other) return other;
+    message += ". " + other.error().message();
+  }
+  if (own.error().code() == Code::kNotFound) {
+    auto instance = s3::CredentialsOf(provider).FindAmbient(environment);
+    if (instance || instance.error().code() != Code::kNotFound) return instance;
+    if (provider != s3::Provider::kS3) message += " (" + instance.error().message() + ")";
+  }
+  return Fail(own.error().code(), std::move(message));
+}
+
 Result<s3::Credentials> LocalCredentials(Disk& disk, s3::Provider provider) {
   return s3::CredentialsOf(provider).FindConfigured(StoreVariable, disk);
 }
@@ -467,10 +468,10 @@ void TuneForS3(const ObjectsOptions& objects, data::DataOptions* options) {
   // slots for foreground reads.
   options->put_threads =
       static_cast<uint32_t>(std::clamp<uint64_t>(objects.s3_uploads, 2, kMaxThreadsPerPool) - 2);
-  options->ahead_threads = kMaxDownloads / 2;
+  options->ahead_threads = data::kRemoteAheadThreads;
   options->max_readahead_bytes = options->ahead_threads * kBlockSize;
   options->readahead_bytes =
-      std::max(options->readahead_bytes, std::min(options->max_readahead_bytes, kRemoteReadAheadBytes));
+      std::max(options->readahead_bytes, std::min(options->max_readahead_bytes, data::kRemoteReadAheadBytes));
   options->high_latency_store = true;
   options->final_flush_timeout = objects.s3_timeout;
 }

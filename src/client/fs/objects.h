@@ -18,7 +18,13 @@
 #include "store/s3/credentials.h"
 #include "store/volume/volume_store.h"
 
+namespace curvefs::object::s3 {
+struct ClientOptions;
+}
+
 namespace curvefs::fs {
+
+inline constexpr char kDefaultRegion[] = "us-east-1";
 
 // The data store options of one mount. An unset option takes the stored value or else the default.
 struct ObjectsOptions {
@@ -47,6 +53,15 @@ struct ObjectsOptions {
 
 // Returns the credentials that this process's environment configures; see s3::CredentialFinder.
 Result<object::s3::Credentials> LocalCredentials(Disk& disk, object::s3::Provider provider);
+// Also tries the fallback in `options`, and the machine's identity.
+Result<object::s3::Credentials> FindStoreCredentials(Disk& disk, object::s3::Provider provider,
+                                                     const ObjectsOptions& options,
+                                                     const object::s3::Environment& environment);
+// Like getenv(3), but HOME is always set.
+const char* StoreVariable(const char* name);
+// Returns kInvalid if a setting in `url` is malformed.
+Result<object::s3::ClientOptions> ToClientOptions(const StoreUrl& url, const object::s3::Location& location,
+                                                  const ObjectsOptions& options);
 
 // Applies `options` to the `remembered` store of a file system. `fresh` means that the file system is new, so
 // `options.data` selects the store. Otherwise the connection settings may change, but a different bucket or

@@ -54,7 +54,8 @@ class StandaloneBackend final : public Backend {
     const FsDescription& description = dir_->description();
     if (!description.ready()) RETURN_IF_ERROR(store.opened.writable);
     store.owner.emplace(*dir_);
-    store.in_s3 = description.url.in_s3();
+    store.url = description.url;
+    store.options = options.objects;
     return store;
   }
 
@@ -120,6 +121,7 @@ class StandaloneBackend final : public Backend {
   client::SnapshotClient& snapshots() override { return *meta_; }
   proto::FsImage Image() override { return image_; }
   std::string RecoveryKey() override { return recovery_key_; }
+  Status EnableImports() override { return dir_->RaiseFormat(kDirFormatWithImports); }
   const FsDir* dir() const override { return dir_.get(); }
   metaserver::Copyset* copyset() override { return copyset_.get(); }
 

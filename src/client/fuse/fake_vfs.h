@@ -88,8 +88,8 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   Duration AttrTtl(const meta::Inode&) override { return attr_ttl; }
   Duration NameTtl(InodeId, std::string_view, InodeId) override { return attr_ttl; }
   void WatchAttributes(client::AttributeWatcher w) override { watcher = std::move(w); }
-  void WatchExternalChanges(std::function<void(InodeId, std::string_view)>) override {}
-  void NoteExternalChange(InodeId, std::string_view) override {}
+  void WatchExternalChanges(ExternalWatcher) override {}
+  void NoteExternalChanges(InodeId, std::span<const std::string_view>) override {}
 };
 
 class FakeVfs : public vfs::Vfs, public FakeKernelCache {

@@ -55,7 +55,8 @@ CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, s
   // Without cached attributes, the kernel sends a GETATTR that can refuse a write before it is accepted.
   const bool refuses_writes =
       options_.writeback_cache && inode.is_file() &&
-      ((inode.flags & meta::kImmutable) != 0 ? cache_.HasWriters(inode.id) : cache_.NeedsAdmission(inode.id));
+      ((inode.flags & (meta::kImmutable | meta::kSuperseded)) != 0 ? cache_.HasWriters(inode.id)
+                                                                   : cache_.NeedsAdmission(inode.id));
   if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
   if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {

@@ -11,6 +11,7 @@
 #include <cerrno>
 #include <cstddef>
 #include <cstring>
+#include <functional>
 #include <vector>
 
 #include "common/base/descriptors.h"
@@ -33,29 +34,31 @@ bool WriteMessage(int fd, std::span<const iovec> iov) {
   }
 }
 
-// Like WriteMessage, for a notification that waits for kernel locks, and thus for replies to other requests.
+// Calls `write`, whose notifications wait for kernel locks, and thus for replies to other requests. It must
+// not allocate memory.
 //
 // That wait cannot be interrupted. If the process crashed meanwhile, it could neither reply nor finish
 // exiting, and its successor could not get its file locks. The write therefore runs in a child process that
 // shares the memory, as after vfork(2), and keeps no other descriptor open.
-bool WriteBlockingMessage(int fd, std::span<const iovec> iov) {
+bool WriteBlockingMessages(int fd, const std::function<bool()>& write) {
 #if defined(CURVEFS_ASAN) || defined(CURVEFS_TSAN)
-  return WriteMessage(fd, iov);  // The sanitizers do not support this use of clone(2).
+  (void)fd;
+  return write();  // The sanitizers do not support this use of clone(2).
 #else
   struct Job {
     int fd;
-    std::span<const iovec> iov;
+    const std::function<bool()>& write;
     int error = EIO;
-  } job{fd, iov};
+  } job{fd, write};
   const auto run = [](void* argument) {
     Job& own = *static_cast<Job*>(argument);
     UnshareDescriptorsExcept(own.fd);
-    own.error = WriteMessage(own.fd, own.iov) ? 0 : errno;
+    own.error = own.write() ? 0 : errno;
     return 0;
   };
   alignas(64) char stack[64 << 10];
   const pid_t child = ::clone(run, stack + sizeof stack, CLONE_VM | CLONE_VFORK | CLONE_FILES, &job);
-  if (child < 0) return WriteMessage(fd, iov);
+  if (child < 0) return write();
   while (::waitpid(child, nullptr, __WALL) < 0 && errno == EINTR) {
   }
   errno = job.error;
@@ -68,7 +71,7 @@ bool Notify(int fd, int32_t code, bool blocks, iovec body = {}, iovec payload = 
   fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + body.iov_len + payload.iov_len),
                          .error = code};
   const iovec iov[] = {{&header, sizeof header}, body, payload};
-  return blocks ? WriteBlockingMessage(fd, iov) : WriteMessage(fd, iov);
+  return blocks ? WriteBlockingMessages(fd, [&] { return WriteMessage(fd, iov); }) : WriteMessage(fd, iov);
 }
 
 // Returns false if the kernel does not have the inode.
@@ -265,13 +268,24 @@ void InvalidateDirectory(int fd, InodeId inode) {
 }
 
 void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_only) {
+  InvalidateNames(fd, parent, {&name, 1}, expire_only);
+}
+
+void InvalidateNames(int fd, InodeId parent, std::span<const std::string_view> names, bool expire_only) {
   constexpr uint32_t kExpireOnly = 1;  // FUSE_EXPIRE_ONLY
-  fuse_notify_inval_entry_out body{.parent = parent.value,
-                                   .namelen = static_cast<uint32_t>(name.size()),
-                                   .flags = expire_only ? kExpireOnly : 0};
-  std::string terminated(name);  // The message includes the zero byte, but `namelen` does not.
-  Notify(fd, FUSE_NOTIFY_INVAL_ENTRY, /*blocks=*/true, {&body, sizeof body},
-         {terminated.data(), terminated.size() + 1});
+  std::vector<std::string> terminated(names.begin(), names.end());
+  if (names.empty()) return;
+  WriteBlockingMessages(fd, [&] {
+    for (std::string& name : terminated) {
+      fuse_notify_inval_entry_out body{.parent = parent.value,
+                                       .namelen = static_cast<uint32_t>(name.size()),
+                                       .flags = expire_only ? kExpireOnly : 0};
+      // The message includes the zero byte, but `namelen` does not.
+      Notify(fd, FUSE_NOTIFY_INVAL_ENTRY, /*blocks=*/false, {&body, sizeof body},
+             {name.data(), name.size() + 1});
+    }
+    return true;
+  });
 }
 
 bool InvalidateEveryName(int fd) {

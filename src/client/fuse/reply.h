@@ -111,6 +111,9 @@ void InvalidateDirectory(int fd, InodeId inode);
 // Invalidates a cached dentry. Blocks until the kernel's lock on `parent` is free. With `expire_only`, a
 // kernel since Linux 6.2 keeps the dentry, but looks it up again before its next use.
 void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_only = false);
+// Costs little more than for one name.
+void InvalidateNames(int fd, InodeId parent, std::span<const std::string_view> names,
+                     bool expire_only = false);
 
 // Invalidates all dentries without blocking. Returns false before Linux 6.16.
 bool InvalidateEveryName(int fd);

@@ -54,8 +54,9 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
       handlers_(vfs, channel_->fd(), options_),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                               std::clamp(options_.workers, 1, 256))) {
-  vfs_.kernel_cache().WatchExternalChanges([this, fd = channel_->fd()](InodeId dir, std::string_view name) {
-    if (!name.empty()) InvalidateName(fd, options_.ToKernelInode(dir), name);
+  vfs_.kernel_cache().WatchExternalChanges([this, fd = channel_->fd()](InodeId dir, auto names) {
+    if (!InvalidateAttributes(fd, options_.ToKernelInode(dir))) return;
+    InvalidateNames(fd, options_.ToKernelInode(dir), names);
     InvalidateDirectory(fd, options_.ToKernelInode(dir));
   });
   if (options_.shared) vfs_.kernel_cache().WatchAttributes(handlers_.replier().Watcher());

@@ -117,12 +117,12 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   const toml::table& table = parsed.table();
   auto format = table["format"].value<int64_t>();
   if (!format || *format < 1) return damaged("no format version");
-  if (*format > kDirFormat) {
+  if (*format > kDirFormatWithImports) {
     return Fail(
         Code::kUnsupportedVersion,
         fmt::format("{}: the file system has format {}, but this program supports formats up to {}; use "
                     "the version of curvefs that created it, or a newer one",
-                    path, *format, kDirFormat));
+                    path, *format, kDirFormatWithImports));
   }
   for (const char* key : {"uuid", "name", "engine", "data", "s3_endpoint", "s3_region", "s3_style", "s3_ca",
                           "s3_sse", "s3_storage_class", "compress", "wrapped_key", "state"}) {
@@ -280,7 +280,17 @@ std::string FsDir::CopyId() const {
   return description_.directory_id.empty() || description_.directory_id == id ? std::string() : id;
 }
 
+Status FsDir::RaiseFormat(uint32_t format) {
+  const MutexLock lock(save_mu_);
+  if (description_.format >= format) return {};
+  const uint32_t before = std::exchange(description_.format, format);
+  const Status s = Save();
+  if (!s.ok()) description_.format = before;
+  return s;
+}
+
 Status FsDir::SetStoreGeneration(uint64_t generation, bool adopt) {
+  const MutexLock lock(save_mu_);
   FsDescription changed = description_;
   changed.store_generation = generation;
   if (adopt) changed.directory_id = DirectoryId(disk_, dir_);

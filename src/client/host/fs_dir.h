@@ -13,6 +13,7 @@
 
 #include "common/base/disk.h"
 #include "common/base/limits.h"
+#include "common/base/mutex.h"
 #include "common/base/status.h"
 #include "meta/copyset/copyset.h"
 #include "meta/copyset/engine.h"
@@ -21,7 +22,8 @@
 
 namespace curvefs::fs {
 
-inline constexpr uint32_t kDirFormat = 2;  // The format version in curvefs.toml.
+// The format versions in curvefs.toml.
+inline constexpr uint32_t kDirFormat = 2, kDirFormatWithImports = 3;
 
 using metaserver::EngineName;
 using metaserver::ParseEngine;
@@ -98,6 +100,9 @@ class FsDir {
   // Durably records the generation. With `adopt` the directory also stops being a copy. Calls must not
   // overlap with each other, with CopyId or with other changes of the description.
   Status SetStoreGeneration(uint64_t generation, bool adopt);
+  // Durably makes programs refuse the directory unless they support `format`. May overlap with
+  // SetStoreGeneration.
+  Status RaiseFormat(uint32_t format);
   // Durably records that creation has finished. The initial metadata must be durable.
   Status MarkReady();
   // Records a clean exit. Everything must be durable, and nothing may be written afterward. A read-only
@@ -124,6 +129,7 @@ class FsDir {
 
   Disk& disk_;
   const std::string dir_;
+  Mutex save_mu_;  // Held during the changes of the description that a running mount makes.
   FsDescription description_;
   DirLockHolder crashed_holder_;
   bool recovered_ = false;

@@ -34,7 +34,7 @@ TEST(FsDir, DescriptionRoundTrips) {
 
 TEST(FsDir, RefusesNewerFormat) {
   std::string text = FormatDescription(Fresh());
-  text.replace(text.find("format = 2"), 10, "format = 3");
+  text.replace(text.find("format = 2"), 10, "format = 1000");
   auto parsed = ParseDescription(text, "/d/curvefs.toml");
   ASSERT_FALSE(parsed);
   EXPECT_EQ(parsed.error().code(), Code::kUnsupportedVersion);

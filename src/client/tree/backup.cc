@@ -20,7 +20,7 @@
 namespace curvefs::fs {
 namespace {
 
-constexpr uint32_t kBackupFormat = 1, kBackupFormatWithRecoveryKey = 2;
+constexpr uint32_t kBackupFormat = 1, kBackupFormatWithRecoveryKey = 2, kBackupFormatWithImports = 3;
 // A mount that cannot delete lets this many expired backups wait for a client that can. Beyond that it
 // releases their snapshots, because the catalog is limited.
 constexpr uint32_t kMaxUndeletedBackups = 100;
@@ -158,6 +158,12 @@ Result<object::ObjectName> WriteParts(const BackupSite& site, SnapshotId snapsho
       RETURN_IF_ERROR(s);
     }
   }
+  // Sources are never deleted, so the live ones include those of the snapshot.
+  RETURN_IF_ERROR(client::ForEachRecord(site.client, SnapshotId(), PartitionId(0), meta::KeyKind::kSource,
+                                        [&](std::string_view key, std::string_view value) {
+                                          manifest->set_format(kBackupFormatWithImports);
+                                          return writer.Add(key, value);
+                                        }));
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(site.client));
   const auto entry = std::ranges::find(catalog.snapshot(), snapshot.value, &proto::Snapshot::id);
   if (entry == catalog.snapshot().end() || entry->state() != proto::Snapshot::READY)
@@ -213,7 +219,7 @@ Result<proto::BackupManifest> ReadManifest(object::ObjectStore& store, const obj
   proto::BackupManifest manifest;
   if (!manifest.ParseFromString(bytes) || manifest.part_digest().empty())
     return Fail(Code::kCorrupt, "its manifest is malformed");
-  if (manifest.format() != kBackupFormat && manifest.format() != kBackupFormatWithRecoveryKey)
+  if (manifest.format() < kBackupFormat || manifest.format() > kBackupFormatWithImports)
     return Fail(Code::kUnsupportedVersion, "a newer version of curvefs has written it");
   if (manifest.id() != name.object_id.value - object::kFirstBackupObjectId)
     return Fail(Code::kCorrupt, "its manifest is that of another backup");

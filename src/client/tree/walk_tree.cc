@@ -12,7 +12,31 @@ namespace {
 
 constexpr uint32_t kPage = 256;  // Directory entries per request.
 
+// Returns the name of `child` in `dir`, or an empty string if it is no longer there.
+std::string NameIn(client::NamespaceClient& meta, InodeId dir, InodeId child) {
+  for (uint64_t cookie = 0;;) {
+    auto page = meta.List(dir, cookie, kPage, false);
+    if (!page || page->empty()) return {};
+    for (const auto& entry : *page) {
+      if (entry.dentry.inode == child) return entry.name;
+    }
+    cookie = page->back().cookie;
+  }
+}
+
 }  // namespace
+
+std::optional<std::string> PathOf(client::NamespaceClient& meta, InodeId dir) {
+  std::string path;
+  while (dir != meta.root()) {
+    if (dir == kRootInode) return std::nullopt;
+    auto inode = meta.GetInode(dir);
+    if (!inode || !inode->parent) return "?" + path;
+    path = "/" + NameIn(meta, inode->parent, dir) + path;
+    dir = inode->parent;
+  }
+  return path.empty() ? "/" : path;
+}
 
 Result<InodeId> ResolveDirectory(client::NamespaceClient& meta, InodeId top, std::string_view path) {
   for (const auto component : std::views::split(path, '/')) {

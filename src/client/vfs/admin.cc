@@ -83,6 +83,14 @@ Result<client::DirUsage> Admin::DirectoryUsage(InodeId dir) {
   return c.meta.UsageBelow(dir);
 }
 
+data::DataCache& Admin::data() {
+  return core_->data;
+}
+
+void Admin::NoteUnlinked(const meta::Inode& inode) {
+  core_->AfterUnlink(inode);
+}
+
 std::string Admin::StatsText() {
   VfsCore& c = *core_;
   std::string out;

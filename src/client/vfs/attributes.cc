@@ -2,10 +2,12 @@
 #include <algorithm>
 
 #include "client/vfs/vfs_core.h"
+#include "common/base/foreign_object.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/protection.h"
+#include "store/s3/encoding.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -60,8 +62,9 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
                                 InodeNumberOf(inode.id), PartitionOf(inode.id), inode.length, inode.bytes);
   bool first = true;
   for (const auto& r : records) {
-    more |= out.size() > kMaxListBytes;
-    if (out.size() > kMaxListBytes) break;
+    const bool full = out.size() + 3 * r.foreign.size() > kMaxListBytes;
+    more |= full;
+    if (full) break;
     if (!first) out += ',';
     first = false;
     out += fmt::format(R"({{"offset":{},"len":{},"chunk":{})", r.offset, r.len, layout.ChunkOf(r.offset));
@@ -70,6 +73,9 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
       out += fmt::format(R"(,"kind":"object","object":"{}","object_offset":{})", name.ToString(),
                          r.object_offset);
       if (!r.location.empty()) out += DescribeLocation(r);
+    } else if (const auto foreign = ForeignObject::Decode(r.foreign)) {
+      out += fmt::format(R"(,"kind":"imported","object":"{}","object_offset":{})",
+                         object::s3::UriEncode(foreign->key, /*keep_slash=*/true), r.object_offset);
     } else {
       out += r.is_inline() ? ",\"kind\":\"inline\"" : ",\"kind\":\"zeros\"";
     }
@@ -122,6 +128,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   const bool resized = (change.what & SetAttr::kSize) != 0;
   // The metadata operation checks this too, but it may be deferred, and it cannot recognize the present time.
   ASSIGN_OR_RETURN(const meta::Inode committed, c.meta.GetInode(id));
+  if ((committed.flags & meta::kSuperseded) != 0 && !change.by_handle) return Fail(Code::kStale);
   if (!meta::CheckUnprotected(committed).ok()) {
     // The kernel sends the times of earlier writes, and would fail close(2) if they were refused.
     const bool after_writes = change.what == (SetAttr::kMtime | SetAttr::kCtime) &&

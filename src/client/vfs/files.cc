@@ -8,6 +8,7 @@
 
 #include "client/vfs/vfs_core.h"
 #include "common/base/blocking.h"
+#include "meta/model/ops/import.h"
 #include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
@@ -39,6 +40,16 @@ Status CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* 
     return {};
   // The kernel writes pages back through any handle of the file.
   return flags.from_page_cache && node.HasUnrestrictedWriter() ? Code::kOk : Code::kNotPermitted;
+}
+
+// An import cannot see the dirty data of other processes, so a writer raises the data version before its
+// first write. If the import was faster, kStale makes the kernel look up the name again.
+Status ClaimImportedFile(client::MetaClient& meta, meta::Inode* file) {
+  if (!meta::IsUnwrittenImport(*file) || (file->flags & meta::kImmutable) != 0) return {};
+  ASSIGN_OR_RETURN(const auto replies, meta.AppendChunks({{.inode = file->id}}));
+  const Status s = StatusOnly(replies.front());
+  if (s.ok()) file->version = replies.front()->inode.version;
+  return s.code() == Code::kNotPermitted || s.code() == Code::kNotFound ? Code::kStale : s;
 }
 
 }  // namespace
@@ -102,6 +113,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   const bool truncates = (flags & O_TRUNC) != 0 && inode.is_file();
   const auto prepare = [&]() -> Status {
     if (inode.is_dir() && Writes(flags)) return Code::kIsDirectory;
+    if (Writes(flags)) RETURN_IF_ERROR(ClaimImportedFile(c.meta, &inode));
     if (Writes(flags))
       RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
                                               : meta::CheckUnprotected(inode));

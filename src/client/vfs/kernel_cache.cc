@@ -96,14 +96,14 @@ void KernelCacheImpl::WatchAttributes(client::AttributeWatcher watcher) {
   core_->meta.WatchAttributes(std::move(watcher));
 }
 
-void KernelCacheImpl::WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) {
+void KernelCacheImpl::WatchExternalChanges(ExternalWatcher watcher) {
   MutexLock lock(watcher_mu_);
   watcher_ = std::move(watcher);
 }
 
-void KernelCacheImpl::NoteExternalChange(InodeId dir, std::string_view name) {
+void KernelCacheImpl::NoteExternalChanges(InodeId dir, std::span<const std::string_view> names) {
   MutexLock lock(watcher_mu_);
-  if (watcher_) watcher_(dir, name);
+  if (watcher_) watcher_(dir, names);
 }
 
 }  // namespace curvefs::vfs

@@ -37,6 +37,10 @@
 #include "meta/model/file_locks.h"
 #include "meta/model/records.h"
 
+namespace curvefs::data {
+class DataCache;
+}
+
 namespace curvefs::vfs {
 
 // The credentials of the process that made a request.
@@ -206,12 +210,16 @@ class KernelCache {
   virtual Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) = 0;
   // Registers callbacks for lease recalls. An empty watcher unregisters them and waits for running calls.
   virtual void WatchAttributes(client::AttributeWatcher watcher) = 0;
-  // Registers the callback of NoteExternalChange. Null unregisters it and waits for a running call.
-  virtual void WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) = 0;
-  // Reports that a command of the mount process has added or removed an entry, bypassing the kernel. Must not
-  // be called while serving a request from the kernel. With an empty name, only the attributes of `dir` have
+  using ExternalWatcher = std::function<void(InodeId, std::span<const std::string_view>)>;
+  // Registers the callback of NoteExternalChanges. Null unregisters it and waits for a running call.
+  virtual void WatchExternalChanges(ExternalWatcher watcher) = 0;
+  // Reports that a command of the mount process has added or removed entries, bypassing the kernel. Must not
+  // be called while serving a request from the kernel. Without names, only the attributes of `dir` have
   // changed, and it may be any inode.
-  virtual void NoteExternalChange(InodeId dir, std::string_view name) = 0;
+  virtual void NoteExternalChanges(InodeId dir, std::span<const std::string_view> names) = 0;
+  void NoteExternalChange(InodeId dir, std::string_view name) {
+    NoteExternalChanges(dir, {&name, name.empty() ? 0u : 1u});
+  }
 };
 
 struct VfsCore;
@@ -235,6 +243,10 @@ class Admin {
   // Stores the file's dirty data and compacts all its chunks. Calls `proceed`, which may be null, with the
   // offset of each chunk, and returns kInterrupted if that returns false.
   Status Compact(InodeId inode, const std::function<bool(uint64_t)>& proceed);
+  // The following serve commands that use the metadata client directly.
+  data::DataCache& data();
+  // Reports that the last name of the inode has been removed, so that it is purged once it is unused.
+  void NoteUnlinked(const meta::Inode& inode);
   // Returns the contents of .curvefs.stats.
   std::string StatsText();
   // Returns the inodes whose losses still matter, those that no call has reported first. Without

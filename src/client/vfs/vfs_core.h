@@ -78,13 +78,13 @@ class KernelCacheImpl final : public KernelCache {
   Duration AttrTtl(const meta::Inode& inode) override;
   Duration NameTtl(InodeId dir, std::string_view name, InodeId inode) override;
   void WatchAttributes(client::AttributeWatcher watcher) override;
-  void WatchExternalChanges(std::function<void(InodeId, std::string_view)> watcher) override;
-  void NoteExternalChange(InodeId dir, std::string_view name) override;
+  void WatchExternalChanges(ExternalWatcher watcher) override;
+  void NoteExternalChanges(InodeId dir, std::span<const std::string_view> names) override;
 
  private:
   VfsCore* const core_;
   Mutex watcher_mu_;  // Held while `watcher_` runs, so that replacing it waits for a running call.
-  std::function<void(InodeId, std::string_view)> watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
+  ExternalWatcher watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
 };
 
 struct VfsCore final : Appender::Target {

@@ -96,10 +96,16 @@ Status CheckDirectory(const std::string& path, const PrivateDirectoryOptions& op
                                    "'setfacl -k " + resolved + "'"};
 }
 
+mode_t user_umask = 077;
+
 }  // namespace
 
 void UsePrivateUmask() {
-  ::umask(077);
+  if (const mode_t before = ::umask(077); before != 077) user_umask = before;
+}
+
+unsigned UserUmask() {
+  return user_umask;
 }
 
 Result<std::string> WalkPath(const std::string& path, const PathVisitor& visit) {

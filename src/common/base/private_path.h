@@ -22,6 +22,8 @@ namespace curvefs {
 
 // Sets the umask to 077 for this process and its children. Call at the start of main.
 void UsePrivateUmask();
+// Returns the umask that UsePrivateUmask has replaced, or 077.
+unsigned UserUmask();
 
 // Called with the canonical path of a directory entry and its lstat(2) result. `st` is null if the entry does
 // not exist or cannot be examined.

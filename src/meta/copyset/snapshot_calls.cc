@@ -2,6 +2,8 @@
 
 #include "meta/model/delegation.h"
 #include "meta/model/ops/clone.h"
+#include "meta/model/ops/import.h"
+#include "meta/proto/meta_methods.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -53,7 +55,7 @@ Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotReques
                                    : meta::KindPrefix(applied.fs().fs, partition, kind);
     if (!range.begin().starts_with(all) || range.end() <= range.begin() || range.end() > kv::PrefixEnd(all) ||
         (!snapshot && !pinned && kind != kCatalog && kind != kRetained && kind != kVersion &&
-         kind != kSuperBlock))
+         kind != kSuperBlock && kind != kSource))
       return {Code::kInvalid, "the key range is not part of a snapshot of this partition"};
     auto* part = out->add_part();
     part->set_until(range.end());
@@ -114,6 +116,51 @@ Status CloneEntries(meta::Txn& txn, const kv::View& applied, const proto::CloneE
                    meta::CloneEntries(txn, source.reader(), parent, entries));
   for (const InodeId copy : copies) out->add_inode_id(copy.value);
   return {};
+}
+
+Status ImportEntries(meta::Txn& txn, const proto::ImportEntriesRequest& in,
+                     proto::ImportEntriesResponse* out) {
+  constexpr size_t kMaxSourceBytes = 8 << 10;
+  const InodeId parent(in.parent_inode_id());
+  if (in.has_source()) {
+    if (parent != kRootInode || in.source().id() == 0 || in.source().ByteSizeLong() > kMaxSourceBytes)
+      return {Code::kInvalid, "the source of the import is invalid"};
+    RETURN_IF_ERROR(StatusOnly(txn.GetDirectory(parent)));
+    txn.Set(meta::SourceKey(txn.fs().fs, in.source().id()), in.source().SerializeAsString());
+  }
+  uint64_t extents = 0;
+  for (const auto& e : in.entry()) {
+    extents += std::min(1 + e.size() / txn.fs().chunk_size, meta::kMaxImportedExtents);
+    if (extents > kMaxSnapshotItems) return TooManySnapshotItems();
+    const meta::EntryToImport entry{.create = {.parent = parent,
+                                               .name = e.name(),
+                                               .mode = e.mode(),
+                                               .uid = e.uid(),
+                                               .gid = e.gid(),
+                                               .rdev = e.rdev(),
+                                               .symlink = e.symlink()},
+                                    .replaces = InodeId(e.replaces_inode_id()),
+                                    .exact = e.exact(),
+                                    .mtime = {e.mtime_ns()},
+                                    .import_name = e.import_name(),
+                                    .import_version = e.import_version(),
+                                    .size = e.size(),
+                                    .foreign = e.foreign(),
+                                    .unnamed = InodeId(e.unnamed_inode_id()),
+                                    .trash = proto::DecodeDeletion(in.trash())};
+    ASSIGN_OR_RETURN(const InodeId inode, meta::ImportEntry(txn, entry));
+    out->add_inode_id(inode.value);
+  }
+  return {};
+}
+
+Status CheckClientKnowsImports(const kv::View& state, FsId fs, const proto::RequestHeader& header) {
+  if (header.knows_imports()) return {};
+  ASSIGN_OR_RETURN(const std::string source,
+                   state.FirstKey(meta::KindPrefix(fs, PartitionId(0), meta::KeyKind::kSource)));
+  if (source.empty()) return {};
+  return {Code::kUnsupportedVersion,
+          "the file system has imported files, which this client cannot read; use a newer curvefs"};
 }
 
 }  // namespace curvefs::metaserver

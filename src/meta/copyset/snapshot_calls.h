@@ -1,4 +1,4 @@
-// Evaluates the requests that read, manage and clone snapshots (metaserver.proto). The standalone copyset and
+// Evaluates the requests for snapshots, clones and imports (metaserver.proto). The standalone copyset and
 // the replicated copyset both use these functions. They do not check tokens.
 #pragma once
 
@@ -31,6 +31,11 @@ Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
                        proto::UpdateSnapshotsResponse* out);
 Status CloneEntries(meta::Txn& txn, const kv::View& applied, const proto::CloneEntriesRequest& in,
                     proto::CloneEntriesResponse* out);
+Status ImportEntries(meta::Txn& txn, const proto::ImportEntriesRequest& in,
+                     proto::ImportEntriesResponse* out);
+
+// Returns kUnsupportedVersion if `state` has the record of an import, and the client does not know imports.
+Status CheckClientKnowsImports(const kv::View& state, FsId fs, const proto::RequestHeader& header);
 
 // Returns an empty catalog if the state has none.
 Result<proto::SnapshotCatalog> GetSnapshotCatalog(const meta::Reader& reader);

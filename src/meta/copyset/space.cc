@@ -25,6 +25,7 @@ bool MayNeedCompaction(const meta::Reader& reader, std::vector<meta::ChunkRecord
   std::map<ObjectId, uint64_t> used;
   uint64_t inline_bytes = 0, end = 0;
   for (const meta::ChunkRecord& record : records) {
+    if (record.is_foreign()) continue;  // Its hidden bytes take no space.
     if (record.offset < end) return true;
     end = record.end();
     inline_bytes += record.inline_data.size();

@@ -104,7 +104,7 @@ ChunkRecord SliceRecord(ChunkRecord record, uint64_t from, uint64_t to) {
   const uint64_t skip = from - record.offset;
   record.offset = from;
   record.len = to - from;
-  if (record.in_object()) {
+  if (record.in_any_object()) {
     record.object_offset += skip;
   } else if (record.is_inline()) {
     const uint32_t damage = record.inline_crc ^ Crc32c(record.inline_data);

@@ -147,6 +147,10 @@ std::string VersionKey(std::string_view key, SnapshotId id) {
   return WithNumber(VersionPrefix(key), id.value, 5);
 }
 
+std::string SourceKey(FsId fs, uint64_t source) {
+  return WithNumber(KindPrefix(fs, PartitionId(0), KeyKind::kSource), source, 8);
+}
+
 PartitionId PartitionOfKey(std::string_view key) {
   return PartitionId(static_cast<uint32_t>(GetBe(key.data() + 4, 3)));
 }
@@ -214,6 +218,9 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kSpace:
       out->space_owner = r.Be(8);
       out->space_group = r.Be(4);
+      break;
+    case KeyKind::kSource:
+      out->source = r.Be(8);
       break;
     case KeyKind::kMarker:
       out->snapshot = SnapshotId(static_cast<uint32_t>(r.Be(4)));

@@ -18,6 +18,7 @@
 //   'Q' quota        inode counter (5)
 //   'B' space        owner (8), group (4)    The owner's blocks in one group of the volume.
 //   'N' volume                               The volume's totals. Only in partition 0.
+//   'i' source       source id (8)           A bucket that was imported. Only in partition 0.
 //   'P' partition                            The partition's counters.
 //   'S' super block                          Only in partition 0.
 //
@@ -90,6 +91,7 @@ enum class KeyKind : char {
   kVersion = 'v',
   kPin = 'p',
   kRetained = 'd',
+  kSource = 'i',
 };
 
 // Identifies a cross-partition transaction. It is chosen at random.
@@ -136,6 +138,7 @@ inline std::string VolumeKey(FsId fs) {
 }
 std::string PartitionKey(FsId fs, PartitionId partition);
 std::string SuperBlockKey(FsId fs);
+std::string SourceKey(FsId fs, uint64_t source);
 std::string SessionKey(uint64_t session);
 std::string ReplyCacheKey(uint64_t session, uint64_t sequence);
 std::string TenantKey(FsId fs);
@@ -184,6 +187,7 @@ struct ParsedKey {
   uint64_t session = 0;       // E Y W A
   FsId delegated_fs;          // W A Z. For A, `partition` is the account's.
   TransactionId transaction;  // T V
+  uint64_t source = 0;        // i
   uint64_t space_owner = 0;   // B
   uint64_t space_group = 0;   // B
 };

@@ -1,6 +1,7 @@
 #include "meta/model/records.h"
 
 #include "common/base/bytes.h"
+#include "common/base/foreign_object.h"
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/protowire.h"
@@ -71,6 +72,8 @@ constexpr auto kInodeFields = [](auto& io, auto& i) {
   io.Varint(19, i.tombstones);
   io.Varint(20, i.generation);
   io.Varint(21, i.restored_since.ns);
+  io.Fixed32(22, i.import_name);
+  io.Fixed64(23, i.import_version);
 };
 
 std::string EncodeInode(const Inode& i) {
@@ -103,9 +106,10 @@ Result<Dentry> DecodeDentry(std::string_view value) {
   return d;
 }
 
-constexpr auto kChunkFields = [](auto& io, auto& c, auto&& object_inode, auto&& location) {
+constexpr auto kChunkFields = [](auto& io, auto& c, auto&& object_inode, auto&& location, auto&& len,
+                                 auto&& foreign_len) {
   io.Varint(1, c.offset);
-  io.Varint(2, c.len);
+  io.Varint(2, len);
   io.Varint(3, c.object_id.value);
   io.Varint(4, c.block);
   io.Varint(5, c.compaction);
@@ -118,13 +122,16 @@ constexpr auto kChunkFields = [](auto& io, auto& c, auto&& object_inode, auto&& 
   io.Bytes(12, location);
   io.Fixed64(13, c.loan.value);
   io.Varint(14, c.lender.value);
+  io.Bytes(15, c.foreign);
+  io.Varint(16, foreign_len);
 };
 
 std::string EncodeChunk(InodeId inode, const ChunkRecord& c) {
   std::string out;
   out.reserve(64 + c.inline_data.size());
   ProtoWriter w(&out);
-  kChunkFields(w, c, c.object_inode == inode ? 0 : c.object_inode.value, EncodeLocation(c.location));
+  kChunkFields(w, c, c.object_inode == inode ? 0 : c.object_inode.value, EncodeLocation(c.location),
+               c.is_foreign() ? 0 : c.len, c.is_foreign() ? c.len : 0);
   return out;
 }
 
@@ -132,7 +139,7 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
   ChunkRecord c;
   c.sequence = sequence;
   std::string_view location;
-  if (!DecodeFields(value, kChunkFields, c, c.object_inode.value, location) ||
+  if (!DecodeFields(value, kChunkFields, c, c.object_inode.value, location, c.len, c.len) ||
       !DecodeLocation(location, &c.location) || !c.IsValid())
     return Fail(Malformed("chunk"));
   if (c.in_object() && !c.object_inode) c.object_inode = inode;
@@ -141,9 +148,10 @@ Result<ChunkRecord> DecodeChunk(InodeId inode, uint64_t sequence, std::string_vi
 
 bool ChunkRecord::IsValid() const {
   if (end() <= offset || !location.IsValid()) return false;
-  if (!in_object()) return !is_inline() || inline_data.size() == len;
-  return !is_inline() && object_size <= kBlockSize && object_offset <= object_size &&
-         len <= object_size - object_offset;
+  if (!in_any_object()) return !is_inline() || inline_data.size() == len;
+  if (is_foreign() && (in_object() || loan || !ForeignObject::Decode(foreign))) return false;
+  return !is_inline() && object_size <= (is_foreign() ? kMaxFileSize : kBlockSize) &&
+         object_offset <= object_size && len <= object_size - object_offset;
 }
 
 uint64_t FingerprintOf(const std::vector<ChunkRecord>& records) {
@@ -162,9 +170,10 @@ Result<ChunkExtent> PeekChunk(uint64_t sequence, std::string_view value) {
   ProtoReader r(value);
   while (r.Next()) {
     if (r.field() == 1) e.offset = r.number();
-    if (r.field() == 2) e.len = r.number();
+    if (r.field() == 2 || r.field() == 16) e.len = r.number();
     if (r.field() == 3) e.in_object = r.number() != 0;
     if (r.field() == 10) e.is_inline = !r.bytes().empty();
+    if (r.field() == 15) e.is_foreign = !r.bytes().empty();
   }
   if (!r.ok() || e.len == 0 || e.end() <= e.offset) return Fail(Malformed("chunk"));
   return e;

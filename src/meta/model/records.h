@@ -40,6 +40,9 @@ struct Inode {
   uint32_t tombstones = 0;   // The number of its former names that are in the trash.
   uint32_t generation = 0;   // How often the directory has been restored from the trash.
   Timestamp restored_since;  // When the removal began that the last of those restores has undone, or 0.
+  // For an inode that `curvefs import` has created: hashes of its path and of the version of its object.
+  uint32_t import_name = 0;
+  uint64_t import_version = 0;
 
   bool is_dir() const { return S_ISDIR(mode); }
   bool is_file() const { return S_ISREG(mode); }
@@ -55,6 +58,8 @@ enum InodeFlag : uint32_t {
   kImmutable = 32,     // As after `chattr +i`; see meta/model/ops/protection.h.
   kAppendOnly = 64,    // As after `chattr +a`.
   kRetired = 128,  // The inode would have been purged, but tombstones retain it; see meta/model/ops/trash.h.
+  // An import has removed the file's name. It acts like kImmutable, so that a late writer gets an error.
+  kSuperseded = 256,
 };
 // The flags that chattr(1) sets. The operations maintain all others.
 inline constexpr uint32_t kProtectionFlags = kImmutable | kAppendOnly;
@@ -76,7 +81,7 @@ inline bool IsLoan(ObjectId id) {
 }
 
 // An extent: the bytes [offset, offset + len) of a file, all within one chunk. The data is in an object
-// (object_id is set), inline (inline_data has `len` bytes), or zeros (neither).
+// (object_id is set), inline (inline_data has `len` bytes), in a foreign object, or zeros (none of those).
 struct ChunkRecord {
   uint64_t sequence = 0;  // The commit order, from the key. Where records overlap, the highest wins.
   uint64_t offset = 0;
@@ -93,13 +98,16 @@ struct ChunkRecord {
   VolumeLocation location;  // Of the whole object, if it is on a volume.
   ObjectId loan;            // Set if the object is borrowed from the partition `lender`.
   PartitionId lender;
+  std::string foreign;  // An encoded ForeignObject, to which object_offset and object_size then refer.
 
   // The id under which the file's partition counts the references to the data.
   ObjectId counted_id() const { return loan ? loan : object_id; }
   uint64_t end() const { return offset + len; }
   bool in_object() const { return static_cast<bool>(object_id); }
   bool is_inline() const { return !inline_data.empty(); }
-  bool is_zeros() const { return !in_object() && !is_inline(); }
+  bool is_foreign() const { return !foreign.empty(); }
+  bool in_any_object() const { return in_object() || is_foreign(); }
+  bool is_zeros() const { return !in_any_object() && !is_inline(); }
   bool IsValid() const;  // Whether the fields agree with each other. Every decoder requires that.
 };
 // `inode` is the file that owns the record. An object_inode equal to it is not stored.
@@ -112,6 +120,7 @@ struct ChunkExtent {
   uint64_t len = 0;
   bool in_object = false;
   bool is_inline = false;
+  bool is_foreign = false;
   uint64_t end() const { return offset + len; }
 };
 // Returns a hash that identifies a list of records and the range of each. It folds XXH3 over (previous value,

@@ -38,6 +38,7 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
       return CheckName(key.name).ok() && value.empty();
     case KeyKind::kQuota:
       return DecodeQuota(value).has_value();
+    case KeyKind::kSource:
     case KeyKind::kCatalog:
     case KeyKind::kVersion:
     case KeyKind::kPin:

@@ -101,6 +101,7 @@ enum class MetaCall : uint16_t {
   kPeekInode,
   kRunTransaction,
   kConcludeTransaction,
+  kImportEntries,
 };
 
 // Added to a MetaCall that one metaserver sends to another. Such a call needs a server's certificate instead

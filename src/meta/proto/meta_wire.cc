@@ -107,6 +107,8 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out) {
   out->set_tombstones(inode.tombstones);
   out->set_generation(inode.generation);
   out->set_restored_since_ns(inode.restored_since.ns);
+  out->set_import_name(inode.import_name);
+  out->set_import_version(inode.import_version);
   out->set_symlink(inode.symlink);
   out->set_version(inode.version);
   out->set_flags(inode.flags);
@@ -131,6 +133,8 @@ meta::Inode FromWire(const proto::Inode& in) {
   inode.tombstones = in.tombstones();
   inode.generation = in.generation();
   inode.restored_since = {in.restored_since_ns()};
+  inode.import_name = in.import_name();
+  inode.import_version = in.import_version();
   inode.symlink = in.symlink();
   inode.version = in.version();
   inode.flags = in.flags();
@@ -157,7 +161,12 @@ VolumeExtents FromWire(const google::protobuf::RepeatedPtrField<proto::VolumeExt
 void ToWire(InodeId file, const meta::ChunkRecord& record, proto::S3ChunkInfo* out) {
   out->set_sequence(record.sequence);
   out->set_offset(record.offset);
-  out->set_len(record.len);
+  if (record.is_foreign()) {
+    out->set_foreign(record.foreign);
+    out->set_foreign_len(record.len);
+  } else {
+    out->set_len(record.len);
+  }
   out->set_chunk_id(record.object_id.value);
   out->set_block(record.block);
   out->set_compaction(record.compaction);
@@ -215,7 +224,8 @@ Result<meta::ChunkRecord> FromWire(InodeId file, const proto::S3ChunkInfo& in) {
   meta::ChunkRecord record;
   record.sequence = in.sequence();
   record.offset = in.offset();
-  record.len = in.len();
+  record.foreign = in.foreign();
+  record.len = record.is_foreign() ? in.foreign_len() : in.len();
   record.object_id = ObjectId(in.chunk_id());
   record.block = in.block();
   record.compaction = in.compaction();

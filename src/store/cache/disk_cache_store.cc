@@ -265,7 +265,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   if (result) {
     BufferList data{{*result, 0, (*result)->size()}};
     // The digest matches only if the range is the whole object.
-    whole = whole || MakeTrailer(data).digest == digest;
+    whole = whole || (name.foreign ? n == name.foreign->size : MakeTrailer(data).digest == digest);
     if (whole) EnqueueFill(name, std::move(data), FileBytes((*result)->size()));
   }
   if (shared != nullptr) {
@@ -405,7 +405,8 @@ void DiskCacheStore::EnqueueFill(const ObjectName& name, BufferList data, uint64
 }
 
 // Writes the object to the read cache, unless it is cached or another thread is writing it.
-Status DiskCacheStore::FillNow(const ObjectName& name, const BufferList& data, uint64_t bytes) {
+Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data, uint64_t bytes) {
+  name.foreign.reset();  // The index needs only the identity.
   {
     MutexLock lock(mu_);
     if (Entry* found = index_.Find(name);

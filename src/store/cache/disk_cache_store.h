@@ -176,7 +176,7 @@ class DiskCacheStore final : public ForwardingStore {
   bool IsStoreUnreachable();
   Status DeleteIdle(std::span<const ObjectName> names, SteadyTime until, std::vector<ObjectName>* busy);
   void EnqueueFill(const ObjectName& name, BufferList data, uint64_t bytes);
-  Status FillNow(const ObjectName& name, const BufferList& data, uint64_t bytes);
+  Status FillNow(ObjectName name, const BufferList& data, uint64_t bytes);
   void FillMain();
   void UploadMain();
   enum class Fault : uint8_t { kNone, kUnreadable, kDamaged };

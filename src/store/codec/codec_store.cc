@@ -134,6 +134,7 @@ Result<uint32_t> CodecStore::Put(const ObjectName& name, const BufferList& data)
 }
 
 Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
+  if (name.foreign) return inner_->Read(name, digest, offset, out, n);
   const auto cached = layouts_.Find(name);
   Layout layout = cached != nullptr && cached->digest == digest ? cached->layout : nullptr;
   if (layout == nullptr && (n >= kWholeFrom || offset == 0)) {
@@ -164,6 +165,7 @@ Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset
 
 Result<std::shared_ptr<Buffer>> CodecStore::ReadWhole(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(const auto bytes, inner_->ReadWhole(name, digest));
+  if (name.foreign) return bytes;
   const std::string_view whole(bytes->data(), bytes->size());
   ASSIGN_OR_RETURN(const Layout layout, LayoutOfWhole(name, whole));
   auto out = Buffer::Make(layout->length());

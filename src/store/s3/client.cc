@@ -28,6 +28,11 @@ std::vector<std::span<char>> FirstBytes(const std::vector<std::span<char>>& into
   return out;
 }
 
+Operation WithBody(Operation operation, const BufferList& body) {
+  if (!body.empty()) operation.body = &body;
+  return operation;
+}
+
 // Returns the first error. Stops if the store is unavailable, because each batch would wait for its own
 // timeout.
 Status InBatches(std::span<const std::string> keys, size_t size, const auto& process) {
@@ -44,6 +49,7 @@ Status InBatches(std::span<const std::string> keys, size_t size, const auto& pro
 
 // The state of one request across its attempts.
 struct Client::Request {
+  const BufferList encoded_body;
   const Operation operation;
   const SignableRequest encoded;
   Exchange exchange;  // The creator may set `into`.
@@ -61,7 +67,8 @@ struct Client::Request {
   size_t redirects = 0;              // Since the last attempt at the configured endpoint.
 
   Request(const Protocol& protocol, Lane lane, Operation op)
-      : operation(std::move(op)),
+      : encoded_body(protocol.EncodeBody(op)),
+        operation(WithBody(std::move(op), encoded_body)),
         encoded(protocol.Encode(operation)),
         exchange{.lane = lane, .method = encoded.method, .body = operation.body} {}
 };
@@ -233,6 +240,7 @@ bool Client::FollowRedirect(Request* r) {
 bool Client::HandleAttempt(Request* r, const Credentials& used) {
   ++requests_[static_cast<size_t>(r->operation.kind)];
   r->transient = false;
+  protocol_.CorrectStatus(r->operation, &r->exchange);
   if (FollowRedirect(r)) return true;
   if (Succeeded(r->exchange, protocol_)) {
     worked_ = true;
@@ -350,6 +358,13 @@ void Client::LogAvailability(const Request& r, bool gave_up) {
 
 Status Client::Put(const std::string& key, const BufferList& body, bool if_absent,
                    const std::string& if_version) {
+  return StatusOnly(StartUpload(
+      {.kind = Kind::kPut, .key = key, .body = &body, .if_absent = if_absent, .if_version = if_version}));
+}
+
+Result<std::unique_ptr<Client::Request>> Client::StartUpload(Operation operation) {
+  operation.sign_payload = options_.sign_payload;
+  operation.settings = options_.object_settings;
   UploadRequirements known;
   {
     MutexLock lock(mu_);
@@ -357,26 +372,20 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
   }
   UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
   Status rejected;  // The error of the first attempt. Later errors only reject guessed headers.
+  std::unique_ptr<Request> r;
   for (;;) {
-    Request r(protocol_, Lane::kUpload,
-              {.kind = Kind::kPut,
-               .key = key,
-               .body = &body,
-               .if_absent = if_absent,
-               .if_version = if_version,
-               .sign_payload = options_.sign_payload,
-               .settings = options_.object_settings,
-               .requirements = negotiation.current()});
-    Execute(&r);
-    if (r.status.ok()) break;
-    if (!protocol_.features().upload_requirements || !IsRequestRejected(r.failure)) return r.status;
-    if (rejected.ok()) rejected = r.status;
-    if (!negotiation.Advance(r.failure)) return rejected;
+    operation.requirements = negotiation.current();
+    r = std::make_unique<Request>(protocol_, Lane::kUpload, operation);
+    Execute(r.get());
+    if (r->status.ok()) break;
+    if (!protocol_.features().upload_requirements || !IsRequestRejected(r->failure)) return Fail(r->status);
+    if (rejected.ok()) rejected = r->status;
+    if (!negotiation.Advance(r->failure)) return Fail(rejected);
   }
-  if (negotiation.current() == known) return {};
+  if (negotiation.current() == known) return r;
   {
     MutexLock lock(mu_);
-    if (std::exchange(upload_requirements_, negotiation.current()) == negotiation.current()) return {};
+    if (std::exchange(upload_requirements_, negotiation.current()) == negotiation.current()) return r;
   }
   const UploadRequirements& found = negotiation.current();
   LogInfo("adapted the upload headers to the bucket's rules",
@@ -384,7 +393,68 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
            {"content_md5", found.content_md5},
            {"sse_s3", found.sse_s3},
            {"bucket_owner_full_control", found.owner_acl}});
-  return {};
+  return r;
+}
+
+Result<std::string> Client::Upload(const std::string& key, const ObjectProperties& properties,
+                                   const std::optional<std::string>& expected, const UploadSource& read) {
+  BufferList body;
+  Operation put{.kind = Kind::kPut,
+                .key = key,
+                .body = &body,
+                .if_absent = expected == "",
+                .if_version = expected.value_or(""),
+                .properties = &properties};
+  if (properties.bytes <= kUploadPartBytes) {
+    ASSIGN_OR_RETURN(body, read(0, properties.bytes));
+    ASSIGN_OR_RETURN(const auto whole, StartUpload(put));
+    return protocol_.VersionOf(whole->exchange);
+  }
+  if (!protocol_.features().upload_sessions) return UploadParts(put, read);
+  put.step.type = UploadStep::kBegin;
+  ASSIGN_OR_RETURN(const auto begun, StartUpload(put));
+  put.step.id = protocol_.UploadIdOf(begun->exchange);
+  if (put.step.id.empty()) return Fail(Code::kIo, Context("POST", key).what + ": the reply has no upload id");
+  auto version = UploadParts(put, read);
+  if (version) return version;
+  // The store charges for the parts until the upload is aborted, so a cancelled thread tries that too.
+  const SteadyTime until = Clock::System().Steady() + 2 * kFailFastTimeout;
+  const CancellationScope briefly([until] { return Clock::System().Steady() > until; });
+  Request abort(protocol_, Lane::kControl, {.kind = Kind::kDelete, .key = key, .step = {.id = put.step.id}});
+  Execute(&abort);
+  return version;
+}
+
+Result<std::string> Client::UploadParts(Operation put, const UploadSource& read) {
+  constexpr uint64_t kMaxParts = 10'000, kBytesInFlight = 4 * kUploadPartBytes;
+  const bool parallel = protocol_.features().parallel_parts;
+  const uint64_t bytes = put.properties->bytes;
+  const uint64_t part_bytes = (1 + bytes / kMaxParts / kUploadPartBytes) * kUploadPartBytes;
+  std::vector<std::string> versions;
+  UploadStep& step = put.step;
+  for (step.type = UploadStep::kPart; step.offset < bytes;) {
+    std::deque<BufferList> bodies;
+    std::deque<Request> requests;
+    std::vector<Request*> pointers;
+    do {
+      ASSIGN_OR_RETURN(bodies.emplace_back(), read(step.offset, std::min(part_bytes, bytes - step.offset)));
+      put.body = &bodies.back();
+      pointers.push_back(&requests.emplace_back(protocol_, Lane::kUpload, put));
+      step.offset = ++step.part * part_bytes;
+    } while (parallel && step.offset < bytes && requests.size() * part_bytes < kBytesInFlight);
+    Execute(pointers);
+    for (const Request& r : requests) {
+      RETURN_IF_ERROR(r.status);
+      versions.push_back(protocol_.VersionOf(r.exchange));
+    }
+  }
+  if (!parallel) return versions.back();
+  step.type = UploadStep::kCommit;
+  step.part_versions = versions;
+  Request commit(protocol_, Lane::kUpload, put);
+  Execute(&commit);
+  RETURN_IF_ERROR(commit.status);
+  return protocol_.VersionOf(commit.exchange);
 }
 
 Status Client::PutIfAbsent(const std::string& key, const BufferList& body) {
@@ -417,7 +487,11 @@ Result<std::string> Client::Get(const std::string& key, std::string* version) {
 
 std::unique_ptr<Client::Request> Client::MakeRead(const RangeRead& read, std::string range) const {
   auto request = std::make_unique<Request>(protocol_, Lane::kDownload,
-                                           Operation{Kind::kGet, read.key, std::move(range)});
+                                           Operation{.kind = Kind::kGet,
+                                                     .key = read.key,
+                                                     .range = std::move(range),
+                                                     .if_version = read.if_version,
+                                                     .version_id = read.version_id});
   request->exchange.into = FirstBytes(read.into, read.bytes);
   return request;
 }
@@ -462,6 +536,9 @@ Status Client::Read(std::span<RangeRead> reads) {
     RangeRead& read = reads[i];
     read.status = r.status;
     read.received = r.exchange.received;
+    // Some stores ignore the condition.
+    if (read.status.ok() && !read.if_version.empty() && protocol_.VersionOf(r.exchange) != read.if_version)
+      read.status = {Code::kExists, Context("GET", read.key).what + ": the object has another version"};
     if (read.status.ok()) {
       // rclone replies to a ranged GET with 200 instead of 206.
       if (const auto range = ParseContentRange(r.exchange.Header("content-range"))) {
@@ -483,11 +560,9 @@ Status Client::Read(std::span<RangeRead> reads) {
 }
 
 Result<uint64_t> Client::Head(const std::string& key) {
-  if (protocol_.features().head) {
-    Request r(protocol_, Lane::kControl, {Kind::kHead, key});
-    Execute(&r);
-    if (r.status.code() != Code::kNotSupported) return SizeFrom(r);
-  }
+  Request r(protocol_, Lane::kControl, {Kind::kHead, key});
+  Execute(&r);
+  if (r.status.code() != Code::kNotSupported) return SizeFrom(r);
   char first_byte = 0;  // A ranged GET reports the size too.
   RangeRead read{.key = key, .bytes = 1, .into = {{&first_byte, 1}}};
   const Status s = Read(std::span(&read, 1));
@@ -498,7 +573,7 @@ Result<uint64_t> Client::Head(const std::string& key) {
 
 Result<uint64_t> Client::SizeFrom(const Request& r) const {
   RETURN_IF_ERROR(r.status);
-  const std::string text = r.exchange.Header("content-length");
+  const std::string text = protocol_.SizeOf(r.exchange);
   uint64_t bytes = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), bytes);
   if (error != std::errc())
@@ -507,8 +582,29 @@ Result<uint64_t> Client::SizeFrom(const Request& r) const {
   return bytes;
 }
 
-Status Client::Delete(const std::string& key) {
-  return DeleteEach(std::span(&key, 1));
+Result<ObjectInfo> Client::Describe(const std::string& key, const std::string& metadata_name) {
+  Request r(protocol_, Lane::kDownload, {Kind::kHead, key});
+  Execute(&r);
+  ASSIGN_OR_RETURN(const uint64_t bytes, SizeFrom(r));
+  return ObjectInfo{bytes, protocol_.VersionOf(r.exchange), protocol_.MetadataOf(r.exchange, metadata_name)};
+}
+
+Result<std::string> Client::FindVersion(const std::string& key, const std::string& version) {
+  if (!protocol_.features().version_ids) return Fail(Code::kNotFound);
+  Request r(protocol_, Lane::kControl, {.kind = Kind::kList, .prefix = key, .versions = true});
+  Execute(&r);
+  if (r.status.code() == Code::kUnavailable) return Fail(r.status);
+  const ListPage page = protocol_.ParseListing(r.operation, r.exchange.text).value_or(ListPage());
+  for (const ListedObject& object : page.objects) {
+    if (object.key == key && object.version == version) return object.version_id;
+  }
+  return Fail(Code::kNotFound);
+}
+
+Status Client::Delete(const std::string& key, const std::string& if_version) {
+  Request r(protocol_, Lane::kControl, {.kind = Kind::kDelete, .key = key, .if_version = if_version});
+  Execute(&r);
+  return r.status.code() == Code::kNotFound ? Status() : r.status;
 }
 
 Status Client::DeleteMany(std::span<const std::string> keys) {
@@ -573,11 +669,16 @@ Status Client::DeleteBatch(std::span<const std::string> keys) {
 }
 
 Status Client::List(const std::string& prefix, const std::string& after,
-                    const std::function<bool(const ListedObject&)>& visit) {
-  Operation list{.kind = Kind::kList, .prefix = prefix, .after = after, .legacy_listing = legacy_listing_};
+                    const std::function<bool(const ListedObject&)>& visit, bool delimited) {
+  Operation list{.kind = Kind::kList,
+                 .prefix = prefix,
+                 .after = after,
+                 .legacy_listing = legacy_listing_,
+                 .delimited = delimited};
   std::string last = after;  // The last key that was visited.
   const auto continue_without_token = [&] {
-    list = {.kind = Kind::kList, .prefix = prefix, .after = last, .legacy_listing = true};
+    list = {
+        .kind = Kind::kList, .prefix = prefix, .after = last, .legacy_listing = true, .delimited = delimited};
   };
   for (;;) {
     Request r(protocol_, Lane::kControl, list);
@@ -590,6 +691,7 @@ Status Client::List(const std::string& prefix, const std::string& after,
     if (list.legacy_listing) legacy_listing_ = true;
     auto page = protocol_.ParseListing(list, r.exchange.text);
     if (!page) return {Code::kIo, Context("LIST", prefix).what + ": " + page.error().message()};
+    if (delimited) std::ranges::sort(page->objects, {}, &ListedObject::key);
     for (const auto& object : page->objects) {
       if (object.key <= list.after) continue;
       if (!visit(object)) return {};

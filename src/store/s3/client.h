@@ -63,12 +63,25 @@ struct RangeRead {
   uint64_t offset = 0;
   uint64_t bytes = 0;                 // At least 1.
   std::vector<std::span<char>> into;  // The destination. It must have space for `bytes` bytes.
+  // If not empty, the read fails with kExists or kNotFound unless the object has this version.
+  std::string if_version;
+  std::string version_id;  // Empty, or a result of Client::FindVersion.
 
   // On success, the bytes [first, first + received) of an object of `total` bytes were read. The read is
   // short only at the end of the object.
   uint64_t first = 0, received = 0, total = 0;
   Status status;
 };
+
+struct ObjectInfo {
+  uint64_t bytes = 0;
+  std::string version;
+  std::string metadata;  // The value of the one field that was asked for, or empty.
+};
+
+inline constexpr uint64_t kUploadPartBytes = 8 << 20;  // Larger objects are uploaded in parts.
+// Returns exactly the bytes [offset, offset + n) of the data to upload.
+using UploadSource = std::function<Result<BufferList>(uint64_t offset, uint64_t n)>;
 
 // Thread-safe.
 class Client {
@@ -90,6 +103,11 @@ class Client {
   // As Put with `if_absent`, on any store. Without conditional writes it sends HEAD and then PUT, which does
   // not exclude a concurrent writer.
   Status PutIfAbsent(const std::string& key, const BufferList& body);
+  // Uploads an object of any size, and returns its version. If `expected` is set, returns kExists or
+  // kNotFound, with the caveats of Put, unless the object has that version, or is absent if that is empty.
+  // Holds a few parts in memory.
+  Result<std::string> Upload(const std::string& key, const ObjectProperties& properties,
+                             const std::optional<std::string>& expected, const UploadSource& read);
   // Whether the store is believed to honor If-None-Match. Probe determines it.
   bool conditional_writes() const { return conditional_writes_; }
   void set_conditional_writes(bool honored) { conditional_writes_ = honored; }
@@ -99,12 +117,17 @@ class Client {
   Status Read(std::span<RangeRead> reads);
   // Returns the object's size. A missing bucket gives kNotFound too, because a HEAD reply has no error code.
   Result<uint64_t> Head(const std::string& key);
-  Status Delete(const std::string& key);  // Succeeds if the key does not exist.
+  Result<ObjectInfo> Describe(const std::string& key, const std::string& metadata_name);
+  // Returns the id under which a versioned S3 bucket retains this version, or else kNotFound. Searches the
+  // latest 1,000 versions.
+  Result<std::string> FindVersion(const std::string& key, const std::string& version);
+  // Succeeds if the key does not exist. `if_version` is as for Put.
+  Status Delete(const std::string& key, const std::string& if_version = "");
   Status DeleteMany(std::span<const std::string> keys);
   // Calls `visit` for the keys that start with `prefix` and are greater than `after`, in byte order, until it
-  // returns false. `visit` may use this client.
+  // returns false. `visit` may use this client. See also Operation::delimited.
   Status List(const std::string& prefix, const std::string& after,
-              const std::function<bool(const ListedObject&)>& visit);
+              const std::function<bool(const ListedObject&)>& visit, bool delimited = false);
 
   // Sends all further requests, including retries, to the endpoint, region and style of `options`.
   void SetEndpoint(const ClientOptions& options);
@@ -141,6 +164,9 @@ class Client {
   void LogAvailability(const Request& request, bool gave_up);
   bool FollowRedirect(Request* request);  // Returns true if the request must go to another address.
   std::unique_ptr<Request> MakeRead(const RangeRead& read, std::string range) const;
+  // Sends a request that creates an object, with the headers that the bucket turns out to require.
+  Result<std::unique_ptr<Request>> StartUpload(Operation operation);
+  Result<std::string> UploadParts(Operation operation, const UploadSource& read);
   Result<uint64_t> SizeFrom(const Request& head) const;
   Status DeleteEach(std::span<const std::string> keys);  // With one request for each key.
   // Returns kNotSupported if the store rejects the request as a whole.

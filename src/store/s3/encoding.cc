@@ -20,24 +20,43 @@
 #include "common/base/status.h"
 
 namespace curvefs::object::s3 {
-namespace {
 
-std::string ComputeDigest(const EVP_MD* kind, const BufferList& bytes) {
-  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(), EVP_MD_CTX_free);
-  {
-    const ForkGuard guard;
-    CURVEFS_CHECK(context != nullptr && EVP_DigestInit_ex(context.get(), kind, nullptr) == 1);
-  }
+Hasher::Hasher(const EVP_MD* kind) : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
+  const ForkGuard guard;
+  CURVEFS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_.get(), kind, nullptr) == 1);
+}
+
+Hasher Hasher::Md5() {
+  return Hasher(EVP_md5());
+}
+
+Hasher Hasher::Sha256() {
+  return Hasher(EVP_sha256());
+}
+
+Hasher& Hasher::Add(const BufferList& bytes) {
   ForEachPiece(bytes, [&](const char* data, size_t n) {
-    CURVEFS_CHECK(EVP_DigestUpdate(context.get(), data, n) == 1);
+    CURVEFS_CHECK(EVP_DigestUpdate(context_.get(), data, n) == 1);
   });
+  return *this;
+}
+
+std::string Hasher::Finish() {
   unsigned char digest[EVP_MAX_MD_SIZE];
   unsigned int n = 0;
-  CURVEFS_CHECK(EVP_DigestFinal_ex(context.get(), digest, &n) == 1);
+  CURVEFS_CHECK(EVP_DigestFinal_ex(context_.get(), digest, &n) == 1);
   return std::string(digest, digest + n);
 }
 
-}  // namespace
+std::string VersionOfEtag(std::string_view etag) {
+  std::string version(etag.substr(etag.starts_with("W/") ? 2 : 0));
+  std::erase_if(version, [](char c) { return c == '"' || c < ' ' || c > '~'; });
+  return version;
+}
+
+std::string EtagOfVersion(const std::string& version) {
+  return '"' + version + '"';
+}
 
 std::string UriEncode(std::string_view text, bool keep_slash) {
   std::string out;
@@ -58,7 +77,7 @@ std::string Sha256Hex(std::string_view bytes) {
 }
 
 std::string Sha256Hex(const BufferList& bytes) {
-  return HexEncode(ComputeDigest(EVP_sha256(), bytes));
+  return HexEncode(Hasher::Sha256().Add(bytes).Finish());
 }
 
 std::string Crc32cBase64(const BufferList& bytes) {
@@ -70,7 +89,7 @@ std::string Crc32cBase64(const BufferList& bytes) {
 }
 
 std::string Md5Base64(const BufferList& bytes) {
-  return Base64Encode(ComputeDigest(EVP_md5(), bytes));
+  return Base64Encode(Hasher::Md5().Add(bytes).Finish());
 }
 
 std::string AmzTime(Timestamp time) {

@@ -7,7 +7,27 @@
 #include "common/base/buffer.h"
 #include "common/base/clock.h"
 
+struct evp_md_st;
+struct evp_md_ctx_st;
+
 namespace curvefs::object::s3 {
+
+// Computes a hash incrementally. Not thread-safe.
+class Hasher {
+ public:
+  static Hasher Md5();
+  static Hasher Sha256();
+  Hasher& Add(const BufferList& bytes);
+  std::string Finish();  // Returns the binary hash. Call it once.
+
+ private:
+  explicit Hasher(const evp_md_st* kind);
+  std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context_;
+};
+
+// Convert between an ETag as HTTP writes it, and a version, which has no quotes.
+std::string VersionOfEtag(std::string_view etag);
+std::string EtagOfVersion(const std::string& version);
 
 // Percent-encodes every byte except letters, digits, "-._~" and, if `keep_slash`, '/'.
 std::string UriEncode(std::string_view text, bool keep_slash);

@@ -22,8 +22,8 @@ struct Known {
 // The S3 error codes that have a specific Code or remedy. See "Error responses" in the Amazon S3 API
 // Reference.
 constexpr auto kKnown = std::to_array<Known>({
-    {"NoSuchBucket", Code::kIo, "create the bucket first, or correct its name in --data"},
-    {"InvalidBucketName", Code::kInvalid, "correct the bucket's name in --data"},
+    {"NoSuchBucket", Code::kIo, "create the bucket first, or correct its name in the URL"},
+    {"InvalidBucketName", Code::kInvalid, "correct the bucket's name in the URL"},
     {"InvalidAccessKeyId", Code::kAccessDenied,
      "the store does not recognize the access key. Check AWS_ACCESS_KEY_ID or ~/.aws/credentials, and that "
      "--s3-endpoint is the store that issued the key"},
@@ -65,7 +65,7 @@ constexpr auto kKnown = std::to_array<Known>({
     {"BlobNotFound", Code::kNotFound, ""},
     {"BlobAlreadyExists", Code::kExists, ""},
     {"ConditionNotMet", Code::kExists, ""},
-    {"ContainerNotFound", Code::kIo, "create the container first, or correct its name in --data"},
+    {"ContainerNotFound", Code::kIo, "create the container first, or correct its name in the URL"},
     {"BlobArchived", Code::kIo, "rehydrate the blob, and exclude this prefix from the lifecycle rules"},
     {"AuthenticationFailed", Code::kAccessDenied,
      "check the account key or SAS token, and this machine's clock"},

@@ -27,7 +27,7 @@ std::optional<Provider> ProviderOf(std::string_view url) {
   return std::nullopt;
 }
 
-Result<Location> Location::Parse(std::string_view text) {
+Result<Location> Location::Parse(std::string_view text, bool is_data_store) {
   Location location{.provider = ProviderOf(text).value_or(Provider::kS3)};
   const std::string_view scheme = kSchemes[static_cast<size_t>(location.provider)];
   auto wrong = [&](const std::string& what) {
@@ -51,7 +51,8 @@ Result<Location> Location::Parse(std::string_view text) {
     const std::string_view part = left.substr(0, left.find('/'));
     if (part.empty() || part == "." || part == "..")
       return wrong("has an empty component, '.' or '..' in its prefix");
-    if (std::ranges::any_of(part, [](char c) { return c < 0x21 || c > 0x7e || c == '"' || c == '\\'; }))
+    if (is_data_store &&
+        std::ranges::any_of(part, [](char c) { return c < 0x21 || c > 0x7e || c == '"' || c == '\\'; }))
       return wrong("has a space, a quote, a backslash or a character outside printable ASCII in its prefix");
     left.remove_prefix(std::min(part.size() + 1, left.size()));
   }

@@ -20,7 +20,8 @@ struct Location {
   std::string prefix;
   Provider provider = Provider::kS3;
 
-  static Result<Location> Parse(std::string_view text);  // Returns kInvalid if `text` is malformed.
+  // Returns kInvalid if `text` is malformed. The prefix of a data store has a restricted alphabet.
+  static Result<Location> Parse(std::string_view text, bool is_data_store = true);
   std::string ToString() const;
   std::string Key(std::string_view rest) const;  // Returns "PREFIX/rest".
 };

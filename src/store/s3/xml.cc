@@ -1,8 +1,6 @@
 #include "store/s3/xml.h"
 
-#include <time.h>
-
-#include <cstdio>
+#include <algorithm>
 #include <pugixml.hpp>
 #include <sstream>
 
@@ -14,7 +12,7 @@ namespace curvefs::object::s3 {
 namespace {
 
 Result<pugi::xml_node> Root(pugi::xml_document* document, std::string_view text, const char* name) {
-  if (!document->load_buffer(text.data(), text.size()))
+  if (!document->load_buffer(text.data(), text.size(), pugi::parse_default | pugi::parse_ws_pcdata_single))
     return Fail(Code::kCorrupt, "the reply is not valid XML");
   pugi::xml_node root = document->child(name);
   if (!root) return Fail(Code::kCorrupt, fmt::format("the reply has no {} element", name));
@@ -31,30 +29,30 @@ void AddText(pugi::xml_node parent, const char* name, const std::string& text) {
   parent.append_child(name).text().set(text.c_str());
 }
 
-// Parses a time such as "2026-01-31T17:50:30.000Z". Returns 0 if it is malformed.
-Timestamp ParseTime(const char* text) {
-  tm parts{};
-  if (std::sscanf(text, "%4d-%2d-%2dT%2d:%2d:%2d", &parts.tm_year, &parts.tm_mon, &parts.tm_mday,
-                  &parts.tm_hour, &parts.tm_min, &parts.tm_sec) != 6)
-    return {};
-  parts.tm_year -= 1900;
-  parts.tm_mon -= 1;
-  return Timestamp::From(::timegm(&parts), 0);
-}
-
 }  // namespace
 
-Result<ListPage> ParseListPage(std::string_view text) {
+Result<ListPage> ParseListPage(std::string_view text, bool versions) {
   pugi::xml_document document;
-  ASSIGN_OR_RETURN(const pugi::xml_node root, Root(&document, text, "ListBucketResult"));
+  ASSIGN_OR_RETURN(const pugi::xml_node root,
+                   Root(&document, text, versions ? "ListVersionsResult" : "ListBucketResult"));
   const bool encoded = std::string_view(root.child_value("EncodingType")) == "url";
   ListPage page;
-  for (pugi::xml_node entry : root.children("Contents")) {
-    const std::string_view key = entry.child_value("Key");
-    page.objects.push_back({encoded ? UriDecode(key) : std::string(key),
-                            entry.child("Size").text().as_ullong(),
-                            ParseTime(entry.child_value("LastModified"))});
+  const auto decode = [encoded](std::string key) {
+    if (!encoded) return key;
+    std::ranges::replace(key, '+', ' ');  // S3 encodes keys like the fields of a form.
+    return UriDecode(key);
+  };
+  for (pugi::xml_node entry : root.children(versions ? "Version" : "Contents")) {
+    const std::string_view storage_class = entry.child_value("StorageClass");
+    page.objects.push_back({.key = decode(entry.child_value("Key")),
+                            .bytes = entry.child("Size").text().as_ullong(),
+                            .modified = ParseRfc3339(entry.child_value("LastModified")),
+                            .version = VersionOfEtag(entry.child_value("ETag")),
+                            .version_id = entry.child_value("VersionId"),
+                            .archived = storage_class == "GLACIER" || storage_class == "DEEP_ARCHIVE"});
   }
+  for (pugi::xml_node entry : root.children("CommonPrefixes"))
+    page.objects.push_back({.key = decode(entry.child_value("Prefix")), .is_prefix = true});
   page.truncated = std::string_view(root.child_value("IsTruncated")) == "true";
   page.next = root.child_value("NextContinuationToken");
   if (page.truncated && page.next.empty() && page.objects.empty())
@@ -72,6 +70,22 @@ ErrorDocument ParseError(std::string_view text) {
   e.region = root->child_value("Region");
   e.request_id = root->child_value("RequestId");
   return e;
+}
+
+std::string XmlField(std::string_view text, const char* name) {
+  pugi::xml_document document;
+  return document.load_buffer(text.data(), text.size()) ? document.document_element().child_value(name) : "";
+}
+
+std::string CompleteUploadRequest(std::span<const std::string> part_versions) {
+  pugi::xml_document document;
+  pugi::xml_node root = document.append_child("CompleteMultipartUpload");
+  for (size_t i = 0; i < part_versions.size(); ++i) {
+    const pugi::xml_node part = root.append_child("Part");
+    AddText(part, "PartNumber", std::to_string(i + 1));
+    AddText(part, "ETag", EtagOfVersion(part_versions[i]));
+  }
+  return ToText(document);
 }
 
 std::string DeleteRequest(std::span<const std::string> keys) {

@@ -15,20 +15,28 @@ namespace curvefs::object::s3 {
 struct ListedObject {
   std::string key;
   uint64_t bytes = 0;
-  Timestamp modified;  // 0 if the listing has no time.
+  Timestamp modified;      // 0 if the listing has no time.
+  std::string version;     // See Protocol::VersionOf.
+  std::string version_id;  // Only in a listing of versions.
+  bool archived = false;   // It must be restored before it can be read.
+  bool is_prefix = false;  // `key` ends with '/', and stands for all keys that start with it.
 };
 struct ListPage {
   std::vector<ListedObject> objects;
   bool truncated = false;
   std::string next;  // The continuation token. Empty in a reply to version 1 of ListObjects.
 };
-Result<ListPage> ParseListPage(std::string_view text);
+Result<ListPage> ParseListPage(std::string_view text, bool versions = false);
 
 // The body of an error reply. Missing fields are empty.
 struct ErrorDocument {
   std::string code, message, region, request_id;
 };
 ErrorDocument ParseError(std::string_view text);
+
+// Returns the text of the child `name` of the root element, or an empty string.
+std::string XmlField(std::string_view text, const char* name);
+std::string CompleteUploadRequest(std::span<const std::string> part_versions);
 
 struct DeleteFailure {
   std::string key, code, message;

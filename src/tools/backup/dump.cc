@@ -23,7 +23,7 @@ namespace {
 using Json = nlohmann::ordered_json;
 using meta::KeyKind;
 
-constexpr int kDumpVersion = 1;
+constexpr int kDumpVersion = 1, kDumpVersionWithImports = 2;
 
 struct KindName {
   KeyKind kind;
@@ -144,6 +144,8 @@ std::string MapInode(Fields& f, meta::Inode i) {
   f.Map("anchor", i.anchor.value, kIfSet);
   f.Map("tombstones", i.tombstones, kIfSet);
   f.Map("generation", i.generation, kIfSet);
+  f.Map("import_name", i.import_name, kIfSet);
+  f.Map("import_version", i.import_version, kIfSet);
   f.Map("symlink", i.symlink, kIfSet);
   f.Map("version", i.version, kIfSet);
   f.Map("flags", i.flags, kIfSet);
@@ -154,7 +156,7 @@ std::string MapInode(Fields& f, meta::Inode i) {
 std::string MapChunk(Fields& f, InodeId inode, meta::ChunkRecord c) {
   f.Map("offset", c.offset);
   f.Map("len", c.len);
-  if (f.reading() || c.in_object()) {
+  if (f.reading() || c.in_any_object()) {
     f.Map("chunk", c.object_id.value);
     f.Map("block", c.block);
     f.Map("compaction", c.compaction, kIfSet);
@@ -164,6 +166,7 @@ std::string MapChunk(Fields& f, InodeId inode, meta::ChunkRecord c) {
     f.Map("digest", c.digest);
     MapLocation(f, c.location);
   }
+  f.Map("foreign", c.foreign, kIfSet);
   f.Map("data", c.inline_data, kIfSet);
   f.Map("data_crc", c.inline_crc, kIfSet);
   return meta::EncodeChunk(inode, c);
@@ -335,10 +338,9 @@ Result<Pair> PairFromObject(Json& j) {
   return pair;
 }
 
-Status MapHeader(Fields& f, Original& original) {
-  uint64_t version = kDumpVersion;
+Status MapHeader(Fields& f, Original& original, uint64_t version = 0) {
   f.Map("curvefs_dump", version);
-  if (version > kDumpVersion)
+  if (version > kDumpVersionWithImports)
     return {Code::kUnsupportedVersion, "the dump was written by a newer curvefs; load it with that version"};
   f.Require("curvefs_dump", version != 0);
   bool cluster = !original.standalone_dump;
@@ -428,7 +430,9 @@ Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& o
   }
   Json first;
   Fields f(first, Fields::kWrite);
-  RETURN_IF_ERROR(MapHeader(f, header));
+  ASSIGN_OR_RETURN(const std::string source,
+                   view.FirstKey(meta::KindPrefix(fs, PartitionId(0), KeyKind::kSource)));
+  RETURN_IF_ERROR(MapHeader(f, header, source.empty() ? kDumpVersion : kDumpVersionWithImports));
   out << first.dump() << '\n';
   uint64_t pairs = 0;
   RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {

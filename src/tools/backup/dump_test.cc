@@ -192,7 +192,7 @@ TEST_F(DumpOfAFileSystem, LoadRefusesDamagedDumpAndResultIsNotMountable) {
   missing.erase(missing.begin() + 3);
   EXPECT_EQ(LoadLines(missing, "/missing").code(), Code::kInvalid);
   auto newer = lines;
-  newer[0].replace(newer[0].find(":1,"), 3, ":2,");
+  newer[0].replace(newer[0].find(":1,"), 3, ":1000,");
   EXPECT_EQ(LoadLines(newer, "/newer").code(), Code::kUnsupportedVersion);
   EXPECT_EQ(LoadLines({}, "/empty").code(), Code::kInvalid);
   EXPECT_EQ(LoadLines({"{}"}, "/odd").code(), Code::kInvalid);

@@ -153,6 +153,9 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
   if (!unchanged) RETURN_IF_ERROR(WriteSuperBlock(original.image, *store));
   RETURN_IF_ERROR(ImportRecords(original.records, unchanged ? FsId() : FsId(1),
                                 [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
+  ASSIGN_OR_RETURN(const std::string source,
+                   store->view().FirstKey(meta::KindPrefix(FsId(1), PartitionId(0), meta::KeyKind::kSource)));
+  if (!source.empty()) RETURN_IF_ERROR(dir->RaiseFormat(fs::kDirFormatWithImports));
   RETURN_IF_ERROR(store->Finish());
   if (own_objects)
     RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));

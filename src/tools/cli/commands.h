@@ -42,6 +42,7 @@ void AddEventsCommand(Command& parent);
 void AddFsCommand(Command& parent);
 void AddFsckCommand(Command& parent);
 void AddGcCommand(Command& parent);
+void AddImportCommand(Command& parent);
 void AddInfoCommand(Command& parent);
 void AddKeysCommand(Command& parent);
 void AddLoadCommand(Command& parent);
@@ -70,6 +71,7 @@ void AddUmountCommand(Command& parent);
 void AddVersionCommand(Command& parent);
 void AddWarmupCommand(Command& parent);
 // Adds ls, cp, cat and rm.
+void AddExportCommand(Command& parent);
 void AddFileCommands(Command& parent);
 
 // Replaces this process with curvefs-SERVER from the same directory as this program. The servers are separate

@@ -165,7 +165,7 @@ Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const
   if (S_ISREG(mode) || S_ISLNK(mode)) return ReplaceWithCopy(from, mode, to, existing.has_value());
   if (!S_ISDIR(mode)) return RefuseFile(from, "is a special file, which cannot be copied");
   if (IsSameFile(from, top)) return RefuseFile(top, "is inside the directory that is being copied");
-  if (!existing) RETURN_IF_ERROR(to.CreatePrivateDirectory());
+  if (!existing) RETURN_IF_ERROR(to.CreateDirectory(0700));
   ASSIGN_OR_RETURN(const FilePath::Entries entries, from.ListDirectory());
   for (const auto& [name, st] : entries)
     RETURN_IF_ERROR(CopyFileTree(from.Child(name), st.st_mode, to.Child(name), top));

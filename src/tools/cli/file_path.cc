@@ -148,9 +148,9 @@ Status FilePath::CreateLink(const std::string& target) const {
                                      : ::symlink(target.c_str(), path.c_str()));
 }
 
-Status FilePath::CreatePrivateDirectory() const {
+Status FilePath::CreateDirectory(mode_t mode) const {
   return CheckFileCall(*this,
-                       client ? curvefs_mkdir(client, path.c_str(), 0700) : ::mkdir(path.c_str(), 0700));
+                       client ? curvefs_mkdir(client, path.c_str(), mode) : ::mkdir(path.c_str(), mode));
 }
 
 Status FilePath::SetMode(mode_t mode) const {

@@ -35,7 +35,7 @@ struct FilePath {
   // Creates a durable copy of the data of `source`. Returns kExists if this path exists.
   Status CreateFile(const FilePath& source, mode_t mode) const;
   Status CreateLink(const std::string& target) const;
-  Status CreatePrivateDirectory() const;
+  Status CreateDirectory(mode_t mode) const;
   Status SetMode(mode_t mode) const;
   // Gives this regular file the owner, group, mode and ACL of `other`, without the set-id bits.
   Status CopyProtection(const FilePath& other) const;

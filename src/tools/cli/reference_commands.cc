@@ -101,13 +101,13 @@ void AddVersionCommand(Command& parent) {
     if (*json) {
       const Json version = {{"build", CURVEFS_BUILD_TYPE},
                             {"compiler", __VERSION__},
-                            {"dir_format", fs::kDirFormat},
+                            {"dir_format", fs::kDirFormatWithImports},
                             {"checkpoint_format", kv::kCheckpointVersion},
                             {"version", CURVEFS_VERSION}};
       Print("{}\n", version.dump());
     } else {
       Print("curvefs {} ({}, gcc {}), directory format {}, checkpoint format {}\n", CURVEFS_VERSION,
-            CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormat, kv::kCheckpointVersion);
+            CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormatWithImports, kv::kCheckpointVersion);
     }
     return Status();
   });

@@ -197,7 +197,8 @@ class Checker {
   FsId fs_{1}, object_fs_{1};
   uint64_t hash_seed_ = 0;
   uint64_t chunk_size_ = 0;  // 0 if unknown.
-  bool encrypted_ = false;   // According to the superblock.
+  bool has_foreign_extents_ = false;
+  bool encrypted_ = false;  // According to the superblock.
   std::optional<meta::SuperBlock> super_;
   kv::ScratchMemory scratch_;  // For the tables that grow with the file system.
   std::pmr::unordered_map<uint64_t, InodeFacts> inodes_{&scratch_};

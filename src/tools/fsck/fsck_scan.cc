@@ -3,6 +3,7 @@
 #include <string>
 
 #include "common/base/crc32c.h"
+#include "common/base/foreign_object.h"
 #include "common/base/format.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
@@ -110,6 +111,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kQuota:
       if (!meta::DecodeQuota(value)) malformed("quota");
       return;
+    case KeyKind::kSource:
     case KeyKind::kCatalog:
       return;
     case KeyKind::kMarker:
@@ -243,6 +245,16 @@ void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& r
   if (chunk_size_ != 0 && (record.offset / chunk_size_ != key.chunk_index ||
                            (record.end() - 1) / chunk_size_ != key.chunk_index)) {
     return bad(Level::kRepairable, "the extent is not within its chunk");
+  }
+  if (const auto object = ForeignObject::Decode(record.foreign)) {
+    if (!std::exchange(has_foreign_extents_, true)) {
+      AddFinding(Level::kNote, "imported",
+                 "some files have data in imported buckets, which fsck does not read; 'curvefs import "
+                 "--dry-run' compares them");
+    }
+    if (std::string source;
+        view_.Get(meta::SourceKey(key.fs, object->source), &source).code() == Code::kNotFound)
+      bad(Level::kLost, "the record of the imported bucket is missing");
   }
   if (record.is_inline()) {
     if (encrypted_) bad(Level::kLost, "unencrypted inline data in an encrypted file system");

@@ -8,14 +8,6 @@
 namespace curvefs::sim {
 namespace {
 
-// A command may fail in a run with faults. Only what it reports as done must hold then.
-void CheckCommand(const Status& status) {
-  // Commands conflict with each other, with upgrades and with quotas.
-  if (status.ok() || status == Code::kBusy || (status == Code::kQuotaExceeded && scenario().quotas())) return;
-  if (scenario().is_calm())
-    os::Abort(fmt::format("no fault explains the error of {}: {}", os::CurrentProcess().name, status));
-}
-
 // Returns the size and the hash of each file below `root`.
 Result<std::map<std::string, std::string>> HashTree(Mount& mount, const std::string& root) {
   ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));

@@ -1,6 +1,5 @@
 #include "test/sim/system/data_store.h"
 
-#include <absl/strings/str_replace.h>
 #include <absl/strings/str_split.h>
 
 #include <algorithm>
@@ -10,6 +9,8 @@
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
+#include "common/base/hash.h"
+#include "common/base/printable.h"
 #include "store/s3/transport.h"
 #include "store/volume/block_device.h"
 #include "test/sim/os/internal.h"
@@ -33,16 +34,36 @@ class Bucket {
  public:
   // Sets the status, the headers and the text of the reply.
   void Serve(Exchange& e, const std::string& body) {
-    const std::pair<std::string, std::string> url =
-        absl::StrSplit(absl::StrReplaceAll(e.url, {{"%2F", "/"}}), '?');
+    const std::pair<std::string, std::string> url = absl::StrSplit(UriDecode(e.url), '?');
     const std::string key = url.first.substr(std::min(url.first.find("/bucket") + 8, url.first.size()));
     e.status = 200;
     if (e.method == "POST") return DeleteMany(e, body);
-    if (key.empty()) return List(e, url.second);
+    Query query = absl::StrSplit(url.second, absl::ByAnyChar("&="));
+    if (key.empty()) return query.contains("versions") ? ListVersions(e, query["prefix"]) : List(e, query);
+    const Object* object = query.contains("versionId") ? &versions_[key].at(query["versionId"])
+                           : objects_.contains(key)    ? &objects_[key]
+                                                       : nullptr;
+    const std::string expected = RequestHeader(e, "if-match");
+    if (!expected.empty() && object == nullptr) return Refuse(e, 404, "NoSuchKey");
+    if (!expected.empty() && expected != '"' + object->etag + '"')
+      return Refuse(e, 412, "PreconditionFailed");
     if (e.method == "DELETE") return Delete(key);
     if (e.method == "PUT") return Put(e, key, body);
-    objects_.contains(key) ? Get(e, objects_[key].bytes) : Refuse(e, 404, "NoSuchKey");
+    if (object != nullptr) e.reply_headers = {{"etag", object->etag}, {kStampHeader, object->stamp}};
+    object != nullptr ? Get(e, object->bytes) : Refuse(e, 404, "NoSuchKey");
     if (e.method == "HEAD") e.text.clear();
+  }
+
+  void Set(const std::string& key, const std::optional<std::string>& bytes, const std::string& stamp = "") {
+    if (!bytes) return Delete(key);
+    os::Trace("S3 stores " + key);
+    const Object& object = objects_[key] = {*bytes, std::to_string(Xxh3(*bytes)), stamp,
+                                            (os::kWallClockAtStart + os::Now()) / 1s};
+    if (key.starts_with(kVersionedPrefix)) versions_[key][object.etag] = object;
+  }
+
+  std::optional<std::string> Find(const std::string& key) const {
+    return objects_.contains(key) ? std::optional(objects_.at(key).bytes) : std::nullopt;
   }
 
   static void Refuse(Exchange& e, int status, std::string_view code) {
@@ -51,8 +72,10 @@ class Bucket {
   }
 
  private:
+  static constexpr char kStampHeader[] = "x-amz-meta-curvefs";
+  using Query = std::map<std::string, std::string>;
   struct Object {
-    std::string bytes;
+    std::string bytes, etag, stamp;
     time_t written = 0;
   };
 
@@ -69,8 +92,8 @@ class Bucket {
     if (objects_.contains(key) && RequestHeader(e, "if-none-match") == "*")
       return Refuse(e, 412, "PreconditionFailed");
     if (DataStore::Get().drops_objects && os::Chance(0.2)) return;
-    os::Trace("S3 stores " + key);
-    objects_[key] = {body, (os::kWallClockAtStart + os::Now()) / 1s};
+    Set(key, body, RequestHeader(e, kStampHeader));
+    e.reply_headers = {{"etag", objects_[key].etag}};
   }
 
   static void Get(Exchange& e, const std::string& bytes) {
@@ -97,9 +120,15 @@ class Bucket {
     e.text = "<DeleteResult/>";
   }
 
-  void List(Exchange& e, const std::string& query_text) {
+  void ListVersions(Exchange& e, const std::string& key) {
+    for (const auto& [etag, object] : versions_[key])
+      e.text += fmt::format("<Version><Key>{0}</Key><ETag>{1}</ETag><VersionId>{1}</VersionId></Version>",
+                            key, etag);
+    e.text = "<ListVersionsResult>" + e.text + "</ListVersionsResult>";
+  }
+
+  void List(Exchange& e, Query& query) {
     constexpr int kPageKeys = 50;
-    std::map<std::string, std::string> query = absl::StrSplit(query_text, absl::ByAnyChar("&="));
     std::string last = std::max(query["start-after"], query["continuation-token"]), contents;
     auto next = last < query["prefix"] ? objects_.lower_bound(query["prefix"]) : objects_.upper_bound(last);
     const auto more = [&] { return next != objects_.end() && next->first.starts_with(query["prefix"]); };
@@ -107,9 +136,10 @@ class Bucket {
       char time[32];
       std::strftime(time, sizeof time, "%FT%T.000Z", std::gmtime(&next->second.written));
       last = next->first;
-      contents +=
-          fmt::format("<Contents><Key>{}</Key><Size>{}</Size><LastModified>{}</LastModified></Contents>",
-                      last, next->second.bytes.size(), time);
+      contents += fmt::format(
+          "<Contents><Key>{}</Key><Size>{}</Size><LastModified>{}</LastModified>"
+          "<ETag>{}</ETag></Contents>",
+          last, next->second.bytes.size(), time, next->second.etag);
     }
     if (more()) contents += "<NextContinuationToken>" + last + "</NextContinuationToken>";
     e.text =
@@ -117,6 +147,7 @@ class Bucket {
   }
 
   std::map<std::string, Object> objects_;
+  std::map<std::string, std::map<std::string, Object>> versions_;  // By key and ETag.
 };
 Bucket bucket;
 
@@ -194,6 +225,16 @@ class SimulatedDevice final : public object::BlockDevice {
 DataStore& DataStore::Get() {
   static DataStore store;
   return store;
+}
+
+void SetObject(const std::string& key, const std::optional<std::string>& bytes) {
+  const os::IgnoreRaces ignore;
+  bucket.Set(key, bytes);
+}
+
+std::optional<std::string> FindObject(const std::string& key) {
+  const os::IgnoreRaces ignore;
+  return bucket.Find(key);
 }
 
 SIM_REPLACE_SYMBOL(

@@ -1,6 +1,9 @@
 // The simulated S3 bucket and block volume. They replace s3::Transport and OpenBlockDevice.
 #pragma once
 
+#include <optional>
+#include <string>
+
 #include "test/sim/os/os.h"
 
 namespace curvefs::sim {
@@ -16,5 +19,11 @@ struct DataStore {
   bool has_been_full = false;  // The bucket has refused an upload because of its own quota.
   bool drops_objects = false;  // Sabotage: some uploads are acknowledged, but not stored.
 };
+
+// The bucket retains all versions of the keys below this prefix.
+inline constexpr char kVersionedPrefix[] = "versioned/";
+// These access the bucket at once, as another program. Nullopt stands for no object.
+void SetObject(const std::string& key, const std::optional<std::string>& bytes);
+std::optional<std::string> FindObject(const std::string& key);
 
 }  // namespace curvefs::sim

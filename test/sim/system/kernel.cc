@@ -10,8 +10,8 @@ Kernel::Kernel(vfs::Vfs& vfs) : vfs_(vfs) {
   vfs.kernel_cache().WatchAttributes(
       {.changed = [](std::span<const InodeId>) {},
        .names_recalled = [this](const client::NameRecall& recall, const auto&) { return Recall(recall); }});
-  vfs.kernel_cache().WatchExternalChanges([this](InodeId directory, std::string_view name) {
-    Recall({.names = {{directory, std::string(name)}}});
+  vfs.kernel_cache().WatchExternalChanges([this](InodeId directory, auto names) {
+    for (const std::string_view name : names) Recall({.names = {{directory, std::string(name)}}});
   });
 }
 

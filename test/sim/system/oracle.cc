@@ -32,6 +32,13 @@ void CheckError(const Mount& mount, const Status& status, std::initializer_list<
                           mount.machine.name, status));
 }
 
+void CheckCommand(const Status& status) {
+  // Commands conflict with each other, with upgrades and with quotas.
+  if (status.ok() || status == Code::kBusy || (status == Code::kQuotaExceeded && scenario().quotas())) return;
+  if (scenario().is_calm())
+    os::Abort(fmt::format("no fault explains the error of {}: {}", os::CurrentProcess().name, status));
+}
+
 bool Change::IsRequiredIn(const View& view) const {
   if (durable <= view.begin) return true;
   if (mount->disturbed) return mount->Confirms(begun, closed, view.begin);

@@ -12,6 +12,8 @@ namespace curvefs::sim {
 // Aborts the run if a call has failed although no fault or quota allows that. `races` are the errors that
 // concurrent programs can cause.
 void CheckError(const Mount& mount, const Status& status, std::initializer_list<Code> races = {});
+// A command may fail in a run with faults. Only what it reports as done must hold then.
+void CheckCommand(const Status& status);
 
 // The files below `root` show the file system at some instant in [begin, end]. That is a snapshot, a clone of
 // one, or a restored backup. Without `end`, it is the live file system.

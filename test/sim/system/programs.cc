@@ -56,7 +56,9 @@ void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t o
 // Modifies a file in place. After an error, it writes the file again from the start.
 class Editor final : public Program {
  public:
-  explicit Editor(const std::string& file) : history_(file, /*atomic=*/false) {}
+  Editor(Mount& mount, const std::string& file) : history_(file, /*atomic=*/false) {
+    if (scenario().Enables("imports", 3)) ImportFile(mount, &history_);
+  }
 
   void Step(Mount& mount) override {
     if (std::exchange(generation_, mount.generation()) != generation_ && !synced_) failed_ = true;
@@ -593,7 +595,7 @@ Programs CreatePrograms(Mount& mount) {
       programs.back()->path = path;
     }
   };
-  add("editor", {0, 1, 3}, [](const std::string& path) { return new Editor(path); });
+  add("editor", {0, 1, 3}, [&](const std::string& path) { return new Editor(mount, path); });
   add("publisher", {1, 1, 3}, [](const std::string& path) { return new Publisher(path); });
   add("appender", {0, 0, 1}, [](const std::string&) { return new Appender; });
   add("sharer", {0, 0, 1}, [](const std::string&) { return new Sharer; });
@@ -620,6 +622,12 @@ Programs CreatePrograms(Mount& mount) {
     make_directory(path);
     return NewTinkerer();
   });
+  if (scenario().Enables("imports", 3)) {
+    add("importer", {0, 1, 1}, [&](const std::string& path) {
+      make_directory(path);
+      return NewImporter(mount, path);
+    });
+  }
   add("unpacker", {0, 1}, [&](const std::string& path) {
     make_directory(path);
     return new Unpacker;

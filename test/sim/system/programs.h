@@ -41,6 +41,10 @@ void ReadFiles(Program& program, Mount& mount);
 
 // Returns a program that makes the less common calls on shared names in its directory. The caller owns it.
 Program* NewTinkerer();
+// Likewise, one that imports a changing bucket into `directory`, and exports it.
+Program* NewImporter(Mount& mount, const std::string& directory);
+// Durably creates the file of `history` by importing an object.
+void ImportFile(Mount& mount, FileHistory* history);
 
 // Returns the paths below `root`, relative to it. Those of directories end with a slash, and those of
 // symbolic links and special files with "@".

@@ -19,7 +19,8 @@ constexpr Duration kFirstPause = std::chrono::milliseconds(1), kLongestPause = s
 size_t SizeOf(const LeaseCache::Extents& content) {
   size_t size = 1;
   for (const meta::ChunkRecord& record : content.records)
-    size += 1 + record.inline_data.size() / 256 + record.location.extents.size() / 16;
+    size +=
+        1 + (record.inline_data.size() + record.foreign.size()) / 256 + record.location.extents.size() / 16;
   return size;
 }
 

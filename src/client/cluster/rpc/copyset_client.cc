@@ -93,6 +93,7 @@ void CopysetClient::AddCounters(CounterSums& sums) const {
 void CopysetClient::FillHeader(proto::RequestHeader* header) const {
   header->set_fs_id(options_.fs.value);
   header->set_copyset_id(options_.copyset);
+  header->set_knows_imports(true);
   if (!options_.token.empty()) header->set_token(options_.token);
 }
 

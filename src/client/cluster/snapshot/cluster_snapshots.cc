@@ -81,4 +81,17 @@ Result<proto::CloneEntriesResponse> ClusterSnapshots::CloneEntries(proto::CloneE
   return session->client->Mutate<proto::CloneEntriesResponse>(MetaCall::kCloneEntries, std::move(request));
 }
 
+Result<proto::ImportEntriesResponse> ClusterSnapshots::ImportEntries(proto::ImportEntriesRequest request) {
+  std::vector<InodeId> changed{InodeId(request.parent_inode_id())};
+  for (const auto& entry : request.entry()) {
+    for (const uint64_t id : {entry.replaces_inode_id(), entry.unnamed_inode_id()}) {
+      if (id != 0) changed.emplace_back(id);
+    }
+  }
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(changed.front()));
+  RETURN_IF_ERROR(session->meta->delegations().Flush());
+  const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), std::move(changed));
+  return session->client->Mutate<proto::ImportEntriesResponse>(MetaCall::kImportEntries, std::move(request));
+}
+
 }  // namespace curvefs::client

@@ -19,6 +19,7 @@ class ClusterSnapshots final : public SnapshotClient {
                                                          proto::UpdateSnapshotsRequest request) override;
   Status Capture(SnapshotId id, const std::string& secret) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
+  Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 
  private:
   ClusterMeta& meta_;

@@ -1,5 +1,6 @@
-// The requests behind snapshots and clones, which metaserver.proto describes. fs::LocalMeta evaluates them in
-// this process, and ClusterSnapshots sends them to the metaservers. All methods are thread-safe and block.
+// The requests behind snapshots, clones and imports, which metaserver.proto describes. fs::LocalMeta
+// evaluates them in this process, and ClusterSnapshots sends them to the metaservers. All methods are
+// thread-safe and block.
 #pragma once
 
 #include <vector>
@@ -26,6 +27,7 @@ class SnapshotClient {
   virtual Status Capture(SnapshotId id, const std::string& secret) = 0;
 
   virtual Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) = 0;
+  virtual Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) = 0;
 };
 
 }  // namespace curvefs::client

@@ -41,6 +41,8 @@ class SnapshotMeta final : public MetaClient {
   };
   // Returns kStale for an id that this object has not returned.
   Result<Origin> OriginOf(InodeId id);
+  // The reverse of OriginOf, for an inode of a snapshot.
+  InodeId Present(SnapshotId snapshot, InodeId inode);
 
   FsId fs() const override { return live_.fs(); }
   FsId object_fs() const override { return live_.object_fs(); }
@@ -96,7 +98,6 @@ class SnapshotMeta final : public MetaClient {
   InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
   Result<meta::Inode> RootOf(const proto::Snapshot& snapshot);
 
-  InodeId Present(SnapshotId snapshot, InodeId inode);
   meta::Inode Present(SnapshotId snapshot, meta::Inode inode);
 
   MetaClient& live_;

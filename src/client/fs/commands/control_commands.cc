@@ -78,34 +78,6 @@ Result<ControlFields> Compact(FileSystem& fs, const ControlFields& arguments, Co
                        {"requests_after", sum_after.requests}};
 }
 
-constexpr uint32_t kNameSearchPage = 256;  // Directory entries per request.
-
-// Returns the name of `child` in `dir`, or an empty string if it is no longer there.
-std::string NameIn(client::MetaClient& meta, InodeId dir, InodeId child) {
-  for (uint64_t cookie = 0;;) {
-    auto page = meta.List(dir, cookie, kNameSearchPage, false);
-    if (!page || page->empty()) return {};
-    for (const auto& entry : *page) {
-      if (entry.dentry.inode == child) return entry.name;
-    }
-    cookie = page->back().cookie;
-  }
-}
-
-// Returns the path of `dir` from the root of the mount, such as "/a/b", or nullopt if it is outside the
-// mount.
-std::optional<std::string> PathOf(client::MetaClient& meta, InodeId dir) {
-  std::string path;
-  while (dir != meta.root()) {
-    if (dir == kRootInode) return std::nullopt;
-    auto inode = meta.GetInode(dir);
-    if (!inode || !inode->parent) return "?" + path;
-    path = "/" + NameIn(meta, inode->parent, dir) + path;
-    dir = inode->parent;
-  }
-  return path.empty() ? "/" : path;
-}
-
 ControlFields QuotaFields(const client::Limit& q, const std::string& path) {
   return {{"inode", q.dir.value},       {"path", path},
           {"bytes", q.quota.bytes},     {"inodes", q.quota.inodes},
@@ -297,6 +269,14 @@ const std::vector<ControlCommand>& ControlCommands() {
       {"compact", Compact, kWrite, {{"inode", kInode}}},
       {"clone", CloneCommand, kWrite | kUnsquashed,
        {{"source", kInode}, {"parent", kInode}, {"name", kEntryName}}},
+      {"import", ImportCommand, kAdminister,
+       {{"inode", kInode}, {"address", kBytes}, {"include", kBytes}, {"exclude", kBytes}, {"dry_run", kFlag},
+        {"created", kFlag}, {"delete", kFlag}, {"ignore_manifest", kFlag}, {"trust_manifest", kFlag}}},
+      {"import_copy", ImportCopyCommand, kAdminister,
+       {{"inode", kInode}, {"include", kBytes}, {"exclude", kBytes}}},
+      {"export", ExportCommand, kProcess | kWholeFs | kUnsquashed,
+       {{"inode", kInode}, {"address", kBytes}, {"include", kBytes}, {"exclude", kBytes}, {"dry_run", kFlag},
+        {"overwrite", kFlag}}},
       {"quota_get", GetQuota, kRead,
        {{"inode", kInode}, {"uid", kNumber, kWholeFs}, {"gid", kNumber, kWholeFs}}},
       {"quota_set", SetQuota, kWrite | kUnsquashed,

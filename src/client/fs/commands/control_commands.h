@@ -12,8 +12,9 @@ const std::vector<ControlCommand>& ControlCommands();
 Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& request,
                                         ControlProgress& progress);
 
-// The handlers in snapshot_commands.cc and trash_commands.cc. Only RunControlCommand may call them.
+// The handlers in the other files of this directory. Only RunControlCommand may call them.
 ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SetSchedule, BackupCreate,
-    BackupList, CloneCommand, TrashList, TrashRestore, TrashEmpty;
+    BackupList, CloneCommand, TrashList, TrashRestore, TrashEmpty, ImportCommand, ImportCopyCommand,
+    ExportCommand;
 
 }  // namespace curvefs::fs

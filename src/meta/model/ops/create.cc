@@ -61,7 +61,9 @@ Result<Inode> MakeInode(Txn& txn, const Inode& parent, const CreateOp& request) 
   return inode;
 }
 
-Status CheckRequest(const CreateOp& request) {
+}  // namespace
+
+Status CheckCreateRequest(const CreateOp& request) {
   // Linux lets not even root modify or delete a file whose owner is -1.
   if (request.uid == UINT32_MAX || request.gid == UINT32_MAX) return Code::kInvalid;
   if ((request.mode & ~uint32_t{S_IFMT | 07777}) != 0) return Code::kInvalid;
@@ -82,8 +84,6 @@ Status CheckRequest(const CreateOp& request) {
   }
 }
 
-}  // namespace
-
 Status CheckName(std::string_view name) {
   if (name.size() > kMaxName) return Code::kNameTooLong;
   if (name.empty() || name == "." || name == ".." || name.find('/') != name.npos ||
@@ -101,7 +101,7 @@ Status CheckNameUnused(const Reader& reader, InodeId parent, std::string_view na
 
 Result<Inode> Create(Txn& txn, const CreateOp& request) {
   RETURN_IF_ERROR(CheckName(request.name));
-  RETURN_IF_ERROR(CheckRequest(request));
+  RETURN_IF_ERROR(CheckCreateRequest(request));
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);  // Removed, but still open as a working directory.
   RETURN_IF_ERROR(CheckNameUnused(txn, parent.id, request.name));
@@ -115,7 +115,7 @@ Result<Inode> Create(Txn& txn, const CreateOp& request) {
 }
 
 Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
-  RETURN_IF_ERROR(CheckRequest(request));
+  RETURN_IF_ERROR(CheckCreateRequest(request));
   if (!S_ISREG(request.mode)) return Fail(Code::kInvalid);
   ASSIGN_OR_RETURN(Inode parent, txn.GetDirectory(request.parent));
   if (parent.nlink == 0) return Fail(Code::kNotFound);
@@ -130,7 +130,7 @@ Result<Inode> CreateUnnamed(Txn& txn, const CreateOp& request) {
 }
 
 Result<Inode> CreateDetached(Txn& txn, PartitionId partition, const CreateOp& request) {
-  RETURN_IF_ERROR(CheckRequest(request));
+  RETURN_IF_ERROR(CheckCreateRequest(request));
   Inode inode;
   ASSIGN_OR_RETURN(inode.id, txn.NewInode(partition));
   inode.mode = request.mode;

@@ -10,6 +10,9 @@ namespace curvefs::meta {
 
 struct CreateOp;
 
+// Checks the mode, the owner and the target of a symbolic link. Returns kInvalid or kNameTooLong.
+Status CheckCreateRequest(const CreateOp& request);
+
 // Creates an inode and its dentry. A set-group-id parent passes on its group, and to a directory also the
 // bit. Returns kExists, kNotFound (the parent was removed), kNotDirectory, kNameTooLong, kInvalid, kNoSpace
 // or kTooManyLinks.

@@ -31,7 +31,8 @@ uint64_t NextSequence(const std::vector<ChunkRecord>& existing) {
 // The size of the parts of a record that kRecordBytes does not cover.
 uint64_t VariableBytes(const ChunkRecord& record) {
   const size_t extents = record.location.extents.size();
-  return record.inline_data.size() + (extents > 1 ? extents * sizeof(VolumeExtent) : 0);
+  return record.inline_data.size() + record.foreign.size() +
+         (extents > 1 ? extents * sizeof(VolumeExtent) : 0);
 }
 
 Status CheckRecord(const Txn& txn, const ChunkRecord& r) {
@@ -69,7 +70,7 @@ Result<ChunkState> AppendToChunk(Txn& txn, Inode* inode, uint32_t index,
     }
     auto [from, to] = Uncovered(extent->offset, extent->end(), covered);
     state.overwritten |= extent->in_object && Overlaps(extent->offset, extent->end(), covered);
-    if (from < to) count(to - from, extent->in_object, extent->is_inline);
+    if (from < to) count(to - from, extent->in_object || extent->is_foreign, extent->is_inline);
     if (from == extent->offset && to == extent->end()) return true;
     auto record = DecodeChunk(inode->id, newest, value);
     if (!record) {
@@ -130,6 +131,7 @@ class NewObjects {
  public:
   Status Add(const Txn& txn, InodeId inode, const std::vector<ChunkRecord>& records) {
     for (const auto& r : records) {
+      if (r.is_foreign()) return {Code::kInvalid, "only an import can make a file refer to a foreign object"};
       if (!r.in_object()) continue;
       Use& use = objects_[r.object_id];
       const auto object = [](const ChunkRecord& of) {

@@ -12,12 +12,12 @@ namespace curvefs::meta {
 
 // Returns kNotPermitted if the inode is immutable. Guards changes that only add data or entries.
 inline Status CheckNotImmutable(const Inode& inode) {
-  return (inode.flags & kImmutable) == 0 ? Code::kOk : Code::kNotPermitted;
+  return (inode.flags & (kImmutable | kSuperseded)) == 0 ? Code::kOk : Code::kNotPermitted;
 }
 
 // Returns kNotPermitted if the inode is immutable or append-only. Guards all other changes.
 inline Status CheckUnprotected(const Inode& inode) {
-  return (inode.flags & kProtectionFlags) == 0 ? Code::kOk : Code::kNotPermitted;
+  return (inode.flags & (kProtectionFlags | kSuperseded)) == 0 ? Code::kOk : Code::kNotPermitted;
 }
 
 // Returns kNotPermitted unless the name of `child` may be removed from `parent`.

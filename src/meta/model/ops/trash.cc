@@ -71,7 +71,7 @@ Result<Inode> UndeleteOp::Evaluate(Txn& txn) const {
   ASSIGN_OR_RETURN(TrashEntry entry, TakeTombstone(txn, id));
   Inode& inode = entry.inode;
   if (!inode.id || (inode.is_dir() && inode.nlink > 0)) return Fail(Code::kNotFound);
-  inode.flags &= ~uint32_t{kRetired};
+  inode.flags &= ~uint32_t{kRetired | kSuperseded};
   if (inode.is_dir()) {
     ++inode.generation;
     inode.restored_since = since;

@@ -1,5 +1,6 @@
 // Attacks with a valid but limited token, sent through the request handlers: naming foreign objects, using
 // foreign handles, storing plaintext in an encrypted file system and acting as a squashed user.
+#include "common/base/foreign_object.h"
 #include "meta/model/keys.h"
 #include "meta/model/object_grants.h"
 #include "meta/proto/meta_methods.h"
@@ -448,6 +449,39 @@ TEST_F(SquashTest, CannotAdministerFileSystem) {
   EXPECT_EQ(Try(root_squashed, "SetQuota", proto::SetQuotaRequest()), Code::kAccessDenied);
   EXPECT_EQ(Try(root_squashed, "CloneEntries", proto::CloneEntriesRequest()), Code::kAccessDenied);
   EXPECT_EQ(Try(root_squashed, "UpdateSnapshots", proto::UpdateSnapshotsRequest()), Code::kAccessDenied);
+}
+
+TEST_F(SquashTest, RestrictedTokensCannotNameForeignObjects) {
+  proto::S3ChunkInfo extent;
+  extent.set_foreign(ForeignObject{1, "secret", "version"}.Encode());
+  extent.set_foreign_len(kSize);
+  extent.set_size(kSize);
+  ASSERT_EQ(Append(ann, {ann_file}, Plaintext()), Code::kOk);
+  for (Client* client : {&ann, &root_squashed}) {
+    EXPECT_EQ(Append(*client, {ann_file}, extent), Code::kInvalid);
+    EXPECT_EQ(Replace(*client, ann_file, extent), Code::kInvalid);
+    EXPECT_EQ(Try(*client, "ImportEntries", proto::ImportEntriesRequest()), Code::kAccessDenied);
+  }
+}
+
+TEST_F(AccessTest, TenantCannotListSources) {
+  proto::ReadSnapshotRequest request;
+  auto& range = *request.add_range();
+  range.set_begin(meta::SourceKey(FsId(1), 1));
+  range.set_end(range.begin() + '\0');
+  EXPECT_EQ(Try(ann, "ReadSnapshot", request), Code::kOk);
+  range.set_end(meta::SourceKey(FsId(1), 3));
+  EXPECT_EQ(Try(ann, "ReadSnapshot", request), Code::kAccessDenied);
+}
+
+TEST_F(AccessTest, RefusesOlderClientsAfterFirstImport) {
+  EXPECT_EQ(Try(admin, "GetUsage", proto::GetUsageRequest()), Code::kOk);
+  proto::ImportEntriesRequest request;
+  request.set_parent_inode_id(kRootInode.value);
+  request.mutable_source()->set_id(1);
+  ASSERT_EQ(Try(admin, "ImportEntries", request), Code::kOk);
+  EXPECT_EQ(Try(admin, "GetUsage", proto::GetUsageRequest()), Code::kUnsupportedVersion);
+  EXPECT_EQ(Try(admin, "ReadSnapshot", proto::ReadSnapshotRequest()), Code::kUnsupportedVersion);
 }
 
 }  // namespace

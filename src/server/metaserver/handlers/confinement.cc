@@ -47,10 +47,10 @@ enum Rule {
   // Like kInode, but the id of any other inode is replaced by 0, so that the rest of a batch succeeds. That
   // includes a missing inode, whose id may later belong to another tenant.
   kListedInode,
-  kWrittenInode,    // Like kListedInode, but retains the id of a missing inode.
-  kDeletionTime,    // Is moved back if it is in the future, so that the tombstone expires.
-  kSnapshotRanges,  // Only the catalog is read live. ReadSnapshot confines the rest by the snapshot's own
-                    // tree.
+  kWrittenInode,  // Like kListedInode, but retains the id of a missing inode.
+  kDeletionTime,  // Is moved back if it is in the future, so that the tombstone expires.
+  // Only the catalog and single sources are read live. ReadSnapshot confines the rest by the snapshot's tree.
+  kSnapshotRanges,
 
   // These are enforced where the value is used.
   kName,         // meta::CheckName, or meta::SetXattr.
@@ -72,7 +72,7 @@ std::vector<Row> Table() {
       {{"GetRecords", "PrepareTransaction", "CommitTransaction", "FinishTransaction", "ResolveTransaction",
         "ForgetTransaction", "ConcludeTransaction", "ListTransactions", "LendRange", "BorrowRange",
         "LockForRepair", "WriteRecords", "PinState", "ResumeChanges", "UnpinState", "UpdateSnapshots",
-        "UnInitSpace"},
+        "UnInitSpace", "ImportEntries"},
        kUnrestricted},
       {{"ListFreed", "DropFreed", "ReturnLoans", "ListUnderusedPacks", "ListFragmentedChunks", "CheckUsage",
         "ListTrash", "Undelete", "DropTombstones", "PeekInode"},
@@ -265,7 +265,9 @@ struct Checker {
       case kSnapshotRanges:
         for (const auto& in = static_cast<proto::ReadSnapshotRequest&>(*message);
              const auto& range : in.range()) {
-          if (in.snapshot_id() == 0 && meta::KindOfKey(range.begin()) != meta::KeyKind::kCatalog)
+          const meta::KeyKind kind = meta::KindOfKey(range.begin());
+          const bool one_source = kind == meta::KeyKind::kSource && range.end() == range.begin() + '\0';
+          if (in.snapshot_id() == 0 && kind != meta::KeyKind::kCatalog && !one_source)
             return NeedsFullTokenError();
         }
         return {};

@@ -229,8 +229,9 @@ Status AllocateObjectIds(const MetaTarget& target, Txn& txn, const proto::Alloca
   return meta::GrantObjectIds(txn, target.principal, first, in.count(), target.copyset->now());
 }
 
-Status GetUsage(const MetaTarget&, const Reader& reader, const proto::GetUsageRequest& in,
+Status GetUsage(const MetaTarget& target, const Reader& reader, const proto::GetUsageRequest& in,
                 proto::GetUsageResponse* out) {
+  RETURN_IF_ERROR(CheckClientKnowsImports(target.copyset->state_machine().view(), target.fs, in.header()));
   ASSIGN_OR_RETURN(const meta::PartitionRecord counters,
                    reader.GetPartition(PartitionId(in.header().partition_id())));
   out->set_inodes(counters.inodes);

@@ -24,6 +24,7 @@ bool MayWrite(meta::KeyKind kind) {
     case meta::KeyKind::kShared:
     case meta::KeyKind::kLoan:
     case meta::KeyKind::kQuota:
+    case meta::KeyKind::kSource:
     case meta::KeyKind::kCatalog:
     case meta::KeyKind::kMarker:
     case meta::KeyKind::kVersion:

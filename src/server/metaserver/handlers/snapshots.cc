@@ -109,6 +109,7 @@ class SnapshotSubtree {
 
 Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
                     const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
+  RETURN_IF_ERROR(CheckClientKnowsImports(target.copyset->state_machine().view(), target.fs, in.header()));
   if (in.pin() != 0) {
     RETURN_IF_ERROR(CheckMayCall(target, proto::PinStateRequest()));
     const kv::View* pinned = target.copyset->FindPinnedState(in.pin(), OwnerOf(target));
@@ -182,6 +183,11 @@ Status CloneEntries(const MetaTarget& target, meta::Txn& txn, const proto::Clone
   return metaserver::CloneEntries(txn, target.copyset->state_machine().view(), in, out);
 }
 
+Status ImportEntries(const MetaTarget&, meta::Txn& txn, const proto::ImportEntriesRequest& in,
+                     proto::ImportEntriesResponse* out) {
+  return metaserver::ImportEntries(txn, in, out);
+}
+
 }  // namespace
 
 std::vector<MetaMethod> SnapshotMethods() {
@@ -193,6 +199,7 @@ std::vector<MetaMethod> SnapshotMethods() {
       Method(MetaCall::kUpdateSnapshots, &UpdateSnapshots, kSnapshotRequest),
       CustomMethod(MetaCall::kCaptureSnapshot, &CaptureSnapshot, /*mutates=*/true, "CaptureSnapshot"),
       Method(MetaCall::kCloneEntries, &CloneEntries),
+      Method(MetaCall::kImportEntries, &ImportEntries),
   };
 }
 
