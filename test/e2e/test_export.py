@@ -82,10 +82,15 @@ def test_manifest_does_not_override_local_attributes(box, target, mount):
     (copy / "private").chmod(0o600)
     write_files(top, {"private": b"2"})
     box.run("chmod", "-R", "777", top)
-    assert modes_after_transfer() == [0o600, 0o777, 0o700, 0o700]
+    assert modes_after_transfer() == [0o600, 0o644, 0o700, 0o700]
     assert modes_after_transfer("--manifest", "trust") == [0o600, 0o777, 0o777, 0o700] and mode_of(copy) == 0o755
     del target["follows"]
     assert read_tree(copy) == read_tree(top)
+    box.shell(f"rm {top}/follows && mkfifo {top}/follows")
+    run_export(box, top, target)
+    box.curvefs("import", target.url, copy, code=ANY_FAILURE, says="see --delete")
+    assert (copy / "follows").is_file()
+    box.curvefs("import", "s3://bucket", copy / "all", *target.server.options, says="an import of its own prefix")
 
 
 def test_objects_of_other_programs_survive(box, any_s3, standalone):
@@ -162,6 +167,29 @@ def test_snapshot_and_filter_select_what_is_exported(box, target, mount):
     assert target["b.log"] == b"new" and b"secret" not in target[MANIFEST]
 
 
+@pytest.mark.parametrize("source", ["snapshot", "backup", "copy"])
+def test_older_tree_does_not_replace_a_newer_export(box, s3, target, standalone, source):
+    other = Standalone(box, "other")
+    with standalone.mount(*["--data", "s3://bucket/store", *s3.options] * (source == "backup")) as mount:
+        old = write_files(mount / "top", {"a": b"old"})
+        run_export(box, mount / "top", target)
+        assert not os.listxattr(mount / "top")
+        box.curvefs(*["backup", "create", mount] if source == "backup" else ["snapshot", "create", mount, "old"])
+    if source == "copy":
+        box.run("cp", "-aT", standalone.dir, other.dir)
+    with standalone.mount() as mount:
+        new = write_files(mount / "top", {"a": b"new", "b": b"new"})
+        run_export(box, mount / "top", target)
+    if source == "backup":
+        box.curvefs("restore", "--from", "s3://bucket/store", *s3.options, "--standalone", other.dir, "--takeover")
+    top = standalone.mount() / ".snapshots/old/top" if source == "snapshot" else other.mount() / "top"
+    for _ in range(4):  # Each attempt uses a higher snapshot id.
+        box.curvefs("export", top, target.url, *s3.options, code=ANY_FAILURE, says="may have newer data")
+    assert has_objects(target, new)
+    run_export(box, top, target, "--overwrite")
+    assert has_objects(target, old)
+
+
 def test_unsafe_targets_are_refused(box, s3, target, standalone):
     mount = standalone.mount("--data", "s3://bucket/store", *s3.options)
 
@@ -180,7 +208,7 @@ def test_unsafe_targets_are_refused(box, s3, target, standalone):
     assert_refused(mount / "top", target.url, "a file in a snapshot")
     box.curvefs("snapshot", "delete", mount, "old")
     run_export(box, mount / "top", target)
-    box.shell(f"mv {mount}/top {mount}/moved && mkdir {mount}/top")
+    box.shell(f"mv {mount}/top {mount}/moved && mkdir -p {mount}/top/logs")
     assert_refused(mount / "top", target.url, "another directory")
 
 

@@ -247,6 +247,20 @@ def test_scattered_writes_are_compacted(box, source, standalone, object_exists):
     assert has_data(standalone.mount() / "file", data)
 
 
+def test_directory_with_local_settings_outlives_its_objects(box, source, mount):
+    (mount / "top").mkdir()
+    (mount / "top").chmod(0o2755)
+    objects = source.update({f"{name}/file": b"1" for name in ("mode", "quota", "xattr", "plain")})
+    run_import(box, source, mount / "top")
+    (mount / "top/mode").chmod(0o700)
+    box.curvefs("quota", "set", mount / "top/quota", "--inodes", 5)
+    os.setxattr(mount / "top/xattr", "user.note", b"1")
+    for key in objects:
+        del source[key]
+    assert run_import(box, source, mount / "top", "--delete")["kept"] == 3
+    assert sorted(os.listdir(mount / "top")) == ["mode", "quota", "xattr"]
+
+
 def test_disk_cache_holds_each_version_separately(box, source, standalone):
     objects = source.update(sample_objects())
     standalone.mount_options = ["--cache-dir", box / "cache", "--compress", "lz4"]

@@ -26,12 +26,13 @@ Status CheckXattrName(std::string_view name) {
   return Code::kNotSupported;
 }
 
-// Only the superuser sees the names of the trusted namespace (xattr(7)).
-std::string WithoutTrusted(std::string_view names) {
+// Only the superuser sees the names of the trusted namespace (xattr(7)). Internal names are hidden.
+std::string VisibleXattrs(std::string_view names, bool is_root) {
   std::string out;
   for (size_t at = 0; at < names.size();) {
     std::string_view name = names.substr(at, names.find('\0', at) - at);
-    if (!name.starts_with("trusted.")) out.append(name).push_back('\0');
+    if (!name.starts_with("curvefs.") && (is_root || !name.starts_with("trusted.")))
+      out.append(name).push_back('\0');
     at += name.size() + 1;
   }
   return out;
@@ -262,7 +263,7 @@ Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
   core_->Count(OperationKind::kListXattr);
   if (VirtualFiles::IsVirtual(inode)) return std::string();
   ASSIGN_OR_RETURN(std::string names, core_->meta.Execute(meta::ListXattrsOp{inode}));
-  return caller.uid == 0 ? names : WithoutTrusted(names);
+  return VisibleXattrs(names, caller.uid == 0);
 }
 
 Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {

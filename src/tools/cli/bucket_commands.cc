@@ -229,8 +229,8 @@ void AddImportCommand(Command& parent) {
       "Remove files whose objects are gone even if their data has been copied, or if the prefix is empty.");
   command
       .AddOption("--manifest", "MODE", &args->manifest,
-                 "What to do with the manifest of an export. Only 'trust' restores devices and the set-id "
-                 "bits of files.")
+                 "What to do with the manifest of an export. Only 'trust' restores devices and set-id bits, "
+                 "and widens the access to existing files.")
       .OneOf({"use", "trust", "ignore"});
   AddTransferOptions(command, args.get());
   command.AddExample("curvefs import s3://datasets/imagenet /mnt/imagenet");
@@ -250,8 +250,9 @@ void AddExportCommand(Command& parent) {
   command.AddPositional("PATH", &args->path, "A directory in a mount or in a snapshot, or its URL.")
       .Required();
   command.AddPositional("URL", args->address.mutable_url(), kBucketUrlHelp).Required();
-  command.AddFlag("--overwrite", &args->overwrite,
-                  "Replace objects that another program has written or changed.");
+  command.AddFlag(
+      "--overwrite", &args->overwrite,
+      "Replace objects that another program has written or changed, or an export that may be newer.");
   AddTransferOptions(command, args.get());
   command.AddExample("curvefs export /mnt/results s3://archive/results");
   Connections::SetAction(command, [args](Connections& connections) { return RunExport(connections, *args); });

@@ -1,6 +1,7 @@
 #include "client/fs/bucket/exporter.h"
 
 #include <set>
+#include <sstream>
 
 #include "client/cluster/snapshot/snapshot_meta.h"
 #include "client/fs/bucket/export_target.h"
@@ -22,6 +23,9 @@ namespace s3 = object::s3;
 constexpr size_t kMaxExportedKey = 1'024;
 constexpr size_t kLargeUploads = 4;  // Each has several parts in memory.
 constexpr Duration kCheckpointInterval = std::chrono::seconds(30);
+// A receipt is a hidden extended attribute of an exported directory, which names the snapshot in one prefix.
+constexpr std::string_view kReceiptPrefix = "curvefs.export.";
+constexpr size_t kMaxReceipts = 256;
 
 using ObjectVersions = std::map<std::string, std::string>;  // By the relative key.
 
@@ -158,7 +162,7 @@ class Exporter {
     PlanDeletions();
     if (!differs_ && state_.checkpoint_version.empty()) return transfer_.counters();
 
-    RETURN_IF_ERROR(Save(kCheckpointKey, &state_.checkpoint_version));
+    RETURN_IF_ERROR(Begin(top.inode));
     RETURN_IF_ERROR(UploadAll());
     RETURN_IF_ERROR(Save(kCheckpointKey, &state_.checkpoint_version));
     if (NumberIn(transfer_.counters(), "failed") > 0) return transfer_.counters();
@@ -179,9 +183,7 @@ class Exporter {
 
   Status LoadState(InodeId top) {
     auto loaded = LoadManifest(*bucket_.client, bucket_.location);
-    ASSIGN_OR_RETURN(const meta::Inode dir, fs_.meta().GetInode(options_.top));
-    // A new directory at the same path succeeds the exported one. An empty one would only erase the export.
-    const bool successor = loaded && loaded->path == options_.path && dir.length > 0;
+    const bool successor = loaded && options_.overwrite && loaded->path == options_.path;
     if (loaded && (loaded->fs != fs_.uuid() || (loaded->inode != top.value && !successor))) {
       loaded =
           Fail(Code::kExists,
@@ -204,6 +206,60 @@ class Exporter {
     state_.began = Clock::System().Wall();
     target_.emplace(bucket_, state_.id);
     earlier_.swap(state_.entries);
+    return {};
+  }
+
+  // Names sort by age.
+  std::string ReceiptName() const {
+    return fmt::format("{}{:016x}.{:x}", kReceiptPrefix, state_.taken.ns, Xxh3(state_.id));
+  }
+
+  Result<std::set<std::string>> ListReceipts(InodeId dir) {
+    const auto names = fs_.meta().Execute(meta::ListXattrsOp{dir});
+    if (!names && names.error().code() != Code::kNotFound) return Fail(names.error());
+    std::set<std::string> receipts;
+    std::istringstream stream(names.value_or(""));
+    for (std::string name; std::getline(stream, name, '\0');) {
+      if (name.starts_with(kReceiptPrefix)) receipts.insert(name);
+    }
+    return receipts;
+  }
+
+  // Writes the first checkpoint, provided that the snapshot descends from the one in the bucket. The file
+  // system shows that by having that snapshot, or its receipt. One that was restored to an earlier time has
+  // neither.
+  Status Begin(InodeId dir) {
+    ASSIGN_OR_RETURN(const auto catalog, client::ReadCatalog(fs_.snapshots().client()));
+    const auto time_of = [&](uint32_t id) {
+      const auto found = std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::id);
+      return found != catalog.snapshot().end() ? found->created_ns() : 0;
+    };
+    ASSIGN_OR_RETURN(auto receipts, ListReceipts(dir));
+    const std::string previous = ReceiptName();
+    const bool known = receipts.erase(previous) > 0 || time_of(state_.snapshot) == state_.taken.ns;
+    if ((!known || snapshot_.value < state_.snapshot) && !options_.overwrite) {
+      return {Code::kExists, fmt::format("{} may have newer data than the directory, which is from an older "
+                                         "snapshot or has been restored; "
+                                         "import what you need, and then repeat the export with --overwrite",
+                                         bucket_.location.ToString())};
+    }
+    if (options_.dry_run) return {};
+    state_.snapshot = snapshot_.value;
+    state_.taken.ns = time_of(snapshot_.value);
+    if (state_.taken.ns == 0) return {Code::kNotFound, "the snapshot has been deleted"};
+    const std::string receipt = ReceiptName();
+    const uint64_t losses = fs_.vfs().CountLosses();
+    // A read-only mount or a protected directory cannot store a receipt. The next export then needs the
+    // snapshot.
+    const bool stored = !fs_.read_only() && !fs_.vfs().admin().remounted_read_only() &&
+                        fs_.meta().Execute(meta::SetXattrOp{.inode = dir, .name = receipt});
+    if (stored) RETURN_IF_ERROR(fs_.vfs().SyncMetadata(losses));
+    RETURN_IF_ERROR(Save(kCheckpointKey, &state_.checkpoint_version));
+    if (!stored) return {};
+    for (const std::string& old : {previous, receipts.size() >= kMaxReceipts ? *receipts.begin() : receipt}) {
+      if (old != receipt) (void)fs_.meta().Execute(meta::RemoveXattrOp{dir, old});  // Best effort.
+    }
+    fs_.vfs().kernel_cache().NoteExternalChange(dir, "");
     return {};
   }
 
@@ -366,7 +422,9 @@ class Exporter {
     for (uint64_t done = 0; done < n; done += kReadBytes) {
       auto piece = fs_.vfs().admin().data().Read(inode, offset + done, std::min(kReadBytes, n - done),
                                                  file.entry.size, stream);
-      if (!piece) return Fail(Code::kIo, piece.error().ToString());
+      if (!piece)
+        return Fail(piece.error().code() == Code::kIo ? piece.error()
+                                                      : Status(Code::kIo, piece.error().ToString()));
       std::ranges::move(*piece, std::back_inserter(bytes));
     }
     return bytes;

@@ -31,10 +31,18 @@ bool HasLocalAttributes(const meta::Inode& inode) {
   return AttributesTag(inode) != (inode.import_version & meta::kImportedAttributesMask);
 }
 
+// Returns true if removing the directory and importing it again would lose a setting.
+bool HasLocalSettings(meta::Inode dir, const meta::Inode& parent) {
+  if ((dir.flags & (meta::kHasQuota | meta::kHasXattrs)) != 0) return true;
+  if (HasLocalAttributes(dir)) dir.mode &= ~(parent.mode & S_ISGID);  // It may be inherited.
+  return HasLocalAttributes(dir);
+}
+
 bool HasSameData(const meta::Inode& inode, const proto::ImportEntriesRequest::Entry& entry) {
   return (inode.import_version ^ entry.import_version()) <= meta::kImportedAttributesMask;
 }
 
+constexpr char kUntrustedAttributes[] = "its new mode or owner needs '--manifest trust'";
 constexpr char kKeptCopy[] = "its object is gone, but the tree has copied data; see --delete";
 
 class Importer {
@@ -158,6 +166,9 @@ class Importer {
     transfer_.Count("objects");
     transfer_.Count("bytes", object.bytes);
     if (source.escaped) transfer_.Report("escaped", path, "");
+    if (options_.use_manifest && path.ends_with(kManifestKey))
+      transfer_.Report("warnings", path,
+                       "the modes, owners and links of an export need an import of its own prefix");
     if (object.archived) transfer_.Report("archived", path, "reads fail until the object has been restored");
     if ((mode & (S_ISUID | S_ISGID)) != 0)
       transfer_.Report("warnings", path, "its set-id bits need '--manifest trust'");
@@ -204,23 +215,41 @@ class Importer {
                                                   : "it was changed locally");
     } else if (!wanted) {
       plan->cleanup.files.push_back(MakeRemoval(found));
-    } else if (wants_dir) {
-      ASSIGN_OR_RETURN(const bool keep, IsLastCopy(inode.id));
-      if (keep) {
-        transfer_.Report("failed", path, std::string("a directory needs its name; ") + kKeptCopy);
-        return {};
-      }
-      plan->replacements.push_back(MakeRemoval(found));
-      plan->missing.insert(std::move(wanted));
     } else {
       Entry entry = MakeEntry(dir.path, found.name, wanted.mapped());
-      entry.set_replaces_inode_id(inode.id.value);
-      if (HasLocalAttributes(inode)) entry.set_exact(false);
-      const bool same =
-          entry.exact() ? entry.import_version() == inode.import_version : HasSameData(inode, entry);
-      same ? transfer_.Count("unchanged") : plan->replacements.push_back(std::move(entry));
+      const bool loses_object = inode.is_file() && !S_ISREG(entry.mode());
+      ASSIGN_OR_RETURN(const bool keep, loses_object ? IsLastCopy(inode.id) : false);
+      if (keep) {
+        transfer_.Report("failed", path,
+                         std::string("an entry of another type needs its name; ") + kKeptCopy);
+      } else if (wants_dir) {
+        plan->replacements.push_back(MakeRemoval(found));
+        plan->missing.insert(std::move(wanted));
+      } else {
+        PlanUpdate(path, inode, std::move(entry), plan);
+      }
     }
     return {};
+  }
+
+  void PlanUpdate(const std::string& path, const meta::Inode& inode, Entry entry, Plan* plan) {
+    entry.set_replaces_inode_id(inode.id.value);
+    if (HasLocalAttributes(inode)) entry.set_exact(false);
+    const bool widens =
+        (entry.mode() & ~inode.mode) != 0 || entry.uid() != inode.uid || entry.gid() != inode.gid;
+    if (entry.exact() && widens && inode.is_file() && S_ISREG(entry.mode()) && !options_.trust_manifest) {
+      transfer_.Report("warnings", path, kUntrustedAttributes);
+      const ManifestEntry allowed{
+          .mode = entry.mode() & inode.mode, .uid = inode.uid, .gid = inode.gid, .mtime = {entry.mtime_ns()}};
+      entry.set_mode(allowed.mode);
+      entry.set_uid(allowed.uid);
+      entry.set_gid(allowed.gid);
+      entry.set_import_version((entry.import_version() & ~meta::kImportedAttributesMask) |
+                               AttributesTag(allowed));
+    }
+    const bool same =
+        entry.exact() ? entry.import_version() == inode.import_version : HasSameData(inode, entry);
+    same ? transfer_.Count("unchanged") : plan->replacements.push_back(std::move(entry));
   }
 
   // Returns whether a file whose object is gone must stay because its data has been copied.
@@ -288,9 +317,8 @@ class Importer {
     if (is_new || (differs && !local && options_.trust_manifest)) {
       RETURN_IF_ERROR(StatusOnly(Apply(dir.id, dir.path, {&self, 1})));
     } else if (differs) {
-      transfer_.Report(
-          "warnings", "./" + dir.path,
-          local ? "it keeps its local mode and owner" : "its new mode or owner needs '--manifest trust'");
+      transfer_.Report("warnings", "./" + dir.path,
+                       local ? "it keeps its local mode and owner" : kUntrustedAttributes);
     }
     dir.in_bucket = true;
     return dir.id;
@@ -336,9 +364,14 @@ class Importer {
     }));
     Cleanup& cleanup = plan.cleanup;
     for (const Directory& child : plan.children) {
-      if (!child.in_bucket && child.found.import_name == NameTag(child.path) &&
-          options_.filter.Selects(child.path))
+      if (child.in_bucket || child.found.import_name != NameTag(child.path) ||
+          !options_.filter.Selects(child.path))
+        continue;
+      if (HasLocalSettings(child.found, dir.found)) {
+        transfer_.Report("kept", child.path, "it has local attributes or a quota");
+      } else {
         cleanup.directories.push_back(child.name);
+      }
     }
     const bool removes =
         !cleanup.files.empty() || !cleanup.directories.empty() || !cleanup.successors.empty();

@@ -52,6 +52,8 @@ Status ParseManifest(s3::Client& client, const std::string& key, const s3::Objec
     manifest->fs = s3::JsonText(line, "fs");
     manifest->path = UriDecode(s3::JsonText(line, "path"));
     manifest->inode = JsonNumber<uint64_t>(line, "inode");
+    manifest->snapshot = JsonNumber<uint32_t>(line, "snapshot");
+    manifest->taken.ns = JsonNumber<int64_t>(line, "taken_ns");
     entries = JsonNumber<uint64_t>(line, "entries");
     return manifest->id.empty() ? Status(Code::kCorrupt, "it has no header") : Status();
   };
@@ -80,6 +82,8 @@ std::string Manifest::Encode() const {
        {"fs", fs},
        {"path", encode(path)},
        {"inode", inode},
+       {"snapshot", snapshot},
+       {"taken_ns", taken.ns},
        {"began", JsonTime(began)},
        {"entries", entries.size()}});
   for (const auto& [key, e] : entries) {

@@ -34,10 +34,12 @@ struct ManifestEntry {
 };
 
 struct Manifest {
-  std::string id;        // Random, and the same for all exports of one tree to one prefix.
-  std::string fs, path;  // The UUID of the file system, and the exported directory.
-  uint64_t inode = 0;    // Of that directory.
-  Timestamp began;       // Of the export that wrote it.
+  std::string id;         // Random, and the same for all exports of one tree to one prefix.
+  std::string fs, path;   // The UUID of the file system, and the exported directory.
+  uint64_t inode = 0;     // Of that directory.
+  Timestamp began;        // Of the export that wrote it.
+  uint32_t snapshot = 0;  // The id of the exported snapshot.
+  Timestamp taken;        // Of that snapshot. Unlike the id, it is not used again after a restore.
   // By the relative key. That of a directory ends with a slash, and that of the top is empty.
   std::map<std::string, ManifestEntry, std::less<>> entries;
 
