@@ -185,9 +185,23 @@ def test_older_tree_does_not_replace_a_newer_export(box, s3, target, standalone,
     top = standalone.mount() / ".snapshots/old/top" if source == "snapshot" else other.mount() / "top"
     for _ in range(4):  # Each attempt uses a higher snapshot id.
         box.curvefs("export", top, target.url, *s3.options, code=ANY_FAILURE, says="may have newer data")
+    box.curvefs("export", top, target.url, *s3.options, "--overwrite", "--include", "a", code=ANY_FAILURE, says="all of it")
     assert has_objects(target, new)
     run_export(box, top, target, "--overwrite")
     assert has_objects(target, old)
+
+
+def test_export_continues_after_the_restore_of_a_later_backup(box, s3, target, standalone):
+    with standalone.mount("--data", "s3://bucket/store", *s3.options) as mount:
+        for i in range(4):
+            write_files(mount / "top", {"a": bytes([i])})
+            run_export(box, mount / "top", target)
+        box.curvefs("backup", "create", mount)
+    restored = Standalone(box, "restored")
+    box.curvefs("restore", "--from", "s3://bucket/store", *s3.options, "--standalone", restored.dir, "--takeover")
+    top = restored.mount() / "top"
+    write_files(top, {"b": b"new"})
+    assert run_export(box, top, target)["uploaded"] == 1
 
 
 def test_unsafe_targets_are_refused(box, s3, target, standalone):

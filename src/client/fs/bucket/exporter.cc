@@ -162,7 +162,7 @@ class Exporter {
     PlanDeletions();
     if (!differs_ && state_.checkpoint_version.empty()) return transfer_.counters();
 
-    RETURN_IF_ERROR(Begin(top.inode));
+    RETURN_IF_ERROR(Begin(top.inode, /*live=*/!top.snapshot));
     RETURN_IF_ERROR(UploadAll());
     RETURN_IF_ERROR(Save(kCheckpointKey, &state_.checkpoint_version));
     if (NumberIn(transfer_.counters(), "failed") > 0) return transfer_.counters();
@@ -228,7 +228,7 @@ class Exporter {
   // Writes the first checkpoint, provided that the snapshot descends from the one in the bucket. The file
   // system shows that by having that snapshot, or its receipt. One that was restored to an earlier time has
   // neither.
-  Status Begin(InodeId dir) {
+  Status Begin(InodeId dir, bool live) {
     ASSIGN_OR_RETURN(const auto catalog, client::ReadCatalog(fs_.snapshots().client()));
     const auto time_of = [&](uint32_t id) {
       const auto found = std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::id);
@@ -237,10 +237,15 @@ class Exporter {
     ASSIGN_OR_RETURN(auto receipts, ListReceipts(dir));
     const std::string previous = ReceiptName();
     const bool known = receipts.erase(previous) > 0 || time_of(state_.snapshot) == state_.taken.ns;
-    if ((!known || snapshot_.value < state_.snapshot) && !options_.overwrite) {
+    const bool older = !known || (!live && time_of(snapshot_.value) < state_.taken.ns);
+    // The new receipt covers the whole prefix, so the user must give up all of it.
+    const bool all_selected = std::ranges::all_of(state_.entries, [&](const auto& entry) {
+      return !entry.second.has_object() || options_.filter.Selects(entry.first);
+    });
+    if (older && !(options_.overwrite && all_selected)) {
       return {Code::kExists, fmt::format("{} may have newer data than the directory, which is from an older "
                                          "snapshot or has been restored; "
-                                         "import what you need, and then repeat the export with --overwrite",
+                                         "import what you need, and then export all of it with --overwrite",
                                          bucket_.location.ToString())};
     }
     if (options_.dry_run) return {};
