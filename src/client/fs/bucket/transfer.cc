@@ -30,7 +30,8 @@ Status Transfer::status() const {
 void Transfer::Count(const char* counter, uint64_t n) {
   const MutexLock lock(mu_);
   counters_[counter] += n;
-  (void)progress_.ReportPeriodically([&all = counters_] { return ControlFields(all.begin(), all.end()); });
+  const auto* all = &counters_;  // The callback runs before the lock is released.
+  (void)progress_.ReportPeriodically([all] { return ControlFields(all->begin(), all->end()); });
 }
 
 void Transfer::NoteChange(const char* counter, const std::string& path) {
