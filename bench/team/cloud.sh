@@ -19,10 +19,9 @@ curvefs | juicefs) system=$1; shift ;;
 *) sed -n '2,/^set /s/^# \?//p' "$0" >&2; exit 2 ;;
 esac
 [ $# -gt 0 ] || set -- write read shuffle random
-rtt_us=${RTT_US:-20000} DISK_SIZE=${DISK_SIZE:-8G} endpoint=http://127.0.0.1:9000
+rtt_us=${RTT_US:-20000} DISK_SIZE=${DISK_SIZE:-8G}
 curvefs=${CURVEFS:-$here/../../build/release/curvefs} juicefs=${JUICEFS:-juicefs} minio=${MINIO:-minio}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/curvefs-bench
-export AWS_ACCESS_KEY_ID=benchaccess AWS_SECRET_ACCESS_KEY=benchsecret
 . "$here/environment.sh"
 
 mount_curvefs() {
@@ -59,12 +58,9 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 create_disk
-mkdir "$disk/mnt" "$disk/s3"
+mkdir "$disk/mnt"
 start_link
-start_process minio "$servers" env MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
-  MINIO_UPDATE=off MINIO_BROWSER=off "$minio" server "$disk/s3" --address 127.0.0.1:9000
-await 30 on_server curl -sf -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
-  -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' $endpoint/bench || die_with_log minio "MinIO did not start"
+start_minio 127.0.0.1:9000
 for step in "$@"; do
   "mount_$system"
   await 30 is_mounted "$disk/mnt" || die_with_log mount "the mount did not appear"

@@ -1,7 +1,8 @@
-// usage: delaylink NAMESPACE NAMESPACE MICROSECONDS
+// usage: delaylink NAMESPACE NAMESPACE MICROSECONDS MEGABYTES_PER_SECOND
 //
 // Connects two network namespaces with a point-to-point link, "wan0", that delays every packet by the given
 // time in each direction. Unlike netem, it needs no kernel support beyond TUN. Runs until it is signaled.
+// The bandwidth applies to each direction, and 0 means no limit.
 #include <fcntl.h>
 #include <linux/if.h>
 #include <linux/if_tun.h>
@@ -16,7 +17,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
-#include <deque>
+#include <map>
 #include <string>
 
 namespace {
@@ -24,7 +25,6 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 struct Packet {
-  Clock::time_point due;
   int destination;  // A TUN device.
   std::string bytes;
 };
@@ -54,32 +54,39 @@ timespec TimeUntil(Clock::time_point due) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc != 4) {
-    std::fputs("usage: delaylink NAMESPACE NAMESPACE MICROSECONDS\n", stderr);
+  if (argc != 5) {
+    std::fputs("usage: delaylink NAMESPACE NAMESPACE MICROSECONDS MEGABYTES_PER_SECOND\n", stderr);
     return 2;
   }
   pollfd ends[2] = {{OpenTun(argv[1]), POLLIN, 0}, {OpenTun(argv[2]), POLLIN, 0}};
   const std::chrono::microseconds delay(std::atol(argv[3]));
+  const long bytes_per_microsecond = std::atol(argv[4]);
   // The load that the link carries must not add to its delay.
   prctl(PR_SET_TIMERSLACK, 1);
   const sched_param priority{1};
   sched_setscheduler(0, SCHED_FIFO, &priority);
 
-  std::deque<Packet> in_flight;
+  std::multimap<Clock::time_point, Packet> in_flight;  // By the time of arrival.
+  Clock::time_point busy_until[2];
   static char buffer[65536];
   for (;;) {
-    for (; !in_flight.empty() && in_flight.front().due <= Clock::now(); in_flight.pop_front()) {
-      const Packet& packet = in_flight.front();
+    for (; !in_flight.empty() && in_flight.begin()->first <= Clock::now();
+         in_flight.erase(in_flight.begin())) {
+      const Packet& packet = in_flight.begin()->second;
       // A failed write is a lost packet.
       [[maybe_unused]] const ssize_t written =
           write(packet.destination, packet.bytes.data(), packet.bytes.size());
     }
-    const timespec timeout = in_flight.empty() ? timespec{1, 0} : TimeUntil(in_flight.front().due);
+    const timespec timeout = in_flight.empty() ? timespec{1, 0} : TimeUntil(in_flight.begin()->first);
     ppoll(ends, 2, &timeout, nullptr);
     for (int i = 0; i < 2; ++i) {
       if ((ends[i].revents & POLLIN) == 0) continue;
-      for (ssize_t size; (size = read(ends[i].fd, buffer, sizeof buffer)) > 0;)
-        in_flight.push_back({Clock::now() + delay, ends[1 - i].fd, std::string(buffer, size)});
+      for (ssize_t size; (size = read(ends[i].fd, buffer, sizeof buffer)) > 0;) {
+        busy_until[i] = std::max(busy_until[i], Clock::now());
+        if (bytes_per_microsecond > 0)
+          busy_until[i] += std::chrono::nanoseconds(size * 1000 / bytes_per_microsecond);
+        in_flight.emplace(busy_until[i] + delay, Packet{ends[1 - i].fd, std::string(buffer, size)});
+      }
     }
   }
 }

@@ -1,6 +1,6 @@
-# The disk, the network and the process handling of run.sh; sourced by it. Logs and pid files are in $disk.
+# The disk, the network and the process handling of the scripts here, which source it. Logs and pid files are in $disk.
 
-die() { echo "run.sh: $*" >&2; exit 1; }
+die() { echo "${0##*/}: $*" >&2; exit 1; }
 die_with_log() { die "$2: $(tail -n 3 "$disk/$1.log" 2>/dev/null)"; } # die_with_log NAME MESSAGE
 require() { for program in "$@"; do command -v "$program" >/dev/null || die "$program is not installed"; done; }
 
@@ -66,7 +66,7 @@ build_link() {
 start_link() {
   ip netns add "$servers"
   ip netns add "$clients"
-  start_process link "$servers" "$cache/delaylink" "$servers" "$clients" $((rtt_us / 2))
+  start_process link "$servers" "$cache/delaylink" "$servers" "$clients" $((rtt_us / 2)) "${LINK_MB:-0}"
   await 5 on_client ip link show wan0 || die_with_log link "the link did not appear"
   on_server ip link set lo up
   on_server ip address add "$server_address" peer "$client_address" dev wan0
@@ -80,4 +80,16 @@ start_link() {
 stop_link() {
   stop_process link
   for namespace in "$clients" "$servers"; do [ ! -e "/run/netns/$namespace" ] || ip netns delete "$namespace"; done
+}
+
+# ---- The object store
+
+start_minio() { # start_minio HOST:PORT: starts MinIO on the servers' side, and creates the bucket "bench".
+  export AWS_ACCESS_KEY_ID=benchaccess AWS_SECRET_ACCESS_KEY=benchsecret
+  endpoint=http://$1
+  mkdir "$disk/s3"
+  start_process minio "$servers" env MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+    MINIO_UPDATE=off MINIO_BROWSER=off "$minio" server "$disk/s3" --address "$1"
+  await 30 on_server curl -sf -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
+    -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$endpoint/bench" || die_with_log minio "MinIO did not start"
 }
