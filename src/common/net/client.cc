@@ -17,7 +17,8 @@ struct Client::Rep : std::enable_shared_from_this<Client::Rep> {
     SteadyTime deadline;
     bool sent = false;
     FrameType type = 0;
-    std::string bytes;  // The request, until it is sent.
+    std::string bytes;     // The request, until it is sent.
+    BufferDone on_buffer;  // If set, `done` receives only errors.
   };
 
   Rep(AsioLoop& l, ClientOptions o, Events e) : loop(l), options(std::move(o)), events(std::move(e)) {}
@@ -36,7 +37,8 @@ struct Client::Rep : std::enable_shared_from_this<Client::Rep> {
   SteadyTime next_sweep = SteadyTime::max();
 
   void Open();
-  void StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done);
+  void StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done,
+                 BufferDone on_buffer = nullptr);
   void FailLater(Done done, Status why);
   void SendQueued();
   void OnConnected(ConnectionPtr c);
@@ -65,7 +67,8 @@ void Client::Rep::FailLater(Done done, Status why) {
   loop.Post([done = std::move(done), why = std::move(why)] { done(Fail(why)); });
 }
 
-void Client::Rep::StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done) {
+void Client::Rep::StartCall(FrameType type, std::string bytes, SteadyTime deadline, Done done,
+                            BufferDone on_buffer) {
   if (closed) return FailLater(std::move(done), {Code::kUnavailable, "the RPC client is closed"});
   if (calls.size() >= options.max_outstanding)
     return FailLater(std::move(done), {Code::kUnavailable, "too many requests are pending for this server"});
@@ -75,7 +78,7 @@ void Client::Rep::StartCall(FrameType type, std::string bytes, SteadyTime deadli
   }
   const uint64_t id = next_id++;
   PendingCall& call = calls[id];
-  call = {.done = std::move(done), .deadline = deadline, .type = type};
+  call = {.done = std::move(done), .deadline = deadline, .type = type, .on_buffer = std::move(on_buffer)};
   ScheduleSweep(deadline);
   call.bytes = std::move(bytes);
   unsent.push_back(id);
@@ -164,9 +167,10 @@ void Client::Rep::OnFrame(const Frame& frame) {
   auto it = calls.find(frame.id);
   if (it == calls.end() || !it->second.sent) return;  // The call has already timed out.
   Done done = std::move(it->second.done);
+  const BufferDone on_buffer = std::move(it->second.on_buffer);
   calls.erase(it);
   if ((frame.flags & kError) != 0) return done(Fail(DecodeStatus(frame.payload)));
-  done(std::string(frame.payload));
+  on_buffer ? on_buffer(RetainPayload(frame)) : done(std::string(frame.payload));
 }
 
 void Client::Rep::ScheduleSweep(SteadyTime due) {
@@ -227,6 +231,11 @@ void Client::Call(FrameType type, std::string bytes, Duration deadline, Done don
   rep.loop.Post([rep = rep_, type, bytes = std::move(bytes), due, done = std::move(done)]() mutable {
     rep->StartCall(type, std::move(bytes), due, std::move(done));
   });
+}
+
+void Client::CallForBuffer(FrameType type, std::string bytes, Duration deadline, BufferDone done) {
+  const auto failed = [done](const Result<std::string>& result) { done(Fail(result.error())); };
+  rep_->StartCall(type, std::move(bytes), rep_->loop.clock().Steady() + deadline, failed, std::move(done));
 }
 
 void Client::Notify(FrameType type, std::string bytes) {

@@ -42,6 +42,9 @@ class Client {
   // Sends a request, first waiting for any connection attempt in progress. `deadline` is relative to now.
   // `done` runs exactly once, on the loop, and never from within Call.
   void Call(FrameType type, std::string bytes, Duration deadline, Done done);
+  // Like Call, but a large reply is not copied. Must be called on the loop.
+  using BufferDone = std::function<void(Result<BufferSlice>)>;
+  void CallForBuffer(FrameType type, std::string bytes, Duration deadline, BufferDone done);
   // Sends a one-way message. It is dropped if there is no connection or the send queue is full.
   void Notify(FrameType type, std::string bytes);
 

@@ -13,7 +13,8 @@ namespace curvefs::net {
 namespace {
 
 constexpr size_t kReadBytes = 64 << 10;  // The size of one read, and of an idle receive buffer.
-constexpr size_t kMaxHello = 64 << 10;   // The payload limit during the handshake.
+constexpr size_t kLargeFrame = 256 << 10;
+constexpr size_t kMaxHello = 64 << 10;  // The payload limit during the handshake.
 constexpr size_t kMaxCopiedPayload =
     8 << 10;  // Payloads up to this size are copied and coalesced; larger ones are moved.
 constexpr size_t kPieceBytes = 64 << 10;     // The size at which a coalescing buffer is full.
@@ -172,6 +173,11 @@ void Connection::Start(Events events) {
 
 void Rep::Read(const ConnectionPtr& self) {
   if (reading || state == State::kClosed) return;
+  if (dials && !large && in_wanted >= kLargeFrame && in_end - in_begin < in_wanted) {
+    large = Buffer::Make(std::exchange(in_wanted, kFrameHeaderSize));
+    large_end = in.copy(large->data(), in_end - in_begin, in_begin);
+    in_begin = in_end;
+  }
   const size_t have = in_end - in_begin;
   if (in.size() > 4 * kReadBytes + 2 * std::max(in_wanted, have)) {  // Shrink the buffer after a large frame.
     in.erase(0, std::exchange(in_begin, 0));
@@ -193,6 +199,9 @@ void Rep::Read(const ConnectionPtr& self) {
   if (tls) {
     raw.resize(kReadBytes);
     socket.async_read_some(asio::buffer(raw), std::move(done));
+  } else if (large) {
+    socket.async_read_some(asio::buffer(large->data() + large_end, large->size() - large_end),
+                           std::move(done));
   } else {
     socket.async_read_some(asio::buffer(in.data() + in_end, in.size() - in_end), std::move(done));
   }
@@ -219,7 +228,7 @@ void Rep::OnRead(const ConnectionPtr& self, const asio::error_code& error, size_
   received = true;
   counters.bytes_in += n;
   if (!tls) {
-    in_end += n;
+    (large ? large_end : in_end) += n;
   } else {
     tls->Feed({raw.data(), n});
     if (!Decrypt(self)) return;
@@ -244,13 +253,15 @@ bool Rep::Decrypt(const ConnectionPtr& self) {
   }
   for (;;) {
     if (in.size() - in_end < kReadBytes / 4) in.resize(in_end + kReadBytes);
-    auto n = tls->Read(in.data() + in_end, in.size() - in_end);
+    const size_t missing = large ? large->size() - large_end : 0;
+    auto n = missing > 0 ? tls->Read(large->data() + large_end, missing)
+                         : tls->Read(in.data() + in_end, in.size() - in_end);
     if (!n) {
       Shutdown(self, {n.error().code(), fmt::format("{}: {}", remote, n.error().message())}, false);
       return false;
     }
     if (*n == 0) return true;
-    in_end += *n;
+    (missing > 0 ? large_end : in_end) += *n;
   }
 }
 
@@ -260,6 +271,8 @@ void Rep::Parse(const ConnectionPtr& self) {
   while (state == State::kHello || state == State::kOpen) {
     if (pauses > 0 || (state == State::kOpen && !started)) break;
     std::string_view bytes(in.data() + in_begin, in_end - in_begin);
+    if (large && large_end < large->size()) break;
+    if (large) bytes = {large->data(), large_end};
     if (!preface_seen) {
       const size_t n = std::min(bytes.size(), kPreface.size());
       if (bytes.substr(0, n) != kPreface.substr(0, n)) {
@@ -285,7 +298,8 @@ void Rep::Parse(const ConnectionPtr& self) {
       break;
     }
     if (*size == 0) break;
-    in_begin += *size;
+    frame.buffer = std::move(large);
+    if (!frame.buffer) in_begin += *size;
     in_wanted = kFrameHeaderSize;
     OnFrame(self, frame);
     in_share.reset();
@@ -373,15 +387,23 @@ Status Connection::Send(FrameType type, uint16_t flags, uint64_t id, std::string
 }
 
 Status Connection::SendAnyway(FrameType type, uint16_t flags, uint64_t id, std::string payload) {
-  if (rep_->out_bytes + payload.size() + kFrameHeaderSize > rep_->options.hard_max_queue) {
+  return rep_->QueueAnyway(shared_from_this(), {.type = type, .flags = flags, .id = id, .payload = payload},
+                           &payload);
+}
+
+Status Connection::SendAnyway(const Frame& frame) {
+  return rep_->QueueAnyway(shared_from_this(), frame, nullptr);
+}
+
+Status Rep::QueueAnyway(const ConnectionPtr& self, const Frame& frame, std::string* payload) {
+  if (out_bytes + frame.payload.size() + kFrameHeaderSize > options.hard_max_queue) {
     Status why(Code::kUnavailable,
-               fmt::format("the send queue for {} overflowed: the peer is not reading", rep_->remote));
-    rep_->Shutdown(shared_from_this(), why, false);
+               fmt::format("the send queue for {} overflowed: the peer is not reading", remote));
+    Shutdown(self, why, false);
     return why;
   }
-  Status s =
-      rep_->Queue(shared_from_this(), {.type = type, .flags = flags, .id = id, .payload = payload}, &payload);
-  rep_->was_full |= full();
+  Status s = Queue(self, frame, payload);
+  was_full |= self->full();
   return s;
 }
 
@@ -406,8 +428,10 @@ Status Rep::Queue(const ConnectionPtr& self, const Frame& frame, std::string* pa
   out_bytes += kFrameHeaderSize + frame.payload.size();
   std::string& tail = out.back().bytes;
   tail.append(header, kFrameHeaderSize);
-  if (frame.payload.size() <= kMaxCopiedPayload || payload == nullptr) {
+  if (frame.payload.size() <= kMaxCopiedPayload || (payload == nullptr && !frame.buffer)) {
     tail.append(frame.payload);
+  } else if (frame.buffer) {
+    out.push_back({.shared = RetainPayload(frame)});
   } else {
     out.push_back({.bytes = std::move(*payload)});
   }
@@ -457,12 +481,14 @@ bool Rep::Encrypt(const ConnectionPtr& self) {
   tls->DrainOutput(&cipher);
   while (state != State::kTls && !out.empty() && cipher.size() < kEncryptAhead) {
     Piece& piece = out.front();
-    if (Status s = tls->Write(piece.bytes); !s.ok()) {
+    const std::string_view plain = piece.view().substr(piece.sent, kEncryptAhead);
+    if (Status s = tls->Write(plain); !s.ok()) {
       Shutdown(self, s, false);
       return false;
     }
-    out_bytes -= piece.bytes.size();
-    out.pop_front();
+    out_bytes -= plain.size();
+    piece.sent += plain.size();
+    if (piece.sent == piece.view().size()) out.pop_front();
     tls->DrainOutput(&cipher);
   }
   return true;
@@ -472,7 +498,7 @@ bool Rep::Encrypt(const ConnectionPtr& self) {
 bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
   Gather gather;
   size_t total = 0;
-  auto add = [&](const std::string& bytes, size_t sent) {
+  auto add = [&](std::string_view bytes, size_t sent) {
     if (sent == bytes.size()) return;
     gather.buffers[gather.count++] = asio::buffer(bytes.data() + sent, bytes.size() - sent);
     total += bytes.size() - sent;
@@ -480,7 +506,7 @@ bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
   if (tls) {
     add(cipher, cipher_sent);
   } else {
-    for (auto it = out.begin(); it != out.end() && gather.count < kMaxGather; ++it) add(it->bytes, it->sent);
+    for (auto it = out.begin(); it != out.end() && gather.count < kMaxGather; ++it) add(it->view(), it->sent);
   }
   *more = false;
   if (total == 0) return true;
@@ -499,10 +525,10 @@ bool Rep::WriteSome(const ConnectionPtr& self, bool* more) {
     out_bytes -= n;
     while (n > 0) {
       Piece& piece = out.front();
-      const size_t part = std::min(n, piece.bytes.size() - piece.sent);
+      const size_t part = std::min(n, piece.view().size() - piece.sent);
       piece.sent += part;
       n -= part;
-      if (piece.sent == piece.bytes.size()) out.pop_front();
+      if (piece.sent == piece.view().size()) out.pop_front();
     }
   }
   *more = !out.empty();

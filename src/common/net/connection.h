@@ -66,6 +66,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   // Like Send, but for frames that must not be dropped, such as replies. The queue may grow to
   // hard_max_queue, at which point the connection is closed.
   Status SendAnyway(FrameType type, uint16_t flags, uint64_t id, std::string payload);
+  Status SendAnyway(const Frame& frame);  // Retains Frame::buffer, which must not change any more.
 
   // Applies backpressure to the peer. No frames are delivered while reading is paused. Calls nest: each
   // PauseReading needs its own ResumeReading.

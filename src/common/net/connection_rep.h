@@ -36,6 +36,8 @@ struct Connection::Rep {
     std::string bytes;
     size_t sent = 0;
     bool coalescing = false;  // More small frames may be appended to this piece.
+    BufferSlice shared;       // If it has a buffer, it takes the place of `bytes`.
+    std::string_view view() const { return shared.buffer ? shared.view() : bytes; }
   };
 
   AsioLoop* loop;
@@ -58,6 +60,10 @@ struct Connection::Rep {
   std::string raw;  // Ciphertext read from the socket.
   std::string in;   // Plaintext. The range [in_begin, in_end) has not been parsed yet.
   size_t in_begin = 0, in_end = 0, in_wanted = kFrameHeaderSize;
+  // A dialer receives a large frame in a recycled buffer, which saves copies and page faults. The frame
+  // precedes the data in `in`.
+  std::shared_ptr<Buffer> large;
+  size_t large_end = 0;
   HostLimit::Share in_share;  // The memory reservation for the frame being received.
   bool reading = false;
   bool preface_seen = false;
@@ -93,6 +99,7 @@ struct Connection::Rep {
   void OnHello(const ConnectionPtr& self, const Frame& frame);
   void SendHello(const ConnectionPtr& self);
   Status Queue(const ConnectionPtr& self, const Frame& frame, std::string* payload);
+  Status QueueAnyway(const ConnectionPtr& self, const Frame& frame, std::string* payload);
   bool ReserveOutgoing(size_t bytes);
   void QueueFlush(const ConnectionPtr& self);
   void Flush(const ConnectionPtr& self);

@@ -1,6 +1,7 @@
 #include "common/net/dialer.h"
 
 #include <algorithm>
+#include <asio/local/stream_protocol.hpp>
 #include <random>
 #include <utility>
 
@@ -59,6 +60,15 @@ void Dialer::Rep::Dial() {
                                                                rep->options.address.ToString())});
   });
   asio::error_code error;
+  if (!options.unix_path.empty()) {
+    asio::local::stream_protocol::socket local(core->io);
+    local.open({}, error);
+    if (!error) local.non_blocking(true, error);
+    if (!error) local.connect(options.unix_path, error);
+    if (!error) socket.assign(tcp::v4(), local.release(error), error);
+    return error ? OnAttemptFailed(number, FromAsio(error, "cannot connect to " + options.unix_path))
+                 : StartHandshake(number);
+  }
   auto ip = asio::ip::make_address(options.address.host, error);
   if (!error) return Connect(number, {tcp::endpoint(ip, options.address.port)}, 0);
   resolver.async_resolve(

@@ -11,6 +11,7 @@ namespace curvefs::net {
 
 struct DialerOptions {
   Address address;
+  std::string unix_path;  // If set, this Unix socket takes the place of `address`. At most 107 bytes.
   ConnectionOptions connection;
   Hello hello;
   std::string tls_name;  // The name that the server's certificate must cover. Defaults to address.host.

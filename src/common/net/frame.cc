@@ -17,6 +17,12 @@ uint32_t PayloadChecksum(std::string_view payload) {
 
 }  // namespace
 
+BufferSlice RetainPayload(const Frame& frame) {
+  if (!frame.buffer) return BufferSlice::CopyOf(frame.payload);
+  return {frame.buffer, static_cast<size_t>(frame.payload.data() - frame.buffer->data()),
+          frame.payload.size()};
+}
+
 void EncodeFrameHeader(const Frame& frame, char out[kFrameHeaderSize]) {
   auto put = [&, at = size_t{0}](auto v) mutable {
     std::memcpy(out + at, &v, sizeof v);

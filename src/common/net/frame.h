@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "common/base/buffer.h"
 #include "common/base/limits.h"
 #include "common/base/status.h"
 
@@ -35,7 +36,12 @@ struct Frame {
   uint16_t flags = 0;
   uint64_t id = 0;           // Matches a reply to its request. 0 for a one-way message.
   std::string_view payload;  // Not owned.
+  std::shared_ptr<Buffer>
+      buffer;  // If set, it contains the payload, which can then be retained without a copy.
 };
+
+// Returns the payload. Copies it only if the frame has no buffer.
+BufferSlice RetainPayload(const Frame& frame);
 
 void EncodeFrameHeader(const Frame& frame, char out[kFrameHeaderSize]);
 void AppendFrame(const Frame& frame, std::string* out);

@@ -1,6 +1,7 @@
 #include "common/net/listener.h"
 
 #include <algorithm>
+#include <asio/local/stream_protocol.hpp>
 #include <utility>
 
 #include "common/base/format.h"
@@ -26,11 +27,23 @@ Result<tcp::endpoint> ResolveEndpoint(const tcp::acceptor::executor_type& io, co
   return found.begin()->endpoint();
 }
 
+// Once it exists, a Unix socket supports all calls that the transport makes on a TCP socket.
+Status ListenAtPath(tcp::acceptor& acceptor, const std::string& path) {
+  asio::error_code error;
+  asio::local::stream_protocol::acceptor local(acceptor.get_executor());
+  local.open({}, error);
+  if (!error) local.bind(path, error);
+  if (!error) local.listen(asio::socket_base::max_listen_connections, error);
+  if (!error) acceptor.assign(tcp::v4(), local.release(error), error);
+  return error ? FromAsio(error, "cannot listen on " + path) : Status();
+}
+
 }  // namespace
 
 std::string RemoteAddress(const tcp::socket& socket) {
   asio::error_code error;
   const tcp::endpoint remote = socket.remote_endpoint(error);
+  if (!error && remote.data()->sa_family == AF_UNIX) return "localhost:0";
   return error ? "" : Address{remote.address().to_string(), remote.port()}.ToString();
 }
 
@@ -82,7 +95,11 @@ struct Listener::Rep : std::enable_shared_from_this<Listener::Rep> {
 
 Status Listener::Rep::Open() {
   address.host = options.address.host;
-  ASSIGN_OR_RETURN(address.port, Listen(acceptor, address.host, options.address.port));
+  if (options.unix_path.empty()) {
+    ASSIGN_OR_RETURN(address.port, Listen(acceptor, address.host, options.address.port));
+  } else {
+    RETURN_IF_ERROR(ListenAtPath(acceptor, options.unix_path));
+  }
   if (!options.connection.incoming) options.connection.incoming.emplace(kBufferBytesPerHost);
   if (!options.connection.outgoing) options.connection.outgoing.emplace(kBufferBytesPerHost);
   options.hello.lanes = static_cast<uint32_t>(std::max<size_t>(1, lanes.size()));

@@ -12,7 +12,8 @@
 namespace curvefs::net {
 
 struct ListenerOptions {
-  Address address;  // Port 0 means any free port. An empty host means all interfaces.
+  Address address;        // Port 0 means any free port. An empty host means all interfaces.
+  std::string unix_path;  // If set, a new Unix socket takes the place of `address`. At most 107 bytes.
   ConnectionOptions connection;
   Hello hello;  // Sent to each peer. The listener fills in `lanes`.
   // The limit on open connections, including those already handed over. One host may use half of it.

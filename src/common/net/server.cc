@@ -156,4 +156,13 @@ void Reply::operator()(Result<std::string> result) const {
   });
 }
 
+void Reply::SendBuffer(const BufferSlice& payload) const {
+  const auto session = session_.lock();
+  if (!session) return;
+  const Status s =
+      wanted() ? session->connection_->SendAnyway({type_, kReply, id_, payload.view(), payload.buffer})
+               : Status();
+  s.ok() ? session->SendReply(type_, /*id=*/0, {}) : session->SendReply(type_, id_, Fail(s));
+}
+
 }  // namespace curvefs::net

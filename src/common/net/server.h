@@ -34,6 +34,8 @@ struct Request {
 class Reply {
  public:
   void operator()(Result<std::string> result) const;
+  // Replies without a copy. Must be called on the session's loop.
+  void SendBuffer(const BufferSlice& payload) const;
   bool wanted() const { return id_ != 0; }  // False for a one-way message.
 
  private:

@@ -44,6 +44,17 @@ std::string TimeText(const ASN1_TIME* time) {
   return text;
 }
 
+constexpr std::string_view kFingerprintPrefix = "sha256:";
+
+// Returns an empty string on failure.
+std::string FingerprintOf(const X509* certificate) {
+  char hash[SHA256_DIGEST_LENGTH];
+  if (certificate == nullptr ||
+      X509_digest(certificate, EVP_sha256(), reinterpret_cast<unsigned char*>(hash), nullptr) != 1)
+    return {};
+  return std::string(kFingerprintPrefix) + HexEncode({hash, sizeof hash});
+}
+
 bool AllowsServerAuth(X509* certificate) {
   return certificate != nullptr && (X509_get_extended_key_usage(certificate) & XKU_SSL_SERVER) != 0;
 }
@@ -92,6 +103,20 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files) {
   return TlsContext::Load(files);
 }
 
+Result<std::string> TlsContext::UseTemporaryCertificate() {
+  const ForkGuard guard;
+  const std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)> key(EVP_EC_gen("P-256"), &EVP_PKEY_free);
+  const std::unique_ptr<X509, decltype(&X509_free)> certificate(X509_new(), &X509_free);
+  X509* const x = certificate.get();
+  // The context retains a certificate with another type of key, but the dialer's first choice is P-256.
+  if (key && x != nullptr && X509_gmtime_adj(X509_getm_notBefore(x), 0) &&
+      X509_gmtime_adj(X509_getm_notAfter(x), 0) && X509_set_pubkey(x, key.get()) == 1 &&
+      X509_sign(x, key.get(), EVP_sha256()) > 0 &&
+      SSL_CTX_use_cert_and_key(context_, x, key.get(), nullptr, /*override=*/1) == 1)
+    return FingerprintOf(x);
+  return Fail(Code::kIo, "failed to create a TLS certificate: " + PopOpenSslError());
+}
+
 TlsContext::~TlsContext() {
   const ForkGuard guard;
   SSL_CTX_free(context_);
@@ -107,6 +132,11 @@ TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& n
     return;
   }
   SSL_set_connect_state(ssl_);
+  if (name.starts_with(kFingerprintPrefix)) {
+    fingerprint_ = name;
+    SSL_set_verify(ssl_, SSL_VERIFY_NONE, nullptr);  // The server must still prove that it has the key.
+    return;
+  }
   X509_VERIFY_PARAM* param = SSL_get0_param(ssl_);
   if (X509_VERIFY_PARAM_set1_ip_asc(param, name.c_str()) != 1) {
     ERR_clear_error();
@@ -138,6 +168,9 @@ void TlsStream::Feed(std::string_view bytes) {
 Result<bool> TlsStream::Handshake() {
   const ForkGuard guard;
   const int r = SSL_do_handshake(ssl_);
+  if (r == 1 && !fingerprint_.empty() && FingerprintOf(SSL_get0_peer_certificate(ssl_)) != fingerprint_)
+    return Fail(Code::kAccessDenied,
+                "TLS handshake failed: the server's certificate has another fingerprint");
   if (r == 1) return true;
   if (SSL_get_error(ssl_, r) == SSL_ERROR_WANT_READ) return false;
   std::string why = PopOpenSslError();

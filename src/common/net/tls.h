@@ -29,6 +29,11 @@ class TlsContext {
   static Result<std::shared_ptr<TlsContext>> Load(const TlsFiles& files);
   ~TlsContext();
 
+  // Replaces this process's certificate with a new, self-signed one, and returns its fingerprint. This lets a
+  // process with a client-only certificate accept connections from peers that know the fingerprint. Call it
+  // before the first connection. Returns kIo on failure.
+  Result<std::string> UseTemporaryCertificate();
+
  private:
   friend class TlsStream;
   TlsContext() = default;
@@ -55,7 +60,8 @@ inline constexpr char kClientOnlyCertificateError[] =
 // bytes from DrainOutput. Not thread-safe.
 class TlsStream {
  public:
-  // On the dialing side, `name` is the host name or IP address that the server's certificate must cover.
+  // On the dialing side, `name` is the host name or IP address that the server's certificate must cover, or
+  // the fingerprint that it must have: "sha256:" and 64 hexadecimal digits.
   TlsStream(const TlsContext& context, bool dials, const std::string& name);
   ~TlsStream();
 
@@ -80,6 +86,7 @@ class TlsStream {
 
  private:
   ssl_st* ssl_;
+  std::string fingerprint_;  // Empty unless it takes the place of the CA.
 };
 
 }  // namespace curvefs::net
