@@ -21,9 +21,19 @@ class DirectoryPrefetch {
   static constexpr uint32_t kMaxPages = 60;
   // A directory's history is forgotten after this time.
   static constexpr Duration kMemory = std::chrono::seconds(5);
+  // Pages are paid from a credit of entries, which accesses refill. Random accesses to more files than the
+  // cache holds would otherwise fetch a page for every few of them.
+  static constexpr int64_t kMaxCredit = 100'000, kCreditPerAccess = 2;
+
+  // Records a lookup or a use of extents, whether or not it was cached.
+  void NoteAccess() {
+    if (credit_.load(std::memory_order_relaxed) < kMaxCredit) credit_ += kCreditPerAccess;
+  }
+  void NoteFetched(size_t entries) { credit_ -= static_cast<int64_t>(entries); }
 
   // Records that the mount needed the extents of a file.
   void NoteDataRead(SteadyTime now) {
+    NoteAccess();
     reading_until_.store(now + std::chrono::seconds(1), std::memory_order_relaxed);
   }
   // Returns whether extents are worth fetching together with attributes.
@@ -44,7 +54,7 @@ class DirectoryPrefetch {
   std::optional<uint64_t> BeginPage(InodeId dir, SteadyTime now) {
     const MutexLock lock(mu_);
     Progress& progress = SlotOf(dir);
-    if (progress.dir != dir || now - progress.since > kMemory || !progress.next ||
+    if (progress.dir != dir || now - progress.since > kMemory || !progress.next || credit_ <= 0 ||
         progress.misses < (progress.pages == 0 ? 1 : kMissesPerPage))
       return std::nullopt;
     return std::exchange(progress.next, std::nullopt);
@@ -71,6 +81,7 @@ class DirectoryPrefetch {
   Progress& SlotOf(InodeId dir) CURVEFS_REQUIRES(mu_) { return slots_[dir.value % slots_.size()]; }
 
   std::atomic<SteadyTime> reading_until_{};
+  std::atomic<int64_t> credit_{kMaxCredit};
   Mutex mu_;
   std::array<Progress, 251> slots_ CURVEFS_GUARDED_BY(mu_);
 };

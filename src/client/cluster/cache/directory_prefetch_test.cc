@@ -44,6 +44,13 @@ TEST_F(DirectoryPrefetchTest, LimitsPagesPerDirectory) {
   EXPECT_EQ(pages, DirectoryPrefetch::kMaxPages);
 }
 
+TEST_F(DirectoryPrefetchTest, PausesWhileFetchedEntriesAreNotUsed) {
+  prefetch_.NoteFetched(DirectoryPrefetch::kMaxCredit + 100);
+  EXPECT_EQ(BeginAfter(5), std::nullopt);
+  for (int i = 0; i < 100; ++i) prefetch_.NoteAccess();
+  EXPECT_EQ(BeginAfter(0), 0u);
+}
+
 TEST_F(DirectoryPrefetchTest, StartsOverAfterIdleTime) {
   ASSERT_EQ(BeginAfter(1), 0u);
   prefetch_.EndPage(kDir, 55, now_);

@@ -158,6 +158,7 @@ bool RemoteMeta::Prefetch(InodeId dir) {
   const std::optional<uint64_t> cookie = prefetch_.BeginPage(dir, Clock::System().Steady());
   if (!cookie) return false;
   const auto page = FetchPage(dir, *cookie, DirectoryPrefetch::kPageEntries, /*with_inodes=*/true);
+  if (page) prefetch_.NoteFetched((*page)->entries.size());
   const bool more = page && !(*page)->last && !(*page)->entries.empty();
   prefetch_.EndPage(dir, more ? std::optional((*page)->entries.back().cookie) : std::nullopt,
                     Clock::System().Steady());
@@ -186,6 +187,7 @@ std::optional<Result<meta::Inode>> RemoteMeta::LookupCached(InodeId parent, std:
 
 Result<meta::Inode> RemoteMeta::LookupLocal(InodeId parent, std::string_view name, InodeId* remote) {
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
+  prefetch_.NoteAccess();
   auto cached = LookupCached(parent, name, remote);
   const bool name_is_cached = cached || leases().Lookup(parent, name);
   if (!name_is_cached && Prefetch(parent)) cached = LookupCached(parent, name, remote);
