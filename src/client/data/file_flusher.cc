@@ -17,6 +17,8 @@ constexpr size_t kMaxRecordsPerAppend = 1000;
 // The smallest batch that is committed during a flush. Each commit frees memory.
 constexpr size_t kObjectsPerAppend = 8;
 constexpr size_t kMaxObjectsPerRound = 128;
+constexpr size_t kMaxFollowedObjects =
+    64;  // A round stops growing here, because others may wait for the file.
 constexpr int kMaxMergeAttempts = 4;
 constexpr Duration kRetryFirst = std::chrono::milliseconds(100);
 constexpr uint32_t kRetryDoublings = 6;
@@ -83,6 +85,22 @@ void FileFlusher::SelectFullBlocks(DirtyFile& file) {
   if (file.dirty.begin() >= young.begin && file.dirty.end() <= young.end) file.oldest = now;
 }
 
+// Moves `block` to `flushing` if a sequential writer has completed it. Any other dirty data would have to
+// wait longer for its own flush.
+bool FileFlusher::SelectNextBlock(DirtyFile& file, Range block) {
+  MutexLock lock(file.mu);
+  const DirtyMap& dirty = file.dirty;
+  if (file.withdrawn || file.forgotten || dirty.bytes() < block.size() || dirty.begin() != block.begin ||
+      dirty.end() - dirty.begin() != dirty.bytes() ||
+      !dirty.Runs(block.begin, block.end, /*zeros=*/true).empty())
+    return false;
+  file.dirty.Remove(block.begin, block.end, &file.flushing);
+  file.dirty_bytes = dirty.bytes();
+  if (dirty.bytes() < block.size()) file.oldest = clock_.Steady();
+  counters_.flushing_bytes += block.size();
+  return true;
+}
+
 bool FileFlusher::BeginFlush(DirtyFile& file, FlushMode mode) {
   MutexLock lock(file.mu);
   if (mode == FlushMode::kFullBlocks) {
@@ -138,7 +156,8 @@ Status FileFlusher::StoreFlushing(DirtyFile& file, FlushMode mode) {
   }
   const bool stages = mode == FlushMode::kDurableSoon || mode == FlushMode::kNoObjects;
   if (stages && compactor_.MayStage(file.being_stored().bytes())) return StoreInline(file);
-  return mode == FlushMode::kNoObjects ? io_.breaker().last_error() : StoreObjects(file);
+  if (mode == FlushMode::kNoObjects) return io_.breaker().last_error();
+  return StoreObjects(file, mode == FlushMode::kFullBlocks && options_.high_latency_store);
 }
 
 Result<bool> FileFlusher::MergeSmallFile(const DirtyFile& file, PendingCommit* stored) {
@@ -186,29 +205,42 @@ Status FileFlusher::CommitInBatches(DirtyFile& file, std::span<meta::ChunkRecord
 
 // Uploads the planned objects in parallel, and commits them in order as they finish. Returns the number of
 // committed objects, which is less than all if the store is too slow for parallel uploads. Deletes the
-// others.
-Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const PlannedObject> plan) {
-  ASSIGN_OR_RETURN(const ObjectId object_id,
-                   index_.AllocateObjectIds(file.inode, static_cast<uint32_t>(plan.size())));
+// others. With `follow_writer`, the blocks that are written meanwhile extend the plan, so that they do not
+// wait for the slowest upload.
+Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::vector<PlannedObject> plan,
+                                         bool follow_writer) {
   struct Upload {
+    PlannedObject object;
+    ObjectId id;
     BufferList bytes;
     SteadyTime began;
     Result<std::vector<meta::ChunkRecord>> records;
     std::atomic<bool> stored{false};  // Publishes the other fields.
   };
-  std::vector<Upload> uploads(plan.size());
-  for (size_t i = 0; i < plan.size(); ++i) {
-    for (const Range& part : plan[i].parts)
-      std::ranges::move(BytesOf(file.being_stored().Collect(part.begin, part.end)),
-                        std::back_inserter(uploads[i].bytes));
-  }
+  std::vector<Upload> uploads(std::max(plan.size(), follow_writer ? kMaxFollowedObjects : 0));
+  size_t prepared = 0;
+  const auto prepare = [&]() -> Status {
+    file.flush_mu.AssertHeld();
+    if (prepared == plan.size()) return {};
+    ASSIGN_OR_RETURN(ObjectId id,
+                     index_.AllocateObjectIds(file.inode, static_cast<uint32_t>(plan.size() - prepared)));
+    for (; prepared < plan.size(); ++prepared, ++id.value) {
+      Upload& u = uploads[prepared];
+      u.object = plan[prepared];
+      u.id = id;
+      for (const Range& part : u.object.parts)
+        std::ranges::move(BytesOf(file.being_stored().Collect(part.begin, part.end)),
+                          std::back_inserter(u.bytes));
+    }
+    return {};
+  };
+  RETURN_IF_ERROR(prepare());
   std::atomic<bool> stop{false};
   const auto put = [&](size_t i) {
     if (stop) return;
     Upload& u = uploads[i];
     u.began = clock_.Steady();
-    u.records =
-        io_.PutObject(file.inode, plan[i], std::exchange(u.bytes, {}), ObjectId(object_id.value + i), 0);
+    u.records = io_.PutObject(file.inode, u.object, std::exchange(u.bytes, {}), u.id, 0);
     (u.records ? u.stored : stop) = true;
   };
   size_t next = 0;  // The uploads before this index have been passed to Commit.
@@ -225,7 +257,25 @@ Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const Planne
     if (!records.empty()) failure = CommitFile({&file, std::move(records)});
     if (late || !failure.ok()) stop = true;
   };
-  upload_pool_.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
+  const auto follow = [&, end = file.being_stored().end()]() mutable {
+    file.flush_mu.AssertHeld();
+    const bool due = next < prepared && uploads[next].stored &&
+                     clock_.Steady() - uploads[next].began > options_.flush_age / 2;
+    commit(due ? 1 : kObjectsPerAppend);
+    const uint64_t block = options_.layout.block_size;
+    for (; !stop && plan.size() < uploads.size() && end % block == 0 &&
+           SelectNextBlock(file, {end, end + block});
+         end += block)
+      plan.push_back({{{end, end + block}}, block});
+    if (failure.ok()) failure = prepare();
+    if (!failure.ok()) stop = true;
+    return prepared;
+  };
+  if (follow_writer) {
+    upload_pool_.RunGrowing(put, follow);
+  } else {
+    upload_pool_.Run(plan.size(), put, [&] { commit(kObjectsPerAppend); });
+  }
   // A small plan is committed completely or not at all, because it may hold a single O_APPEND write.
   if (!stop || plan.size() > kObjectsPerAppend) commit(1);
   std::vector<meta::ChunkRecord> unreferenced;
@@ -238,7 +288,7 @@ Result<size_t> FileFlusher::PutAndCommit(DirtyFile& file, std::span<const Planne
   return next;
 }
 
-Status FileFlusher::StoreObjects(DirtyFile& file) {
+Status FileFlusher::StoreObjects(DirtyFile& file, bool follow_writer) {
   const DirtyMap& map = file.being_stored();
   auto zeros = ZeroRecords(options_.layout, map);
   const auto plan = PlanObjects(options_.layout, map.Runs(0, map.end(), /*zeros=*/false));
@@ -250,12 +300,15 @@ Status FileFlusher::StoreObjects(DirtyFile& file) {
            (last == first || records_planned + plan[last].parts.size() <= kMaxRecordsPerAppend)) {
       records_planned += plan[last++].parts.size();
     }
-    ASSIGN_OR_RETURN(const size_t committed,
-                     PutAndCommit(file, std::span(plan).subspan(first, last - first)));
+    const auto round = std::span(plan).subspan(first, last - first);
+    const bool follows = follow_writer && round.size() == plan.size() &&
+                         records_planned + kMaxFollowedObjects <= kMaxRecordsPerAppend;
+    ASSIGN_OR_RETURN(const size_t committed, PutAndCommit(file, {round.begin(), round.end()}, follows));
     first += committed;
     if (first < last) round_objects = 1;
   }
-  return {};
+  // Blocks that have extended the plan remain if the store was too slow.
+  return follow_writer && !map.empty() ? StoreObjects(file, false) : Status();
 }
 
 Status FileFlusher::CommitFile(PendingCommit commit) {

@@ -56,9 +56,10 @@ class FileFlusher : private DataPart {
 
  private:
   void SelectFullBlocks(DirtyFile& file) CURVEFS_REQUIRES(file.mu);
+  bool SelectNextBlock(DirtyFile& file, Range block) CURVEFS_REQUIRES(file.flush_mu);
   Status StoreInline(DirtyFile& file) CURVEFS_REQUIRES(file.flush_mu);
-  Status StoreObjects(DirtyFile& file) CURVEFS_REQUIRES(file.flush_mu);
-  Result<size_t> PutAndCommit(DirtyFile& file, std::span<const PlannedObject> plan)
+  Status StoreObjects(DirtyFile& file, bool follow_writer) CURVEFS_REQUIRES(file.flush_mu);
+  Result<size_t> PutAndCommit(DirtyFile& file, std::vector<PlannedObject> plan, bool follow_writer)
       CURVEFS_REQUIRES(file.flush_mu);
   Status CommitInBatches(DirtyFile& file, std::span<meta::ChunkRecord> records)
       CURVEFS_REQUIRES(file.flush_mu);

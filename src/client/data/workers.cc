@@ -43,7 +43,9 @@ void Workers::Main() {
     jobs_.pop_front();
     if (job->next + 1 < job->n) jobs_.push_back(job);
     const CancellationScope scope([&job] { return job->cancelled.load(); });
+    ++busy_threads_;
     RunNextPart(*job);
+    --busy_threads_;
   }
 }
 
@@ -65,6 +67,26 @@ void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::
   std::erase(jobs_, job);
   while (job->unfinished > 0) {
     if (!WaitUnlessCancelled(finished_, mu_)) job->cancelled = true;
+  }
+}
+
+void Workers::RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count) {
+  constexpr Duration kPollInterval = std::chrono::milliseconds(10);
+  const auto job = std::make_shared<Job>();
+  job->part = &part;
+  for (;;) {
+    const size_t n = count();
+    const MutexLock lock(mu_);
+    for (; job->n < n; ++job->n, ++job->unfinished) work_.NotifyOne();
+    if (job->next < job->n && std::ranges::count(jobs_, job) == 0) jobs_.push_back(job);
+    // The caller runs a part only if other loops occupy the whole pool, because it cannot add parts
+    // meanwhile.
+    const bool helped =
+        busy_threads_ == threads_.size() && job->unfinished == job->n - job->next && RunNextPart(*job);
+    if (!helped && job->unfinished > 0 &&
+        !WaitUnlessCancelled(finished_, mu_, Clock::System().Steady() + kPollInterval))
+      job->cancelled = true;
+    if (job->unfinished == 0) return (void)std::erase(jobs_, job);
   }
 }
 

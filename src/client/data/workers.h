@@ -25,6 +25,9 @@ class Workers {
   // thread runs parts too, so it makes progress even if the pool is busy, and it calls `between` after each
   // of them. If the caller is cancelled, so are the parts on other threads.
   void Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between = [] {});
+  // Like Run, for a loop that grows while it runs. The caller calls `count` every few milliseconds, and it
+  // returns the number of parts so far. The loop ends as soon as all of them have returned.
+  void RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count);
 
  private:
   struct Job {
@@ -41,6 +44,7 @@ class Workers {
   CondVar work_;
   CondVar finished_;
   std::deque<std::shared_ptr<Job>> jobs_ CURVEFS_GUARDED_BY(mu_);  // Jobs that have parts left to start.
+  size_t busy_threads_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<Thread> threads_;
 };
