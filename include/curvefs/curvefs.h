@@ -129,7 +129,7 @@ struct curvefs_read_request {
 int curvefs_read_files(curvefs_t* client, struct curvefs_read_request* requests, size_t count);
 
 // Loads a file or a directory tree into the disk cache. Returns -ENOSPC if it does not fit, and -EOPNOTSUPP
-// unless the client has the option cache-dir and was the first to use that directory.
+// unless the client has a cache-group, which it then fills, or was the first to use its cache-dir.
 int curvefs_warmup(curvefs_t* client, const char* path);
 
 // ---- Directories

@@ -188,7 +188,7 @@ class Client:
                     offset += copied
 
     def warmup(self, path: StrOrBytesPath) -> None:
-        """Loads a file or a directory tree into the disk cache, which this client must own (option ``cache_dir``)."""
+        """Loads a file or a directory tree into the cache group, or else into a disk cache that this client owns."""
         self._connection.warmup(path)
 
     # Directories and names

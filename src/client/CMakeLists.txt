@@ -5,7 +5,7 @@ curvefs_folder(client DIRS cluster cluster/cache cluster/delegation cluster/mds 
   TEST_USES curvefs_metaserver curvefs_mds_process curvefs_fake_etcd)
 curvefs_folder(vfs DIRS vfs USES curvefs_client)
 curvefs_folder(fuse DIRS fuse USES curvefs_vfs)
-curvefs_folder(fs DIRS control fs fs/bucket fs/commands host tree USES curvefs_vfs curvefs_copyset TEST_USES curvefs_tools)
+curvefs_folder(fs DIRS control fs fs/bucket fs/commands group host tree USES curvefs_vfs curvefs_copyset TEST_USES curvefs_tools)
 add_subdirectory(library)
 
 curvefs_optimize_lightly()

@@ -95,6 +95,10 @@ class DirectoryStore final : public ObjectStore {
   Status Delete(const ObjectName& name) override;
   Status DeleteMany(std::span<const ObjectName> names) override;
   Result<ObjectStat> Stat(const ObjectName& name) override;
+  Result<ChecksumTable> ReadChecksums(const ObjectName& name, uint32_t digest) override {
+    ASSIGN_OR_RETURN(const auto object, OpenFor(name, digest));
+    return object->table;
+  }
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return disk_.ModifiedAt(Path(name)); }
   Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override;
   Result<DiskSpace> Space() override { return disk_.Space(dir_); }
@@ -312,7 +316,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(auto object, Open(name));
-  if (object->table.digest == digest || name.foreign) return object;
+  if (object->table.digest == digest || name.foreign || (replaces_ && PartSize(name) > 0)) return object;
   open_.Erase(name);  // A repaired file is then picked up without a restart.
   return Fail(Damaged(name, "its digest does not match the metadata"));
 }
@@ -321,8 +325,8 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectNa
 // data.
 Status DirectoryStore::ReadUnits(const ObjectName& name, const OpenObject& object, uint64_t first, char* out,
                                  size_t n) {
-  auto got = n < kDirectFrom ? object.file->Read(first * kChecksumUnit, out, n)
-                             : object.file->ReadDirect(first * kChecksumUnit, out, n);
+  auto got = n < kDirectFrom || name.hint.repeated ? object.file->Read(first * kChecksumUnit, out, n)
+                                                   : object.file->ReadDirect(first * kChecksumUnit, out, n);
   if (!got) return WithObjectName(name, got.error());
   uint64_t at = *got < n ? first * kChecksumUnit + *got : object.table.FindDamage(first, out, n);
   if (at == ~uint64_t{0}) return {};

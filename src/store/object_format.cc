@@ -16,6 +16,10 @@ uint32_t DigestOf(std::string_view table, uint64_t data_bytes) {
   return Crc32c(crc, reinterpret_cast<const char*>(&data_bytes), sizeof data_bytes);
 }
 
+std::string_view UnitBytes(const ChecksumTable& table) {
+  return {reinterpret_cast<const char*>(table.units.data()), table.units.size() * sizeof(uint32_t)};
+}
+
 // The input for the checksums of zero slices.
 constexpr char kZeroUnit[kChecksumUnit] = {};
 
@@ -32,10 +36,9 @@ std::optional<uint64_t> DataBytesOf(uint64_t file_bytes) {
   return std::nullopt;
 }
 
-Trailer MakeTrailer(const BufferList& data) {
-  Trailer t;
-  const uint64_t total = TotalSize(data);
-  t.bytes.reserve(TrailerBytes(total));
+ChecksumTable ComputeChecksums(const BufferList& data) {
+  ChecksumTable table{.data_bytes = TotalSize(data)};
+  table.units.reserve(UnitsOf(table.data_bytes));
   uint32_t crc = 0;
   size_t in_unit = 0;
   for (const auto& slice : data) {
@@ -45,20 +48,30 @@ Trailer MakeTrailer(const BufferList& data) {
       at += n;
       in_unit += n;
       if (in_unit == kChecksumUnit) {
-        PutLe<uint32_t>(&t.bytes, crc);
+        table.units.push_back(crc);
         crc = 0;
         in_unit = 0;
       }
     }
   }
-  if (in_unit > 0) PutLe<uint32_t>(&t.bytes, crc);
-  t.digest = DigestOf(t.bytes, total);
-  t.bytes += kObjectMagic;
-  PutLe<uint32_t>(&t.bytes, kObjectVersion);
-  PutLe<uint32_t>(&t.bytes, static_cast<uint32_t>(kChecksumUnit));
-  PutLe<uint64_t>(&t.bytes, total);
-  PutLe<uint32_t>(&t.bytes, Crc32c(t.bytes));
-  return t;
+  if (in_unit > 0) table.units.push_back(crc);
+  table.digest = DigestOf(UnitBytes(table), table.data_bytes);
+  return table;
+}
+
+std::string ChecksumTable::Encode() const {
+  std::string bytes(UnitBytes(*this));
+  bytes += kObjectMagic;
+  PutLe<uint32_t>(&bytes, kObjectVersion);
+  PutLe<uint32_t>(&bytes, static_cast<uint32_t>(kChecksumUnit));
+  PutLe<uint64_t>(&bytes, data_bytes);
+  PutLe<uint32_t>(&bytes, Crc32c(bytes));
+  return bytes;
+}
+
+Trailer MakeTrailer(const BufferList& data) {
+  const ChecksumTable table = ComputeChecksums(data);
+  return {table.Encode(), table.digest};
 }
 
 uint64_t ChecksumTable::FindDamage(uint64_t first, const char* bytes, size_t n) const {

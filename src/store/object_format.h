@@ -47,9 +47,12 @@ struct ChecksumTable {
   // Verifies `n` bytes that start at checksum unit `first` and end at the end of a unit or of the data.
   // Returns the object offset of the first damaged unit, or ~0 if there is none.
   uint64_t FindDamage(uint64_t first, const char* bytes, size_t n) const;
+  std::string Encode() const;  // Returns the trailer, which ParseTrailer accepts.
   // Includes the overhead of a cache entry.
   size_t memory_bytes() const { return units.size() * sizeof(uint32_t) + 320; }
 };
+
+ChecksumTable ComputeChecksums(const BufferList& data);
 
 // Parses the trailer of an object file of `file_bytes` bytes. `tail` must hold the whole trailer, which
 // has at most kMaxTrailerBytes. Returns kCorrupt or kUnsupportedVersion; the caller adds the

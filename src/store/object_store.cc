@@ -27,6 +27,19 @@ Result<ObjectName> ObjectName::Parse(std::string_view text) {
   return Fail(Code::kInvalid, "not an object name: " + std::string(text.substr(0, 100)));
 }
 
+// Block numbers and compaction counts never have these bits, and offsets and sizes do not need them.
+constexpr uint32_t kPartMark = 0xff80'0000;
+static_assert(kMaxObjectData <= ~kPartMark);
+
+ObjectName PartName(const ObjectName& pack, uint32_t digest, uint64_t offset, size_t n) {
+  return {pack.object_id, kPartMark | static_cast<uint32_t>(offset), kPartMark | static_cast<uint32_t>(n),
+          FsId(digest), pack.inode};
+}
+
+size_t PartSize(const ObjectName& name) {
+  return name.block >= kPartMark && name.compaction >= kPartMark ? name.compaction - kPartMark : 0;
+}
+
 Status NameConflict(const ObjectName& name) {
   return {Code::kExists,
           fmt::format("failed to store object {}: the store already has different data under this name; "

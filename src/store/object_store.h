@@ -25,6 +25,7 @@
 #include "common/base/ids.h"
 #include "common/base/status.h"
 #include "common/base/volume_extent.h"
+#include "store/object_format.h"
 
 namespace curvefs::object {
 
@@ -32,6 +33,15 @@ namespace curvefs::object {
 struct ForeignBlock {
   std::string object;  // An encoded ForeignObject.
   uint64_t object_size = 0, offset = 0, size = 0;
+};
+
+// What a read is for. Caches use it to decide how much to fetch, and whom to serve. All fields may be unset.
+struct ReadHint {
+  InodeId file;  // Has an extent in the object at `file_offset`.
+  uint64_t file_offset = 0;
+  uint32_t object_bytes = 0;  // The size of the object before compression and encryption.
+  bool packed = false;        // The rest of the object belongs to other files.
+  bool repeated = false;  // The data will probably be read again, so a local disk should use the page cache.
 };
 
 // The name of an object.
@@ -45,6 +55,7 @@ struct ObjectName {
   VolumeLocation location;
   // Set if the name stands for such a block, which has no digest and is never encoded. Likewise not compared.
   std::shared_ptr<const ForeignBlock> foreign;
+  ReadHint hint;  // Likewise not compared.
 
   std::string ToString() const;  // "<object_id>_<block>_<compaction>_<fs>_<inode>", in decimal.
   static Result<ObjectName> Parse(std::string_view text);
@@ -68,6 +79,12 @@ inline constexpr uint64_t kFirstBackupObjectId = uint64_t{1} << 63;
 inline bool IsBackupObject(const ObjectName& name) {
   return name.object_id.value >= kFirstBackupObjectId;
 }
+
+// A disk cache stores the range [offset, offset + n) of a pack as an object of its own, called a part. The
+// name of a part includes the digest of the pack, so reading it needs no digest.
+ObjectName PartName(const ObjectName& pack, uint32_t digest, uint64_t offset, size_t n);
+// Returns the `n` of PartName, or 0 if `name` is not that of a part.
+size_t PartSize(const ObjectName& name);
 
 struct ObjectStat {
   uint64_t size = 0;  // The size of the data, without the trailer.
@@ -118,6 +135,10 @@ class ObjectStore {
   // kCorrupt like Read.
   virtual Result<ObjectStat> Stat(const ObjectName& name) = 0;
   Result<uint64_t> Size(const ObjectName& name);
+  // Returns the checksums of an object. Fails like Read. Only a directory store supports it.
+  virtual Result<ChecksumTable> ReadChecksums(const ObjectName&, uint32_t /*digest*/) {
+    return Fail(Code::kNotSupported);
+  }
 
   // Returns when the object was written, by the store's clock. Returns kNotFound, or kNotSupported if the
   // store has no such times.
@@ -140,7 +161,7 @@ class ObjectStore {
 // Returns a store whose objects are the files `dir`/<object id / 4096, in hex>/<name>. `dir` must exist. The
 // store keeps up to `open_files` files open; 0 derives the number from RLIMIT_NOFILE.
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files = 0);
-// Like MakeDirectoryStore, but Put replaces an existing object.
+// Like MakeDirectoryStore, but Put replaces an existing object, and the store can hold parts.
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
 // A directory store syncs up to this many objects one by one, and more of them with a single syncfs(2).
 inline constexpr size_t kDirectorySyncOneByOne = 16;

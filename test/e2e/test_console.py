@@ -103,7 +103,7 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.check_page("empty")
 
     fs = cluster.create_fs(box, "--capacity", "1GiB", name="home")
-    mount = fs.mount()
+    mount = fs.mount("--cache-group", "gpu", "--cache-dir", box / "cache")
     for name, size in ((f"{HOSTILE}/inner", 9), ("data/train", 20), ("data/test", 6), ("notes", 3)):
         (mount / name).parent.mkdir(exist_ok=True)
         write_synced(mount / name, os.urandom(size * MIB))
@@ -139,6 +139,7 @@ def test_pages_follow_the_cluster(box, private_cluster):
 
     browser.click("nav a", "Clients")
     browser.wait_for("#clients", str(mount))
+    browser.wait_for("#cache-groups", "Cache group gpu of home")
     browser.check_page("clients")
     browser.click("[data-evict]")
     browser.click("#dialog-ok", "Evict")

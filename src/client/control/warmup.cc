@@ -35,7 +35,7 @@ struct WarmupObject {
 // Processes objects on its own threads while the caller walks the tree.
 class WarmupPool {
  public:
-  WarmupPool(client::MetaClient& meta, object::DiskCacheStore& cache, WarmupMode mode, size_t threads)
+  WarmupPool(client::MetaClient& meta, object::Warmable& cache, WarmupMode mode, size_t threads)
       : meta_(meta), cache_(cache), mode_(mode) {
     for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { RunWorker(); });
   }
@@ -115,7 +115,7 @@ class WarmupPool {
         s = cache_.Warm(item.name, item.digest);
         changed = s.ok();
         if (s.code() == Code::kNotFound && !IsStillReferenced(item)) s = {};
-      } else if (mode_ == WarmupMode::kEvict && before) {
+      } else if (mode_ == WarmupMode::kEvict) {
         changed = cache_.Evict(item.name);
       }
       const bool after = mode_ == WarmupMode::kCheck ? before : cache_.IsCached(item.name);
@@ -132,7 +132,7 @@ class WarmupPool {
   }
 
   client::MetaClient& meta_;
-  object::DiskCacheStore& cache_;
+  object::Warmable& cache_;
   const WarmupMode mode_;
   Mutex mu_;
   CondVar work_, progress_;
@@ -163,22 +163,19 @@ Result<std::vector<WarmupObject>> ObjectsOf(client::MetaClient& meta, const meta
   for (size_t i : visible) {
     const curvefs::meta::ChunkRecord& r = (*records)[i];
     if (r.is_foreign()) {
-      for (const data::ObjectRef& block : data::ForeignBlocks(r, {r.offset, r.end()}))
+      for (const data::ObjectRef& block : data::ForeignBlocks(file.id, r, {r.offset, r.end()}))
         out.push_back({.name = block.name, .bytes = block.size, .file = file.id});
     }
     if (!r.in_object()) continue;
-    out.push_back({{r.object_id, r.block, r.compaction, meta.object_fs(), r.object_inode, r.location},
-                   r.digest,
-                   r.object_size,
-                   file.id,
-                   r.offset});
+    out.push_back(
+        {data::RefOf(meta.object_fs(), file.id, r).name, r.digest, r.object_size, file.id, r.offset});
   }
   return out;
 }
 
 }  // namespace
 
-Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
+Result<ControlFields> Warmup(client::MetaClient& meta, object::Warmable* cache,
                              const ControlFields& arguments, ControlProgress& progress) {
   if (cache == nullptr) {
     return Fail(Code::kNotSupported,
@@ -192,7 +189,6 @@ Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* c
                                                        : WarmupMode::kFill;
   const uint64_t threads =
       std::clamp<uint64_t>(FieldOr<uint64_t>(arguments, "threads", 8), 1, kMaxWarmupThreads);
-  if (mode != WarmupMode::kCheck) cache->AwaitFills();
   WarmupPool pool(meta, *cache, mode, mode == WarmupMode::kFill ? threads : 1);
   // The queue is bounded, so the pool cannot tell how much is left. Small files share objects, and count by
   // their size.

@@ -1,11 +1,11 @@
-// The control command "warmup", which loads the objects of files into the disk cache, checks whether they are
+// The control command "warmup", which loads the objects of files into a cache, checks whether they are
 // cached, or evicts them.
 #pragma once
 
 #include "client/cluster/meta_client.h"
 #include "client/control/control_server.h"
 #include "common/base/status.h"
-#include "store/cache/disk_cache_store.h"
+#include "store/cache/warmable.h"
 
 namespace curvefs::fs {
 
@@ -22,7 +22,7 @@ inline constexpr uint64_t kMaxWarmupThreads = 64;
 //   failed, failure               The number of errors, and the first message.
 //
 // Returns kNotSupported if `cache` is null.
-Result<ControlFields> Warmup(client::MetaClient& meta, object::DiskCacheStore* cache,
+Result<ControlFields> Warmup(client::MetaClient& meta, object::Warmable* cache,
                              const ControlFields& arguments, ControlProgress& progress);
 
 }  // namespace curvefs::fs

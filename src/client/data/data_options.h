@@ -53,6 +53,12 @@ struct DataOptions {
   bool high_latency_store = false;    // Even small reads of the store are slow, as with S3.
   uint64_t reserve_bytes = 32 << 20;  // Writes fail with kNoSpace if the store has less free space.
   std::shared_ptr<object::WriteReservation> reservation;  // Set if the store can reserve space for writes.
+  uint64_t disk_cache_bytes = 0;
+  bool below_page_cache = true;  // The kernel caches what applications read. False for the library.
+  // Returns true if an application is reading all files of a directory. May be null.
+  std::function<bool()> scans_directory;
+  // Returns true while the files of a pack can be read from a cache, but not the whole pack. May be null.
+  std::function<bool()> avoids_whole_packs;
   // Set if other clients use a write-back cache, and so may commit a record before they upload its object. A
   // read that finds an object missing calls it. It describes those caches for an error message, or returns an
   // empty string if there are none, which means that the object is lost. It may block.

@@ -33,15 +33,19 @@ bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r) {
   return r.offset == 0 && IsInPack(layout, r);
 }
 
-ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r) {
-  return {name, r.digest, r.object_size};
+ObjectRef RefOf(FsId fs, InodeId file, const meta::ChunkRecord& r) {
+  const object::ReadHint hint{file, r.offset, static_cast<uint32_t>(r.object_size)};
+  return {{r.object_id, r.block, r.compaction, fs, r.object_inode, r.location, nullptr, hint},
+          r.digest,
+          r.object_size};
 }
 
-std::vector<ObjectRef> ForeignBlocks(const meta::ChunkRecord& r, Range range) {
+std::vector<ObjectRef> ForeignBlocks(InodeId file, const meta::ChunkRecord& r, Range range) {
   std::vector<ObjectRef> blocks;
   const uint64_t begin = r.object_offset + (range.begin - r.offset);
   for (uint64_t at = begin - begin % kBlockSize; at < begin + range.size(); at += kBlockSize) {
-    const object::ObjectName name = object::ForeignBlockName(r.foreign, r.object_size, at);
+    object::ObjectName name = object::ForeignBlockName(r.foreign, r.object_size, at);
+    name.hint = {file, r.offset, static_cast<uint32_t>(name.foreign->size)};
     blocks.push_back({.name = name, .size = name.foreign->size});
   }
   return blocks;
@@ -63,7 +67,8 @@ ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, object::Object
       counters_(counters),
       read_ahead_window_(options.readahead_bytes,
                          std::min(options.max_readahead_bytes, options.read_cache_bytes / 4 * 3)),
-      read_cache_(objects, options.read_cache_bytes, options.ahead_threads, read_ahead_window_) {}
+      read_cache_(objects, options.read_cache_bytes, options.ahead_threads, read_ahead_window_,
+                  !options.below_page_cache) {}
 
 object::ObjectName ObjectIo::NameOf(const meta::ChunkRecord& r) const {
   return {r.object_id, r.block, r.compaction, index_.fs(), r.object_inode, r.location};
@@ -169,7 +174,8 @@ Result<BufferSlice> ObjectIo::ReadPiece(InodeId inode, const meta::ChunkRecord& 
     return BufferSlice::CopyOf(std::string_view(r.inline_data).substr(range.begin - r.offset, n));
   }
   if (r.is_foreign()) return ReadForeign(inode, r, range, sequential);
-  return r.in_object() ? ReadObject(inode, NameOf(r), r, range, sequential) : BufferSlice::Zeros(n);
+  return r.in_object() ? ReadObject(inode, RefOf(index_.fs(), inode, r), r, range, sequential)
+                       : BufferSlice::Zeros(n);
 }
 
 Result<BufferSlice> ObjectIo::ReadForeign(InodeId inode, const meta::ChunkRecord& r, Range range,
@@ -177,11 +183,11 @@ Result<BufferSlice> ObjectIo::ReadForeign(InodeId inode, const meta::ChunkRecord
   if (!options_.foreign_latency) return Fail(Code::kNotSupported, "this client cannot read imported data");
   const uint64_t begin = r.object_offset + (range.begin - r.offset);
   BufferList parts;
-  for (const ObjectRef& block : ForeignBlocks(r, range)) {
+  for (const ObjectRef& block : ForeignBlocks(inode, r, range)) {
     const meta::ChunkRecord whole{
         .offset = block.name.foreign->offset, .len = block.size, .object_size = block.size};
     const Range part{std::max(begin, whole.offset), std::min(begin + range.size(), whole.end())};
-    ASSIGN_OR_RETURN(parts.emplace_back(), ReadObject(inode, block.name, whole, part, sequential));
+    ASSIGN_OR_RETURN(parts.emplace_back(), ReadObject(inode, block, whole, part, sequential));
   }
   if (parts.size() == 1) return std::move(parts.front());
   BufferSlice joined{Buffer::Make(range.size()), 0, range.size()};
@@ -189,27 +195,38 @@ Result<BufferSlice> ObjectIo::ReadForeign(InodeId inode, const meta::ChunkRecord
   return joined;
 }
 
-Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const object::ObjectName& name,
-                                         const meta::ChunkRecord& r, Range range, bool sequential) {
+Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const ObjectRef& object, const meta::ChunkRecord& r,
+                                         Range range, bool sequential) {
   const size_t n = range.size();
+  const object::ObjectName& name = object.name;
+  const bool in_remote_pack = options_.high_latency_store && IsInPack(options_.layout, r);
   const bool remote = options_.high_latency_store || name.foreign;
   const uint64_t at = r.object_offset + (range.begin - r.offset);
   // Find waits if the object is being read ahead.
   const WaitScope wait(WaitKind::kStore);
   if (auto bytes = read_cache_.Find(name, sequential); bytes != nullptr && at + n <= bytes->size()) {
     counters_.read_hits.fetch_add(1, std::memory_order_relaxed);
+    if (in_remote_pack) packs_.RecordHit(r.object_id, n);
     if (sequential && at + n == r.object_size) read_cache_.MarkConsumed(name);
     return BufferSlice{std::move(bytes), at, n};
   }
-  counters_.read_misses.fetch_add(1, std::memory_order_relaxed);
-  // The files of one pack are often read together.
-  const bool pack_is_hot =
-      options_.high_latency_store && IsInPack(options_.layout, r) && read_cache_.RecordPackRead(name, inode);
-  const bool whole_object =
-      (sequential && !IsPackedFile(options_.layout, r)) || r.object_size <= kReadWhole || pack_is_hot;
+  ObjectRef part{name, r.digest, r.len, r.object_offset};
+  const bool packed = part.name.hint.packed = IsPackedFile(options_.layout, r);
+  const bool has_part = packed && remote && read_cache_.Contains(part);
+  (has_part ? counters_.read_hits : counters_.read_misses).fetch_add(1, std::memory_order_relaxed);
   if (remote || sequential || n > kReadWhole) AboutToBlock();
+  const bool may_fetch_whole = !has_part && (!packed || packs_.allows_whole_packs());
+  const bool whole_object =
+      may_fetch_whole && ((sequential && !packed) || r.object_size <= kReadWhole ||
+                          ((in_remote_pack || (remote && n >= kReadWhole)) && read_cache_.Contains(object)) ||
+                          (in_remote_pack && packs_.RecordMiss(inode, r, n)));
+  if (may_fetch_whole && !whole_object && n <= (packed && remote ? object::kMinRequestCost - 1 : kReadWhole))
+    read_cache_.RecordPartialRead(object, !remote  ? kNearRequest
+                                          : packed ? object::kMinRequestCost
+                                                   : kFarRequest);
   if (whole_object) {
-    auto whole = read_cache_.Get(RefOf(name, r));
+    if (in_remote_pack) packs_.RecordHit(r.object_id, n);
+    auto whole = read_cache_.Get(object);
     // Damage in another part of the object must not fail this read.
     if (!whole && whole.error().code() != Code::kCorrupt) return Fail(MissingObject(whole.error()));
     if (whole) {
@@ -217,20 +234,22 @@ Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const object::ObjectName
       if (sequential && at + n == r.object_size) read_cache_.MarkConsumed(name);
       if (at + n <= bytes->size()) return BufferSlice{std::move(bytes), at, n};
     }
-  } else if (options_.high_latency_store && IsPackedFile(options_.layout, r) && n < r.len &&
-             (sequential || r.len <= kReadWhole)) {
-    auto part = read_cache_.Get({name, r.digest, r.len, r.object_offset});
-    if (part) return BufferSlice{*std::move(part), range.begin, n};
-    if (part.error().code() != Code::kCorrupt) return Fail(MissingObject(part.error()));
+  } else if (packed && remote && (has_part || sequential || n == r.len || r.len <= kReadWhole)) {
+    auto bytes = read_cache_.Get(part);
+    if (bytes) return BufferSlice{*std::move(bytes), range.begin, n};
+    if (bytes.error().code() != Code::kCorrupt) return Fail(MissingObject(bytes.error()));
   }
-  if (!whole_object && n <= kReadWhole)
-    read_cache_.RecordPartialRead(RefOf(name, r), remote ? kFarRequest : kNearRequest);
   BufferSlice slice{Buffer::Make(n), 0, n};
-  if (Status s = objects_.Read(name, r.digest, at, slice.buffer->data(), n); !s.ok()) {
+  if (Status s = objects_.Read(part.name, r.digest, at, slice.buffer->data(), n); !s.ok()) {
     if (s.code() == Code::kCorrupt) return Fail(s.code(), fmt::format("inode {}: {}", inode, s.message()));
     return Fail(MissingObject(s));
   }
   return slice;
+}
+
+void ObjectIo::PrefetchPack(InodeId inode, const meta::ChunkRecord& r) {
+  if (options_.high_latency_store && IsInPack(options_.layout, r) && packs_.allows_whole_packs())
+    (void)read_cache_.Prefetch(RefOf(index_.fs(), inode, r));
 }
 
 int64_t ObjectIo::EstimateFreeBytes() {

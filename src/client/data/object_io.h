@@ -12,6 +12,7 @@
 #include "client/data/data_counters.h"
 #include "client/data/data_options.h"
 #include "client/data/object_plan.h"
+#include "client/data/pack_policy.h"
 #include "client/data/read_cache.h"
 #include "common/base/buffer.h"
 #include "common/base/clock.h"
@@ -24,9 +25,10 @@ namespace curvefs::data {
 bool IsInPack(const Layout& layout, const meta::ChunkRecord& r);
 // Guesses whether the record is a whole small file in a pack, so that the rest of the object is other files.
 bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r);
-ObjectRef RefOf(const object::ObjectName& name, const meta::ChunkRecord& r);
+// Returns the whole object of a record of `file`. `fs` is the id in the names of objects.
+ObjectRef RefOf(FsId fs, InodeId file, const meta::ChunkRecord& r);
 // Returns the blocks that hold the file range `range` of a foreign extent, in order.
-std::vector<ObjectRef> ForeignBlocks(const meta::ChunkRecord& r, Range range);
+std::vector<ObjectRef> ForeignBlocks(InodeId file, const meta::ChunkRecord& r, Range range);
 // Returns the record that maps the file range `part` to the next bytes of the object `stored`, and advances
 // stored->object_offset past them.
 meta::ChunkRecord NextPartRecord(meta::ChunkRecord* stored, const Range& part);
@@ -59,6 +61,9 @@ class ObjectIo {
   // then look up the records again.
   Result<BufferSlice> ReadPiece(InodeId inode, const meta::ChunkRecord& record, Range range, bool sequential);
 
+  // Starts reading the pack that holds `record`, if that is worthwhile for a reader of most of its files.
+  void PrefetchPack(InodeId inode, const meta::ChunkRecord& record);
+
   // Returns the store's free space at the last poll minus the uploads since, which may be negative. Polls at
   // most ten times a second.
   int64_t EstimateFreeBytes();
@@ -70,8 +75,8 @@ class ObjectIo {
  private:
   Result<BufferSlice> ReadForeign(InodeId inode, const meta::ChunkRecord& record, Range range,
                                   bool sequential);
-  Result<BufferSlice> ReadObject(InodeId inode, const object::ObjectName& name,
-                                 const meta::ChunkRecord& record, Range range, bool sequential);
+  Result<BufferSlice> ReadObject(InodeId inode, const ObjectRef& object, const meta::ChunkRecord& record,
+                                 Range range, bool sequential);
   void DeleteLater(std::span<const object::ObjectName> names);
 
   const DataOptions& options_;
@@ -81,6 +86,7 @@ class ObjectIo {
   Clock& clock_ = Clock::System();
   ReadAheadWindow read_ahead_window_;
   ReadCache read_cache_;
+  PackPolicy packs_{options_};
   CircuitBreaker breaker_;
   std::atomic<int64_t> free_bytes_{INT64_MAX};
   std::atomic<int64_t> next_space_poll_{0};  // Steady time in nanoseconds.

@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <future>
 #include <map>
+#include <numeric>
+#include <random>
 #include <set>
 #include <string>
 #include <thread>
@@ -72,6 +74,34 @@ TEST_F(PackTest, ManySmallFilesNeedFewObjectsAndCommits) {
   ExpectAllReadable();
   for (uint64_t file = 1; file <= 3000; ++file) index_.Remove(InodeId(file));
   EXPECT_EQ(StoredObjects(), 0u) << "a pack is freed with its last file";
+}
+
+// Without this, each wave of uploads waits for the slowest one of the previous wave.
+TEST_F(PackTest, NextBlocksAreUploadedWhileEarlierOnesAreInFlight) {
+  constexpr size_t kBlock = 256 << 10;
+  options_.high_latency_store = true;
+  options_.put_threads = 8;
+  options_.layout.block_size = kBlock;
+  for (const uint64_t file :
+       {1, 2, 3}) {  // The uploads succeed, fail, or are too slow to be committed together.
+    if (file == 3) options_.max_commit_delay = {};
+    Start();
+    objects_.SetFaults({.put_fails = file == 2 ? 0.5 : 0});
+    objects_.HoldPuts(true);
+    Write(file, kBlock);
+    for (uint32_t block = 1; block <= 4; ++block) {
+      objects_.AwaitBlockedPuts(block);
+      const std::string bytes(kBlock, static_cast<char>(block));
+      ASSERT_TRUE(cache_->Write(InodeId(file), block * kBlock, BufferSlice::CopyOf(bytes)).ok());
+      expected_[file] += bytes;
+    }
+    objects_.HoldPuts(false);
+    (void)cache_->FlushAll();
+    objects_.SetFaults({});
+    while (!cache_->FlushAll().ok()) std::this_thread::yield();
+  }
+  Start();
+  ExpectAllReadable();
 }
 
 TEST_F(PackTest, FileOverQuotaDoesNotBlockOthers) {
@@ -289,6 +319,31 @@ TEST_F(PackTest, ShuffledReadsFetchEachFileSeparatelyAndOnce) {
   }
   EXPECT_EQ(objects_.reads(), 6u);
   EXPECT_EQ(objects_.read_bytes(), 600'000u);
+}
+
+TEST_F(PackTest, ReaderOfAQuarterOfTheFilesFetchesLittleElse) {
+  constexpr uint64_t kFiles = 1'000, kBytes = 100'000;
+  options_.high_latency_store = true;
+  options_.layout.block_size = 1 << 20;
+  Start();
+  ASSERT_NO_FATAL_FAILURE(StoreInTens(kFiles, kBytes));
+  std::vector<uint64_t> files(kFiles);
+  std::iota(files.begin(), files.end(), 1);
+  const auto read_every = [&](size_t step) {
+    for (size_t i = 0; i < kFiles; i += step)
+      ASSERT_TRUE(cache_->Read(InodeId(files[i]), 0, kBytes, kBytes, nullptr));
+  };
+  for (const bool shuffled : {false, true}) {
+    Start();
+    if (shuffled) std::ranges::shuffle(files, std::mt19937(1));
+    const uint64_t before = objects_.read_bytes();
+    read_every(4);
+    EXPECT_LT(objects_.read_bytes() - before, kFiles / 4 * kBytes * 13 / 10) << shuffled;
+  }
+  std::ranges::sort(files);
+  const uint64_t before = objects_.reads();
+  read_every(1);
+  EXPECT_LT(objects_.reads() - before, kFiles / 4) << "reading in order must fetch whole packs again";
 }
 
 TEST_F(PackTest, ReadsInCreationOrderPrefetchNextPacks) {

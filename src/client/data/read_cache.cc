@@ -7,20 +7,18 @@
 #include "common/base/cancellation.h"
 
 namespace curvefs::data {
-namespace {
 
-Result<std::shared_ptr<Buffer>> Fetch(object::ObjectStore& objects, const ObjectRef& object) {
+Result<std::shared_ptr<Buffer>> ReadCache::Fetch(ObjectRef object) {
+  object.name.hint.repeated = repeated_reads_;
   auto bytes = Buffer::Make(object.size);
   RETURN_IF_ERROR(
-      objects.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
+      objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
   return bytes;
 }
 
-}  // namespace
-
 ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
-                     ReadAheadWindow& window)
-    : objects_(objects), limit_(limit_bytes), window_(window) {
+                     ReadAheadWindow& window, bool repeated_reads)
+    : objects_(objects), limit_(limit_bytes), window_(window), repeated_reads_(repeated_reads) {
   StartThreads(threads);
 }
 
@@ -54,16 +52,9 @@ void ReadCache::Touch(Entry& entry) {
   entry.consumed = false;
 }
 
-bool ReadCache::RecordPackRead(const object::ObjectName& name, InodeId inode) {
-  MutexLock lock(mu_);
-  if (entries_.contains({name.inode, name})) return true;  // The object is cached or being fetched.
-  if (std::ranges::count(recent_pack_reads_, std::pair(name, inode)) > 0) return false;
-  const bool just = !recent_pack_reads_.empty() && recent_pack_reads_.back().first == name;
-  const auto others =
-      std::ranges::count(recent_pack_reads_, name, &std::pair<object::ObjectName, InodeId>::first);
-  recent_pack_reads_.emplace_back(name, inode);
-  if (recent_pack_reads_.size() > kMaxRecentPackReads) recent_pack_reads_.pop_front();
-  return just || others >= kMinOtherFiles;
+bool ReadCache::Contains(const ObjectRef& object) const {
+  const MutexLock lock(mu_);
+  return entries_.contains({object.name.inode, object.name, object.part_at});
 }
 
 void ReadCache::MarkConsumed(const object::ObjectName& name) {
@@ -130,7 +121,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   entry->state = State::kReading;
   const ObjectRef object = entry->object;
   mu_.Unlock();
-  auto bytes = Fetch(objects_, object);
+  auto bytes = Fetch(object);
   const bool cancelled = !bytes && IsCancelled();
   std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   mu_.Lock();
@@ -166,7 +157,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
   // which.
   if (entry->object.digest != object.digest || entry->object.size != object.size) {
     lock.Unlock();
-    return Fetch(objects_, object);
+    return Fetch(object);
   }
   if (entry->state == State::kQueued) return ReadNow(entry);
   if (entry->state == State::kReading) {
@@ -177,7 +168,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
     if (entry->bytes ==
         nullptr) {  // The read was cancelled, or the object was evicted before this thread woke.
       lock.Unlock();
-      return Fetch(objects_, object);
+      return Fetch(object);
     }
     return entry->bytes;
   }

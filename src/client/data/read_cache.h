@@ -27,15 +27,16 @@ struct ObjectRef {
   object::ObjectName name;
   uint32_t digest = 0;
   uint64_t size = 0;
-  std::optional<uint64_t> part_at;  // The offset of the part, which has `size` bytes. Only Get supports it.
+  std::optional<uint64_t> part_at;  // The offset of the part, which has `size` bytes. Not for Insert.
 };
 
 // Thread-safe.
 class ReadCache {
  public:
   // Reports each prefetch to `window`, which must outlive this object. The first prefetch of a foreign block
-  // raises the number of threads to that for a bucket.
-  ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window);
+  // raises the number of threads to that for a bucket. `repeated_reads` is the value for ReadHint::repeated.
+  ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window,
+            bool repeated_reads = false);
   ~ReadCache();
 
   // Returns the object if it is cached, and null otherwise. Never blocks. A `sequential` hit does not refresh
@@ -58,10 +59,8 @@ class ReadCache {
   // object is evicted first. This keeps a scan from displacing objects that are read repeatedly.
   void MarkConsumed(const object::ObjectName& name);
 
-  // Records a read of `inode` from the pack `name`. Returns true if the pack's other files are likely to be
-  // read too: the previous such read was from this pack, or several recent ones were. Reading a large set of
-  // files in random order meets neither condition.
-  bool RecordPackRead(const object::ObjectName& name, InodeId inode);
+  // Returns true if the object, or its part, is cached or being fetched.
+  bool Contains(const ObjectRef& object) const;
 
   // Forget drops the objects that are named after `inode`. Clear drops all objects.
   void Forget(InodeId inode);
@@ -89,11 +88,10 @@ class ReadCache {
   using Map = std::map<Key, std::shared_ptr<Entry>>;
 
   static constexpr size_t kMaxQueue = 64;
-  static constexpr size_t kMaxRecentPackReads = 64;
-  static constexpr int kMinOtherFiles = 3;
   static constexpr size_t kMaxConsumed =
       2;  // Few, so that their memory is reused while it is in the CPU cache.
 
+  Result<std::shared_ptr<Buffer>> Fetch(ObjectRef object);
   void StartThreads(uint32_t total);
   void ReadAheadMain();
   Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry) CURVEFS_REQUIRES(mu_);
@@ -105,6 +103,7 @@ class ReadCache {
   object::ObjectStore& objects_;
   const uint64_t limit_;
   ReadAheadWindow& window_;
+  const bool repeated_reads_;
 
   mutable Mutex mu_;  // A leaf in the lock order. Also guards the entries.
   CondVar work_;
@@ -112,7 +111,6 @@ class ReadCache {
   Map entries_ CURVEFS_GUARDED_BY(mu_);
   std::list<Key> lru_ CURVEFS_GUARDED_BY(mu_);       // Ready entries, most recently used first.
   std::list<Key> consumed_ CURVEFS_GUARDED_BY(mu_);  // Ready entries after MarkConsumed, in the same order.
-  std::deque<std::pair<object::ObjectName, InodeId>> recent_pack_reads_ CURVEFS_GUARDED_BY(mu_);
   std::deque<std::shared_ptr<Entry>> queue_ CURVEFS_GUARDED_BY(mu_);
   uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;              // The size of the ready entries.
   uint64_t prefetching_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;  // The size of the prefetches in flight.

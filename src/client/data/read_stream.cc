@@ -51,9 +51,11 @@ ReadStream::Advice ReadStream::RecordRead(Range read, uint64_t all_bytes, Patter
   run.largest = std::max(run.largest, read.size());
 
   const uint64_t gone = std::min(run.bytes, run.read.size());
-  const uint64_t beyond = gone - std::min(gone, run.expected);
+  if (run.read.begin > 0 && gone >= limits.block_bytes / 2) long_run_bytes_ += read.size();
+  const bool loading = long_run_bytes_ >= limits.loading_bytes;
+  const uint64_t beyond = loading ? gone + 3 * limits.block_bytes : gone - std::min(gone, run.expected);
   const bool eager = run.expected == 0;
-  run.whole_objects |= eager || run.requests > kMaxPartialRequests || gone > limits.block_bytes;
+  run.whole_objects |= eager || loading || run.requests > kMaxPartialRequests || gone > limits.block_bytes;
   if (!run.whole_objects || beyond == 0) return {run.whole_objects};
   const uint64_t window =
       std::min({eager ? limits.acceleration * (2 * limits.block_bytes + kEagerness * beyond) : beyond,
@@ -98,6 +100,10 @@ ReadStream::Advice ReadStream::BeginRun(Range read, uint64_t all_bytes, Pattern 
       if (static_cast<int64_t>(at) < 0 || static_cast<uint64_t>(i) * run.expected > limits.ahead_bytes) break;
       advice.fetch.push_back({at, at + run.expected});
     }
+  }
+  if (long_run_bytes_ >= limits.loading_bytes) {
+    advice.whole_objects = true;
+    advice.fetch.push_back({read.end, read.end + 2 * limits.block_bytes});
   }
   if (runs_.size() == kMaxRuns) {
     // Random reads must not evict a run that has read-ahead.

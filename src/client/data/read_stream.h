@@ -3,7 +3,8 @@
 // Consecutive reads form a "run". Readers at different offsets have separate runs. A run is expected to be as
 // long as the previous one. Read-ahead starts only when it exceeds that length, and the window grows with the
 // excess, so scattered reads of a few megabytes fetch little extra data. Runs that start at equal distances
-// are recognized as strides.
+// are recognized as strides. A file of which scattered long runs have read a good part is being *loaded*, as
+// the tensors of a model are. The data after each run is then needed sooner or later.
 //
 // Thread-safe. Does no I/O.
 #pragma once
@@ -38,6 +39,7 @@ class ReadStream {
     uint64_t ahead_bytes = 0;   // The largest read-ahead window of one run.
     uint64_t shared_bytes = 0;  // The read-ahead of all files together, divided among the runs by throughput.
     uint64_t acceleration = 1;  // Multiplies the window of a run that is expected to read the whole file.
+    uint64_t loading_bytes = UINT64_MAX;  // The file is being loaded once long runs have read this much.
   };
   struct Advice {
     bool whole_objects = false;  // The objects under this read should be fetched completely.
@@ -68,8 +70,9 @@ class ReadStream {
       CURVEFS_REQUIRES(mu_);
   static uint64_t ShareOf(Run& run, uint64_t all_bytes, const Limits& limits);
 
-  Mutex mu_;                                       // A leaf in the lock order.
-  std::vector<Run> runs_ CURVEFS_GUARDED_BY(mu_);  // Most recently used last.
+  Mutex mu_;                                             // A leaf in the lock order.
+  std::vector<Run> runs_ CURVEFS_GUARDED_BY(mu_);        // Most recently used last.
+  uint64_t long_run_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;  // Of the runs of at least half a block.
   uint64_t reads_ CURVEFS_GUARDED_BY(mu_) = 0;
   int64_t stride_ CURVEFS_GUARDED_BY(mu_) = 0;    // The distance between the starts of the last two runs.
   uint32_t strides_ CURVEFS_GUARDED_BY(mu_) = 0;  // How many times in a row that distance has repeated.

@@ -18,7 +18,7 @@ class ReadStreamTest : public testing::Test {
     uint64_t to = 0;
     for (uint64_t at = begin; at < begin + n; at += kMiB) {
       const Range read{at, std::min(begin + n, at + kMiB)};
-      const auto advice = stream_.RecordRead(read, read_, AccessPattern::Kind::kUnknown, kLimits);
+      const auto advice = stream_.RecordRead(read, read_, AccessPattern::Kind::kUnknown, limits_);
       read_ += read.size();
       whole_ = advice.whole_objects;
       for (const Range& range : advice.fetch) {
@@ -28,6 +28,7 @@ class ReadStreamTest : public testing::Test {
     }
     return to;
   }
+  ReadStream::Limits limits_ = kLimits;
   ReadStream stream_;
   uint64_t read_ = 0, fetched_ = 0;
   bool whole_ = false;
@@ -43,6 +44,13 @@ TEST_F(ReadStreamTest, ScatteredMegabyteReadsPrefetchLittle) {
     for (int i = 0; i < 100; ++i) Read(random() % 100'000 * kMiB, n);
     EXPECT_LT(fetched_, read_ / 20) << n;
   }
+}
+
+TEST_F(ReadStreamTest, ScatteredRunsReadAheadOnceTheFileIsBeingLoaded) {
+  limits_.loading_bytes = 16 * kMiB;
+  for (uint64_t i = 1; i <= 50; ++i) EXPECT_EQ(Read(i * i * 10 * kMiB, kMiB), 0u);
+  for (uint64_t i = 10; i < 14; ++i) Read(i * i * kGiB, 6 * kMiB);
+  EXPECT_GT(Read(50 * kGiB, 4096), 50 * kGiB + 4 * kMiB);
 }
 
 TEST_F(ReadStreamTest, ReadAheadResumesAfterSeek) {

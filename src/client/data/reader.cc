@@ -127,10 +127,13 @@ ReadStream::Limits Reader::ReadAheadLimits(bool foreign) const {
 // reading whole.
 bool Reader::Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream) {
   if (stream == nullptr || range.size() == length) return false;
-  const auto advice =
-      stream->RecordRead(range, streamed_bytes_.fetch_add(range.size()),
-                         access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)),
-                         ReadAheadLimits(stream->foreign));
+  ReadStream::Limits limits = ReadAheadLimits(stream->foreign);
+  // With a disk cache, a wrong guess costs at most one download of the file.
+  if (length <= options_.disk_cache_bytes / 2)
+    limits.loading_bytes = std::max(length / 32, 4 * limits.block_bytes);
+  const auto advice = stream->RecordRead(
+      range, streamed_bytes_.fetch_add(range.size()),
+      access_pattern_.RecordRead(range, std::min(length, options_.layout.block_size)), limits);
   for (const Range& ahead : advice.fetch) {
     if (ahead.begin < length) ReadAhead(inode, {ahead.begin, std::min(ahead.end, length)}, *stream);
     if (ahead.end > length) stream->RetryPrefetchFrom(length);  // The file may grow.
@@ -202,12 +205,12 @@ void Reader::ReadAhead(InodeId inode, Range range, ReadStream& stream) {
     const auto& r = (*records)[static_cast<size_t>(p.record)];
     if (r.is_foreign() && options_.foreign_latency) {
       stream.foreign = true;
-      for (const ObjectRef& block : ForeignBlocks(r, {p.offset, p.end()})) {
+      for (const ObjectRef& block : ForeignBlocks(inode, r, {p.offset, p.end()})) {
         if (!io_.read_cache().Prefetch(block)) return stream.RetryPrefetchFrom(p.offset);
       }
     }
     if (r.in_object() && !IsPackedFile(options_.layout, r) &&
-        !io_.read_cache().Prefetch(RefOf(io_.NameOf(r), r)))
+        !io_.read_cache().Prefetch(RefOf(index_.fs(), inode, r)))
       return stream.RetryPrefetchFrom(p.offset);
   }
 }
@@ -219,17 +222,18 @@ void Reader::ReadFilesAhead(InodeId inode, const meta::ChunkRecord& first) {
   if (!IsInPack(options_.layout, first)) return;
   const bool in_order = inode.value - file_scan_.last.exchange(inode.value) <= kNextFileWithin;
   const bool same_object = file_scan_.object.exchange(first.object_id.value) == first.object_id.value;
-  if (in_order && same_object) return;
+  if (in_order && same_object) return (void)file_scan_.missing.fetch_sub(static_cast<int64_t>(first.len));
+  const bool read_most =
+      file_scan_.missing.exchange(static_cast<int64_t>(first.object_size / 3 * 2 - first.len)) <= 0;
   const uint64_t files = inode.value - file_scan_.first.exchange(inode.value);
-  if (!in_order || files < kFilesInOrderFrom) return;
+  if (!in_order || !read_most || files < kFilesInOrderFrom) return;
   // Prefetched objects must not be evicted before they are used.
   for (uint64_t i = 1; i <= std::min(kPacksAhead, options_.read_cache_bytes / options_.layout.block_size / 4);
        ++i) {
     const InodeId later(inode.value + i * files + files / 2);
     if (PartitionOf(later) != PartitionOf(inode)) return;
     const auto records = index_.Records(later, 0, 1);
-    if (records && !records->empty() && IsInPack(options_.layout, records->front()))
-      (void)io_.read_cache().Prefetch(RefOf(io_.NameOf(records->front()), records->front()));
+    if (records && !records->empty()) io_.PrefetchPack(later, records->front());
   }
 }
 

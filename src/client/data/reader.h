@@ -40,6 +40,7 @@ class Reader : private DataPart {
   // readers only affect read-ahead.
   struct {
     std::atomic<uint64_t> object{0}, first{0}, last{0};
+    std::atomic<int64_t> missing{0};  // Bytes until two thirds of the pack have been read in order.
   } file_scan_;
   AccessPattern access_pattern_;
   std::atomic<uint64_t> streamed_bytes_{0};  // The bytes read through all ReadStreams.

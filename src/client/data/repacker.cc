@@ -65,6 +65,7 @@ Status Repacker::Collect(InodeId inode, std::vector<meta::ChunkRecord> records,
   for (auto& r : records) {
     if (!select(r)) continue;
     if (batch->size + r.len > options_.layout.block_size || batch->records >= kMaxRecordsMoved) break;
+    if (batch->records > 0) io_.PrefetchPack(inode, r);
     ASSIGN_OR_RETURN(auto slice, io_.ReadPiece(inode, r, {r.offset, r.end()}, false));
     batch->bytes.push_back(std::move(slice));
     meta::ChunkRecord after{.offset = r.offset, .len = r.len};

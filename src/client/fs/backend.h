@@ -23,6 +23,7 @@ class Backend {
     meta::Squash squash;              // The users that the token squashes.
     StoreUrl url;  // With the settings of this mount. May be empty unless the store is a bucket.
     ObjectsOptions options;
+    bool may_serve_group = false;  // The token and the options let this client be a member of group().
   };
 
   virtual ~Backend() = default;
@@ -64,6 +65,7 @@ class Backend {
   virtual Status CheckRestartable() = 0;
   // See FileSystem::EnableImports. A metaserver needs no notice.
   virtual Status EnableImports() { return {}; }
+  virtual group::CacheGroup* group() { return nullptr; }  // Valid after OpenStore.
   virtual const FsDir* dir() const { return nullptr; }
   virtual metaserver::Copyset* copyset() { return nullptr; }
 

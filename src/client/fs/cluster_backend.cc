@@ -18,6 +18,7 @@
 #include "client/fs/cluster_data.h"
 #include "client/fs/cluster_generation.h"
 #include "client/fs/volume_space.h"
+#include "client/group/cache_group.h"
 #include "client/host/mount_identity.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
@@ -99,6 +100,7 @@ class ClusterBackend final : public Backend {
     store.squash = session_->squash();
     ASSIGN_OR_RETURN(store.url, fs.has_s3() ? S3StoreUrl(fs, objects) : StoreUrl());
     store.options = objects;
+    if (!cluster.cache_group.empty()) RETURN_IF_ERROR(CreateGroup(options, &store));
     config_text_ = fmt::format("fs.data = \"{}\"\n", DataStoreText(fs));
     if (!options.stack.cache_dirs.empty())
       config_text_ +=
@@ -162,7 +164,7 @@ class ClusterBackend final : public Backend {
                           "that all servers run the same version of curvefs",
                           name())};
     }
-    return {};
+    return group_ != nullptr ? JoinGroup(options) : Status();
   }
 
   void SetRoot(InodeId top) override { meta_->SetRoot(top); }
@@ -171,6 +173,8 @@ class ClusterBackend final : public Backend {
     options->data.layout = layout_;
     options->data.reservation = space_;
     options->data.locate_pending_uploads = [this] { return registry_->DescribeOtherCaches(); };
+    if (group_ != nullptr && confined() && !encoded())
+      options->data.avoids_whole_packs = [this] { return group_->has_members(); };
     options->vfs.gather_appends = options->cluster.delegations;
     options->vfs.store_close = true;  // Close-to-open consistency.
     return {};
@@ -199,6 +203,7 @@ class ClusterBackend final : public Backend {
   bool maintained_by_service() const override { return maintained_by_service_; }
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *snapshots_; }
+  group::CacheGroup* group() override { return group_.get(); }
   bool confined() const override { return session_->confined(); }
   proto::FsImage Image() override {
     const MutexLock lock(mu_);
@@ -251,6 +256,7 @@ class ClusterBackend final : public Backend {
     if (meta_) CancelRequests();  // The vfs waits for a deferred flush that is in progress.
     if (registry_) registry_->Stop();
     if (mds_) mds_->Stop();
+    if (group_) group_->Leave();
     freed_.reset();
   }
 
@@ -272,9 +278,55 @@ class ClusterBackend final : public Backend {
       proto::MountReport report = reporter->NextReport();
       const MutexLock lock(mu_);
       if (attached_ && cache_ != nullptr) report.set_pending_upload_bytes(cache_->stats().waiting_bytes);
+      if (attached_ && group_ != nullptr) *report.mutable_cache_group() = group_->MakeReport();
       if (attached_) AddLosses(vfs_->admin().ListLosses(/*find_paths=*/false), &report);
       return report;
     };
+  }
+
+  bool encoded() const {
+    return description_.compress != object::Compression::kNone || !description_.wrapped_key.empty();
+  }
+
+  Status CreateGroup(const FileSystemOptions& options, Store* store) {
+    const FileSystemOptions::Cluster& cluster = options.cluster;
+    if (session_->fs().has_volume())
+      return {Code::kInvalid, "--cache-group is not available on a volume; omit it"};
+    const bool offers = !options.stack.cache_dirs.empty() && cluster.cache_listen != "none";
+    store->may_serve_group = offers && session_->serves_cache();
+    if (offers && !store->may_serve_group) {
+      return {Code::kNotPermitted,
+              "the token may not serve a cache group; use one that was created with --serve-cache, or give "
+              "--cache-listen none to only read from the group"};
+    }
+    ASSIGN_OR_RETURN(group_, group::CacheGroup::Create({.name = cluster.cache_group,
+                                                        .mds = source_.servers,
+                                                        .tls = tls_,
+                                                        .fs = fs_,
+                                                        .token = cluster.token,
+                                                        .subdir = confined() ? session_->subdir() : "",
+                                                        .session = [this] { return session_->id(); }}));
+    return {};
+  }
+
+  Status JoinGroup(const FileSystemOptions& options) {
+    Status s;
+    if (options.stack.serves_group && cache_ != nullptr) {
+      group::MemberOptions member{
+          .id_file = fmt::format("{}/{}/member", options.stack.cache_dirs.front(), description_.uuid),
+          .capacity = options.stack.cache_bytes,
+          .encoded = encoded()};
+      if (!options.cluster.cache_listen.empty()) {
+        ASSIGN_OR_RETURN(member.listen, net::ParseAddress(options.cluster.cache_listen));
+      }
+      s = group_->Serve(disk_, *cache_, *meta_, member);
+    }
+    if (Status joined = group_->Join(); s.ok() && joined != Code::kUnavailable && joined != Code::kFenced)
+      s = std::move(joined);
+    if (s.ok()) return s;
+    if (!options.restart) return {Code::kInvalid, "cannot join the cache group: " + s.message()};
+    LogError("failed to join the cache group after a restart", {{"error", s}});
+    return {};
   }
 
   Status OpenWritebackRegistry(const FileSystemOptions& options) {
@@ -351,7 +403,8 @@ class ClusterBackend final : public Backend {
   proto::FsImage image_ CURVEFS_GUARDED_BY(mu_);
   bool attached_ CURVEFS_GUARDED_BY(mu_) = false;  // The session thread may use `meta_` and `vfs_`.
 
-  // `mds_` and `registry_` outlive the data stack.
+  // The next three outlive the data stack.
+  std::unique_ptr<group::CacheGroup> group_;
   std::unique_ptr<client::MdsClient> mds_;
   std::unique_ptr<client::WritebackRegistry> registry_;
   std::unique_ptr<client::ClusterMeta> meta_;

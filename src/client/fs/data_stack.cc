@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/group/cache_lender.h"
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
@@ -183,7 +184,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
   }
   std::optional<DataKey> data_key = key;
   if (!data_key) {
-    ASSIGN_OR_RETURN(data_key, UnwrapDataKey(owner, options.secret, mounts));
+    ASSIGN_OR_RETURN(data_key, UnwrapDataKey(owner, options.secret, mounts && options.needs_key));
   }
   std::vector<std::string> marked;
   if (owner.dir != nullptr) {
@@ -195,6 +196,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
   DataStack stack;
   stack.objects = std::move(store);
   stack.key = data_key;
+  if (options.add_group && !options.serves_group) stack.objects = options.add_group(std::move(stack.objects));
   if (!dirs.empty()) {
     object::DiskCacheOptions cache;
     cache.dirs = dirs;
@@ -202,6 +204,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     cache.size_bytes = options.cache_bytes;
     cache.free_space_ratio = options.free_space_ratio;
     cache.writeback = options.writeback && use == StackUse::kMount;
+    cache.serves_group = options.serves_group;
     cache.read_only = use == StackUse::kCheck;
     cache.pending_only = !mounts;
     cache.upload_threads = use == StackUse::kMount ? options.upload_threads : 0;
@@ -214,10 +217,16 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     if (opened) {
       stack.cache = opened->get();
       stack.objects = *std::move(opened);
+    }
+    if (options.serves_group) stack.objects = options.add_group(std::move(stack.objects));
+    const std::string home = dirs.front() + "/" + d.uuid;
+    if (opened) {
+      if (options.lend_cache && mounts) stack.objects = group::LendCache(std::move(stack.objects), home);
     } else if (opened.error().code() == Code::kBusy && options.borrow_busy_cache) {
       Log(options.writeback ? LogLevel::kWarning : LogLevel::kInfo,
-          "another client owns the disk cache; this one only reads from it, and writes directly to the store",
+          "another client owns the disk cache; this one reads through it, and writes directly to the store",
           {{"cache_dir", absl::StrJoin(dirs, ":")}});
+      stack.objects = group::ReadThroughOwner(std::move(stack.objects), home);
       ASSIGN_OR_RETURN(stack.objects, object::BorrowDiskCache(disk, std::move(stack.objects), dirs, d.uuid));
     } else {
       return Fail(opened.error());

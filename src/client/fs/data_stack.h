@@ -42,8 +42,15 @@ struct DataStackOptions {
   double free_space_ratio = 0.1;  // The fraction of each cache disk that stays free.
   bool writeback = false;         // Writes go to the cache disk and are uploaded in the background.
   uint32_t upload_threads = 8;
-  // If another process owns the cache, only read from it instead of failing. DataStack::cache is then null.
+  bool lend_cache = false;  // Let other processes fill the cache. Needs a real disk.
+  // If another process owns the cache, read through that one instead of failing. DataStack::cache is then
+  // null.
   bool borrow_busy_cache = false;
+  // Adds the layer of a cache group, or is null. A member has it above its disk cache, so that it caches only
+  // its own share of the objects. Another client has it below.
+  std::function<std::unique_ptr<object::ObjectStore>(std::unique_ptr<object::ObjectStore>)> add_group;
+  bool serves_group = false;
+  bool needs_key = true;  // False for a process that only serves encoded objects.
   // The compression of a new file system. If set, it must match that of an existing one.
   std::optional<object::Compression> compress;
   Secret secret;

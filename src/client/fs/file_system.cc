@@ -9,6 +9,7 @@
 #include "client/fs/backend.h"
 #include "client/fs/bucket/buckets.h"
 #include "client/fs/commands/control_commands.h"
+#include "client/group/cache_group.h"
 #include "client/host/mount_source.h"
 #include "client/tree/snapshot_service.h"
 #include "client/tree/trash_expiry.h"
@@ -93,6 +94,10 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   const object::ForeignReader read_foreign = std::bind_front(&Buckets::Read, buckets_.get());
   opened_.store =
       object::MakeForeignStore(std::move(opened_.store), encrypted ? &RefuseToCache : read_foreign);
+  if (group() != nullptr) {
+    options.stack.add_group = std::bind_front(&group::GroupReader::Wrap, &group()->reader());
+    options.stack.serves_group = store.may_serve_group;
+  }
   ASSIGN_OR_RETURN(
       stack_, MakeDataStack(disk, *store.owner, std::move(opened_.store), options.stack, use, store.new_key));
   if (encrypted) stack_.objects = object::MakeForeignStore(std::move(stack_.objects), read_foreign);
@@ -108,6 +113,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   backend_->SetRoot(*top);
 
   if (store.url.in_s3()) TuneForS3(options.objects, &options.data);
+  if (stack_.cache != nullptr && store.url.in_s3()) options.data.disk_cache_bytes = options.stack.cache_bytes;
   options.data.store_latency = opened_.latency;
   if (opened_.volume != nullptr) {
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
@@ -130,7 +136,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   }
   options.vfs.stats_text = [this] {
     return opened_.stats_text() + (stack_.cache != nullptr ? CacheStatsText(stack_.cache->stats()) : "") +
-           meters_.StatsText();
+           (group() != nullptr ? group()->StatsText() : "") + meters_.StatsText();
   };
   buckets_->Attach(backend_->snapshots(), stack_.key);
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
@@ -240,6 +246,15 @@ void FileSystem::GiveUp() {
 
 client::MetaClient& FileSystem::meta() {
   return *meta_;
+}
+
+group::CacheGroup* FileSystem::group() {
+  return backend_->group();
+}
+
+object::Warmable* FileSystem::warmable() {
+  if (group() != nullptr) return &group()->reader();
+  return stack_.cache;
 }
 
 InodeId FileSystem::root() const {

@@ -32,6 +32,10 @@ namespace curvefs::client {
 class SnapshotMeta;
 }
 
+namespace curvefs::group {
+class CacheGroup;
+}
+
 namespace curvefs::fs {
 
 class TrashLoop;
@@ -65,6 +69,8 @@ struct FileSystemOptions {
     // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
     bool delegations = true;
     uint64_t metadata_cache_bytes = 256 << 20;  // The limit for cached metadata and queued operations.
+    std::string cache_group;                    // Empty for none.
+    std::string cache_listen;  // As the mount option: HOST:PORT, "none", or empty for the default.
   };
 
   using SnapshotPart = std::pair<SnapshotId, PartitionId>;  // See client::SnapshotMeta::Part.
@@ -138,6 +144,8 @@ class FileSystem {
   Status EnableImports();
   object::ObjectStore& objects() { return *stack_.objects; }
   object::DiskCacheStore* cache() { return stack_.cache; }  // Null if there is no disk cache.
+  group::CacheGroup* group();                               // Null without a cache group.
+  object::Warmable* warmable();                             // The cache group, or else cache().
   MountMeters& meters() { return meters_; }
   std::string MetricsText() { return meters_.MetricsText(vfs_->admin().StatsText()); }
   // Sends a request to the data store, past the caches. Returns the store's time, if it has a clock and this

@@ -79,7 +79,7 @@ std::vector<Result<size_t>> ReadFiles(Context& context, std::span<curvefs_read_r
 }
 
 Status WarmCache(Context& context, const meta::Inode& top) {
-  if (context.file_system.cache() == nullptr) {
+  if (context.file_system.warmable() == nullptr) {
     return {
         Code::kNotSupported,
         "this client owns no disk cache; set the option cache-dir, or warm the cache through the mount or "
@@ -88,7 +88,7 @@ Status WarmCache(Context& context, const meta::Inode& top) {
   RETURN_IF_ERROR(context.CheckAccess(top, vfs::kMayRead));
   fs::ControlProgress progress(/*handler=*/nullptr);
   ASSIGN_OR_RETURN(const fs::ControlFields totals,
-                   fs::Warmup(context.file_system.meta(), context.file_system.cache(),
+                   fs::Warmup(context.file_system.meta(), context.file_system.warmable(),
                               {{"inodes", std::vector{top.id.value}}}, progress));
   const auto total = [&](const char* name) { return fs::NumberIn(totals, name); };
   const auto failure = fs::TextIn(totals, "failure");

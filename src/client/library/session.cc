@@ -67,6 +67,7 @@ Result<std::unique_ptr<Session>> Session::Open(const ClientSettings& settings, S
   fs::FileSystemOptions options = setup::ToFileSystemOptions(request);
   options.stack.secret = settings.credentials.secret;
   options.stack.borrow_busy_cache = true;
+  options.data.below_page_cache = false;
   options.cluster.token = settings.credentials.token;
   options.standalone.holder = {.pid = ::getpid(), .command = "library", .shares_reading = true};
   // Context::FinishMutation syncs instead. This option would also sync the timestamps of each read and write.

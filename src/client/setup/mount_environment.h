@@ -19,8 +19,9 @@
 namespace curvefs::setup {
 
 // Options that only a cluster mount accepts.
-inline constexpr auto kClusterOnlyOptions = std::to_array<std::string_view>(
-    {"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "direct-io", "upload-wait"});
+inline constexpr auto kClusterOnlyOptions =
+    std::to_array<std::string_view>({"cluster", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file",
+                                     "direct-io", "upload-wait", "cache-group", "cache-listen"});
 // Options of the local metadata store, which only a standalone mount has.
 inline constexpr auto kLocalMetadataOptions =
     std::to_array<std::string_view>({"meta-engine", "checkpoint-journal"});

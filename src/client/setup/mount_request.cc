@@ -160,6 +160,12 @@ Status CheckOptions(const MountRequest& r) {
         Code::kInvalid,
         "--cache-size is the size of the disk cache; give --cache-dir as well, or use --memory-cache-size"};
   }
+  if (r.config.is_explicit("cache-listen") && r.config.cache_listen != "none") {
+    if (r.config.cache_group.empty() || r.config.cache_dir.empty())
+      return {Code::kInvalid, "--cache-listen needs --cache-group and --cache-dir"};
+    if (const auto address = net::ParseAddress(r.config.cache_listen); !address)
+      return {Code::kInvalid, "--cache-listen: " + address.error().message()};
+  }
   RETURN_IF_ERROR(CheckFilesOutsideMount(r));
   if (!r.is_cluster()) {
     RETURN_IF_ERROR(
@@ -231,6 +237,8 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
     o.cluster.timeout = c.timeout;
     o.cluster.delegations = !IsSynchronous(c);
     o.cluster.metadata_cache_bytes = c.metadata_cache_size;
+    o.cluster.cache_group = c.cache_group;
+    o.cluster.cache_listen = c.cache_listen;
     o.vfs.direct_io = c.direct_io;
     o.data.upload_wait_timeout = c.upload_wait;
   } else {
@@ -271,6 +279,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.stack.cache_dirs = CacheDirs(c);
   o.stack.cache_bytes = c.cache_size;
   o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;
+  o.stack.lend_cache = true;
   o.stack.writeback = c.writeback;
   o.stack.upload_threads = static_cast<uint32_t>(std::clamp<uint64_t>(c.s3_uploads / 2, 1, 256));
   if (c.is_given("compress")) o.stack.compress = *object::ParseCompression(c.compress);

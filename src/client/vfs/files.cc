@@ -162,6 +162,7 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
     if (inode.is_dir()) return Fail(Code::kIsDirectory);
     if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.UpdateAtime(inode);  // See Open().
+    if (offset == 0 && c.high_latency_store) c.scans.NoteRead(inode);
     ASSIGN_OR_RETURN(BufferList data,
                      c.data.Read(id, offset, n, inode.length, file ? &node->stream : nullptr));
     // The length and the data are read separately, so a truncation in between looks like a hole.

@@ -32,7 +32,11 @@ VfsCore::VfsCore(client::MetaClient& m, object::ObjectStore& o, data::DataOption
       high_latency_store(d.high_latency_store),
       inline_max(d.inline_max),
       clock(c),
-      data(index, o, d),
+      data(index, o,
+           [&] {
+             d.scans_directory = [this] { return scans.IsScanning(); };
+             return d;
+           }()),
       nodes(data, options.recovery, m.root(), [this] { syncer.Schedule(); }),
       syncer(nodes, m, options, [this](Node& node) { CommitDeferredAttributes(node); }),
       deletions(c, options.read_only ? Duration() : options.trash),

@@ -20,6 +20,7 @@
 #include "client/vfs/process_info.h"
 #include "client/vfs/quota_guard.h"
 #include "client/vfs/root_cache.h"
+#include "client/vfs/scan_detector.h"
 #include "client/vfs/syncer.h"
 #include "client/vfs/vfs_impl.h"
 #include "client/vfs/virtual_names.h"
@@ -99,6 +100,7 @@ struct VfsCore final : Appender::Target {
   const uint64_t inline_max;
   const Clock& clock;
   client::MetaChunkIndex index{meta};
+  ScanDetector scans{meta};
   data::DataCache data;
   NodeTable nodes;
   LostNames lost_names{meta, nodes};

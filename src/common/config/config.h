@@ -53,6 +53,7 @@ struct MountConfig : Config {
   uint64_t cache_size = uint64_t{100} << 30;
   uint64_t memory_cache_size = 512 << 20;
   std::string cache_dir;  // Separated by colons.
+  std::string cache_group, cache_listen;
   uint64_t free_space_ratio = 100;
   bool writeback = false;
   std::string compress = "none";

@@ -71,6 +71,12 @@ std::vector<row::Group> MountGroups() {
                       "directory.")),
            Basic(Size("cache-size", &C::cache_size, 16 * kMiB, 1024 * kTiB,
                       "Total size of the disk cache. Requires --cache-dir.")),
+           Text("cache-group", &C::cache_group, "NAME",
+                "Share the disk caches of all clients of a cluster file system that name this group, so that "
+                "they download each object once. Without --cache-dir, the client only reads from the group."),
+           Text("cache-listen", &C::cache_listen, "HOST:PORT",
+                "Address at which the disk cache is served to its group, or 'none' to only read from the "
+                "group. Defaults to any free port, and to the IP address from which the MDS is reached."),
            Size("memory-cache-size", &C::memory_cache_size, 16 * kMiB, kTiB,
                 "Memory for file data. Half of it buffers writes, and half caches reads."),
            Size("metadata-cache-size", &C::metadata_cache_size, 16 * kMiB, kTiB,

@@ -18,6 +18,8 @@ inline constexpr uint64_t kMaxMdsEpoch = uint64_t{1} << 62;
 inline constexpr size_t kMaxCacheDirs = 64;
 inline constexpr size_t kMaxCacheIdBytes = 64;
 
+inline constexpr size_t kMaxCacheGroupMembers = 256;
+
 // The file in a metaserver's directory that holds its copy of the MDS state.
 inline constexpr char kMdsStateFile[] = "/mds-state";
 

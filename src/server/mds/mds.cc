@@ -71,6 +71,7 @@ void Mds::OnElected() {
   context_.require_tokens = options_.require_tokens;
   context_.master_key = options_.master_key;
   context_.now_s = [this] { return loop_.clock().Wall().sec(); };
+  context_.elected_s = context_.now_s();
   context_.session_time_ms = static_cast<uint32_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options_.session_time).count());
   if (options_.record_event) context_.record_event = options_.record_event;
@@ -224,6 +225,11 @@ void Mds::ListMountReports(proto::ListMountReportsResponse* response) const {
     proto::ListMountReportsResponse::Entry* entry = response->add_mount();
     if (const auto report = reports_.find(id); report != reports_.end()) *entry = report->second;
     entry->set_session_id(mount.session_id());
+    if (const auto joined = context_.cache_members.find(id); joined != context_.cache_members.end()) {
+      entry->set_cache_group(joined->second.group);
+      entry->set_cache_address(joined->second.member.address());
+      entry->set_cache_capacity(joined->second.member.capacity());
+    }
     if (const auto refresh = last_refresh_.find(id); refresh != last_refresh_.end())
       entry->set_silent_ms(
           static_cast<uint64_t>((loop_.clock().Steady() - refresh->second) / std::chrono::milliseconds(1)));
@@ -298,6 +304,8 @@ void Mds::ExpireSessions() {
   std::erase_if(last_refresh_, [&](const auto& s) {
     return state_->Find<proto::Mountpoint>(MountKey(s.first.first, s.first.second)) == nullptr;
   });
+  std::erase_if(context_.cache_members,
+                [&](const auto& member) { return !last_refresh_.contains(member.first); });
   std::erase_if(reports_, [&](const auto& report) { return !last_refresh_.contains(report.first); });
   loop_.After(options_.session_time / 8, alive_.Guard([this, election = counters_.elections_won] {
     if (election == counters_.elections_won) ExpireSessions();

@@ -1,4 +1,5 @@
 // Mount records and cache records are listed publicly, so only the token may decide who can change them.
+#include "common/base/gcm.h"
 #include "common/net/token.h"
 #include "server/mds/client_methods.h"
 #include "server/mds/mds_fixture_test.h"
@@ -28,7 +29,8 @@ class MountOwnerTest : public testing::Test {
     request.set_fs_name("data");
     request.set_hash(net::TokenHash(token));
     request.set_subdir(subdir);
-    request.set_trust_client(true);
+    request.set_trust_client(token != "tenant");
+    request.set_serves_cache(token.starts_with("node"));
     request.set_read_only(read_only);
     request.set_expires_s(expires_s);
     proto::CreateFsTokenResponse response;
@@ -181,6 +183,60 @@ TEST_F(MountOwnerTest, IdAllocationNeedsWriteAccess) {
   for (const char* token : {"", "reader", "expired"})
     EXPECT_EQ(allocate(token), Code::kNotPermitted) << token;
   EXPECT_EQ(allocate("admin"), Code::kOk);
+}
+
+class CacheMembersTest : public MountOwnerTest {
+ protected:
+  // With an id of 0, the client only reads.
+  Result<proto::JoinCacheGroupResponse> Join(const std::string& token, uint64_t id, bool first = false,
+                                             const std::string& group = "g") {
+    if (!sessions_.contains(token)) {
+      AddToken(token, token == "tenant" ? "/dir" : "");
+      Mount(token, token);
+    }
+    proto::JoinCacheGroupRequest request;
+    request.set_fs_id(fs_);
+    request.set_session_id(sessions_[token]);
+    request.set_token(token);
+    request.set_group(group);
+    request.set_first(first);
+    proto::CacheMember& member = *request.mutable_member();
+    member.set_id(id);
+    member.set_address("0.0.0.0:7");
+    member.set_capacity(1);
+    member.set_ticket(ticket_);
+    member.set_incarnation(sessions_[token] << 8);
+    if (id == 0) request.clear_member();
+    return cluster_.Do<proto::JoinCacheGroupResponse>([&](StateTxn& txn, OpContext& context, auto* response) {
+      return JoinCacheGroup(txn.state(), context, request, "10.1.1.1", response);
+    });
+  }
+
+  const std::string ticket_ = std::string(DataKey::kBytes, 't');
+};
+
+TEST_F(CacheMembersTest, OnlyValidTokensWithTheRightServe) {
+  EXPECT_EQ(Join("admin", 1).error().code(), Code::kNotPermitted);
+  EXPECT_EQ(Join("expired", 0).error().code(), Code::kNotPermitted);
+  EXPECT_EQ(Join("node", 1)->member(0).address(), "10.1.1.1:7");
+  EXPECT_EQ(Join("admin", 0)->member_size(), 1);
+  EXPECT_EQ(Join("admin", 0, false, "other")->member_size(), 0);
+  sessions_["ann"] = sessions_["node"];
+  EXPECT_EQ(Join("ann", 0).error().code(), Code::kNotPermitted);
+  Revoke("node");
+  EXPECT_EQ(Join("admin", 0)->member_size(), 0);
+}
+
+TEST_F(CacheMembersTest, ConfinedTokenGetsATicketForItsDirectoryOnly) {
+  ASSERT_TRUE(Join("node", 1));
+  EXPECT_EQ(Join("tenant", 0)->member(0).ticket(), HmacSha256(ticket_, "/dir").view());
+}
+
+TEST_F(CacheMembersTest, RestartReplacesAMemberAndACopyGetsAnotherId) {
+  ASSERT_TRUE(Join("node", 1, /*first=*/true));
+  EXPECT_EQ(Join("node2", 1, /*first=*/true)->member_size(), 1);
+  EXPECT_NE(Join("node", 1)->own_id(), 1u);
+  EXPECT_EQ(Join("node2", 1)->member_size(), 2);
 }
 
 }  // namespace

@@ -17,6 +17,8 @@ class BorrowedCache final : public ForwardingStore {
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
     for (const auto& cache : caches_) {
       if (cache->Read(name, digest, offset, out, n).ok()) return {};
+      if (name.hint.packed && cache->Read(PartName(name, digest, offset, n), digest, 0, out, n).ok())
+        return {};
     }
     return inner_->Read(name, digest, offset, out, n);
   }

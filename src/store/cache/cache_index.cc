@@ -6,13 +6,23 @@ namespace curvefs::object {
 namespace {
 
 constexpr size_t kSampleBuckets = 256;  // Hash buckets per check. Each holds at most one object on average.
-constexpr size_t kMaxRecentMisses = 8192;
+constexpr size_t kMaxRemembered = 8192;
 
 }  // namespace
 
 CacheIndex::Entry* CacheIndex::Find(const ObjectName& name) {
   auto it = entries_.find(name);
   return it == entries_.end() ? nullptr : &it->second;
+}
+
+std::vector<ObjectName> CacheIndex::PartsOf(const ObjectName& pack) const {
+  std::vector<ObjectName> parts;
+  for (auto it = parts_.lower_bound({pack.object_id, nullptr});
+       it != parts_.end() && it->first == pack.object_id; ++it) {
+    if (it->second->inode == pack.inode && *it->second != pack) parts.push_back(*it->second);
+  }
+  std::ranges::sort(parts);
+  return parts;
 }
 
 std::vector<ObjectName> CacheIndex::NextSample() {
@@ -27,7 +37,8 @@ std::vector<ObjectName> CacheIndex::NextSample() {
 }
 
 CacheIndex::Entry& CacheIndex::Insert(const ObjectName& name, uint16_t disk, uint64_t bytes) {
-  Entry& entry = entries_[name];
+  auto& [key, entry] = *entries_.try_emplace(name).first;
+  if (PartSize(key) > 0) parts_.emplace(key.object_id, &key);
   entry.disk = disk;
   entry.bytes = bytes;
   return entry;
@@ -55,6 +66,7 @@ void CacheIndex::Erase(const ObjectName& name) {
     used.clean_bytes -= entry.bytes;
     used.lru.erase(entry.lru);
   }
+  parts_.erase({it->first.object_id, &it->first});
   entries_.erase(it);
 }
 
@@ -69,17 +81,17 @@ std::vector<ObjectName> CacheIndex::Evict(uint16_t disk, uint64_t bytes, size_t 
   return victims;
 }
 
-bool RecentMisses::Record(const ObjectName& name) {
+bool RecentObjects::Record(const ObjectName& name) {
   if (!names_.insert(name).second) return true;
   order_.push_back(name);
-  if (order_.size() > kMaxRecentMisses) {
+  if (order_.size() > kMaxRemembered) {
     names_.erase(order_.front());
     order_.pop_front();
   }
   return false;
 }
 
-void RecentMisses::Forget(const ObjectName& name) {
+void RecentObjects::Forget(const ObjectName& name) {
   names_.erase(name);
   std::erase(order_, name);
 }

@@ -47,6 +47,8 @@ class CacheIndex {
   const DiskUsage& usage(size_t disk) const { return disks_[disk]; }
   // Returns null if the object is unknown. The pointer is valid until the object is erased.
   Entry* Find(const ObjectName& name);
+  // Returns the cached parts of a pack; see PartName.
+  std::vector<ObjectName> PartsOf(const ObjectName& pack) const;
   // Returns a few objects. Successive calls cycle through all of them.
   std::vector<ObjectName> NextSample();
 
@@ -66,14 +68,15 @@ class CacheIndex {
 
  private:
   Entries entries_;
+  std::set<std::pair<ObjectId, const ObjectName*>> parts_;  // Points to the keys of entries_.
   std::vector<DiskUsage> disks_;
   size_t sample_bucket_ = 0;  // The bucket of entries_ where NextSample continues.
 };
 
-// Remembers the objects of the latest cache misses.
-class RecentMisses {
+// Remembers the latest few thousand objects that it was given.
+class RecentObjects {
  public:
-  // Returns true if the same object also missed recently.
+  // Returns true if the same object was also recorded recently.
   bool Record(const ObjectName& name);
   void Forget(const ObjectName& name);
 

@@ -16,8 +16,12 @@
 namespace curvefs::object {
 namespace {
 
-uint64_t FileBytes(uint64_t data_bytes) {
-  return data_bytes + TrailerBytes(data_bytes);
+// Returns false if the range exceeds `data`.
+bool CopyRange(const BufferList& data, uint64_t offset, char* out, size_t n) {
+  BufferCursor cursor{.offset = offset};
+  for (; cursor.slice < data.size() && cursor.offset > data[cursor.slice].size; ++cursor.slice)
+    cursor.offset -= data[cursor.slice].size;
+  return cursor.slice < data.size() && cursor.CopyOut(data, out, n) == n;
 }
 
 }  // namespace
@@ -117,7 +121,7 @@ bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
     const Entry* e = index_.Find(name);
     const bool in_use =
         e != nullptr && (e->state == State::kUploading || e->state == State::kRemoving || e->pins > 0);
-    if (!in_use && !filling_.contains(name)) return true;
+    if (!in_use && !filling_.contains(name) && (stop_ || !fills_.contains(name))) return true;
     if (e == nullptr || e->state != State::kUploading || until == SteadyTime::max()) {
       changed_.Wait(mu_);
     } else if (Now() >= until) {
@@ -238,15 +242,16 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   auto shared = std::make_shared<SharedRead>();
   shared->digest = digest;
   shared->n = whole ? ~uint64_t{0} : n;
+  shared->whole = whole || n == name.hint.object_bytes;
   {
     RelockableMutexLock lock(mu_);
     auto [it, first] = shared_reads_.try_emplace(name, shared);
-    if (!first && it->second->digest == digest && it->second->n >= n) {
+    if (!first && it->second->digest == digest && (it->second->whole || it->second->n >= n)) {
       shared = it->second;
       while (!shared->done) {
         if (!WaitUnlessCancelled(changed_, mu_)) return Fail(CancelledError());
       }
-      if (shared->cancelled) {
+      if (shared->cancelled || (shared->result && !shared->whole && shared->n < n)) {
         lock.Unlock();
         return Fetch(name, digest, n, whole);
       }
@@ -255,23 +260,28 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     if (!first) shared = nullptr;  // The read in flight does not match, so this one is not shared.
   }
   Result<std::shared_ptr<Buffer>> result = Fail(Code::kIo);
-  if (whole) {
+  const std::optional<BufferList> queued = FindFill(name, digest);
+  if (queued) {
+    result = Buffer::Make(TotalSize(*queued));
+    CopyOut(*queued, (*result)->data());
+  } else if (whole) {
     result = inner_->ReadWhole(name, digest);
   } else {
     auto bytes = Buffer::Make(n);
     Status s = inner_->Read(name, digest, 0, bytes->data(), n);
     result = s.ok() ? Result<std::shared_ptr<Buffer>>(std::move(bytes)) : Fail(std::move(s));
   }
-  if (result) {
+  if (result && !queued) {
     BufferList data{{*result, 0, (*result)->size()}};
     // The digest matches only if the range is the whole object.
     whole = whole || (name.foreign ? n == name.foreign->size : MakeTrailer(data).digest == digest);
-    if (whole) EnqueueFill(name, std::move(data), FileBytes((*result)->size()));
+    if (whole) EnqueueFill(name, digest, std::move(data));
   }
   if (shared != nullptr) {
     const bool cancelled = !result && IsCancelled();
     MutexLock lock(mu_);
     shared->cancelled = cancelled;
+    shared->whole = whole;
     shared->done = true;
     shared->result = result;
     shared_reads_.erase(name);
@@ -280,34 +290,83 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   return result;
 }
 
+std::optional<BufferList> DiskCacheStore::FindFill(const ObjectName& name, uint32_t digest) {
+  const MutexLock lock(mu_);
+  const auto found = fills_.find(name);
+  if (found == fills_.end() || found->second.digest != digest) return std::nullopt;
+  return found->second.data;
+}
+
+bool DiskCacheStore::Contains(const ObjectName& name) {
+  const MutexLock lock(mu_);
+  const Entry* e = index_.Find(name);
+  return fills_.contains(name) || (e != nullptr && (e->in_write || !shards_[e->disk].disk->out_of_use()));
+}
+
+Status DiskCacheStore::ReadCached(const ObjectName& name, uint32_t digest, uint64_t offset, char* out,
+                                  size_t n) {
+  if (const auto queued = FindFill(name, digest); !queued || !CopyRange(*queued, offset, out, n)) {
+    Status s;
+    const auto read = [&](ObjectStore& store) { return store.Read(name, digest, offset, out, n); };
+    if (ReadLocal(name, read, &s) == Local::kMiss) return Code::kNotFound;
+    RETURN_IF_ERROR(s);
+  }
+  const MutexLock lock(mu_);
+  ++stats_.hits;
+  stats_.hit_bytes += n;
+  if (name.hint.packed) pack_budget_.RecordHit(n);
+  return {};
+}
+
+Result<ChecksumTable> DiskCacheStore::ReadCachedChecksums(const ObjectName& name, uint32_t digest) {
+  if (const auto queued = FindFill(name, digest)) return ComputeChecksums(*queued);
+  Result<ChecksumTable> table;
+  const auto read = [&](ObjectStore& store) { return StatusOnly(table = store.ReadChecksums(name, digest)); };
+  if (Status s; ReadLocal(name, read, &s) == Local::kMiss) return Fail(Code::kNotFound);
+  return table;
+}
+
+bool DiskCacheStore::CanFill() {
+  const MutexLock lock(mu_);
+  return !options_.read_only && !options_.pending_only && ShardFor(ObjectName()) >= 0 &&
+         Now() >= fill_backoff_until_;
+}
+
+bool DiskCacheStore::RecordMiss(const ObjectName& name, uint64_t n) {
+  const bool can_fill = CanFill();
+  const MutexLock lock(mu_);
+  ++stats_.misses;
+  if (!can_fill) return false;
+  if (shared_reads_.contains(name)) return true;
+  if (!name.hint.packed) return recent_misses_.Record(name) || n >= kWholeFrom || n == name.hint.object_bytes;
+  if (options_.serves_group && pack_budget_.TrySpend(name.hint.object_bytes)) return true;
+  pack_budget_.RecordMiss(n);
+  uint64_t cost = 0;
+  for (const ObjectName& part : index_.PartsOf(name)) cost += std::max(PartSize(part), kMinRequestCost);
+  return cost >= name.hint.object_bytes;
+}
+
 Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) {
-  Status s;
-  auto read = [&](ObjectStore& store) { return store.Read(name, digest, offset, out, n); };
-  const Local local = ReadLocal(name, read, &s);
+  const Status s = ReadCached(name, digest, offset, out, n);
   // The pending upload is damaged. The store may still have the object, if Put fell back to it after a disk
   // error.
-  if (s.code() == Code::kCorrupt && local == Local::kDone) {
-    return inner_->Read(name, digest, offset, out, n).ok() ? Status() : s;
+  if (s.code() == Code::kCorrupt) return inner_->Read(name, digest, offset, out, n).ok() ? Status() : s;
+  if (s.code() != Code::kNotFound) return s;
+  const ObjectName part = PartName(name, digest, offset, n);
+  if (name.hint.packed && ReadCached(part, digest, 0, out, n).ok()) return {};
+  // If the read covers the object, its size is known, which saves the store a copy.
+  const bool whole = RecordMiss(name, n) && (offset > 0 || n != name.hint.object_bytes);
+  if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 ||
+      (!whole && (offset > 0 || name.hint.packed))) {
+    RETURN_IF_ERROR(inner_->Read(name, digest, offset, out, n));
+    if (name.hint.packed && n > 0) EnqueueFill(part, digest, {BufferSlice::CopyOf({out, n})});
+    return {};
   }
-  bool whole;
-  {
-    MutexLock lock(mu_);
-    if (local == Local::kDone) {
-      ++stats_.hits;
-      stats_.hit_bytes += n;
-      return s;
-    }
-    ++stats_.misses;
-    whole = (recent_misses_.Record(name) || (offset > 0 && n >= kWholeFrom)) && Now() >= fill_backoff_until_;
-  }
-  if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 || (offset > 0 && !whole)) {
+  const auto bytes = Fetch(name, digest, offset + n, whole);
+  if (!bytes && (!whole || bytes.error().code() != Code::kCorrupt)) return bytes.error();
+  // Damage in another part of the object must not fail this read. A wrong range gets the store's error.
+  if (!bytes || !CopyRange({{*bytes, 0, (*bytes)->size()}}, offset, out, n))
     return inner_->Read(name, digest, offset, out, n);
-  }
-  ASSIGN_OR_RETURN(const auto bytes, Fetch(name, digest, offset + n, whole));
-  if (offset > bytes->size() || n > bytes->size() - offset) {
-    return inner_->Read(name, digest, offset, out, n);  // Produces the right error.
-  }
-  std::memcpy(out, bytes->data() + offset, n);
   return {};
 }
 
@@ -392,20 +451,29 @@ Status DiskCacheStore::ListDetails(ObjectId from, const ObjectVisitor& visit, ui
 
 // ---- Filling the read cache
 
-void DiskCacheStore::EnqueueFill(const ObjectName& name, BufferList data, uint64_t bytes) {
+void DiskCacheStore::EnqueueFill(const ObjectName& name, uint32_t digest, BufferList data) {
+  const uint64_t bytes = TotalSize(data);
   MutexLock lock(mu_);
-  if (stop_ || options_.read_only || options_.pending_only || fill_bytes_ + bytes > kMaxFillQueue ||
-      fills_.size() >= kMaxFills) {
+  const auto full = [&]() CURVEFS_REQUIRES(mu_) {
+    return fill_bytes_ + bytes > kMaxFillQueue || fills_.size() >= kMaxFills;
+  };
+  for (const SteadyTime until = Now() + kFillWait;
+       options_.serves_group && !stop_ && full() && Now() >= fill_backoff_until_;) {
+    if (!changed_.WaitUntil(mu_, until)) fill_backoff_until_ = Now() + kFillBackoff;
+  }
+  if (stop_ || options_.read_only || options_.pending_only || full()) {
     ++stats_.fills_skipped;
     return;
   }
+  if (!fills_.try_emplace(name, Fill{std::move(data), digest}).second) return;
   fill_bytes_ += bytes;
-  fills_.push_back({name, std::move(data), bytes});
+  fill_queue_.push_back(name);
   fill_work_.NotifyOne();
 }
 
 // Writes the object to the read cache, unless it is cached or another thread is writing it.
-Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data, uint64_t bytes) {
+Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
+  const uint64_t bytes = TotalSize(data) + TrailerBytes(TotalSize(data));
   name.foreign.reset();  // The index needs only the identity.
   {
     MutexLock lock(mu_);
@@ -414,6 +482,7 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data, uint64_t
       index_.Erase(name);
     if (index_.entries().contains(name) || !filling_.insert(name).second) return {};
   }
+  if (PartSize(name) == 0) EvictParts(name);
   const int shard = ShardFor(name);
   Status s = shard < 0 ? Status(Code::kUnavailable, "all cache disks are out of use; see the log") : Status();
   const auto disk = static_cast<uint16_t>(std::max(shard, 0));
@@ -448,17 +517,15 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data, uint64_t
 void DiskCacheStore::FillMain() {
   RelockableMutexLock lock(mu_);
   while (true) {
-    while (!stop_ && fills_.empty()) fill_work_.Wait(mu_);
+    while (!stop_ && fill_queue_.empty()) fill_work_.Wait(mu_);
     if (stop_) return;
-    Fill fill = std::move(fills_.front());
-    fills_.pop_front();
-    ++running_fills_;
+    const auto fill = fills_.find(fill_queue_.front());
+    fill_queue_.pop_front();
     lock.Unlock();
-    (void)FillNow(fill.name, fill.data, fill.bytes);  // Best effort. Failures are counted.
-    fill.data.clear();
+    (void)FillNow(fill->first, fill->second.data);  // Best effort. Failures are counted.
     lock.Lock();
-    fill_bytes_ -= fill.bytes;
-    --running_fills_;
+    fill_bytes_ -= TotalSize(fill->second.data);
+    fills_.erase(fill);
     changed_.NotifyAll();
     if (stats_.fills >= save_at_) {
       save_at_ = stats_.fills + kFillsPerSave;
@@ -471,7 +538,7 @@ void DiskCacheStore::FillMain() {
 
 void DiskCacheStore::AwaitFills() {
   MutexLock lock(mu_);
-  while (!stop_ && !(fills_.empty() && running_fills_ == 0)) changed_.Wait(mu_);
+  while (!stop_ && !fills_.empty()) changed_.Wait(mu_);
 }
 
 void DiskCacheStore::SaveOrder() {
@@ -504,12 +571,33 @@ bool DiskCacheStore::IsCached(const ObjectName& name) {
 Status DiskCacheStore::Warm(const ObjectName& name, uint32_t digest) {
   if (IsCached(name)) return {};
   if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
-  ASSIGN_OR_RETURN(auto bytes, inner_->ReadWhole(name, digest));
+  ASSIGN_OR_RETURN(auto bytes, Fetch(name, digest, ~uint64_t{0}, /*whole=*/true));
+  {
+    const MutexLock lock(mu_);
+    while (!stop_ && fills_.contains(name)) changed_.Wait(mu_);
+  }
   const size_t size = bytes->size();
-  return FillNow(name, {{std::move(bytes), 0, size}}, FileBytes(size));
+  return FillNow(name, {{std::move(bytes), 0, size}});  // The fill may have been skipped, or may have failed.
 }
 
 bool DiskCacheStore::Evict(const ObjectName& name) {
+  const bool had_parts = EvictParts(name);
+  if (!EvictOne(name)) return had_parts;
+  const MutexLock lock(mu_);
+  recent_misses_.Forget(name);
+  ++stats_.evicted;
+  return true;
+}
+
+bool DiskCacheStore::EvictParts(const ObjectName& name) {
+  RelockableMutexLock lock(mu_);
+  const std::vector<ObjectName> parts = index_.PartsOf(name);
+  lock.Unlock();
+  for (const ObjectName& part : parts) EvictOne(part);
+  return !parts.empty();
+}
+
+bool DiskCacheStore::EvictOne(const ObjectName& name) {
   CacheDisk* disk;
   {
     MutexLock lock(mu_);
@@ -517,8 +605,6 @@ bool DiskCacheStore::Evict(const ObjectName& name) {
     if (found == nullptr || found->state != State::kClean || options_.read_only) return false;
     disk = shards_[found->disk].disk.get();
     index_.Erase(name);
-    recent_misses_.Forget(name);
-    ++stats_.evicted;
   }
   disk->RecordResult(disk->read().Delete(name));
   return true;

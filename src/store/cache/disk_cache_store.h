@@ -4,7 +4,8 @@
 // Reads. Cached objects are verified against their digest; a damaged one is dropped and read from the store.
 // A miss fetches and caches the whole object if the read covers it, if the read is large (kWholeFrom), or if
 // the object also missed recently. Otherwise only the requested range is fetched, so a single small read does
-// not download a whole block. Concurrent reads from the start of an object share one request.
+// not download a whole block. A file in a pack is cached by itself, as a part, until the rules of
+// pack_budget.h favor the whole pack. Concurrent reads from the start of an object share one request.
 //
 // Writes. Without write-back, Put writes to the store and then caches the object, best effort. With
 // write-back, Put writes to a cache disk and Sync makes that durable. The object is then a "pending upload",
@@ -36,7 +37,9 @@
 #include "common/base/mutex.h"
 #include "store/cache/cache_disk.h"
 #include "store/cache/cache_index.h"
+#include "store/cache/warmable.h"
 #include "store/forwarding_store.h"
+#include "store/pack_budget.h"
 
 namespace curvefs::object {
 
@@ -46,6 +49,9 @@ struct DiskCacheOptions {
   uint64_t size_bytes = uint64_t{100} << 30;  // The limit for all disks together.
   double free_space_ratio = 0.1;              // The fraction of each disk that the cache leaves free.
   bool writeback = false;
+  // The cache serves a cache group. It then prefers whole packs, and waits for its disks before it skips a
+  // fill.
+  bool serves_group = false;
   bool read_only = false;       // Do not change the disks, and upload nothing. For fsck.
   bool pending_only = false;    // Read only pending uploads from the disks, and cache nothing. For fsck.
   uint32_t upload_threads = 8;  // With 0, pending uploads stay pending.
@@ -72,7 +78,7 @@ struct DiskCacheStats {
   uint64_t put_through = 0;  // Puts that went directly to the store because the cache could not take them.
 };
 
-class DiskCacheStore final : public ForwardingStore {
+class DiskCacheStore final : public ForwardingStore, public Warmable {
  public:
   // `disk` must outlive the store. Fails if a cache directory cannot be used; kBusy means that another
   // process has locked it. After a failure, the caller still owns `inner`.
@@ -106,12 +112,20 @@ class DiskCacheStore final : public ForwardingStore {
   // Saves the LRU order for the next start. Best effort.
   void SaveOrder();
 
-  // Returns true if the object is on a cache disk.
-  bool IsCached(const ObjectName& name);
-  // Downloads the object to a cache disk unless it is cached. Returns kNoSpace if it does not fit.
-  Status Warm(const ObjectName& name, uint32_t digest);
-  // Removes the object from the cache. Returns false if it is not cached or is a pending upload.
-  bool Evict(const ObjectName& name);
+  bool IsCached(const ObjectName& name) override;
+  Status Warm(const ObjectName& name, uint32_t digest) override;
+  bool Evict(const ObjectName& name) override;
+
+  // Like IsCached, but does no I/O, and includes the objects that are waiting for their fill.
+  bool Contains(const ObjectName& name);
+  // Like Read and ReadChecksums, but they return kNotFound instead of reading from the store.
+  Status ReadCached(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n);
+  Result<ChecksumTable> ReadCachedChecksums(const ObjectName& name, uint32_t digest);
+  // Records a miss of `n` bytes, and returns true if the whole object should be fetched. Does no I/O.
+  bool RecordMiss(const ObjectName& name, uint64_t n);
+  // Returns false while the disks fail or are full.
+  bool CanFill();
+
   // Recreates cache directories that another process has emptied, deleted or replaced, and verifies that a
   // sample of the objects still exists. If one is missing, verifies all objects of that disk.
   void CheckDisks();
@@ -132,6 +146,7 @@ class DiskCacheStore final : public ForwardingStore {
   static constexpr Duration kDeleteUploadWait =
       std::chrono::seconds(1);  // How long a deletion waits for an upload.
   static constexpr Duration kFillBackoff = std::chrono::seconds(10);
+  static constexpr Duration kFillWait = std::chrono::seconds(5);  // See DiskCacheOptions::serves_group.
   static constexpr uint64_t kFillsPerSave = 50'000;    // The LRU order is saved after this many fills.
   static constexpr uint32_t kFailuresUntilOutage = 3;  // Consecutive upload failures.
   static constexpr uint8_t kMaxReadFailures = 10;      // Then a pending upload is quarantined.
@@ -146,13 +161,13 @@ class DiskCacheStore final : public ForwardingStore {
     uint32_t digest = 0;
     uint64_t n = 0;
     bool done = false;
+    bool whole = false;      // The result is the whole object. Until `done`, this is only expected.
     bool cancelled = false;  // The waiters must read the object themselves.
     Result<std::shared_ptr<Buffer>> result;
   };
   struct Fill {
-    ObjectName name;
     BufferList data;
-    uint64_t bytes = 0;
+    uint32_t digest = 0;
   };
   enum class Local { kDone, kMiss };
 
@@ -175,8 +190,11 @@ class DiskCacheStore final : public ForwardingStore {
   Status DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store);
   bool IsStoreUnreachable();
   Status DeleteIdle(std::span<const ObjectName> names, SteadyTime until, std::vector<ObjectName>* busy);
-  void EnqueueFill(const ObjectName& name, BufferList data, uint64_t bytes);
-  Status FillNow(ObjectName name, const BufferList& data, uint64_t bytes);
+  void EnqueueFill(const ObjectName& name, uint32_t digest, BufferList data);
+  std::optional<BufferList> FindFill(const ObjectName& name, uint32_t digest);
+  bool EvictOne(const ObjectName& name);
+  bool EvictParts(const ObjectName& name);
+  Status FillNow(ObjectName name, const BufferList& data);
   void FillMain();
   void UploadMain();
   enum class Fault : uint8_t { kNone, kUnreadable, kDamaged };
@@ -228,12 +246,13 @@ class DiskCacheStore final : public ForwardingStore {
   SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};  // No upload starts before this time.
   std::unordered_map<ObjectName, std::shared_ptr<SharedRead>, ObjectNameHash> shared_reads_
       CURVEFS_GUARDED_BY(mu_);
-  std::deque<Fill> fills_ CURVEFS_GUARDED_BY(mu_);
+  std::map<ObjectName, Fill> fills_ CURVEFS_GUARDED_BY(mu_);  // Queued or running. Reads use their data.
+  std::deque<ObjectName> fill_queue_ CURVEFS_GUARDED_BY(mu_);
+  PackBudget pack_budget_ CURVEFS_GUARDED_BY(mu_){options_.size_bytes, options_.size_bytes};
   std::set<ObjectName> filling_ CURVEFS_GUARDED_BY(mu_);  // Being written to a disk.
   uint64_t fill_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;       // Of queued and running fills.
-  uint32_t running_fills_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t save_at_ CURVEFS_GUARDED_BY(mu_) = kFillsPerSave;
-  RecentMisses recent_misses_ CURVEFS_GUARDED_BY(mu_);
+  RecentObjects recent_misses_ CURVEFS_GUARDED_BY(mu_);
   DiskCacheStats stats_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;

@@ -83,6 +83,61 @@ class DiskCacheTest : public testing::Test {
   std::unique_ptr<DiskCacheStore> store_;
 };
 
+// ---- Parts of packs
+
+class PackPartTest : public DiskCacheTest {
+ protected:
+  // Reads a file of 1,000 bytes, and returns how many bytes that has taken from the store.
+  uint64_t ReadFile(uint64_t number, uint64_t pack = 1) {
+    ObjectName name = Name(pack);
+    const uint32_t digest = base_->Put(name, One(pack_)).value();
+    name.hint = {.object_bytes = static_cast<uint32_t>(pack_.size()), .packed = true};
+    const uint64_t before = inner_->read_bytes();
+    std::string out(1'000, '?');
+    EXPECT_TRUE(store_->Read(name, digest, number * out.size(), out.data(), out.size()).ok());
+    EXPECT_EQ(out, pack_.substr(number * out.size(), out.size()));
+    store_->AwaitFills();
+    return inner_->read_bytes() - before;
+  }
+
+  std::string pack_ = Bytes(4 * kMinRequestCost, 1);
+};
+
+TEST_F(PackPartTest, WholePackReplacesPartsOnceTheyHaveCostAsMuch) {
+  Open();
+  for (uint64_t file = 0; file < 4; ++file) EXPECT_EQ(ReadFile(file), 1'000u);
+  Open();
+  EXPECT_EQ(ReadFile(2), 0u);
+  EXPECT_FALSE(store_->IsCached(Name(1)));
+  EXPECT_EQ(ReadFile(9), pack_.size());
+  EXPECT_EQ(store_->stats().objects, 1u);
+  EXPECT_EQ(ReadFile(2) + ReadFile(77), 0u);
+}
+
+TEST_F(PackPartTest, PartOfAnEarlierObjectWithTheSameNameIsNotUsed) {
+  Open();
+  ReadFile(3);
+  ASSERT_TRUE(base_->Delete(Name(1)).ok());
+  pack_ = Bytes(pack_.size(), 2);
+  EXPECT_EQ(ReadFile(3), 1'000u);
+}
+
+TEST_F(PackPartTest, EvictionAndDeletionRemoveParts) {
+  Open();
+  ReadFile(3, 1);
+  ReadFile(3, 2);
+  EXPECT_TRUE(store_->Evict(Name(1)));
+  ASSERT_TRUE(store_->Delete(Name(2)).ok());
+  EXPECT_EQ(store_->stats().bytes, 0u);
+}
+
+TEST_F(PackPartTest, MemberStopsFetchingWholePacksWhenTheyAreEvictedUnread) {
+  options_.serves_group = true;
+  options_.size_bytes = 3 * pack_.size();
+  Open();
+  for (uint64_t pack = 1; pack <= 10; ++pack) EXPECT_EQ(ReadFile(3, pack), pack <= 3 ? pack_.size() : 1'000);
+}
+
 // ---- Deletion
 
 TEST_F(DiskCacheTest, UploadQuarantinesObjectWhenItsNameIsTaken) {

@@ -97,7 +97,7 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   if (!stored) {
     ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
   }
-  EnqueueFill(name, data, size + TrailerBytes(size));
+  EnqueueFill(name, *stored, data);
   return *stored;
 }
 
@@ -191,13 +191,13 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
 // Removes an object from the disks, and sets *may_be_in_store if the store may have it too. Returns kBusy if
 // it is still being uploaded at `until`.
 Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store) {
+  EvictParts(name);
   RelockableMutexLock lock(mu_);
   *may_be_in_store = true;
-  std::erase_if(fills_, [&](const Fill& fill) CURVEFS_REQUIRES(mu_) {
-    if (fill.name != name) return false;
-    fill_bytes_ -= fill.bytes;
-    return true;
-  });
+  if (fills_.contains(name) && std::erase(fill_queue_, name) > 0) {
+    fill_bytes_ -= TotalSize(fills_.extract(name).mapped().data);
+    changed_.NotifyAll();
+  }
   if (!AwaitIdle(name, until)) return Code::kBusy;
   Entry* found = index_.Find(name);
   if (found == nullptr) {

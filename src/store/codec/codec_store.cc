@@ -137,7 +137,7 @@ Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset
   if (name.foreign) return inner_->Read(name, digest, offset, out, n);
   const auto cached = layouts_.Find(name);
   Layout layout = cached != nullptr && cached->digest == digest ? cached->layout : nullptr;
-  if (layout == nullptr && (n >= kWholeFrom || offset == 0)) {
+  if (layout == nullptr && !name.hint.packed && (n >= kWholeFrom || offset == 0)) {
     auto bytes = inner_->ReadWhole(name, digest);
     // Damage in another part of the object must not fail this read.
     if (!bytes && bytes.error().code() != Code::kCorrupt) return bytes.error();

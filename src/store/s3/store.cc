@@ -270,7 +270,8 @@ Status S3Store::Read(const ObjectName& name, uint32_t digest, uint64_t offset, c
     return ReadWith(name, table, plan);
   }
   const bool perhaps_to_end = offset == 0 || (offset + n) % kChecksumUnit != 0 || offset + n >= kBlockSize;
-  return perhaps_to_end ? ReadToEnd(name, digest, plan) : ReadWithTail(name, digest, plan);
+  return perhaps_to_end && !name.hint.packed ? ReadToEnd(name, digest, plan)
+                                             : ReadWithTail(name, digest, plan);
 }
 
 Status S3Store::DeleteMany(std::span<const ObjectName> names) {

@@ -111,6 +111,7 @@ Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
   request.set_created_s(now);
   request.set_comment(options.comment);
   request.set_subdir(options.subdir);
+  request.set_serves_cache(options.serve_cache);
   request.set_trust_client(options.trust_client);
   if (options.root_squash || options.all_squash) {
     request.mutable_squash()->set_all(options.all_squash);

@@ -16,6 +16,7 @@ struct CreateTokenOptions {
   bool read_only = false;
   std::optional<std::chrono::seconds> lifetime;  // At least one second. Unset means that it never expires.
   std::string subdir;                            // If not empty, the token mounts only this directory.
+  bool serve_cache = false;                      // Its holders may be members of cache groups.
   bool trust_client = false;                     // Only the client enforces `subdir`, not the metaservers.
   bool root_squash = false, all_squash = false;  // The second implies the first.
   std::optional<uint32_t> anon_uid, anon_gid;    // The ids of a squashed user, if not meta::kAnonymousId.

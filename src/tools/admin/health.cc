@@ -463,6 +463,32 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   check->evidence = fmt::format("{} wait for upload in running mounts", config::RoundedSize(pending_bytes));
 }
 
+void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
+  const std::vector<CacheGroupInfo> groups = ListCacheGroups(report);
+  size_t members = 0;
+  for (const CacheGroupInfo& group : groups) {
+    const std::string name = fmt::format("the cache group '{}' of '{}'", group.name, group.fs);
+    members += group.members.size();
+    if (group.members.empty())
+      check->Add(kNotice, name, "it has clients but no members",
+                 "check the name, and give its mounts --cache-dir or run 'curvefs cache serve'");
+    if (!group.error.empty())
+      check->Add(kNotice, name, group.error, "check the token and the log of that client");
+    for (const CacheGroupInfo::Member& member : group.members) {
+      const std::string subject =
+          fmt::format("the member {} ({}) of {}", member.address, member.location, name);
+      if (member.damaged_objects > 0)
+        check->Add(kNotice, subject, fmt::format("it has dropped {} damaged objects", member.damaged_objects),
+                   "check its cache disk");
+      if (member.fault.empty()) continue;
+      check->Add(kWarning, subject, member.fault,
+                 "check that machine, its cache disk and its firewall; the other members serve its objects "
+                 "meanwhile");
+    }
+  }
+  check->evidence = fmt::format("groups: {}, members: {}", groups.size(), members);
+}
+
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
   if (!fs.require_token() || usage.backup_key_id().empty()) return;
   const std::string subject = FsName(fs);
@@ -647,6 +673,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   run("store-errors", CheckStores);
   run("lost-changes", CheckLosses);
   run("pending-uploads", CheckUploads);
+  run("cache-groups", CheckCacheGroups);
   run("holdings", CheckHoldings);
   run("quotas", [&](const auto&, HealthCheck* check) { CheckQuotas(report, name_directory, check); });
   run("backups", CheckBackups);
@@ -719,6 +746,48 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
     verdict.obstacles.push_back(std::move(obstacle));
   });
   return verdict;
+}
+
+std::vector<CacheGroupInfo> ListCacheGroups(const ClusterReport& report) {
+  using Key = std::pair<std::string, std::string>;  // The names of the file system and the group.
+  std::map<Key, CacheGroupInfo> groups;
+  std::map<std::pair<Key, std::string>, std::vector<std::string>>
+      complaints;  // By the address of the member.
+  ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
+    const proto::CacheGroupReport& own = entry.report().cache_group();
+    const bool is_member = !entry.cache_group().empty();
+    const Key key{fs.fs_name(), ToPrintable(is_member ? entry.cache_group() : own.name())};
+    if (key.second.empty()) return;
+    CacheGroupInfo& group = groups.try_emplace(key, CacheGroupInfo{key.first, key.second}).first->second;
+    const bool silent = entry.silent_ms() > kMountSilenceMs;
+    ++group.clients;
+    group.hits += own.hits();
+    group.misses += own.misses();
+    if (is_member) {
+      group.members.push_back({ToPrintable(entry.cache_address()),
+                               ToPrintable(mount.host() + ":" + mount.mount_dir()), entry.cache_capacity(),
+                               own.cached_bytes(), own.served_bytes(),
+                               silent             ? "it has stopped reporting"
+                               : own.disk_fails() ? "its cache disk is full or fails"
+                                                  : "",
+                               own.damaged_objects()});
+    }
+    if (silent) return;
+    if (!own.error().empty())
+      group.error = fmt::format("{} cannot join it: {}", MountName(mount), ToPrintable(own.error()));
+    for (const auto& [address, reason] : own.avoided())
+      complaints[{key, address}].push_back(ToPrintable(reason));
+  });
+  std::vector<CacheGroupInfo> all;
+  for (auto& [key, group] : groups) {
+    for (CacheGroupInfo::Member& member : group.members) {
+      if (const auto& reasons = complaints[{key, member.address}]; !reasons.empty())
+        member.fault = fmt::format("{} of {} clients avoid it because {}", reasons.size(), group.clients,
+                                   reasons.front());
+    }
+    all.push_back(std::move(group));
+  }
+  return all;
 }
 
 }  // namespace curvefs::admin

@@ -57,6 +57,25 @@ std::string OperatorGoal(const proto::OperatorState& op) {
   return fmt::format("{}", fmt::join(parts, ", "));
 }
 
+Json CacheGroupToJson(const CacheGroupInfo& group) {
+  const auto reads = static_cast<double>(group.hits + group.misses);
+  Json json{{"fs", group.fs},
+            {"name", group.name},
+            {"clients", group.clients},
+            {"hit_ratio", reads > 0 ? Json(static_cast<double>(group.hits) / reads) : Json()},
+            {"members", Json::array()}};
+  for (const CacheGroupInfo::Member& m : group.members) {
+    json["members"].push_back({{"address", m.address},
+                               {"location", m.location},
+                               {"state", m.fault.empty() ? "ok" : "avoided"},
+                               {"fault", m.fault},
+                               {"capacity_bytes", m.capacity_bytes},
+                               {"cached_bytes", m.cached_bytes},
+                               {"served_bytes", m.served_bytes}});
+  }
+  return json;
+}
+
 }  // namespace
 
 const char* FsStateName(const proto::FsInfo& fs) {
@@ -103,6 +122,9 @@ Json StatusToJson(const ClusterReport& report, const Health& health) {
     json["metaservers"].push_back(MetaserverToJson(report, m));
   for (const proto::FsInfo& fs : report.file_systems.fs())
     json["file_systems"].push_back(FileSystemToJson(report, fs));
+  json["cache_groups"] = Json::array();
+  for (const CacheGroupInfo& group : ListCacheGroups(report))
+    json["cache_groups"].push_back(CacheGroupToJson(group));
   json["copysets"] = {{"all", report.copysets.copyset_size()},
                       {"led", health.copysets_with_leader},
                       {"whole", health.copysets_fully_replicated}};

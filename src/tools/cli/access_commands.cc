@@ -43,6 +43,7 @@ std::string TokenAccessText(const proto::FsToken& token) {
     text += fmt::format(", {} squashed to {}:{}", token.squash().all() ? "all users" : "root",
                         token.squash().uid(), token.squash().gid());
   }
+  if (token.serves_cache()) text += ", serves cache groups";
   if (token.expires_s() == 0) return text + ", never expires";
   return fmt::format("{}, {} {}", text,
                      token.expires_s() <= Clock::System().Wall().sec() ? "expired" : "expires",
@@ -56,6 +57,7 @@ Json TokenToJson(const proto::FsToken& token) {
                {"expires", nullptr},
                {"subdir", token.subdir()},
                {"confined", token.confined()},
+               {"serve_cache", token.serves_cache()},
                {"comment", token.comment()}};
   if (token.expires_s() != 0) json["expires"] = JsonTime(Timestamp::From(token.expires_s(), 0));
   json["squash"] = !token.has_squash() ? "none" : token.squash().all() ? "all" : "root";
@@ -171,6 +173,9 @@ void AddTokenCommand(Command& parent) {
                "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
                "client.")
       .Needs("--subdir");
+  create.AddFlag("--serve-cache", &options->serve_cache,
+                 "Allow serving a disk cache to cache groups. Their clients trust such a member as they "
+                 "trust the data store.");
   create.AddFlag("--root-squash", &options->root_squash,
                  "Treat root as the anonymous user on every mount that uses the token.");
   create.AddFlag("--all-squash", &options->all_squash,

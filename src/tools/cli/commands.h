@@ -28,6 +28,7 @@ int UmountHelperMain(int argc, char** argv);
 // Each of these adds one command, with its subcommands, to `parent`.
 void AddBackupCommand(Command& parent);
 void AddBenchCommand(Command& parent);
+void AddCacheCommand(Command& parent);
 void AddClientCommand(Command& parent);
 void AddCloneCommand(Command& parent);
 void AddClusterCommand(Command& parent);

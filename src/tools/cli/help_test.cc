@@ -80,8 +80,9 @@ TEST_F(HelpTest, EveryArgumentIsDescribedAndEveryCommandIsRunnable) {
 }
 
 TEST_F(HelpTest, EveryCommandThatPrintsDataHasJson) {
-  const std::set<std::string> others = {"mount", "umount",   "cp",         "cat",    "rm",
-                                        "dump",  "maintain", "completion", "manual", "copyset restore"};
+  const std::set<std::string> others = {"mount",      "umount",   "cp",         "cat",    "rm",
+                                        "dump",       "maintain", "completion", "manual", "copyset restore",
+                                        "cache serve"};
   ForEachCommand([&](Command& command) {
     if (!command.action() || command.forwarder() || others.contains(command.path())) return;
     EXPECT_EQ(std::ranges::count(command.arguments(), "--json", &config::Argument::names), 1);

@@ -79,6 +79,10 @@ Json StatsBetween(MountStats& before, MountStats& now, double seconds) {
       {"metadata_requests_per_second",
        (grown("meta_calls") + grown("meta_changes") + grown("meta_reads")) / seconds},
       {"cache_hit_ratio", ratio(std::min(reads, grown("data_read_hits") + grown("cache_hits")), reads)},
+      {"group_members", now["group_members"]},
+      {"group_usable_members", now["group_members"] - now["group_members_avoided"]},
+      {"group_hit_ratio", ratio(grown("group_hits"), grown("group_hits") + grown("group_misses"))},
+      {"group_served_bytes_per_second", grown("group_served_bytes") / seconds},
       {"store_requests_per_second",
        (grown("store_get_requests") + grown("store_put_requests") + grown("store_delete_requests")) /
            seconds},
@@ -94,18 +98,22 @@ Json StatsBetween(MountStats& before, MountStats& now, double seconds) {
 
 void PrintStatsLine(const Json& s, bool with_heading) {
   constexpr const char* kFormat =
-      "{:20} {:>7} {:>7} {:>8} {:>8} {:>6} {:>5} {:>7} {:>8} {:>8} {:>6} {:>8} {:>5} {:>4} {:>8}\n";
+      "{:20} {:>7} {:>7} {:>8} {:>8} {:>6} {:>5} {:>7} {:>8} {:>8} {:>6} {:>8} {:>5} {:>4} {:>8}{}\n";
+  const bool in_group = s["group_members"] != 0;
   if (with_heading) {
     Print(kFormat, "time", "ops/s", "latency", "read/s", "write/s", "meta/s", "cache", "store/s", "get/s",
-          "put/s", "errors", "unstored", "deleg", "cpu", "memory");
+          "put/s", "errors", "unstored", "deleg", "cpu", "memory", in_group ? " members group served/s" : "");
   }
   const auto text = [&](const char* name) { return FieldText(s, name); };
   const auto size = [&](const char* name) { return config::RoundedSize(s[name].get<uint64_t>()); };
+  const std::string group =
+      fmt::format(" {:>7} {:>5} {:>8}", text("group_usable_members") + "/" + text("group_members"),
+                  text("group_hit_ratio"), size("group_served_bytes_per_second"));
   Print(kFormat, text("time"), text("operations_per_second"), text("mean_latency_seconds"),
         size("read_bytes_per_second"), size("written_bytes_per_second"), text("metadata_requests_per_second"),
         text("cache_hit_ratio"), text("store_requests_per_second"), size("store_get_bytes_per_second"),
         size("store_put_bytes_per_second"), text("errors"), text("unstored_bytes"), text("delegations"),
-        text("cpu_ratio"), text("memory_bytes"));
+        text("cpu_ratio"), text("memory_bytes"), in_group ? group : "");
 }
 
 Status RunStats(const LiveArgs& args) {

@@ -77,7 +77,8 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Manage a cluster", {AddFsCommand, AddTopologyCommand, AddPartitionCommand, AddCopysetCommand});
   add_section("Monitor a cluster", {AddStatusCommand, AddOkToStopCommand, AddTopCommand, AddClientCommand,
                                     AddEventsCommand, AddConsoleCommand});
-  add_section("Run servers", {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand});
+  add_section("Run servers",
+              {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand, AddCacheCommand});
   add_section("Reference", {AddConfigCommand, AddVersionCommand, AddCompletionCommand, AddManualCommand});
   root->SetVersion(CURVEFS_VERSION);
   root->AddExample("curvefs mount --standalone /srv/fs /mnt",

@@ -23,7 +23,7 @@ struct QuotaArgs {
 // `text` is a number or a name.
 Result<uint64_t> OwnerId(const std::string& text, bool is_group) {
   if (const auto id = config::ParseCount(text); id && *id <= UINT32_MAX) return id;
-  if (const group* found = is_group ? ::getgrnam(text.c_str()) : nullptr) return found->gr_gid;
+  if (const ::group* found = is_group ? ::getgrnam(text.c_str()) : nullptr) return found->gr_gid;
   if (const passwd* found = is_group ? nullptr : ::getpwnam(text.c_str())) return found->pw_uid;
   return Fail(Code::kNotFound, fmt::format("this machine has no {} '{}'; give its number instead",
                                            is_group ? "group" : "user", text));
@@ -34,7 +34,7 @@ std::string SubjectText(const fs::ControlFields& quota) {
   const bool is_group = quota.contains("gid");
   const auto id = static_cast<uint32_t>(NumberIn(quota, is_group ? "gid" : "uid"));
   std::string name = std::to_string(id);
-  if (const group* found = is_group ? ::getgrgid(id) : nullptr) name = found->gr_name;
+  if (const ::group* found = is_group ? ::getgrgid(id) : nullptr) name = found->gr_name;
   if (const passwd* found = is_group ? nullptr : ::getpwuid(id)) name = found->pw_name;
   return (is_group ? "group " : "user ") + name;
 }

@@ -49,7 +49,8 @@ void PrintChecks(const std::vector<admin::HealthCheck>& checks, size_t max_findi
   }
 }
 
-void PrintHealth(const admin::Health& health, const Json& file_systems) {
+void PrintHealth(const admin::Health& health, const Json& status) {
+  const Json& file_systems = status["file_systems"];
   Print("{}\n", admin::LevelName(health.level));
   PrintChecks(health.checks);
   if (file_systems.empty()) return;
@@ -58,6 +59,16 @@ void PrintHealth(const admin::Health& health, const Json& file_systems) {
                                           {"USED", "used_bytes"},
                                           {"MOUNTS", "mounts"},
                                           {"DATA", "data"}}));
+  for (const Json& group : status["cache_groups"]) {
+    Print("\ncache group '{}' of '{}': {}, hit rate {}\n", FieldText(group, "name"), FieldText(group, "fs"),
+          CountOf(group["clients"].get<uint64_t>(), "client"), FieldText(group, "hit_ratio"));
+    Print("{}", FormatRows(group["members"], {{"MEMBER", "address"},
+                                              {"STATE", "state"},
+                                              {"CACHED", "cached_bytes"},
+                                              {"CAPACITY", "capacity_bytes"},
+                                              {"SERVED", "served_bytes"},
+                                              {"LOCATION", "location"}}));
+  }
 }
 
 void PrintOperators(const Json& all) {
@@ -110,7 +121,7 @@ Result<int> RunStatus(const StatusArgs& args) {
       admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector));
   progress.reset();
   const Json json = admin::StatusToJson(report, health);
-  args.json ? PrintJson(json) : PrintHealth(health, json["file_systems"]);
+  args.json ? PrintJson(json) : PrintHealth(health, json);
   return kExitCodeOfLevel[health.level];
 }
 

@@ -105,7 +105,7 @@ Result<int> RunWarmup(Connections& connections, const WarmupArgs& args) {
 
 void AddWarmupCommand(Command& parent) {
   auto args = std::make_shared<WarmupArgs>();
-  Command& command = parent.AddCommand("warmup", "Download files into a mount's disk cache ahead of time");
+  Command& command = parent.AddCommand("warmup", "Download files into a mount's disk cache or cache group");
   command.SetDescription(
       "Directories are processed recursively. With -, paths are read from standard input, one per line. A "
       "mount must use --cache-dir; without a mount, give -o cache-dir=DIR.\n\n"

@@ -11,11 +11,17 @@ import threading
 import curvefs
 import pytest
 
+from harness import system
 from harness.cluster import Cluster
+from harness.filesystem import parse_stats
 from harness.sandbox import join_all
 from harness.util import DEADLINE, raises_errno, wait_until
 
 SAMPLES = {f"/sample{number}": bytes([number]) * 300_000 for number in range(12)}
+
+
+def counter_of(client, name):
+    return parse_stats(client.read_file(".curvefs.stats").decode())[name]
 
 
 @pytest.fixture(scope="module")
@@ -106,25 +112,35 @@ def test_child_inherits_only_read_only_files(box, fs):
 
 @pytest.mark.long
 @pytest.mark.parametrize("owner", ["mount", "client"])
-def test_workers_read_the_disk_cache_of_another_process(box, fs, owner):
+def test_workers_read_and_fill_the_disk_cache_of_another_process(box, fs, owner):
     def work():
         correct = client.read_files(SAMPLES) == list(SAMPLES.values())
         with raises_errno(errno.EOPNOTSUPP):
             client.warmup("/")
-        with client.open(".curvefs.stats") as stats:
-            return correct, int(dict(line.split() for line in stats)["store_get_bytes"])
+        return correct, counter_of(client, "store_get_bytes")
 
     if owner == "mount":
-        fs.curvefs("warmup", fs.mount("--cache-dir", box / "cache"))
+        mount = fs.mount("--cache-dir", box / "cache")
     with curvefs.Client(fs.url, cache_dir=box / "cache") as client:
-        if owner == "client":
-            client.warmup("/")
-        assert box.fork(work).join() == (True, 0)
+        assert join_all([box.fork(work) for _ in range(3)]) == [(True, 0)] * 3
+        wait_until(lambda: len(list((box / "cache").glob("*/read/*/*"))) == len(SAMPLES), "the cache is filled")
+        assert (mount.counter("store_get_requests") if owner == "mount" else counter_of(client, "store_get_requests")) == len(SAMPLES)
         for path in (box / "cache").glob("*/read/*/*"):
             with path.open("r+b") as file:
                 file.write(b"damage")
-        correct, downloaded = box.fork(work).join()
-        assert correct and downloaded > 0
+        with system.frozen(*[mount.pid] if owner == "mount" else []):
+            correct, downloaded = box.fork(work).join()
+        assert correct and (downloaded > 0) == (owner == "mount")
+
+
+def test_clients_and_their_workers_use_a_cache_group(box, fs):
+    def work(client):
+        return client.read_files(SAMPLES) == list(SAMPLES.values()) and counter_of(client, "store_get_bytes") == 0
+
+    with curvefs.Client(fs.url, cache_group="g", cache_dir=box / "cache") as member, curvefs.Client(fs.url, cache_group="g") as guest:
+        guest.warmup("/")
+        assert work(guest) and box.fork(work, guest).join() and box.fork(work, member).join()
+        assert counter_of(member, "store_get_requests") == len(SAMPLES)
 
 
 def test_interpreter_exits_cleanly_with_open_files_and_daemon_threads(box, fs):

@@ -24,7 +24,7 @@ constexpr Duration kReportInterval = std::chrono::seconds(2);
 // A mount with a disk cache always reports, so that its death is noticed soon if it has pending uploads.
 bool IsIdle(const proto::MountReport& report) {
   return report.operations_per_second() == 0 && report.store_error().empty() && report.cache_dir().empty() &&
-         report.lost_paths() == 0;
+         report.lost_paths() == 0 && !report.has_cache_group();
 }
 
 proto::UmountFsRequest MakeUmountRequest(const MdsSessionOptions& options, uint64_t session) {
@@ -167,6 +167,7 @@ Status MdsSession::Mount() {
     read_only_ = mounted->read_only();
     subdir_ = mounted->subdir();
     confined_ = mounted->confined();
+    serves_cache_ = mounted->serves_cache();
     if (mounted->has_squash()) squash_ = FromWire(mounted->squash());
   }
   if (mounted->fs().fs_id() != fs_.fs_id()) {

@@ -58,6 +58,7 @@ class MdsSession {
   const std::string& subdir() const { return subdir_; }   // The token's directory. Empty means the root.
   bool confined() const { return confined_; }             // The metaservers deny access outside of subdir().
   const meta::Squash& squash() const { return squash_; }  // The users that the token squashes.
+  bool serves_cache() const { return serves_cache_; }     // The client may be a member of a cache group.
   // Returns the latest keys from the MDS, or kNotFound with the reason. Never blocks.
   Result<proto::S3Keys> s3_keys() const;
   // Returns the latest recovery key from the MDS, or an empty string. Never blocks.
@@ -79,7 +80,7 @@ class MdsSession {
   const MdsSessionOptions options_;
   const std::unique_ptr<MdsClient> mds_;
   proto::FsInfo fs_;
-  bool read_only_ = false, confined_ = false;
+  bool read_only_ = false, confined_ = false, serves_cache_ = false;
   std::string subdir_;
   meta::Squash squash_;
   uint64_t keys_version_ = 0;  // The version of `s3_keys_`. Used only by the session's thread.

@@ -242,7 +242,8 @@ Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, Control
 
 Result<ControlFields> WarmupCommand(FileSystem& fs, const ControlFields& arguments,
                                     ControlProgress& progress) {
-  return Warmup(fs.meta(), fs.cache(), arguments, progress);
+  if (fs.cache() != nullptr && !FlagIn(arguments, "check")) fs.cache()->AwaitFills();
+  return Warmup(fs.meta(), fs.warmable(), arguments, progress);
 }
 
 Result<ControlFields> TraceCommand(FileSystem& fs, const ControlFields& arguments,

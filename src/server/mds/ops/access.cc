@@ -26,6 +26,7 @@ proto::FsToken RecordOf(uint32_t fs, const proto::AccessRules::Token& rule) {
   token.set_confined(!rule.subdir().empty());
   token.set_subdir(token.confined() ? rule.subdir() : rule.trusted_subdir());
   token.set_revoked(rule.revoked());
+  token.set_serves_cache(rule.serves_cache());
   if (rule.has_squash()) *token.mutable_squash() = rule.squash();
   return token;
 }
@@ -88,6 +89,7 @@ void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
     token->set_expires_s(t.expires_s());
     token->set_created_s(t.created_s());
     token->set_comment(t.comment());
+    token->set_serves_cache(t.serves_cache());
     token->set_volume(fs->has_volume());
     if (t.has_squash()) *token->mutable_squash() = t.squash();
     *(t.confined() ? token->mutable_subdir() : token->mutable_trusted_subdir()) = t.subdir();

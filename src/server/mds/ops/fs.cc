@@ -285,6 +285,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
                    CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   response->set_read_only(token != nullptr && token->read_only());
   if (token != nullptr) response->set_subdir(token->subdir());
+  response->set_serves_cache(token == nullptr || token->serves_cache());
   response->set_confined(token != nullptr && token->confined());
   if (token != nullptr && token->has_squash()) *response->mutable_squash() = token->squash();
   if (fs->has_s3()) FillS3Keys(context, *fs, response);

@@ -68,6 +68,14 @@ struct OpContext {
     int64_t renewed_s = 0;
   };
   std::map<uint32_t, MaintenanceClaim> maintenance;
+  // The members of cache groups, by file system id and session id.
+  struct GroupMember {
+    std::string group;
+    proto::CacheMember member;
+    int64_t token_expires_s = 0;
+  };
+  std::map<std::pair<uint32_t, uint64_t>, GroupMember> cache_members;
+  int64_t elected_s = 0;  // A result of now_s.
   // Reports something that the cluster did or noticed on its own, for the event log.
   EventSink record_event = [](std::string_view, std::string, bool) {};
 };
@@ -178,6 +186,12 @@ Status SetWritebackCaches(StateTxn& txn, OpContext& context, const proto::SetWri
 bool DropWritebackCache(StateTxn& txn, uint32_t fs, const std::string& id);
 // Returns the records of subdirectories whose read-write tokens have all been revoked.
 std::vector<proto::WritebackCacheInfo> RevokedWritebackCaches(const State& state);
+
+// ---- Cache groups (cache_groups.cc)
+
+// `sender` is the IP address that the request came from.
+Status JoinCacheGroup(const State& state, OpContext& context, const proto::JoinCacheGroupRequest& request,
+                      const std::string& sender, proto::JoinCacheGroupResponse* response);
 
 // ---- Topology (topology.cc, register.cc)
 

@@ -64,6 +64,9 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     return {};
   }
   const bool confined = !request.subdir().empty() && !request.trust_client();
+  if (confined && request.serves_cache())
+    return {Code::kInvalid,
+            "a member of a cache group serves the data of all directories; omit --subdir or --serve-cache"};
   if (txn.state().Count<proto::FsToken>(TokenPrefix(id)) >= kMaxTokens)
     return {Code::kTooBig,
             "file system '" + request.fs_name() + "' has reached the limit of 1000 tokens; revoke some"};
@@ -89,6 +92,7 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   token.set_comment(request.comment());
   token.set_subdir(request.subdir());
   token.set_confined(confined);
+  token.set_serves_cache(request.serves_cache());
   if (request.has_squash()) *token.mutable_squash() = request.squash();
   txn.Put(token);
   token.clear_hash();

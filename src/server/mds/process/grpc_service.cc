@@ -205,6 +205,12 @@ void GrpcServiceImpl::AddMdsService() {
     for (proto::FsInfo& fs : *r->mutable_fs()) FillMaintenance(mds_->context(), &fs);
     return {};
   });
+  Add<JoinCacheGroupRequest, JoinCacheGroupResponse>([this](auto& caller, auto& q, auto* r, Done done) {
+    const auto join = [&](StateTxn& txn, OpContext& context) {
+      return JoinCacheGroup(txn.state(), context, q, caller.address, r);
+    };
+    mds_->Mutate(join, std::move(done));
+  });
   Add<RefreshSessionRequest, RefreshSessionResponse>(
       [this](const net::Caller& caller, const RefreshSessionRequest& q, auto*, Done done) {
         const auto record = [mds = mds_, &q, address = caller.address, done](const Status& s) {

@@ -396,7 +396,7 @@ function renderClients(cluster) {
   const condition = c => c.store_error ? el('span.pill.error', {title: c.store_error}, 'store error')
     : c.silent_seconds > 15 ? pill('warning', `silent for ${Math.round(c.silent_seconds)}s`) : pill('ok', 'active');
   const clients = [...cluster.clients].sort((a, b) => isMount(b) - isMount(a));
-  show('clients', card('Clients', cluster.clients_error ? empty(capitalized(cluster.clients_error))
+  show('client-list', card('Clients', cluster.clients_error ? empty(capitalized(cluster.clients_error))
     : !cluster.leader ? withoutLeader()
     : clients.length === 0 ? empty('No client is connected. Mount a file system with ', el('code', 'curvefs mount'), '.')
     : table([
@@ -410,6 +410,15 @@ function renderClients(cluster) {
       ['Delegations', c => count(c.delegations), 'number'],
       ['', c => isMount(c) && el('button', {'data-evict': c.id, onclick: () => evict(c)}, 'Evict'), 'number'],
     ], clients)));
+  show('cache-groups', el('div.stack', cluster.cache_groups.map(group => card(
+    [`Cache group ${group.name} of ${group.fs}`, el('span.muted', plural(group.clients, 'client'),
+      group.hit_ratio !== null && `, hit rate ${Math.round(100 * group.hit_ratio)}%`)],
+    group.members.length === 0 ? empty('The group has no members.') : table([
+      ['Member', m => [el('div', m.location), el('div.muted.mono', m.address)]],
+      ['State', m => [pill(m.fault ? 'warning' : 'ok', m.state), el('div.muted', m.fault)]],
+      ['Cached', m => [`${bytes(m.cached_bytes)} of ${bytes(m.capacity_bytes)}`], 'number'],
+      ['Served', m => bytes(m.served_bytes), 'number'],
+    ], group.members)))));
 }
 
 function renderEvents() {

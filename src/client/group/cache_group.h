@@ -1,0 +1,81 @@
+// CacheGroup connects a client to a cache group, in which the clients of a cluster file system share their
+// disk caches. It fetches the list of members from the MDS, and may make the client one of them. See ADR
+// 0069.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "client/cluster/mds/mds_client.h"
+#include "client/group/group_reader.h"
+#include "client/group/member_server.h"
+#include "client/group/tenant_check.h"
+
+namespace curvefs::group {
+
+struct GroupOptions {
+  std::string name;
+  std::vector<net::Address> mds;
+  net::TlsFiles tls;
+  FsId fs;
+  std::string token;
+  std::string subdir;                 // The directory of the token if that is confined.
+  std::function<uint64_t()> session;  // Returns the id of the MDS session. Must be thread-safe.
+};
+
+struct MemberOptions {
+  std::optional<net::Address>
+      listen;             // By default, any port on all interfaces, or on loopback if the MDS is there.
+  std::string id_file;    // Holds the member's id. It is created if it is missing.
+  uint64_t capacity = 0;  // In bytes.
+  bool encoded = false;   // See TenantCheck.
+};
+
+// Call Serve, Join and the destructor from one thread. The other methods are thread-safe.
+class CacheGroup {
+ public:
+  // Sends no request yet. Returns kInvalid if the TLS files are unusable.
+  static Result<std::unique_ptr<CacheGroup>> Create(GroupOptions options);
+  ~CacheGroup() { Leave(); }
+
+  // Starts serving `cache`. Call it before Join. `cache` and `meta` must be valid until Leave returns. Fails
+  // if the address cannot be bound.
+  Status Serve(Disk& disk, object::DiskCacheStore& cache, client::MetaClient& meta,
+               const MemberOptions& options);
+  // Contacts the MDS now and returns its error. It continues to do so in the background in any case.
+  Status Join();
+  // Stops serving and contacting the MDS. The requests of `meta` must have been cancelled. Idempotent.
+  void Leave();
+
+  GroupReader& reader() { return reader_; }
+  bool has_members() const { return !peers_.view()->usable.empty(); }
+  proto::CacheGroupReport MakeReport() const;
+  std::string StatsText() const;  // The "group_* N" lines of .curvefs.stats.
+
+ private:
+  CacheGroup(GroupOptions options, std::unique_ptr<client::MdsClient> mds,
+             std::shared_ptr<net::TlsContext> tls);
+  Status Refresh();
+  void RefreshPeriodically();
+
+  const GroupOptions options_;
+  const std::unique_ptr<client::MdsClient> mds_;
+  Peers peers_;
+  GroupReader reader_{peers_};
+  object::DiskCacheStore* cache_ = nullptr;
+  std::optional<TenantCheck> tenants_;
+  // After Join, only `thread_` uses these two.
+  proto::JoinCacheGroupRequest request_;
+  int ticket_uses_left_ = 0;
+
+  mutable Mutex mu_;
+  CondVar changed_;
+  bool stopped_ CURVEFS_GUARDED_BY(mu_) = false, outdated_ CURVEFS_GUARDED_BY(mu_) = false;
+  proto::CacheGroupReport report_ CURVEFS_GUARDED_BY(mu_);  // Without the counters.
+  std::unique_ptr<MemberServer> server_ CURVEFS_GUARDED_BY(mu_);
+  Thread thread_;
+};
+
+}  // namespace curvefs::group

@@ -1,0 +1,60 @@
+// GroupReader finds an object in a cache group. It asks the object's owner, then its second owner, and leaves
+// everything else to the caller's own access to the store. A failure of the group therefore fails no read.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+
+#include "client/group/peers.h"
+#include "store/cache/disk_cache_store.h"
+
+namespace curvefs::group {
+
+// Thread-safe. As a Warmable, it stands for the caches of all members.
+class GroupReader final : public object::Warmable {
+ public:
+  struct Counters {
+    std::atomic<uint64_t> hits{0};       // Reads of data that a member had cached.
+    std::atomic<uint64_t> misses{0};     // Reads that needed the store.
+    std::atomic<uint64_t> fallbacks{0};  // The misses that no member could serve.
+    std::atomic<uint64_t> received_bytes{0}, corrupt_replies{0};
+  };
+
+  // `peers` must outlive the reader.
+  explicit GroupReader(Peers& peers) : peers_(peers) {}
+
+  // Returns a store that tries the group before `inner`. It must not outlive the reader.
+  std::unique_ptr<object::ObjectStore> Wrap(std::unique_ptr<object::ObjectStore> inner);
+  // For a member, whose `cache` must be the argument of Wrap. `find_writer` is MemberServer::FindWriter. Call
+  // it before the first read.
+  void SetOwnCache(object::DiskCacheStore* cache,
+                   std::function<uint64_t(const object::ObjectName&)> find_writer);
+
+  bool IsCached(const object::ObjectName& name) override;
+  Status Warm(const object::ObjectName& name, uint32_t digest) override;
+  bool Evict(const object::ObjectName& name) override;
+
+  const Counters& counters() const { return counters_; }
+
+ private:
+  class Store;
+  using Sink = std::function<void(std::string_view)>;
+
+  // Passes the verified range, or the whole object if `n` is 0, to `sink`. Returns false if the caller must
+  // read it through its own cache or from the store.
+  bool Read(const object::ObjectName& name, uint32_t digest, uint64_t offset, size_t n, const Sink& sink);
+  Result<Reply> ReadFrom(uint64_t member, CacheRequest request, CacheRequest::OnMiss on_miss,
+                         const Sink& sink);
+  Result<Reply> CallUntilDownloaded(uint64_t member, const CacheRequest& request);
+  void AnnounceWrite(const object::ObjectName& name);
+  std::vector<uint64_t> OwnersOf(const object::ObjectName& name) const;
+  bool IsSelf(uint64_t member) const { return cache_ != nullptr && member == peers_.view()->own_id; }
+
+  Peers& peers_;
+  object::DiskCacheStore* cache_ = nullptr;
+  std::function<uint64_t(const object::ObjectName&)> find_writer_;
+  Counters counters_;
+};
+
+}  // namespace curvefs::group

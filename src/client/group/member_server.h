@@ -1,0 +1,96 @@
+// MemberServer serves a disk cache to the clients of a cache group, and downloads the objects that it lacks.
+// It accepts no data from them.
+#pragma once
+
+#include <atomic>
+#include <deque>
+#include <list>
+#include <map>
+#include <memory>
+#include <optional>
+
+#include "client/group/protocol.h"
+#include "client/group/threads.h"
+#include "common/net/listener.h"
+#include "common/net/server.h"
+#include "store/cache/disk_cache_store.h"
+#include "store/object_lru.h"
+
+namespace curvefs::group {
+
+// Thread-safe.
+class MemberServer {
+ public:
+  struct Options {
+    net::Address address;
+    std::shared_ptr<net::TlsContext> tls;  // Null for plain TCP.
+    uint64_t incarnation = 0;  // Clients must expect it, because another member may have had the port.
+    // Returns true if a confined token may make the request. May block. If null, none may.
+    std::function<bool(const CacheRequest&, const object::ObjectName&)> authorize;
+    std::function<void()> on_joined;  // Runs for a JOINED request. Must not block. May be null.
+  };
+
+  // `cache` must outlive the server. Returns kUnavailable if the address cannot be bound.
+  static Result<std::unique_ptr<MemberServer>> Start(object::DiskCacheStore& cache, Options options);
+
+  // Accepts `ticket` and the one from the previous call.
+  void SetTicket(std::string ticket);
+  // Returns the id of the member that has reported writing the object, or 0.
+  uint64_t FindWriter(const object::ObjectName& name);
+
+  uint16_t port() const { return listener_->address().port; }
+  uint64_t served_bytes() const { return served_bytes_; }
+
+ private:
+  struct Call {
+    CacheRequest request;
+    object::ObjectName name;
+    std::weak_ptr<net::Session> session;
+    net::Reply reply;
+    SteadyTime held_since{};
+    uint32_t held_ms = 0;
+  };
+  using CallPtr = std::shared_ptr<Call>;
+  // The context of a session. Its requests wait here, so that a client that does not read its replies
+  // occupies little memory and few threads.
+  struct Backlog {
+    std::deque<CallPtr> reads, checks;
+    size_t reading = 0, checking = 0;
+    bool polling = false;
+  };
+
+  MemberServer(object::DiskCacheStore& cache, Options options);
+
+  // These run on the loop.
+  Status Admit(net::Session& session, const net::Request& frame, const net::Reply& reply);
+  bool IsTicketValid(const CacheRequest& request);
+  void Dispatch(const CallPtr& call);
+  void AwaitDownload(const CallPtr& call);
+  void EndDownload(const object::ObjectName& name, const Status& status);
+  void EnqueueRead(const CallPtr& call);
+  void Pump(const std::weak_ptr<net::Session>& session);
+  static void SendReply(const Call& call, Reply::Kind kind, uint64_t value = 0);
+
+  Result<BufferSlice> Execute(const Call& call);  // Blocks for the cache disk.
+
+  object::DiskCacheStore& cache_;
+  const Options options_;
+  std::atomic<uint64_t> served_bytes_ = 0;
+  object::ObjectLru<uint64_t> writers_{1 << 16};
+  Mutex mu_;  // A leaf in the lock order.
+  std::array<std::string, 2> tickets_ CURVEFS_GUARDED_BY(mu_);
+
+  // Each member uses those above it. The loop owns the next six.
+  net::AsioLoop loop_;
+  std::map<object::ObjectName, std::list<CallPtr>> downloads_;  // With the requests that wait for each.
+  SteadyTime download_progress_{};  // When one last succeeded, or the first began.
+  size_t checks_ = 0;               // Queued or running in `checkers_`.
+  object::RecentObjects recently_read_;
+  net::Server server_;
+  std::unique_ptr<net::Listener> listener_;
+  // Separate pools keep an outage of the store or of the metaservers from delaying cached reads.
+  TaskPool readers_{16, "cfs-group-read"}, downloaders_{32, "cfs-group-get"}, checkers_{32, "cfs-group-auth"};
+  std::optional<LoopThread> thread_;
+};
+
+}  // namespace curvefs::group
