@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_split.h>
 
+#include "client/fs/file_system.h"
 #include "common/base/format.h"
 #include "common/config/command_line.h"
 #include "test/sim/system/grpc.h"
@@ -30,6 +31,39 @@ class MaintenanceHost final : public Host {
   const Deployment& deployment_;
 };
 
+// Follows `curvefs cache serve`.
+class CacheNode final : public Host {
+ public:
+  CacheNode(int number, const Deployment& deployment)
+      : Host(fmt::format("cache{}", number)), deployment_(deployment) {
+    machine.disk = new test::SimDisk;  // See Mount::Mount.
+  }
+
+ private:
+  Status Main() override {
+    fs::FileSystemOptions options;
+    options.vfs.read_only = true;
+    options.stack = {.cache_dirs = {"/cache"},
+                     .cache_bytes = uint64_t{os::OneOf({4u << 20, 1u << 30})},
+                     .needs_key = false};
+    options.cluster = {.token = deployment_.access.token,
+                       .session_owner = machine.name,
+                       .location = "cache:/cache",
+                       .version = CURVEFS_VERSION,
+                       .cache_group = Deployment::kCacheGroup,
+                       .cache_listen = machine.address + ":8500"};
+    ASSIGN_OR_RETURN(const auto node,
+                     fs::FileSystem::Open(disk, Clock::System(), deployment_.source, options));
+    AwaitStopRequest([&] {
+      if (fs::ParseStats(node->vfs().admin().StatsText())["group_served_bytes"] > 0)
+        os::Count("reached: a cache node has served");
+    });
+    return {};
+  }
+
+  const Deployment& deployment_;
+};
+
 void CreateFileSystem(Deployment& deployment) {
   admin::CreateFsOptions options{.store = deployment.store, .codecs = deployment.codecs};
   options.limits.trash_seconds = scenario().trash() / 1s;
@@ -41,7 +75,8 @@ void CreateFileSystem(Deployment& deployment) {
              [&] { return StatusOnly(admin::CreateFs(cluster, Deployment::kFsName, options)); });
   if (scenario().Enables("tokens", 3))
     deployment.access.token =
-        Must(admin::CreateToken(cluster, Deployment::kFsName, {}), "create a token").secret;
+        Must(admin::CreateToken(cluster, Deployment::kFsName, {.serve_cache = true}), "create a token")
+            .secret;
 }
 
 }  // namespace
@@ -66,6 +101,9 @@ Deployment::Deployment() {
   }
   CreateFileSystem(*this);
   if (scenario().Enables("maintenance", 2)) servers.emplace_back(new MaintenanceHost(*this))->Start();
+  for (int number = 1; scenario().cache_group() && number <= scenario().Choose("cache_nodes", {0, 1, 2, 3});
+       ++number)
+    cache_nodes.emplace_back(new CacheNode(number, *this))->Start();
 }
 
 admin::Cluster Deployment::Connect() const {

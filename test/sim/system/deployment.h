@@ -15,6 +15,7 @@ Status RunCommand(const std::string& line);
 
 struct Deployment {
   static constexpr char kFsName[] = "fs";
+  static constexpr char kCacheGroup[] = "group";
 
   // Starts the servers, and creates the file system.
   Deployment();
@@ -27,6 +28,7 @@ struct Deployment {
   void AwaitHealth() const;
 
   std::vector<Host*> metaservers, servers;  // The second list also has each MDS and the maintenance service.
+  std::vector<Host*> cache_nodes;
   std::string mds_addresses;
   std::string source = "/fs";
   fs::ObjectsOptions store;

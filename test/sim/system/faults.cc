@@ -38,6 +38,10 @@ void Partition(os::Machine& machine, const std::vector<os::Machine*>& others, Du
 std::map<std::string, Fault> HostFaults(const System& system) {
   std::vector<os::Machine*> servers;
   for (Host* server : system.deployment.servers) servers.push_back(&server->machine);
+  if (scenario().cache_group()) {
+    for (Host* node : system.deployment.cache_nodes) servers.push_back(&node->machine);
+    for (Host* mount : system.mounts) servers.push_back(&mount->machine);
+  }
   return {
       {"kill", [](Host& host, Duration time) { host.Kill(time / 10); }},
       {"power", [](Host& host, Duration time) { host.FailPower(time); }},
@@ -75,6 +79,7 @@ class Faults {
     if (scenario().mount_faults()) AddMountFaults();
     if (scenario().store_faults()) AddStoreFaults();
     if (scenario().server_faults()) AddServerFaults();
+    if (!system.deployment.cache_nodes.empty()) AddCacheNodeFaults();
     // An outage below four seconds must not make the leader fence a mount.
     if (!scenario().server_faults()) {
       Add(
@@ -237,6 +242,17 @@ class Faults {
     });
     Add("late_packets", pick, [](Host&, Duration time) { SetFor(time, &os::settings().late_packets, 0.05); });
     Add("resets", pick, [](Host&, Duration time) { SetFor(time, &os::settings().broken_connections, 0.01); });
+  }
+
+  // These occur even in calm runs, because no call may fail for them.
+  void AddCacheNodeFaults() {
+    const auto pick = [&nodes = system_.deployment.cache_nodes] { return nodes[os::Below(nodes.size())]; };
+    for (const auto& [name, fault] : HostFaults(system_)) Add("cache_" + name, pick, fault);
+    Add("cache_restart", pick, [](Host& host, Duration) { host.RequestStop(); });
+    Add("cache_replaced", pick, [](Host& host, Duration time) {
+      host.before_start = [&host] { host.Erase("/cache"); };
+      host.FailPower(time);
+    });
   }
 
   System& system_;

@@ -104,6 +104,10 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
     options.cluster.metadata_cache_bytes = s.Choose("metadata_cache_bytes", {64 << 10, 256 << 20, 256 << 20});
     options.cluster.timeout = metadata_timeout;
     options.vfs.sync_interval = 250ms;
+    if (s.cache_group()) {
+      options.cluster.cache_group = Deployment::kCacheGroup;
+      options.cluster.cache_listen = is_tenant ? "none" : machine.address + ":8500";
+    }
   }
   options.vfs.kernel_times = false;
   options.objects.s3_uploads = 4;

@@ -32,6 +32,7 @@ class Scenario {
   }
   bool writeback() { return store() == kS3 && Enables("writeback", 4); }
   bool disk_cache() { return writeback() || Enables("disk_cache", 4); }
+  bool cache_group() { return !standalone() && store() == kS3 && Enables("cache_group", 3); }
   bool quotas() { return Enables("quotas", 4); }
   Duration trash() { return Choose("trash_s", {0, 0, 20, 3600}) * 1s; }
   std::string passphrase() { return Enables("encryption", 5) ? "passphrase" : ""; }
