@@ -18,7 +18,8 @@ CUSTOM_VALUES = {
                 "metaserver": {"replicas": 6, "updateStrategy": "OnDelete", "extraArgs": ["--meta-engine=rocksdb"]}},
     "curvefs-csi": {**COMMON, "mds": "a:8300,b:8300", "snapshots": {"enabled": True}, "storageClasses": [
         {"name": "a", "fileSystem": "1"},
-        {"name": "b", "fileSystem": "1", "inodes": 10_000_000, "reclaimPolicy": "Retain", "mountOptions": ["noatime"]}]},
+        {"name": "b", "fileSystem": "1", "inodes": 10_000_000, "reclaimPolicy": "Retain", "mountOptions": ["noatime"]}],
+        "cacheGroups": [{"name": "gpu", "fileSystem": "1", "tokenSecret": "t", "hostPath": "/nvme", "size": "1TiB"}]},
 }
 
 

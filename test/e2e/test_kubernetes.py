@@ -12,6 +12,7 @@ import xml.etree.ElementTree as xml
 import pytest
 
 from harness import system
+from harness.filesystem import counter_at
 from harness.kubernetes import TOOLS, Attachment, Controller, CsiError, Kubernetes, Node, Pod, capability, render
 from harness.s3 import start_test_server
 from harness.util import (GUEST, MIB, OPERATION_FAILED, create_empty_files, describe_tree, fill_tree, has_data, opened,
@@ -318,6 +319,20 @@ def test_static_volume(use, static, root):
         use("images", volume_context={"fileSystem": FS})
     with pytest.raises(CsiError, match="bogus"):
         use("images", volume_capability=capability(flags=["bogus"]), **static())
+
+
+def test_volume_reads_from_a_cache_group(box, site, controller, use):
+    token = site.curvefs("fs", "token", "create", FS, "--read-only", "--serve-cache")["token"]
+    site.kubernetes.secrets["cache"] = {"token": token.encode()}
+    group = {"name": "gpu", "fileSystem": FS, "tokenSecret": "cache", "hostPath": str(box.mkdir("cache")), "size": "1GiB"}
+    workload = render(box, "curvefs-csi", {"cacheGroups": [group]})["DaemonSet", "curvefs-csi-cache-gpu"]
+    pod = Pod(site.kubernetes, workload, "cache").start()
+    wait_until(lambda: site.curvefs("status")["cache_groups"], "the cache pod has joined", retry_on=AssertionError)
+    volume, data = controller.create(), os.urandom(9 * MIB)
+    write_synced(use(volume) / "model", data)
+    path = use(volume, node=1, volume_capability=capability(flags=["cache-group=gpu"]))
+    assert has_data(path / "model", data) and counter_at(path, "group_received_bytes") >= 8 * MIB
+    assert pod.stop(signal.SIGTERM) == 0
 
 
 def test_deletion_removes_the_files_and_the_token(site, controller, root):

@@ -28,6 +28,17 @@ kubeletDir: /var/lib/kubelet
 #   mountOptions   A list of options from docs/reference/configuration.md, such as "memory-cache-size=128MiB".
 storageClasses: []
 
+# Each entry runs a member of a cache group on every selected node. Volumes use it with the mount option
+# "cache-group=NAME". The keys are:
+#   name          The name of the group.
+#   fileSystem    The name of the CurveFS file system.
+#   tokenSecret   A Secret whose key "token" was created with --read-only --serve-cache.
+#   hostPath      A directory on a fast local disk of the node.
+#   size          The size of each cache, such as "500GiB".
+#   nodeSelector  The default is node.nodeSelector.
+#   resources     The default is no requests and no limits.
+cacheGroups: []
+
 snapshots:
   # It needs the VolumeSnapshot resource definitions and the snapshot controller of Kubernetes.
   enabled: false

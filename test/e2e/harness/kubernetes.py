@@ -78,7 +78,7 @@ class Pod:
         self.kubernetes, self.box, self.name = kubernetes, kubernetes.box, name
         self.spec = workload["spec"]["template"]["spec"]
         self.container, self.process = self.spec["containers"][0], None
-        self.fields = {"metadata.name": name, "spec.nodeName": node}
+        self.fields = {"metadata.name": name, "spec.nodeName": node, "status.hostIP": "127.0.0.1"}
         claims = [{"name": claim["metadata"]["name"]} for claim in workload["spec"].get("volumeClaimTemplates", [])]
         self._volumes = self.spec["volumes"] + claims
         if "serviceName" in workload["spec"]:

@@ -29,11 +29,11 @@ labels: {{- include "csi.labels" . | nindent 2 }}
 
 {{/* The environment of a container that runs curvefs. The name is that of its certificate. */}}
 {{- define "csi.clientEnvironment" -}}
+envFrom: {{ toJson (first .).Values.dataStore.envFrom }}
 env:
   - {name: CURVEFS_TLS_CA, value: /run/curvefs/secrets/ca.pem}
   - {name: CURVEFS_TLS_CERT, value: /run/curvefs/secrets/{{ last . }}.pem}
   - {name: CURVEFS_TLS_KEY, value: /run/curvefs/secrets/{{ last . }}.key}
-envFrom: {{ toJson (first .).Values.dataStore.envFrom }}
 {{- end }}
 
 {{- define "csi.nodePodSettings" -}}
