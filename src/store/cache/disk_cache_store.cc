@@ -46,7 +46,20 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
   store->shards_ = std::move(shards);
   for (size_t i = 0; i < scans.size(); ++i)
     store->Adopt(static_cast<uint16_t>(i), std::exchange(scans[i], {}));
-  store->Start();
+  DiskCacheStore* const self = store.get();
+  const DiskCacheOptions& o = self->options_;
+  // Fills are best effort, and their failures are counted.
+  const FillQueue::Writer fill = [self](const auto& name, const auto& data) {
+    (void)self->FillNow(name, data);
+  };
+  self->fills_.emplace(o.read_only || o.pending_only ? nullptr : fill, o.serves_group);
+  if (o.read_only) return store;
+  const auto start = [self](void (DiskCacheStore::*main)(), const std::string& name) {
+    pthread_setname_np(self->threads_.emplace_back(main, self).native_handle(), name.c_str());
+  };
+  if (o.check_interval > Duration(0)) start(&DiskCacheStore::CheckMain, "cfs-cache-check");
+  for (size_t i = 0; i < o.upload_threads; ++i)
+    start(&DiskCacheStore::UploadMain, fmt::format("cfs-upload-{}", i));
   return store;
 }
 
@@ -85,29 +98,12 @@ void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::ScanResult& found) {
   }
 }
 
-void DiskCacheStore::Start() {
-  if (options_.read_only) return;
-  for (size_t i = 0; i < kFillThreads; ++i) {
-    threads_.emplace_back([this] { FillMain(); });
-    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-fill-{}", i).c_str());
-  }
-  if (options_.check_interval > Duration(0)) {
-    threads_.emplace_back([this] { CheckMain(); });
-    pthread_setname_np(threads_.back().native_handle(), "cfs-cache-check");
-  }
-  for (size_t i = 0; i < options_.upload_threads; ++i) {
-    threads_.emplace_back([this] { UploadMain(); });
-    pthread_setname_np(threads_.back().native_handle(), fmt::format("cfs-upload-{}", i).c_str());
-  }
-}
-
 DiskCacheStore::~DiskCacheStore() {
   {
     MutexLock lock(mu_);
     stop_ = true;
   }
   upload_work_.NotifyAll();
-  fill_work_.NotifyAll();
   stopping_.NotifyAll();
   changed_.NotifyAll();
   for (auto& thread : threads_) thread.join();
@@ -121,10 +117,10 @@ bool DiskCacheStore::AwaitIdle(const ObjectName& name, SteadyTime until) {
     const Entry* e = index_.Find(name);
     const bool in_use =
         e != nullptr && (e->state == State::kUploading || e->state == State::kRemoving || e->pins > 0);
-    if (!in_use && !filling_.contains(name) && (stop_ || !fills_.contains(name))) return true;
+    if (!in_use && !filling_.contains(name)) return true;
     if (e == nullptr || e->state != State::kUploading || until == SteadyTime::max()) {
       changed_.Wait(mu_);
-    } else if (Now() >= until) {
+    } else if (Clock::System().Steady() >= until) {
       return false;
     } else {
       (void)changed_.WaitUntil(mu_, until);
@@ -260,7 +256,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     if (!first) shared = nullptr;  // The read in flight does not match, so this one is not shared.
   }
   Result<std::shared_ptr<Buffer>> result = Fail(Code::kIo);
-  const std::optional<BufferList> queued = FindFill(name, digest);
+  const std::optional<BufferList> queued = fills_->Find(name, digest);
   if (queued) {
     result = Buffer::Make(TotalSize(*queued));
     CopyOut(*queued, (*result)->data());
@@ -275,7 +271,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     BufferList data{{*result, 0, (*result)->size()}};
     // The digest matches only if the range is the whole object.
     whole = whole || (name.foreign ? n == name.foreign->size : MakeTrailer(data).digest == digest);
-    if (whole) EnqueueFill(name, digest, std::move(data));
+    if (whole) fills_->Add(name, digest, std::move(data));
   }
   if (shared != nullptr) {
     const bool cancelled = !result && IsCancelled();
@@ -290,22 +286,16 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
   return result;
 }
 
-std::optional<BufferList> DiskCacheStore::FindFill(const ObjectName& name, uint32_t digest) {
-  const MutexLock lock(mu_);
-  const auto found = fills_.find(name);
-  if (found == fills_.end() || found->second.digest != digest) return std::nullopt;
-  return found->second.data;
-}
-
 bool DiskCacheStore::Contains(const ObjectName& name) {
+  if (fills_->Contains(name)) return true;
   const MutexLock lock(mu_);
   const Entry* e = index_.Find(name);
-  return fills_.contains(name) || (e != nullptr && (e->in_write || !shards_[e->disk].disk->out_of_use()));
+  return e != nullptr && (e->in_write || !shards_[e->disk].disk->out_of_use());
 }
 
 Status DiskCacheStore::ReadCached(const ObjectName& name, uint32_t digest, uint64_t offset, char* out,
                                   size_t n) {
-  if (const auto queued = FindFill(name, digest); !queued || !CopyRange(*queued, offset, out, n)) {
+  if (const auto queued = fills_->Find(name, digest); !queued || !CopyRange(*queued, offset, out, n)) {
     Status s;
     const auto read = [&](ObjectStore& store) { return store.Read(name, digest, offset, out, n); };
     if (ReadLocal(name, read, &s) == Local::kMiss) return Code::kNotFound;
@@ -319,7 +309,7 @@ Status DiskCacheStore::ReadCached(const ObjectName& name, uint32_t digest, uint6
 }
 
 Result<ChecksumTable> DiskCacheStore::ReadCachedChecksums(const ObjectName& name, uint32_t digest) {
-  if (const auto queued = FindFill(name, digest)) return ComputeChecksums(*queued);
+  if (const auto queued = fills_->Find(name, digest)) return ComputeChecksums(*queued);
   Result<ChecksumTable> table;
   const auto read = [&](ObjectStore& store) { return StatusOnly(table = store.ReadChecksums(name, digest)); };
   if (Status s; ReadLocal(name, read, &s) == Local::kMiss) return Fail(Code::kNotFound);
@@ -327,9 +317,10 @@ Result<ChecksumTable> DiskCacheStore::ReadCachedChecksums(const ObjectName& name
 }
 
 bool DiskCacheStore::CanFill() {
+  if (fills_->stalled()) return false;
   const MutexLock lock(mu_);
   return !options_.read_only && !options_.pending_only && ShardFor(ObjectName()) >= 0 &&
-         Now() >= fill_backoff_until_;
+         Clock::System().Steady() >= fill_backoff_until_;
 }
 
 bool DiskCacheStore::RecordMiss(const ObjectName& name, uint64_t n) {
@@ -359,7 +350,7 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 ||
       (!whole && (offset > 0 || name.hint.packed))) {
     RETURN_IF_ERROR(inner_->Read(name, digest, offset, out, n));
-    if (name.hint.packed && n > 0) EnqueueFill(part, digest, {BufferSlice::CopyOf({out, n})});
+    if (name.hint.packed && n > 0) fills_->Add(part, digest, {BufferSlice::CopyOf({out, n})});
     return {};
   }
   const auto bytes = Fetch(name, digest, offset + n, whole);
@@ -451,26 +442,6 @@ Status DiskCacheStore::ListDetails(ObjectId from, const ObjectVisitor& visit, ui
 
 // ---- Filling the read cache
 
-void DiskCacheStore::EnqueueFill(const ObjectName& name, uint32_t digest, BufferList data) {
-  const uint64_t bytes = TotalSize(data);
-  MutexLock lock(mu_);
-  const auto full = [&]() CURVEFS_REQUIRES(mu_) {
-    return fill_bytes_ + bytes > kMaxFillQueue || fills_.size() >= kMaxFills;
-  };
-  for (const SteadyTime until = Now() + kFillWait;
-       options_.serves_group && !stop_ && full() && Now() >= fill_backoff_until_;) {
-    if (!changed_.WaitUntil(mu_, until)) fill_backoff_until_ = Now() + kFillBackoff;
-  }
-  if (stop_ || options_.read_only || options_.pending_only || full()) {
-    ++stats_.fills_skipped;
-    return;
-  }
-  if (!fills_.try_emplace(name, Fill{std::move(data), digest}).second) return;
-  fill_bytes_ += bytes;
-  fill_queue_.push_back(name);
-  fill_work_.NotifyOne();
-}
-
 // Writes the object to the read cache, unless it is cached or another thread is writing it.
 Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
   const uint64_t bytes = TotalSize(data) + TrailerBytes(TotalSize(data));
@@ -482,7 +453,7 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
       index_.Erase(name);
     if (index_.entries().contains(name) || !filling_.insert(name).second) return {};
   }
-  if (PartSize(name) == 0) EvictParts(name);
+  if (PartSize(name) == 0) EvictClean(name, /*only_parts=*/true);
   const int shard = ShardFor(name);
   Status s = shard < 0 ? Status(Code::kUnavailable, "all cache disks are out of use; see the log") : Status();
   const auto disk = static_cast<uint16_t>(std::max(shard, 0));
@@ -498,47 +469,22 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
       ReleaseSpace(disk, bytes, s);
     }
   }
-  MutexLock lock(mu_);
+  RelockableMutexLock lock(mu_);
   filling_.erase(name);
   changed_.NotifyAll();
   if (!s.ok()) {
-    fill_backoff_until_ = Now() + kFillBackoff;
+    fill_backoff_until_ = Clock::System().Steady() + kFillBackoff;
     ++stats_.fills_skipped;
     return s;
   }
   Entry& e = index_.Insert(name, disk, bytes);
   e.in_read = true;
   index_.MarkClean(name, &e);
-  ++stats_.fills;
   fill_backoff_until_ = {};
+  const bool saves = ++stats_.fills % kFillsPerSave == 0;
+  lock.Unlock();
+  if (saves) SaveOrder();
   return {};
-}
-
-void DiskCacheStore::FillMain() {
-  RelockableMutexLock lock(mu_);
-  while (true) {
-    while (!stop_ && fill_queue_.empty()) fill_work_.Wait(mu_);
-    if (stop_) return;
-    const auto fill = fills_.find(fill_queue_.front());
-    fill_queue_.pop_front();
-    lock.Unlock();
-    (void)FillNow(fill->first, fill->second.data);  // Best effort. Failures are counted.
-    lock.Lock();
-    fill_bytes_ -= TotalSize(fill->second.data);
-    fills_.erase(fill);
-    changed_.NotifyAll();
-    if (stats_.fills >= save_at_) {
-      save_at_ = stats_.fills + kFillsPerSave;
-      lock.Unlock();
-      SaveOrder();
-      lock.Lock();
-    }
-  }
-}
-
-void DiskCacheStore::AwaitFills() {
-  MutexLock lock(mu_);
-  while (!stop_ && !fills_.empty()) changed_.Wait(mu_);
 }
 
 void DiskCacheStore::SaveOrder() {
@@ -572,47 +518,41 @@ Status DiskCacheStore::Warm(const ObjectName& name, uint32_t digest) {
   if (IsCached(name)) return {};
   if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
   ASSIGN_OR_RETURN(auto bytes, Fetch(name, digest, ~uint64_t{0}, /*whole=*/true));
-  {
-    const MutexLock lock(mu_);
-    while (!stop_ && fills_.contains(name)) changed_.Wait(mu_);
-  }
+  fills_->Await(name);
   const size_t size = bytes->size();
   return FillNow(name, {{std::move(bytes), 0, size}});  // The fill may have been skipped, or may have failed.
 }
 
 bool DiskCacheStore::Evict(const ObjectName& name) {
-  const bool had_parts = EvictParts(name);
-  if (!EvictOne(name)) return had_parts;
+  if (!EvictClean(name, /*only_parts=*/false)) return false;
   const MutexLock lock(mu_);
   recent_misses_.Forget(name);
   ++stats_.evicted;
   return true;
 }
 
-bool DiskCacheStore::EvictParts(const ObjectName& name) {
-  RelockableMutexLock lock(mu_);
-  const std::vector<ObjectName> parts = index_.PartsOf(name);
-  lock.Unlock();
-  for (const ObjectName& part : parts) EvictOne(part);
-  return !parts.empty();
-}
-
-bool DiskCacheStore::EvictOne(const ObjectName& name) {
-  CacheDisk* disk;
-  {
-    MutexLock lock(mu_);
-    Entry* found = index_.Find(name);
-    if (found == nullptr || found->state != State::kClean || options_.read_only) return false;
-    disk = shards_[found->disk].disk.get();
-    index_.Erase(name);
+bool DiskCacheStore::EvictClean(const ObjectName& name, bool only_parts) {
+  std::vector<std::pair<CacheDisk*, ObjectName>> victims;
+  if (!options_.read_only) {
+    const MutexLock lock(mu_);
+    std::vector<ObjectName> names = index_.PartsOf(name);
+    if (!only_parts) names.push_back(name);
+    for (const ObjectName& victim : names) {
+      const Entry* found = index_.Find(victim);
+      if (found == nullptr || found->state != State::kClean) continue;
+      victims.emplace_back(shards_[found->disk].disk.get(), victim);
+      index_.Erase(victim);
+    }
   }
-  disk->RecordResult(disk->read().Delete(name));
-  return true;
+  for (const auto& [disk, victim] : victims) disk->RecordResult(disk->read().Delete(victim));
+  return !victims.empty();
 }
 
 DiskCacheStats DiskCacheStore::stats() const {
+  const uint64_t skipped = fills_->skipped();
   MutexLock lock(mu_);
   DiskCacheStats s = stats_;
+  s.fills_skipped += skipped;
   for (size_t disk = 0; disk < shards_.size(); ++disk) {
     const CacheShard& shard = shards_[disk];
     s.bytes += index_.usage(disk).bytes;

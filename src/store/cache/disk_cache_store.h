@@ -4,7 +4,7 @@
 // Reads. Cached objects are verified against their digest; a damaged one is dropped and read from the store.
 // A miss fetches and caches the whole object if the read covers it, if the read is large (kWholeFrom), or if
 // the object also missed recently. Otherwise only the requested range is fetched, so a single small read does
-// not download a whole block. A file in a pack is cached by itself, as a part, until the rules of
+// not download a whole block. A file in a pack is cached separately, as a part, until the rules of
 // pack_budget.h favor the whole pack. Concurrent reads from the start of an object share one request.
 //
 // Writes. Without write-back, Put writes to the store and then caches the object, best effort. With
@@ -37,6 +37,7 @@
 #include "common/base/mutex.h"
 #include "store/cache/cache_disk.h"
 #include "store/cache/cache_index.h"
+#include "store/cache/fill_queue.h"
 #include "store/cache/warmable.h"
 #include "store/forwarding_store.h"
 #include "store/pack_budget.h"
@@ -130,7 +131,7 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   // sample of the objects still exists. If one is missing, verifies all objects of that disk.
   void CheckDisks();
   // Waits until all queued writes to the read cache ("fills") have finished or been skipped.
-  void AwaitFills();
+  void AwaitFills() { fills_->AwaitAll(); }
 
   DiskCacheStats stats() const;
   // Returns how many pending uploads this process has lost. Takes no lock.
@@ -138,15 +139,11 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
 
  private:
   static constexpr size_t kWholeFrom = 1 << 20;
-  static constexpr uint64_t kMaxFillQueue = 64 << 20;  // The bytes of all queued fills.
-  static constexpr size_t kMaxFills = 512;
   static constexpr size_t kMaxPendingObjects = 250'000;  // With more, Put writes to the store.
-  static constexpr size_t kFillThreads = 2;
   static constexpr size_t kMaxAttempts = 4;
   static constexpr Duration kDeleteUploadWait =
       std::chrono::seconds(1);  // How long a deletion waits for an upload.
   static constexpr Duration kFillBackoff = std::chrono::seconds(10);
-  static constexpr Duration kFillWait = std::chrono::seconds(5);  // See DiskCacheOptions::serves_group.
   static constexpr uint64_t kFillsPerSave = 50'000;    // The LRU order is saved after this many fills.
   static constexpr uint32_t kFailuresUntilOutage = 3;  // Consecutive upload failures.
   static constexpr uint8_t kMaxReadFailures = 10;      // Then a pending upload is quarantined.
@@ -165,17 +162,11 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
     bool cancelled = false;  // The waiters must read the object themselves.
     Result<std::shared_ptr<Buffer>> result;
   };
-  struct Fill {
-    BufferList data;
-    uint32_t digest = 0;
-  };
   enum class Local { kDone, kMiss };
 
   DiskCacheStore(std::unique_ptr<ObjectStore> inner, DiskCacheOptions options)
       : ForwardingStore(std::move(inner)), options_(std::move(options)), index_(options_.dirs.size()) {}
-  static SteadyTime Now() { return Clock::System().Steady(); }
   void Adopt(uint16_t disk, const CacheDisk::ScanResult& found);
-  void Start();
 
   bool AwaitIdle(const ObjectName& name, SteadyTime until) CURVEFS_REQUIRES(mu_);
   int ShardFor(const ObjectName& name) const;
@@ -190,12 +181,8 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   Status DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store);
   bool IsStoreUnreachable();
   Status DeleteIdle(std::span<const ObjectName> names, SteadyTime until, std::vector<ObjectName>* busy);
-  void EnqueueFill(const ObjectName& name, uint32_t digest, BufferList data);
-  std::optional<BufferList> FindFill(const ObjectName& name, uint32_t digest);
-  bool EvictOne(const ObjectName& name);
-  bool EvictParts(const ObjectName& name);
+  bool EvictClean(const ObjectName& name, bool only_parts);
   Status FillNow(ObjectName name, const BufferList& data);
-  void FillMain();
   void UploadMain();
   enum class Fault : uint8_t { kNone, kUnreadable, kDamaged };
   Status Upload(const ObjectName& name, CacheDisk& disk, uint32_t digest, Fault* fault);
@@ -225,7 +212,6 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   mutable Mutex mu_;
   CondVar changed_;      // Signals changes of entries, shared reads and fills.
   CondVar upload_work_;  // Signals a new upload, or stop_.
-  CondVar fill_work_;
   CondVar stopping_;
   CacheIndex index_ CURVEFS_GUARDED_BY(mu_);
   std::deque<ObjectName> uploads_
@@ -246,16 +232,13 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};  // No upload starts before this time.
   std::unordered_map<ObjectName, std::shared_ptr<SharedRead>, ObjectNameHash> shared_reads_
       CURVEFS_GUARDED_BY(mu_);
-  std::map<ObjectName, Fill> fills_ CURVEFS_GUARDED_BY(mu_);  // Queued or running. Reads use their data.
-  std::deque<ObjectName> fill_queue_ CURVEFS_GUARDED_BY(mu_);
   PackBudget pack_budget_ CURVEFS_GUARDED_BY(mu_){options_.size_bytes, options_.size_bytes};
   std::set<ObjectName> filling_ CURVEFS_GUARDED_BY(mu_);  // Being written to a disk.
-  uint64_t fill_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;       // Of queued and running fills.
-  uint64_t save_at_ CURVEFS_GUARDED_BY(mu_) = kFillsPerSave;
   RecentObjects recent_misses_ CURVEFS_GUARDED_BY(mu_);
   DiskCacheStats stats_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::vector<std::thread> threads_;
+  std::optional<FillQueue> fills_;  // Set by Open. Its threads use the other members.
 };
 
 }  // namespace curvefs::object

@@ -97,7 +97,7 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   if (!stored) {
     ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
   }
-  EnqueueFill(name, *stored, data);
+  fills_->Add(name, *stored, data);
   return *stored;
 }
 
@@ -191,13 +191,10 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
 // Removes an object from the disks, and sets *may_be_in_store if the store may have it too. Returns kBusy if
 // it is still being uploaded at `until`.
 Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool* may_be_in_store) {
-  EvictParts(name);
+  fills_->Cancel(name);
+  EvictClean(name, /*only_parts=*/true);
   RelockableMutexLock lock(mu_);
   *may_be_in_store = true;
-  if (fills_.contains(name) && std::erase(fill_queue_, name) > 0) {
-    fill_bytes_ -= TotalSize(fills_.extract(name).mapped().data);
-    changed_.NotifyAll();
-  }
   if (!AwaitIdle(name, until)) return Code::kBusy;
   Entry* found = index_.Find(name);
   if (found == nullptr) {
@@ -279,9 +276,10 @@ Status DiskCacheStore::DeleteIdle(std::span<const ObjectName> names, SteadyTime 
 Status DiskCacheStore::DeleteMany(std::span<const ObjectName> names) {
   if (options_.read_only) return {Code::kReadOnly, "the disk cache is open read-only"};
   std::vector<ObjectName> busy, still_busy;
-  Status first = DeleteIdle(names, Now(), &busy);
+  Status first = DeleteIdle(names, Clock::System().Steady(), &busy);
   if (busy.empty()) return first;
-  if (Status s = DeleteIdle(busy, Now() + kDeleteUploadWait, &still_busy); first.ok()) first = std::move(s);
+  if (Status s = DeleteIdle(busy, Clock::System().Steady() + kDeleteUploadWait, &still_busy); first.ok())
+    first = std::move(s);
   if (!first.ok() || still_busy.empty()) return first;
   return {Code::kBusy, fmt::format("cannot delete {} objects while they are being uploaded; retry later",
                                    still_busy.size())};
@@ -322,7 +320,7 @@ Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t 
 void DiskCacheStore::UploadMain() {
   RelockableMutexLock lock(mu_);
   while (!stop_) {
-    const SteadyTime now = Now();
+    const SteadyTime now = Clock::System().Steady();
     for (; !delayed_uploads_.empty() && delayed_uploads_.begin()->first <= now;
          delayed_uploads_.erase(delayed_uploads_.begin()))
       uploads_.push_back(delayed_uploads_.begin()->second);
@@ -354,8 +352,9 @@ void DiskCacheStore::UploadMain() {
 // Backs off one object after a disk error, without delaying the other uploads.
 void DiskCacheStore::RetryLater(const ObjectName& name, Entry* entry) {
   entry->state = State::kPending;
-  delayed_uploads_.emplace(Now() + options_.min_backoff * (int64_t{1} << std::min<int>(entry->faults, 8)),
-                           name);
+  delayed_uploads_.emplace(
+      Clock::System().Steady() + options_.min_backoff * (int64_t{1} << std::min<int>(entry->faults, 8)),
+      name);
   entry->faults += entry->faults < UINT8_MAX;
   ++stats_.upload_failures;
 }
@@ -416,8 +415,8 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     store_is_full_ = IsOutOfSpace(status.code());
     // All uploads back off, because the cause is probably the store and not this object.
     const uint32_t doublings = std::min<uint32_t>(consecutive_failures_++, 20);
-    retry_at_ =
-        Now() + std::min<Duration>(options_.max_backoff, options_.min_backoff * (int64_t{1} << doublings));
+    retry_at_ = Clock::System().Steady() +
+                std::min<Duration>(options_.max_backoff, options_.min_backoff * (int64_t{1} << doublings));
     if (consecutive_failures_ == kFailuresUntilOutage) {
       LogWarning("uploads to the data store are failing; the data stays on the cache disk and is retried",
                  {{"pending_uploads", pending_}, {"error", status}});
@@ -452,7 +451,7 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
                           bytes)};
     }
     lock.Lock();
-    const SteadyTime report_at = Now() + kProgressInterval;
+    const SteadyTime report_at = Clock::System().Steady() + kProgressInterval;
     while (pending_ > 0 && changed_.WaitUntil(mu_, report_at)) {
     }
   }
