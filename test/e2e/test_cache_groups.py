@@ -14,7 +14,7 @@ from harness.s3 import FaultProxy
 from harness.sandbox import ANY_FAILURE
 from harness.util import DEADLINE, KIB, MIB, has_data, long, read_log, wait_until, write_synced
 
-MODEL = os.urandom(12 * MIB + 5)  # 49 objects
+MODEL = os.urandom(12 * MIB)  # 48 objects
 
 
 @pytest.fixture(scope="module")
@@ -92,6 +92,9 @@ def test_checkpoint_of_a_member_is_read_without_the_store(box, s3, fs, options):
     mounts = members(fs, 3, "--s3-endpoint", proxy.endpoint, *options)
     write_synced(mounts[0] / "checkpoint", MODEL[::-1])
     assert all_read(mounts, "checkpoint", MODEL[::-1]) and downloaded(*mounts) == 0
+    late = reader(fs, "--cache-dir", box / "late")
+    wait_until(lambda: all(mount.counter("group_members") == 4 for mount in mounts), "the writer knows the new member")
+    assert has_data(reader(fs) / "checkpoint", MODEL[::-1]) and downloaded(late) == 0
 
 
 @pytest.mark.long

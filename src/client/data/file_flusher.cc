@@ -89,14 +89,13 @@ void FileFlusher::SelectFullBlocks(DirtyFile& file) {
 // wait longer for its own flush.
 bool FileFlusher::SelectNextBlock(DirtyFile& file, Range block) {
   MutexLock lock(file.mu);
-  const DirtyMap& dirty = file.dirty;
-  if (file.withdrawn || file.forgotten || dirty.bytes() < block.size() || dirty.begin() != block.begin ||
-      dirty.end() - dirty.begin() != dirty.bytes() ||
-      !dirty.Runs(block.begin, block.end, /*zeros=*/true).empty())
+  if (file.withdrawn || file.forgotten || file.dirty.bytes() < block.size() ||
+      file.dirty.begin() != block.begin || file.dirty.end() - file.dirty.begin() != file.dirty.bytes() ||
+      !file.dirty.Runs(block.begin, block.end, /*zeros=*/true).empty())
     return false;
   file.dirty.Remove(block.begin, block.end, &file.flushing);
-  file.dirty_bytes = dirty.bytes();
-  if (dirty.bytes() < block.size()) file.oldest = clock_.Steady();
+  file.dirty_bytes = file.dirty.bytes();
+  if (file.dirty.bytes() < block.size()) file.oldest = clock_.Steady();
   counters_.flushing_bytes += block.size();
   return true;
 }

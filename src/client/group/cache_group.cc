@@ -111,6 +111,13 @@ Status CacheGroup::Refresh() {
   const auto list = mds_->Call<proto::JoinCacheGroupResponse>("MdsService/JoinCacheGroup", request_);
   if (list) {
     peers_.SetMembers(*list);
+    std::set<uint64_t> started;
+    for (const auto known = std::exchange(incarnations_, {});
+         const proto::CacheMember& member : list->member()) {
+      incarnations_.insert(member.incarnation());
+      if (!known.contains(member.incarnation())) started.insert(member.id());
+    }
+    if (!started.empty()) reader_.AnnounceWritesTo(started);
     CacheRequest joined;
     joined.set_kind(CacheRequest::JOINED);
     for (const proto::CacheMember& member : list->member()) {

@@ -51,6 +51,7 @@ class CacheGroup {
 
   GroupReader& reader() { return reader_; }
   bool has_members() const { return !peers_.view()->usable.empty(); }
+  bool confined() const { return !options_.subdir.empty(); }
   proto::CacheGroupReport MakeReport() const;
   std::string StatsText() const;  // The "group_* N" lines of .curvefs.stats.
 
@@ -66,8 +67,9 @@ class CacheGroup {
   GroupReader reader_{peers_};
   object::DiskCacheStore* cache_ = nullptr;
   std::optional<TenantCheck> tenants_;
-  // After Join, only `thread_` uses these two.
+  // After Join, only `thread_` uses these three.
   proto::JoinCacheGroupRequest request_;
+  std::set<uint64_t> incarnations_;  // Of the members in the last list.
   int ticket_uses_left_ = 0;
 
   mutable Mutex mu_;

@@ -14,7 +14,7 @@ class GroupReader::Store final : public object::ForwardingStore {
       : ForwardingStore(std::move(inner)), group_(group) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override {
-    group_.AnnounceWrite(name);  // The notice travels during the upload.
+    group_.RecordWrite(name);  // The notice travels during the upload.
     return inner_->Put(name, data);
   }
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
@@ -47,12 +47,30 @@ std::vector<uint64_t> GroupReader::OwnersOf(const ObjectName& name) const {
   return RankMembers(peers_.view()->usable, name, 2);
 }
 
-void GroupReader::AnnounceWrite(const ObjectName& name) {
+void GroupReader::RecordWrite(const ObjectName& name) {
+  constexpr size_t kMaxWritten = 8192;
+  if (cache_ == nullptr) return;
+  {
+    const MutexLock lock(mu_);
+    written_.push_back(name);
+    if (written_.size() > kMaxWritten) written_.pop_front();
+  }
+  AnnounceWrite(name, nullptr);
+}
+
+void GroupReader::AnnounceWritesTo(const std::set<uint64_t>& members) {
+  RelockableMutexLock lock(mu_);
+  const std::deque<ObjectName> written = written_;
+  lock.Unlock();
+  for (const ObjectName& name : written) AnnounceWrite(name, &members);
+}
+
+void GroupReader::AnnounceWrite(const ObjectName& name, const std::set<uint64_t>* only_to) {
   CacheRequest request = MakeRequest(CacheRequest::WRITTEN, name);
   request.set_writer(peers_.view()->own_id);
   if (request.writer() == 0) return;
   for (const uint64_t owner : OwnersOf(name)) {
-    if (!IsSelf(owner)) peers_.Notify(owner, request);
+    if (!IsSelf(owner) && (only_to == nullptr || only_to->contains(owner))) peers_.Notify(owner, request);
   }
 }
 
@@ -108,7 +126,8 @@ bool GroupReader::Read(const ObjectName& name, uint32_t digest, uint64_t offset,
     }
     if (reply && reply->has_data()) return true;
     if (reply) return ++counters_.misses, false;
-    if (reply.error() != Code::kUnavailable) break;
+    // An object that the store lacks may await its upload, and the second owner may know the writer.
+    if (reply.error() != Code::kUnavailable && reply.error() != Code::kNotFound) break;
   }
   ++counters_.misses;
   ++counters_.fallbacks;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <memory>
 
@@ -35,6 +36,9 @@ class GroupReader final : public object::Warmable {
   Status Warm(const object::ObjectName& name, uint32_t digest) override;
   bool Evict(const object::ObjectName& name) override;
 
+  // Repeats the notices of recent writes for members that have just started.
+  void AnnounceWritesTo(const std::set<uint64_t>& members);
+
   const Counters& counters() const { return counters_; }
 
  private:
@@ -47,7 +51,8 @@ class GroupReader final : public object::Warmable {
   Result<Reply> ReadFrom(uint64_t member, CacheRequest request, CacheRequest::OnMiss on_miss,
                          const Sink& sink);
   Result<Reply> CallUntilDownloaded(uint64_t member, const CacheRequest& request);
-  void AnnounceWrite(const object::ObjectName& name);
+  void AnnounceWrite(const object::ObjectName& name, const std::set<uint64_t>* only_to);
+  void RecordWrite(const object::ObjectName& name);
   std::vector<uint64_t> OwnersOf(const object::ObjectName& name) const;
   bool IsSelf(uint64_t member) const { return cache_ != nullptr && member == peers_.view()->own_id; }
 
@@ -55,6 +60,8 @@ class GroupReader final : public object::Warmable {
   object::DiskCacheStore* cache_ = nullptr;
   std::function<uint64_t(const object::ObjectName&)> find_writer_;
   Counters counters_;
+  Mutex mu_;                                                        // A leaf in the lock order.
+  std::deque<object::ObjectName> written_ CURVEFS_GUARDED_BY(mu_);  // The latest writes of a member.
 };
 
 }  // namespace curvefs::group

@@ -9,8 +9,10 @@
 #include "client/data/object_io.h"
 #include "client/fs/file_system.h"
 #include "client/group/cache_group.h"
+#include "common/base/foreign_object.h"
 #include "common/base/format.h"
 #include "common/base/gcm.h"
+#include "store/foreign_store.h"
 #include "test/support/certificates.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_object_store.h"
@@ -175,6 +177,38 @@ TEST_F(CacheGroupTest, MemberIsAvoidedWhenItIsMuchSlowerThanTheOthers) {
   List(slow.port(), kHeavy);
   for (int i = 0; i < 20 && FaultOf(slow).empty(); ++i) ASSERT_TRUE(ReadsCorrectly());
   EXPECT_EQ(FaultOf(slow), "it is slow");
+}
+
+TEST_F(CacheGroupTest, MemberIsAvoidedWhenOnlyItsDownloadsAreSlow) {
+  ASSERT_TRUE(ReadsCorrectly());
+  const FakeMember slow(Reply{Reply::Kind::kDownloading, 200, 60'000}.EncodeHeader(), 0s);
+  List(slow.port(), kHeavy);
+  for (int i = 0; i < 3; ++i) EXPECT_TRUE(ReadsCorrectly());
+  EXPECT_TRUE(FaultOf(slow).contains("downloads slowly"));
+}
+
+TEST_F(CacheGroupTest, ForeignKeyNeedsAFileEvenWithoutConfinement) {
+  const auto name = object::ForeignBlockName(ForeignObject{1, "excluded", "etag"}.Encode(), 100, 0);
+  EXPECT_EQ(reader_.Warm(name, 0).code(), Code::kAccessDenied);
+}
+
+TEST_F(CacheGroupTest, TenantCannotOccupyAllDownloads) {
+  list_.mutable_member(0)->set_ticket(std::string(HmacSha256("ticket", "/a").view()));
+  Peers tenant(nullptr, "/a");
+  tenant.SetMembers(list_);
+  downloads_->HoldReads(true);
+  CacheRequest request;
+  for (uint64_t id = 2; id < 100; ++id) {
+    const auto name = NumberedObject(id);
+    request = MakeRequest(CacheRequest::WARM, name, store_->Put(name, {BufferSlice::Zeros(20)}).value());
+    request.set_offset(10);
+    request.set_size(1);
+    tenant.Notify(server_->port(), request);
+  }
+  EXPECT_EQ(tenant.Call(server_->port(), request).value_or(Reply()).kind, Reply::Kind::kDownloading);
+  // The store reports a missing object without a read, so this needs only a free thread.
+  EXPECT_EQ(reader_.Warm(NumberedObject(1'000), 0).code(), Code::kNotFound);
+  downloads_->HoldReads(false);
 }
 
 TEST_F(CacheGroupTest, TicketEndsWithTheSecondChange) {

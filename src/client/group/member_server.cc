@@ -10,7 +10,8 @@
 namespace curvefs::group {
 namespace {
 
-constexpr size_t kMaxTasksPerSession = 4;    // In each pool.
+constexpr size_t kMaxReadsPerSession = 4;
+constexpr size_t kMaxTasksPerTenant = 16;    // In each of the other pools.
 constexpr size_t kMaxUnsentBytes = 2 << 20;  // A session starts no further read above this.
 constexpr size_t kMaxQueuedTasks = 4096;
 // If no download succeeds for this long, this member probably cannot reach the store, but others may.
@@ -84,14 +85,34 @@ Status MemberServer::Admit(net::Session& session, const net::Request& frame, con
     return SendReply(*call, Reply::Kind::kYes), Status();
   }
   ASSIGN_OR_RETURN(call->name, ObjectOf(request));
-  if (!confined) return Dispatch(call), Status();
-  if (!options_.authorize ||
-      (kind != CacheRequest::READ && kind != CacheRequest::CHECK && kind != CacheRequest::WARM))
+  const bool may_download = kind == CacheRequest::READ || kind == CacheRequest::WARM;
+  // A request can name any key of an imported bucket, including those that no file has.
+  const bool unknown_key =
+      may_download && call->name.foreign && !downloads_.contains(call->name) && !cache_.Contains(call->name);
+  if (!confined && !unknown_key) return Dispatch(call), Status();
+  if (!may_download && kind != CacheRequest::CHECK)
     return {Code::kAccessDenied, "a token for a directory cannot make this request"};
-  if (checks_ >= kMaxQueuedTasks) return {Code::kUnavailable, "the member has too many requests in progress"};
-  static_cast<Backlog*>(session.context.get())->checks.push_back(call);
-  Pump(call->session);
+  Tenant& tenant = tenants_[request.subdir()];
+  if (tenant.checks.size() >= kMaxQueuedTasks)
+    return {Code::kUnavailable, "the member has too many requests in progress"};
+  tenant.checks.push_back(call);
+  StartChecks(tenant);
   return {};
+}
+
+void MemberServer::StartChecks(Tenant& tenant) {
+  for (; !tenant.checks.empty() && tenant.checking < kMaxTasksPerTenant; tenant.checks.pop_front()) {
+    ++tenant.checking;
+    checkers_.Post([this, &tenant, call = tenant.checks.front()] {
+      loop_.Post([this, &tenant, call, allowed = options_.authorize(call->request, call->name)] {
+        --tenant.checking;
+        allowed ? Dispatch(call)
+                : call->reply(
+                      Fail(Code::kAccessDenied, "no live file within the reach of the token has this data"));
+        StartChecks(tenant);
+      });
+    });
+  }
 }
 
 void MemberServer::Dispatch(const CallPtr& call) {
@@ -110,14 +131,21 @@ void MemberServer::Dispatch(const CallPtr& call) {
     return SendReply(*call, Reply::Kind::kRedirect, writer);
   if (!cache_.CanFill() || downloads_.size() >= kMaxQueuedTasks)
     return call->reply(Fail(Code::kUnavailable, "the member's cache disk is full, failing or overloaded"));
+  Tenant& tenant = tenants_[request.subdir()];
+  if (!request.subdir().empty() && tenant.downloading >= kMaxTasksPerTenant)
+    return AwaitDownload(call);  // The client retries.
   if (reads && !cache_.RecordMiss(name, request.size() == 0 ? kBlockSize : request.size()))
     return SendReply(*call, Reply::Kind::kNo);
 
   if (downloads_.empty()) download_progress_ = loop_.clock().Steady();
-  downloads_[name];
-  downloaders_.Post([this, name, digest = request.digest(), reads] {
+  downloads_[name].began = loop_.clock().Steady();
+  ++tenant.downloading;
+  downloaders_.Post([this, &tenant, name, digest = request.digest(), reads] {
     const Status s = reads ? StatusOnly(cache_.ReadWhole(name, digest)) : cache_.Warm(name, digest);
-    loop_.Post([this, name, s] { EndDownload(name, s); });
+    loop_.Post([this, &tenant, name, s] {
+      --tenant.downloading;
+      EndDownload(name, s);
+    });
   });
   AwaitDownload(call);
 }
@@ -126,12 +154,14 @@ void MemberServer::AwaitDownload(const CallPtr& call) {
   call->held_since = loop_.clock().Steady();
   if (call->held_since - download_progress_ > kDownloadStall)
     return call->reply(Fail(Code::kUnavailable, "the member's downloads from the data store have stalled"));
-  downloads_.at(call->name).push_back(call);
+  if (!downloads_.contains(call->name))
+    return loop_.After(kMaxHold / 4, [call] { SendReply(*call, Reply::Kind::kDownloading); });
+  downloads_.at(call->name).waiters.push_back(call);
   loop_.After(kMaxHold, [this, call] {
     const auto download = downloads_.find(call->name);
-    if (download == downloads_.end() || download->second.remove(call) == 0) return;
+    if (download == downloads_.end() || download->second.waiters.remove(call) == 0) return;
     call->held_ms = MillisecondsSince(call->held_since);
-    SendReply(*call, Reply::Kind::kDownloading);
+    SendReply(*call, Reply::Kind::kDownloading, MillisecondsSince(download->second.began));
   });
 }
 
@@ -141,7 +171,7 @@ void MemberServer::EndDownload(const object::ObjectName& name, const Status& sta
   // No other member would get a missing or damaged object either.
   const bool is_final =
       status == Code::kNotFound || status == Code::kCorrupt || status == Code::kNotSupported;
-  for (const CallPtr& call : download.mapped()) {
+  for (const CallPtr& call : download.mapped().waiters) {
     call->held_ms = MillisecondsSince(call->held_since);
     status.ok() ? EnqueueRead(call)
                 : call->reply(Fail(is_final ? status.code() : Code::kUnavailable, status.message()));
@@ -161,20 +191,7 @@ void MemberServer::Pump(const std::weak_ptr<net::Session>& weak) {
   const auto session = weak.lock();
   if (session == nullptr || !session->connection().open()) return;
   const auto backlog = std::static_pointer_cast<Backlog>(session->context);
-  for (; !backlog->checks.empty() && backlog->checking < kMaxTasksPerSession; backlog->checks.pop_front()) {
-    ++backlog->checking;
-    ++checks_;
-    checkers_.Post([this, backlog, call = backlog->checks.front()] {
-      loop_.Post([this, backlog, call, allowed = options_.authorize(call->request, call->name)] {
-        --backlog->checking;
-        --checks_;
-        allowed ? Dispatch(call)
-                : call->reply(Fail(Code::kAccessDenied, "no file in the token's directory has this data"));
-        Pump(call->session);
-      });
-    });
-  }
-  for (; !backlog->reads.empty() && backlog->reading < kMaxTasksPerSession; backlog->reads.pop_front()) {
+  for (; !backlog->reads.empty() && backlog->reading < kMaxReadsPerSession; backlog->reads.pop_front()) {
     if (session->connection().queued_bytes() > kMaxUnsentBytes) {
       if (std::exchange(backlog->polling, true)) return;
       return loop_.After(std::chrono::milliseconds(1), [this, backlog, weak] {

@@ -25,7 +25,8 @@ class MemberServer {
     net::Address address;
     std::shared_ptr<net::TlsContext> tls;  // Null for plain TCP.
     uint64_t incarnation = 0;  // Clients must expect it, because another member may have had the port.
-    // Returns true if a confined token may make the request. May block. If null, none may.
+    // Returns true if the metadata permits a request of a confined token, or the download of a foreign block.
+    // May block.
     std::function<bool(const CacheRequest&, const object::ObjectName&)> authorize;
     std::function<void()> on_joined;  // Runs for a JOINED request. Must not block. May be null.
   };
@@ -54,9 +55,18 @@ class MemberServer {
   // The context of a session. Its requests wait here, so that a client that does not read its replies
   // occupies little memory and few threads.
   struct Backlog {
-    std::deque<CallPtr> reads, checks;
-    size_t reading = 0, checking = 0;
+    std::deque<CallPtr> reads;
+    size_t reading = 0;
     bool polling = false;
+  };
+  // The work for the tokens of one directory. Each tenant can occupy only a part of the threads.
+  struct Tenant {
+    std::deque<CallPtr> checks;
+    size_t checking = 0, downloading = 0;
+  };
+  struct Download {
+    SteadyTime began;
+    std::list<CallPtr> waiters;
   };
 
   MemberServer(object::DiskCacheStore& cache, Options options);
@@ -64,6 +74,7 @@ class MemberServer {
   // These run on the loop.
   Status Admit(net::Session& session, const net::Request& frame, const net::Reply& reply);
   bool IsTicketValid(const CacheRequest& request);
+  void StartChecks(Tenant& tenant);
   void Dispatch(const CallPtr& call);
   void AwaitDownload(const CallPtr& call);
   void EndDownload(const object::ObjectName& name, const Status& status);
@@ -82,14 +93,14 @@ class MemberServer {
 
   // Each member uses those above it. The loop owns the next six.
   net::AsioLoop loop_;
-  std::map<object::ObjectName, std::list<CallPtr>> downloads_;  // With the requests that wait for each.
-  SteadyTime download_progress_{};  // When one last succeeded, or the first began.
-  size_t checks_ = 0;               // Queued or running in `checkers_`.
+  std::map<object::ObjectName, Download> downloads_;
+  SteadyTime download_progress_{};         // When one last succeeded, or the first began.
+  std::map<std::string, Tenant> tenants_;  // By CacheRequest.subdir, which the MDS has authenticated.
   object::RecentObjects recently_read_;
   net::Server server_;
   std::unique_ptr<net::Listener> listener_;
   // Separate pools keep an outage of the store or of the metaservers from delaying cached reads.
-  TaskPool readers_{16, "cfs-group-read"}, downloaders_{32, "cfs-group-get"}, checkers_{32, "cfs-group-auth"};
+  TaskPool readers_{16, "cfs-group-read"}, downloaders_{48, "cfs-group-get"}, checkers_{48, "cfs-group-auth"};
   std::optional<LoopThread> thread_;
 };
 

@@ -158,6 +158,8 @@ void Peers::Send(const PeerPtr& peer, CacheRequest request, Done done) {
     if (!IsLate(*peer, latency)) peer->late_ticks = 0;
     if (reply && reply->has_data())
       peer->latency = std::max(latency, peer->latency.value_or(latency) * 7 / 8);
+    if (reply && reply->held_ms > 0 && !RecordDownload(peer, *reply))
+      return done(Fail(Code::kUnavailable, "the member downloads slowly"));
     done(std::move(reply));
   };
   peer->client->CallForBuffer(kCacheRequest, request.SerializeAsString(), kCallTimeout, finish);
@@ -200,6 +202,27 @@ bool Peers::IsLate(const Peer& peer, Duration latency) const {
   return latency > kSlowFactor * *median;
 }
 
+// Returns false if another member would finish the download sooner. A slow store delays all members alike.
+bool Peers::RecordDownload(const PeerPtr& peer, const Reply& reply) {
+  constexpr Duration kAlwaysTimely = 750ms, kMemory = 10s;
+  constexpr int kSlowFactor = 8, kMaxLateDownloads = 3;
+  const bool finished = reply.kind != Reply::Kind::kDownloading;
+  const Duration time =
+      std::chrono::milliseconds(finished ? reply.held_ms : static_cast<uint32_t>(reply.value));
+  const SteadyTime now = peer->download_seen = loop_.clock().Steady();
+  peer->download_time = std::max(time, finished ? peer->download_time * 7 / 8 : peer->download_time);
+  if (finished) peer->late_downloads = 0;
+  if (finished || time <= kAlwaysTimely) return true;
+  int faster = 0;  // How many more of the others are much faster than are not.
+  for (const auto& [id, other] : peers_) {
+    if (other != peer && other->download_time > Duration() && now - other->download_seen < kMemory)
+      faster += time > kSlowFactor * other->download_time ? 1 : -1;
+  }
+  if (faster <= 0) return true;
+  if (++peer->late_downloads >= kMaxLateDownloads) Avoid(peer, "it downloads slowly from the data store");
+  return false;
+}
+
 void Peers::Tick() {
   ticking_ = false;
   for (const auto& [id, peer] : peers_) {
@@ -224,7 +247,7 @@ void Peers::ProbeAndClose() {
     if (!peer->calls.empty()) continue;
     if (now - peer->used > kIdleConnectionTime) peer->client.reset();
     if (peer->fault.empty() || now < peer->retry_at) continue;
-    Send(peer, {}, [this, peer = peer](const Result<Reply>& reply) {
+    Send(peer, {}, [this, peer](const Result<Reply>& reply) {
       if (!reply || peer->late_ticks > 0) return;
       peer->fault.clear();
       LogInfo("using a member of the cache group again", {{"member", peer->info.address()}});

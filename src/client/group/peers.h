@@ -2,8 +2,8 @@
 //
 // A member replies to every request within kMaxHold, if only to say that it is still downloading. It is
 // *dead* if it owes a reply and sends nothing for 700 ms. It is *slow* if, for as long, it is several times
-// slower than the others and sends little data. An avoided member is used again after a pause, which doubles
-// with each incident, and after it has replied to a ping.
+// slower than the others and sends little data, or if its downloads are much slower than theirs. An avoided
+// member is used again after a pause, which doubles with each incident, and after it has replied to a ping.
 #pragma once
 
 #include <map>
@@ -53,7 +53,10 @@ class Peers {
     std::multiset<SteadyTime> calls;      // When each outstanding request began.
     SteadyTime used{};
     std::optional<Duration>
-        latency;  // The recent peak for replies with data, without the time for downloads.
+        latency;               // The recent peak for replies with data, without the time for downloads.
+    Duration download_time{};  // The recent peak, as of `download_seen`.
+    SteadyTime download_seen{};
+    int late_downloads = 0;  // In a row.
     // Ticks measure the delays, so that a pause of this process does not count against the member.
     int silent_ticks = 0, late_ticks = 0;
     uint64_t received = 0, received_while_late = 0;  // In bytes.
@@ -68,6 +71,7 @@ class Peers {
   void Send(const PeerPtr& peer, CacheRequest request, Done done);
   void Avoid(const PeerPtr& peer, std::string reason);
   bool IsLate(const Peer& peer, Duration latency) const;
+  bool RecordDownload(const PeerPtr& peer, const Reply& reply);
   void Tick();
   void ProbeAndClose();
   void Publish();

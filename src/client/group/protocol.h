@@ -28,7 +28,7 @@ struct Reply {
   enum class Kind : uint8_t {
     kYes,
     kNo,           // For a read: the client should read from the store.
-    kDownloading,  // The client should repeat the request.
+    kDownloading,  // The client should repeat the request. `value` is the age of the download in ms.
     kRedirect,     // `value` is the id of the member that wrote the object.
     kUnits,        // `value` is the size of the object. The body has its trailer and whole checksum units.
     kRange,        // The body is exactly the range, because the rest of its units may be another tenant's.

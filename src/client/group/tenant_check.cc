@@ -24,7 +24,7 @@ bool TenantCheck::Allows(const CacheRequest& request, const object::ObjectName& 
 bool TenantCheck::Covers(const meta::ChunkRecord& r, const CacheRequest& request,
                          const object::ObjectName& name) const {
   const auto has = [&](uint64_t offset, uint64_t n) {
-    return request.kind() != CacheRequest::READ ||
+    return request.kind() != CacheRequest::READ || request.subdir().empty() ||
            (offset >= r.object_offset && offset + n <= r.object_offset + r.len);
   };
   if (name.foreign)
@@ -40,6 +40,7 @@ bool TenantCheck::Covers(const meta::ChunkRecord& r, const CacheRequest& request
 bool TenantCheck::IsInside(InodeId dir, const std::string& subdir) {
   constexpr Duration kVerdictTime = std::chrono::seconds(5);
   constexpr int kMaxDepth = 256;
+  if (subdir.empty()) return true;
   {
     const MutexLock lock(mu_);
     if (const SteadyTime now = Clock::System().Steady(); now >= verdicts_expire_) {

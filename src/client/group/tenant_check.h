@@ -1,5 +1,5 @@
 // TenantCheck decides what a member of a cache group serves to a confined token: only bytes that belong to a
-// live file in the token's directory.
+// live file in the token's directory. For other tokens, it checks that a file refers to a foreign block.
 #pragma once
 
 #include <map>

@@ -10,6 +10,7 @@
 #include "client/control/trace.h"
 #include "client/control/warmup.h"
 #include "client/fs/file_system.h"
+#include "client/group/cache_group.h"
 #include "client/tree/walk_tree.h"
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
@@ -242,6 +243,8 @@ Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, Control
 
 Result<ControlFields> WarmupCommand(FileSystem& fs, const ControlFields& arguments,
                                     ControlProgress& progress) {
+  if (fs.group() != nullptr && fs.group()->confined() && FlagIn(arguments, "evict"))
+    return Fail(Code::kAccessDenied, "a token for a directory cannot evict from a cache group");
   if (fs.cache() != nullptr && !FlagIn(arguments, "check")) fs.cache()->AwaitFills();
   return Warmup(fs.meta(), fs.warmable(), arguments, progress);
 }
