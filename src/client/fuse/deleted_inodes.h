@@ -22,6 +22,12 @@ class DeletedInodes {
     if (const auto retry = retries_.find(thread); retry != retries_.end()) retry->second.found = inode;
   }
 
+  // Records that the thread has opened a file. Its next failure belongs to a new system call.
+  void NoteOpened(uint32_t thread) {
+    const MutexLock lock(mu_);
+    retries_.erase(thread);
+  }
+
   int ChooseErrno(uint32_t thread, InodeId inode, SteadyTime now) {
     const MutexLock lock(mu_);
     std::erase_if(retries_, [now](const auto& retry) { return retry.second.expiry <= now; });

@@ -17,5 +17,14 @@ TEST(DeletedInodes, OnlyTheRetryOfAPathGetsEnoent) {
   EXPECT_EQ(deleted.ChooseErrno(1, InodeId(5), {}), ENOENT);
 }
 
+TEST(DeletedInodes, NextOpenIsRetriedAfterASuccessfulRetry) {
+  DeletedInodes deleted;
+  EXPECT_EQ(deleted.ChooseErrno(1, InodeId(2), {}), ESTALE);
+  deleted.NoteLookup(1, InodeId(3));
+  deleted.NoteOpened(1);
+  deleted.NoteLookup(1, InodeId(4));
+  EXPECT_EQ(deleted.ChooseErrno(1, InodeId(4), {}), ESTALE);
+}
+
 }  // namespace
 }  // namespace curvefs::fuse

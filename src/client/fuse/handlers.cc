@@ -172,6 +172,7 @@ void Handlers::On(Exchange& x, const RemoveXattr& op) {
 void Handlers::On(Exchange& x, const Open& op) {
   Result<vfs::Opened> opened = vfs_.Open(x.request.caller, x.request.inode, op.flags, op.kill_suid_gid);
   if (!opened) return replier_.Fail(x, opened.error());
+  if (options_.shared) replier_.deleted().NoteOpened(x.request.caller.pid);
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || NeedsAdmission(x.request.inode))
     InvalidateAttributes(x.reply.fd(), x.request.inode);
