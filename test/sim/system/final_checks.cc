@@ -24,7 +24,8 @@ void CheckCopy(System& system, tools::Original image, System::Interval taken, bo
     copy->source = fmt::format("mds://{}/{}", copy->mds_addresses, name);
     if (Must(admin::CreateFsForImport(cluster, name, image.image, copy->store), "create " + name)
             .require_token())
-      copy->access.token = Must(admin::CreateToken(cluster, name, {}), "create a token").secret;
+      copy->access.token =
+          Must(admin::CreateToken(cluster, name, {.serve_cache = true}), "create a token").secret;
     Must(tools::ImportIntoCluster(copy->source, copy->access, image.records), "restore into the cluster");
   }
   if (takes_over)
