@@ -300,6 +300,10 @@ bool HttpServer::ServeOne(Stream& stream, std::string* left) {
     return false;
   }
   std::string head = "HTTP/1.1 " + std::to_string(reply.status) + " Status\r\nServer: curvefs-test\r\n";
+  if (fault == WireFault::kTruncateHeaders) {
+    (void)stream.Write(head);
+    return false;
+  }
   bool has_length = false;
   for (const auto& [name, value] : reply.headers) {
     head += name + ": " + value + "\r\n";

@@ -36,12 +36,13 @@ struct HttpReply {
 // A connection fault to inject into one request.
 enum class WireFault {
   kNone,
-  kReset,      // Reset the connection without executing the request.
-  kLostReply,  // Execute the request, then reset the connection.
-  kTruncate,   // Send half of the reply body, then close the connection.
-  kBlackHole,  // Read the request, but neither execute it nor reply.
-  kHold,       // Execute the request, and delay the reply until Release().
-  kTrickle,    // Send the reply body in ten pieces, 20 ms apart.
+  kReset,            // Reset the connection without executing the request.
+  kLostReply,        // Execute the request, then reset the connection.
+  kTruncate,         // Send half of the reply body, then close the connection.
+  kTruncateHeaders,  // Close the connection before the header with the length of the body.
+  kBlackHole,        // Read the request, but neither execute it nor reply.
+  kHold,             // Execute the request, and delay the reply until Release().
+  kTrickle,          // Send the reply body in ten pieces, 20 ms apart.
 };
 
 struct Certificate {

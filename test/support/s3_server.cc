@@ -220,6 +220,8 @@ WireFault S3Server::Choose(HttpRequest& request) {
         return WireFault::kLostReply;
       case Kind::kTruncate:
         return WireFault::kTruncate;
+      case Kind::kTruncateHeaders:
+        return WireFault::kTruncateHeaders;
       case Kind::kBlackHole:
         return WireFault::kBlackHole;
       case Kind::kHold:

@@ -40,6 +40,7 @@ struct S3Fault {
     kReset,
     kLostReply,
     kTruncate,
+    kTruncateHeaders,
     kBlackHole,
     kHold,
     kSlowDown,     // Reply 503 SlowDown.

@@ -224,8 +224,8 @@ TEST_F(ClientTest, ExpiredCredentialsAreRetriedIfTheyWorkedBefore) {
 
 TEST_F(ClientTest, EveryTransientFaultIsRetried) {
   const std::string bytes = RandomBytes(300'000);
-  for (Kind kind : {Kind::kReset, Kind::kLostReply, Kind::kTruncate, Kind::kSlowDown, Kind::kInternal,
-                    Kind::kThrottled}) {
+  for (Kind kind : {Kind::kReset, Kind::kLostReply, Kind::kTruncate, Kind::kTruncateHeaders, Kind::kSlowDown,
+                    Kind::kInternal, Kind::kThrottled}) {
     SCOPED_TRACE(static_cast<int>(kind));
     server_.Inject({.kind = kind, .method = "PUT", .count = 3});
     // kTruncate has no effect on the reply to a PUT, which has no body.

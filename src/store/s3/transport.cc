@@ -136,6 +136,7 @@ class Transport::Driver {
     size_t span = 0, in_span = 0;  // The position in the receive buffers.
     long status = 0;               // Set when the reply body starts.
     bool too_long = false;
+    bool headers_complete = false;
     RateLimit* paused_by = nullptr;  // The bandwidth limit that has paused it.
     SteadyTime paused_since;
     SteadyTime began, deadline;
@@ -471,8 +472,11 @@ size_t Transport::Driver::ReceiveHeader(char* data, size_t size, size_t count, v
   auto* r = static_cast<Running*>(running);
   const std::string_view line(data, size * count);
   r->moved += line.size();
-  if (line.starts_with("HTTP/"))
-    r->exchange->reply_headers.clear();  // A new reply starts, for example after "100 Continue".
+  if (line.starts_with("HTTP/")) {  // A new reply starts, for example after "100 Continue".
+    r->exchange->reply_headers.clear();
+    r->headers_complete = false;
+  }
+  r->headers_complete |= line == "\r\n" || line == "\n";
   if (auto header = ParseHeader(line))
     r->exchange->reply_headers.emplace_back(std::move(header->name), std::move(header->value));
   return line.size();
@@ -554,6 +558,11 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   e->status = static_cast<int>(status);
   e->took = Now() - r->began;
   e->active = r->progressed - r->began;
+  // libcurl reports a reply that ends within its headers as a success with an empty body.
+  if (code == CURLE_OK && !r->headers_complete) {
+    code = CURLE_PARTIAL_FILE;
+    why = "the connection was closed within the headers of the reply";
+  }
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
   if (e->outcome != Exchange::Outcome::kReplied)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
