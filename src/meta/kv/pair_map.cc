@@ -18,6 +18,20 @@ size_t CommonLength(std::string_view a, std::string_view b) {
   return static_cast<size_t>(std::ranges::mismatch(a, b).in1 - a.begin());
 }
 
+// Within a page, keys usually differ in their first bytes, where this is faster than a call of memcmp.
+int CompareSuffixes(std::string_view a, std::string_view b) {
+  const size_t common = CommonLength(a, b);
+  if (common == a.size() || common == b.size()) return static_cast<int>(a.size() - b.size());
+  return static_cast<unsigned char>(a[common]) - static_cast<unsigned char>(b[common]);
+}
+
+std::pair<uint64_t, uint64_t> HeadOfKey(std::string_view prefix, std::string_view suffix = {}) {
+  char bytes[16] = {};
+  const size_t copied = prefix.copy(bytes, sizeof bytes);
+  suffix.copy(bytes + copied, sizeof bytes - copied);
+  return {std::byteswap(GetLe<uint64_t>(bytes)), std::byteswap(GetLe<uint64_t>(bytes + 8))};
+}
+
 }  // namespace
 
 // The header of a page. It is followed by the common prefix, the slots, and the data. The data of a pair is
@@ -52,7 +66,7 @@ class PairMap::Page {
     size_t low = 0;
     for (size_t high = count; low < high;) {
       const size_t middle = (low + high) / 2;
-      const int order = suffix(middle).compare(key);
+      const int order = CompareSuffixes(suffix(middle), key);
       if (order == 0) return {middle, true};
       if (order < 0) low = middle + 1;
       if (order > 0) high = middle;
@@ -64,9 +78,9 @@ class PairMap::Page {
   void Insert(size_t slot, std::string_view rest_of_key, std::string_view new_value) {
     const size_t length = rest_of_key.size() + new_value.size(), at = DataAt(slot);
     const size_t offset = at - SlotAt(count);
-    Splice(at, 0, length);
-    std::ranges::copy(new_value, std::ranges::copy(rest_of_key, body() + at).out);
-    Splice(SlotAt(slot), 0, kSlotBytes);
+    Splice(at, 0, kSlotBytes + length);
+    std::memmove(body() + SlotAt(slot + 1), body() + SlotAt(slot), at - SlotAt(slot));
+    std::ranges::copy(new_value, std::ranges::copy(rest_of_key, body() + at + kSlotBytes).out);
     ++count;
     SetSlot(slot, offset, rest_of_key.size());
     ShiftOffsets(slot + 1, length);
@@ -81,9 +95,9 @@ class PairMap::Page {
     std::ranges::copy(new_value, body() + at);
   }
   void Remove(size_t slot) {
-    const size_t length = DataAt(slot + 1) - DataAt(slot);
-    Splice(DataAt(slot), length, 0);
-    Splice(SlotAt(slot), kSlotBytes, 0);
+    const size_t at = DataAt(slot), length = DataAt(slot + 1) - at;
+    std::memmove(body() + SlotAt(slot), body() + SlotAt(slot + 1), at - SlotAt(slot + 1));
+    Splice(at - kSlotBytes, kSlotBytes + length, 0);
     --count;
     ShiftOffsets(slot, -length);
   }
@@ -130,27 +144,30 @@ struct PairMap::Contents {
   }
 };
 
-bool PairMap::ByFirstKey::operator()(const Page* a, const Page* b) const {
-  return a->CompareFirstKey(std::string(b->prefix()).append(b->suffix(0))) < 0;
+inline PairMap::Key::Key(std::string_view key) : head(HeadOfKey(key)), text(key) {}
+
+inline bool PairMap::ByFirstKey::operator()(const Entry& a, const Entry& b) const {
+  if (a.head != b.head) return a.head < b.head;
+  return a.page->CompareFirstKey(std::string(b.page->prefix()).append(b.page->suffix(0))) < 0;
 }
-bool PairMap::ByFirstKey::operator()(const Page* page, std::string_view key) const {
-  return page->CompareFirstKey(key) < 0;
+inline bool PairMap::ByFirstKey::operator()(const Entry& entry, const Key& key) const {
+  return entry.head != key.head ? entry.head < key.head : entry.page->CompareFirstKey(key.text) < 0;
 }
-bool PairMap::ByFirstKey::operator()(std::string_view key, const Page* page) const {
-  return page->CompareFirstKey(key) > 0;
+inline bool PairMap::ByFirstKey::operator()(const Key& key, const Entry& entry) const {
+  return entry.head != key.head ? key.head < entry.head : entry.page->CompareFirstKey(key.text) > 0;
 }
 
 PairMap::~PairMap() {
-  for (Page* page : index_) Free(page);
+  for (const Entry& entry : index_) Free(entry.page);
 }
 
 uint64_t PairMap::memory_bytes() const {
-  constexpr uint64_t kOverheadPerPage = 32;  // The allocator's header and the entry in the index.
+  constexpr uint64_t kOverheadPerPage = 52;  // The allocator's header and the entry in the index.
   return page_bytes_ + index_.size() * kOverheadPerPage;
 }
 
 PairMap::Index::const_iterator PairMap::PageOf(std::string_view key) const {
-  const auto after = index_.upper_bound(key);
+  const auto after = index_.upper_bound(Key(key));
   return after == index_.begin() ? after : std::prev(after);
 }
 
@@ -168,12 +185,12 @@ void PairMap::Free(Page* page) {
 }
 
 PairMap::Page* PairMap::Resize(Index::const_iterator at, size_t bytes) {
-  Page* old = *at;
-  if (bytes <= old->capacity && old->capacity - bytes < 2 * kPageGrowthBytes) return old;
+  Page* old = at->page;
+  if (bytes <= old->capacity && old->capacity - bytes < std::max(2 * kPageGrowthBytes, bytes / 2)) return old;
   Page* page = Allocate(bytes);
   *page = {page->capacity, old->bytes, old->count, old->prefix_length};
   std::memcpy(page->body(), old->body(), old->bytes);
-  const_cast<Page*&>(*at) = page;  // The first key is the same, so the order is preserved.
+  at->page = page;
   Free(old);
   return page;
 }
@@ -199,19 +216,19 @@ void PairMap::AddPages(const Contents& contents, size_t begin, size_t end) {
     page->SetSlot(i - begin, static_cast<size_t>(out - data), suffix.size());
     out = std::ranges::copy(contents.pairs[i].value, std::ranges::copy(suffix, out).out).out;
   }
-  index_.insert(index_.upper_bound(first), page);
+  index_.insert({HeadOfKey(first), page});
 }
 
 std::optional<std::string_view> PairMap::Find(std::string_view key) const {
   const auto at = PageOf(key);
   if (at == index_.end()) return std::nullopt;
-  const auto [slot, found] = (*at)->Search(key);
-  return found ? std::optional((*at)->value(slot)) : std::nullopt;
+  const auto [slot, found] = at->page->Search(key);
+  return found ? std::optional(at->page->value(slot)) : std::nullopt;
 }
 
 void PairMap::Set(std::string_view key, std::string_view value) {
   const auto at = PageOf(key);
-  Page* page = at == index_.end() ? nullptr : *at;
+  Page* page = at == index_.end() ? nullptr : at->page;
   const auto [slot, found] = page != nullptr ? page->Search(key) : Page::Position{0, false};
   const size_t growth = found ? value.size() - page->value(slot).size() : key.size() + value.size();
   size_ += !found;
@@ -221,9 +238,13 @@ void PairMap::Set(std::string_view key, std::string_view value) {
     const size_t bytes = page->bytes + growth + (found ? 0 : kSlotBytes - page->prefix_length);
     if (bytes <= kMaxPageBytes && page->bytes <= kMaxPageBytes) {
       page = Resize(at, std::max<size_t>(bytes, page->bytes));
+      if (slot == 0) at->head = HeadOfKey(key);
       return found ? page->Replace(slot, value) : page->Insert(slot, key.substr(page->prefix_length), value);
     }
   }
+  // A large pair gets a page of its own, so the preceding page need not be rebuilt.
+  if (page != nullptr && slot == page->count && std::max<size_t>(page->bytes, value.size()) > kMaxPageBytes)
+    page = nullptr;
   Contents contents;
   if (page != nullptr) contents.Add(*page, 0, slot);
   contents.Add({}, key, value);
@@ -238,7 +259,7 @@ void PairMap::Set(std::string_view key, std::string_view value) {
 void PairMap::Erase(std::string_view key) {
   const auto at = PageOf(key);
   if (at == index_.end()) return;
-  Page* page = *at;
+  Page* page = at->page;
   const auto [slot, found] = page->Search(key);
   if (!found) return;
   --size_;
@@ -248,14 +269,16 @@ void PairMap::Erase(std::string_view key) {
     return Free(page);
   }
   page->Remove(slot);
+  if (slot == 0) at->head = HeadOfKey(page->prefix(), page->suffix(0));
   Resize(at, page->bytes);
   MergeIfSmall(at);
 }
 
 void PairMap::MergeIfSmall(Index::const_iterator at) {
+  if (at->page->bytes > kMaxPageBytes / 4) return;
   const auto next = std::next(at);
-  if (next == index_.end() || (*at)->bytes + (*next)->bytes > kMaxPageBytes / 4) return;
-  Page *left = *at, *right = *next;
+  if (next == index_.end() || at->page->bytes + next->page->bytes > kMaxPageBytes / 4) return;
+  Page *left = at->page, *right = next->page;
   Contents contents;
   contents.Add(*left, 0, left->count);
   contents.Add(*right, 0, right->count);
@@ -268,12 +291,12 @@ void PairMap::MergeIfSmall(Index::const_iterator at) {
 PairMap::Cursor::Cursor(const PairMap& map, std::string_view key)
     : page_(map.PageOf(key)), end_(map.index_.end()) {
   if (!valid()) return;
-  slot_ = (*page_)->Search(key).slot;
+  slot_ = page_->page->Search(key).slot;
   LoadKey();
 }
 
 std::string_view PairMap::Cursor::value() const {
-  return (*page_)->value(slot_);
+  return page_->page->value(slot_);
 }
 
 void PairMap::Cursor::Next() {
@@ -282,11 +305,11 @@ void PairMap::Cursor::Next() {
 }
 
 void PairMap::Cursor::LoadKey() {
-  if (slot_ == (*page_)->count) {
+  if (slot_ == page_->page->count) {
     ++page_;
     slot_ = 0;
   }
-  if (valid()) key_.assign((*page_)->prefix()).append((*page_)->suffix(slot_));
+  if (valid()) key_.assign(page_->page->prefix()).append(page_->page->suffix(slot_));
 }
 
 }  // namespace curvefs::kv

@@ -11,20 +11,34 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace curvefs::kv {
 
 class PairMap {
   class Page;
+  // The first 16 bytes of a key as big-endian numbers, padded with zeros. They decide most comparisons, so a
+  // search of the index rarely reads a page.
+  using Head = std::pair<uint64_t, uint64_t>;
+  struct Key {
+    explicit Key(std::string_view key);
+    Head head;
+    std::string_view text;
+  };
+  // The fields are mutable for changes that preserve the order of the index.
+  struct Entry {
+    mutable Head head;  // Of the page's first key.
+    mutable Page* page;
+  };
   // Orders the pages, none of which is empty, by their first keys.
   struct ByFirstKey {
     using is_transparent = void;
-    bool operator()(const Page* a, const Page* b) const;
-    bool operator()(const Page* page, std::string_view key) const;
-    bool operator()(std::string_view key, const Page* page) const;
+    bool operator()(const Entry& a, const Entry& b) const;
+    bool operator()(const Entry& entry, const Key& key) const;
+    bool operator()(const Key& key, const Entry& entry) const;
   };
-  using Index = absl::btree_set<Page*, ByFirstKey, std::pmr::polymorphic_allocator<Page*>>;
+  using Index = absl::btree_set<Entry, ByFirstKey, std::pmr::polymorphic_allocator<Entry>>;
 
  public:
   // Takes all memory from `memory`, which must outlive the map.
