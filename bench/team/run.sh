@@ -17,6 +17,7 @@
 #   FS_OPTIONS      Options for `curvefs fs create`, such as "--partitions 3".
 #   MOUNT_OPTIONS   Options for `curvefs mount` or `juicefs mount`.
 #   DISK_SIZE       The size of the image, which is created in TMPDIR (default: 30G).
+#   COSTS           If set, the messages, context switches and CPU time of each row are printed before it.
 #   RUN             A command to run instead of teambench.py. The mount points are appended to it.
 #
 # CurveFS and JuiceFS store file data in a directory, so their data does not cross the link, unlike that of MooseFS.
@@ -70,6 +71,7 @@ for i in $(seq "$mounts"); do
   await 30 is_mounted "$disk/m$i" || die_with_log "m$i" "mount $i did not appear"
   set -- "$@" "$disk/m$i"
 done
+export CURVEFS="$curvefs" SERVER_NAMESPACE="$servers"
 if [ -n "${RUN:-}" ]; then
   $RUN "$@"
 else

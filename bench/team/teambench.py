@@ -15,8 +15,14 @@ rate of the part that it has done. A timed workload that modifies a directory en
     neighbor.stat      One mount stats the files of that tree, while another writes elsewhere.
     handoff            Two mounts take turns: one writes, closes and renames a file, and the other reads it.
     handoff.stale      The number of handoffs whose first read missed the new file; 0 with strict coherence.
+    hard.files         Every mount writes files of 3,901 bytes into the same directory, like mdtest-hard of IO500.
+    hard.records       The mounts write interleaved records of 47,008 bytes into one file, like ior-hard of IO500.
+    snapshot.read_cold Like shared.read_cold, in a snapshot. Only CurveFS has this row.
+
+The results of both hard rows are verified through another mount.
 """
 import argparse
+import hashlib
 import json
 import multiprocessing as mp
 import os
@@ -24,7 +30,10 @@ import subprocess
 import sys
 import time
 
+from costs import Costs
+
 now = time.monotonic
+HARD_FILE_BYTES, HARD_RECORD_BYTES, HARD_RECORDS = 3901, 47008, 4000
 
 
 def sync_dir(path):
@@ -62,6 +71,43 @@ def create(path, prefix, cap, max_files=10000):
     return n
 
 
+def pattern(text, size):
+    return hashlib.shake_128(text.encode()).digest(64) * (size // 64) + b"\n" * (size % 64)
+
+
+def write_hard_files(path, prefix, cap):
+    end, n = now() + cap, 0
+    while now() < end:
+        with open(f"{path}/{prefix}-{n}", "xb", buffering=0) as file:
+            file.write(pattern(f"{prefix}-{n}", HARD_FILE_BYTES))
+        n += 1
+    sync_dir(path)
+    return n
+
+
+def verify_hard_files(path):
+    for name in os.listdir(path):
+        with open(f"{path}/{name}", "rb") as file:
+            if file.read() != pattern(name, HARD_FILE_BYTES):
+                raise RuntimeError(f"{path}/{name} has wrong contents")
+
+
+def write_hard_records(path, numbers):
+    fd = os.open(path, os.O_CREAT | os.O_WRONLY, 0o644)
+    for n in numbers:
+        os.pwrite(fd, pattern(str(n), HARD_RECORD_BYTES), n * HARD_RECORD_BYTES)
+    os.fsync(fd)
+    os.close(fd)
+    return len(numbers)
+
+
+def verify_hard_records(path):
+    with open(path, "rb") as file:
+        for n in range(HARD_RECORDS):
+            if file.read(HARD_RECORD_BYTES) != pattern(str(n), HARD_RECORD_BYTES):
+                raise RuntimeError(f"record {n} of {path} is wrong")
+
+
 def files_below(path):
     return [os.path.relpath(f"{top}/{name}", path) for top, _, names in os.walk(path) for name in names]
 
@@ -88,9 +134,12 @@ def stat_all(path, names, seconds):
 def run_jobs(*jobs):
     """Runs each job, a tuple (function, arguments...), in its own process. Returns their total count per second."""
     with mp.Pool(len(jobs)) as pool:
-        start = now()
+        costs, start = Costs(), now()
         results = [pool.apply_async(job[0], job[1:]) for job in jobs]
-        return sum(result.get() for result in results) / (now() - start)
+        count = sum(result.get() for result in results)
+        rate = count / (now() - start)
+        costs.report(count)
+        return rate
 
 
 def read_forever(path):
@@ -121,7 +170,7 @@ def run_with_neighbor(background, argument, job):
 
 def handoff(a, b, seconds):
     """`a` and `b` are the same directory on two mounts. Returns the rate, and the number of stale first reads."""
-    start, n, stale = now(), 0, 0
+    costs, start, n, stale = Costs(), now(), 0, 0
     while now() < start + seconds:
         text = b"%d" % n
         with open(f"{a}/next.tmp", "wb") as file:
@@ -140,7 +189,9 @@ def handoff(a, b, seconds):
         stale += missed
         n += 1
         a, b = b, a
-    return n / (now() - start), stale
+    rate = n / (now() - start)
+    costs.report(n)
+    return rate, stale
 
 
 def main():
@@ -168,7 +219,7 @@ def main():
         print(f"{row:18} {value:10.0f}", flush=True)
         time.sleep(1)
 
-    for name in ["alone", "neighbor", "other", "shared", "handoff"]:
+    for name in ["alone", "neighbor", "other", "shared", "handoff", "hard"]:
         os.mkdir(at(0, name))
     for i in ids:
         os.mkdir(at(i, f"tree{i}"))
@@ -180,7 +231,7 @@ def main():
     if wanted("alone.untar", "shared.read_cold", "shared.read_warm", "neighbor.stat"):
         report("alone.untar", run_jobs((untar, at(0, "alone"), args.tar, cap)))
         names = files_below(at(0, "alone"))[:2000]
-    if wanted("neighbor.untar"):
+    if wanted("neighbor.untar", "snapshot.read_cold"):
         job = (untar, at(0, "neighbor"), args.tar, cap)
         report("neighbor.untar", run_with_neighbor(read_forever, at(1, "other") + "/settings", job))
     if wanted("private.untar", "private.rm_rf"):
@@ -200,6 +251,18 @@ def main():
         rate, stale = handoff(at(0, "handoff"), at(1, "handoff"), cap)
         report("handoff", rate)
         report("handoff.stale", stale)
+    if wanted("hard.files"):
+        report("hard.files", run_jobs(*[(write_hard_files, at(i, "hard"), f"m{i}", cap) for i in ids]))
+        verify_hard_files(at(1, "hard"))
+    if wanted("hard.records"):
+        jobs = [(write_hard_records, at(i, "records"), range(i, HARD_RECORDS, len(ids))) for i in ids]
+        report("hard.records", run_jobs(*jobs))
+        verify_hard_records(at(1, "records"))
+    if wanted("snapshot.read_cold") and os.path.exists(f"{mounts[0]}/.curvefs.stats"):
+        names = files_below(at(0, "neighbor"))[:2000]
+        subprocess.run([os.environ["CURVEFS"], "snapshot", "create", mounts[0], "team"], check=True, capture_output=True)
+        tree = f".snapshots/team/{os.path.basename(at(0, 'neighbor'))}"
+        report("snapshot.read_cold", run_jobs(*[(read_all, f"{mount}/{tree}", names, cap) for mount in mounts[1:]]))
     if args.out:
         with open(args.out, "w") as file:
             json.dump(results, file, indent=1)
