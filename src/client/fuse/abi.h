@@ -11,6 +11,8 @@ namespace curvefs::fuse {
 // Version 7.39: allows mmap(MAP_SHARED) of FOPEN_DIRECT_IO files. INIT flags from bit 32 on are sent in
 // flags2.
 inline constexpr uint64_t kDirectIoAllowMmap = uint64_t{1} << 36;
+// Version 7.38 (Linux 6.5): announces FUSE_EXPIRE_ONLY.
+inline constexpr uint64_t kHasExpireOnly = uint64_t{1} << 35;
 // Version 7.47 (Linux 7.4): forwards syncfs(2), if the mount process has CAP_SYS_ADMIN.
 inline constexpr uint64_t kHasSyncFs = uint64_t{1} << 44;
 

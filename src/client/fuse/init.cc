@@ -57,6 +57,7 @@ Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   if (options.shared) wanted = (wanted & ~uint64_t{FUSE_EXPLICIT_INVAL_DATA}) | FUSE_AUTO_INVAL_DATA;
   // Locks must be visible to other mounts.
   if (options.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
+  if (options.shared) wanted |= kHasExpireOnly;
   if (options.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
   agreed.flags = offer.flags & wanted;
   agreed.dialect = DialectOf(agreed.flags);

@@ -1,6 +1,7 @@
 #include "client/fuse/kernel_names.h"
 
 #include <algorithm>
+#include <thread>
 
 #include "client/fuse/kernel_attributes.h"
 
@@ -18,6 +19,7 @@ void KernelNames::Record(InodeId dir, std::string_view name, SteadyTime until) {
   Directory& directory = directories_[dir];
   const auto [entry, added] = directory.expiry.try_emplace(AsKey(name), until);
   names_ += added;
+  directory.last_grant = clock_.Steady();
   for (SteadyTime* time : {&entry->second, &directory.last_expiry, &last_expiry_})
     *time = std::max(*time, until);
 }
@@ -63,12 +65,18 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
   const MutexLock lock(mu_);
   if (recall.all) invalidations_.AddAll();
   bool must_expire = recall.all && last_expiry_ >= now;
+  std::vector<std::pair<InodeId, std::string>> names, unchanged;
+  SteadyTime last_grant{};
   for (const InodeId dir : recall.directories) {
     invalidations_.Add(dir);
     const auto found = directories_.find(dir);
-    must_expire |= found != directories_.end() && found->second.last_expiry >= now;
+    if (found == directories_.end() || found->second.last_expiry < now) continue;
+    must_expire |= !can_expire_;
+    last_grant = std::max(last_grant, found->second.last_grant);
+    for (const auto& [name, until] : found->second.expiry) {
+      if (until >= now) unchanged.emplace_back(dir, name);
+    }
   }
-  std::vector<std::pair<InodeId, std::string>> names;
   for (const auto& [dir, name] : recall.names) {
     invalidations_.Add(dir);
     const auto found = directories_.find(dir);
@@ -77,11 +85,16 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
     if (cached) names.emplace_back(dir, name);
     if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
   }
-  if (must_expire || names.empty()) return !must_expire;
-  jobs_.Run([this, names = std::move(names), done = std::move(done)] {
-    for (const auto& [dir, name] : names) InvalidateIfCached(dir, name, /*expire_only=*/false);
-    if (done) done();
-  });
+  if (must_expire || (names.empty() && unchanged.empty())) return !must_expire;
+  JobQueue& queue = unchanged.empty() ? jobs_ : expiry_jobs_;
+  queue.Run(
+      [this, names = std::move(names), unchanged = std::move(unchanged), last_grant, done = std::move(done)] {
+        // A reply that is still on its way to the kernel would renew an expired dentry.
+        if (!unchanged.empty()) std::this_thread::sleep_for(last_grant + kKernelTtlMargin - clock_.Steady());
+        for (const auto& [dir, name] : unchanged) InvalidateIfCached(dir, name, /*expire_only=*/true);
+        for (const auto& [dir, name] : names) InvalidateIfCached(dir, name, /*expire_only=*/false);
+        if (done) done();
+      });
   return false;
 }
 

@@ -6,7 +6,8 @@
 // therefore runs on a separate thread. If it takes too long, the dentry and the lease simply expire.
 //
 // Names that do not change are never invalidated, because that would detach mounts below them and break
-// getcwd(2). A recall of a whole directory waits until its dentries have expired. Thread-safe.
+// getcwd(2). A recall of a whole directory only makes its dentries expire, or waits for that on a kernel
+// before 6.5. Thread-safe.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -51,12 +52,17 @@ class KernelNames {
   // Makes the kernel look the name up again soon. Does not wait.
   void Expire(InodeId dir, std::string_view name);
 
-  void Stop() { jobs_.Stop(); }
+  // Call before the first request if the kernel supports `expire_only`.
+  void EnableExpiry() { can_expire_ = true; }
+  void Stop() {
+    jobs_.Stop();
+    expiry_jobs_.Stop();
+  }
 
  private:
   struct Directory {
     absl::flat_hash_map<std::string, SteadyTime> expiry;
-    SteadyTime last_expiry{};
+    SteadyTime last_grant{}, last_expiry{};
     SteadyTime contended_until{};
   };
 
@@ -73,7 +79,8 @@ class KernelNames {
   SteadyTime last_expiry_ CURVEFS_GUARDED_BY(mu_){};
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
   size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 4096;  // Expired names are removed at this number.
-  JobQueue jobs_{/*max_threads=*/1};
+  std::atomic<bool> can_expire_ = false;
+  JobQueue jobs_{/*max_threads=*/1}, expiry_jobs_{/*max_threads=*/1};
 };
 
 }  // namespace curvefs::fuse

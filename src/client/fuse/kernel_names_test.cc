@@ -149,5 +149,15 @@ TEST_F(KernelNamesTest, PruningRetainsUnexpiredNames) {
   EXPECT_FALSE(RecallName(kDir, "0"));
 }
 
+TEST_F(KernelNamesTest, RecallOfDirectoryExpiresItsNamesAfterRepliesHaveArrived) {
+  names_.EnableExpiry();
+  Grant(kDir, "a");
+  Grant(kOtherDir, "b");
+  const SteadyTime begin = Clock::System().Steady();
+  EXPECT_FALSE(Recall({.directories = {kDir}}));
+  EXPECT_EQ(AwaitEvents(2), (Events{"expire 2/a", "done"}));
+  EXPECT_GE(Clock::System().Steady() - begin, 150ms);
+}
+
 }  // namespace
 }  // namespace curvefs::fuse

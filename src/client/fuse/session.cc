@@ -124,6 +124,7 @@ Status Session::Run() {
   const Devices devices = channel_->devices();
   const Lane lane{.fd = devices.blocking >= 0 ? devices.blocking : devices.main,
                   .nonblocking_fd = devices.nonblocking};
+  if ((agreed_.flags & kHasExpireOnly) != 0) handlers_.replier().names().EnableExpiry();
   handlers_.lock_queue().SetPaused(false);
   std::jthread disconnector;  // Is joined after the mutex has been released.
   MutexLock lock(mu_);

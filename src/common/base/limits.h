@@ -79,4 +79,8 @@ inline constexpr int64_t kUnlimitedHeadroom = INT64_MAX;
 // How many bytes of acknowledged writes may exceed a quota, so that they need not be discarded.
 inline constexpr uint64_t kMaxQuotaExcess = 64 << 20;
 
+// The directories that one request may name ahead of their use, and the total number of their entries.
+inline constexpr size_t kMaxPredictedDirectories = 128;
+inline constexpr size_t kMaxPredictedEntries = 1'000;
+
 }  // namespace curvefs

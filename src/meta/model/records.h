@@ -47,6 +47,7 @@ struct Inode {
   bool is_dir() const { return S_ISDIR(mode); }
   bool is_file() const { return S_ISREG(mode); }
   bool is_symlink() const { return S_ISLNK(mode); }
+  friend bool operator==(const Inode&, const Inode&) = default;
 };
 
 enum InodeFlag : uint32_t {

@@ -37,9 +37,12 @@ class Snapshots {
       CheckCommand(
           StatusOnly(mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}})));
     if (os::Chance(0.6)) return;
-    CheckCommand(copy->is_snapshot
-                     ? StatusOnly(mount.Command("snapshot_delete", {{"name", Base64Encode(copy->name)}}))
-                     : RemoveTree(mount, copy->name));
+    const Status deleted = copy->is_snapshot ? StatusOnly(system_.RandomFullMount().Command(
+                                                   "snapshot_delete", {{"name", Base64Encode(copy->name)}}))
+                                             : RemoveTree(mount, copy->name);
+    CheckCommand(deleted);
+    if (copy->is_snapshot && deleted.ok() && mount.InodeNumber(copy->root()))
+      os::Abort("wrong tree: the deleted snapshot " + copy->name + " is still visible");
     copies_.erase(copy);
   }
 

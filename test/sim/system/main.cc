@@ -113,7 +113,7 @@ void Simulate() {
        ++number)
     system.mounts.emplace_back(new Mount(fmt::format("mount{}", number), system.deployment))->Start();
   for (Mount* mount : system.mounts) mount->AwaitProcess();
-  system.programs = CreatePrograms(*system.mounts.front());
+  system.programs = CreatePrograms(system.mounts);
   if (!system.deployment.access.token.empty() && scenario().Enables("tenant", 2)) AddTenant(system);
 
   // These two break the assumptions of CurveFS, to show that the oracle notices.

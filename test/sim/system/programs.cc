@@ -575,7 +575,8 @@ class Mover final : public Program {
 
 }  // namespace
 
-Programs CreatePrograms(Mount& mount) {
+Programs CreatePrograms(const std::vector<Mount*>& mounts) {
+  Mount& mount = *mounts.front();
   const auto make_directory = [&](const std::string& path) {
     Must(mount.MakeDirectory(path), "create " + path);
   };
@@ -636,6 +637,10 @@ Programs CreatePrograms(Mount& mount) {
     make_directory(path);
     for (size_t i = 0; i < Mover::kDirectories; ++i) make_directory(fmt::format("{}/d{}", path, i));
     return new Mover;
+  });
+  add("relay", {0, 0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    return NewRelay(mounts);
   });
   add("racer", {0, 0, 1}, [&](const std::string& path) {
     make_directory(path);

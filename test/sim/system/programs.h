@@ -33,14 +33,16 @@ class Program {
 };
 using Programs = std::vector<std::unique_ptr<Program>>;
 
-// Chooses the programs, and durably creates their files.
-Programs CreatePrograms(Mount& mount);
+// Chooses the programs, and durably creates their files on the first mount. `mounts` must outlive them.
+Programs CreatePrograms(const std::vector<Mount*>& mounts);
 
 // Verifies the live files of a program, and checks the errors.
 void ReadFiles(Program& program, Mount& mount);
 
 // Returns a program that makes the less common calls on shared names in its directory. The caller owns it.
 Program* NewTinkerer();
+// Likewise, one that hands trees from mount to mount.
+Program* NewRelay(const std::vector<Mount*>& mounts);
 // Likewise, one that imports a changing bucket into `directory`, and exports it.
 Program* NewImporter(Mount& mount, const std::string& directory);
 // Durably creates the file of `history` by importing an object.

@@ -26,10 +26,12 @@ class DirectoryPrefetch {
   // cache holds would otherwise fetch a page for every few of them.
   static constexpr int64_t kMaxCredit = 100'000, kCreditPerAccess = 2;
 
-  // Records a lookup or a use of extents, whether or not it was cached.
-  void NoteAccess() {
-    if (credit_.load(std::memory_order_relaxed) < kMaxCredit) credit_ += kCreditPerAccess;
+  // Records lookups, listed entries or uses of extents, whether or not they were cached.
+  void NoteAccess(size_t count = 1) {
+    if (credit_.load(std::memory_order_relaxed) < kMaxCredit)
+      credit_ += kCreditPerAccess * static_cast<int64_t>(count);
   }
+  bool HasCredit() const { return credit_ > 0; }
   void NoteFetched(size_t entries) { credit_ -= static_cast<int64_t>(entries); }
 
   // Records that the mount needed the extents of a file.
@@ -55,7 +57,7 @@ class DirectoryPrefetch {
   std::optional<uint64_t> BeginPage(InodeId dir, SteadyTime now) {
     const MutexLock lock(mu_);
     Progress& progress = SlotOf(dir);
-    if (progress.dir != dir || now - progress.since > kMemory || !progress.next || credit_ <= 0 ||
+    if (progress.dir != dir || now - progress.since > kMemory || !progress.next || !HasCredit() ||
         progress.misses < (progress.pages == 0 ? 1 : kMissesPerPage))
       return std::nullopt;
     return std::exchange(progress.next, std::nullopt);

@@ -65,7 +65,7 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
                                                  header.busy_inode_id().end());
   auto busy = [&](InodeId inode) { return busy_inodes.contains(inode.value); };
   const auto cache_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
-    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) inodes_[inode.id] = inode;
+    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) inodes_[inode.id] = {inode};
   };
   const auto names_of = [&](InodeId dir) CURVEFS_REQUIRES(mu_) {
     return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? &directories_[dir] : nullptr;
@@ -75,15 +75,15 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
     if (Directory* directory = names_of(name.dir))
       PutName(directory, name.name, {.inode = name.inode, .remote = name.remote});
   }
-  if (facts.page) {
-    Directory* directory = names_of(facts.page_of);
-    for (const meta::DirEntry& entry : facts.page->entries) {
+  for (const auto& [dir, page] : facts.pages) {
+    Directory* directory = names_of(dir);
+    for (const meta::DirEntry& entry : page->entries) {
       const bool remote = !entry.inode.id;
       if (!remote) cache_inode(entry.inode);
       if (directory != nullptr)
         PutName(directory, entry.name, {.inode = entry.dentry.inode, .remote = remote});
     }
-    if (directory != nullptr) PutPage(directory, facts.page);
+    if (directory != nullptr) PutPage(directory, page);
   }
   for (const auto& [inode, extents] : facts.extents) {
     if (SlotOf(inode_slots_, inode) <= ticket.sequence && !busy(inode)) PutExtents(inode, extents);
@@ -124,8 +124,8 @@ std::shared_ptr<const LeaseCache::Page> LeaseCache::PageAfter(InodeId dir, uint6
   return nullptr;
 }
 
-bool LeaseCache::Usable(InodeId inode) const {
-  return paused_ == 0 && clock_.Steady() < until_ && !mutating_.contains(inode);
+bool LeaseCache::Usable(InodeId inode, SteadyTime until) const {
+  return paused_ == 0 && clock_.Steady() < std::min(until, until_) && !mutating_.contains(inode);
 }
 
 bool LeaseCache::ShouldRenew() {
@@ -140,7 +140,7 @@ bool LeaseCache::ShouldRenew() {
 std::optional<meta::Inode> LeaseCache::Inode(InodeId inode) {
   MutexLock lock(mu_);
   auto it = inodes_.find(inode);
-  if (it == inodes_.end() || !Usable(inode) || ShouldRenew()) {
+  if (it == inodes_.end() || !Usable(inode, it->second.until) || ShouldRenew()) {
     ++counters_.misses;
     return std::nullopt;
   }
@@ -223,8 +223,9 @@ void LeaseCache::DropPages(Directory* directory) {
 Duration LeaseCache::RemainingTtl(const meta::Inode& inode) const {
   MutexLock lock(mu_);
   const auto cached = inodes_.find(inode.id);
-  const bool holds = Usable(inode.id) && cached != inodes_.end() && ShowsTheSame(cached->second, inode);
-  return holds ? until_ - clock_.Steady() : Duration();
+  const bool holds = cached != inodes_.end() && Usable(inode.id, cached->second.until) &&
+                     ShowsTheSame(cached->second, inode);
+  return holds ? std::min(until_, cached->second.until) - clock_.Steady() : Duration();
 }
 
 void LeaseCache::Watch(AttributeWatcher watcher) {
@@ -240,7 +241,7 @@ void LeaseCache::NotifyWatcher(const std::vector<InodeId>& changed) {
 std::optional<meta::Inode> LeaseCache::Peek(InodeId inode) const {
   MutexLock lock(mu_);
   const auto it = inodes_.find(inode);
-  return it == inodes_.end() ? std::nullopt : std::optional(it->second);
+  return it == inodes_.end() ? std::nullopt : std::optional<meta::Inode>(it->second);
 }
 
 Duration LeaseCache::RemainingNameTtl(InodeId dir, std::string_view name, InodeId inode) const {
@@ -307,7 +308,11 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   }
   for (const proto::Inode& inode : recall.inode()) {
     Drop(InodeId(inode.inode_id()));
-    if (current) inodes_[InodeId(inode.inode_id())] = FromWire(inode);
+    if (current) inodes_[InodeId(inode.inode_id())] = {FromWire(inode)};
+  }
+  for (const proto::Inode& dir : recall.shared_directory()) {
+    if (const auto own = mutating_.find(InodeId(dir.inode_id())); current && own != mutating_.end())
+      inodes_[own->first] = {FromWire(dir), own->second.since + kMaxSharedDirectoryLag};
   }
   for (const uint64_t dir : recall.empty_dir_inode_id()) {
     DropNames(InodeId(dir));
@@ -409,7 +414,8 @@ LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::vector<InodeId>
 }
 
 void LeaseCache::MutationGuard::Mark() {
-  for (const InodeId inode : inodes_) ++cache_.mutating_[inode];
+  const Mutations first{.since = cache_.clock_.Steady()};
+  for (const InodeId inode : inodes_) ++cache_.mutating_.try_emplace(inode, first).first->second.count;
   if (!inodes_.empty())
     cache_.NotifyWatcher(inodes_);  // Other mounts may see the mutation before this one gets the reply.
 }
@@ -418,7 +424,7 @@ LeaseCache::MutationGuard::~MutationGuard() {
   MutexLock lock(cache_.mu_);
   for (const InodeId inode : inodes_) {
     auto it = cache_.mutating_.find(inode);
-    if (--it->second == 0) cache_.mutating_.erase(it);
+    if (--it->second.count == 0) cache_.mutating_.erase(it);
   }
 }
 

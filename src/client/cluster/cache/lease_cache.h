@@ -35,6 +35,8 @@ class LeaseCache {
   // The memory that one inode, dentry or extent record takes, approximately.
   static constexpr size_t kBytesPerEntry = 256;
   static constexpr size_t kDefaultMaxEntries = 200'000;
+  // How late the size and times of a LeaseRecall.shared_directory may be.
+  static constexpr Duration kMaxSharedDirectoryLag = std::chrono::milliseconds(100);
 
   // With more than `max_entries` inodes, dentries and records in total, the cache is emptied.
   explicit LeaseCache(const Clock& clock = Clock::System(), size_t max_entries = kDefaultMaxEntries)
@@ -75,9 +77,9 @@ class LeaseCache {
   struct Facts {
     std::vector<meta::Inode> inodes;
     std::vector<Name> names;
-    // The page's dentries and attributes are cached too. An entry without attributes is in another copyset.
-    std::shared_ptr<const Page> page;
-    InodeId page_of;  // The directory that `page` belongs to.
+    // With the directory of each. A page's dentries and attributes are cached too. An entry without
+    // attributes is in another copyset.
+    std::vector<std::pair<InodeId, std::shared_ptr<const Page>>> pages;
     std::vector<std::pair<InodeId, std::shared_ptr<const Extents>>> extents;  // With the file of each.
   };
   // Caches `facts` and extends the lease, unless the reply may be stale.
@@ -176,7 +178,7 @@ class LeaseCache {
     return slots[inode.value * 0x9E3779B97F4A7C15U >> 53];
   }
   void NotifyWatcher(const std::vector<InodeId>& changed) CURVEFS_REQUIRES(mu_);
-  bool Usable(InodeId inode) const CURVEFS_REQUIRES(mu_);
+  bool Usable(InodeId inode, SteadyTime until = SteadyTime::max()) const CURVEFS_REQUIRES(mu_);
   bool ShouldRenew() CURVEFS_REQUIRES(mu_);
   void Drop(InodeId inode) CURVEFS_REQUIRES(mu_);
   void DropNames(InodeId dir) CURVEFS_REQUIRES(mu_);
@@ -209,8 +211,15 @@ class LeaseCache {
   // The number of lost connections, by server.
   std::map<size_t, uint64_t> disconnects_ CURVEFS_GUARDED_BY(mu_);
   int paused_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::unordered_map<InodeId, int> mutating_ CURVEFS_GUARDED_BY(mu_);
-  std::unordered_map<InodeId, meta::Inode> inodes_ CURVEFS_GUARDED_BY(mu_);
+  struct Mutations {
+    int count = 0;
+    SteadyTime since;  // None of them was sent earlier.
+  };
+  std::unordered_map<InodeId, Mutations> mutating_ CURVEFS_GUARDED_BY(mu_);
+  struct CachedInode : meta::Inode {
+    SteadyTime until = SteadyTime::max();  // An expiry in addition to that of the lease.
+  };
+  std::unordered_map<InodeId, CachedInode> inodes_ CURVEFS_GUARDED_BY(mu_);
   std::unordered_map<InodeId, Directory> directories_ CURVEFS_GUARDED_BY(mu_);
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
   std::unordered_map<InodeId, std::vector<std::shared_ptr<const Extents>>> extents_ CURVEFS_GUARDED_BY(mu_);

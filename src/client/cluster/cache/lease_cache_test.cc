@@ -59,7 +59,7 @@ class LeaseCacheTest : public testing::Test {
     page->entries[0].dentry.inode = page->entries[0].inode.id = kFileA;
     page->entries[1].name = "b";
     page->entries[1].dentry.inode = kFileB;
-    Insert(cache_.Begin(), {.page = page, .page_of = kDir, .extents = {{kFileA, WholeFile()}}});
+    Insert(cache_.Begin(), {.pages = {{kDir, page}}, .extents = {{kFileA, WholeFile()}}});
   }
 
   static std::shared_ptr<const LeaseCache::Extents> WholeFile() {
@@ -94,6 +94,23 @@ TEST_F(LeaseCacheTest, NameTtlRequiresCurrentCachedName) {
   }
   clock_.Advance(401ms);
   EXPECT_EQ(cache_.RemainingNameTtl(kDir, "a", kFileA), 0ms);
+}
+
+TEST_F(LeaseCacheTest, SharedDirectoryExpires100MsAfterMutationBegan) {
+  proto::LeaseRecall update;
+  update.set_lease_epoch(1);
+  update.add_inode_id(kDir.value);
+  update.add_shared_directory()->set_inode_id(kDir.value);
+  {
+    const LeaseCache::MutationGuard mutating(cache_, {kDir});
+    clock_.Advance(30ms);
+    cache_.ApplyRecall(update);
+  }
+  EXPECT_EQ(cache_.RemainingTtl(cache_.Inode(kDir).value()), 70ms);
+  clock_.Advance(70ms);
+  EXPECT_FALSE(cache_.Inode(kDir));
+  cache_.ApplyRecall(update);
+  EXPECT_FALSE(cache_.Inode(kDir)) << "the age of this update is unknown";
 }
 
 TEST_F(LeaseCacheTest, RecallOfOneNameLeavesTheOthers) {

@@ -344,7 +344,7 @@ class World {
       page->entries.emplace_back().name = name.text();
       page->entries.back().dentry.inode = InodeId(Value(name));
     }
-    return {.page = page, .page_of = inode};
+    return {.pages = {{inode, page}}};
   }
 
   // Follows metaserver::ReadLeaseManager::Grant.

@@ -308,21 +308,27 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
   if (session_ == 0) session_ = copyset_.session();
 
   active_ = true;
-  state_.BeginAcquire(inode);
-  const auto read = state_.BeginRead();
-  const uint64_t session = session_;
   const SteadyTime begin = Clock::System().Steady();
-  mu_.Unlock();
   proto::AcquireDelegationRequest request;
   request.set_inode_id(inode.value);
   request.set_regular_file(regular_file);
+  std::vector<InodeId> inodes{inode};
+  for (const InodeId next : walk_.Predict(inode, begin)) {
+    if (state_.Find(next) != nullptr) continue;
+    inodes.push_back(next);
+    request.add_next_inode_id(next.value);
+  }
+  for (const InodeId wanted : inodes) state_.BeginAcquire(wanted);
+  const auto read = state_.BeginRead();
+  const uint64_t session = session_;
+  mu_.Unlock();
   const auto grant = copyset_.Mutate<proto::AcquireDelegationResponse>(
       proto::MetaCall::kAcquireDelegation, std::move(request), Duration(), nullptr, session);
   mu_.Lock();
 
   const SteadyTime now = Clock::System().Steady();
   const bool granted = grant && !read->cancelled;
-  const Status learned = state_.EndAcquire(inode, granted ? &*grant : nullptr, *read, now);
+  EndAcquire(inodes, granted ? &*grant : nullptr, *read);
   state_.EndRead(read);
   changed_.NotifyAll();
   if (!granted) {
@@ -334,12 +340,37 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
     policy_.BackOff(inode, now, now - begin > kSlowRefusal ? kSlowRefusalBackoff : kBackoff);
     return false;
   }
-  ++counters_.grants;
   validity_ = std::chrono::milliseconds(std::max(grant->valid_ms(), 1U));
   mutated_at_ = now;
   sender_wake_.NotifyOne();
-  if (!learned.ok() || state_.Find(inode)->recalled_at != SteadyTime()) RequestReturn(inode);
   return true;
+}
+
+// `inodes` starts with the one that was needed, and the others were predicted. `grant` is null after a
+// failure.
+void Delegations::EndAcquire(std::span<const InodeId> inodes, const proto::AcquireDelegationResponse* grant,
+                             const DelegationState::PendingRead& read) {
+  const SteadyTime now = Clock::System().Steady();
+  std::vector<InodeId> candidates;
+  for (int index = 0; const InodeId inode : inodes) {
+    const bool served = grant != nullptr && index <= grant->next_size();
+    const auto* reply = !served ? nullptr : index == 0 ? grant : &grant->next(index - 1);
+    if (index++ > 0 && !served) candidates.push_back(inode);
+    const bool granted = served && reply->header().status() == proto::OK;
+    const Status learned = state_.EndAcquire(inode, granted ? reply : nullptr, read, now);
+    if (!granted) continue;
+    ++counters_.grants;
+    if (!learned.ok() || state_.Find(inode)->recalled_at != SteadyTime()) RequestReturn(inode);
+    if (inode == kRootInode) continue;  // Its subdirectories usually have different users.
+    state_.Read([&](const meta::Reader& reader) {
+      // The listing fails at the first entry that is not cached.
+      (void)meta::ListDirectory(reader, inode, 0, [&](const meta::ListedEntry& entry) {
+        if (entry.dentry.type == S_IFDIR >> 12) candidates.push_back(entry.dentry.inode);
+        return true;
+      });
+    });
+  }
+  walk_.AddCandidates(candidates, now);
 }
 
 Status Delegations::Fetch(const DelegatedRecords::Range& range) {
@@ -536,6 +567,7 @@ void Delegations::OnRecall(const proto::LeaseRecall& recall) {
     for (const auto& [inode, delegation] : state_.delegations()) inodes.push_back(inode);
   }
   const SteadyTime now = Clock::System().Steady();
+  const uint64_t earlier_recalls = counters_.recalls;
   for (const InodeId inode : inodes) {
     RequestReturn(inode);
     DelegationState::Delegation& delegation = *state_.Find(inode);
@@ -543,6 +575,9 @@ void Delegations::OnRecall(const proto::LeaseRecall& recall) {
     delegation.recalled_at = now;
     ++counters_.recalls;
   }
+  // After two recalls without a mutation in between, another mount is probably taking over this one's tree.
+  if (counters_.recalls == earlier_recalls || std::exchange(recalled_at_, now) <= mutated_at_) return;
+  for (const auto& [inode, delegation] : state_.delegations()) RequestReturn(inode);
 }
 
 void Delegations::AddCounters(CounterSums& sums) {

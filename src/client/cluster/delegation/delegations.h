@@ -15,6 +15,7 @@
 #include <optional>
 #include <vector>
 
+#include "client/cluster/cache/walk_predictor.h"
 #include "client/cluster/delegation/delegation_policy.h"
 #include "client/cluster/delegation/delegation_state.h"
 #include "client/cluster/meta_client.h"
@@ -100,6 +101,8 @@ class Delegations {
   Result<bool> ObtainInode(const DelegableMutation& mutation, InodeId inode, Tried* tried)
       CURVEFS_REQUIRES(mu_);
   Result<bool> Acquire(InodeId inode, bool regular_file) CURVEFS_REQUIRES(mu_);
+  void EndAcquire(std::span<const InodeId> inodes, const proto::AcquireDelegationResponse* grant,
+                  const DelegationState::PendingRead& read) CURVEFS_REQUIRES(mu_);
   Status Fetch(const DelegatedRecords::Range& range) CURVEFS_REQUIRES(mu_);
   Status PrepareRequest(const DelegableMutation& mutation, const Attempt& attempt) CURVEFS_REQUIRES(mu_);
   bool IsValid(SteadyTime now) CURVEFS_REQUIRES(mu_);
@@ -138,6 +141,7 @@ class Delegations {
   CondVar changed_, sender_wake_, writer_wake_;
   DelegationState state_ CURVEFS_GUARDED_BY(mu_);
   DelegationPolicy policy_ CURVEFS_GUARDED_BY(mu_);
+  WalkPredictor walk_;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
 
   uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;  // The session that holds the delegations.
@@ -152,7 +156,7 @@ class Delegations {
   bool returns_due_ CURVEFS_GUARDED_BY(mu_) = false;
   // When the oldest unsent entry and the oldest unstored deferral were added. Nullopt if there is none.
   std::optional<SteadyTime> queued_at_ CURVEFS_GUARDED_BY(mu_), deferred_at_ CURVEFS_GUARDED_BY(mu_);
-  SteadyTime mutated_at_ CURVEFS_GUARDED_BY(mu_){};
+  SteadyTime mutated_at_ CURVEFS_GUARDED_BY(mu_){}, recalled_at_ CURVEFS_GUARDED_BY(mu_){};
 
   DeferredDataHandler handler_ CURVEFS_GUARDED_BY(mu_);
   bool deferrals_paused_ CURVEFS_GUARDED_BY(mu_) = false;  // Until a batch can end somewhere.

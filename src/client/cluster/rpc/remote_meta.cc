@@ -50,6 +50,33 @@ void AddExtentFacts(const google::protobuf::RepeatedPtrField<proto::FileExtents>
   }
 }
 
+// Decodes the reply to a request for `max` entries after `cookie`. If it has attributes, which leases
+// require, adds it to `facts`, unless that is null.
+std::shared_ptr<const LeaseCache::Page> DescribePage(InodeId dir, uint64_t cookie, uint32_t max,
+                                                     const proto::ReadDirResponse& r,
+                                                     LeaseCache::Facts* facts) {
+  auto page = std::make_shared<LeaseCache::Page>();
+  page->after = cookie;
+  page->entries.reserve(static_cast<size_t>(r.dentry_size()));
+  for (int i = 0; i < r.dentry_size(); ++i) {
+    const proto::Dentry& d = r.dentry(i);
+    meta::DirEntry& entry = page->entries.emplace_back();
+    entry.name = d.name();
+    entry.dentry.inode = InodeId(d.inode_id());
+    entry.dentry.type = static_cast<decltype(entry.dentry.type)>(d.type());
+    entry.cookie = d.cookie();
+    if (i < r.inode_size()) entry.inode = FromWire(r.inode(i));
+  }
+  // The server shortens a page only because of its size; see ReadDirRequest.
+  size_t bytes = r.ByteSizeLong();
+  for (const proto::ReadDirResponse& next : r.next()) bytes -= static_cast<size_t>(next.GetCachedSize());
+  page->last = page->entries.size() < std::min(max, kMaxPageEntries) && bytes < kFullPageBytes;
+  if (facts == nullptr || r.inode_size() != r.dentry_size()) return page;
+  facts->pages.emplace_back(dir, page);
+  AddExtentFacts(r.extents(), facts);
+  return page;
+}
+
 // With `conditional`, the request includes the preconditions.
 void EncodeAppend(const meta::AppendRequest& r, bool conditional, proto::AppendChunksRequest::File* file) {
   file->set_inode_id(r.inode.value);
@@ -265,6 +292,7 @@ Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
 }
 
 // Fetches up to `max` entries after `cookie` with one request. The page is cached only if it has attributes.
+// During a walk, the request also fetches the next directories into the cache.
 Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId dir, uint64_t cookie,
                                                                       uint32_t max, bool with_inodes) {
   proto::ReadDirRequest request;
@@ -272,33 +300,38 @@ Result<std::shared_ptr<const LeaseCache::Page>> RemoteMeta::FetchPage(InodeId di
   request.set_cookie(cookie);
   request.set_count(max);
   request.set_with_inodes(with_inodes);
-  request.set_with_extents(with_inodes && prefetch_.WantsExtents(Clock::System().Steady()));
-  auto page = std::make_shared<LeaseCache::Page>();
-  auto describe = [&](const proto::ReadDirResponse& r, LeaseCache::Facts* facts) {
-    page->after = cookie;
-    page->entries.reserve(static_cast<size_t>(r.dentry_size()));
-    for (int i = 0; i < r.dentry_size(); ++i) {
-      const proto::Dentry& d = r.dentry(i);
-      meta::DirEntry& entry = page->entries.emplace_back();
-      entry.name = d.name();
-      entry.dentry.inode = InodeId(d.inode_id());
-      entry.dentry.type = static_cast<decltype(entry.dentry.type)>(d.type());
-      entry.cookie = d.cookie();
-      if (i < r.inode_size()) entry.inode = FromWire(r.inode(i));
+  const SteadyTime now = Clock::System().Steady();
+  request.set_with_extents(with_inodes && prefetch_.WantsExtents(now));
+  if (with_inodes && cookie <= meta::kMaxReservedCookie && leases().active() && prefetch_.HasCredit()) {
+    for (const InodeId next : walk_.Predict(dir, now)) {
+      if (request.with_extents() || !leases().PageAfter(next, meta::kMaxReservedCookie))
+        request.add_next_inode_id(next.value);
     }
-    // The server shortens a page only because of its size; see ReadDirRequest.
-    const auto listed = static_cast<uint32_t>(r.dentry_size());
-    page->last = listed < std::min(max, kMaxPageEntries) && r.ByteSizeLong() < kFullPageBytes;
-    if (!with_inodes || r.inode_size() != r.dentry_size()) return;  // Leases require attributes.
-    facts->page = page;
-    facts->page_of = dir;
-    AddExtentFacts(r.extents(), facts);
+  }
+  std::shared_ptr<const LeaseCache::Page> page;
+  auto describe = [&](const proto::ReadDirResponse& r, LeaseCache::Facts* facts) {
+    page = DescribePage(dir, cookie, max, r, with_inodes ? facts : nullptr);
+    const int served = std::min(r.next_size(), request.next_inode_id_size());
+    for (int i = 0; i < served; ++i) {
+      if (r.next(i).header().status() != proto::OK) continue;
+      const InodeId next(request.next_inode_id(i));
+      prefetch_.NoteFetched(DescribePage(next, 0, kMaxPageEntries, r.next(i), facts)->entries.size());
+    }
+    std::vector<InodeId> candidates;
+    for (const auto& [parent, fetched] : facts->pages) {
+      for (const meta::DirEntry& entry : fetched->entries) {
+        if (entry.dentry.type == S_IFDIR >> 12) candidates.push_back(entry.dentry.inode);
+      }
+    }
+    for (int i = served; i < request.next_inode_id_size(); ++i)
+      candidates.emplace_back(request.next_inode_id(i));
+    walk_.AddCandidates(candidates, now);
   };
   ASSIGN_OR_RETURN(const auto response,
                    copyset_.ReadAndCache<proto::ReadDirResponse>(MetaCall::kReadDir, request, describe));
   if (with_inodes && response.inode_size() != response.dentry_size())
     return Fail(Code::kIo, "malformed ReadDir reply from the metaserver: attributes are missing");
-  return std::shared_ptr<const LeaseCache::Page>(std::move(page));
+  return page;
 }
 
 Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cookie, uint32_t max,
@@ -334,6 +367,7 @@ Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cooki
     if (!listed.empty()) cookie = listed.back().cookie;
     if (page->last && from + n == page->entries.end()) break;
   }
+  prefetch_.NoteAccess(listed.size());
   if (!with_inodes) return listed;
   // The attributes in a cached page may be outdated. The caller fetches those that are missing.
   std::vector<meta::DirEntry*> outdated;

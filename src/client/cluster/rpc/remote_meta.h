@@ -17,6 +17,7 @@
 #include "client/cluster/cache/access_times.h"
 #include "client/cluster/cache/directory_prefetch.h"
 #include "client/cluster/cache/list_ahead.h"
+#include "client/cluster/cache/walk_predictor.h"
 #include "client/cluster/delegation/delegations.h"
 #include "client/cluster/meta_client.h"
 #include "client/cluster/rpc/copyset_client.h"
@@ -190,6 +191,7 @@ class RemoteMeta final {
   HeldLocks locks_;
   ListAhead list_ahead_;
   DirectoryPrefetch prefetch_;
+  WalkPredictor walk_;
   Delegations delegations_;  // Its threads use `open_`.
 };
 

@@ -1,6 +1,7 @@
 #include "client/cluster/snapshot/cluster_snapshots.h"
 
 #include "client/cluster/snapshot/consistent_cut.h"
+#include "client/cluster/snapshot/snapshots.h"
 
 namespace curvefs::client {
 namespace {
@@ -28,10 +29,38 @@ Result<proto::ReadSnapshotResponse> ClusterSnapshots::ReadSnapshot(PartitionId p
   return session->client->Read<proto::ReadSnapshotResponse>(MetaCall::kReadSnapshot, std::move(request));
 }
 
+// The lease cache holds the name as an entry of kSnapshotsDirectory, with the snapshot id in place of an
+// inode.
+Result<SnapshotId> ClusterSnapshots::ResolveName(std::string_view name) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(PartitionId(0)));
+  if (const auto cached = session->client->leases().Lookup(kSnapshotsDirectory, name))
+    return SnapshotId(static_cast<uint32_t>(cached->inode.value));
+  proto::ReadSnapshotRequest request;
+  auto& range = *request.add_range();
+  range.set_begin(meta::CatalogKey(context().fs));
+  range.set_end(kv::PrefixEnd(range.begin()));
+  Result<SnapshotId> id = Fail(Code::kNotFound);
+  const auto describe = [&](const proto::ReadSnapshotResponse& r, LeaseCache::Facts* facts) {
+    if (r.part().empty() || r.part(0).pair().empty()) return;
+    proto::SnapshotCatalog catalog;
+    if (!catalog.ParseFromString(r.part(0).pair(0).value()))
+      id = Fail(Code::kCorrupt, "the list of snapshots is malformed");
+    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+      if (snapshot.name() != name || !IsVisible(snapshot)) continue;
+      id = SnapshotId(snapshot.id());
+      facts->names.push_back({kSnapshotsDirectory, snapshot.name(), InodeId(snapshot.id())});
+    }
+  };
+  RETURN_IF_ERROR(StatusOnly(session->client->ReadAndCache<proto::ReadSnapshotResponse>(
+      MetaCall::kReadSnapshot, request, describe)));
+  return id;
+}
+
 Result<proto::UpdateSnapshotsResponse> ClusterSnapshots::UpdateSnapshots(
     PartitionId partition, proto::UpdateSnapshotsRequest request) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(partition));
   request.mutable_header()->set_partition_id(partition.value);
+  const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), {kSnapshotsDirectory});
   return session->client->Mutate<proto::UpdateSnapshotsResponse>(MetaCall::kUpdateSnapshots,
                                                                  std::move(request));
 }

@@ -17,6 +17,7 @@ class ClusterSnapshots final : public SnapshotClient {
                                                    proto::ReadSnapshotRequest request) override;
   Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
                                                          proto::UpdateSnapshotsRequest request) override;
+  Result<SnapshotId> ResolveName(std::string_view name) override;
   Status Capture(SnapshotId id, const std::string& secret) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
   Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;

@@ -19,6 +19,8 @@ class SnapshotClient {
 
   virtual Result<proto::ReadSnapshotResponse> ReadSnapshot(PartitionId partition,
                                                            proto::ReadSnapshotRequest request) = 0;
+  // Returns the id of a visible snapshot, or kNotFound. By default, this reads the catalog each time.
+  virtual Result<SnapshotId> ResolveName(std::string_view name);
   // The change is durable when this returns.
   virtual Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
                                                                  proto::UpdateSnapshotsRequest request) = 0;

@@ -56,15 +56,13 @@ Result<SnapshotMeta::Origin> SnapshotMeta::OriginOf(InodeId id) {
   return Origin{parts_[index].first, MakeInodeId(parts_[index].second, id.value)};
 }
 
-Result<meta::Inode> SnapshotMeta::RootOf(const proto::Snapshot& snapshot) {
-  const SnapshotId id(snapshot.id());
+Result<meta::Inode> SnapshotMeta::RootOf(SnapshotId id, std::string_view name) {
   const auto root =
       reader_.Read(id, [&](const meta::Reader& reader) { return reader.GetInode(live_.root()); });
   if (root && root->nlink > 0) return Present(id, *root);
   if (!root && root.error().code() != Code::kNotFound && root.error().code() != Code::kStale) return root;
-  return Fail(
-      Code::kNotFound,
-      fmt::format("the mounted directory did not exist when the snapshot '{}' was taken", snapshot.name()));
+  return Fail(Code::kNotFound,
+              fmt::format("the mounted directory did not exist when the snapshot '{}' was taken", name));
 }
 
 Status SnapshotMeta::MountSnapshot(std::string_view name) {
@@ -72,7 +70,7 @@ Status SnapshotMeta::MountSnapshot(std::string_view name) {
   Result<Origin> first = OriginOf(MakeInodeId(kFirstSnapshotPartition, 1));
   if (!first) {
     ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
-    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(snapshot));
+    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(SnapshotId(snapshot.id()), name));
     first = OriginOf(root.id);
   }
   mounted_ = first->snapshot;
@@ -93,8 +91,8 @@ Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
                        .ctime = started_,
                        .parent = root_};
   } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
-    ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, op.name));
-    return RootOf(snapshot);
+    ASSIGN_OR_RETURN(const SnapshotId id, client_.ResolveName(op.name));
+    return RootOf(id, op.name);
   } else if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
     ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalog(client_));
     std::ranges::sort(*catalog.mutable_snapshot(), {}, &proto::Snapshot::id);
@@ -102,7 +100,7 @@ Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
     for (const proto::Snapshot& snapshot : catalog.snapshot()) {
       const uint64_t cookie = meta::kMaxReservedCookie + snapshot.id();
       if (!IsVisible(snapshot) || cookie <= op.cookie || entries.size() == op.max_entries) continue;
-      const auto root = RootOf(snapshot);
+      const auto root = RootOf(SnapshotId(snapshot.id()), snapshot.name());
       if (root) entries.push_back({snapshot.name(), {root->id, S_IFDIR >> 12}, cookie, *root});
       if (!root && root.error().code() != Code::kNotFound) return Fail(root.error());
     }
@@ -132,12 +130,11 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
         if (entry.inode.id) entry.inode = Present(origin.snapshot, std::move(entry.inode));
       }
       return entries;
+    } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
+      ASSIGN_OR_RETURN(meta::Inode inode, reader_.Lookup(origin.snapshot, origin.inode, real.name));
+      return Present(origin.snapshot, std::move(inode));
     } else {
-      if constexpr (std::is_same_v<Op, meta::LookupOp>) {
-        real.parent = origin.inode;
-      } else {
-        real.inode = origin.inode;
-      }
+      real.inode = origin.inode;
       auto reply =
           reader_.Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
       if constexpr (std::is_same_v<typename Op::Reply, meta::Inode>) {
@@ -195,9 +192,7 @@ Result<std::vector<meta::ChunkRecord>> SnapshotMeta::GetChunkRecords(InodeId ino
   if (!IsSnapshotInode(inode)) return live_.GetChunkRecords(inode, offset, len);
   if (IsTrashInode(inode)) return trash_.GetChunkRecords(inode, offset, len);
   ASSIGN_OR_RETURN(const Origin origin, OriginOf(inode));
-  return reader_.Read(origin.snapshot, [&](const meta::Reader& reader) {
-    return meta::RecordsInRange(reader, origin.inode, offset, len);
-  });
+  return reader_.GetChunkRecords(origin.snapshot, origin.inode, offset, len);
 }
 
 }  // namespace curvefs::client

@@ -96,7 +96,7 @@ class SnapshotMeta final : public MetaClient {
   template <typename Op>
   Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op);
   InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
-  Result<meta::Inode> RootOf(const proto::Snapshot& snapshot);
+  Result<meta::Inode> RootOf(SnapshotId id, std::string_view name);
 
   meta::Inode Present(SnapshotId snapshot, meta::Inode inode);
 

@@ -1,5 +1,6 @@
 #include "client/cluster/snapshot/snapshot_reader.h"
 
+#include <algorithm>
 #include <map>
 
 namespace curvefs::client {
@@ -42,11 +43,13 @@ Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId pa
 }
 
 std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotId snapshot,
-                                                                       const Range& range) {
-  const std::pair key(snapshot, range);
+                                                                       std::string_view key) {
   const MutexLock lock(mu_);
   for (const Cache* cache : {&newer_, &older_}) {
-    if (const auto found = cache->find(key); found != cache->end()) return found->second;
+    const auto pages = cache->find(snapshot);
+    if (pages == cache->end()) continue;
+    auto page = pages->second.upper_bound(key);
+    if (page != pages->second.begin() && key < (--page)->second->until()) return page->second;
   }
   return nullptr;
 }
@@ -99,7 +102,12 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
     const auto page = std::make_shared<const Page>(std::move(*response->mutable_part(i)));
     newer_bytes_ +=
         kBytesPerPage + page->ByteSizeLong() + static_cast<size_t>(page->pair_size()) * kBytesPerPage / 2;
-    newer_[{snapshot, range}] = page;
+    auto& pages = newer_[snapshot];
+    // FindCached considers only the nearest page, so a page within this one would hide the rest of it.
+    for (auto old = pages.lower_bound(range.first);
+         old != pages.end() && old->second->until() <= page->until();)
+      old = pages.erase(old);
+    pages.emplace(range.first, page);
     if (i == 0) first = page;
   }
   return first;
@@ -117,43 +125,140 @@ Status SnapshotReader::View::Get(std::string_view key, std::string* value) const
 
 Status SnapshotReader::View::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
   for (Range range(begin, end); range.first < range.second;) {
-    auto page = reader_.FindCached(snapshot_, range);
+    auto page = reader_.FindCached(snapshot_, range.first);
     if (page == nullptr) {
+      missed_ = true;
       ASSIGN_OR_RETURN(page, reader_.Fetch(snapshot_, {range}, page_pairs_));
     }
-    for (const auto& pair : page->pair()) {
-      if (!visit(pair.key(), pair.value())) return {};
+    auto pair = std::partition_point(page->pair().begin(), page->pair().end(),
+                                     [&](const auto& p) { return p.key() < range.first; });
+    for (; pair != page->pair().end() && pair->key() < end; ++pair) {
+      if (!visit(pair->key(), pair->value())) return {};
     }
     range.first = page->until();
   }
   return {};
 }
 
-Result<std::vector<meta::DirEntry>> SnapshotReader::List(SnapshotId snapshot, meta::ReadDirOp op) {
-  constexpr size_t kInodesPerFetch = 1'000;
-  const bool with_inodes = std::exchange(op.with_inodes, false);
-  ASSIGN_OR_RETURN(
-      auto entries,
-      Read(snapshot, [&](const meta::Reader& reader) { return op.Evaluate(reader); }, op.max_entries + 1));
-  if (!with_inodes) return entries;
-  std::map<PartitionId, std::vector<Range>> missing;
-  for (const meta::DirEntry& entry : entries) {
-    const std::string key = meta::InodeKey(client_.context().fs, entry.dentry.inode);
-    std::vector<Range>& ranges = missing[PartitionOf(entry.dentry.inode)];
-    if (Range range(key, key + '\0');
-        ranges.size() < kInodesPerFetch && FindCached(snapshot, range) == nullptr)
-      ranges.push_back(std::move(range));
+SnapshotReader::Range SnapshotReader::RangeOf(meta::KeyKind kind, InodeId inode) const {
+  const std::string prefix = meta::InodePrefix(client_.context().fs, kind, inode);
+  return {prefix, kv::PrefixEnd(prefix)};
+}
+
+Status SnapshotReader::FetchMissing(SnapshotId snapshot, std::vector<Range> ranges, uint32_t page_pairs) {
+  constexpr ptrdiff_t kRangesPerRequest = 2'000;
+  constexpr int kMaxRequests = 8;
+  std::map<PartitionId, std::vector<Range>> partitions;
+  for (Range& range : ranges) partitions[meta::PartitionOfKey(range.first)].push_back(std::move(range));
+  for (auto& [partition, missing] : partitions) {
+    for (int request = 0; request < kMaxRequests; ++request) {
+      std::erase_if(missing,
+                    [&](const Range& range) { return FindCached(snapshot, range.first) != nullptr; });
+      if (missing.empty()) break;
+      const std::vector<Range> some(missing.begin(),
+                                    missing.begin() + std::min(std::ssize(missing), kRangesPerRequest));
+      RETURN_IF_ERROR(StatusOnly(Fetch(snapshot, some, page_pairs)));
+    }
   }
-  for (const auto& [partition, ranges] : missing) {
-    if (const auto fetched = ranges.empty() ? nullptr : Fetch(snapshot, ranges, 0); !fetched)
-      return Fail(fetched.error());
+  return {};
+}
+
+std::vector<InodeId> SnapshotReader::PredictDirectories(SnapshotId snapshot, InodeId dir) {
+  const SteadyTime now = Clock::System().Steady();
+  std::vector<InodeId> chosen, postponed;
+  for (size_t entries = 0; const InodeId next : walk_.Predict(dir, now)) {
+    // A candidate from another snapshot may be outside the token's directory in this one.
+    if (!FindCached(snapshot, RangeOf(meta::KeyKind::kInode, next).first)) continue;
+    const auto inode = Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(next); });
+    if (!inode || inode->length > kMaxPredictedEntries) continue;
+    entries += inode->length;
+    (entries <= kMaxPredictedEntries ? chosen : postponed).push_back(next);
   }
-  for (meta::DirEntry& entry : entries) {
-    ASSIGN_OR_RETURN(entry.inode, Read(snapshot, [&](const meta::Reader& reader) {
-                       return reader.GetInode(entry.dentry.inode);
-                     }));
+  walk_.AddCandidates(postponed, now);
+  return chosen;
+}
+
+// Returns the entries without attributes, and caches the inodes of those and of the predicted directories.
+Result<std::vector<meta::DirEntry>> SnapshotReader::FetchEntries(SnapshotId snapshot, meta::ReadDirOp op) {
+  constexpr uint32_t kMaxPrefetchedExtents = 8;  // Per file.
+  std::vector<InodeId> next;
+  if (op.cookie <= meta::kMaxReservedCookie && prefetch_.HasCredit())
+    next = PredictDirectories(snapshot, op.dir);
+  if (!next.empty()) {
+    std::vector<Range> dentries{RangeOf(meta::KeyKind::kDentry, op.dir)};
+    for (const InodeId dir : next) dentries.push_back(RangeOf(meta::KeyKind::kDentry, dir));
+    RETURN_IF_ERROR(FetchMissing(snapshot, std::move(dentries), kMaxPredictedEntries + 1));
   }
+
+  const SteadyTime now = Clock::System().Steady();
+  std::vector<Range> ranges, extents;
+  std::vector<InodeId> candidates;
+  const auto list = [&](const meta::ReadDirOp& page) -> Result<std::vector<meta::DirEntry>> {
+    ASSIGN_OR_RETURN(auto entries,
+                     Read(
+                         snapshot, [&](const meta::Reader& reader) { return page.Evaluate(reader); },
+                         page.max_entries + 1));
+    for (const meta::DirEntry& entry : entries) {
+      const auto [inode, type] = entry.dentry;
+      ranges.push_back(RangeOf(meta::KeyKind::kInode, inode));
+      if (type == S_IFREG >> 12 && prefetch_.WantsExtents(now))
+        extents.push_back(RangeOf(meta::KeyKind::kChunk, inode));
+      if (type == S_IFDIR >> 12) candidates.push_back(inode);
+    }
+    return entries;
+  };
+  ASSIGN_OR_RETURN(auto entries, list({op.dir, op.cookie, op.max_entries}));
+  for (const InodeId dir : next) RETURN_IF_ERROR(StatusOnly(list({dir, 0, kMaxPredictedEntries})));
+  prefetch_.NoteFetched(ranges.size());
+  walk_.AddCandidates(candidates, now);
+  std::ranges::move(extents, std::back_inserter(ranges));
+  RETURN_IF_ERROR(FetchMissing(snapshot, std::move(ranges), kMaxPrefetchedExtents));
   return entries;
+}
+
+Result<std::vector<meta::DirEntry>> SnapshotReader::List(SnapshotId snapshot, const meta::ReadDirOp& op) {
+  const auto list = [&](const meta::ReadDirOp& page) {
+    return Read(
+        snapshot, [&](const meta::Reader& reader) { return page.Evaluate(reader); }, op.max_entries + 1);
+  };
+  ASSIGN_OR_RETURN(auto entries, list({op.dir, op.cookie, op.max_entries}));
+  if (!op.with_inodes) return entries;
+  prefetch_.NoteAccess(entries.size());
+  const auto is_cached = [&](const meta::DirEntry& entry) {
+    return FindCached(snapshot, meta::InodeKey(client_.context().fs, entry.dentry.inode)) != nullptr;
+  };
+  if (!std::ranges::all_of(entries, is_cached)) RETURN_IF_ERROR(StatusOnly(FetchEntries(snapshot, op)));
+  return list(op);
+}
+
+// Call after a file of `dir` has needed a request. Errors are left to the reads that need the records.
+void SnapshotReader::NoteMiss(SnapshotId snapshot, InodeId dir) {
+  const std::optional<uint64_t> cookie = prefetch_.BeginPage(dir, Clock::System().Steady());
+  if (!cookie) return prefetch_.NoteMiss(dir, Clock::System().Steady());
+  const auto page = FetchEntries(snapshot, {dir, *cookie, DirectoryPrefetch::kPageEntries});
+  const bool more = page && page->size() == DirectoryPrefetch::kPageEntries;
+  prefetch_.EndPage(dir, more ? std::optional(page->back().cookie) : std::nullopt, Clock::System().Steady());
+}
+
+Result<meta::Inode> SnapshotReader::Lookup(SnapshotId snapshot, InodeId dir, std::string_view name) {
+  prefetch_.NoteAccess();
+  const View view(*this, snapshot, 0);
+  ASSIGN_OR_RETURN(meta::Inode inode, meta::Lookup({view, client_.context()}, dir, name));
+  if (view.missed() && inode.is_file()) NoteMiss(snapshot, dir);
+  return inode;
+}
+
+Result<std::vector<meta::ChunkRecord>> SnapshotReader::GetChunkRecords(SnapshotId snapshot, InodeId file,
+                                                                       uint64_t offset, uint64_t len) {
+  prefetch_.NoteDataRead(Clock::System().Steady());
+  const meta::FsContext fs = client_.context();
+  const View view(*this, snapshot, 0);
+  const meta::Reader reader(view, fs);
+  ASSIGN_OR_RETURN(auto records, meta::RecordsInRange(reader, file, offset, len));
+  if (view.missed() && offset == 0) {
+    if (const InodeId dir = reader.GetInode(file).value_or(meta::Inode()).parent) NoteMiss(snapshot, dir);
+  }
+  return records;
 }
 
 }  // namespace curvefs::client

@@ -1,11 +1,14 @@
 // Reads the records of snapshots through a SnapshotClient.
 #pragma once
 
+#include <absl/container/btree_map.h>
 #include <absl/container/flat_hash_map.h>
 
 #include <functional>
 #include <memory>
 
+#include "client/cluster/cache/directory_prefetch.h"
+#include "client/cluster/cache/walk_predictor.h"
 #include "client/cluster/snapshot/snapshot_client.h"
 #include "common/base/mutex.h"
 #include "meta/model/ops/operations.h"
@@ -40,8 +43,14 @@ class SnapshotReader {
     const View view(*this, snapshot, page_pairs);
     return read(meta::Reader(view, fs));
   }
-  // Like ReadDirOp::Evaluate, but fetches the inodes with one request per partition.
-  Result<std::vector<meta::DirEntry>> List(SnapshotId snapshot, meta::ReadDirOp op);
+  // Like ReadDirOp::Evaluate, but fetches the inodes with one request per partition. During a walk, it also
+  // fetches the next directories.
+  Result<std::vector<meta::DirEntry>> List(SnapshotId snapshot, const meta::ReadDirOp& op);
+  // Like meta::Lookup and meta::RecordsInRange, but these prefetch the other files of a directory that is in
+  // use.
+  Result<meta::Inode> Lookup(SnapshotId snapshot, InodeId dir, std::string_view name);
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(SnapshotId snapshot, InodeId file, uint64_t offset,
+                                                         uint64_t len);
 
  private:
   using Page = proto::ReadSnapshotResponse::Part;
@@ -53,22 +62,34 @@ class SnapshotReader {
         : reader_(reader), snapshot_(snapshot), page_pairs_(page_pairs) {}
     Status Get(std::string_view key, std::string* value) const override;
     Status Scan(std::string_view begin, std::string_view end, const Visitor& visit) const override;
+    bool missed() const { return missed_; }  // Whether a read has needed a request.
 
    private:
     SnapshotReader& reader_;
     const SnapshotId snapshot_;
     const uint32_t page_pairs_;
+    mutable bool missed_ = false;
   };
 
   // Fetches and caches the first page of each range, and returns that of the first. All are in one partition.
   Result<std::shared_ptr<const Page>> Fetch(SnapshotId snapshot, const std::vector<Range>& ranges,
                                             uint32_t page_pairs);
-  std::shared_ptr<const Page> FindCached(SnapshotId snapshot, const Range& range);
+  // Fetches those of the ranges whose start is not cached, with a bounded number of requests per partition.
+  Status FetchMissing(SnapshotId snapshot, std::vector<Range> ranges, uint32_t page_pairs);
+  // Returns a page that covers `key`, or null.
+  std::shared_ptr<const Page> FindCached(SnapshotId snapshot, std::string_view key);
+  Range RangeOf(meta::KeyKind kind, InodeId inode) const;
+  std::vector<InodeId> PredictDirectories(SnapshotId snapshot, InodeId dir);
+  Result<std::vector<meta::DirEntry>> FetchEntries(SnapshotId snapshot, meta::ReadDirOp op);
+  void NoteMiss(SnapshotId snapshot, InodeId dir);
 
   SnapshotClient& client_;
+  DirectoryPrefetch prefetch_;
+  WalkPredictor walk_;
   Mutex mu_;  // No other lock is acquired while this one is held.
-  // Two generations. The older is dropped when the newer is full.
-  using Cache = absl::flat_hash_map<std::pair<SnapshotId, Range>, std::shared_ptr<const Page>>;
+  // Two generations of pages, by snapshot and first key. The older is dropped when the newer is full.
+  using Cache =
+      absl::flat_hash_map<SnapshotId, absl::btree_map<std::string, std::shared_ptr<const Page>, std::less<>>>;
   Cache newer_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
   size_t newer_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   // See ReadSnapshotRequest.proof. Empty unless the token is for a directory.

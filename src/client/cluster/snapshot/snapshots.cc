@@ -298,6 +298,11 @@ Result<Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name) {
                           ToPrintable(name)));
 }
 
+Result<SnapshotId> SnapshotClient::ResolveName(std::string_view name) {
+  ASSIGN_OR_RETURN(const Snapshot snapshot, FindSnapshot(*this, name));
+  return SnapshotId(snapshot.id());
+}
+
 Status UpdateCatalog(SnapshotClient& client, const std::function<Status(SnapshotCatalog&)>& change) {
   for (;;) {
     proto::UpdateSnapshotsRequest request;

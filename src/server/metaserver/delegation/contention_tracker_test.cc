@@ -57,5 +57,28 @@ TEST_F(Contention, ClearForgetsUsesAndRecalls) {
   EXPECT_FALSE(IsContended(2, 0));
 }
 
+TEST_F(Contention, AnotherSessionMayTakeOverOnceWhileFormerHolderIsIdle) {
+  tracker_.NoteUse(kInode, 1, At(0));
+  tracker_.NoteRecall(kInode, At(10));
+  tracker_.NoteReturn(kInode, 1, At(11));
+  tracker_.NoteUse(kInode, 2, At(11));
+  EXPECT_FALSE(IsContended(2, 20));
+  EXPECT_TRUE(IsContended(1, 20));
+  EXPECT_TRUE(IsContended(3, 20));
+  tracker_.NoteUse({kInode.fs, InodeId(9)}, 1, At(21));
+  EXPECT_TRUE(IsContended(2, 22));
+  tracker_.NoteRecall(kInode, At(1'100));
+  tracker_.NoteReturn(kInode, 2, At(1'101));
+  EXPECT_TRUE(IsContended(1, 1'102));
+}
+
+TEST_F(Contention, DirectoryIsSharedOnlyWhileWritersTakeTurns) {
+  for (const uint64_t session : {1u, 1u, 1u, 1u, 2u, 1u})
+    EXPECT_FALSE(tracker_.NoteWriter(kInode, session, At(0)));
+  EXPECT_TRUE(tracker_.NoteWriter(kInode, 2, At(100)));
+  EXPECT_TRUE(tracker_.NoteWriter(kInode, 2, At(599)));
+  EXPECT_FALSE(tracker_.NoteWriter(kInode, 2, At(600)));
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

@@ -83,6 +83,7 @@ void DelegationTable::Erase(InodeRef inode) {
     delegated_files_.erase({inode.fs, entry.parent});
   Holder& holder = holders_.at(entry.session);
   holder.inodes.erase(inode);
+  contention_.NoteReturn(inode, entry.session, clock_.Steady());
   holder.under_quota -= entry.under_quota;
   if (const auto recall = holder.recalled.extract(inode))
     counters_.recall_time += clock_.Steady() - recall.mapped();

@@ -113,6 +113,10 @@ class DelegationTable {
   void EndDraining() { draining_until_ = no_grants_until_ = no_tenants_until_ = {}; }
   bool draining() const { return clock_.Steady() < draining_until_; }
 
+  // See ContentionTracker::NoteWriter.
+  bool NoteWriter(InodeRef dir, uint64_t session) {
+    return contention_.NoteWriter(dir, session, clock_.Steady());
+  }
   // Records that a request of `session` has used the inode.
   void NoteUse(InodeRef inode, uint64_t session) { contention_.NoteUse(inode, session, clock_.Steady()); }
   // Returns whether delegating the inode to `session` would probably cause a recall soon.

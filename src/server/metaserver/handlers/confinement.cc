@@ -47,8 +47,9 @@ enum Rule {
   // Like kInode, but the id of any other inode is replaced by 0, so that the rest of a batch succeeds. That
   // includes a missing inode, whose id may later belong to another tenant.
   kListedInode,
-  kWrittenInode,  // Like kListedInode, but retains the id of a missing inode.
-  kDeletionTime,  // Is moved back if it is in the future, so that the tombstone expires.
+  kListedDirectory,  // Like kDirectory, with the same replacement.
+  kWrittenInode,     // Like kListedInode, but retains the id of a missing inode.
+  kDeletionTime,     // Is moved back if it is in the future, so that the tombstone expires.
   // Only the catalog and single sources are read live. ReadSnapshot confines the rest by the snapshot's tree.
   kSnapshotRanges,
 
@@ -86,7 +87,9 @@ std::vector<Row> Table() {
         {"to", kVolumeSpace}}},
 
       {{"Lookup", "GetDentry"}, kAll, {{"parent_inode_id", kLookupParent}, {"name", kName}}},
-      {{"ReadDir", "ListDentry"}, kAll, {{"dir_inode_id", kDirectory}, {"last", kValue}}},
+      {{"ReadDir", "ListDentry"},
+       kAll,
+       {{"dir_inode_id", kDirectory}, {"next_inode_id", kListedDirectory}, {"last", kValue}}},
       {{"Create", "Unlink", "RemoveDirectory", "DeleteDentry"},
        kAll,
        {{"parent_inode_id", kDirectory}, {"name", kName}}},
@@ -132,7 +135,7 @@ std::vector<Row> Table() {
       {{"SetLock"}, kAll, {{"inode_id", kLockedInode}}},
       {{"ReplayLocks"}, kAll, {{"inode_id", kListedInode}, {"predecessor_session_id", kOwnSession}}},
       {{"FileLock"}, kAll, {{"owner", kOwnSession}, {"begin", kValue}, {"last", kValue}}},
-      {{"AcquireDelegation"}, kAll, {{"inode_id", kOwnInode}}},
+      {{"AcquireDelegation"}, kAll, {{"inode_id", kOwnInode}, {"next_inode_id", kListedDirectory}}},
       {{"ReadDelegated"}, kAll, {{"begin", kOwnSession}, {"end", kOwnSession}}},
       {{"ApplyOperations"},
        kAll,
@@ -281,7 +284,8 @@ struct Checker {
       const Code code = s.code();
       if (code == Code::kWrongPartition && remote != nullptr) {
         remote->push_back(inode);
-      } else if ((rule == kWrittenInode && code == Code::kAccessDenied) ||
+      } else if ((rule == kListedDirectory && !s.ok()) ||
+                 (rule == kWrittenInode && code == Code::kAccessDenied) ||
                  (rule == kListedInode && (code == Code::kAccessDenied || code == Code::kNotFound ||
                                            code == Code::kWrongPartition))) {
         repeated ? fields.SetRepeatedUInt64(message, field, i, 0) : fields.SetUInt64(message, field, 0);
@@ -297,6 +301,7 @@ struct Checker {
       case kOwnInode:
         return tree.CheckInode(inode);
       case kDirectory:
+      case kListedDirectory:
         return tree.CheckDirectory(inode);
       case kLookupParent:
         return tree.CheckLookup(inode, message.GetReflection()->GetString(

@@ -71,12 +71,21 @@ std::string WithFirstRecords(const MetaTarget& target, const proto::AcquireDeleg
                              std::string encoded) {
   proto::AcquireDelegationResponse response;
   if (!response.ParseFromString(encoded) || response.header().status() != proto::OK) return encoded;
-  for (const meta::KeyKind kind :
-       {meta::KeyKind::kInode, in.regular_file() ? meta::KeyKind::kXattr : meta::KeyKind::kDentry}) {
-    const std::string begin = meta::InodePrefix(target.fs, kind, InodeId(in.inode_id()));
-    const Status read = ReadRange(target, target.copyset->AppliedState(target.fs), in.header().session_id(),
-                                  begin, kv::PrefixEnd(begin), response.add_range());
-    if (!read.ok()) return encoded;  // The client requests them separately.
+  size_t bytes = 0;
+  const auto add = [&](uint64_t inode, meta::KeyKind contents, proto::AcquireDelegationResponse* grant) {
+    for (const meta::KeyKind kind : {meta::KeyKind::kInode, contents}) {
+      const std::string begin = meta::InodePrefix(target.fs, kind, InodeId(inode));
+      const Status read = ReadRange(target, target.copyset->AppliedState(target.fs), in.header().session_id(),
+                                    begin, kv::PrefixEnd(begin), grant->add_range());
+      if (!read.ok()) return grant->clear_range();  // The client requests them separately.
+    }
+    bytes += grant->ByteSizeLong();
+  };
+  add(in.inode_id(), in.regular_file() ? meta::KeyKind::kXattr : meta::KeyKind::kDentry, &response);
+  for (int i = 0; i < std::min(response.next_size(), in.next_inode_id_size()) && bytes < kMaxListedBytes;
+       ++i) {
+    if (response.next(i).header().status() == proto::OK)
+      add(in.next_inode_id(i), meta::KeyKind::kDentry, response.mutable_next(i));
   }
   return response.SerializeAsString();
 }
@@ -205,15 +214,28 @@ Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::Ac
   proto::GetUsageRequest any;
   ASSIGN_OR_RETURN(const InodeId subtree, Confine(target, txn, session, &any));
   DelegationTxn records(manager, txn, session);
-  ASSIGN_OR_RETURN(const meta::Delegation delegation, records.Grant(inode, subtree));
+  const auto grant = [&](const meta::Inode& wanted, proto::AcquireDelegationResponse* reply) -> Status {
+    ASSIGN_OR_RETURN(const meta::Delegation delegation, records.Grant(wanted, subtree));
+    reply->set_under_quota(delegation.under_quota);
+    reply->set_hash_seed(txn.fs().hash_seed);
+    reply->set_chunk_size(txn.fs().chunk_size);
+    reply->set_encrypted(txn.fs().encrypted);
+    return {};
+  };
+  RETURN_IF_ERROR(grant(inode, out));
+  for (size_t entries = 0; const uint64_t id : in.next_inode_id()) {
+    const auto dir = manager.CheckGrantable({target.fs, InodeId(id)}, /*regular_file=*/false, session);
+    // A further quota could reduce the allowance for the other delegations.
+    const bool suitable = dir && inode.is_dir() && PartitionOf(dir->id) == PartitionOf(inode.id) &&
+                          dir->length <= kMaxPredictedEntries && (dir->flags & meta::kHasQuota) == 0;
+    if (suitable && (entries += dir->length) > kMaxPredictedEntries) break;
+    proto::AcquireDelegationResponse* next = out->add_next();
+    if (!suitable || !grant(*dir, next).ok()) next->mutable_header()->set_status(proto::BUSY);
+  }
   ASSIGN_OR_RETURN(const auto accounts, records.Finish());
   manager.table().SetLink(session, target.link, /*create=*/true);
   EncodeAccountOf(PartitionOf(inode.id), accounts.at(PartitionOf(inode.id)), out->mutable_account());
   out->set_valid_ms(static_cast<uint32_t>(manager.validity() / std::chrono::milliseconds(1)));
-  out->set_under_quota(delegation.under_quota);
-  out->set_hash_seed(txn.fs().hash_seed);
-  out->set_chunk_size(txn.fs().chunk_size);
-  out->set_encrypted(txn.fs().encrypted);
   return {};
 }
 
@@ -222,6 +244,8 @@ void AcquireDelegation(const MetaTarget& target, std::shared_ptr<proto::AcquireD
   const uint64_t session = request->header().session_id();
   const InodeRef ref{target.fs, InodeId(request->inode_id())};
   if (Status s = CheckRecallable(target, request->header()); !s.ok()) return reply(FailureOf(target, s));
+  if (static_cast<size_t>(request->next_inode_id_size()) > kMaxPredictedDirectories)
+    return reply(FailureOf(target, TooManyItems("directories", kMaxPredictedDirectories)));
   // A refusal needs no commit. It is safe even for a retry, because the leader recalls any delegation that
   // the client does not know about.
   if (target.group->leads() &&

@@ -4,6 +4,7 @@
 #include <map>
 #include <optional>
 
+#include "common/base/injected_bug.h"
 #include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver {
@@ -37,9 +38,17 @@ LeasedParts LeasedPartsOf(const proto::GetInodesRequest&, const proto::GetInodes
 
 LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out) {
   if (!in.with_inodes()) return {};
-  LeasedParts parts{{InodeId(in.dir_inode_id()), LeaseTable::kNames}};
-  for (const proto::Inode& inode : out.inode()) {
-    if (inode.inode_id() != 0) parts.push_back(LeaseOnInode(inode));
+  LeasedParts parts;
+  const auto add_page = [&parts](uint64_t dir, const proto::ReadDirResponse& page) {
+    parts.push_back({InodeId(dir), LeaseTable::kNames});
+    for (const proto::Inode& inode : page.inode()) {
+      if (inode.inode_id() != 0) parts.push_back(LeaseOnInode(inode));
+    }
+  };
+  add_page(in.dir_inode_id(), out);
+  for (int i = 0; i < out.next_size(); ++i) {
+    if (out.next(i).header().status() != proto::OK) continue;
+    if (!InjectedBug("predict_without_lease")) add_page(in.next_inode_id(i), out.next(i));
   }
   return parts;
 }

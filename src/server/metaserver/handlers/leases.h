@@ -20,6 +20,10 @@ LeasedParts LeasedPartsOf(const proto::GetInodesRequest& in, const proto::GetIno
 LeasedParts LeasedPartsOf(const proto::ReadDirRequest& in, const proto::ReadDirResponse& out);
 LeasedParts LeasedPartsOf(const proto::OpenInodeRequest& in, const proto::OpenInodeResponse& out);
 LeasedParts LeasedPartsOf(const proto::ListChunksRequest& in, const proto::ListChunksResponse& out);
+// Snapshots never change, so a client asks for a lease only when it reads their catalog.
+inline LeasedParts LeasedPartsOf(const proto::ReadSnapshotRequest&, const proto::ReadSnapshotResponse&) {
+  return {{kSnapshotsDirectory, LeaseTable::kNames}};
+}
 // A renewal only extends the leases that the session has.
 inline LeasedParts LeasedPartsOf(const proto::RenewSessionRequest&, const proto::RenewSessionResponse&) {
   return {};

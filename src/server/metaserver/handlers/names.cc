@@ -134,8 +134,7 @@ Status Lookup(const MetaTarget&, const Reader& reader, const proto::LookupReques
   return {};
 }
 
-Status ReadDir(const MetaTarget&, const Reader& reader, const proto::ReadDirRequest& in,
-               proto::ReadDirResponse* out) {
+Status ReadPage(const Reader& reader, const proto::ReadDirRequest& in, proto::ReadDirResponse* out) {
   const InodeId dir(in.dir_inode_id());
   if (auto found = reader.GetDirectory(dir); !found) return found.error();
   const size_t count = PageSize(in.count());
@@ -158,6 +157,34 @@ Status ReadDir(const MetaTarget&, const Reader& reader, const proto::ReadDirRequ
   }
   // Drop the dentries whose inodes did not fit. The page is then large enough for the client to ask for more.
   out->mutable_dentry()->DeleteSubrange(out->inode_size(), out->dentry_size() - out->inode_size());
+  return {};
+}
+
+// A predicted directory causes neither a recall (see OnDelegation::kHide), nor a wait, nor an error.
+Status ReadDir(const MetaTarget& target, const Reader& reader, const proto::ReadDirRequest& in,
+               proto::ReadDirResponse* out) {
+  if (static_cast<size_t>(in.next_inode_id_size()) > kMaxPredictedDirectories)
+    return TooManyItems("directories", kMaxPredictedDirectories);
+  RETURN_IF_ERROR(ReadPage(reader, in, out));
+  if (in.next_inode_id().empty()) return {};
+  proto::ReadDirRequest next;
+  next.set_with_inodes(in.with_inodes());
+  next.set_with_extents(in.with_extents());
+  size_t entries = 0, bytes = out->ByteSizeLong();
+  for (const uint64_t id : in.next_inode_id()) {
+    const auto dir = reader.GetDirectory(InodeId(id));
+    const bool small = dir && dir->length <= kMaxPredictedEntries;
+    if (small && (entries += dir->length) > kMaxPredictedEntries) break;
+    if (bytes >= kMaxListedBytes) break;
+    next.set_dir_inode_id(id);
+    proto::ReadDirResponse* page = out->add_next();
+    if (!small || !ReadPage(reader, next, page).ok() ||
+        !CheckDirectoriesCurrent(target, LeasedPartsOf(next, *page)).ok()) {
+      page->Clear();
+      page->mutable_header()->set_status(proto::BUSY);
+    }
+    bytes += page->ByteSizeLong();
+  }
   return {};
 }
 

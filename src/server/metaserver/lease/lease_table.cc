@@ -14,6 +14,10 @@ LeaseTable::Item InodeItemOf(const LeaseTable::Item& item) {
   return {item.fs, item.inode};
 }
 
+bool ChangesPermissions(uint8_t parts) {
+  return (parts & (LeaseTable::kAttributes | LeaseTable::kOnlyEntries)) == LeaseTable::kAttributes;
+}
+
 bool TouchesInode(const LeaseTable::Parts& parts, const LeaseTable::Item& item) {
   const auto first = parts.lower_bound(InodeItemOf(item));
   return first != parts.end() && InodeItemOf(first->first) == InodeItemOf(item);
@@ -104,7 +108,10 @@ bool LeaseTable::Grant(uint64_t session, const Item& item, uint8_t parts, InodeI
   // A lease that is still held during a mutation belongs to the mutating session. Listings are the exception,
   // because they survive the recall of a name.
   const bool listing = item.name == 0 && (parts & kNames) != 0;
-  if (mutating_.contains(item) && (listing || (held & parts) != parts)) return false;
+  const auto mutations = mutating_.find(item);
+  const bool changing =
+      mutations != mutating_.end() && (parts != kPermissions || mutations->second.of_permissions > 0);
+  if (changing && (listing || (held & parts) != parts)) return false;
   if (held == 0) {
     if (entry.items.size() >= bounds_.items_per_session) return RecallAll(&entry, session), false;
     if (holders_.size() >= bounds_.items || lease_count_ >= bounds_.leases) return Evict(), false;
@@ -122,7 +129,7 @@ void LeaseTable::Adopt(uint64_t session, const Item& item) {
 }
 
 void LeaseTable::Release(uint64_t session, const Item& item) {
-  Remove(session, item, kAttributes | kNames);
+  Remove(session, item, kAttributes | kNames | kPermissions);
 }
 
 bool LeaseTable::Extend(uint64_t session, SteadyTime until) {
@@ -202,15 +209,16 @@ void LeaseTable::StopWaitingFor(uint64_t session) {
 // ---- Recalls for a mutation
 
 void LeaseTable::TakeItem(uint64_t self, const Item& item, uint8_t parts, RecalledBySession* recalled) {
+  if (ChangesPermissions(parts) && !InjectedBug("keep_shared_permissions")) parts |= kPermissions;
   for (const uint64_t session : OtherHolders(self, item, parts)) {
     const uint8_t held = Remove(session, item, parts);
-    if ((held & kAttributes) != 0) (*recalled)[session].attributes.insert(item.inode);
+    if ((held & (kAttributes | kPermissions)) != 0) (*recalled)[session].attributes.insert(item.inode);
     if ((held & kNames) != 0) (*recalled)[session].directories.insert(item.inode);
   }
 }
 
-void LeaseTable::TakeName(uint64_t self, const Item& item, const std::string& name, SteadyTime now,
-                          RecalledBySession* recalled) {
+void LeaseTable::TakeName(uint64_t self, const Item& item, const std::string& name, bool is_new,
+                          SteadyTime now, RecalledBySession* recalled) {
   for (const uint64_t session : OtherHolders(self, item, kNames)) {
     Remove(session, item, kNames);
     (*recalled)[session].names.emplace(item.inode, name);
@@ -218,11 +226,15 @@ void LeaseTable::TakeName(uint64_t self, const Item& item, const std::string& na
   const Item listing = InodeItemOf(item);
   for (const uint64_t session : OtherHolders(self, listing, kNames)) {
     Entry& entry = sessions_.at(session);
-    auto& exceptions = entry.exceptions[listing];
-    if (!exceptions.insert(item.name).second) continue;
-    (*recalled)[session].names.emplace(item.inode, name);
+    Exceptions& exceptions = entry.exceptions[listing];
+    if (exceptions.names.size() >= bounds_.names_per_listing) exceptions.names.clear();
+    if (!exceptions.names.insert(item.name).second) continue;
+    if (!is_new || (exceptions.recalls == 0 && !InjectedBug("keep_complete_listing"))) {
+      ++exceptions.recalls;
+      (*recalled)[session].names.emplace(item.inode, name);
+    }
     // End the stream of recalls to a session that is idle, or that has listed a busy directory only once.
-    if (entry.until > now && exceptions.size() < bounds_.names_per_listing) continue;
+    if (entry.until > now && exceptions.recalls < bounds_.names_per_listing) continue;
     Remove(session, listing, kNames);
     (*recalled)[session].directories.insert(item.inode);
   }
@@ -245,7 +257,7 @@ uint64_t LeaseTable::Recall(uint64_t self, const Changes& changes, SteadyTime no
   Parts covered_files;
   for (const auto& [item, parts] : changes.parts) {
     if (item.name != 0) {
-      TakeName(self, item, changes.names.at(item), now, &recalled);
+      TakeName(self, item, changes.names.at(item), (parts & kNewName) != 0, now, &recalled);
       continue;
     }
     TakeItem(self, item, parts, &recalled);
@@ -275,21 +287,15 @@ uint64_t LeaseTable::Recall(uint64_t self, const Changes& changes, SteadyTime no
 }
 
 // The mutation of a name is also one of the listing.
-void LeaseTable::BeginMutation(const Parts& parts) {
-  for (const auto& [item, part] : parts) {
-    ++mutating_[item];
-    if (item.name != 0) ++mutating_[InodeItemOf(item)];
-  }
-}
-
-void LeaseTable::EndMutation(const Parts& parts) {
-  const auto end = [this](const Item& item) {
-    const auto it = mutating_.find(item);
-    if (it != mutating_.end() && --it->second == 0) mutating_.erase(it);
+void LeaseTable::CountMutation(const Parts& parts, int delta) {
+  const auto count = [&](const Item& item, bool of_permissions) {
+    const auto it = mutating_.try_emplace(item).first;
+    if (of_permissions) it->second.of_permissions += delta;
+    if ((it->second.all += delta) <= 0) mutating_.erase(it);  // A mutation can end after Clear.
   };
   for (const auto& [item, part] : parts) {
-    end(item);
-    if (item.name != 0) end(InodeItemOf(item));
+    count(item, ChangesPermissions(part));
+    if (item.name != 0) count(InodeItemOf(item), false);
   }
 }
 

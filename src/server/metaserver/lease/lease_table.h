@@ -8,6 +8,7 @@
 // and receives the new values.
 //
 // A listing covers every name in the directory. When one name changes, only that name is taken out of it.
+// The client then no longer assumes that unlisted names are missing, so new names need no recall.
 //
 // All leases of a session share one expiry time, which every grant extends. Recalls and replies use the same
 // connection, so a client always sees a recall before a later extension. The leader therefore need not wait
@@ -35,9 +36,16 @@ namespace curvefs::metaserver {
 
 class LeaseTable {
  public:
-  // Bit flags. kCovered is never granted. In a recall, it stands for every item that a delegation on the
-  // directory covers (meta/model/delegation.h).
-  enum Part : uint8_t { kAttributes = 1, kNames = 2, kCovered = 4 };
+  // Bit flags.
+  enum Part : uint8_t {
+    kAttributes = 1,
+    kNames = 2,
+    kPermissions = 4,  // The attributes of a directory, except for its size and times. Not used in Changes.
+    // The others are never granted, and only describe a mutation.
+    kCovered = 8,       // Every item that a delegation on the directory covers (meta/model/delegation.h).
+    kOnlyEntries = 16,  // With kAttributes: leases on kPermissions are not affected.
+    kNewName = 32,      // With kNames: the name does not exist yet.
+  };
   struct Item {
     FsId fs;
     InodeId inode;
@@ -113,8 +121,8 @@ class LeaseTable {
   // Runs `then` once, when the recall completes or the table is cleared, but never inside this call.
   void OnRecallDone(uint64_t recall, std::function<void()> then) { recalls_[recall].then = std::move(then); }
   // Bracket a proposal. In between, the items in `parts` cannot be leased.
-  void BeginMutation(const Parts& parts);
-  void EndMutation(const Parts& parts);
+  void BeginMutation(const Parts& parts) { CountMutation(parts, 1); }
+  void EndMutation(const Parts& parts) { CountMutation(parts, -1); }
 
   // Records that neither the client nor its kernel uses the items of recall `number` any more.
   void AcknowledgeRecall(uint64_t session, uint64_t number);
@@ -142,12 +150,19 @@ class LeaseTable {
     absl::InlinedVector<Holder, 1> list;
     InodeId covering;  // The item is in covered_ under this directory, unless it is 0.
   };
+  struct Exceptions {
+    size_t recalls = 0;
+    absl::flat_hash_set<uint64_t> names;  // Some of the names that the listing does not cover.
+  };
+  // The pending mutations and recalls of an item.
+  struct Mutations {
+    int all = 0, of_permissions = 0;
+  };
   struct Entry {
     uint64_t epoch = 0, connection = 0;
     SteadyTime until{};
     ItemSet items;
-    // For each listing, the names that were recalled from it.
-    absl::flat_hash_map<Item, absl::flat_hash_set<uint64_t>, ItemHash> exceptions;
+    absl::flat_hash_map<Item, Exceptions, ItemHash> exceptions;  // By listing.
     uint64_t full_recall = 0;  // The number of a pending recall of all its leases, or 0.
     bool fenced = false;
   };
@@ -164,8 +179,9 @@ class LeaseTable {
   void SetCovering(const Item& item, Holders* holders, InodeId covering);
   std::vector<uint64_t> OtherHolders(uint64_t self, const Item& item, uint8_t parts) const;
   void TakeItem(uint64_t self, const Item& item, uint8_t parts, RecalledBySession* recalled);
-  void TakeName(uint64_t self, const Item& item, const std::string& name, SteadyTime now,
+  void TakeName(uint64_t self, const Item& item, const std::string& name, bool is_new, SteadyTime now,
                 RecalledBySession* recalled);
+  void CountMutation(const Parts& parts, int delta);
   void InheritBlockers(uint64_t self, SteadyTime now, PendingRecall* waiting) const;
   void RecallAll(Entry* entry, uint64_t session);
   void Evict();
@@ -182,8 +198,8 @@ class LeaseTable {
   // A flat map, because freeing one node per item of a session blocked the loop for almost an election
   // timeout.
   absl::flat_hash_map<Item, Holders, ItemHash> holders_;
-  absl::flat_hash_map<Item, ItemSet, ItemHash> covered_;    // The leased names and files of each directory.
-  absl::flat_hash_map<Item, uint32_t, ItemHash> mutating_;  // The pending mutations and recalls of each item.
+  absl::flat_hash_map<Item, ItemSet, ItemHash> covered_;  // The leased names and files of each directory.
+  absl::flat_hash_map<Item, Mutations, ItemHash> mutating_;
   std::map<uint64_t, PendingRecall> recalls_;
 };
 

@@ -327,5 +327,31 @@ TEST_F(Leases, DelegationRecallsCoveredNamesAndFiles) {
   EXPECT_EQ(ready_, 2);
 }
 
+TEST_F(Leases, PermissionsSurviveOnlyChangesOfEntries) {
+  constexpr uint8_t kEntries = kA | LeaseTable::kOnlyEntries;
+  table_.BeginMutation({{kDir, kEntries}, {Name(1), kN}});
+  GrantUntil(1, kDir, LeaseTable::kPermissions, 100);
+  EXPECT_FALSE(table_.Grant(1, kDir, kA));
+  EXPECT_EQ(Mutate(2, kDir, kEntries, 10), 0u);
+  EXPECT_NE(Mutate(2, kDir, kA, 10), 0u);
+  EXPECT_EQ(recalls_.at(0).items.attributes, Inodes{kDir.inode});
+  EXPECT_FALSE(table_.Grant(1, kDir, LeaseTable::kPermissions));
+}
+
+TEST_F(Leases, OnlyFirstNewNameIsRecalledFromListing) {
+  constexpr uint8_t kNew = kN | LeaseTable::kNewName;
+  GrantUntil(1, kDir, kN, 100);
+  GrantUntil(1, Name(50), kN, 100);
+  const uint64_t first = Mutate(2, Name(1), kNew, 10);
+  EXPECT_NE(Mutate(2, Name(2), kNew, 10), 0u) << "the listing is complete until the acknowledgment";
+  table_.AcknowledgeRecall(1, first);
+  for (uint64_t name = 2; name < 20; ++name) EXPECT_EQ(Mutate(2, Name(name), kNew, 10), 0u);
+  EXPECT_EQ(Mutate(2, Name(19), kN, 10), 0u);
+  ASSERT_EQ(recalls_.size(), 1u);
+  Mutate(2, Name(50), kNew, 10);  // The session has looked it up.
+  Mutate(2, Name(60), kN, 10);    // It was listed.
+  EXPECT_EQ(recalls_.size(), 3u);
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver

@@ -2,6 +2,7 @@
 
 #include <set>
 #include <string_view>
+#include <tuple>
 
 #include "common/base/bytes.h"
 #include "meta/model/keys.h"
@@ -17,6 +18,8 @@ std::optional<LeaseTable::Item> AddChange(std::string_view key, LeaseTable::Chan
   const FsId fs(static_cast<uint32_t>(GetBe(key.data(), 4)));
   const InodeId owner = meta::OwnerOfKey(fs, key);
   const meta::KeyKind kind = meta::KindOfKey(key);
+  if (kind == meta::KeyKind::kCatalog)
+    changes->parts[{fs, kSnapshotsDirectory}] = LeaseTable::kAttributes | LeaseTable::kNames;
   if (!owner) return std::nullopt;
   if (kind == meta::KeyKind::kInode || kind == meta::KeyKind::kChunk)
     changes->parts[{fs, owner}] |= LeaseTable::kAttributes;
@@ -32,10 +35,20 @@ std::optional<LeaseTable::Item> AddChange(std::string_view key, LeaseTable::Chan
   return name;
 }
 
+// Returns whether a directory differs only as it does after files were added, renamed or removed.
+bool DiffersOnlyByEntries(meta::Inode before, const meta::Inode& after) {
+  const auto fields = [](auto& inode) {
+    return std::tie(inode.length, inode.mtime, inode.ctime, inode.version);
+  };
+  if (before.version == after.version) return false;
+  fields(before) = fields(after);
+  return before == after;
+}
+
 }  // namespace
 
 ReadLeaseManager::ReadLeaseManager(const ProposalQueue& proposals, const FileSystemTable& file_systems,
-                                   const RepairLockTable& repair_locks, const DelegationTable& delegations,
+                                   const RepairLockTable& repair_locks, DelegationTable& delegations,
                                    SessionTable& sessions, const Clock& clock)
     : proposals_(proposals),
       file_systems_(file_systems),
@@ -130,7 +143,26 @@ ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& ba
         }
         if (name && writes.update_writer) writes.adopted.push_back(*name);
       });
+  if (writes.update_writer && !writes.dentries.empty()) NarrowEntryChanges(batch, &writes);
   return writes;
+}
+
+// Compares the batch with the state that precedes it, to find the changes that affect fewer leases.
+void ReadLeaseManager::NarrowEntryChanges(const kv::WriteBatch& batch, WriteSet* writes) const {
+  const kv::View& state = proposals_.proposed_state();
+  std::string old;
+  kv::WriteBatch::ForEachTrusted(
+      batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
+        meta::ParsedKey parsed;
+        if (type != kv::RecordType::kSet || !meta::ParseKey(key, &parsed)) return;
+        if (parsed.kind == meta::KeyKind::kDentry && state.Get(key, &old).code() == Code::kNotFound)
+          writes->changes.parts[{parsed.fs, parsed.inode, parsed.name_hash + 1}] |= LeaseTable::kNewName;
+        if (parsed.kind != meta::KeyKind::kInode) return;
+        const auto after = meta::DecodeInode(parsed.inode, value);
+        if (after && after->is_dir() && state.Get(key, &old).ok() &&
+            DiffersOnlyByEntries(meta::DecodeInode(parsed.inode, old).value_or(meta::Inode()), *after))
+          writes->changes.parts[{parsed.fs, parsed.inode}] |= LeaseTable::kOnlyEntries;
+      });
 }
 
 // The leases are adopted at once, so that a later mutation recalls them even if this one is still pending.
@@ -193,6 +225,15 @@ void ReadLeaseManager::SendAccessTimes(const WriteSet& writes) {
   }
 }
 
+// Replaces the session's lease on the attributes of a directory with one that survives changes of entries.
+bool ReadLeaseManager::GrantPermissions(uint64_t session, const LeaseTable::Item& dir) {
+  table_.ReleaseAttributes(session, dir);
+  const meta::Reader reader(proposals_.applied_state(), file_systems_.ContextOf(dir.fs));
+  const auto prepared = meta::PreparedDirectories(reader, PartitionOf(dir.inode), clock_.Wall());
+  return prepared && !prepared->contains(dir.inode) && delegations_.Find({dir.fs, dir.inode}) == nullptr &&
+         table_.Grant(session, dir, LeaseTable::kPermissions);
+}
+
 // The update precedes the reply to the mutation on the connection. Pending mutations of other sessions cannot
 // make it stale, because they have recalled the items that they modify.
 void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
@@ -211,13 +252,17 @@ void ReadLeaseManager::SendUpdate(uint64_t session, const WriteSet& writes) {
       message.add_dir_inode_id(item.inode.value);
       continue;
     }
+    if ((parts & LeaseTable::kOnlyEntries) != 0 && delegations_.NoteWriter({item.fs, item.inode}, session)) {
+      message.add_inode_id(item.inode.value);
+      if (GrantPermissions(session, item)) ToWire(item.fs, *inode, message.add_shared_directory());
+      continue;
+    }
     // Do not lease a directory that the client has not read. Clients that all modify it
     // would recall it from each other on every mutation.
-    if (inode->is_dir() && inode->length > 0 &&
-        (table_.HeldParts(session, item) & LeaseTable::kAttributes) == 0)
-      continue;
+    const bool unread = inode->is_dir() && inode->length > 0 &&
+                        (table_.HeldParts(session, item) & LeaseTable::kAttributes) == 0;
     // A later proposal may have delegated the inode.
-    if (delegations_.FindCovering(item.fs, *inode) != nullptr ||
+    if (unread || delegations_.FindCovering(item.fs, *inode) != nullptr ||
         !table_.Grant(session, item, LeaseTable::kAttributes, meta::CoveringDirectory(*inode))) {
       message.add_inode_id(item.inode.value);
       continue;

@@ -61,8 +61,8 @@ class ReadLeaseManager {
 
   // All arguments must outlive the manager.
   ReadLeaseManager(const ProposalQueue& proposals, const FileSystemTable& file_systems,
-                   const RepairLockTable& repair_locks, const DelegationTable& delegations,
-                   SessionTable& sessions, const Clock& clock);
+                   const RepairLockTable& repair_locks, DelegationTable& delegations, SessionTable& sessions,
+                   const Clock& clock);
 
   // No other leader may have used an epoch at or above `first_epoch`.
   void BecomeLeader(uint64_t first_epoch);
@@ -102,6 +102,8 @@ class ReadLeaseManager {
   void EndMutation(const WriteSet& writes, uint64_t session, bool committed);
 
  private:
+  void NarrowEntryChanges(const kv::WriteBatch& batch, WriteSet* writes) const;
+  bool GrantPermissions(uint64_t session, const LeaseTable::Item& dir);
   proto::LeaseRecall NewMessage(uint64_t session) const;
   void SendRecall(uint64_t session, uint64_t number, const LeaseTable::Recalled& recalled);
   void SendAccessTimes(const WriteSet& writes);
@@ -110,7 +112,7 @@ class ReadLeaseManager {
   const ProposalQueue& proposals_;
   const FileSystemTable& file_systems_;
   const RepairLockTable& repair_locks_;
-  const DelegationTable& delegations_;
+  DelegationTable& delegations_;
   SessionTable& sessions_;
   const Clock& clock_;
 
