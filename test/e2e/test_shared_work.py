@@ -117,6 +117,18 @@ def test_walks_need_fewer_requests_than_directories(fs):
     wait_until(attempt, lambda: f"the walks need few requests; they needed {costs}")
 
 
+def test_writer_does_not_acquire_neighboring_directories(fs):
+    """If it did and then froze, the users of those directories would wait, and would have it fenced."""
+    creator, writer = fs.mount("--sync-metadata"), fs.mount()
+    for i in range(30):
+        (creator / f"home/{i}").mkdir(parents=True)
+    time.sleep(0.6)  # The leader forgets that use.
+    names = os.listdir(writer / "home")
+    for name in [".", *names[:10]]:
+        acquire_delegation(writer / "home" / name)
+    assert writer.counter("delegation_grants") <= 14  # It needs 11, or a few more on a busy machine.
+
+
 def test_name_of_a_snapshot_is_always_current(fs):
     first, second = fs.mount(), fs.mount()
     for text in "abc":

@@ -41,6 +41,11 @@ class DelegationPolicy {
     return ++history.count >= threshold && now >= history.not_before;
   }
 
+  // Only a mount that is removing a tree asks for directories before it needs them. Other directories may
+  // have users of their own, who would then depend on this mount.
+  void NoteDirectoryRemoval(SteadyTime now) { removing_until_ = now + kWindow; }
+  bool ShouldAcquireAhead(SteadyTime now) const { return now < removing_until_; }
+
   // Stops asking for `inode` during `pause`.
   void BackOff(InodeId inode, SteadyTime now, Duration pause) {
     HistoryOf(inode, now).not_before = now + pause;
@@ -64,6 +69,7 @@ class DelegationPolicy {
   }
 
   History mount_;
+  SteadyTime removing_until_{};
   bool was_busy_ = false;  // In the previous window.
   absl::flat_hash_map<InodeId, History> inodes_;
   size_t prune_at_ = 1024;

@@ -196,6 +196,8 @@ Result<bool> Delegations::TryMutate(const DelegableMutation& mutation) {
   const MutexLock lock(mu_);
   const InodeId subject = mutation.operands.front().inode;
   if (mutation.kind != kBackground && mutation.kind != kProbe) policy_.NoteMutation(Clock::System().Steady());
+  if (mutation.method == proto::MetaCall::kRemoveDirectory)
+    policy_.NoteDirectoryRemoval(Clock::System().Steady());
   for (Tried tried;;) {
     RETURN_IF_ERROR(MutationPrecondition::Check());
     const SteadyTime now = Clock::System().Steady();
@@ -313,7 +315,9 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
   request.set_inode_id(inode.value);
   request.set_regular_file(regular_file);
   std::vector<InodeId> inodes{inode};
-  for (const InodeId next : walk_.Predict(inode, begin)) {
+  const auto predicted =
+      policy_.ShouldAcquireAhead(begin) ? walk_.Predict(inode, begin) : std::vector<InodeId>();
+  for (const InodeId next : predicted) {
     if (state_.Find(next) != nullptr) continue;
     inodes.push_back(next);
     request.add_next_inode_id(next.value);
