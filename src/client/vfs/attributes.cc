@@ -141,6 +141,11 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
     if (!request.ctime) request.ctime = now;
     RETURN_IF_ERROR(meta::CheckProtection(committed, request));
   }
+  // After each unlink(2), the kernel sends the file's new ctime. It is not worth storing if nothing can read
+  // it.
+  if (committed.nlink == 0 && change.what == (SetAttr::kMtime | SetAttr::kCtime) &&
+      change.mtime == committed.mtime && !c.nodes.IsOpen(*node))
+    return c.Attributes(*node);
   auto check_owner = [&]() -> Status {
     if (!request.uid && !request.gid && !c.meta.shared()) return {};
     ASSIGN_OR_RETURN(const meta::Inode current, c.Attributes(id));
