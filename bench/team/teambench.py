@@ -93,7 +93,7 @@ def verify_hard_files(path):
 
 
 def write_hard_records(path, numbers):
-    fd = os.open(path, os.O_CREAT | os.O_WRONLY, 0o644)
+    fd = os.open(path, os.O_WRONLY)
     for n in numbers:
         os.pwrite(fd, pattern(str(n), HARD_RECORD_BYTES), n * HARD_RECORD_BYTES)
     os.fsync(fd)
@@ -255,8 +255,10 @@ def main():
         report("hard.files", run_jobs(*[(write_hard_files, at(i, "hard"), f"m{i}", cap) for i in ids]))
         verify_hard_files(at(1, "hard"))
     if wanted("hard.records"):
+        open(at(0, "records"), "x").close()  # On MooseFS, concurrent calls with O_CREAT can fail.
         jobs = [(write_hard_records, at(i, "records"), range(i, HARD_RECORDS, len(ids))) for i in ids]
         report("hard.records", run_jobs(*jobs))
+        time.sleep(1.1)  # The rivals cache the size for a second.
         verify_hard_records(at(1, "records"))
     if wanted("snapshot.read_cold") and os.path.exists(f"{mounts[0]}/.curvefs.stats"):
         names = files_below(at(0, "neighbor"))[:2000]
