@@ -35,6 +35,8 @@ else()
   add_compile_options(--param=ggc-min-heapsize=1200000)
   # In a unity build, GCC mistakes the included .cc files for headers.
   add_compile_options(-Wno-subobject-linkage)
+  # GCC 12 reports false positives for the error of a std::expected that holds a value.
+  add_compile_options(-Wno-maybe-uninitialized)
 endif()
 if(CURVEFS_SANITIZE)
   include(scripts/sanitizers.cmake)
