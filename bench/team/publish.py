@@ -2,7 +2,7 @@
 """Measures CurveFS and its rivals with run.sh, and rewrites the tables in docs/performance.md and the README's chart.
 
 The systems take turns in each round, and the tables show medians. results.json has every measurement. A round takes
-about eight minutes. run.sh lists the programs that it needs.
+about ten minutes. run.sh lists the programs that it needs.
 """
 import argparse
 import datetime
@@ -39,8 +39,8 @@ def run(table, system, environment):
 
 
 def measure(systems, rounds):
-    """Returns the values as results[table][row][column][round], along with a description of the run."""
-    results = {"date": str(datetime.date.today()), "cores": os.cpu_count(), "rounds": rounds, "rates": {}, "jobs": {}}
+    """Saves the values after each round, as results[table][row][column][round], along with a description of the run."""
+    results = {"date": str(datetime.date.today()), "cores": os.cpu_count(), "rounds": 0, "rates": {}, "jobs": {}}
     for number in range(rounds):
         for table in "rates", "jobs":
             for column in list(systems)[::-1 if number % 2 else 1]:
@@ -49,7 +49,8 @@ def measure(systems, rounds):
                 print(f"== round {number + 1}, {table}, {column}", flush=True)
                 for row, value in run(table, *systems[column]).items():
                     results[table].setdefault(row, {}).setdefault(column, []).append(value)
-    return results
+        results["rounds"] += 1
+        RESULTS.write_text(json.dumps(results).replace("]}, ", "]},\n ") + "\n")
 
 
 def format_table(rows, seconds):
@@ -96,7 +97,7 @@ def main():
     args = parser.parse_args()
     if args.rounds > 0:
         before = {"Before": ("curvefs", {"CURVEFS": os.path.abspath(args.before)})} if args.before else {}
-        RESULTS.write_text(json.dumps(measure(before | SYSTEMS, args.rounds)).replace("]}, ", "]},\n ") + "\n")
+        measure(before | SYSTEMS, args.rounds)
     publish(json.loads(RESULTS.read_text()))
 
 

@@ -126,7 +126,26 @@ def test_writer_does_not_acquire_neighboring_directories(fs):
     names = os.listdir(writer / "home")
     for name in [".", *names[:10]]:
         acquire_delegation(writer / "home" / name)
+        (writer / "home" / name / "lock").mkdir()
+        (writer / "home" / name / "lock").rmdir()
     assert writer.counter("delegation_grants") <= 14  # It needs 11, or a few more on a busy machine.
+
+
+def test_removal_does_not_acquire_the_directories_of_tenants(box, cluster):
+    fs = cluster.create_fs(box, "--require-token")
+    fs.mount_options = ["--token-file", fs.create_token("admin")[1]]
+    creator, remover = fs.mount("--sync-metadata"), fs.mount()
+    for i in range(60):
+        (creator / f"volumes/{i}/data").mkdir(parents=True)
+    (creator / "busy").mkdir()
+    names = os.listdir(creator / "volumes")
+    fs.create_token("tenant", "--subdir", f"/volumes/{names[-1]}")
+    time.sleep(0.6)  # The leader forgets that use.
+    acquire_delegation(remover / "busy")
+    for name in names[:40]:
+        before = remover.counter("delegation_grants")
+        shutil.rmtree(remover / "volumes" / name)
+        assert remover.counter("delegation_grants") - before <= 4  # It changes three directories.
 
 
 def test_name_of_a_snapshot_is_always_current(fs):

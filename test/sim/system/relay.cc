@@ -71,6 +71,7 @@ class RelayRound {
     for (const std::string& directory : directories_) {
       RETURN_IF_ERROR(Toggle(directory));
       RETURN_IF_ERROR(Toggle(directory + "0"));
+      RETURN_IF_ERROR(Toggle(directory + "removed/"));
     }
     return CompareTree();
   }
@@ -84,9 +85,9 @@ class RelayRound {
 
   Status ChangeEverywhere() {
     Switch();
-    // After it has removed a directory, a mount acquires delegations ahead of their use.
-    for (int i = 0; i < 2; ++i) RETURN_IF_ERROR(Toggle("/removed/"));
     for (const std::string& directory : directories_) {
+      // A mount that removes directories acquires delegations ahead of their use.
+      for (int i = 0; i < 2; ++i) RETURN_IF_ERROR(Toggle(directory + "removed/"));
       for (const char* name : {"0", "1", "2", "3"}) RETURN_IF_ERROR(Toggle(directory + name));
       if (os::Chance(0.1)) RETURN_IF_ERROR(CompareTree());  // This recalls delegations that are still unused.
       if (os::Chance(0.1)) current_->InviteFault();

@@ -291,10 +291,10 @@ Result<bool> Delegations::ObtainInode(const DelegableMutation& mutation, InodeId
   if (mutation.kind == kProbe || (!wanted && !named)) wanted = inode;
   if (!wanted || !FirstTime(&tried->acquired, wanted)) return false;
   if (!policy_.ShouldAcquire(wanted, Clock::System().Steady())) return false;
-  return Acquire(wanted, /*regular_file=*/mutation.kind == kProbe);
+  return Acquire(wanted, mutation);
 }
 
-Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
+Result<bool> Delegations::Acquire(InodeId inode, const DelegableMutation& mutation) {
   if (stop_ || return_all_) return false;
   // The delegation on a directory replaces those on its files.
   std::vector<InodeId> files;
@@ -313,10 +313,12 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
   const SteadyTime begin = Clock::System().Steady();
   proto::AcquireDelegationRequest request;
   request.set_inode_id(inode.value);
-  request.set_regular_file(regular_file);
+  request.set_regular_file(mutation.kind == DelegableMutation::Kind::kProbe);
+  const bool removes =
+      mutation.method == proto::MetaCall::kUnlink || mutation.method == proto::MetaCall::kRemoveDirectory;
   std::vector<InodeId> inodes{inode};
   const auto predicted =
-      policy_.ShouldAcquireAhead(begin) ? walk_.Predict(inode, begin) : std::vector<InodeId>();
+      removes && policy_.ShouldAcquireAhead(begin) ? walk_.Predict(inode, begin) : std::vector<InodeId>();
   for (const InodeId next : predicted) {
     if (state_.Find(next) != nullptr) continue;
     inodes.push_back(next);
@@ -332,7 +334,8 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
 
   const SteadyTime now = Clock::System().Steady();
   const bool granted = grant && !read->cancelled;
-  EndAcquire(inodes, granted ? &*grant : nullptr, *read);
+  const std::vector<InodeId> candidates = EndAcquire(inodes, granted ? &*grant : nullptr, *read);
+  if (removes) walk_.AddCandidates(candidates, now);
   state_.EndRead(read);
   changed_.NotifyAll();
   if (!granted) {
@@ -351,9 +354,10 @@ Result<bool> Delegations::Acquire(InodeId inode, bool regular_file) {
 }
 
 // `inodes` starts with the one that was needed, and the others were predicted. `grant` is null after a
-// failure.
-void Delegations::EndAcquire(std::span<const InodeId> inodes, const proto::AcquireDelegationResponse* grant,
-                             const DelegationState::PendingRead& read) {
+// failure. Returns the directories that a walk would need next.
+std::vector<InodeId> Delegations::EndAcquire(std::span<const InodeId> inodes,
+                                             const proto::AcquireDelegationResponse* grant,
+                                             const DelegationState::PendingRead& read) {
   const SteadyTime now = Clock::System().Steady();
   std::vector<InodeId> candidates;
   for (int index = 0; const InodeId inode : inodes) {
@@ -374,7 +378,7 @@ void Delegations::EndAcquire(std::span<const InodeId> inodes, const proto::Acqui
       });
     });
   }
-  walk_.AddCandidates(candidates, now);
+  return candidates;
 }
 
 Status Delegations::Fetch(const DelegatedRecords::Range& range) {

@@ -100,9 +100,10 @@ class Delegations {
       CURVEFS_REQUIRES(mu_);
   Result<bool> ObtainInode(const DelegableMutation& mutation, InodeId inode, Tried* tried)
       CURVEFS_REQUIRES(mu_);
-  Result<bool> Acquire(InodeId inode, bool regular_file) CURVEFS_REQUIRES(mu_);
-  void EndAcquire(std::span<const InodeId> inodes, const proto::AcquireDelegationResponse* grant,
-                  const DelegationState::PendingRead& read) CURVEFS_REQUIRES(mu_);
+  Result<bool> Acquire(InodeId inode, const DelegableMutation& mutation) CURVEFS_REQUIRES(mu_);
+  std::vector<InodeId> EndAcquire(std::span<const InodeId> inodes,
+                                  const proto::AcquireDelegationResponse* grant,
+                                  const DelegationState::PendingRead& read) CURVEFS_REQUIRES(mu_);
   Status Fetch(const DelegatedRecords::Range& range) CURVEFS_REQUIRES(mu_);
   Status PrepareRequest(const DelegableMutation& mutation, const Attempt& attempt) CURVEFS_REQUIRES(mu_);
   bool IsValid(SteadyTime now) CURVEFS_REQUIRES(mu_);

@@ -225,11 +225,11 @@ Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::Ac
   RETURN_IF_ERROR(grant(inode, out));
   for (size_t entries = 0; const uint64_t id : in.next_inode_id()) {
     const auto dir = manager.CheckGrantable({target.fs, InodeId(id)}, /*regular_file=*/false, session);
-    // Another owner suggests other users, and a further quota could reduce the allowance for the other
-    // delegations.
-    const bool suitable = dir && inode.is_dir() && PartitionOf(dir->id) == PartitionOf(inode.id) &&
-                          dir->uid == inode.uid && dir->length <= kMaxPredictedEntries &&
-                          (dir->flags & meta::kHasQuota) == 0;
+    // Tenants and other owners must not come to depend on this session. A further quota could reduce the
+    // allowance for the other delegations.
+    const bool suitable = dir && !target.covers_tenants && inode.is_dir() &&
+                          PartitionOf(dir->id) == PartitionOf(inode.id) && dir->uid == inode.uid &&
+                          dir->length <= kMaxPredictedEntries && (dir->flags & meta::kHasQuota) == 0;
     if (suitable && (entries += dir->length) > kMaxPredictedEntries) break;
     proto::AcquireDelegationResponse* next = out->add_next();
     if (!suitable || !grant(*dir, next).ok()) next->mutable_header()->set_status(proto::BUSY);

@@ -47,9 +47,10 @@ struct MetaTarget {
   // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
   // principal. Set when the request is decoded.
   uint64_t principal = 0;
-  meta::Squash squash;  // The users that the token squashes (see squashing.h).
-  bool volume = false;  // The token is for a file system on a volume.
-  bool peer = false;    // Another metaserver has sent the request, so it has no token.
+  meta::Squash squash;          // The users that the token squashes (see squashing.h).
+  bool volume = false;          // The token is for a file system on a volume.
+  bool covers_tenants = false;  // Another token is for a directory below that of this one.
+  bool peer = false;            // Another metaserver has sent the request, so it has no token.
   // Continues a RunTransaction that needs other copysets. May be null.
   std::function<void(TransactionJob, ReplyCallback)> drive;
 };

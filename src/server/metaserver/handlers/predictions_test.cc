@@ -44,6 +44,17 @@ TEST_F(PredictionTest, SkipsDelegatedAndInvalidDirectoriesWithoutRecall) {
   EXPECT_TRUE(other.link->recalls.empty());
 }
 
+TEST_F(PredictionTest, DirectoryOfAnotherOwnerIsNotDelegated) {
+  proto::CreateRequest create;
+  create.set_parent_inode_id(top);
+  create.set_name("foreign");
+  create.set_mode(S_IFDIR | 0755);
+  create.set_uid(1234);
+  const auto created = As<proto::CreateResponse>(holder, "Create", create);
+  ASSERT_EQ(CodeOf(created), Code::kOk);
+  EXPECT_EQ(Served(Acquire(holder, top, {created.inode().inode_id(), first})), "-+");
+}
+
 TEST_F(PredictionTest, TenantGetsNothingOutsideItsDirectory) {
   TestMount tenant{.subdir = "/top"};
   Connect(tenant);

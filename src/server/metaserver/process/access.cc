@@ -58,15 +58,20 @@ void Access::Enforce() {
   std::set<uint64_t> revoked, valid;
   for (const auto& [uuid, fs] : rules_) {
     Rights& rights = (*table)[uuid];
+    std::set<std::string> subdirs;
+    for (const auto& [hash, token] : fs.tokens) subdirs.insert({token.subdir(), token.trusted_subdir()});
     for (const auto& [hash, token] : fs.tokens) {
       if (hash.size() >= 8) (token.revoked() ? revoked : valid).insert(GetBe(hash.data(), 8));
       if (token.revoked()) continue;
+      const std::string prefix = (token.subdir().empty() ? token.trusted_subdir() : token.subdir()) + "/";
+      const auto below = subdirs.upper_bound(prefix);
       rights[hash] = {
           .read_only = token.read_only(),
           .until = token.expires_s(),
           .subdir = token.subdir().empty() ? nullptr : std::make_shared<std::string>(token.subdir()),
           .squash = token.has_squash() ? FromWire(token.squash()) : meta::Squash(),
-          .volume = token.volume()};
+          .volume = token.volume(),
+          .covers_tenants = below != subdirs.end() && below->starts_with(prefix)};
     }
   }
   for (const uint64_t principal : valid) revoked.erase(principal);

@@ -47,7 +47,8 @@ class Access {
     // Confines requests to a directory, such as "/a/b". May be null.
     std::shared_ptr<const std::string> subdir;
     meta::Squash squash;
-    bool volume = false;  // See AccessRules.
+    bool volume = false;          // See AccessRules.
+    bool covers_tenants = false;  // Another token is for a directory below that of this one.
   };
   // Returns what the request's token grants, or kNotPermitted if it does not allow the request. Fails with
   // kUnavailable if the request needs rules that have not arrived yet.

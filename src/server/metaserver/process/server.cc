@@ -369,6 +369,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
   target.read_only = right.read_only;
   target.squash = right.squash;
   target.volume = right.volume;
+  target.covers_tenants = right.covers_tenants;
   target.peer = peer;
   if (driver_ && method.number == std::to_underlying(proto::MetaCall::kRunTransaction))
     target.drive =
