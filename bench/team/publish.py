@@ -74,7 +74,7 @@ def publish(results):
     page = (DOCS / "performance.md").read_text()
     for table in "rates", "jobs":
         text = format_table(results[table], table == "jobs") + (f"\n{source}\n" if table == "rates" else "")
-        page, count = re.subn(f"(?<=<!-- generated: {table} -->\n).*?(?=<!-- end -->)", f"\n{text}\n", page, flags=re.S)
+        page, count = re.subn(f"(?<=<!-- generated: {table} -->\n).*?(?=<!-- end -->)", f"\n{text}\n", page, 1, re.S)
         if count != 1:
             raise RuntimeError(f"performance.md has no place for the table '{table}'")
     (DOCS / "performance.md").write_text(page)
