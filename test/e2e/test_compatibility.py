@@ -10,7 +10,7 @@ from harness import golden, system
 from harness.cluster import Cluster
 from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
-from harness.util import MIB, files_below, has_data, read_log, require_programs, wait_until, write_synced
+from harness.util import MIB, files_below, has_data, long, read_log, require_programs, wait_until, write_synced
 
 RELEASES = sorted(path.name for path in golden.RELEASES.iterdir())
 
@@ -28,6 +28,8 @@ def unpack_standalone(box, release, sample):
         fs.env = golden.PASSPHRASE
     elif sample == "volume":
         replace_in(fs.dir / "curvefs.toml", r"volume:[^\"']*", f"volume:{box / 'volume.img'}")
+    elif sample == "bucket":
+        golden.start_bucket(box)
     elif sample == "cache":
         replace_in(fs.dir / "writeback", r"cache_dir .*", f"cache_dir {box / 'cache'}")
         fs.mount_options = ["--cache-dir", box / "cache", "--writeback"]
@@ -55,6 +57,13 @@ def test_current_version_has_golden_files(box):
     assert box.json("version")["version"] in RELEASES, "run scripts/make_golden.sh"
 
 
+def test_charts_and_changelog_have_the_current_version(box):
+    version = box.json("version")["version"]
+    charts = "".join(path.read_text() for path in golden.ROOT.glob("deploy/helm/*/Chart.yaml"))
+    assert set(re.findall(r"^(?:version|appVersion): (.*)", charts, re.M)) == {version}, "run make docs"
+    assert f"\n## {version} " in (golden.ROOT / "CHANGELOG.md").read_text()
+
+
 def test_protocol_only_grows(box, release):
     require_programs("protoc")
     released = (golden.RELEASES / release / "protocol.txt").read_text().splitlines()
@@ -62,12 +71,31 @@ def test_protocol_only_grows(box, release):
     assert sorted(set(released) - set(golden.protocol_lines(box))) == [], "removed, renamed, renumbered or retyped"
 
 
-@pytest.mark.parametrize("sample", ["memory", "rocksdb", "volume", "cache"])
+def test_c_abi_only_grows(box, release):
+    released = (golden.RELEASES / release / "abi.txt").read_text()
+    assert sorted(set(released.splitlines()) - set(golden.abi_lines(golden.HEADER.read_text()))) == [], "removed or changed"
+    functions = set(re.findall(r"(curvefs_\w+)\(", released))
+    exported = re.findall(r" T (\w+)", box.run("nm", "--dynamic", box.program("libcurvefs.so.0")).stdout)
+    assert len(functions) > 50 and functions <= set(exported)
+
+
+@pytest.mark.parametrize("old, new, compatible", [
+    ("int whence", "int origin", True), ("int curvefs_syncfs", "int curvefs_added(void); int curvefs_syncfs", True),
+    ("int whence", "long whence", False), ("name[256];", "name[256]; int added;", False), ("EXCHANGE 2", "EXCHANGE 8", False)])
+def test_abi_listing_detects_incompatible_changes(old, new, compatible):
+    header = golden.HEADER.read_text()
+    assert old in header
+    assert (set(golden.abi_lines(header)) <= set(golden.abi_lines(header.replace(old, new)))) == compatible
+
+
+@pytest.mark.parametrize("sample", ["memory", "rocksdb", "volume", "cache", long("bucket")])
 def test_standalone_file_system_is_usable(box, release, sample):
     fs = unpack_standalone(box, release, sample)
-    if sample == "volume":
+    if sample in ("volume", "bucket"):
         fs.curvefs("takeover", fs.dir)  # Unpacking has made a copy.
     check_and_modify(box, fs)
+    if sample == "bucket":  # Without the manifest and its receipt, the export would refuse the prefix.
+        box.curvefs("export", "curvefs:///tree/clone", "s3://bucket/golden/export", "--standalone", fs.dir)
     fs.fsck()
 
 
@@ -80,12 +108,15 @@ def test_dump_is_loaded(box, release):
     fs.fsck()
 
 
-def test_backup_is_restored(box, release):
-    golden.unpack(box, release, "memory")
+@pytest.mark.parametrize("sample", ["memory", "cluster", "bucket"])
+def test_backup_is_restored(box, release, sample):
+    golden.unpack(box, release, sample)
     fs = Standalone(box, "restored")
-    box.curvefs("restore", "--from", f"dir:{box / 'fs'}", "--standalone", fs.dir)
-    with fs.mount() as mount:
-        assert golden.describe(mount / "tree") == json.loads((box / "expected.json").read_text())
+    store = (["dir:fs"] if sample == "memory" else
+             ["dir:cluster/objects/golden", "--recovery-key-file", "recovery.key"] if sample == "cluster" else
+             ["s3://bucket/golden/store", *golden.start_bucket(box).server.options])
+    box.curvefs("restore", "--from", *store, "--standalone", fs.dir)
+    golden.check(box, fs.mount(), restored=True)
 
 
 @pytest.mark.long
@@ -96,6 +127,8 @@ def test_cluster_is_usable(box, release):
     fs = cluster.up().fs(box, "golden")
     store = ["--data", f"dir:{fs.store}"]
     fs.assert_mount_fails(*store, says="token")
+    with fs.mount(*store, "--token-file", box / "tenant.token") as mount:
+        assert (mount / "inline").exists()
     fs.mount_options = [*store, "--token-file", box / "golden.token"]
     fs.curvefs("takeover", fs.url, *fs.mount_options)  # Unpacking has made a copy.
     check_and_modify(box, fs)

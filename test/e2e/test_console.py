@@ -69,7 +69,8 @@ class Browser:
                      "--no-proxy-server", "--disable-dev-shm-usage", "--window-size=1366,1000", "--hide-scrollbars"):
             options.add_argument(flag)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-        self.driver = webdriver.Remote(f"http://127.0.0.1:{port}", options=options)
+        from selenium.webdriver.chromium.remote_connection import ChromiumRemoteConnection
+        self.driver = webdriver.Remote(ChromiumRemoteConnection(f"http://127.0.0.1:{port}", "goog", "chrome"), options=options)
 
     def run(self, script, *args):
         return self.driver.execute_script(script, *args)
@@ -89,9 +90,15 @@ class Browser:
                         f"return found && {result}", selector, text)
 
     def check_page(self, name):
-        assert self.run("return document.documentElement.scrollWidth <= innerWidth"), f"{name} is too wide"
-        if SCREENSHOTS:
-            self.driver.save_screenshot(f"{SCREENSHOTS}/{name}.png")
+        for device, width in ("phone", 360), ("laptop", 1366):
+            metrics = {"width": width, "height": 860, "deviceScaleFactor": 1, "mobile": False}
+            self.driver.execute("executeCdpCommand", {"cmd": "Emulation.setDeviceMetricsOverride", "params": metrics})
+            wait_until(lambda: self.run("return innerWidth == arguments[0] && document.documentElement.scrollWidth <= innerWidth",
+                                        width), f"{name} fits on a {device}")
+            assert self.run("const box = name => document.querySelector(name).getBoundingClientRect();"
+                            "return box('header').bottom <= box('main').top"), f"the header covers {name}"
+            if SCREENSHOTS:
+                self.driver.save_screenshot(f"{SCREENSHOTS}/{name}-{device}.png")
 
 
 @pytest.mark.long
@@ -102,7 +109,7 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.wait_for("#capacity", "There is no file system yet")
     browser.check_page("empty")
 
-    fs = cluster.create_fs(box, "--capacity", "1GiB", name="home")
+    fs = cluster.create_fs(box, "--capacity", "1GiB", "--trash", "7d", "--partitions", 2, name="home")
     mount = fs.mount("--cache-group", "gpu", "--cache-dir", box / "cache")
     for name, size in ((f"{HOSTILE}/inner", 9), ("data/train", 20), ("data/test", 6), ("notes", 3)):
         (mount / name).parent.mkdir(exist_ok=True)
@@ -112,11 +119,23 @@ def test_pages_follow_the_cluster(box, private_cluster):
     wait_until(lambda: write_synced(mount / "load", os.urandom(MIB))
                or browser.run("return Chart.getChart('throughput').data.datasets[1].data.some(p => p.y > 0)"),
                "the chart shows the writes")
+    first = browser.run("return state.samples[0].time")
+    browser.driver.refresh()
+    wait_until(lambda: browser.run("return state.samples[0]?.time") == first, "a new page has the history")
+    assert browser.run("return charts.throughput.scales.y.ticks.at(-1).label").endswith("iB/s")
     browser.check_page("overview")
 
     browser.click("nav a", "File systems")
     browser.wait_for("#fs-quotas", HOSTILE)
     browser.wait_for("button.tile", "data/")
+    browser.wait_for("#fs-command", f"curvefs mount {fs.url} ")
+    (mount / "load").unlink()
+    box.curvefs("snapshot", "create", mount, "monday")
+    box.curvefs("backup", "create", mount)
+    for text in "monday", "Newest verifiednone", "Retention7d", "Entries1":
+        browser.wait_for("#fs-retention", text)
+    box.curvefs("backup", "verify", mount)
+    browser.wait_for("#fs-retention", "Verified at")
     browser.check_page("filesystems")
     browser.click("button.tile", HOSTILE)
     browser.wait_for(".tile", "inner")
@@ -130,7 +149,8 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.wait_for("g.replica.down")
     browser.check_page("topology")
     browser.click("nav a", "Overview")
-    browser.wait_for("[data-check=metaservers]", "unreachable")
+    browser.wait_for("#checks [data-check=metaservers]", "unreachable")
+    assert browser.run("return [...document.querySelectorAll('.check .pill.ok')].every(e => !e.checkVisibility())")
     browser.check_page("degraded")
     browser.click("#theme")
     assert [entry for entry in browser.driver.get_log("browser") if entry["level"] == "SEVERE"] == []
@@ -138,7 +158,7 @@ def test_pages_follow_the_cluster(box, private_cluster):
     assert resources and all(url.startswith(f"http://{address}/") for url in resources)
 
     browser.click("nav a", "Clients")
-    browser.wait_for("#clients", str(mount))
+    browser.wait_for("#client-list", str(mount))
     browser.wait_for("#cache-groups", "Cache group gpu of home")
     browser.check_page("clients")
     browser.click("[data-evict]")

@@ -184,10 +184,10 @@ def test_older_tree_does_not_replace_a_newer_export(box, s3, target, standalone,
         box.curvefs("restore", "--from", "s3://bucket/store", *s3.options, "--standalone", other.dir, "--takeover")
     top = standalone.mount() / ".snapshots/old/top" if source == "snapshot" else other.mount() / "top"
     for _ in range(4):  # Each attempt uses a higher snapshot id.
-        box.curvefs("export", top, target.url, *s3.options, code=ANY_FAILURE, says="may have newer data")
-    box.curvefs("export", top, target.url, *s3.options, "--overwrite", "--include", "a", code=ANY_FAILURE, says="all of it")
+        box.curvefs("export", top, target.url, *s3.options, "--overwrite", code=ANY_FAILURE, says="may have newer data")
+    box.curvefs("export", top, target.url, *s3.options, "--allow-older", "--include", "a", code=ANY_FAILURE, says="all of it")
     assert has_objects(target, new)
-    run_export(box, top, target, "--overwrite")
+    run_export(box, top, target, "--allow-older")
     assert has_objects(target, old)
 
 

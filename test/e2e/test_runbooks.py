@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import METASERVERS, Cluster
-from harness.util import OPERATION_FAILED, describe_tree, fill_tree, wait_until, write_synced
+from harness.sandbox import ANY_FAILURE
+from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, wait_until, write_synced
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md").read_text()
 
@@ -63,7 +64,7 @@ def test_a_deleted_tree(box, site):
     enable, drill = site.runbook("Prepare")
     from_trash, from_snapshot = site.runbook("A deleted tree")
     enable()
-    drill()
+    assert "takeover" not in drill().output
     site.mount.umount()
     site.fs.mount()  # A running mount needs up to ten seconds to notice the trash.
     expected = describe_tree(site.project)
@@ -170,14 +171,49 @@ def test_etcd_is_lost_while_all_servers_are_down(box, site):
 
 
 @pytest.mark.long
-def test_the_whole_cluster(box, site):
-    (restore,) = site.runbook("The whole cluster")
+def test_the_whole_cluster(box, site, s3):
+    inspect, restore = site.runbook("The whole cluster")
     box.curvefs("backup", "create", site.mount)
     site.mount.kill()
     site.cluster.down()
     shutil.rmtree(site.cluster.dir)
+    assert "verified" in inspect().stdout
     site.cluster = Cluster(box).up_small()
     site.fs = site.cluster.fs(box, "home")
+    site.cluster.curvefs("fs", "create", "home", "--data", "s3://bucket/home", *s3.options, code=OPERATION_FAILED,
+                         says="curvefs restore --from s3://bucket/home")
     restore()
     box.curvefs("umount", site.mount)
     site.assert_intact()
+
+
+def test_messages_lead_from_a_lost_directory_to_its_backup(box, standalone, s3):
+    store, secret = "s3://bucket/lost", ["--encrypt-passphrase-file", box.write("secret", "passphrase")]
+    with standalone.mount("--data", store, *s3.options, *secret) as mount:
+        (mount / "file").write_text("data")
+        backups = [box.json("backup", "create", mount)["id"] for _ in range(2)]
+    shutil.rmtree(standalone.dir)
+
+    advice = f"curvefs restore --from {store}"
+    standalone.assert_mount_fails("--data", store, *s3.options, says=advice)
+    for command in ["fsck", store], ["snapshot", "list", store], ["takeover", store], ["mount", store, mount]:
+        box.curvefs(*command, code=ANY_FAILURE, says=advice)
+    box.curvefs("backup", "list", "s3://bucket/typo", *s3.options, code=OPERATION_FAILED, says="location")
+    assert [row["id"] for row in box.json("backup", "list", store, *s3.options)] == backups
+    box.curvefs("backup", "verify", store, *s3.options, code=ANY_FAILURE, says="passphrase")
+    assert len(box.json("backup", "verify", store, "--all", *s3.options, *secret)) == 2
+    box.curvefs("restore", "--from", store, *s3.options, *secret, "--standalone", standalone.dir, "--takeover",
+                "--backup", backups[0], says="newer backups")
+    assert (standalone.mount(*secret) / "file").read_text() == "data"
+
+
+def test_commands_for_the_whole_file_system_refuse_a_directory(box, standalone):
+    with standalone.mount() as mount:
+        (project := mount / "project").mkdir()
+        box.curvefs("snapshot", "create", ".", "old", cwd=mount)
+        for command in (["snapshot", "create", project, "new"], ["snapshot", "delete", project, "old"],
+                        ["snapshot", "diff", project, "old"], ["snapshot", "schedule", project, "--daily", 1],
+                        ["backup", "create", project]):
+            box.curvefs(*command, code=USAGE_ERROR, says=f"whole file system.*give {mount} ")
+    box.curvefs("snapshot", "create", "curvefs:///project", "new", "--standalone", standalone.dir, code=USAGE_ERROR)
+    assert [row["name"] for row in box.json("snapshot", "list", standalone.dir)] == ["old"]

@@ -307,6 +307,7 @@ def test_drill_is_harmless_and_a_damaged_backup_is_refused(box, cluster):
     for damage in (lambda: None), part.unlink:
         damage()
         box.curvefs(*restore, "--standalone", drill.dir, code=OPERATION_FAILED, says=f"--backup {older}")
+        box.curvefs("backup", "verify", f"dir:{fs.store}", code=OPERATION_FAILED, says="unusable")
         assert not drill.dir.exists()
     with fs.mount() as mount:
         box.curvefs("backup", "verify", mount, code=OPERATION_FAILED, says="cannot be restored")

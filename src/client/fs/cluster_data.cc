@@ -59,11 +59,11 @@ Status CheckMarker(Disk& disk, const std::string& directory, const proto::FsInfo
                         "{0}{2} is empty",
                         directory, kMarker, kObjects)};
   if (j["uuid"] == StoreUuidOf(fs)) return {};
-  return {
-      Code::kExists,
-      fmt::format("{} holds the data of another file system ({}, {}); use a different directory, or empty "
-                  "this one if that file system has been deleted",
-                  directory, j.value("name", std::string("?")), j["uuid"].get<std::string>())};
+  return {Code::kExists,
+          fmt::format(
+              "{0} holds the data of another file system ({1}, {2}). If you have lost its metadata, recover "
+              "it with 'curvefs restore --from dir:{0}'. For a new file system, use a different directory",
+              directory, j.value("name", std::string("?")), j["uuid"].get<std::string>())};
 }
 
 Status CheckStorePath(const std::string& directory, const ObjectsOptions& options) {

@@ -112,10 +112,11 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
     }
   }
   if (cause.empty()) return {};
-  return {Code::kNotOwner,
-          fmt::format("{0} does not own the data store {1} because {2}, so it may only read. If no other "
-                      "copy is in use, run 'curvefs takeover {0}'",
-                      name, store_, cause)};
+  return {
+      Code::kNotOwner,
+      fmt::format("{0} does not own the data store {1} because {2}, so it may only read. That is expected in "
+                  "a drill. Only if the owner is lost or retired, replace it with 'curvefs takeover {0}'",
+                  name, store_, cause)};
 }
 
 Status StoreOwnership::Verify(const OwnerRecord& record) {

@@ -242,18 +242,24 @@ Status FsDir::ReadOrCreate(Create create, const FsDescription& fresh, bool read_
   if (exists) {
     ASSIGN_OR_RETURN(std::string text, disk_.ReadWholeFile(path, 1 << 20));
     ASSIGN_OR_RETURN(description_, ParseDescription(text, path));
-    if (create == Create::kMustBeEmpty && description_.ready()) {
-      return {Code::kExists, dir_ + " already holds a CurveFS file system; give an empty or a new directory"};
-    }
     if (description_.state == FsDescription::State::kLoading) {
-      return {Code::kExists,
-              dir_ + " holds an unfinished 'curvefs load'; remove the directory and load again"};
+      return {Code::kExists, dir_ +
+                                 " holds an unfinished 'curvefs load' or 'curvefs restore'; remove the "
+                                 "directory and repeat that command"};
+    }
+    if (create == Create::kMustBeEmpty) {
+      // A first mount that fails leaves only a description, whose identity and settings must not be used.
+      const auto metadata = disk_.List(meta_dir());
+      if (description_.ready() || !metadata || !metadata->empty())
+        return {Code::kExists,
+                dir_ + " already holds a CurveFS file system; give an empty or a new directory"};
     }
     if (!description_.ready() && (read_only || create == Create::kNo)) {
       return {Code::kNotFound,
               fmt::format("the creation of {} was interrupted; mount it read-write once to finish it", dir_)};
     }
-  } else {
+  }
+  if (!exists || create == Create::kMustBeEmpty) {
     description_ = fresh;
     if (description_.directory_id.empty()) description_.directory_id = DirectoryId(disk_, dir_);
     RETURN_IF_ERROR(Save());

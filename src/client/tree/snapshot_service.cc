@@ -104,6 +104,17 @@ Status SnapshotService::Delete(const std::function<bool(const proto::Snapshot&)>
   return client::PurgeSnapshots(client_, [&] { return cancelled_ || (cancelled && cancelled()); });
 }
 
+Status SnapshotService::RecordVerification(uint64_t backup_id, bool intact) {
+  if (!CheckWritable().ok()) return {};
+  return client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {
+    for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
+      if (snapshot.kind() == proto::Snapshot::BACKUP && snapshot.backup_id() == backup_id)
+        snapshot.set_verified_ns(intact ? Clock::System().Wall().ns : 0);
+    }
+    return Status();
+  });
+}
+
 Status SnapshotService::UpdateSchedule(const std::function<void(proto::SnapshotSchedule&)>& change) {
   RETURN_IF_ERROR(CheckWritable());
   RETURN_IF_ERROR(client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {

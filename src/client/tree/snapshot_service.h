@@ -49,6 +49,9 @@ class SnapshotService {
   Status Delete(const std::function<bool(const proto::Snapshot&)>& which,
                 const std::function<bool()>& cancelled = nullptr);
 
+  // Records in the catalog the result of verifying a backup. Does nothing on a read-only mount.
+  Status RecordVerification(uint64_t backup_id, bool intact);
+
   Status UpdateSchedule(const std::function<void(proto::SnapshotSchedule&)>& change);
   // Returns the time between automatic backups, or 0 if there are none.
   Duration BackupInterval(const proto::SnapshotSchedule& schedule) const;

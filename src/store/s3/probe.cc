@@ -36,8 +36,9 @@ Result<Owner> ReadMarker(Client& client, const Location& location, std::string* 
 }
 
 Status OtherOwner(const Location& location, const Owner& owner) {
-  return {Code::kExists, fmt::format("{} holds the data of another file system ('{}', {}); choose another "
-                                     "bucket or prefix with --data",
+  return {Code::kExists, fmt::format("{0} holds the data of another file system ('{1}', {2}). If you have "
+                                     "lost its metadata, recover it with 'curvefs restore --from {0}'. For a "
+                                     "new file system, choose another bucket or prefix with --data",
                                      location.ToString(), owner.name, owner.uuid)};
 }
 
@@ -164,9 +165,11 @@ Status Claim(Client& client, const Location& location, const std::string& uuid, 
     return false;
   }));
   if (!object_there.empty()) {
-    return {Code::kExists, fmt::format("{} already holds objects ({}), but no {} that identifies their file "
-                                       "system; choose another prefix, or delete them",
-                                       location.ToString(), object_there, kMarker)};
+    return {Code::kExists,
+            fmt::format(
+                "{0} already holds objects ({1}), but no {2} that identifies their file system. 'curvefs "
+                "backup list {0}' shows whether it has backups. For a new file system, choose another prefix",
+                location.ToString(), object_there, kMarker)};
   }
   s = client.PutIfAbsent(location.Key(kMarker), MarkerText({uuid, name}));
   // kExists means that another process was faster, or that the reply to an earlier attempt was lost.

@@ -309,7 +309,37 @@ Result<proto::InspectDirectoryResponse> NamespaceInspector::UsageBelow(uint32_t 
   return directory;
 }
 
+Result<proto::InspectRetentionResponse> NamespaceInspector::Retention(uint32_t fs) {
+  proto::InspectRetentionResponse total;
+  for (const proto::Copyset& copyset : report_.copysets.copyset()) {
+    if (!HoldsFs(copyset, fs) || copyset.state() != proto::COPYSET_READY) continue;
+    ASSIGN_OR_RETURN(auto part, CallLeader<proto::InspectRetentionResponse>(
+                                    fs, copyset.copyset_id(), client::AdminCall::kInspectRetention,
+                                    proto::InspectRetentionRequest()));
+    part.set_trash_entries(part.trash_entries() + total.trash_entries());
+    total.MergeFrom(part);
+  }
+  return total;
+}
+
 // ---- Load
+
+Result<proto::MountReport> SumMountRates(Cluster& cluster) {
+  ASSIGN_OR_RETURN(const auto mounts,
+                   cluster.mds().Call<proto::ListMountReportsResponse>("MonitorService/ListMountReports",
+                                                                       proto::ListMountReportsRequest()));
+  proto::MountReport sum;
+  double busy_us = 0;
+  for (const auto& entry : mounts.mount()) {
+    const proto::MountReport report = CurrentReport(entry);
+    sum.set_operations_per_second(sum.operations_per_second() + report.operations_per_second());
+    sum.set_read_bytes_per_second(sum.read_bytes_per_second() + report.read_bytes_per_second());
+    sum.set_written_bytes_per_second(sum.written_bytes_per_second() + report.written_bytes_per_second());
+    busy_us += report.mean_latency_us() * report.operations_per_second();
+  }
+  if (busy_us > 0) sum.set_mean_latency_us(busy_us / sum.operations_per_second());
+  return sum;
+}
 
 Result<Json> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
   ASSIGN_OR_RETURN(const ClusterReport before, CollectFromLeader(cluster));

@@ -52,6 +52,8 @@ class NamespaceInspector {
   // Returns the recursive usage of a directory and of its largest entries. Fails with kUnavailable while the
   // usage is being counted.
   Result<proto::InspectDirectoryResponse> UsageBelow(uint32_t fs, uint64_t dir);
+  // Returns the snapshots and backups, and the size of the trash in all copysets.
+  Result<proto::InspectRetentionResponse> Retention(uint32_t fs);
 
  private:
   Result<uint32_t> CopysetOf(uint32_t fs, uint64_t inode);
@@ -63,6 +65,9 @@ class NamespaceInspector {
   std::map<uint32_t, proto::ListPartitionResponse> partitions_;
   std::map<std::pair<uint32_t, uint64_t>, std::string> paths_;
 };
+
+// Returns the sums of the current rates of all mounts, and their mean latency. Contacts only the MDS.
+Result<proto::MountReport> SumMountRates(Cluster& cluster);
 
 // Samples the cluster twice, `interval` apart, and returns the output of `curvefs top --json`. Each of its
 // lists has the `max_rows` busiest entries, and omits idle ones.

@@ -1,5 +1,7 @@
 #include "tools/admin/file_systems.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <memory>
 #include <random>
@@ -87,6 +89,8 @@ Status RecordDeletion(Cluster& cluster, const proto::FsInfo& fs, Deletion step) 
 
 Result<proto::CreateFsRequest> MakeCreateRequest(const std::string& name, const CreateFsOptions& options) {
   proto::CreateFsRequest request;
+  request.set_root_uid(::geteuid());
+  request.set_root_gid(::getegid());
   request.set_fs_name(name);
   request.set_uuid(NewUuid());
   std::random_device random;

@@ -222,6 +222,8 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
         fmt::format("the backups in {} need the file system's recovery key; give it with --recovery-key-file "
                     "FILE. If the cluster still runs, 'curvefs fs recovery-key show' prints it",
                     source));
+  backup.superseded = std::any_of(newest_first.begin(), chosen,
+                                  [](const auto& listed) { return listed.manifest.has_value(); });
   const Status s = VerifyChosenBackup(*chosen, options, &backup);
   if (s.ok()) return backup;
   if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound && s.code() != Code::kUnsupportedVersion)

@@ -44,6 +44,7 @@ struct OpenedBackup {
   proto::FsImage image;
   fs::BackupKeys keys;
   uint64_t missing_extents = 0;
+  bool superseded = false;  // The store has a newer backup that is complete.
 
   // The records, followed by a snapshot that continues to protect the objects of the backup.
   Status ReadRecords(const fs::RecordSink& sink) const;

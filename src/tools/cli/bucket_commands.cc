@@ -25,7 +25,8 @@ struct TransferArgs {
   proto::BucketAddress address;
   std::string path, manifest = "use";
   std::vector<std::string> include, exclude;
-  bool dry_run = false, json = false, copy = false, background = false, remove = false, overwrite = false;
+  bool dry_run = false, json = false, copy = false, background = false, remove = false, overwrite = false,
+       allow_older = false;
 };
 
 // Runs the control commands of one import or export, and prints their events and their summed counters.
@@ -167,7 +168,7 @@ Status RunExport(Connections& connections, const TransferArgs& args) {
   ASSIGN_OR_RETURN(const FilePath source, connections.OpenFile(args.path, Connections::kWrite));
   ASSIGN_OR_RETURN(const auto st, source.Stat(/*follow_link=*/true));
   if (!S_ISDIR(st.st_mode)) return FromErrno(ENOTDIR, args.path);
-  arguments.insert({{"inode", st.st_ino}, {"overwrite", args.overwrite}});
+  arguments.insert({{"inode", st.st_ino}, {"overwrite", args.overwrite}, {"allow_older", args.allow_older}});
   TransferRun run(args);
   RETURN_IF_ERROR(run.Call(source.Child("."), {"export", arguments}, "exporting", "uploaded_bytes"));
   run.Summarize(
@@ -250,9 +251,10 @@ void AddExportCommand(Command& parent) {
   command.AddPositional("PATH", &args->path, "A directory in a mount or in a snapshot, or its URL.")
       .Required();
   command.AddPositional("URL", args->address.mutable_url(), kBucketUrlHelp).Required();
-  command.AddFlag(
-      "--overwrite", &args->overwrite,
-      "Replace objects that another program has written or changed, or an export that may be newer.");
+  command.AddFlag("--overwrite", &args->overwrite,
+                  "Replace objects that another program has written or changed.");
+  command.AddFlag("--allow-older", &args->allow_older,
+                  "Replace an export that may be newer than the directory, as after a restore.");
   AddTransferOptions(command, args.get());
   command.AddExample("curvefs export /mnt/results s3://archive/results");
   Connections::SetAction(command, [args](Connections& connections) { return RunExport(connections, *args); });

@@ -34,6 +34,8 @@ class Connections {
   // The values of --mds and --standalone.
   const std::string& mds() const { return mds_; }
   const std::string& standalone() const { return standalone_; }
+  // Returns whether --standalone or -o was given.
+  bool has_options() const { return !standalone_.empty() || !options_.empty(); }
 
  private:
   Result<FilePath> Connect(const std::string& source, Access access, FilePath file);

@@ -9,6 +9,7 @@
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "common/base/format.h"
+#include "store/s3/location.h"
 
 namespace curvefs::cli {
 namespace {
@@ -56,6 +57,13 @@ Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds) {
 
 Result<std::string> ResolveSource(const std::string& text, const std::string& mds, Prefer prefer) {
   if (text.empty() || fs::IsClusterSource(text)) return text;
+  if (object::s3::ProviderOf(text))
+    return Fail(
+        Code::kInvalid,
+        fmt::format(
+            "{0} is a data store, not a file system. If you have lost the metadata, see 'curvefs backup list "
+            "{0}' and 'curvefs restore --from {0}'. A new file system takes it with --data",
+            text));
   if (text.starts_with(kFileUrlScheme)) {
     ASSIGN_OR_RETURN(const FileUrl url, ParseFileUrl(text, mds));
     if (url.source.empty() || url.path != "/")
@@ -92,7 +100,7 @@ Status CheckUnambiguous(const std::string& text, const std::string& mds) {
 }
 
 Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds) {
-  if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text)) {
+  if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text) && !object::s3::ProviderOf(text)) {
     if (text.contains('/') && !IsStandaloneDir(text)) return "";
     // A mount is not bypassed even if it is unusable, because it may have restrictions or unwritten data.
     if (fs::FindMount(fs::AbsolutePath(text)) || fs::ControlClient::For(fs::AbsolutePath(text))) return "";
@@ -127,6 +135,10 @@ Result<std::string> ResolveMountPoint(const std::string& text, const std::string
 
 bool IsStandaloneDir(const std::string& path) {
   return ::access((path + "/curvefs.toml").c_str(), F_OK) == 0;
+}
+
+bool IsStoreUrl(const std::string& text) {
+  return object::s3::ProviderOf(text) || text.starts_with("dir:");
 }
 
 }  // namespace curvefs::cli

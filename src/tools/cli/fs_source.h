@@ -47,4 +47,7 @@ Result<std::string> ResolveMountPoint(const std::string& text, const std::string
 
 bool IsStandaloneDir(const std::string& path);
 
+// Returns whether `text` names a data store, as s3://BUCKET and dir:PATH do.
+bool IsStoreUrl(const std::string& text);
+
 }  // namespace curvefs::cli

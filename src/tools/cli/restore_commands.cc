@@ -17,6 +17,7 @@
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
 #include "tools/backup/dump.h"
+#include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
@@ -47,20 +48,22 @@ Status ResolveDestination(ImportArgs& args) {
   if (fs::IsClusterSource(source)) return ResolveFsName(&args);
   if (!source.empty()) args.dir = source;
   if (args.dir.empty())
-    return args.cluster.mds.empty() ? Status(Code::kInvalid, "give the destination as FS, or with --mds")
-                                    : Status();
+    return args.cluster.mds.empty()
+               ? Status(Code::kInvalid,
+                        "give the destination with --standalone DIR, or with --mds for a cluster")
+               : Status();
   ASSIGN_OR_RETURN(args.dir, fs::ResolveStandaloneDir(args.dir));
   return {};
 }
 
 void ReportOwnership(ImportArgs& args, const std::string& source) {
   const std::string& data = *args.store.data;
-  args.Report(
-      {{"data", data}, {"writable", args.takeover}},
-      args.takeover
-          ? fmt::format("it now owns {}; the original can no longer modify it", data)
-          : fmt::format("it is read-only until it takes over {} from the original: curvefs takeover {}", data,
-                        source));
+  args.Report({{"data", data}, {"writable", args.takeover}},
+              args.takeover
+                  ? fmt::format("it now owns {}; the original can no longer modify it", data)
+                  : fmt::format("it is a read-only copy, and the original still owns {}\ncheck it with: "
+                                "curvefs fsck --deep {}\nif the original is lost, see 'curvefs help restore'",
+                                data, source));
 }
 
 Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
@@ -206,28 +209,19 @@ Result<int> RunLoad(LoadArgs args) {
 }
 
 struct RestoreArgs : ImportArgs {
-  tools::OpenBackupOptions backup;
-  std::string passphrase_file, rsa_key_file, recovery_key_file;
+  BackupSource source;
+  uint64_t backup_id = 0;
+  bool allow_missing_objects = false;
 };
 
 Status RunRestore(RestoreArgs args) {
   if (!args.store.data) return {Code::kInvalid, "--from is required; give s3://BUCKET/PREFIX or dir:PATH"};
   RETURN_IF_ERROR(ResolveDestination(args));
-  args.store.data = fs::AbsoluteStoreUrl(*args.store.data);
-  ASSIGN_OR_RETURN(args.backup.secret, fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
-                                                      std::getenv(fs::kPassphraseVariable)));
-  if (!args.recovery_key_file.empty()) {
-    ASSIGN_OR_RETURN(args.recovery_key, fs::ReadRecoveryKey(args.recovery_key_file));
-    args.backup.recovery_key = args.recovery_key;
-  }
-  std::optional<ProgressLine> progress(std::in_place, "verifying the backup");
-  args.backup.store = args.store;
-  args.backup.progress = [&](uint64_t records) {
-    progress->ShowCount(records, 0, "records");
-    return Status();
-  };
-  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackup(Disk::Posix(), args.backup));
-  progress.reset();
+  args.source.store.data = fs::AbsoluteStoreUrl(*args.store.data);
+  args.store = args.source.store;
+  ASSIGN_OR_RETURN(const tools::OpenedBackup backup,
+                   args.source.Open(args.backup_id, args.allow_missing_objects));
+  args.recovery_key = backup.keys.recovery;
   const proto::BackupManifest& manifest = backup.manifest;
   const Timestamp created{manifest.created_ns()};
   args.Report({{"backup", manifest.id()},
@@ -239,6 +233,10 @@ Status RunRestore(RestoreArgs args) {
                           CountOf(manifest.inodes(), "inode")));
   if (backup.missing_extents > 0)
     PrintWarning("some objects are missing; 'curvefs fsck' lists the files that are affected");
+  if (backup.superseded)
+    PrintWarning(
+        "the store has newer backups, which become unusable once this file system owns the store and deletes "
+        "files or runs 'curvefs gc --delete'");
   const auto records = [&](const fs::RecordSink& sink) { return backup.ReadRecords(sink); };
   return ImportFileSystem(args, {.image = backup.image, .records = records}, manifest.records());
 }
@@ -303,36 +301,27 @@ void AddRestoreCommand(Command& parent) {
   command.SetDescription(
       "Only the data store is needed, and its objects are not copied. Without --takeover, the new file "
       "system is read-only and "
-      "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.");
+      "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.\n\nIf the "
+      "original is lost, pass --takeover, or run 'curvefs takeover' on the copy later. 'curvefs backup list "
+      "URL' lists the backups.");
   command.AddPositional("FS", &args->fs,
                         "A new name or URL, or a missing or empty directory. Default: the original name.");
   command.AddOption("--from", "URL", &args->store.data,
                     "The data store: s3://BUCKET/PREFIX (or gs:// or az://) or dir:PATH.");
-  command.AddOption("--backup", "ID", &args->backup.id, "The backup to restore. Default: the newest.");
+  command.AddOption("--backup", "ID", &args->backup_id, "The backup to restore. Default: the newest.");
   command.AddOption("--standalone", "DIR", &args->dir,
                     "Restore into this missing or empty directory instead of a cluster.");
   command.AddFlag("--takeover", &args->takeover,
                   "Make the new file system the owner of the data store, and the original read-only.");
-  command.AddFlag("--allow-missing-objects", &args->backup.allow_missing_objects,
+  command.AddFlag("--allow-missing-objects", &args->allow_missing_objects,
                   "Restore even if some file data is missing from the store.");
-  command.AddOption(
-      "--encrypt-passphrase-file", "FILE", &args->passphrase_file,
-      "File with the passphrase of an encrypted file system. Alternatively, set CURVEFS_PASSPHRASE.");
-  command.AddOption("--encrypt-rsa-key", "FILE", &args->rsa_key_file,
-                    "Private RSA key (PEM) of an encrypted file system.");
-  command.AddOption("--recovery-key-file", "FILE", &args->recovery_key_file,
-                    "File with the recovery key of a file system that requires tokens.");
+  args->source.AddKeyOptions(command);
   AddImportOptions(command, args.get());
   command.BeginSection("S3");
-  command.AddOption("--s3-endpoint", "URL", &args->store.s3_endpoint,
-                    "Address of the S3 service. Default: AWS.");
-  command.AddOption("--s3-region", "REGION", &args->store.s3_region, "Region of the bucket.");
-  command.AddOption("--s3-style", "STYLE", &args->store.s3_style,
-                    "How requests address the bucket, as for 'curvefs fs create'.");
-  AddS3CaOption(command, &args->store.s3_ca);
+  args->source.AddStoreOptions(command);
   command.AddExample("curvefs restore --from s3://bucket/home --standalone /tmp/drill",
                      "Try the newest backup.");
-  command.AddExample("curvefs restore --from s3://bucket/home --mds mds1:6700 --takeover",
+  command.AddExample("curvefs restore --from s3://bucket/home --mds mds1:8300 --takeover",
                      "Recover on a new cluster.");
   command.SetAction([args] { return RunRestore(*args); });
 }
@@ -353,7 +342,7 @@ void AddRestoreMdsCommand(Command& parent) {
                   "newer ones exist.");
   command.AddFlag("--force", &args->force,
                   "Do not ask the running metaservers whether they have a newer copy.");
-  command.AddExample("curvefs restore-mds /var/lib/curvefs/metaserver --mds mds1:6700");
+  command.AddExample("curvefs restore-mds /var/lib/curvefs/metaserver --mds mds1:8300");
   SetMdsAction(command, args, &RunRestoreMds);
 }
 

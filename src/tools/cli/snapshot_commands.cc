@@ -10,6 +10,7 @@
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "common/config/values.h"
+#include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/connections.h"
@@ -25,6 +26,7 @@ struct SnapshotArgs {
   std::optional<uint64_t> hourly, daily, weekly, backups, id;
   std::optional<std::string> every, since;
   bool all = false, json = false;
+  BackupSource source;
 };
 
 std::string PathIn(const fs::ControlFields& fields) {
@@ -71,6 +73,18 @@ Connections::Access AccessFor(const fs::ControlRequest& request) {
   return request.command.ends_with("_list") ? Connections::kRead : Connections::kWrite;
 }
 
+// A user who names a directory expects the command to concern only that directory.
+Status CheckIsRoot(const FilePath& target) {
+  ASSIGN_OR_RETURN(const FilePath root, target.Root());
+  if (target.path == root.path) return {};
+  ASSIGN_OR_RETURN(const auto named, target.Stat(/*follow_link=*/true));
+  ASSIGN_OR_RETURN(const auto top, root.Stat(/*follow_link=*/true));
+  if (named.st_ino == top.st_ino) return {};
+  return {Code::kInvalid, fmt::format("snapshots and backups cover the whole file system, not only {}; give "
+                                      "{} instead, or copy one directory with 'curvefs clone'",
+                                      target.name, root.client ? "the URL without a path" : root.name)};
+}
+
 Result<fs::ControlFields> CallFileSystem(Connections& connections, const SnapshotArgs& args,
                                          const fs::ControlRequest& request, const std::string& activity,
                                          std::vector<fs::ControlFields>* rows = nullptr) {
@@ -79,6 +93,7 @@ Result<fs::ControlFields> CallFileSystem(Connections& connections, const Snapsho
     RETURN_IF_ERROR(CheckUnambiguous(args.path, connections.mds()));
   ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, AccessFor(request)));
   if (const auto st = target.Stat(/*follow_link=*/false); target.client && !st) return Fail(st.error());
+  if (AccessFor(request) == Connections::kWrite) RETURN_IF_ERROR(CheckIsRoot(target));
   return CallWithProgress(target, request, activity, rows);
 }
 
@@ -160,18 +175,35 @@ Status RunBackupCreate(Connections& connections, const SnapshotArgs& args) {
   return {};
 }
 
+Result<std::vector<fs::ControlFields>> FetchBackups(Connections& connections, const SnapshotArgs& args,
+                                                    const fs::ControlFields& request) {
+  if (IsStoreUrl(args.path)) {
+    if (connections.has_options())
+      return Fail(Code::kInvalid,
+                  "-o and --standalone do not apply to a data store; use options such as --s3-endpoint");
+    BackupSource source = args.source;
+    source.store.data = fs::AbsoluteStoreUrl(args.path);
+    return source.List(request);
+  }
+  if (args.source.has_options())
+    return Fail(Code::kInvalid,
+                "the options for S3 and for keys need the URL of a data store; with a file system, use -o");
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(
+      StatusOnly(CallFileSystem(connections, args, {"backup_list", request}, "reading the backups", &rows)));
+  return rows;
+}
+
 Result<std::vector<fs::ControlFields>> ShowBackups(Connections& connections, const SnapshotArgs& args,
                                                    const fs::ControlFields& request) {
   const bool verify = request.contains("verify");
-  std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(StatusOnly(CallFileSystem(connections, args, {"backup_list", request},
-                                            verify ? "verifying" : "listing the backups", &rows)));
+  ASSIGN_OR_RETURN(const auto rows, FetchBackups(connections, args, request));
   Table table({{"BACKUP"}, {"CREATED"}, {"INODES", Table::kRight}, {"SIZE", Table::kRight}, {"STATE"}});
   for (const auto& row : rows) {
     const std::string state = row.contains("error") ? "unusable: " + TextIn(row, "error")
                               : verify              ? "verified"
                                                     : "complete";
-    const bool exposed = !row.contains("error") && !FlagIn(row, "protected");
+    const bool exposed = !row.contains("error") && !fs::FieldOr<bool>(row, "protected", true);
     table.AddRow(NumberIn(row, "id"), row.contains("created_ns") ? TimeIn(row, "created_ns") : "-",
                  NumberIn(row, "inodes"), SizeIn(row, "stored_bytes"),
                  state + (exposed ? ", but its objects are not protected" : ""));
@@ -186,18 +218,21 @@ Status RunBackupList(Connections& connections, const SnapshotArgs& args) {
 
 Status RunBackupVerify(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> all;
-  if (!args.id && !args.all)
-    RETURN_IF_ERROR(
-        StatusOnly(CallFileSystem(connections, args, {"backup_list", {}}, "listing the backups", &all)));
+  if (!args.id && !args.all) {
+    ASSIGN_OR_RETURN(all, FetchBackups(connections, args, {}));
+  }
   std::erase_if(all, [](const auto& row) { return row.contains("incomplete"); });
   fs::ControlFields request{{"verify", true}};
   if (args.id || !all.empty()) request["id"] = args.id ? *args.id : NumberIn(all.back(), "id");
   ASSIGN_OR_RETURN(const auto rows, ShowBackups(connections, args, request));
-  if (rows.empty()) return {Code::kNotFound, "there is no such backup; 'curvefs backup create' makes one"};
+  if (rows.empty()) return {Code::kNotFound, "there is no such backup; see 'curvefs backup list'"};
   const auto bad = std::ranges::count_if(rows, [](const auto& row) { return row.contains("error"); });
-  return bad == 0 ? Status()
-                  : Status(Code::kCorrupt, fmt::format("{} cannot be restored; create a new one",
-                                                       CountOf(static_cast<uint64_t>(bad), "backup")));
+  return bad == 0
+             ? Status()
+             : Status(Code::kCorrupt,
+                      fmt::format(
+                          "{} cannot be restored; create a new one, or verify an earlier one with --backup",
+                          CountOf(static_cast<uint64_t>(bad), "backup")));
 }
 
 // The client builds the copy under a temporary name, and the rename makes it appear at once.
@@ -395,12 +430,22 @@ void AddBackupCommand(Command& parent) {
   group.AddExample("curvefs backup create /mnt");
   AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
                  "curvefs backup create /mnt");
-  AddPathCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
+  Command& list =
+      AddPathCommand(group, args, "list", "List the backups", &RunBackupList, "curvefs backup list /mnt");
   Command& verify =
       AddPathCommand(group, args, "verify", "Check that a backup is intact and its objects exist",
                      &RunBackupVerify, "curvefs backup verify /mnt");
   verify.AddOption("--backup", "ID", &args->id, "The backup to check. Default: the newest.");
   verify.AddFlag("--all", &args->all, "Check all backups.");
+  list.AddExample("curvefs backup list s3://bucket/home", "After the loss of the file system.");
+  for (Command* command : {&list, &verify}) {
+    command->SetDescription(
+        "FS can also be a data store, as in s3://BUCKET/PREFIX or dir:PATH. That needs neither a mount nor a "
+        "server.");
+    command->BeginSection("Data store");
+    args->source.AddStoreOptions(*command);
+  }
+  args->source.AddKeyOptions(verify);
   Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
                                      &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
   schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");

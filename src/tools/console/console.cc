@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "client/cluster/snapshot/snapshots.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
@@ -13,6 +14,8 @@ namespace {
 using admin::Json;
 
 constexpr Duration kSampleLifetime = std::chrono::seconds(1);
+constexpr Duration kHistoryInterval = std::chrono::seconds(5);
+constexpr size_t kHistoryPoints = std::chrono::hours(1) / kHistoryInterval;
 
 unsigned HttpStatusOf(Code code) {
   switch (code) {
@@ -70,7 +73,42 @@ Json QuotasToJson(admin::NamespaceInspector& inspector, const admin::ClusterRepo
   return json;
 }
 
+Json RetentionToJson(const proto::FsInfo& fs, const proto::InspectRetentionResponse& retention) {
+  Json json{{"snapshots", Json::array()},
+            {"backups", Json::array()},
+            {"trash_seconds", fs.trash_s()},
+            {"trash_entries", retention.trash_entries()},
+            {"trash_truncated", retention.trash_truncated()}};
+  for (const proto::Snapshot& s : retention.catalog().snapshot()) {
+    const Json created = JsonTime({s.created_ns()});
+    if (client::IsVisible(s))
+      json["snapshots"].push_back({{"name", ToPrintable(s.name())}, {"created", created}});
+    if (s.uploaded() && s.state() == proto::Snapshot::READY)
+      json["backups"].push_back(
+          {{"id", s.backup_id()},
+           {"created", created},
+           {"verified", s.verified_ns() != 0 ? Json(JsonTime({s.verified_ns()})) : Json()}});
+  }
+  return json;
+}
+
+std::string MountCommandFor(const admin::ClusterOptions& cluster, const proto::FsInfo& fs) {
+  std::string command = fmt::format("curvefs mount mds://{0}/{1} /mnt/{1}", cluster.mds, fs.fs_name());
+  if (fs.require_token()) command += " --token-file FILE";
+  if (fs.codes().encrypted_with() == "rsa key") command += " --encrypt-rsa-key FILE";
+  if (fs.codes().encrypted_with() == "passphrase") command += " --encrypt-passphrase-file FILE";
+  if (cluster.tls.given()) command += " --tls-ca FILE --tls-cert FILE --tls-key FILE";
+  return command;
+}
+
 }  // namespace
+
+Console::Console(admin::Cluster cluster, std::string token)
+    : cluster_(std::move(cluster)),
+      token_(std::move(token)),
+      history_task_(kHistoryInterval, [this] { ExtendHistory(); }) {
+  history_task_.FlushNow();
+}
 
 Result<std::unique_ptr<Console>> Console::Start(ConsoleOptions options) {
   CURVEFS_CHECK(!options.token.empty());
@@ -123,12 +161,22 @@ Result<Json> Console::ServeApi(const net::HttpRequest& request) {
     ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());
     return sample->json;
   }
+  if (route == "GET /api/history") {
+    const MutexLock lock(history_mu_);
+    return Json(history_);
+  }
   if (route == "GET /api/events") return admin::ListEvents(cluster_, 0);
-  if (route == "GET /api/directory" || route == "GET /api/quotas") {
+  if (route == "GET /api/directory" || route == "GET /api/quotas" || route == "GET /api/retention") {
     ASSIGN_OR_RETURN(const uint64_t fs, NumberParameter(request, "fs"));
     ASSIGN_OR_RETURN(const SamplePtr sample, RecentSample());
     admin::NamespaceInspector inspector(cluster_, sample->report);
     if (route == "GET /api/quotas") return QuotasToJson(inspector, sample->report, static_cast<uint32_t>(fs));
+    if (route == "GET /api/retention") {
+      const proto::FsInfo* info = sample->report.FindFs(static_cast<uint32_t>(fs));
+      if (info == nullptr) return Fail(Code::kNotFound, "there is no such file system");
+      ASSIGN_OR_RETURN(const auto retention, inspector.Retention(info->fs_id()));
+      return RetentionToJson(*info, retention);
+    }
     ASSIGN_OR_RETURN(const uint64_t inode, NumberParameter(request, "inode"));
     ASSIGN_OR_RETURN(const auto directory, inspector.UsageBelow(static_cast<uint32_t>(fs), inode));
     return DirectoryToJson(directory);
@@ -140,6 +188,20 @@ Result<Json> Console::ServeApi(const net::HttpRequest& request) {
     return Json{{"evicted", client.id}};
   }
   return Fail(Code::kNotFound, "the API has no such method");
+}
+
+// The history has a gap for as long as the MDS is unreachable.
+void Console::ExtendHistory() {
+  history_task_.Schedule();
+  const auto load = admin::SumMountRates(cluster_);
+  if (!load) return;
+  const MutexLock lock(history_mu_);
+  history_.push_back({{"time", JsonTime(Clock::System().Wall())},
+                      {"operations", load->operations_per_second()},
+                      {"read", load->read_bytes_per_second()},
+                      {"written", load->written_bytes_per_second()},
+                      {"latency_us", load->mean_latency_us()}});
+  if (history_.size() > kHistoryPoints) history_.pop_front();
 }
 
 Result<Console::SamplePtr> Console::RecentSample() {
@@ -159,6 +221,8 @@ Result<Console::SamplePtr> Console::TakeSample() {
   Json& json = sample->json = admin::StatusToJson(
       report, admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector)));
   json["time"] = JsonTime(report.time);
+  for (Json& fs : json["file_systems"])
+    fs["mount_command"] = MountCommandFor(cluster_.options(), *report.FindFs(fs["id"].get<uint32_t>()));
   json["replication"] = admin::CopysetsToJson(report);
   json["clients"] = json["operators"] = Json::array();
   if (report.mds_leader().empty()) return sample;

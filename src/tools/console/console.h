@@ -1,10 +1,12 @@
-// The web console: a static page and a JSON API on top of admin/. It has no state of its own, and contacts
-// the cluster only while a browser asks.
+// The web console: a static page and a JSON API on top of admin/. It samples the load from the MDS
+// continuously, and holds an hour of it in memory. It contacts the metaservers only while a browser asks.
 #pragma once
 
+#include <deque>
 #include <memory>
 #include <string>
 
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
 #include "common/net/http/http_service.h"
 #include "tools/admin/json.h"
@@ -36,18 +38,21 @@ class Console {
   };
   using SamplePtr = std::shared_ptr<const Sample>;
 
-  Console(admin::Cluster cluster, std::string token)
-      : cluster_(std::move(cluster)), token_(std::move(token)) {}
+  Console(admin::Cluster cluster, std::string token);
   net::HttpResponse Serve(const net::HttpRequest& request);
   Result<admin::Json> ServeApi(const net::HttpRequest& request);
   Result<SamplePtr> RecentSample();
   Result<SamplePtr> TakeSample();
+  void ExtendHistory();
 
   admin::Cluster cluster_;
   const std::string token_;
   Mutex sample_mu_;  // Held while a sample is taken, so that all browsers share it.
   Result<SamplePtr> sample_ CURVEFS_GUARDED_BY(sample_mu_);
   SteadyTime sampled_at_ CURVEFS_GUARDED_BY(sample_mu_){};
+  Mutex history_mu_;                                                 // A leaf in the lock order.
+  std::deque<admin::Json> history_ CURVEFS_GUARDED_BY(history_mu_);  // Oldest first.
+  DeferredTask history_task_;
   std::unique_ptr<net::HttpService> http_;
 };
 

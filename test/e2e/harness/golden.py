@@ -1,4 +1,4 @@
-"""Golden files of releases: samples of everything that a release stores, and a listing of its wire protocol.
+"""Golden files of releases: samples of everything that a release stores, and listings of its wire protocol and C ABI.
 
 scripts/make_golden.sh writes the samples of the current version, and test_compatibility.py reads those of all versions.
 Each sample is an archive of a sandbox's directories. Its file `expected.json` describes the directory `tree` of the
@@ -15,16 +15,20 @@ import urllib.request
 from pathlib import Path
 
 from harness import disks, system
+from harness.bucket import Prefix
 from harness.cluster import METASERVERS, Cluster
 from harness.filesystem import Standalone
+from harness.s3 import start_test_server
 from harness.sandbox import Sandbox
-from harness.util import DEADLINE, KIB, MIB, describe_tree, fsync, opened, retry, write_synced
+from harness.util import DEADLINE, KIB, MIB, describe_tree, files_below, fsync, opened, retry, write_synced
 from harness.volumes import image_file
 
 ROOT = Path(__file__).resolve().parents[3]
 RELEASES = ROOT / "test/support/golden/releases"
 PASSPHRASE = {"CURVEFS_PASSPHRASE": "golden"}
 QUOTA_INODES = 500
+S3_PORT = 19000  # The sample "bucket" records its endpoint.
+HEADER = ROOT / "include/curvefs/curvefs.h"
 
 
 def describe(tree):
@@ -56,9 +60,15 @@ def _add_files(directory, seed):
 
 
 def _fill(box, mount):
-    """Creates the tree, with a quota, and the snapshot `first`, which retains a deleted file."""
+    """Creates the tree, with quotas, and a deleted file that the trash and the snapshot `first` retain."""
     _add_files(mount / "tree/a", 1)
     box.curvefs("quota", "set", mount / "tree", "--inodes", QUOTA_INODES)
+    box.curvefs("quota", "set", mount, "--user", 1001, "--inodes", QUOTA_INODES + 1)
+    box.curvefs("quota", "set", mount, "--group", 100, "--inodes", QUOTA_INODES + 2)
+    box.run("setfacl", "-m", "u:1234:rx,d:g:100:rwx", mount / "tree/a/empty")
+    box.curvefs("clone", mount / "tree/a", mount / "tree/clone")
+    box.run("chattr", "+i", mount / "tree/a/inline")
+    box.curvefs("backup", "schedule", mount, "--keep", 7)
     write_synced(mount / "deleted", _pattern(9, 200 * KIB))
     box.curvefs("snapshot", "create", mount, "first")
     (mount / "deleted").unlink()
@@ -71,17 +81,21 @@ def _finish(box, mount):
     box.write("expected.json", json.dumps(describe(mount / "tree"), indent=0, sort_keys=True))
 
 
-def check(box, mount):
-    """Checks a mount of a sample."""
+def check(box, mount, restored=False):
+    """Checks a mount of a sample. One that is `restored` from a backup has no snapshots."""
     assert describe(mount / "tree") == json.loads((box / "expected.json").read_text())
-    assert str(QUOTA_INODES) in box.curvefs("quota", "get", mount / "tree").stdout
-    assert (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
+    for i, subject in enumerate([[mount / "tree"], [mount, "--user", 1001], [mount, "--group", 100]]):
+        assert str(QUOTA_INODES + i) in box.curvefs("quota", "get", *subject).stdout
+    assert "i" in box.run("lsattr", mount / "tree/a/inline").stdout.split()[0]
+    assert box.json("backup", "schedule", mount)["backups"] == 7
+    assert [path.read_bytes() for path in (mount / ".trash").glob("*/*-deleted")] == [_pattern(9, 200 * KIB)]
+    assert restored or (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
 
 
 def _crashed_standalone(box, *options, env=None):
     fs = Standalone(box)
     fs.env = env or {}
-    with fs.mount(*options) as mount:
+    with fs.mount("--trash", "1d", *options) as mount:
         _fill(box, mount)
     mount = fs.mount()
     _finish(box, mount)
@@ -108,10 +122,10 @@ def _make_volume(box):
 
 
 def _make_cache(box):
-    """A cache directory that holds the only copy of some objects."""
+    """A cache directory that holds the only copy of some objects, which are compressed with LZ4."""
     fs = Standalone(box)
     fs.mount_options = ["--cache-dir", box.mkdir("cache"), "--writeback"]
-    with fs.mount() as mount:
+    with fs.mount("--trash", "1d", "--compress", "lz4") as mount:
         _fill(box, mount)
     mount = fs.mount()
     with disks.read_only(box, fs.store):
@@ -127,6 +141,30 @@ def _make_dump(box):
     return ["dump.jsonl", "fs/objects"]
 
 
+def start_bucket(box):
+    """Starts the S3 server of the sample "bucket", and returns the prefix that has all of its objects."""
+    objects = Prefix(start_test_server(box, "--port", S3_PORT), "golden")
+    box.env.update(objects.server.env)
+    for path in files_below(box / "bucket"):
+        objects[str(path.relative_to(box / "bucket"))] = path.read_bytes()
+    return objects
+
+
+def _make_bucket(box):
+    """A data store in S3 with a backup, an imported file and an export."""
+    objects = start_bucket(box)
+    objects["source/object"] = _pattern(3, 100 * KIB)
+    with Standalone(box).mount("--trash", "1d", "--data", f"{objects.url}/store", *objects.server.options) as mount:
+        _fill(box, mount)
+        box.curvefs("import", f"{objects.url}/source", mount / "tree/imported")
+        box.curvefs("export", mount / "tree/clone", f"{objects.url}/export")
+        _finish(box, mount)
+        box.curvefs("backup", "create", mount)
+    for key in objects.keys():
+        (box.mkdir(Path("bucket", key).parent) / Path(key).name).write_bytes(objects[key])
+    return ["fs", "bucket"]
+
+
 def etcd_call(address, method, **fields):
     """Calls the JSON gateway of etcd, in which keys and values are in base64."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -139,24 +177,30 @@ def to_base64(text):
 
 
 def _make_cluster(box):
-    """Three metaserver directories with Raft checkpoints and logs, and the MDS state with a token.
+    """Three metaserver directories with Raft checkpoints and logs, the MDS state with tokens, and a protected backup.
 
     The state is stored as keys and values, so that the sample does not depend on the version of etcd.
     """
     cluster = Cluster(box).up_small()
-    fs = cluster.create_fs(box, "--partitions", 2, "--require-token", name="golden")
+    fs = cluster.create_fs(box, "--partitions", 2, "--require-token", "--trash", "1d", name="golden")
+    box.write("recovery.key", fs.curvefs("fs", "recovery-key", "show", fs.name).stdout)
     with fs.mount("--token-file", fs.create_token("golden")[1]) as mount:
         _fill(box, mount)
+        fs.update("--trash", "0s")  # Its entry then never expires.
+        fs.create_token("tenant", "--subdir", "/tree/a", "--read-only")
         for copyset in fs.copysets():
             for address in fs.replica_addresses(copyset):
                 fs.curvefs("copyset", "checkpoint", copyset, "--server", address)
         _finish(box, mount)
+        box.curvefs("backup", "create", mount)
+        box.curvefs("backup", "verify", mount)
     etcd = cluster.processes()["etcd1"]["address"]
     cluster.kill(*METASERVERS, "mds1")
     rows = etcd_call(etcd, "range", key=to_base64(f"{cluster.name}/state/"), range_end=to_base64(f"{cluster.name}/state0"))
     box.write("etcd.json", json.dumps({row["key"]: row.get("value", "") for row in rows["kvs"]}, indent=0))
     cluster.down("--force")
-    return ["etcd.json", "golden.token", *(f"cluster/{name}" for name in ("cluster.json", "master.key", "objects", *METASERVERS))]
+    return ["etcd.json", "golden.token", "tenant.token", "recovery.key",
+            *(f"cluster/{name}" for name in ("cluster.json", "master.key", "objects", *METASERVERS))]
 
 
 def restore_etcd(box, rows):
@@ -173,7 +217,7 @@ def restore_etcd(box, rows):
 
 
 SAMPLES = {"memory": _make_memory, "rocksdb": _make_rocksdb, "volume": _make_volume, "cache": _make_cache,
-           "dump": _make_dump, "cluster": _make_cluster}
+           "dump": _make_dump, "bucket": _make_bucket, "cluster": _make_cluster}
 
 
 def _cxx_enum(path, name):
@@ -211,6 +255,14 @@ def protocol_lines(box):
     return sorted(line.replace("curvefs.proto.", "") if not line.startswith("rpc ") else line for line in lines)
 
 
+def abi_lines(header):
+    """Returns one line for each macro, type and function in the text of a C header, without the names of parameters."""
+    text = re.sub(r"//.*|(?s:#ifdef __cplusplus.*?#endif)", "", header)
+    declarations = re.findall(r"[^;{]+(?:{[^}]*}[^;]*)?;", re.sub(r"#.*", "", text))
+    lines = [" ".join(line.split()) for line in re.findall(r"#define.*", text) + declarations]
+    return sorted(re.sub(r" \w+(?=[,)])", "", line) for line in lines)
+
+
 def unpack(box, release, sample):
     box.run("tar", "-xf", RELEASES / release / f"{sample}.tar.xz", "--no-same-owner", "-C", box.path)
 
@@ -224,6 +276,7 @@ def main(build_dir):
         output = RELEASES / box.json("version")["version"]
         output.mkdir(parents=True, exist_ok=True)
         (output / "protocol.txt").write_text("".join(line + "\n" for line in protocol_lines(box)))
+        (output / "abi.txt").write_text("".join(line + "\n" for line in abi_lines(HEADER.read_text())))
     for sample, make in SAMPLES.items():
         with contextlib.closing(Sandbox(build_dir)) as box:
             paths = ["expected.json", *make(box)]

@@ -33,6 +33,7 @@ enum class AdminCall : uint16_t {
   kListSessions = 1081,
   kInspectInodes = 1082,
   kInspectDirectory = 1083,
+  kInspectRetention = 1084,
 };
 
 class AdminClient {

@@ -242,10 +242,10 @@ class Exporter {
     const bool all_selected = std::ranges::all_of(state_.entries, [&](const auto& entry) {
       return !entry.second.has_object() || options_.filter.Selects(entry.first);
     });
-    if (older && !(options_.overwrite && all_selected)) {
+    if (older && !(options_.allow_older && all_selected)) {
       return {Code::kExists, fmt::format("{} may have newer data than the directory, which is from an older "
                                          "snapshot or has been restored; "
-                                         "import what you need, and then export all of it with --overwrite",
+                                         "import what you need, and then export all of it with --allow-older",
                                          bucket_.location.ToString())};
     }
     if (options_.dry_run) return {};

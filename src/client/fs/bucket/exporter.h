@@ -13,7 +13,8 @@ struct ExportOptions {
   std::string path;  // Its path from the root. Identifies the tree if its inode has been replaced.
   PathFilter filter;
   bool dry_run = false;
-  bool overwrite = false;  // Replace objects that another program has written or changed.
+  bool overwrite = false;    // Replace objects that another program has written or changed.
+  bool allow_older = false;  // Replace an export that may be newer than the tree.
 };
 
 // Blocks, and returns the counters that docs/existing-buckets.md explains. Unless "failed" is 0, the export

@@ -73,7 +73,9 @@ Result<ControlFields> ImportCopyCommand(FileSystem& fs, const ControlFields& arg
 
 Result<ControlFields> ExportCommand(FileSystem& fs, const ControlFields& arguments,
                                     ControlProgress& progress) {
-  ExportOptions options{.dry_run = FlagIn(arguments, "dry_run"), .overwrite = FlagIn(arguments, "overwrite")};
+  ExportOptions options{.dry_run = FlagIn(arguments, "dry_run"),
+                        .overwrite = FlagIn(arguments, "overwrite"),
+                        .allow_older = FlagIn(arguments, "allow_older")};
   ASSIGN_OR_RETURN(options.address, AddressIn(arguments));
   ASSIGN_OR_RETURN(options.filter, FilterIn(arguments));
   ASSIGN_OR_RETURN(options.top, DirectoryIn(fs, arguments, /*writable=*/false));

@@ -280,7 +280,7 @@ const std::vector<ControlCommand>& ControlCommands() {
        {{"inode", kInode}, {"include", kBytes}, {"exclude", kBytes}}},
       {"export", ExportCommand, kProcess | kWholeFs | kUnsquashed,
        {{"inode", kInode}, {"address", kBytes}, {"include", kBytes}, {"exclude", kBytes}, {"dry_run", kFlag},
-        {"overwrite", kFlag}}},
+        {"overwrite", kFlag}, {"allow_older", kFlag}}},
       {"quota_get", GetQuota, kRead,
        {{"inode", kInode}, {"uid", kNumber, kWholeFs}, {"gid", kNumber, kWholeFs}}},
       {"quota_set", SetQuota, kWrite | kUnsquashed,

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "client/fs/commands/control_access.h"
+#include "client/tree/backup.h"
 
 namespace curvefs::fs {
 
@@ -16,5 +17,8 @@ Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& re
 ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SetSchedule, BackupCreate,
     BackupList, CloneCommand, TrashList, TrashRestore, TrashEmpty, ImportCommand, ImportCopyCommand,
     ExportCommand;
+
+// Returns the row that "backup_list" reports for a backup, without what only the catalog knows.
+ControlFields BackupFields(const ListedBackup& backup);
 
 }  // namespace curvefs::fs

@@ -9,6 +9,7 @@
 #include "client/tree/snapshot_service.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
+#include "common/base/log.h"
 
 namespace curvefs::fs {
 namespace {
@@ -23,14 +24,20 @@ ControlFields SnapshotFields(const proto::Snapshot& snapshot) {
   return {{"name", snapshot.name()}, {"created_ns", static_cast<uint64_t>(snapshot.created_ns())}};
 }
 
-ControlFields BackupFields(const proto::BackupManifest& manifest) {
-  return {{"id", manifest.id()},
-          {"created_ns", static_cast<uint64_t>(manifest.created_ns())},
-          {"inodes", manifest.inodes()},
-          {"stored_bytes", manifest.stored_bytes()}};
-}
-
 }  // namespace
+
+ControlFields BackupFields(const ListedBackup& backup) {
+  const auto& [id, manifest] = backup;
+  if (manifest) {
+    return {{"id", id},
+            {"created_ns", static_cast<uint64_t>(manifest->created_ns())},
+            {"inodes", manifest->inodes()},
+            {"stored_bytes", manifest->stored_bytes()}};
+  }
+  ControlFields fields{{"id", id}, {"error", manifest.error().message()}};
+  if (manifest.error().code() == Code::kNotFound) fields["incomplete"] = true;
+  return fields;
+}
 
 Result<ControlFields> SnapshotCreate(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
   ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
@@ -122,7 +129,7 @@ Result<ControlFields> SetSchedule(FileSystem& fs, const ControlFields& arguments
 
 Result<ControlFields> BackupCreate(FileSystem& fs, const ControlFields&, ControlProgress& progress) {
   ASSIGN_OR_RETURN(const proto::BackupManifest manifest, fs.snapshots().Backup(CountReporter(progress)));
-  return BackupFields(manifest);
+  return BackupFields({manifest.id(), manifest});
 }
 
 // Reports each backup, or only the one with "id". With "verify", also reads it. A bad one has the field
@@ -133,9 +140,7 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
   ASSIGN_OR_RETURN(const auto backups, ListBackups(site.store));
   for (const auto& [id, manifest] : backups) {
     if (FieldOr<uint64_t>(arguments, "id", id) != id) continue;
-    ControlFields fields =
-        manifest ? BackupFields(*manifest) : ControlFields{{"id", id}, {"error", manifest.error().message()}};
-    if (!manifest && manifest.error().code() == Code::kNotFound) fields["incomplete"] = true;
+    ControlFields fields = BackupFields({id, manifest});
     fields["protected"] = std::ranges::any_of(catalog.snapshot(), [&](const proto::Snapshot& s) {
       return s.backup_id() == id && s.state() == proto::Snapshot::READY;
     });
@@ -145,6 +150,10 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
       if (!missing) fields["error"] = missing.error().message();
       if (missing && *missing > 0)
         fields["error"] = fmt::format("the objects of {} extents are missing", *missing);
+    }
+    if (FlagIn(arguments, "verify")) {
+      if (const Status s = fs.snapshots().RecordVerification(id, !fields.contains("error")); !s.ok())
+        LogWarning("failed to record the verification of a backup", {{"backup", id}, {"error", s}});
     }
     RETURN_IF_ERROR(progress.Report(fields));
   }

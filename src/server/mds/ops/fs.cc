@@ -218,6 +218,8 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   fs.set_fs_id(static_cast<uint32_t>(txn.NextIds(kFsIds)));
   fs.set_fs_name(request.fs_name());
   fs.set_root_inode_id(kRootInode.value);
+  fs.set_root_uid(request.root_uid());
+  fs.set_root_gid(request.root_gid());
   fs.set_capacity(request.capacity());
   fs.set_inodes(request.inodes());
   fs.set_block_size(layout.block_size);

@@ -125,6 +125,8 @@ void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
   request.set_fs_id(plan.fs.fs_id());
   request.set_requires_token(plan.fs.require_token());
   request.set_fs_name(plan.fs.fs_name());
+  request.set_root_uid(plan.fs.root_uid());
+  request.set_root_gid(plan.fs.root_gid());
   request.set_block_size(plan.fs.block_size());
   request.set_chunk_size(plan.fs.chunk_size());
   request.set_original_fs_id(plan.fs.origin().fs_id());

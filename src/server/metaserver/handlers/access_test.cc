@@ -303,7 +303,7 @@ class EncryptedFsTest : public AccessTest {
                      .chunk_size = kChunkSize,
                      .block_size = kBlockSize,
                      .encrypted = true},
-                    {PartitionId(0)}, 0755, 0, 0, [&](Status s) { formatted = s; });
+                    {PartitionId(0)}, 0, 0, [&](Status s) { formatted = s; });
     for (int i = 0; i < 100 && !formatted; ++i) Turn();
     ASSERT_TRUE(formatted && formatted->ok());
     file = Make(1, "f").inode().inode_id();

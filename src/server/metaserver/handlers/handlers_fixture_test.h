@@ -146,7 +146,7 @@ class HandlersTest : public testing::Test {
                      .chunk_size = kChunkSize,
                      .block_size = kBlockSize,
                      .hash_seed = id},
-                    partitions, 0755, 0, 0, [&](Status s) { formatted = s; });
+                    partitions, 0, 0, [&](Status s) { formatted = s; });
     for (int i = 0; i < 100 && !formatted; ++i) Turn();
     return formatted.value_or(Status(Code::kTimedOut));
   }

@@ -286,6 +286,13 @@ void ServeInspectDirectory(const CopysetCall& call, HostedCopyset& hosted,
   s.ok() ? call.Respond(response) : call.Finish(s);
 }
 
+void ServeInspectRetention(const CopysetCall& call, HostedCopyset& hosted,
+                           const proto::InspectRetentionRequest& in) {
+  proto::InspectRetentionResponse response;
+  const Status s = InspectRetention(hosted, FsOf(hosted, in.header()), &response);
+  s.ok() ? call.Respond(response) : call.Finish(s);
+}
+
 void ServeSyncUsage(const CopysetCall& call, HostedCopyset& hosted, const proto::SyncUsageRequest& in) {
   hosted.copyset->SyncUsage(in, [call](const Result<proto::SyncUsageResponse>& response) {
     response ? call.Respond(*response) : call.Finish(response.error());
@@ -394,7 +401,6 @@ void Format(const CopysetCall& call, HostedCopyset& hosted, const proto::FormatC
                          .hash_seed = d.hash_seed,
                          .encrypted = in.encrypted(),
                          .original_fs = FsId(in.original_fs_id())};
-  const uint32_t mode = in.root_mode() != 0 ? in.root_mode() : 0755;
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
   if (partitions.empty()) partitions.emplace_back(0);
@@ -407,7 +413,7 @@ void Format(const CopysetCall& call, HostedCopyset& hosted, const proto::FormatC
     formatted->copyset->SetQuota(fs, kRootInode, limits,
                                  [call, s](const Status& set) { call.Finish(set.ok() ? s : set); });
   };
-  hosted.copyset->Format(super, partitions, mode, in.root_uid(), in.root_gid(), set_limits, tenant);
+  hosted.copyset->Format(super, partitions, in.root_uid(), in.root_gid(), set_limits, tenant);
 }
 
 void DropFileSystem(const CopysetCall& call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in) {
@@ -476,6 +482,7 @@ constexpr auto kMethods = std::to_array<AdminMethod>({
     {1081, "ListSessions", true, &ListSessions},
     {1082, "InspectInodes", true, &Run<proto::InspectInodesRequest, &ServeInspectInodes, false>},
     {1083, "InspectDirectory", true, &Run<proto::InspectDirectoryRequest, &ServeInspectDirectory, false>},
+    {1084, "InspectRetention", true, &Run<proto::InspectRetentionRequest, &ServeInspectRetention, false>},
     {kSyncUsageMethod, "SyncUsage", true, &Run<proto::SyncUsageRequest, &ServeSyncUsage, false>},
 });
 

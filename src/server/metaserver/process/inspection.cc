@@ -193,4 +193,27 @@ Status InspectDirectory(const HostedCopyset& hosted, FsId fs, const proto::Inspe
   return {};
 }
 
+Status InspectRetention(const HostedCopyset& hosted, FsId fs, proto::InspectRetentionResponse* out) {
+  const meta::FsContext context = ContextOf(hosted, fs);
+  const meta::Reader reader = AppliedState(hosted, context);
+  std::vector<PartitionId> partitions;
+  RETURN_IF_ERROR(ForEachPartition(hosted.copyset->store(), [&](FsId owner, PartitionId partition) {
+    if (owner == fs) partitions.push_back(partition);
+    return true;
+  }));
+  for (const PartitionId partition : partitions) {
+    if (partition == PartitionId(0)) {
+      ASSIGN_OR_RETURN(*out->mutable_catalog(), GetSnapshotCatalog(reader));
+    }
+    const std::string prefix = meta::KindPrefix(fs, partition, meta::KeyKind::kTombstone);
+    RETURN_IF_ERROR(
+        reader.view().Scan(prefix, kv::PrefixEnd(prefix), [&](std::string_view, std::string_view) {
+          out->set_trash_truncated(out->trash_entries() == kMaxEntriesSearched);
+          if (!out->trash_truncated()) out->set_trash_entries(out->trash_entries() + 1);
+          return !out->trash_truncated();
+        }));
+  }
+  return {};
+}
+
 }  // namespace curvefs::metaserver

@@ -19,10 +19,11 @@ void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out);
 // Appends nothing on a follower.
 void DescribeSessions(const HostedCopyset& hosted,
                       google::protobuf::RepeatedPtrField<proto::SessionInfo>* out);
-// See InspectInodesRequest and InspectDirectoryRequest.
+// See InspectInodesRequest, InspectDirectoryRequest and InspectRetentionRequest.
 void InspectInodes(const HostedCopyset& hosted, FsId fs, const proto::InspectInodesRequest& in,
                    proto::InspectInodesResponse* out);
 Status InspectDirectory(const HostedCopyset& hosted, FsId fs, const proto::InspectDirectoryRequest& in,
                         proto::InspectDirectoryResponse* out);
+Status InspectRetention(const HostedCopyset& hosted, FsId fs, proto::InspectRetentionResponse* out);
 
 }  // namespace curvefs::metaserver

@@ -16,7 +16,7 @@ namespace {
 
 // The mutation of ReplicatedCopyset::Format.
 Status AddPartitions(meta::Txn& txn, const meta::SuperBlock& super,
-                     const std::vector<PartitionId>& partitions, uint32_t mode, uint32_t uid, uint32_t gid) {
+                     const std::vector<PartitionId>& partitions, uint32_t uid, uint32_t gid) {
   std::string value;
   const Status found = txn.view().Get(meta::SuperBlockKey(super.fs), &value);
   if (!found.ok() && found.code() != Code::kNotFound) return found;
@@ -28,7 +28,7 @@ Status AddPartitions(meta::Txn& txn, const meta::SuperBlock& super,
       if (present.code() != Code::kWrongPartition) return present;
     }
     txn.Set(meta::PartitionKey(super.fs, partition), meta::EncodePartition({}));
-    if (partition == PartitionId(0)) meta::MakeRoot(txn, mode, uid, gid);
+    if (partition == PartitionId(0)) meta::MakeRoot(txn, 0755, uid, gid);
   }
   if (!fs_exists) {
     txn.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
@@ -189,7 +189,7 @@ void ReplicatedCopyset::FenceEvictedClients() {
 }
 
 void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions,
-                               uint32_t mode, uint32_t uid, uint32_t gid, std::function<void(Status)> done,
+                               uint32_t uid, uint32_t gid, std::function<void(Status)> done,
                                const std::optional<meta::Tenant>& tenant) {
   if (!proposals_.leads()) return done(Code::kNotLeader);
   if (meta::FindTenant(proposals_.proposed_state(), super.fs).value_or(meta::Tenant()).dropped)
@@ -203,7 +203,7 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
   // Mutate cannot be used, because file_systems_ has no context for the new file system yet.
   const meta::FsContext context = FileSystemTable::MakeContext(super);
   meta::Txn txn(proposals_.proposed_state(), context, clock_.Wall());
-  Status s = AddPartitions(txn, super, partitions, mode, uid, gid);
+  Status s = AddPartitions(txn, super, partitions, uid, gid);
   if (tenant && !txn.empty()) txn.Set(meta::TenantKey(super.fs), meta::EncodeTenant(*tenant));
   auto reload = [this, done, fs = super.fs, added = !txn.empty()](const Status& result) {
     const Status reloaded = result.ok() ? file_systems_.Reload() : result;

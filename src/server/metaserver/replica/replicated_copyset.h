@@ -143,10 +143,10 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   void set_locked_by(const meta::LockedBy& by) { pipeline_.set_locked_by(by); }
 
   // Adds the given partitions of file system super.fs to this copyset. Partition 0 comes with the root
-  // directory, which gets `mode`, `uid` and `gid`. The call is idempotent. Fails with kExists if the
+  // directory, which gets `uid` and `gid`. The call is idempotent. Fails with kExists if the
   // partitions already exist under another UUID. A shared copyset needs `tenant`.
-  void Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions, uint32_t mode, uint32_t uid,
-              uint32_t gid, std::function<void(Status)> done, const std::optional<meta::Tenant>& tenant = {});
+  void Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions, uint32_t uid, uint32_t gid,
+              std::function<void(Status)> done, const std::optional<meta::Tenant>& tenant = {});
   // Makes a tenant inaccessible. RunMaintenance then deletes its records. Succeeds if there is no such
   // tenant.
   void DropTenant(FsId fs, std::function<void(Status)> done);

@@ -5,16 +5,18 @@
 'use strict';
 
 const POLL_MS = 2000;
-const CHART_SPAN_MS = 120000;
+const CHART_SPANS_MINUTES = [4, 20, 60];  // The charts use the first one that covers the history.
 const MAX_ROWS = 300;
+const MIB = 1 << 20;
 const SVG_TAGS = new Set(['svg', 'g', 'rect', 'line', 'circle', 'text', 'title']);
 
 const state = {
   cluster: null,  // The last reply of /api/cluster.
-  samples: [],    // The points of the charts.
-  events: null,   // These three are null while loading, and an Error after a failure.
+  samples: [],    // The last reply of /api/history.
+  events: null,   // These four are null while loading, and an Error after a failure.
   directory: null,
   quotas: null,
+  retention: null,
   fsId: null,     // The file system and the directories below its root that the treemap shows.
   path: [],
 };
@@ -62,7 +64,8 @@ function meter(used, limit) {
 
 // A column is [heading, cell(row), class].
 function table(columns, rows, rowClass = () => '') {
-  const cells = row => columns.map(([, cell, style = '']) => el(`td.${style}`, cell(row)));
+  const cells = row => columns.map(([heading, cell, style = '']) =>
+    el(`td.${style}`, {'data-label': heading}, el('div', cell(row))));
   return el('div.scroll', el('table',
       el('thead', el('tr', columns.map(([heading, , style = '']) => el(`th.${style}`, heading)))),
       el('tbody', rows.slice(0, MAX_ROWS).map(row => el(`tr.${rowClass(row)}`, cells(row))))),
@@ -79,6 +82,11 @@ const rate = value => `${bytes(value)}/s`;
 const count = value => Math.round(value).toLocaleString('en-US');
 const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 const latency = microseconds => scaled(microseconds, 1000, ['us', 'ms', 's']);
+const utcTime = time => `${time.slice(0, 19)}Z`;
+function duration(seconds) {
+  const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'm'], [1, 's']].find(([size]) => seconds % size === 0);
+  return `${seconds / size}${unit}`;
+}
 const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);
 
 // Resolves to the entered text, or to null if the user cancels.
@@ -145,42 +153,43 @@ function createCharts() {
       type: 'line',
       data: {datasets: series.map(([label, key, tone]) => ({
         label, key, data: [], borderColor: color(tone), backgroundColor: `${color(tone)}22`, fill: true,
-        borderWidth: 2, pointRadius: 0, cubicInterpolationMode: 'monotone'}))},
+        borderWidth: 2, pointRadius: 0, spanGaps: 0.25, cubicInterpolationMode: 'monotone'}))},
       options: {
         animation: false, maintainAspectRatio: false, interaction: {mode: 'index', intersect: false},
         plugins: {
           legend: {align: 'end', labels: {boxWidth: 8, boxHeight: 8, color: color('muted')}},
-          tooltip: {callbacks: {title: ([point]) => `${Math.round(-point.parsed.x)} s ago`,
+          tooltip: {callbacks: {title: ([point]) => utcTime(point.raw.time),
                                 label: point => `${point.dataset.label}: ${format(point.parsed.y)}`}},
         },
         scales: {
-          x: {type: 'linear', min: -CHART_SPAN_MS / 1000, max: 0, grid: {display: false, borderColor: color('line')},
-              ticks: {color: color('muted'), stepSize: 30, callback: value => value ? `${value} s` : 'now'}},
+          x: {type: 'linear', max: 0, grid: {display: false, borderColor: color('line')},
+              ticks: {color: color('muted'), count: 5, callback: value => value ? `${value}m` : 'now'}},
           y: {min: 0, suggestedMax: least, grid: {color: color('line'), drawBorder: false},
-              ticks: {color: color('muted'), maxTicksLimit: 4, callback: format}},
+              ticks: {color: color('muted'), maxTicksLimit: 5, callback: format}},
         },
       },
     });
   };
-  // Decimal units give the axis round labels.
-  create('throughput', value => scaled(value, 1000, [' B/s', ' kB/s', ' MB/s', ' GB/s']), 1e6,
-         [['Read', 'read', 'accent'], ['Write', 'written', 'second']]);
+  create('throughput', rate, MIB, [['Read', 'read', 'accent'], ['Write', 'written', 'second']]);
   create('operations', value => scaled(value, 1000, ['/s', 'k/s', 'M/s']), 10,
          [['All mounts', 'operations', 'accent']]);
-  create('latency', latency, 100, [['Per operation', 'latency', 'second']]);
+  create('latency', latency, 100, [['Per operation', 'latency_us', 'second']]);
 }
 
-function addSample(cluster) {
-  const time = Date.parse(cluster.time);
-  if (!cluster.leader || state.samples.at(-1)?.time === time) return;
-  const operations = sum(cluster.clients, c => c.operations_per_second);
-  state.samples = state.samples.filter(sample => time - sample.time <= CHART_SPAN_MS);
-  state.samples.push({
-    time, operations,
-    read: sum(cluster.clients, c => c.read_bytes_per_second),
-    written: sum(cluster.clients, c => c.written_bytes_per_second),
-    latency: operations && sum(cluster.clients, c => 1e6 * c.mean_latency_seconds * c.operations_per_second) / operations,
-  });
+function updateCharts(now) {
+  const age = sample => Math.max(0, now - Date.parse(sample.time)) / 60000;
+  const samples = state.samples.filter(sample => age(sample) <= CHART_SPANS_MINUTES.at(-1));
+  const span = CHART_SPANS_MINUTES.find(minutes => samples.every(sample => age(sample) <= minutes));
+  // A power of two gives the axis round labels in binary units.
+  const {y} = charts.throughput.options.scales;
+  y.max = 2 ** Math.ceil(Math.log2(Math.max(MIB, ...samples.flatMap(s => [s.read, s.written]))));
+  y.ticks.stepSize = y.max / 4;
+  for (const chart of Object.values(charts)) {
+    chart.options.scales.x.min = -span;
+    for (const dataset of chart.data.datasets)
+      dataset.data = samples.map(s => ({x: -age(s), y: s[dataset.key], time: s.time}));
+    chart.update();
+  }
 }
 
 const isMount = client => client.host !== '';
@@ -214,7 +223,10 @@ function renderOverview(cluster) {
            `of ${plural(cluster.file_systems.length, 'file system')}`)));
 
   const rank = check => ['error', 'warning', 'unknown', 'notice', 'ok'].indexOf(check.severity);
-  show('checks', card('Health checks', [...cluster.checks].sort((a, b) => rank(a) - rank(b)).map(checkRow)));
+  const green = cluster.checks.filter(c => c.severity === 'ok'), others = cluster.checks.filter(c => c.severity !== 'ok');
+  show('checks', el('div', others.sort((a, b) => rank(a) - rank(b)).map(checkRow)));
+  show('passed-summary', el('span', `${plural(green.length, 'check')} without findings`));
+  show('passed-checks', el('div', green.map(checkRow)));
 
   const item = (name, text, used, limit) =>
     el('div.item', el('div.row', name, el('span.muted.tight', text)), limit > 0 && meter(used, limit));
@@ -222,18 +234,14 @@ function renderOverview(cluster) {
   const fullest = cluster.metaservers.filter(m => m.disk_bytes)
     .sort((a, b) => a.disk_free_bytes / a.disk_bytes - b.disk_free_bytes / b.disk_bytes).slice(0, 6)
     .sort((a, b) => a.id - b.id);
-  show('capacity', el('div.stack',
+  show('capacity', el('div.columns',
     card('File systems', largest.length === 0 ? noFileSystems(cluster) : largest.map(fs =>
       item(el('a', {href: `#filesystems/${fs.id}`}, fs.name), usedText(fs), fs.used_bytes, limitOf(fs)))),
     card('Metaserver disks', fullest.length === 0 ? empty('No metaserver replies.') : fullest.map(m =>
       item(`${m.id} on ${m.host}`, `${bytes(m.disk_free_bytes)} free`, m.disk_bytes - m.disk_free_bytes,
            m.disk_bytes)))));
 
-  for (const chart of Object.values(charts)) {
-    for (const dataset of chart.data.datasets)
-      dataset.data = state.samples.map(s => ({x: (s.time - Date.parse(cluster.time)) / 1000, y: s[dataset.key]}));
-    chart.update();
-  }
+  updateCharts(Date.parse(cluster.time));
 }
 
 const withoutLeader = () => empty('This is unknown while the MDS has no leader.');
@@ -362,6 +370,24 @@ function treemap(directory) {
   }));
 }
 
+function retentionCards(fs, retention) {
+  const {snapshots, backups} = retention, verified = backups.findLast(backup => backup.verified);
+  const fact = (name, value) => el('div.item.row', name, el('span.muted.tight', value));
+  const hint = (text, command) => el('div.item.muted', `${text} with `, el('code', `curvefs ${command}`), '.');
+  return el('div.zones',
+    card(`Snapshots (${count(snapshots.length)})`, snapshots.length === 0 ? hint('Take one', `snapshot create ${fs.name} NAME`)
+      : el('div.list', snapshots.map(s => fact(s.name, utcTime(s.created))).reverse())),
+    card(`Backups (${count(backups.length)})`, fs.volume_bytes ? hint('A volume has no backups. Save its metadata', 'dump')
+      : backups.length === 0 ? hint('Create one', `backup create ${fs.name}`) : [
+        fact('Newest', utcTime(backups.at(-1).created)),
+        fact('Newest verified', verified ? utcTime(verified.created) : 'none'),
+        verified ? fact('Verified at', utcTime(verified.verified)) : hint('Verify one on a mount', 'backup verify MNT')]),
+    card('Trash',
+      fact('Retention', retention.trash_seconds ? duration(retention.trash_seconds) : 'off'),
+      fact('Entries', (retention.trash_truncated ? 'more than ' : '') + count(retention.trash_entries)),
+      !retention.trash_seconds && hint('Enable it', `fs update ${fs.name} --trash 7d`)));
+}
+
 function renderFileSystems(cluster) {
   show('fs-list', card('File systems', cluster.file_systems.length === 0 ? noFileSystems(cluster) : table([
     ['Name', fs => el('a', {href: `#filesystems/${fs.id}`}, fs.name)],
@@ -372,8 +398,11 @@ function renderFileSystems(cluster) {
     ['Data store', fs => fs.data, 'mono'],
   ], cluster.file_systems, fs => fs.id === state.fsId ? 'selected' : '')));
   const fs = cluster.file_systems.find(f => f.id === state.fsId);
-  if (!fs) return ['treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
+  if (!fs)
+    return ['fs-command', 'fs-retention', 'treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
 
+  show('fs-command', card(`Mount ${fs.name}`, el('code.command', fs.mount_command)));
+  show('fs-retention', placeholder(state.retention) ?? retentionCards(fs, state.retention));
   const crumbs = [fs, ...state.path].flatMap((step, depth) =>
     [el('button', {onclick: () => zoomTo(state.path.slice(0, depth))}, step.name), '/']);
   show('treemap', card(['Where the space is', el('span.crumbs', crumbs)],
@@ -426,7 +455,7 @@ function renderEvents() {
   const filter = byId('event-filter').value.toLowerCase();
   const events = state.events.filter(e => `${e.kind} ${e.text} ${e.actor}`.toLowerCase().includes(filter)).reverse();
   show('event-list', events.length === 0 ? empty('No event matches.') : table([
-    ['Time', e => `${e.time.slice(0, 19)}Z`, 'tight'],
+    ['Time', e => utcTime(e.time), 'tight'],
     ['Kind', e => pill(e.warning ? 'warning' : 'unknown', e.kind)],
     ['Event', e => e.text], ['Requested by', e => el('span.muted', e.actor)],
   ], events));
@@ -445,25 +474,26 @@ function currentView() {
 function render() {
   const view = currentView();
   for (const name of Object.keys(VIEWS)) {
-    byId(name).hidden = name !== view || !state.cluster;
+    byId(`${name}-view`).hidden = name !== view || !state.cluster;
     const link = document.querySelector(`nav a[href="#${name}"]`);
     if (name === view) link.setAttribute('aria-current', 'page');
     else link.removeAttribute('aria-current');
   }
   if (!state.cluster) return;
   const fsId = Number(location.hash.split('/')[1]) || state.fsId || state.cluster.file_systems[0]?.id || null;
-  if (fsId !== state.fsId) Object.assign(state, {fsId, path: [], directory: null, quotas: null});
+  if (fsId !== state.fsId) Object.assign(state, {fsId, path: [], directory: null, quotas: null, retention: null});
   VIEWS[view](state.cluster);
 }
 
 // Loads what only the current view needs.
 async function loadView() {
   const {fsId, path} = state, load = url => api(url).catch(error => error);
+  if (currentView() === 'overview') state.samples = await api('history').catch(() => state.samples);
   if (currentView() === 'events') state.events = await load('events');
   if (currentView() === 'filesystems' && fsId) {
-    const [directory, quotas] = await Promise.all(
-      [load(`directory?fs=${fsId}&inode=${path.at(-1)?.inode ?? 1}`), load(`quotas?fs=${fsId}`)]);
-    if (fsId === state.fsId && path === state.path) Object.assign(state, {directory, quotas});
+    const [directory, quotas, retention] = await Promise.all(
+      [`directory?fs=${fsId}&inode=${path.at(-1)?.inode ?? 1}`, `quotas?fs=${fsId}`, `retention?fs=${fsId}`].map(load));
+    if (fsId === state.fsId && path === state.path) Object.assign(state, {directory, quotas, retention});
   }
   render();
 }
@@ -472,7 +502,6 @@ async function refresh() {
   let failure = null;
   try {
     state.cluster = await api('cluster');
-    addSample(state.cluster);
   } catch (error) {
     failure = error;
   }
@@ -515,6 +544,7 @@ function takeToken() {
 
 addEventListener('hashchange', () => {
   takeToken();
+  scrollTo(0, 0);
   render();
   loadView();
 });

@@ -1,0 +1,70 @@
+#include "tools/cli/backup_source.h"
+
+#include <cstdlib>
+
+#include "client/fs/commands/control_commands.h"
+#include "client/host/token_file.h"
+#include "common/base/format.h"
+#include "tools/cli/common_options.h"
+#include "tools/cli/output.h"
+
+namespace curvefs::cli {
+
+void BackupSource::AddKeyOptions(Command& command) {
+  command.AddOption(
+      "--encrypt-passphrase-file", "FILE", &passphrase_file,
+      "File with the passphrase of an encrypted file system. Alternatively, set CURVEFS_PASSPHRASE.");
+  command.AddOption("--encrypt-rsa-key", "FILE", &rsa_key_file,
+                    "Private RSA key (PEM) of an encrypted file system.");
+  command.AddOption("--recovery-key-file", "FILE", &recovery_key_file,
+                    "File with the recovery key of a file system that requires tokens.");
+}
+
+void BackupSource::AddStoreOptions(Command& command) {
+  command.AddOption("--s3-endpoint", "URL", &store.s3_endpoint, "Address of the S3 service. Default: AWS.");
+  command.AddOption("--s3-region", "REGION", &store.s3_region, "Region of the bucket.");
+  command.AddOption("--s3-style", "STYLE", &store.s3_style,
+                    "How requests address the bucket, as for 'curvefs fs create'.");
+  AddS3CaOption(command, &store.s3_ca);
+}
+
+bool BackupSource::has_options() const {
+  return store.has_s3_settings() || !passphrase_file.empty() || !rsa_key_file.empty() ||
+         !recovery_key_file.empty();
+}
+
+Result<tools::OpenedBackup> BackupSource::Open(uint64_t id, bool allow_missing_objects) const {
+  tools::OpenBackupOptions options{.store = store, .id = id, .allow_missing_objects = allow_missing_objects};
+  ASSIGN_OR_RETURN(options.secret, fs::ReadSecret(Disk::Posix(), passphrase_file, rsa_key_file,
+                                                  std::getenv(fs::kPassphraseVariable)));
+  if (!recovery_key_file.empty()) {
+    ASSIGN_OR_RETURN(options.recovery_key, fs::ReadRecoveryKey(recovery_key_file));
+  }
+  ProgressLine progress("verifying the backup");
+  options.progress = [&](uint64_t records) {
+    progress.ShowCount(records, 0, "records");
+    return Status();
+  };
+  return tools::OpenBackup(Disk::Posix(), options);
+}
+
+Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlFields& arguments) const {
+  ASSIGN_OR_RETURN(const auto objects, fs::OpenStoreOfUnknownFs(Disk::Posix(), store));
+  ASSIGN_OR_RETURN(const auto backups, fs::ListBackups(*objects));
+  if (backups.empty())
+    return Fail(
+        Code::kNotFound,
+        fmt::format("{} has no backups; check that this is the location of its curvefs.json", *store.data));
+  std::vector<fs::ControlFields> rows;
+  for (const fs::ListedBackup& backup : backups) {
+    if (fs::FieldOr<uint64_t>(arguments, "id", backup.id) != backup.id) continue;
+    rows.push_back(fs::BackupFields(backup));
+    if (!backup.manifest || !fs::FlagIn(arguments, "verify")) continue;
+    const Status verified = StatusOnly(Open(backup.id, /*allow_missing_objects=*/false));
+    if (verified.code() != Code::kCorrupt) RETURN_IF_ERROR(verified);
+    if (!verified.ok()) rows.back()["error"] = verified.message();
+  }
+  return rows;
+}
+
+}  // namespace curvefs::cli
