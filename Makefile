@@ -9,7 +9,8 @@
 #   make dist       Build the portable programs, packages, wheel and images in build/dist. ARCH is x86_64 or aarch64.
 #   make deps       Install the build dependencies. The targets above do this as needed.
 #   make python-deps  Install what `pip install .` needs to build the Python package on Debian 12.
-#   make docs       Regenerate the reference pages that are derived from the code.
+#   make docs       Regenerate what is derived from the code: a reference page, and the versions of the Helm charts.
+#   make site       Build the documentation as a web site in build/site.
 #   make format     Format the C++ sources.
 #
 # Add CLIENT_ONLY=1 to leave out the metaserver, which needs Go.
@@ -23,7 +24,7 @@ export JOBS CLIENT_ONLY
 # The toolchain provides CMake and etcd if the system does not.
 export PATH := $(PATH):$(CURDIR)/build/toolchain/tools/bin
 
-.PHONY: all build demo test test-full soak install uninstall dist clean deps python-deps docs format
+.PHONY: all build demo test test-full soak install uninstall dist clean deps python-deps docs site format
 
 all: build
 
@@ -77,6 +78,11 @@ dist:
 
 docs: build
 	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md
+	sed -Ei "s/^(version|appVersion): .*/\1: $$(scripts/version.sh)/" deploy/helm/*/Chart.yaml
+
+site:
+	@scripts/deps.sh python
+	@scripts/site/build.sh
 
 format:
 	find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs clang-format-19 -i

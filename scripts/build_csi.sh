@@ -16,7 +16,7 @@ scripts/setup_go.sh deploy/csi
 unset GOROOT
 # All steps use the same flags, so that they share compiled packages.
 export PATH=$PWD/build/go/bin:$PATH GOTOOLCHAIN=local GOWORK=off CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -buildvcs=false"
-version=$(sed -n 's/^project(curvefs VERSION \([^ ]*\).*/\1/p' CMakeLists.txt)
+version=$(scripts/version.sh)
 cd deploy/csi
 
 for step in "$@"; do

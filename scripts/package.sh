@@ -14,7 +14,7 @@ arch=$1 output=$(realpath "$2")
 shift 2
 [ $# -gt 0 ] || set -- tarball symbols deb rpm wheel images
 declare -A debian_name=([x86_64]=amd64 [aarch64]=arm64)
-VERSION=$(sed -n 's/^project(curvefs VERSION \([^ ]*\).*/\1/p' CMakeLists.txt)
+VERSION=$(scripts/version.sh)
 export VERSION ARCHITECTURE=${debian_name[$arch]} REVISION=${REVISION:-1}
 export MAINTAINER=${MAINTAINER:-CurveFS developers <packages@curvefs.invalid>}
 toolchain=$PWD/build/toolchain

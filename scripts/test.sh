@@ -8,6 +8,7 @@
 #   python     builds the Python package, and tests it on real clusters
 #   long       adds the long tests to the three groups above, which otherwise run only the quick ones
 #   lint       formatting, source rules and documentation links
+#   site       `make site`, which fails if a link is broken
 #   nemesis    one minute of random faults in a cluster
 #   soak       two minutes of the simulator, with seeds that depend on the commit
 #   asan, tsan the unit tests, the simulator and some end-to-end tests under a sanitizer
@@ -182,10 +183,11 @@ run_group() {
       check "build the images" make dist KINDS=images
       run_pytest -m kubernetes -n 0
       ;;
+    site) check "make site" make site ;;
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
     full)
-      for group in lint unit e2e python nemesis soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
+      for group in lint site unit e2e python nemesis soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
         run_group "$group"
       done
       ;;

@@ -156,7 +156,7 @@ def anchors(markdown):
 def check_links(root):
     """Checks relative Markdown links, and mentions of docs/*.md pages in any source file."""
     errors = []
-    tops = ("src", "test", "bench", "deploy", "docs", "README.md", "CONTRIBUTING.md", "CHANGELOG.md")
+    tops = ("src", "test", "bench", "deploy", "docs", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md")
     for path, text in read_files(root, tops, (".md", ".h", ".cc", ".proto", ".go", ".py", ".sh", ".txt", ".toml", ".service")):
         for page in set(re.findall(r"(?<![\w/.])docs/[\w/-]+\.md", text)):
             if not pathlib.Path(root, page).exists():

@@ -1,0 +1,72 @@
+"""Executes the commands of the README and of the guides for new users."""
+import os
+import re
+import shutil
+
+import pytest
+
+from harness import system
+from harness.containers import ROOT
+from harness.s3 import ACCESS_KEY, SECRET_KEY
+from harness.util import GUEST, describe_tree, fill_tree, require_fuse, require_programs
+
+# The test installs the programs itself, and test_demo.py runs the demo. These commands only have to be valid.
+DRY_RUNS = {"make": f"make --dry-run -C {ROOT}", "apt-get": "apt-get --simulate"}
+
+
+def commands_of(page):
+    """Yields each command of a page, along with a pattern for the beginning of its output."""
+    for kind, block in re.findall(r"^```(sh|console)\n(.*?)^```", (ROOT / page).read_text(), re.M | re.S):
+        block = block.replace("\\\n", "")
+        for step in filter(None, block.splitlines()) if kind == "sh" else re.split(r"^\$ ", block, flags=re.M)[1:]:
+            command, _, output = step.partition("\n")
+            yield command, ".*".join(map(re.escape, output.split("...")))
+
+
+@pytest.fixture
+def guest(box):
+    """Installs CurveFS, and returns the environment of an ordinary user who may use FUSE."""
+    require_fuse()
+    require_programs("etcd", "fusermount3", "apt-get")
+    system.require_private_mounts()
+    box.program("curvefs-metaserver")
+    box.run("make", "-C", ROOT, "--assume-old=build", "install", f"BUILD={box.build_dir}", f"DESTDIR={box.path}")
+    shutil.chown(box.mkdir("home"), GUEST, GUEST)
+    box.shell("mount --mkdir -t tmpfs tmpfs dev; cp -a /dev/fuse dev; chmod 666 dev/fuse; mount --bind dev/fuse /dev/fuse")
+    box.defer(system.detach, "/dev/fuse")
+    return {"HOME": box / "home", "PATH": f"{box / 'usr/local/bin'}:{os.environ['PATH']}"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
+def test_commands_work_for_an_ordinary_user(box, s3, guest, page):
+    examples = {"sudo ": "", "my-bucket": "bucket", "https://s3.example.org": s3.endpoint, "eu-1": s3.region}
+    values = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+    guest.update(dict.fromkeys(values))
+    commands = list(commands_of(page))
+    assert len(commands) > 15
+    for command, expected in commands:
+        for example, actual in examples.items():
+            command = command.replace(example, actual)
+        program = command.split()[0]
+        if program == "export":
+            guest.update({name: values[name] for name in re.findall(r"(\w+)=\.\.\.", command)})
+        elif program in DRY_RUNS:
+            box.shell(command.replace(program, DRY_RUNS[program]))
+        else:
+            output = box.run(*system.as_user(GUEST), "bash", "-ec", command, env=guest, code=int("exits with 1" in command)).stdout
+            assert re.match(expected, output), command
+            assert all(text in output for text in re.findall(r'# (?:prints|reports) "(.*?)"', command)), command
+            values.update(re.findall(r"export (\w+)=(\S+)", output))
+    assert not [path for path, _, _ in system.mount_table() if path.is_relative_to(box / "home")]
+
+
+def test_migration_preserves_the_tree(box, mount):
+    require_programs("rsync")
+    fill_tree(box / "old")
+    box.run("setfacl", "-m", "u:1234:r", box / "old/d0/small")
+    box.shell("\n".join(command for command, _ in commands_of("docs/migrating.md")),
+              env={"PATH": f"{box.build_dir}:{os.environ['PATH']}", "OLD": box / "old", "NEW": mount})
+    # The size of a directory depends on the file system.
+    old, new = ({path: entry[:4] + entry[5:] for path, entry in describe_tree(top).items()} for top in (box / "old", mount.path))
+    assert old == new
