@@ -12,14 +12,18 @@ import collections
 import concurrent.futures
 import os
 import random
+import re
 import stat
 import time
 import warnings
 
 import pytest
 
-from harness.nemesis import Nemesis
-from harness.util import require_fuse, require_programs, wait_until
+from harness import system
+from harness.bucket import Prefix
+from harness.filesystem import Standalone
+from harness.nemesis import STORE, Nemesis
+from harness.util import MIB, describe_tree, disk_usage, require_fuse, require_programs, wait_until
 from harness.workloads import RenameStorm, Snapshots
 
 pytestmark = pytest.mark.nemesis
@@ -106,12 +110,23 @@ def verify(nemesis):
     damaged = {**tree, last: tree[last]._replace(links=tree[last].links + 1)}
     assert find_tree_problems(damaged, damaged)
 
-    # gc deletes everything that the killed mounts left behind, and nothing else.
-    for client in clients:
+
+def collect_garbage(nemesis):
+    """Checks that gc deletes everything that the killed mounts left behind, and nothing else."""
+    fs = nemesis.fs
+    for client in nemesis.clients:
         client.umount()
     fs.curvefs("gc", fs.url, "--older-than", "0s", "--delete", timeout=900)
     assert fs.count_garbage() == 0
     fs.fsck()
+
+
+def inject_faults(nemesis, kinds, max_seconds, combine=True, until=float("inf")):
+    """Injects each kind of fault once, in random order and mostly along with the failure of a server."""
+    for kind in nemesis.rng.sample(kinds, len(kinds)):
+        second = nemesis.rng.choice(["kill", "stop", "partition", None])
+        if time.monotonic() < until:
+            nemesis.run_round([kind, second] if combine and second and kind not in ("power", second) else [kind], max_seconds)
 
 
 def long_run(*values, id):
@@ -121,8 +136,7 @@ def long_run(*values, id):
 @pytest.mark.parametrize("seconds, partitions, use_s3", [
     pytest.param(0, 2, True, id="short", marks=pytest.mark.timeout(900)),
     long_run(300, 3, True, id="partitions-s3"),
-    long_run(1800, 3, False, id="half-hour"),
-    long_run(3600, 1, False, id="one-hour"),
+    long_run(1800, 1, False, id="half-hour"),
 ])
 def test_cluster_survives_random_faults(pytestconfig, box, network, seed, seconds, partitions, use_s3):
     """Injects faults for `seconds`. With 0, it briefly injects each kind once, except for session expiry."""
@@ -134,17 +148,81 @@ def test_cluster_survives_random_faults(pytestconfig, box, network, seed, second
         warnings.warn("slow disks are not tested, because this system cannot throttle a control group")
     chosen = pytestconfig.getoption("faults")
     kinds = chosen.split(",") if chosen else [kind for kind in nemesis.faults if seconds or kind != "expire-session"]
-    end, queue = time.monotonic() + seconds, rng.sample(kinds, len(kinds))
+    end = time.monotonic() + seconds
     snapshots = Snapshots(box, [client.path for client in nemesis.clients]) if seconds else None
-    while queue if not seconds else time.monotonic() < end:
-        queue = queue or rng.sample(kinds, len(kinds))
-        faults, second = [queue.pop()], rng.choice(["kill", "stop", "partition", None])
-        if second and faults[0] not in ("power", second) and not chosen:
-            faults.append(second)
-        nemesis.run_round(faults, max_seconds=8 if seconds else 2)
+    if not seconds:
+        inject_faults(nemesis, kinds, 2, combine=not chosen)
+    while time.monotonic() < end:
+        inject_faults(nemesis, kinds, 8, combine=not chosen, until=end)
     if snapshots:
         snapshots.stop()
     for client in nemesis.clients:
         client.stop_load()
     print(f"the file system has grown to {len(nemesis.fs.json('partition', 'list', nemesis.fs.name))} partitions")
     verify(nemesis)
+    collect_garbage(nemesis)
+
+
+def measure_resources(nemesis, pids):
+    """Returns what the processes use, in descriptors and in MiB."""
+    usage = {}
+    for name, pid in pids.items():
+        usage[f"{name} memory"] = int(re.search(rb"RssAnon:\s*(\d+)", system.read_proc(pid, "status"))[1]) >> 10
+        usage[f"{name} descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
+    for directory in nemesis.cluster.dir / "metaserver1", nemesis.cluster.dir / "etcd1", nemesis.box / "cache1":
+        usage[f"{directory.name} disk"] = disk_usage(directory) // MIB
+    return usage
+
+
+def find_growth(samples):
+    """Returns the series that stay well above their earlier peak throughout the last third of the samples."""
+    series, late = {name: [sample[name] for sample in samples] for name in samples[0]}, max(len(samples) // 3, 1)
+    return {name: values for name, values in series.items() if min(values[-late:]) > 1.2 * max(values[:len(values) // 2]) + 32}
+
+
+def test_growth_is_detected():
+    assert list(find_growth([{"leak": 100 + 30 * i, "log": 100 * (i % 3)} for i in range(9)])) == ["leak"]
+
+
+@pytest.mark.parametrize("seconds", [long_run(0, id="brief"), long_run(3600, id="one-hour")])
+def test_all_features_survive_random_faults_and_a_restore(box, network, seed, seconds):
+    """Repeats cycles of faults, checks and deletions. With 0 seconds, it runs two short ones, which cannot show a leak."""
+    require_fuse()
+    require_programs("ss", "setpriv", "losetup", "mkfs.ext4")
+    nemesis = Nemesis(box, random.Random(seed), seed, 3, True, seconds, all_features=True)
+    fs, root, bucket = nemesis.fs, nemesis.clients[0].path, Prefix(nemesis.s3, "fs")
+    key = box.write("recovery.key", fs.curvefs("fs", "recovery-key", "show", fs.name).stdout)
+    kinds = [kind for kind in nemesis.faults if seconds or kind != "expire-session"]
+    end, samples, survivors = time.monotonic() + seconds, [], {}
+    while True:
+        snapshots = Snapshots(box, [client.path for client in nemesis.clients])
+        inject_faults(nemesis, kinds, 4 if seconds else 1)
+        snapshots.stop()
+        for client in nemesis.clients:
+            client.stop_load()
+        verify(nemesis)
+        if not survivors:  # A restart would hide a leak.
+            kinds.remove("power")
+            nemesis.spared = {"metaserver1", "mount1"}
+            survivors = {name: pid for name, pid in nemesis.pids().items() if name in nemesis.spared}
+        # An MDS exits when it loses its leadership.
+        samples.append(measure_resources(nemesis, survivors | {"mds1": nemesis.pids()["mds1"]}))
+        print(f"cycle {len(samples)}: {samples[-1]}, bucket {bucket.stored_bytes() // MIB} MiB", flush=True)
+        if len(samples) > 1 and time.monotonic() > end:
+            break
+        nemesis.remove_files()
+        # Only gc deletes what a killed mount has uploaded.
+        wait_until(lambda: bucket.stored_bytes() < (32 + 16 * len(samples)) * MIB,
+                   lambda: f"the trash and the backups release {bucket.stored_bytes() // MIB} MiB", 600, interval=2)
+        nemesis.start_load()
+
+    expected = describe_tree(root)
+    box.curvefs("backup", "schedule", root, "--every", "off")
+    box.curvefs("backup", "create", root)
+    collect_garbage(nemesis)
+    nemesis.cluster.down("--force")
+    restored = Standalone(box, "restored")
+    box.curvefs("restore", "--from", STORE, *nemesis.s3.options, "--recovery-key-file", key, "--standalone", restored.dir)
+    assert len(expected) > 100 and describe_tree(restored.mount().path) == expected
+    print(f"the restored file system has all {len(expected)} paths")
+    assert not seconds or find_growth(samples) == {}

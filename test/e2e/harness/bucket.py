@@ -8,6 +8,7 @@ import urllib.parse
 from xml.etree import ElementTree
 
 from harness.third_party_s3 import azure_sas
+from harness.util import wait_until
 
 
 def _quote(text, safe=""):
@@ -74,6 +75,17 @@ class Prefix:
         names = ([item["name"] for item in json.loads(text).get("items", [])] if scheme == "gs" else
                  [node.text for node in ElementTree.fromstring(text).findall(".//{*}Key" if scheme == "s3" else ".//Name")])
         return {name.removeprefix(self.prefix) for name in names}
+
+    def stored_bytes(self):
+        """Returns the total size of the objects. Supports only S3."""
+        total, after = 0, self.prefix
+        while True:
+            query = f"list-type=2&prefix={_quote(self.prefix)}&start-after={_quote(after)}"
+            _, text = wait_until(lambda: self.request("GET", None, query), "the store replies",
+                                 retry_on=(OSError, AssertionError, http.client.HTTPException))
+            if not (page := ElementTree.fromstring(text).findall("{*}Contents")):
+                return total
+            total, after = total + sum(int(item.findtext("{*}Size")) for item in page), page[-1].findtext("{*}Key")
 
 
 def read_tree(root):

@@ -22,6 +22,7 @@ RECOVERY_DEADLINE = 2 * DEADLINE
 SESSION_TIMEOUT = 30  # seconds; the default of the metaservers
 SMALL_DISK_MIB = 256
 MAX_PARTITIONS = 12
+STORE = "s3://bucket/fs"
 
 
 class VolatileDisk:
@@ -113,6 +114,7 @@ class Client:
         self._had_loss = False  # since the file system was last mounted
         self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
         self._writer_process = self._storm = self._sequence = None
+        self._loads = 0
 
     def start_mount(self):
         self.mount = self._fs.mount("--allow-other", *self._options, at=self.path, foreground=True,
@@ -124,13 +126,14 @@ class Client:
         self.mount.umount()
 
     def start_load(self):
-        box, name = self._fs.box, f"{self.name}-{len(self.writers) + 1}"
+        self._loads += 1
+        box, name = self._fs.box, f"{self.name}-{self._loads}"
         retry(lambda: box.run("mkdir", "-p", self.path / name, self.path / f"{name}-sequence"),
               f"{name} is created", RECOVERY_DEADLINE)
         box.run("sync", self.path, code=None)
         self.writers[name] = CrashWriter(box, name)
         self._writer_process = self.writers[name].start(self.path / name, threads=1,
-                                                        seed=self._seed * 100 + len(self.writers))
+                                                        seed=self._seed * 100 + self._loads)
         self._storm = RenameStorm(box, self.path / "storm", name, self._had_loss) if self._with_storm else None
         self._sequence = Sequence(box, self.path / f"{name}-sequence", sync_rate=0.02, pause=0.04)
         self.sequences[f"{name}-sequence"] = self._sequence
@@ -198,35 +201,38 @@ class Client:
 class Nemesis:
     """Builds the cluster and injects faults. Each fault is a context manager that ends with the recovery."""
 
-    def __init__(self, box, rng, seed, partitions, use_s3, seconds):
+    def __init__(self, box, rng, seed, partitions, use_s3, seconds, all_features=False):
+        """`all_features` adds TLS, tokens, encryption, a trash, frequent backups and a cache group."""
         self.box, self.rng = box, rng
+        self.spared = set()  # the names of the servers and mounts that only a power failure kills
         self._disk = VolatileDisk(box)
-        self.cluster = Cluster(box, self._disk.path / "cluster").up()
+        self.cluster = Cluster(box, self._disk.path / "cluster").up(*["--tls"] * all_features)
         self._small_disks = {}  # a tmpfs for each process whose disk can fill up
         for name in ("metaserver3", "etcd3"):
             # The state grows for as long as the load runs, and exists twice during a checkpoint.
             self._move_to_small_disk(name, SMALL_DISK_MIB + seconds // 5)
-        self._s3 = start_test_server(box, "--slow-down", 0.01, "--reset", 0.01) if use_s3 else None
+        self.s3 = start_test_server(box, "--slow-down", 0.01, "--reset", 0.01) if use_s3 else None
         self.cluster.wait_until_healthy()
-        self.fs = self.cluster.create_fs(box, "--partitions", partitions, *(self._s3.options if use_s3 else []),
-                                         data="s3://bucket/fs" if use_s3 else None)
+        options = ["--partitions", partitions, *(self.s3.options if use_s3 else [])]
+        if all_features:
+            box.env.update(CURVEFS_PASSPHRASE="nemesis")
+            options += ["--require-token", "--compress", "lz4", "--trash", "10s"]
+        self.fs = self.cluster.create_fs(box, *options, data=STORE if use_s3 else None)
+        if all_features:
+            self.fs.env.update(CURVEFS_TOKEN=self.fs.create_token("admin", "--serve-cache")[1].read_text().strip())
+            # Small caches are soon full, so that any later growth is a leak.
+            self.fs.mount_options = ["--cache-group", "nemesis", "--cache-size", "128MiB", "--memory-cache-size", "64MiB"]
         self.cluster.wait_until_healthy()
 
         self.has_storms, self._partitions = partitions > 1, partitions
         cache = self._small_disks["mount2"] = disks.tmpfs_disk(box, SMALL_DISK_MIB, "cache")
-        self.clients = [Client(self.fs, 1, seed, self.has_storms),
+        self.clients = [Client(self.fs, 1, seed, self.has_storms, *["--cache-dir", box / "cache1"] * all_features),
                         Client(self.fs, 2, seed, self.has_storms, "--writeback", "--cache-dir", cache)]
         for client in self.clients:
             client.start_mount()
-        if self.has_storms:  # directories in the root are spread over the partitions, and stay there when moved
-            root = self.clients[0].path
-            RenameStorm.create_directories(root)
-            for path in list(root.glob("d?")):
-                os.renames(path, root / "storm" / path.name)
-            # The leaders then also divide a quota among themselves.
-            box.curvefs("quota", "set", root / "storm", "--inodes", 10_000_000)
-        for client in self.clients:
-            client.start_load()
+        if all_features:
+            box.curvefs("backup", "schedule", self.clients[0].path, "--every", "15s", "--keep", 2)
+        self.start_load()
 
         self.faults = {"kill": self._kill_server, "stop": self._stop_server, "partition": self._partition_server,
                        "full-disk": self._fill_disk, "kill-mount": self._kill_mount, "stop-mount": self._stop_mount,
@@ -240,6 +246,30 @@ class Nemesis:
             self.faults["slow-disk"] = self._slow_disk
             box.defer(self._throttle.release)
         self._began = time.monotonic()
+
+    def start_load(self):
+        if self.has_storms:  # directories in the root are spread over the partitions, and stay there when moved
+            root = self.clients[0].path
+            RenameStorm.create_directories(root)
+            for path in list(root.glob("d?")):
+                os.renames(path, root / "storm" / path.name)
+            # The leaders then also divide a quota among themselves.
+            self.box.curvefs("quota", "set", root / "storm", "--inodes", 10_000_000)
+        for client in self.clients:
+            client.start_load()
+
+    def remove_files(self):
+        """Deletes the files and snapshots of the stopped workloads, and forgets them."""
+        root = self.clients[0].path
+        for name in os.listdir(root / ".snapshots"):
+            self.box.curvefs("snapshot", "delete", root, name)
+        self.box.run("rm", "-rf", *root.iterdir(), timeout=RECOVERY_DEADLINE)
+        for client in self.clients:
+            client.writers, client.sequences, client.models = {}, {}, []
+
+    def pids(self):
+        """Returns the process ids of the servers and mounts by name."""
+        return self.cluster.pids() | {client.name: client.mount.pid for client in self.clients}
 
     def _move_to_small_disk(self, name, size_mib):
         self.cluster.kill(name)
@@ -281,8 +311,11 @@ class Nemesis:
     def _observe(self, client):
         assert client.observe_from(self._other(client)), f"files of {client.name} are missing on the other mount"
 
-    def _pick_server(self):
-        return self.rng.choice(sorted(self.cluster.pids().items()))
+    def _pick_server(self, excluded=()):
+        return self.rng.choice([item for item in sorted(self.cluster.pids().items()) if item[0] not in excluded])
+
+    def _pick_mount_to_replace(self):
+        return self.rng.choice([client for client in self.clients if client.name not in self.spared])
 
     @contextlib.contextmanager
     def _dropping_packets(self, selectors):
@@ -295,7 +328,7 @@ class Nemesis:
         apply("del")
 
     def _kill_server(self):
-        name, pid = self._pick_server()
+        name, pid = self._pick_server(self.spared)
         self._log(f"kill {name}")
         system.send_signal(pid, signal.SIGKILL)  # the supervisor restarts it
         return contextlib.nullcontext()
@@ -326,7 +359,7 @@ class Nemesis:
 
     @contextlib.contextmanager
     def _slow_disk(self):
-        pids = self.cluster.pids() | {client.name: client.mount.pid for client in self.clients}
+        pids = self.pids()
         name = self.rng.choice([name for name in sorted(pids)
                                 if not name.startswith("mds") and name not in self._small_disks])
         rate = self.rng.choice([5, 20, 60])
@@ -337,7 +370,7 @@ class Nemesis:
 
     @contextlib.contextmanager
     def _kill_mount(self):
-        client = self.rng.choice(self.clients)
+        client = self._pick_mount_to_replace()
         self._log(f"kill {client.name}")
         if self.rng.random() < 0.5:
             self._observe(client)
@@ -346,14 +379,14 @@ class Nemesis:
         client.restart()
 
     def _crash_mount(self):
-        client = self.rng.choice(self.clients)
+        client = self._pick_mount_to_replace()
         self._log(f"crash the process of {client.name}")
         client.interrupted = True
         client.mount.crash()
         return contextlib.nullcontext()
 
     def _upgrade_mount(self):
-        client = self.rng.choice(self.clients)
+        client = self._pick_mount_to_replace()
         self._log(f"upgrade {client.name}")
         retry(client.mount.upgrade, "no long request, such as a snapshot, prevents the upgrade", RECOVERY_DEADLINE)
         return contextlib.nullcontext()
@@ -391,7 +424,7 @@ class Nemesis:
 
     def _stop_s3(self):
         self._log("stop the S3 server")
-        return system.frozen(self._s3.pid)
+        return system.frozen(self.s3.pid)
 
     @contextlib.contextmanager
     def _cut_power(self):
