@@ -62,6 +62,7 @@ void RandomMessages::FillAll(Message* message) {
     const Field* field = message->GetDescriptor()->field(i);
     uint64_t times = field->containing_oneof() != nullptr ? OneIn(3) : !OneIn(odd_);
     if (field->is_repeated()) times = OneIn(2) ? Below(2) : Below(5);
+    if (field->message_type() == message->GetDescriptor()) times = OneIn(2);  // This ends the recursion.
     for (; times > 0; --times) FillOne(message, field);
   }
 }
