@@ -12,7 +12,7 @@ import pytest
 
 from harness import system
 from harness.control import send_command
-from harness.util import GUEST, OPERATION_FAILED, mode_of, raises_errno, require_root
+from harness.util import GUEST, OPERATION_FAILED, USAGE_ERROR, mode_of, raises_errno, require_root
 
 
 @pytest.fixture(autouse=True)
@@ -27,11 +27,13 @@ def test_read_only_bind_mount_changes_nothing(box, standalone):
     box.run("mount", "--bind", "-o", "ro", mount, whole)
     box.run("mount", "--bind", "-o", "ro", mount / "d", part)
     for view in whole / "d", part:
-        for command in (("trash", "restore", view), ("trash", "empty", view), ("snapshot", "create", view, "s"),
+        for command in (("trash", "restore", view), ("trash", "empty", view), ("snapshot", "create", whole, "s"),
                         ("quota", "set", view, "--inodes", 1), ("compact", view),
                         ("clone", mount / "d/file", view / "copy")):
             box.curvefs(*command, code=OPERATION_FAILED, says="read-only")
         assert len(box.json("trash", "list", view)) == 1
+        box.curvefs("snapshot", "create", view, "s", code=(OPERATION_FAILED, USAGE_ERROR))
+    assert box.json("snapshot", "list", mount) == []
     for command in "trash_restore", "trash_empty":
         assert "read-only" in box.call_as_user(GUEST, send_command, whole, command, "rb")["error"]["message"]
     assert "result" in send_command(whole, "remount", "rb")

@@ -151,7 +151,7 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
       if (missing && *missing > 0)
         fields["error"] = fmt::format("the objects of {} extents are missing", *missing);
     }
-    if (FlagIn(arguments, "verify")) {
+    if (FlagIn(arguments, "verify") && progress.opened_for_writing() && !fs.squash().enabled()) {
       if (const Status s = fs.snapshots().RecordVerification(id, !fields.contains("error")); !s.ok())
         LogWarning("failed to record the verification of a backup", {{"backup", id}, {"error", s}});
     }
