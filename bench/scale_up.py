@@ -1,18 +1,21 @@
 #!/usr/bin/env python3
 """Measures a cluster of three metaservers on one machine with many files, file systems or mounts.
 
-  files N         creates N empty files through two mounts, then kills a leader and restarts it
+  files N         creates N empty files through two mounts, restarts a leader, and checks, backs up and restores them
   file-systems N  creates N file systems
   mounts N        mounts one file system N times, then kills its leader
+  clients N       does the same with N clients of the library, which need fewer threads
 
 Needs root, /dev/fuse and etcd. A mount has about 110 threads, so kernel.pid_max must exceed 110 * N for `mounts`.
 """
 import argparse
 import concurrent.futures
 import contextlib
+import ctypes
 import json
 import multiprocessing
 import os
+import resource
 import shutil
 import signal
 import subprocess
@@ -43,7 +46,7 @@ def resident_bytes():
 
 
 def cpu_seconds(pid):
-    return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+    return sum(map(int, Path(f"/proc/{pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
 
 
 def measure_idle_cpu(seconds=15):
@@ -105,6 +108,7 @@ def measure_files():
     empty, counts = resident_bytes(), multiprocessing.RawArray("q", len(tops))
     workers = [multiprocessing.Process(target=create_files, args=(top, options.count // len(tops), i, counts))
                for i, top in enumerate(tops)]
+    cpu_before = sum(map(cpu_seconds, metaservers()))
     for worker in workers:
         worker.start()
     samples, commits = [], []
@@ -118,11 +122,13 @@ def measure_files():
     for worker in workers:
         worker.join()
     assert sum(counts) == options.count, "a worker has failed"
-    tenth = len(samples) // 10
-    first, last = ((b[1] - a[1]) / (b[0] - a[0]) for a, b in ((samples[0], samples[tenth]), (samples[-tenth], samples[-1])))
+    samples = [sample for sample in samples if sample[1] > 0]  # The workers need a moment to start.
+    tenth = max(len(samples) // 10, 1)
+    first, last = ((b[1] - a[1]) / (b[0] - a[0]) for a, b in ((samples[0], samples[tenth]), (samples[-tenth - 1], samples[-1])))
     report("Files", f"{sum(counts):,}")
     report("Creations/s in the first and last tenth", f"{first:,.0f} and {last:,.0f} ({last / first:.2f})")
     report("Slowest commit of a third mount", f"{max(commits):.2f} s; {sum(t > 1 for t in commits)} of {len(commits):,} over 1 s")
+    report("CPU time per file, on all replicas", f"{1e6 * (sum(map(cpu_seconds, metaservers())) - cpu_before) / sum(counts):.0f} us")
     report("Copysets", len(json.loads(curvefs("copyset", "list", "--mds", mds, "--json"))))
     report("Resident memory per file", f"{(resident_bytes() - empty) / sum(counts):.0f} bytes")
     disk = sum(path.stat().st_size for path in (base / "cluster").rglob("*") if path.is_file())
@@ -137,10 +143,17 @@ def measure_files():
               for server in "123"):
         time.sleep(0.2)
     report("Restart, until the replicas have caught up", f"{time.monotonic() - start:.1f} s")
+    measure_command("fsck", "bench")
+    measure_command("snapshot", "create", "bench", "first")
+    measure_command("backup", "create", "bench")
+    measure_command("restore", "--from", f"dir:{base}/objects/bench", "restored")
+
+
+def measure_command(*args):
     start = time.monotonic()
-    fsck = subprocess.Popen([options.curvefs, "fsck", f"mds://{mds}/bench"], stdout=subprocess.DEVNULL)
-    _, status, usage = os.wait4(fsck.pid, 0)
-    report("fsck", f"{time.monotonic() - start:.0f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
+    process = subprocess.Popen([options.curvefs, *args, "--mds", mds], stdout=subprocess.DEVNULL)
+    _, status, usage = os.wait4(process.pid, 0)
+    report(args[0], f"{time.monotonic() - start:.1f} s, {usage.ru_maxrss >> 10} MiB, exit status {status}")
 
 
 def measure_file_systems():
@@ -151,16 +164,41 @@ def measure_file_systems():
     measure_idle_cpu()
 
 
-def measure_mounts():
+def measure_failover(connect, make_directory):
     create_fs("bench")
+    empty = resident_bytes()
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        paths = list(pool.map(mount, range(options.count)))
+        clients = list(pool.map(connect, range(options.count)))
     leader = measure_idle_cpu()
+    report("Resident memory of a metaserver per client", f"{(resident_bytes() - empty) // options.count >> 10} KiB")
     start = time.monotonic()
     os.kill(leader, signal.SIGKILL)
     with concurrent.futures.ThreadPoolExecutor(64) as pool:
-        list(pool.map(lambda path: (path / path.name).mkdir(), paths))
-    report("Time from killing the leader until every mount has created a directory", f"{time.monotonic() - start:.1f} s")
+        list(pool.map(make_directory, clients, map(str, range(options.count))))
+    report("Time from killing the leader until every client has created a directory", f"{time.monotonic() - start:.1f} s")
+
+
+def measure_mounts():
+    measure_failover(mount, lambda path, name: (path / name).mkdir())
+
+
+def measure_clients():
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    library = ctypes.CDLL(programs / "libcurvefs.so.0")
+    library.curvefs_last_error.restype = ctypes.c_char_p
+
+    def check(result):
+        if result < 0:
+            raise OSError(-result, library.curvefs_last_error().decode())
+
+    def connect(_):
+        client = ctypes.c_void_p()
+        check(library.curvefs_connect(f"mds://{mds}/bench".encode(), None, None, ctypes.byref(client)))
+        cleanup.callback(library.curvefs_disconnect, client)
+        return client
+
+    measure_failover(connect, lambda client, name: check(library.curvefs_mkdir(client, f"/{name}".encode(), 0o755)))
+    report("Threads per client", len(os.listdir("/proc/self/task")) // options.count)
 
 
 def unmount_all():
@@ -168,7 +206,7 @@ def unmount_all():
         list(pool.map(lambda path: curvefs("umount", path), mounted))
 
 
-MEASUREMENTS = {"files": measure_files, "file-systems": measure_file_systems, "mounts": measure_mounts}
+MEASUREMENTS = {"files": measure_files, "file-systems": measure_file_systems, "mounts": measure_mounts, "clients": measure_clients}
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("what", choices=MEASUREMENTS)
 parser.add_argument("count", type=int)
