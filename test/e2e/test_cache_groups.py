@@ -158,6 +158,14 @@ def test_node_serves_encrypted_data_without_the_key(box, cluster, s3):
 
 
 @pytest.mark.long
+def test_killed_node_does_not_keep_a_local_cluster_running(box, private_cluster, s3):
+    node = start_node(create_fs(box, private_cluster, s3))
+    node.kill()
+    node.wait(DEADLINE)
+    private_cluster.down()
+
+
+@pytest.mark.long
 def test_imported_files_are_shared(s3, fs):
     source = Prefix(s3, "data")
     source["weights"] = MODEL

@@ -160,7 +160,8 @@ SHUTDOWN_CASES = {
     "upgraded": f"{SESSION} $MOUNT $S3; curvefs mount --upgrade $M; {NEVER_STOPS}",
     "detached": f"{SESSION} $MOUNT $S3; {WRITES_LATE}; umount -l $M",
     "impatient": f"{SERVICE} -p TimeoutStopSec=16 $MOUNT $S3; {WRITES_LATE}; {CRON} sh -c \"cd $M; sleep 999 &\"",
-    "killed": f'{CRON} -u killed -p KillMode=mixed -p ExecStop="dd if=/dev/urandom of=$M/file bs=1MB count=3" $MOUNT $S3',
+    "killed": f"""{CRON} -u killed -p KillMode=mixed -p ExecStop="dd if=/dev/urandom of=$M/new bs=1MB count=3" \
+                    -p ExecStop="mv $M/new $M/file" $MOUNT $S3""",
     "service": f"{SERVICE} $MOUNT $S3; {WRITES_LATE}",
 }
 

@@ -29,7 +29,8 @@ std::string PidNamespace() {
 
 // Returns the start time of a process in clock ticks since boot, or an empty string if it has exited.
 std::string ProcessStartTime(const std::string& pid) {
-  const std::string stat = ReadFirstLine("/proc/" + pid + "/stat");
+  // The file of the whole process would sum the times of all its threads.
+  const std::string stat = ReadFirstLine("/proc/" + pid + "/task/" + pid + "/stat");
   // The start time is field 22 (proc(5)). Field 2, the name in parentheses, may contain any character. A
   // zombie counts as exited.
   size_t at = stat.rfind(") ");

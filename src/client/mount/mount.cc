@@ -573,11 +573,12 @@ Status Mount(const MountRequest& given) {
   MountRequest request = given;
   const std::optional<pid_t> recipient = GetStopPolicy().sole_recipient;
   if (!request.config.read_only && recipient && !(request.foreground && recipient == ::getpid())) {
-    request.config.sync_close = true;
+    request.config.sync_close = request.config.sync_metadata = true;
     std::fprintf(
         stderr,
-        "curvefs mount: warning: this service has KillMode=mixed, so stopping it can kill the mount and lose "
-        "unsynced changes; using --sync-close. Set KillMode=control-group, or mount from /etc/fstab\n");
+        "curvefs mount: warning: this service has KillMode=mixed, so stopping it can kill the mount; using "
+        "--sync-close and --sync-metadata, which are slow. Set KillMode=control-group, or mount from "
+        "/etc/fstab\n");
   }
   if (request.foreground) {
     Readiness no_parent(-1);

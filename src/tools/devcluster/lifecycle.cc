@@ -7,9 +7,11 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <set>
 
 #include "client/cluster/mds/mds_client.h"
 #include "client/cluster/rpc/admin_client.h"
+#include "client/host/mount_identity.h"
 #include "client/host/mount_table.h"
 #include "common/base/clock.h"
 #include "common/base/daemon.h"
@@ -188,7 +190,7 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
   // A local mount that is missing from the mount table has just been unmounted. Give its process time to end
   // its session. If it does not, the record expires with the session.
   constexpr Duration kUnmountGracePeriod = std::chrono::seconds(5);
-  std::string mounts;
+  std::set<std::string> mounts;
   bool unmounting = true;
   for (Duration waited{}; unmounting && mounts.empty() && waited < kUnmountGracePeriod;
        waited += kPollInterval) {
@@ -200,9 +202,8 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
       for (const auto& m : fs.mountpoints()) {
         if (m.host() == host && m.mount_dir().starts_with('/') && !fs::FindMount(m.mount_dir())) {
           unmounting = true;
-        } else {
-          mounts +=
-              fmt::format("{}{} at {}:{}", mounts.empty() ? "" : ", ", fs.fs_name(), m.host(), m.mount_dir());
+        } else if (m.mount_dir().starts_with('/') || !fs::IsDeadMount(m.client_uuid())) {
+          mounts.insert(fmt::format("{} at {}:{}", fs.fs_name(), m.host(), m.mount_dir()));
         }
       }
     }
@@ -211,7 +212,7 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
   return {Code::kBusy,
           fmt::format("file systems of the cluster in {} are mounted ({}) and would hang; unmount "
                       "them first, or use --force",
-                      dir, mounts)};
+                      dir, fmt::join(mounts, ", "))};
 }
 
 }  // namespace
