@@ -2,7 +2,7 @@
 # Installs missing Debian packages. scripts/toolchain/pinned.py lists the dependencies of the portable build.
 #
 #   scripts/deps.sh GROUP...
-#   scripts/deps.sh --preset       prints the default CMake preset for this distribution
+#   scripts/deps.sh --preset       prints $PRESET, or else the default CMake preset for this distribution
 #
 #   build   to build the programs
 #   demo    to run the demo's cluster
@@ -22,7 +22,7 @@ is_supported() {
   grep -qx VERSION_CODENAME=bookworm /etc/os-release
 }
 # Other distributions use the portable build, which brings its own compiler and libraries.
-if [ "${1:-}" = --preset ]; then is_supported && echo release || uname -m; exit; fi
+if [ "${1:-}" = --preset ]; then echo "${PRESET:-$(is_supported && echo release || uname -m)}"; exit; fi
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev

@@ -8,13 +8,12 @@ cd "$(dirname "$0")/.."
 [ -x build/venv/bin/pip ] || "${PYTHON:-/usr/bin/python3}" -m venv --system-site-packages build/venv
 build/venv/bin/pip install --quiet -r "test/e2e/python/requirements${1:+-$1}.txt"
 preset=$(scripts/deps.sh --preset)
-if [ "$preset" = release ]; then
+if [ "$preset" != x86_64 ]; then
   # Without isolation, the build uses the pinned tools, and is incremental.
   CMAKE_BUILD_PARALLEL_LEVEL=${JOBS:-$(nproc)} build/venv/bin/pip install --quiet --no-build-isolation .
 else
-  rm -rf build/venv/dist
   WITH_TESTS=ON scripts/build.sh "$preset" curvefs-programs
-  scripts/package.sh "$preset" build/venv/dist wheel
+  scripts/package.sh "$preset" build/dist wheel
   build/venv/bin/pip uninstall --quiet --quiet --yes curvefs
-  build/venv/bin/pip install --quiet build/venv/dist/*.whl
+  build/venv/bin/pip install --quiet build/dist/curvefs-"$(scripts/version.sh)"-*x86_64.whl
 fi

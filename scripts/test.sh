@@ -22,6 +22,8 @@
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
 #   full       all of the above, which is what `make test-full` runs
+#
+# With PRESET=x86_64, the end-to-end tests use the tarball and the wheel in build/dist, and the others the same object files.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
@@ -76,10 +78,25 @@ run_ctest() {
     --output-junit "$out/ctest.xml" "$@"
 }
 
+# Makes build/unpacked a view of build/x86_64 in which the programs and the library come from the tarball.
+unpack_tarball() {
+  local tarball
+  tarball=build/dist/curvefs-$(scripts/version.sh)-linux-x86_64.tar.gz
+  if [ ! -e "$tarball" ] || [ "$(find build/x86_64/{curvefs*,libcurvefs.so.0} -newer "$tarball")" ]; then
+    scripts/package.sh x86_64 build/dist tarball || return
+  fi
+  rm -rf build/unpacked && mkdir build/unpacked && ln -s "$PWD"/build/x86_64/* build/unpacked &&
+    tar -C build/unpacked --strip-components 2 --wildcards -xf "$tarball" '*/bin/curvefs*' '*/lib/libcurvefs.so*'
+}
+
 # [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
   local out preset=${preset:-$default}
   build "$preset" curvefs-programs e2e-tools ${long:+hostile_tenant} || return
+  if [ "$preset" = x86_64 ]; then
+    unpack_tarball || { echo "unpacking the tarball" >>"$results/failed" && return; }
+    preset=unpacked
+  fi
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"
   "$python" -m pytest "${tests:-test/e2e}" --build-dir="build/$preset" --junitxml "$out/pytest.xml" "$@"
@@ -166,7 +183,7 @@ run_group() {
       ;;
     portable)
       local tests_on_arm=(base net config object kv meta proto copyset "${client_tests[@]}")
-      preset=x86_64 run_pytest -m "$markers and not long"
+      [ "$default" = x86_64 ] || preset=x86_64 run_pytest -m "$markers and not long"
       build aarch64 "${tests_on_arm[@]/%/_test}" && run_ctest aarch64 -R "^($(IFS='|' && echo "${tests_on_arm[*]}"))\$"
       ;;
     kernels)
