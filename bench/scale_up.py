@@ -25,6 +25,7 @@ import time
 from pathlib import Path
 
 FILES_PER_DIRECTORY = 1000
+PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS = 78, 1
 
 
 def curvefs(*args):
@@ -184,6 +185,8 @@ def measure_mounts():
 
 def measure_clients():
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    # Since Linux 6.17, a process has only four futex buckets per CPU, and each wake-up would scan a thousand of these threads.
+    ctypes.CDLL(None).prctl(*map(ctypes.c_ulong, (PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, 1 << 16, 0, 0)))
     library = ctypes.CDLL(programs / "libcurvefs.so.0")
     library.curvefs_last_error.restype = ctypes.c_char_p
 
