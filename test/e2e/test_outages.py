@@ -1,4 +1,5 @@
 """Mounts stay responsive while the data store or the metaservers are down, and survive a deleted cache directory."""
+import contextlib
 import errno
 import fcntl
 import os
@@ -11,7 +12,7 @@ import time
 import pytest
 
 from harness import system
-from harness.filesystem import Standalone, parse_stats
+from harness.filesystem import Standalone, acquire_delegation, parse_stats
 from harness.messages import mentions
 from harness.sandbox import ANY_FAILURE
 from harness.system import frozen
@@ -245,3 +246,38 @@ def test_killed_processes_exit_while_the_servers_are_frozen(box, private_cluster
     with open(mount / "lock1", "w") as file:
         fcntl.lockf(file, fcntl.LOCK_EX)  # blocks if the lock of the killed process has survived
     assert (mount / "open").read_bytes() == b"after"
+
+
+def write_buffered(fs, directory, data):
+    """Writes directory/file, such that close does not wait for the data store."""
+    directory.mkdir(parents=True)
+    if not isinstance(fs, Standalone):
+        acquire_delegation(directory)
+    with contextlib.suppress(OSError):  # The delegation may have been returned.
+        (directory / "file").write_bytes(data)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fs", ["standalone", full("cluster")], indirect=True)
+def test_unmount_during_an_outage_names_the_lost_files(fs, s3):
+    mount = fs.mount("--s3-timeout", "1s")
+    write_synced(mount / "intact", os.urandom(MIB))
+    with frozen(s3.pid):
+        write_buffered(fs, mount / "dir", os.urandom(2 * MIB))
+        mount.umount(code=ANY_FAILURE, says="/dir/file")
+    assert "/dir/file" in mount.log() and "/intact" not in mount.log()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fs", ["standalone", full("cluster")], indirect=True)
+def test_tree_is_not_renamed_without_its_data(fs, s3):
+    data = os.urandom(2 * MIB)
+    with fs.mount("--s3-timeout", "1s") as mount:
+        (mount / "current").mkdir()
+        with frozen(s3.pid):
+            write_buffered(fs, mount / "new/deep", data)
+            (mount / "current").rename(mount / "old")
+            with raises_errno(errno.EIO):
+                (mount / "new").rename(mount / "current")
+        wait_until(lambda: (mount / "new").rename(mount / "current"), "the rename succeeds", retry_on=OSError)
+        assert dirty_bytes(mount) == 0 and has_data(mount / "current/deep/file", data)

@@ -130,8 +130,17 @@ Status VfsImpl::Shutdown() {
     const Status appended = c.appender.StoreAll(), flushed = c.data.FlushForShutdown();
     // After a failure, commit what was stored, without waiting for the object store again.
     const Status synced = flushed.ok() ? SyncFs() : c.syncer.SyncAll();
+    const Status stored = !flushed.ok() ? flushed : !synced.ok() ? synced : appended;
+    for (const NodeRef& node : stored.ok() ? std::vector<NodeRef>() : c.nodes.ListActive()) {
+      if (!node->IsUnsynced() || c.nodes.IsOrphan(node->id)) continue;
+      c.nodes.RecordLoss(*node, {node->HasDataAtRisk() ? Loss::Kind::kWrite : Loss::Kind::kMetadata,
+                                 "the client exited before it could store them"});
+    }
     c.syncer.LogLosses();
-    for (const Status& step : {flushed, synced, appended}) RETURN_IF_ERROR(step);
+    if (!stored.ok()) {
+      const Status lost = CheckLossesReported();
+      return lost.ok() ? stored : Status(stored.code(), lost.message() + ": " + stored.ToString());
+    }
   }
   c.syncer.Stop();
   c.data.FinishCompaction(kTidying);

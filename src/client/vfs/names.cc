@@ -1,6 +1,7 @@
 // VfsImpl: namespace operations and directories.
 #include <algorithm>
 #include <cstdio>
+#include <map>
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
@@ -11,6 +12,20 @@ namespace {
 
 constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
+
+// Removes the inodes whose primary name is not below `top`, or whose ancestors are unreachable. A copyset
+// that is down must not block the renames in the others.
+void RetainBelow(client::MetaClient& meta, InodeId top, std::vector<InodeId>* inodes) {
+  const client::MetadataTimeLimit limit(std::chrono::seconds(1));
+  std::map<InodeId, bool> is_below{{top, true}, {meta.root(), false}, {InodeId(), false}};
+  std::erase_if(*inodes, [&](InodeId at) {
+    std::vector<InodeId> path;
+    for (; is_below.try_emplace(at, false).second; at = meta.GetInode(at).value_or(meta::Inode()).parent)
+      path.push_back(at);
+    for (const InodeId step : path) is_below[step] = is_below[at];
+    return !is_below[at];
+  });
+}
 
 }  // namespace
 
@@ -95,6 +110,18 @@ Status VfsCore::PrepareToPublish(InodeId inode, bool flush) {
   if (flush) RETURN_IF_ERROR(FlushFirst(*node));
   nodes.CollectRefusal(*node);
   return node->CheckIntact();
+}
+
+// Programs replace a tree in the same way, and then delete the old one.
+Status VfsCore::PrepareToPublishTree(InodeId top) {
+  std::vector<InodeId> dirty;
+  for (const NodeRef& node : nodes.ListActive()) {
+    if (node->GetUncommitted().end > 0) dirty.push_back(node->id);
+  }
+  RetainBelow(meta, top, &dirty);
+  (void)data.FlushFiles(dirty, /*urgent=*/high_latency_store);  // This packs the small files.
+  for (const InodeId file : dirty) RETURN_IF_ERROR(FlushFirst(*nodes.Activate(file)));
+  return lost_names.CheckTreeIntact(top);
 }
 
 Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
@@ -188,7 +215,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   RETURN_IF_ERROR(lost_names.Resolve(rename.parent));
   lost_names.NoteFound(rename.parent, rename.name, source);
   if (source.is_dir()) {
-    RETURN_IF_ERROR(lost_names.CheckTreeIntact(source.id));
+    RETURN_IF_ERROR(PrepareToPublishTree(source.id));
     // The quotas of the new parent must count the buffered data now, or they could refuse it later.
     if (rename.new_parent != rename.parent && !HasSpaceToDefer() &&
         meta.quotas().HasQuotas(rename.new_parent))
@@ -203,7 +230,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   if (rename.kind != meta::RenameKind::kExchange) return {};
   ASSIGN_OR_RETURN(const meta::Inode target, meta.Lookup(rename.new_parent, rename.new_name));
   RETURN_IF_ERROR(lost_names.Resolve(rename.new_parent));
-  return target.is_dir() ? lost_names.CheckTreeIntact(target.id)
+  return target.is_dir() ? PrepareToPublishTree(target.id)
                          : PrepareToPublish(target.id, /*flush=*/!InjectedBug("exchange_before_data"));
 }
 

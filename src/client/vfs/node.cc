@@ -266,6 +266,11 @@ bool Node::Dequeue() {
   return !queued_;
 }
 
+bool Node::IsUnsynced() {
+  const MutexLock lock(mu_);
+  return unsynced_data_ || unsynced_metadata_;
+}
+
 // ---- Losses
 
 void Node::RecordLoss(const Loss& loss) {

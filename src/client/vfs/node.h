@@ -162,6 +162,7 @@ class Node {
   void EndSync(uint64_t ticket);
   // Returns false, and leaves the node queued, if it is unsynced.
   [[nodiscard]] bool Dequeue();
+  bool IsUnsynced();
 
   // ---- Losses
 
