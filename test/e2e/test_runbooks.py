@@ -2,13 +2,15 @@
 import os
 import re
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
 from harness.cluster import METASERVERS, Cluster
+from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
-from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, wait_until, write_synced
+from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, full, wait_until, write_synced
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md").read_text()
 
@@ -205,6 +207,36 @@ def test_messages_lead_from_a_lost_directory_to_its_backup(box, standalone, s3):
     box.curvefs("restore", "--from", store, *s3.options, *secret, "--standalone", standalone.dir, "--takeover",
                 "--backup", backups[0], says="newer backups")
     assert (standalone.mount(*secret) / "file").read_text() == "data"
+
+
+@pytest.mark.parametrize("kind", ["standalone", full("cluster")])
+def test_gc_of_an_old_drill_spares_the_newest_backup(request, box, standalone, s3, kind):
+    restore = ["restore", "--from", "s3://bucket/fs", *s3.options]
+    with standalone.mount("--data", "s3://bucket/fs", *s3.options) as mount:
+        box.curvefs("backup", "create", mount)
+        if kind == "cluster":
+            drill = request.getfixturevalue("private_cluster").fs(box, "drill")
+            drill.curvefs(*restore, "drill")
+        else:
+            drill = Standalone(box, "drill")
+            box.curvefs(*restore, "--standalone", drill.dir)
+        (mount / "later").write_bytes(os.urandom(1 << 20))
+        newest = box.json("backup", "create", mount)["id"]
+    source = drill.url if kind == "cluster" else drill.dir
+    gc = ["gc", source, "--delete", "--older-than", "0s"]
+    box.curvefs("takeover", source, says="newer than this copy")
+    box.curvefs(*gc, code=ANY_FAILURE, says=f"backup {newest}")
+    box.curvefs("backup", "verify", "s3://bucket/fs", *s3.options)
+    wait_until(lambda: int(time.strftime("%Y%m%d%H%M%S", time.gmtime())) > int(newest), "a new backup gets a higher id")
+    with drill.mount() as mount:
+        box.curvefs("backup", "create", mount)
+    box.curvefs(*gc, says="1 unreferenced object.*deleted")
+
+
+@pytest.mark.long
+def test_wrong_endpoint_is_reported_without_a_long_wait(box):
+    box.curvefs("backup", "list", "s3://bucket/fs", "--s3-endpoint", "http://127.0.0.1:9", code=ANY_FAILURE, says="cannot be used",
+                timeout=40)
 
 
 def test_commands_for_the_whole_file_system_refuse_a_directory(box, standalone):

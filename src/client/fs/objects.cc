@@ -426,6 +426,8 @@ Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, co
   ASSIGN_OR_RETURN(const StoreUrl url, ResolveStoreUrl({}, /*fresh=*/true, options, *options.data));
   ASSIGN_OR_RETURN(const s3::Location location, s3::Location::Parse(url.data));
   ASSIGN_OR_RETURN(const s3::ClientOptions client_options, ToClientOptions(url, location, options));
+  ASSIGN_OR_RETURN(const auto prober, MakeProber(disk, client_options, options));
+  RETURN_IF_ERROR(s3::Probe(*prober, location, /*read_only=*/true));
   ASSIGN_OR_RETURN(std::shared_ptr<s3::Client> client,
                    s3::Client::Make(client_options, CredentialSourceFor(disk, location.provider, options),
                                     Clock::System()));

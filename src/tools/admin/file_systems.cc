@@ -363,8 +363,9 @@ Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& nam
                                         const proto::FsImage& image, const fs::ObjectsOptions& store) {
   constexpr uint32_t kPartitionsPerRequest = 16;
   if (fs::FindFs(cluster.mds(), name))
-    return Fail(Code::kExists,
-                fmt::format("file system '{}' already exists; give the new one another name", name));
+    return Fail(Code::kExists, fmt::format("file system '{}' already exists; give the new one another name. "
+                                           "To make an earlier copy writable, see 'curvefs help takeover'",
+                                           name));
   ASSIGN_OR_RETURN(
       proto::CreateFsRequest request,
       MakeCreateRequest(name, {.store = store,

@@ -210,7 +210,9 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
     std::string ids;
     for (const fs::ListedBackup& listed : all) ids += listed.manifest ? fmt::format(" {}", listed.id) : "";
     return Fail(Code::kNotFound,
-                ids.empty() ? fmt::format("{} has no complete backup; check the location", source)
+                ids.empty() ? fmt::format("{} has no complete backup; the location is wrong, or the file "
+                                          "system has never been backed up",
+                                          source)
                             : fmt::format("{} has no backup {}; it has:{}", source, options.id, ids));
   }
   // Otherwise a forged backup without a key could pass as the newest one.

@@ -52,9 +52,10 @@ Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlField
   ASSIGN_OR_RETURN(const auto objects, fs::OpenStoreOfUnknownFs(Disk::Posix(), store));
   ASSIGN_OR_RETURN(const auto backups, fs::ListBackups(*objects));
   if (backups.empty())
-    return Fail(
-        Code::kNotFound,
-        fmt::format("{} has no backups; check that this is the location of its curvefs.json", *store.data));
+    return Fail(Code::kNotFound,
+                fmt::format("{} has no backups; check that this is the location of its curvefs.json. A file "
+                            "system gets its first automatic backup when it is an hour old and mounted",
+                            *store.data));
   std::vector<fs::ControlFields> rows;
   for (const fs::ListedBackup& backup : backups) {
     if (fs::FieldOr<uint64_t>(arguments, "id", backup.id) != backup.id) continue;

@@ -241,7 +241,10 @@ Status RunFsDelete(admin::Cluster& cluster, const FsDeleteArgs& args) {
     if (report.foreign_files > 0)
       text += fmt::format("\nleft {} in place", CountOf(report.foreign_files, "unrelated file"));
   } else {
-    text += fmt::format("; its data remains in {}, and you can remove it manually", store);
+    text += fmt::format(
+        "; its data remains in {}\nremove that only if no other file system uses it: a restored copy shares "
+        "it with its original",
+        store);
   }
   PrintResult(args.json, json, text);
   return {};

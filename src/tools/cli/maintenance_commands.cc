@@ -143,7 +143,7 @@ void PrintFsckReport(const tools::FsckReport& r, const FsckArgs& args) {
           args.is_cluster() ? "still open or being purged" : "to be purged at the next mount");
   }
   if (r.leaked > 0 && !args.options.repair) {
-    Print("{} ({}) can be reclaimed with 'curvefs fsck --repair'\n", CountOf(r.leaked, "unreferenced object"),
+    Print("{} ({}) can be reclaimed with 'curvefs gc --delete'\n", CountOf(r.leaked, "unreferenced object"),
           config::RoundedSize(r.leaked_bytes));
   }
   if (args.options.repair && r.repaired > 0) Print("{} made\n", CountOf(r.repaired, "repair"));
@@ -240,10 +240,14 @@ Status RunTakeover(TargetArgs args) {
   RETURN_IF_ERROR(ResolveTarget(args, /*modifies=*/true));
   RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(args.source, args.access)
                                     : fs::TakeOverStore(Disk::Posix(), args.source));
-  PrintResult(args.json, {{"source", args.source}, {"writable", true}},
-              fmt::format("{} owns its data store now; other copies can only read.\nMount it again to write. "
-                          "'curvefs fsck' lists the files whose data the former owner has deleted.",
-                          args.source));
+  PrintResult(
+      args.json, {{"source", args.source}, {"writable", true}},
+      fmt::format(
+          "{} owns its data store now; other copies can only read.\nIf 'curvefs backup list' on the data "
+          "store shows a backup that is newer than this copy, restore that one before you delete files.\n"
+          "Mount it again to write. "
+          "'curvefs fsck' lists the files whose data the former owner has deleted.",
+          args.source));
   return {};
 }
 

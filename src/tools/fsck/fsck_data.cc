@@ -257,8 +257,8 @@ Status Checker::CheckObjects() {
   }
   if (!leaked_.empty() && !referenced_now_) {
     AddFinding(Level::kNote, "leaked-object",
-               fmt::format("{} objects are not referenced by any file, for example {}; --repair deletes them",
-                           leaked_.size(), leaked_[0].name.ToString()));
+               fmt::format("{} objects are not referenced by any file, for example {}", leaked_.size(),
+                           leaked_[0].name.ToString()));
   }
   for (auto& [object_id, object] : object_facts_) {
     object.name.object_id = ObjectId(object_id);
