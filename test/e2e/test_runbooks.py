@@ -2,13 +2,11 @@
 import os
 import re
 import shutil
-import time
 from pathlib import Path
 
 import pytest
 
 from harness.cluster import METASERVERS, Cluster
-from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
 from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, full, wait_until, write_synced
 
@@ -210,26 +208,28 @@ def test_messages_lead_from_a_lost_directory_to_its_backup(box, standalone, s3):
 
 
 @pytest.mark.parametrize("kind", ["standalone", full("cluster")])
-def test_gc_of_an_old_drill_spares_the_newest_backup(request, box, standalone, s3, kind):
-    restore = ["restore", "--from", "s3://bucket/fs", *s3.options]
-    with standalone.mount("--data", "s3://bucket/fs", *s3.options) as mount:
+def test_old_drill_does_not_take_over_from_a_newer_backup(request, box, standalone, s3, kind):
+    secret = ["--encrypt-passphrase-file", box.write("secret", "passphrase")]
+    cluster = request.getfixturevalue("private_cluster") if kind == "cluster" else None
+
+    def restore(name):
+        command = ["restore", "--from", "s3://bucket/fs", *s3.options, *secret]
+        if cluster:
+            cluster.curvefs(*command, name)
+            return cluster.fs(box, name).url
+        box.curvefs(*command, "--standalone", box / name)
+        return box / name
+
+    with standalone.mount("--data", "s3://bucket/fs", *s3.options, *secret) as mount:
         box.curvefs("backup", "create", mount)
-        if kind == "cluster":
-            drill = request.getfixturevalue("private_cluster").fs(box, "drill")
-            drill.curvefs(*restore, "drill")
-        else:
-            drill = Standalone(box, "drill")
-            box.curvefs(*restore, "--standalone", drill.dir)
+        old = restore("old")
         (mount / "later").write_bytes(os.urandom(1 << 20))
         newest = box.json("backup", "create", mount)["id"]
-    source = drill.url if kind == "cluster" else drill.dir
-    gc = ["gc", source, "--delete", "--older-than", "0s"]
-    box.curvefs("takeover", source, says="newer than this copy")
-    box.curvefs(*gc, code=ANY_FAILURE, says=f"backup {newest}")
-    box.curvefs("backup", "verify", "s3://bucket/fs", *s3.options)
-    wait_until(lambda: int(time.strftime("%Y%m%d%H%M%S", time.gmtime())) > int(newest), "a new backup gets a higher id")
-    with drill.mount() as mount:
-        box.curvefs("backup", "create", mount)
+    gc = ["gc", old, "--delete", "--older-than", "0s"]
+    box.curvefs("takeover", old, code=ANY_FAILURE, says=f"backup {newest}")
+    box.curvefs(*gc, code=ANY_FAILURE, says="does not own")
+    box.curvefs("takeover", restore("current"))
+    box.curvefs("takeover", "--force", old)
     box.curvefs(*gc, says="1 unreferenced object.*deleted")
 
 

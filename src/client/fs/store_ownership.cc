@@ -115,8 +115,7 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
   return {
       Code::kNotOwner,
       fmt::format("{0} does not own the data store {1} because {2}, so it may only read. That is expected in "
-                  "a drill. Only if the owner is lost or retired, and has left no newer backup, replace it "
-                  "with 'curvefs takeover {0}'",
+                  "a drill. Only if the owner is lost or retired, replace it with 'curvefs takeover {0}'",
                   name, store_, cause)};
 }
 

@@ -17,6 +17,7 @@
 #include "common/base/private_path.h"
 #include "common/config/values.h"
 #include "tools/backup/dump.h"
+#include "tools/backup/outdated_copy.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
@@ -236,18 +237,22 @@ Result<int> RunGc(GcArgs args) {
   return kExitOk;
 }
 
-Status RunTakeover(TargetArgs args) {
+struct TakeoverArgs : TargetArgs {
+  bool force = false;
+};
+
+Status RunTakeover(TakeoverArgs args) {
   RETURN_IF_ERROR(ResolveTarget(args, /*modifies=*/true));
+  if (!args.force) {
+    RETURN_IF_ERROR(args.is_cluster() ? tools::CheckClusterCopyIsCurrent(args.source, args.access)
+                                      : tools::CheckCopyIsCurrent(Disk::Posix(), args.source));
+  }
   RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(args.source, args.access)
                                     : fs::TakeOverStore(Disk::Posix(), args.source));
-  PrintResult(
-      args.json, {{"source", args.source}, {"writable", true}},
-      fmt::format(
-          "{} owns its data store now; other copies can only read.\nIf 'curvefs backup list' on the data "
-          "store shows a backup that is newer than this copy, restore that one before you delete files.\n"
-          "Mount it again to write. "
-          "'curvefs fsck' lists the files whose data the former owner has deleted.",
-          args.source));
+  PrintResult(args.json, {{"source", args.source}, {"writable", true}},
+              fmt::format("{} owns its data store now; other copies can only read.\nMount it again to write. "
+                          "'curvefs fsck' lists the files whose data the former owner has deleted.",
+                          args.source));
   return {};
 }
 
@@ -358,13 +363,15 @@ void AddDumpCommand(Command& parent) {
 }
 
 void AddTakeoverCommand(Command& parent) {
-  auto args = std::make_shared<TargetArgs>();
+  auto args = std::make_shared<TakeoverArgs>();
   Command& command =
       parent.AddCommand("takeover", "Make a restored or copied file system the owner of its data store");
   command.SetDescription(
       "Only one copy of a file system's metadata may write to the data store or delete from it. After this "
       "command, that is FS, and all other copies, including those that are mounted, can only read. Do not "
       "use it in a restore drill: a copy can be read without it.");
+  command.AddFlag("--force", &args->force,
+                  "Take over even if the store has a backup that may be newer than this copy.");
   AddJsonFlag(command, &args->json);
   AddTargetArguments(command, args.get());
   command.AddExample("curvefs takeover /srv/restored");

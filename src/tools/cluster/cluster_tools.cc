@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -18,6 +19,7 @@
 #include "common/base/format.h"
 #include "store/codec/codec_store.h"
 #include "tools/backup/dump.h"
+#include "tools/backup/outdated_copy.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/fsck/repair_lock.h"
 
@@ -179,6 +181,26 @@ Status DumpCluster(const std::string& source, const ClusterAccess& access, std::
   }
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, cluster.state->ReadCopy());
   return WriteDump(*copy.store, cluster.state->fs(), std::move(header), out);
+}
+
+Status CheckClusterCopyIsCurrent(const std::string& source, const ClusterAccess& access) {
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
+  return CheckCopyIsCurrent(*cluster.opened.store, [&]() -> Result<std::string> {
+    ASSIGN_OR_RETURN(client::ConsistentCut cut, cluster.state->Connect());
+    std::string encoded;
+    RETURN_IF_ERROR(cut.ForAll([&](client::ConsistentCut::Member& member) {
+      if (std::ranges::count(member.partitions, PartitionId(0)) == 0) return Status();
+      const auto fetch = [&](proto::ReadSnapshotRequest request) {
+        return member.client->Read<proto::ReadSnapshotResponse>(proto::MetaCall::kReadSnapshot,
+                                                                std::move(request));
+      };
+      return client::ForEachPage(meta::CatalogKey(cluster.state->fs()), fetch, [&](const auto& page) {
+        for (const auto& pair : page.pair()) encoded = pair.value();
+        return Status();
+      });
+    }));
+    return encoded;
+  });
 }
 
 Status TakeOverClusterStore(const std::string& source, const ClusterAccess& access) {

@@ -39,6 +39,8 @@ Result<FsckReport> RunClusterFsck(const std::string& source, const ClusterAccess
 Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& access,
                               const GcOptions& options, bool idle);
 
+// See tools/backup/outdated_copy.h.
+Status CheckClusterCopyIsCurrent(const std::string& source, const ClusterAccess& access);
 // Makes this cluster's metadata the owner of the data store. See fs::StoreOwnership::TakeOver.
 Status TakeOverClusterStore(const std::string& source, const ClusterAccess& access);
 

@@ -130,7 +130,6 @@ class Checker {
   };
   ObjectCounts CountObjects() const;
   FsId object_fs() const { return object_fs_; }
-  const std::string& catalog() const { return catalog_; }  // An encoded SnapshotCatalog, or empty.
   void AddFinding(Finding::Level level, std::string_view kind, std::string what);
 
  private:
@@ -201,7 +200,6 @@ class Checker {
   bool has_foreign_extents_ = false;
   bool encrypted_ = false;  // According to the superblock.
   std::optional<meta::SuperBlock> super_;
-  std::string catalog_;
   kv::ScratchMemory scratch_;  // For the tables that grow with the file system.
   std::pmr::unordered_map<uint64_t, InodeFacts> inodes_{&scratch_};
   std::pmr::unordered_map<uint64_t, ObjectFacts> object_facts_{&scratch_};  // Keyed by object id.

@@ -112,9 +112,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       if (!meta::DecodeQuota(value)) malformed("quota");
       return;
     case KeyKind::kSource:
-      return;
     case KeyKind::kCatalog:
-      catalog_ = value;
       return;
     case KeyKind::kMarker:
       if (!meta::DecodeMarker(key.snapshot, value)) malformed("snapshot");

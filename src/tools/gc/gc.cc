@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "common/base/format.h"
-#include "meta/proto/metaserver.pb.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/fsck/fsck_checker.h"
 #include "tools/fsck/offline.h"
@@ -21,33 +20,6 @@ constexpr Duration kMinLeaderTenure = std::chrono::seconds(
 Status WithAdvice(const Status& s) {
   if (s.code() != Code::kNotSupported && !IsOutOfSpace(s.code())) return s;
   return {s.code(), s.message() + "; if nothing has been written recently, give --older-than 0s"};
-}
-
-// Returns the id of the newest complete backup in the store. Returns 0 if there is none, or for a dry run.
-Result<uint64_t> FindBackupToProtect(object::ObjectStore& objects, const GcOptions& options) {
-  uint64_t newest = 0;
-  if (!options.remove) return newest;
-  RETURN_IF_ERROR(objects.List(ObjectId(object::kFirstBackupObjectId), [&](const object::ObjectName& name) {
-    const bool is_manifest = name.block == 0;
-    if (is_manifest) newest = std::max(newest, name.object_id.value - object::kFirstBackupObjectId);
-    return true;
-  }));
-  return newest;
-}
-
-// To metadata that has been rolled back, the data of the later backups looks like garbage.
-Status CheckNotOlderThanBackup(const Checker& checker, uint64_t backup) {
-  proto::SnapshotCatalog catalog;
-  (void)catalog.ParseFromString(checker.catalog());
-  if (backup == 0 ||
-      std::ranges::any_of(catalog.snapshot(), [&](const auto& s) { return s.backup_id() >= backup; }))
-    return {};
-  return {
-      Code::kNotPermitted,
-      fmt::format(
-          "the data store has backup {}, which this metadata does not know, and gc could delete its files; "
-          "restore that backup, or give it up by running 'curvefs backup create' first",
-          backup)};
 }
 
 // Returns the unreferenced objects that are old enough. One that compaction has written must also have the
@@ -124,7 +96,6 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
     ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.remove, {}));
     objects = own.get();
   }
-  ASSIGN_OR_RETURN(const uint64_t backup, FindBackupToProtect(*objects, options));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {.write = false}));
   Checker checker(store->view(), *objects, Checker::Depth::kNames, options.progress);
   RETURN_IF_ERROR(checker.Run());
@@ -138,10 +109,6 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   }
   GcReport report;
   ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, Duration(), &report));
-  if (const Status current = CheckNotOlderThanBackup(checker, backup); !old.empty() && !current.ok()) {
-    RETURN_IF_ERROR(dir->MarkClean());
-    return Fail(current);
-  }
   RETURN_IF_ERROR(ReportAndDelete(checker, old, *objects, options, &report));
   if (options.remove && report.kept_young == 0) RETURN_IF_ERROR(dir->MarkCopy(false));
   RETURN_IF_ERROR(dir->MarkClean());
@@ -150,8 +117,6 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
 
 Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
                            const GcOptions& options) {
-  // The copy is read afterwards, so that it knows a backup that has just been created.
-  ASSIGN_OR_RETURN(const uint64_t backup, FindBackupToProtect(objects, options));
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
   Checker checker(*copy.store, objects, Checker::Depth::kNames, options.progress);
   RETURN_IF_ERROR(checker.Run());
@@ -175,7 +140,6 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::Obje
   // A mount may have uploaded an object and then waited for an election. It commits the extent as soon as it
   // finds the new leader.
   if (!old.empty()) {
-    RETURN_IF_ERROR(CheckNotOlderThanBackup(checker, backup));
     std::unordered_set<uint64_t> candidates;
     for (const GcObject& object : old) candidates.insert(object.name.object_id.value);
     ASSIGN_OR_RETURN(const auto referenced, state.ReferencedObjects(candidates, kMinLeaderTenure));

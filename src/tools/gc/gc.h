@@ -43,8 +43,8 @@ struct GcReport {
 };
 
 // Collects the garbage of the unmounted standalone file system in `dir`. A non-null `objects` replaces its
-// data store. Returns kCorrupt if the metadata has errors, kNotPermitted if a deletion could damage a backup
-// that is newer than the metadata, and kNotSupported if `older_than` is set but the store cannot report ages.
+// data store. Returns kCorrupt if the metadata has errors, and kNotSupported if `older_than` is set but the
+// store cannot report ages.
 Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& dir, const GcOptions& options,
                     object::ObjectStore* objects = nullptr);
 

@@ -1,0 +1,46 @@
+#include "tools/backup/outdated_copy.h"
+
+#include <algorithm>
+
+#include "common/base/format.h"
+#include "meta/model/keys.h"
+#include "meta/proto/metaserver.pb.h"
+#include "tools/fsck/offline.h"
+
+namespace curvefs::tools {
+
+Status CheckCopyIsCurrent(object::ObjectStore& store,
+                          const std::function<Result<std::string>()>& read_catalog) {
+  uint64_t newest = 0;
+  RETURN_IF_ERROR(store.List(ObjectId(object::kFirstBackupObjectId), [&](const object::ObjectName& name) {
+    const bool is_manifest = name.block == 0;
+    if (is_manifest) newest = std::max(newest, name.object_id.value - object::kFirstBackupObjectId);
+    return true;
+  }));
+  if (newest == 0) return {};
+  ASSIGN_OR_RETURN(const std::string encoded, read_catalog());
+  proto::SnapshotCatalog catalog;
+  if (catalog.ParseFromString(encoded) &&
+      std::ranges::any_of(catalog.snapshot(), [&](const auto& s) { return s.backup_id() >= newest; }))
+    return {};
+  return {
+      Code::kNotPermitted,
+      fmt::format("the data store has backup {}, which this copy does not know, so it may have newer files; "
+                  "recover it with 'curvefs restore --takeover', or pass --force to give those files up",
+                  newest)};
+}
+
+Status CheckCopyIsCurrent(Disk& disk, const std::string& path) {
+  ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {},
+                                                   {.command = "takeover"}, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const auto objects, OpenOfflineObjects(disk, *dir, /*write=*/false, {}));
+  return CheckCopyIsCurrent(*objects, [&]() -> Result<std::string> {
+    ASSIGN_OR_RETURN(const auto metadata, OfflineStore::Open(disk, *dir, {.truncate_at_corruption = true}));
+    std::string encoded;
+    const Status s = metadata->view().Get(meta::CatalogKey(FsId(1)), &encoded);
+    if (s.code() != Code::kNotFound) RETURN_IF_ERROR(s);
+    return encoded;
+  });
+}
+
+}  // namespace curvefs::tools
