@@ -279,5 +279,44 @@ def test_tree_is_not_renamed_without_its_data(fs, s3):
             (mount / "current").rename(mount / "old")
             with raises_errno(errno.EIO):
                 (mount / "new").rename(mount / "current")
+            if isinstance(fs, Standalone):  # In a cluster, the link itself waits for the data.
+                os.link(mount / "new/deep/file", mount / "old/link")
+                with raises_errno(errno.EIO):
+                    (mount / "old").rename(mount / "older")
         wait_until(lambda: (mount / "new").rename(mount / "current"), "the rename succeeds", retry_on=OSError)
         assert dirty_bytes(mount) == 0 and has_data(mount / "current/deep/file", data)
+
+
+@pytest.mark.full
+def test_tree_is_not_renamed_without_its_data_after_a_stall_of_the_servers(box, private_cluster, s3):
+    fs = private_cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
+    mount, other = fs.mount("--s3-timeout", "1s"), fs.mount()
+    (mount / "new/a/b").mkdir(parents=True)
+    servers = [pid for name, pid in private_cluster.pids().items() if name.startswith("metaserver")]
+    with open(mount / "new/a/b/file", "wb", buffering=0) as file, frozen(s3.pid):
+        file.write(os.urandom(2 * MIB))
+        os.utime(other / "new/a")  # The first mount must fetch this ancestor again.
+        assert (mount / "new").exists() and not (mount / "current").exists()
+        with frozen(*servers):
+            renamer = box.fork(lambda: pytest.raises(OSError, os.rename, mount / "new", mount / "current").value.errno)
+            time.sleep(3)
+        assert renamer.join() == errno.EIO
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("fs", ["cluster"], indirect=True)
+@pytest.mark.parametrize("timeout", ["2s", None])
+def test_link_to_an_unstored_file_ends_with_the_timeout_or_the_outage(box, fs, s3, timeout):
+    data = os.urandom(2 * MIB)
+    with fs.mount("--s3-timeout", "1s", *(["--timeout", timeout] if timeout else [])) as mount:
+        (mount / "other").mkdir()
+        with frozen(s3.pid):
+            write_buffered(fs, mount / "new/deep", data)
+            link = box.spawn("ln", mount / "new/deep/file", mount / "other/link")
+            if timeout:
+                link.wait(DEADLINE)
+            else:
+                time.sleep(10)
+        assert timeout or link.wait(DEADLINE) == 0
+        wait_until(lambda: dirty_bytes(mount) == 0, "the data is stored")
+    assert has_data(fs.mount() / "new/deep/file", data)

@@ -134,7 +134,7 @@ Status VfsImpl::Shutdown() {
     for (const NodeRef& node : stored.ok() ? std::vector<NodeRef>() : c.nodes.ListActive()) {
       if (!node->IsUnsynced() || c.nodes.IsOrphan(node->id)) continue;
       c.nodes.RecordLoss(*node, {node->HasDataAtRisk() ? Loss::Kind::kWrite : Loss::Kind::kMetadata,
-                                 "the client exited before it could store them"});
+                                 "the client exited before they were known to be stored"});
     }
     c.syncer.LogLosses();
     if (!stored.ok()) {

@@ -4,6 +4,7 @@
 
 #include <map>
 
+#include "client/cluster/request_context.h"
 #include "common/base/injected_bug.h"
 
 namespace curvefs::vfs {
@@ -38,6 +39,26 @@ Node::Fate FateOf(const Result<meta::Inode>& inode) {
   using enum Node::Fate;
   if (!inode) return inode.error().code() == Code::kNotFound ? kDeleted : kLives;
   return inode->nlink > 0 ? kLives : inode->tombstones > 0 ? kTrashed : kDeleted;
+}
+
+// Following the parents is fast, but an inode knows only one, and a copyset outside the tree may be down. In
+// those cases, this lists the tree.
+Status RetainBelow(client::MetaClient& meta, InodeId top, std::vector<InodeId>* files) {
+  std::map<InodeId, bool> is_inside{{top, true}, {meta.root(), false}, {InodeId(), false}};
+  bool must_list = false, too_large = false;
+  for (const client::MetadataTimeLimit limit(std::chrono::seconds(1)); InodeId at : *files) {
+    std::vector<InodeId> path;
+    while (!must_list && is_inside.try_emplace(at, false).second) {
+      path.push_back(at);
+      const Result<meta::Inode> inode = meta.GetInode(at);
+      must_list = inode ? inode->is_file() && inode->nlink > 1 : inode.error().code() != Code::kNotFound;
+      at = inode ? inode->parent : InodeId();
+    }
+    for (const InodeId below : path) is_inside[below] = is_inside[at];
+  }
+  if (must_list) RETURN_IF_ERROR(ListTree(meta, top, &is_inside, &too_large));
+  if (!too_large) std::erase_if(*files, [&](InodeId file) { return !is_inside[file]; });
+  return {};
 }
 
 void LostNames::PassOnName(InodeId parent, std::string_view name, InodeId heir,

@@ -1,7 +1,6 @@
 // VfsImpl: namespace operations and directories.
 #include <algorithm>
 #include <cstdio>
-#include <map>
 
 #include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
@@ -12,20 +11,6 @@ namespace {
 
 constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
-
-// Removes the inodes whose primary name is not below `top`, or whose ancestors are unreachable. A copyset
-// that is down must not block the renames in the others.
-void RetainBelow(client::MetaClient& meta, InodeId top, std::vector<InodeId>* inodes) {
-  const client::MetadataTimeLimit limit(std::chrono::seconds(1));
-  std::map<InodeId, bool> is_below{{top, true}, {meta.root(), false}, {InodeId(), false}};
-  std::erase_if(*inodes, [&](InodeId at) {
-    std::vector<InodeId> path;
-    for (; is_below.try_emplace(at, false).second; at = meta.GetInode(at).value_or(meta::Inode()).parent)
-      path.push_back(at);
-    for (const InodeId step : path) is_below[step] = is_below[at];
-    return !is_below[at];
-  });
-}
 
 }  // namespace
 
@@ -118,7 +103,7 @@ Status VfsCore::PrepareToPublishTree(InodeId top) {
   for (const NodeRef& node : nodes.ListActive()) {
     if (node->GetUncommitted().end > 0) dirty.push_back(node->id);
   }
-  RetainBelow(meta, top, &dirty);
+  RETURN_IF_ERROR(RetainBelow(meta, top, &dirty));
   (void)data.FlushFiles(dirty, /*urgent=*/high_latency_store);  // This packs the small files.
   for (const InodeId file : dirty) RETURN_IF_ERROR(FlushFirst(*nodes.Activate(file)));
   return lost_names.CheckTreeIntact(top);
