@@ -338,3 +338,30 @@ def test_unnamed_file_is_complete_when_it_is_linked(views):
         os.write(fd, data)
         os.link(f"/proc/self/fd/{fd}", "object", dst_dir_fd=directory)
         assert has_data(views[1] / "object", data)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["file", "symlink"])
+def test_name_always_exists_while_another_mount_replaces_it(box, views, kind):
+    a, b = views[:2]
+    content = "data"
+    (a / "target").write_text(content)
+
+    def replace(times):
+        for _ in range(times):
+            if kind == "symlink":
+                (a / "new").symlink_to("target")
+            else:
+                (a / "new").write_text(content)
+            (a / "new").rename(a / "name")
+
+    def read():
+        while not (box / "done").exists():
+            assert (b / "name").stat().st_size == len(content)
+            assert (b / "name").read_text() == content
+
+    replace(1)
+    readers = [box.fork(read) for _ in range(3)]
+    replace(100)
+    (box / "done").touch()
+    join_all(readers)

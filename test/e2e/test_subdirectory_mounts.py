@@ -15,26 +15,26 @@ def fs(request, box):
     else:
         fs = request.getfixturevalue("cluster").create_fs(box, "--partitions", 3)
     with fs.mount() as mount:
-        (mount / "users/alice/work").mkdir(parents=True)
+        (mount / "users/alice/project").mkdir(parents=True)
         write_synced(mount / "users/alice/file", b"inside")
         write_synced(mount / "users/outside", b"outside")
         (mount / "link").symlink_to("users")
-        os.link(mount / "users/outside", mount / "users/alice/work/linked")
+        os.link(mount / "users/outside", mount / "users/alice/project/linked")
         box.curvefs("snapshot", "create", mount, "s")
     return fs
 
 
 def test_mount_shows_only_the_directory(box, fs):
     with fs.mount("--subdir", "/users//alice/") as mount:
-        assert sorted(os.listdir(mount)) == ["file", "work"]
+        assert sorted(os.listdir(mount)) == ["file", "project"]
         assert (mount / "file").read_bytes() == b"inside"
-        write_synced(mount / "work/new", b"new")
+        write_synced(mount / "project/new", b"new")
         (mount / "file").unlink()
-        assert sorted(os.listdir(mount / ".snapshots/s")) == ["file", "work"]
+        assert sorted(os.listdir(mount / ".snapshots/s")) == ["file", "project"]
     with fs.mount("--subdir", "users/alice", "--snapshot", "s") as mount:
         assert (mount / "file").read_bytes() == b"inside"
     with fs.mount() as mount:
-        assert (mount / "users/alice/work/new").read_bytes() == b"new"
+        assert (mount / "users/alice/project/new").read_bytes() == b"new"
     fs.fsck()
 
 
@@ -49,8 +49,8 @@ def test_commands_stay_inside_the_directory(box, fs):
             assert "error" in send_command(mount, "clone", source=source, parent=parent, name="loot")
         for command in ("snapshot", "delete", mount, "s"), ("quota", "remove", mount), ("backup", "list", mount):
             box.curvefs(*command, code=OPERATION_FAILED, says="whole file system")
-        box.curvefs("quota", "set", mount / "work", "--inodes", 9)
-        for i, source in enumerate(["file", "work/linked", ".snapshots/s/file", ".snapshots/s/work/linked"]):
+        box.curvefs("quota", "set", mount / "project", "--inodes", 9)
+        for i, source in enumerate(["file", "project/linked", ".snapshots/s/file", ".snapshots/s/project/linked"]):
             box.curvefs("clone", mount / source, mount / f"copy{i}")
 
 

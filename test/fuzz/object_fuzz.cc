@@ -1,6 +1,7 @@
-// Fuzzes what a data store or a disk cache holds.
+// Fuzzes what a data store, a disk cache or a cache group holds.
 #include <cstring>
 
+#include "client/group/protocol.h"
 #include "common/base/bytes.h"
 #include "common/base/crc32c.h"
 #include "common/base/hash.h"
@@ -117,6 +118,24 @@ void FuzzCacheOrder(std::string_view input) {
   }
 }
 const fuzz::Target kFuzzCacheOrder("object", 4, FuzzCacheOrder);
+
+// The input is a request to a cache group and a reply. Accepted data must lie within the reply, and have the
+// requested size.
+void FuzzCacheGroupRead(std::string_view input) {
+  group::CacheRequest request;
+  if (!request.ParseFromString(fuzz::TakePiece(&input)) || !group::ObjectOf(request)) return;
+  const auto reply = group::Reply::Parse(BufferSlice::CopyOf(input));
+  if (!reply) return;
+  const uint64_t trailer = TrailerBytes(reply->value);
+  if (const auto table = ParseTrailer(reply->value + trailer, reply->body().substr(0, trailer)))
+    request.set_digest(table->digest);
+  const auto data = group::VerifyData(request, *reply);
+  if (!data) return;
+  fuzz::NoteAccepted();
+  CURVEFS_CHECK(reply->body().contains(*data));
+  CURVEFS_CHECK(data->size() == (request.size() > 0 ? request.size() : reply->value));
+}
+const fuzz::Target kFuzzCacheGroupRead("object", 5, FuzzCacheGroupRead);
 
 }  // namespace
 }  // namespace curvefs::object
