@@ -54,8 +54,10 @@ test-full:
 	@scripts/deps.sh build test long lint asan package kubernetes gateways full
 	@scripts/test.sh full
 
+# The portable build has no simulator.
+soak: override PRESET := $(subst x86_64,release,$(PRESET))
 soak:
-	@scripts/deps.sh build test $(if $(filter release debug x86_64,$(PRESET)),,asan)
+	@scripts/deps.sh build test $(if $(filter release debug,$(PRESET)),,asan)
 	@WITH_TESTS=ON scripts/build.sh $(PRESET) simulate
 	@scripts/soak.py $(BUILD)/simulate $(SOAK)
 

@@ -23,7 +23,7 @@
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
 #   full       all of the above, which is what `make test-full` runs
 #
-# With PRESET=x86_64, the end-to-end tests use the tarball and the wheel in build/dist, and the others the same object files.
+# With PRESET=x86_64, the end-to-end tests use the tarball and the wheel in build/dist, and the unit tests the same objects.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
@@ -153,10 +153,10 @@ run_group() {
       check "lock analysis detects bad samples" sh scripts/lint/lock_analysis_self_test.sh .
       ;;
     soak)
-      local commit
+      local commit preset=${default/x86_64/release} # The portable build has no simulator.
       commit=$(git rev-parse HEAD) || commit=1
-      build "$default" simulate &&
-        check "soak" scripts/soak.py "build/$default/simulate" --brief --first-seed $((16#${commit:0:10})) --seconds 120
+      build "$preset" simulate &&
+        check "soak" scripts/soak.py "build/$preset/simulate" --brief --first-seed $((16#${commit:0:10})) --seconds 120
       ;;
     asan-ci)
       # The build uses the CPU time during which the tests of the following groups wait. finish_asan_ci shows its errors.

@@ -177,11 +177,11 @@ def measure_resources(nemesis, pids):
 def find_growth(samples):
     """Returns the series that stay well above their earlier peak throughout the last third of the samples."""
     series, late = {name: [sample[name] for sample in samples] for name in samples[0]}, max(len(samples) // 3, 1)
-    return {name: values for name, values in series.items() if min(values[-late:]) > 1.2 * max(values[:len(values) // 2]) + 32}
+    return {name: values for name, values in series.items() if min(values[-late:]) > 1.1 * max(values[:len(values) // 2]) + 32}
 
 
 def test_growth_is_detected():
-    assert list(find_growth([{"leak": 100 + 30 * i, "log": 100 * (i % 3)} for i in range(9)])) == ["leak"]
+    assert list(find_growth([{"leak": 200 + 20 * i, "log": 100 * (i % 3)} for i in range(13)])) == ["leak"]
 
 
 @pytest.mark.parametrize("seconds", [long_run(0, id="brief"), long_run(3600, id="one-hour")])
