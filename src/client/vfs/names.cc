@@ -12,6 +12,18 @@ namespace {
 constexpr uint32_t kFirstPage = 64;  // Entries per listing request. Doubles up to kLastPage.
 constexpr uint32_t kLastPage = 1024;
 
+// Programs replace a tree by writing a new one and renaming it, and then delete the old one.
+Status PrepareToPublishTree(VfsCore& c, InodeId top) {
+  std::vector<InodeId> dirty;
+  for (const NodeRef& node : c.nodes.ListActive()) {
+    if (node->GetUncommitted().end > 0) dirty.push_back(node->id);
+  }
+  RETURN_IF_ERROR(RetainBelow(c.meta, top, &dirty));
+  (void)c.data.FlushFiles(dirty, /*urgent=*/c.high_latency_store);  // This packs the small files.
+  for (const InodeId file : dirty) RETURN_IF_ERROR(c.FlushFirst(*c.nodes.Activate(file)));
+  return c.lost_names.CheckTreeIntact(top);
+}
+
 }  // namespace
 
 Result<meta::RenameKind> ParseRenameFlags(unsigned flags) {
@@ -95,18 +107,6 @@ Status VfsCore::PrepareToPublish(InodeId inode, bool flush) {
   if (flush) RETURN_IF_ERROR(FlushFirst(*node));
   nodes.CollectRefusal(*node);
   return node->CheckIntact();
-}
-
-// Programs replace a tree in the same way, and then delete the old one.
-Status VfsCore::PrepareToPublishTree(InodeId top) {
-  std::vector<InodeId> dirty;
-  for (const NodeRef& node : nodes.ListActive()) {
-    if (node->GetUncommitted().end > 0) dirty.push_back(node->id);
-  }
-  RETURN_IF_ERROR(RetainBelow(meta, top, &dirty));
-  (void)data.FlushFiles(dirty, /*urgent=*/high_latency_store);  // This packs the small files.
-  for (const InodeId file : dirty) RETURN_IF_ERROR(FlushFirst(*nodes.Activate(file)));
-  return lost_names.CheckTreeIntact(top);
 }
 
 Result<Entry> VfsImpl::MkNod(const Caller& caller, InodeId parent, std::string_view name, uint32_t mode,
@@ -200,7 +200,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   RETURN_IF_ERROR(lost_names.Resolve(rename.parent));
   lost_names.NoteFound(rename.parent, rename.name, source);
   if (source.is_dir()) {
-    RETURN_IF_ERROR(PrepareToPublishTree(source.id));
+    RETURN_IF_ERROR(PrepareToPublishTree(*this, source.id));
     // The quotas of the new parent must count the buffered data now, or they could refuse it later.
     if (rename.new_parent != rename.parent && !HasSpaceToDefer() &&
         meta.quotas().HasQuotas(rename.new_parent))
@@ -215,7 +215,7 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
   if (rename.kind != meta::RenameKind::kExchange) return {};
   ASSIGN_OR_RETURN(const meta::Inode target, meta.Lookup(rename.new_parent, rename.new_name));
   RETURN_IF_ERROR(lost_names.Resolve(rename.new_parent));
-  return target.is_dir() ? PrepareToPublishTree(target.id)
+  return target.is_dir() ? PrepareToPublishTree(*this, target.id)
                          : PrepareToPublish(target.id, /*flush=*/!InjectedBug("exchange_before_data"));
 }
 

@@ -215,7 +215,6 @@ struct VfsCore final : Appender::Target {
   Result<Entry> CreateEntry(const Caller& caller, const meta::CreateOp& request);
   // Call before the file gets a new name. Refuses a damaged file. With `flush`, commits its data first.
   Status PrepareToPublish(InodeId inode, bool flush);
-  Status PrepareToPublishTree(InodeId top);
   Status PrepareRename(const meta::RenameOp& rename);
   // Runs `publish`, again if it has failed because operations were lost before its mutation was ordered.
   template <typename F>
