@@ -33,7 +33,7 @@ python=(python3-dev python3-pip python3-venv)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync git
       util-linux curl etcd-server iproute2 gcc make binutils e2fsprogs procps openssl groff-base python3-protobuf xz-utils)
-long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit faketime prometheus chromium chromium-driver python3-selenium
+long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit prometheus chromium chromium-driver python3-selenium
       fonts-liberation zsh fish)
 lint=(clang-19 clang-format-19)
 sanitizers=(clang-19 libclang-rt-19-dev llvm-19)

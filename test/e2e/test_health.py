@@ -155,16 +155,21 @@ def test_no_metaservers(box, private_cluster):
 
 @pytest.mark.long
 def test_different_configuration_and_skewed_clock(box, private_cluster):
-    require_programs("faketime")
+    require_programs("cc")
     cluster = private_cluster
     cluster.restart_with("metaserver2", {"--session-timeout": "77s"})
     cluster.wait_for_finding("configuration", object=address_of(cluster, "metaserver2"), cause="session-timeout")
-    # libfaketime and jemalloc deadlock while they initialize each other, so an empty library replaces jemalloc.
-    libraries = box.mkdir("libraries")
-    box.run("cc", "-shared", "-x", "c", "/dev/null", "-o", libraries / "libjemalloc.so.2")
-    # Timed waits use the monotonic clock, so only the wall clock is changed.
-    cluster.restart_with("metaserver3", {}, wrapper=["faketime", "-m", "--exclude-monotonic", "-f", "+90s"],
-                         env={"FAKETIME_FORCE_MONOTONIC_FIX": 0, "LD_LIBRARY_PATH": libraries})
+    # libfaketime would deadlock with jemalloc while they initialize each other.
+    box.run("cc", "-shared", "-fPIC", "-o", box / "skew.so", box.write("skew.c", """
+        #include <sys/syscall.h>
+        #include <time.h>
+        #include <unistd.h>
+        int clock_gettime(clockid_t clock, struct timespec* now) {
+          const int result = syscall(SYS_clock_gettime, clock, now);
+          if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) now->tv_sec += 90;
+          return result;
+        }"""))
+    cluster.restart_with("metaserver3", {}, env={"LD_PRELOAD": box / "skew.so"})
     cluster.wait_for_finding("clock-skew", object=address_of(cluster, "metaserver3"), cause="ahead of")
 
 

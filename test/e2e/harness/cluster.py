@@ -95,11 +95,11 @@ class Cluster:
         program, *words = system.command_line_of(self.pids()[name])
         return [program, *itertools.chain(*(dict(zip(words[::2], words[1::2])) | options).items())]
 
-    def restart_with(self, name, options, wrapper=(), env=None):
+    def restart_with(self, name, options, env=None):
         """Restarts a server outside the supervisor with other options, and returns its process."""
         command = self.command_of(name, options)
         self.kill(name)
-        return self.box.spawn(*wrapper, *command, env=env)
+        return self.box.spawn(*command, env=env)
 
     def start_custom_mds(self):
         self.custom_mds = self.box.spawn(*self._custom_mds_command)

@@ -114,7 +114,7 @@ class Sandbox:
 
     def program(self, name):
         """Returns the path of a program in the build directory. Skips the test if it was not built."""
-        if not os.access(self.build_dir / name, os.X_OK):
+        if not (self.build_dir / name).exists():
             pytest.skip(f"{self.build_dir / name} has not been built")
         return self.build_dir / name
 
