@@ -9,7 +9,8 @@ namespace curvefs::vfs {
 
 bool IsBadPath(const Status& error);
 Node::Fate FateOf(const Result<meta::Inode>& inode);
-// Removes the files that have no name below the directory `top`. If that tree is very large, some may remain.
+// Erases from `files` the inodes that have no name below the directory `top`. If that tree is very large,
+// some may remain.
 Status RetainBelow(client::MetaClient& meta, InodeId top, std::vector<InodeId>* files);
 
 class LostNames {

@@ -23,11 +23,11 @@ Status CheckCopyIsCurrent(object::ObjectStore& store,
   if (catalog.ParseFromString(encoded) &&
       std::ranges::any_of(catalog.snapshot(), [&](const auto& s) { return s.backup_id() >= newest; }))
     return {};
-  return {
-      Code::kNotPermitted,
-      fmt::format("the data store has backup {}, which this copy does not know, so it may have newer files; "
-                  "recover it with 'curvefs restore --takeover', or pass --force to give those files up",
-                  newest)};
+  return {Code::kNotPermitted,
+          fmt::format(
+              "the data store has backup {}, which this copy does not know, and which may have newer files; "
+              "restore that backup with 'curvefs restore --takeover', or pass --force to give those files up",
+              newest)};
 }
 
 Status CheckCopyIsCurrent(Disk& disk, const std::string& path) {

@@ -54,7 +54,7 @@ Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlField
   if (backups.empty())
     return Fail(Code::kNotFound,
                 fmt::format("{} has no backups; check that this is the location of its curvefs.json. A file "
-                            "system gets its first automatic backup when it is an hour old and mounted",
+                            "system in S3 gets its first automatic backup when it is an hour old and mounted",
                             *store.data));
   std::vector<fs::ControlFields> rows;
   for (const fs::ListedBackup& backup : backups) {
