@@ -15,7 +15,7 @@ from harness.messages import expect_message, mentions
 from harness.s3 import UNREACHABLE_ENDPOINT, WITHOUT_KEYS
 from harness.sandbox import ANY_FAILURE
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, OPERATION_FAILED, files_below, fsync, long, mode_of,
-                          raises_errno, read_log, require_fuse, require_programs, require_root, wait_until)
+                          raises_errno, read_log, require_fuse, require_programs, require_root, wait_until, write_synced)
 
 OTHER_UID = 54321
 INTO_MOUNT_POINT = "leads into the mount point"
@@ -299,3 +299,13 @@ def test_read_only_mount_reports_quotas(box, standalone):
     with standalone.mount("--read-only") as mount:
         assert os.statvfs(mount / "dir").f_files == 10
         assert box.json("quota", "list", mount) == quotas
+
+
+@pytest.mark.full
+def test_idle_mount_returns_free_memory(box):
+    mount = Standalone(box).mount("--memory-cache-size", "64MiB")
+    before = system.anonymous_memory(mount.pid)
+    write_synced(mount / "file", os.urandom(256 * MIB))
+    (mount / "file").unlink()
+    wait_until(lambda: system.anonymous_memory(mount.pid) < before + 24 * MIB,
+               lambda: f"the mount shrinks from {system.anonymous_memory(mount.pid)} to {before} bytes", 40)

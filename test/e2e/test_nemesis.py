@@ -12,7 +12,6 @@ import collections
 import concurrent.futures
 import os
 import random
-import re
 import stat
 import time
 import warnings
@@ -167,7 +166,7 @@ def measure_resources(nemesis, pids):
     """Returns what the processes use, in descriptors and in MiB."""
     usage = {}
     for name, pid in pids.items():
-        usage[f"{name} memory"] = int(re.search(rb"RssAnon:\s*(\d+)", system.read_proc(pid, "status"))[1]) >> 10
+        usage[f"{name} memory"] = system.anonymous_memory(pid) // MIB
         usage[f"{name} descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
     for directory in nemesis.cluster.dir / "metaserver1", nemesis.cluster.dir / "etcd1", nemesis.box / "cache1":
         usage[f"{directory.name} disk"] = disk_usage(directory) // MIB

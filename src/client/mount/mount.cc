@@ -307,6 +307,7 @@ Status ServeSession(const MountRequest& given, const MountRequest& r, fs::FileSy
   }
   AnnounceSession(given, file_system, **session, process);
   std::optional<SignalWatch> watch(std::in_place, SignalHandlers(r, file_system, **session, process));
+  const MemoryTrimmer trimmer;
   const Status served = (*session)->Run();
   metrics->reset();  // The next mount may need the port.
   process.report.Unmounted();

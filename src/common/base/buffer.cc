@@ -54,6 +54,17 @@ class MediumPool {
     }
     std::free(data);
   }
+  void Clear() {
+    decltype(free_) dropped;
+    {
+      const ForkSafeLock lock(mu_);
+      dropped.swap(free_);
+      bytes_ = 0;
+    }
+    for (const auto& stack : dropped) {
+      for (char* data : stack) std::free(data);
+    }
+  }
 
  private:
   Mutex mu_;  // Leaf lock.
@@ -90,6 +101,15 @@ class LargePool {
         bytes_ -= free_.front().size;
         dropped.push_back(free_.front());
       }
+    }
+    for (const Entry& e : dropped) std::free(e.data);
+  }
+  void Clear() {
+    std::deque<Entry> dropped;
+    {
+      const ForkSafeLock lock(mu_);
+      dropped.swap(free_);
+      bytes_ = 0;
     }
     for (const Entry& e : dropped) std::free(e.data);
   }
@@ -138,6 +158,11 @@ std::shared_ptr<Buffer> Buffer::Make(size_t size) {
   if (data == nullptr) data = Allocate(capacity);
   if (data == nullptr) throw std::bad_alloc();
   return std::shared_ptr<Buffer>(new Buffer(data, size, capacity));
+}
+
+void Buffer::ClearPools() {
+  medium_pool().Clear();
+  large_pool().Clear();
 }
 
 Buffer::~Buffer() {

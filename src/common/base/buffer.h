@@ -17,6 +17,7 @@ namespace curvefs {
 class Buffer {
  public:
   static std::shared_ptr<Buffer> Make(size_t size);
+  static void ClearPools();  // Frees the buffers that are waiting for reuse. Thread-safe.
   ~Buffer();
   Buffer(const Buffer&) = delete;
   Buffer& operator=(const Buffer&) = delete;

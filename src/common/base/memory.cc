@@ -5,6 +5,8 @@
 #include <cstdlib>
 #include <initializer_list>
 
+#include "common/base/buffer.h"
+
 namespace curvefs {
 
 void RetainFreedMemory() {
@@ -17,6 +19,21 @@ void RetainFreedMemory() {
   // Fast bins are consolidated all at once, which can stall a thread for hundreds of milliseconds.
   ::mallopt(M_MXFAST, 0);
 #endif
+}
+
+void ReleaseFreeMemory() {
+  Buffer::ClearPools();
+#ifdef __GLIBC__
+  ::malloc_trim(0);
+#endif
+}
+
+MemoryTrimmer::MemoryTrimmer()
+    : task_(std::chrono::seconds(15), [this] {
+        ReleaseFreeMemory();
+        task_.Schedule();
+      }) {
+  task_.Schedule();
 }
 
 }  // namespace curvefs

@@ -63,6 +63,7 @@ Status RunCacheServe(const CacheServeArgs& args) {
   ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   ::signal(SIGPIPE, SIG_IGN);
   RetainFreedMemory();
+  const MemoryTrimmer trimmer;
 
   ASSIGN_OR_RETURN(const auto file_system, OpenCacheNode(request));
   std::unique_ptr<net::HttpService> metrics;

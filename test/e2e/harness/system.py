@@ -210,3 +210,8 @@ def host_network():
         if _host_network is not None:
             assert _libc.setns(_host_network, _CLONE_NEWNET) == 0
         yield
+
+
+def anonymous_memory(pid):
+    """Returns the resident memory of a process that is not backed by files, in bytes."""
+    return int(read_proc(pid, "status").partition(b"RssAnon:")[2].split()[0]) << 10

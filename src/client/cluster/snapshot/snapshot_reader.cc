@@ -45,11 +45,12 @@ Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId pa
 std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotId snapshot,
                                                                        std::string_view key) {
   const MutexLock lock(mu_);
-  for (const Cache* cache : {&newer_, &older_}) {
+  for (Cache* cache : {&newer_, &older_}) {
     const auto pages = cache->find(snapshot);
     if (pages == cache->end()) continue;
-    auto page = pages->second.upper_bound(key);
-    if (page != pages->second.begin() && key < (--page)->second->until()) return page->second;
+    pages->second.used_at = Clock::System().Steady();
+    auto page = pages->second.by_key.upper_bound(key);
+    if (page != pages->second.by_key.begin() && key < (--page)->second->until()) return page->second;
   }
   return nullptr;
 }
@@ -58,6 +59,7 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
                                                                           const std::vector<Range>& ranges,
                                                                           uint32_t page_pairs) {
   constexpr size_t kGenerationBytes = 32 << 20, kBytesPerPage = 300;
+  constexpr Duration kMaxIdleTime = std::chrono::minutes(2);
   proto::ReadSnapshotRequest request;
   request.set_snapshot_id(snapshot.value);
   request.set_max_pairs(page_pairs);
@@ -95,6 +97,11 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
     dropped = std::exchange(older_, std::exchange(newer_, {}));
     newer_bytes_ = 0;
   }
+  // The reader does not learn that a snapshot has been deleted.
+  const SteadyTime now = Clock::System().Steady();
+  newer_[snapshot].used_at = now;
+  for (Cache* cache : {&newer_, &older_})
+    absl::erase_if(*cache, [&](const auto& pages) { return now - pages.second.used_at > kMaxIdleTime; });
   for (const proto::SubtreeProof& proof : response->proof()) proofs_[{snapshot, proof.inode_id()}] = proof;
   for (int i = 0; i < response->part_size(); ++i) {
     const Range& range = ranges[static_cast<size_t>(i)];
@@ -102,7 +109,7 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
     const auto page = std::make_shared<const Page>(std::move(*response->mutable_part(i)));
     newer_bytes_ +=
         kBytesPerPage + page->ByteSizeLong() + static_cast<size_t>(page->pair_size()) * kBytesPerPage / 2;
-    auto& pages = newer_[snapshot];
+    auto& pages = newer_[snapshot].by_key;
     // FindCached considers only the nearest page, so a page within this one would hide the rest of it.
     for (auto old = pages.lower_bound(range.first);
          old != pages.end() && old->second->until() <= page->until();)

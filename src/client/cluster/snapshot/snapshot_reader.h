@@ -88,8 +88,11 @@ class SnapshotReader {
   WalkPredictor walk_;
   Mutex mu_;  // No other lock is acquired while this one is held.
   // Two generations of pages, by snapshot and first key. The older is dropped when the newer is full.
-  using Cache =
-      absl::flat_hash_map<SnapshotId, absl::btree_map<std::string, std::shared_ptr<const Page>, std::less<>>>;
+  struct SnapshotPages {
+    absl::btree_map<std::string, std::shared_ptr<const Page>, std::less<>> by_key;
+    SteadyTime used_at;
+  };
+  using Cache = absl::flat_hash_map<SnapshotId, SnapshotPages>;
   Cache newer_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
   size_t newer_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   // See ReadSnapshotRequest.proof. Empty unless the token is for a directory.
