@@ -320,3 +320,24 @@ def test_link_to_an_unstored_file_ends_with_the_timeout_or_the_outage(box, fs, s
         assert timeout or link.wait(DEADLINE) == 0
         wait_until(lambda: dirty_bytes(mount) == 0, "the data is stored")
     assert has_data(fs.mount() / "new/deep/file", data)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("fs", ["cluster"], indirect=True)
+def test_calls_that_need_an_unstored_file_fail_during_a_long_outage(box, fs, s3):
+    options, data = ["--s3-timeout", "1s", "--token-file"], os.urandom(2 * MIB)
+    token = fs.create_token("whole")[1]
+    holder, other = fs.mount(*options, token), fs.mount(*options, token)
+    (holder / "a").mkdir()
+    (holder / "b").mkdir()
+    (holder / "b").rename(holder / "a/b")  # a subtree with both partitions
+    write_synced(holder / "a/b/small", b"small")
+    tenant = fs.mount(*options, fs.create_token("tenant", "--subdir", "/a")[1])
+    with frozen(s3.pid):
+        write_buffered(fs, holder / "a/new", data)
+        calls = [(os.link, holder / "a/new/file", holder / "a/b/link"), (os.listdir, other / "a/new"),
+                 (os.rename, tenant / "b/small", tenant / "new/small")]
+        children = [box.fork(lambda call=call: pytest.raises(OSError, *call).value.errno) for call in calls]
+        wait_until(lambda: not any(child.running() for child in children), "the calls end", 120)
+        assert [child.join() for child in children] == [errno.EIO] * len(calls)
+    assert has_data(other / "a/new/file", data) and os.listdir(other / "a/b") == ["small"]

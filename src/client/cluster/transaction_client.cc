@@ -9,6 +9,8 @@ namespace curvefs::client {
 namespace {
 
 constexpr int kCheckCallerFromRound = 8;  // Checking reads /proc, so skip it for short waits.
+// The leader abandons a blocked step after this long. A longer attempt has waited for the leader itself.
+constexpr Duration kMaxBlockedAttempt = std::chrono::seconds(3);
 
 // While it exists, no lease cache serves reads. The leaders report a transaction's changes only when it is
 // finished, which can be after its outcome has been returned.
@@ -81,11 +83,18 @@ Result<std::string> TransactionClient::Submit(PartitionId coordinator, proto::Ru
     session->set_copyset_id(copyset);
     session->set_session_id(open->client->session());
   }
+  Duration blocked{};
   for (int round = 0;; ++round) {
+    const SteadyTime begin = Clock::System().Steady();
     const auto reply = leader->client->Mutate<proto::RunTransactionResponse>(
         proto::MetaCall::kRunTransaction, request, Duration(), nullptr, within);
     if (reply) return reply->response();
     if (reply.error().code() != Code::kWouldBlock) return Fail(reply.error());
+    blocked += std::min(Clock::System().Steady() - begin, kMaxBlockedAttempt);
+    if (blocked > leader->client->recall_timeout()) {
+      return Fail(Code::kUnavailable,
+                  "a cross-partition operation is blocked by another mount or copyset; run 'curvefs status'");
+    }
     // If another copyset is unavailable, this waits for as long as any call to it would.
     for (const meta::Operand& operand : operands) {
       ASSIGN_OR_RETURN(const CopysetSessionPtr other, router_.SessionFor(operand.inode));

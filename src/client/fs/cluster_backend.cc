@@ -130,6 +130,7 @@ class ClusterBackend final : public Backend {
     to.client.owner = options.cluster.session_owner;
     to.client.token = options.cluster.token;
     to.client.timeout = options.cluster.timeout;
+    to.client.recall_timeout = std::max(to.client.recall_timeout, options.objects.s3_timeout);
     to.delegations = {.enabled = options.cluster.delegations && !read_only_,
                       .memory_bytes = options.cluster.metadata_cache_bytes};
     to.client.on_session = options.on_session;

@@ -90,6 +90,10 @@ Status Delegations::Await(const std::function<bool()>& done) {
       mu_.Lock();
     }
     if (done()) break;
+    // With nothing left to commit, only the data store can be the cause.
+    const OperationQueue& queue = state_.queue();
+    give_up |= queue.stalled_files() > 0 && queue.committed() == queue.last() &&
+               now - begin > copyset_.recall_timeout();
     if (give_up) {
       return {Code::kUnavailable,
               fmt::format("earlier operations are not yet committed by copyset {}; check the metaservers and "

@@ -7,7 +7,8 @@
 // One thread sends the batches, one at a time. Another has the data of deferred files stored.
 //
 // Thread-safe. A call that waits for the leader fails with kUnavailable after Options::timeout, after Stop(),
-// or if its caller is killed (client/cluster/request_context.h).
+// or if its caller is killed (client/cluster/request_context.h). One that waits for data that cannot be
+// stored fails after CopysetClientOptions::recall_timeout.
 #pragma once
 
 #include <atomic>

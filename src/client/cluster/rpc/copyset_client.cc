@@ -195,6 +195,14 @@ Status CopysetClient::RefreshServers() {
   return status;
 }
 
+// `waited` is the time that the current call has spent in recalls that did not complete.
+bool CopysetClient::RecallHasTimedOut(Duration waited) {
+  if (waited < options_.recall_timeout)
+    return waited >= kRepeatedTimeout && recall_timed_out_at_.load() + kKernelRetry > RequestStart();
+  recall_timed_out_at_ = Clock::System().Steady();
+  return true;
+}
+
 CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::string& bytes,
                                               Duration timeout) {
   if (!MayWaitBriefly()) AboutToBlock();  // Lets another thread serve other requests.
@@ -203,8 +211,10 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
   const SteadyTime begin = Clock::System().Steady();
   CallResult result{Fail(Code::kUnavailable), false, false};
   Status last, refreshed;
+  Duration recall_wait{};
+  const bool has_default_timeout = timeout == options_.timeout;
   const bool counts_timeout =
-      timeout > Duration() && timeout == options_.timeout && call != proto::MetaCall::kRenewSession;
+      timeout > Duration() && has_default_timeout && call != proto::MetaCall::kRenewSession;
   const bool repeated = counts_timeout && timed_out_at_.load() + kKernelRetry > RequestStart();
   if (repeated) timeout = std::min(timeout, kRepeatedTimeout);
   const auto abandoned = [&] {
@@ -249,6 +259,7 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
         case Code::kNotLeader:
           ExpediteKeepAlive();
           not_leader_.fetch_add(1, std::memory_order_relaxed);
+          recall_wait = {};  // A new leader gives the holder more time before it fences it.
           if (size_t hinted = FindOrAddServer(header.leader().address());
               hinted < servers() && hinted != at) {
             misses = 0;
@@ -262,6 +273,7 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
           misses = 0;
           ExpediteKeepAlive();
           unavailable_.fetch_add(1, std::memory_order_relaxed);
+          if (has_default_timeout) recall_wait += std::chrono::microseconds(header.recall_wait_us());
           break;
         case Code::kTimedOut:
           misses = 0;
@@ -290,11 +302,13 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
     NoteMetadataWait(now - begin);
     const bool late = timeout > Duration() && now - begin + pause > timeout;
     if (late && counts_timeout && !repeated) timed_out_at_ = now;
-    if (late || abandoned() || !Pause(pause)) {
+    const bool stuck = RecallHasTimedOut(recall_wait);
+    if (stuck || late || abandoned() || !Pause(pause)) {
       result.reply =
           Fail(result.outcome_unknown ? Code::kIo : Code::kUnavailable,
-               fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
-                           options_.copyset, last));
+               stuck ? last.message() + "; check the data store, and run 'curvefs status' to find that mount"
+                     : fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
+                                   options_.copyset, last));
       return result;
     }
   }

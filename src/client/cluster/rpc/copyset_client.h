@@ -51,7 +51,11 @@ struct CopysetClientOptions {
   Duration attempt_limit = std::chrono::seconds(2);  // The timeout of one attempt at one server.
   Duration open_timeout = std::chrono::seconds(15);  // The timeout of Open().
   Duration timeout = Duration();  // The timeout of a call, over all attempts. Zero waits until Stop().
-  bool leases = true;             // Whether to request read leases and cache replies in the LeaseCache.
+  // How long a call waits for a delegation that its holder does not return, usually because it cannot store
+  // data. It must exceed the time that a leader needs to fence a holder. Calls with a timeout of their own
+  // ignore it.
+  Duration recall_timeout = std::chrono::seconds(30);
+  bool leases = true;  // Whether to request read leases and cache replies in the LeaseCache.
   size_t max_cached_entries = LeaseCache::kDefaultMaxEntries;
 };
 
@@ -110,6 +114,7 @@ class CopysetClient {
   LeaseCache& leases() { return leases_; }
   FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
+  Duration recall_timeout() const { return options_.recall_timeout; }
   bool has_quotas() const { return has_quotas_; }  // See ResponseHeader.has_quotas.
   bool wants_leases() const { return options_.leases; }
 
@@ -243,6 +248,7 @@ class CopysetClient {
   Status ReopenSession(uint64_t ended, Duration timeout);
   Status KeepAlive(bool with_leases);
   void RunKeepAlive();
+  bool RecallHasTimedOut(Duration waited);
   void ExpediteKeepAlive();
   void ObserveSession(uint64_t session, uint64_t term, SteadyTime sent);
   bool Pause(Duration time);  // Returns false if the client was stopped.
@@ -286,6 +292,7 @@ class CopysetClient {
 
   std::atomic<bool> refreshing_{false}, has_quotas_{false};
   std::atomic<SteadyTime> timed_out_at_{};  // When a call last used up the whole of `options_.timeout`.
+  std::atomic<SteadyTime> recall_timed_out_at_{};  // The same for `options_.recall_timeout`.
 
   Mutex mu_;
   CondVar changed_;

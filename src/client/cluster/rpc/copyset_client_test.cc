@@ -169,6 +169,21 @@ TEST(CopysetClient, FailsAfterTimeout) {
   EXPECT_EQ(made.error().code(), Code::kUnavailable);  // The mutation was not applied.
 }
 
+TEST(CopysetClient, OnlyCallsWithTheDefaultTimeoutGiveUpOnARecall) {
+  FakeServer server;
+  auto client = OpenClient({server.address()});
+  proto::CreateResponse blocked;
+  blocked.mutable_header()->set_status(proto::UNAVAILABLE);
+  blocked.mutable_header()->set_recall_wait_us(10'000'000);
+  server.Script(std::deque<std::string>(10, blocked.SerializeAsString()));
+  const RequestContext caller(0);
+  EXPECT_EQ(StatusOnly(Create(*client)).code(), Code::kUnavailable);
+  EXPECT_EQ(server.Requests().size(), 3u);
+  EXPECT_FALSE(Create(*client));
+  EXPECT_EQ(server.Requests().size(), 4u) << "one request waits only once";
+  EXPECT_TRUE(client->Mutate<proto::CreateResponse>(MetaCall::kCreate, proto::CreateRequest(), 1h));
+}
+
 TEST(CopysetClient, StopFailsWaitingCalls) {
   FakeServer server;
   auto client = OpenClient({server.address()});
