@@ -130,7 +130,7 @@ def test_mounts_take_over_if_servers_cannot_reach_the_store(box, cluster):
         mount.umount()
 
 
-STEPS = {"read": "^GET .*/objects/", "write": "^PUT .*/objects/", "delete": "^(POST .*delete|DELETE .*/objects/0)"}
+STEPS = {"read": "^GET [^?]*/objects/", "write": "^PUT .*/objects/", "delete": "^(POST .*delete|DELETE .*/objects/0)"}
 
 
 @pytest.mark.long

@@ -176,7 +176,10 @@ class Faults {
     add("mount_no_store", [this](Host& host, Duration time) {
       const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
       static_cast<Mount&>(host).ResumePrograms();
-      os::Sleep(os::Chance(0.5) ? time : scenario().store_timeout() + 8s);
+      const Duration outage = os::Chance(0.5) ? time : scenario().store_timeout() + 8s;
+      // Calls of other mounts fail if the outage and the recovery delay a recall by 30 s.
+      if (outage > 20s) os::After(25s, [this] { DisturbAllMounts(); });
+      os::Sleep(outage);
       LetOtherMountsWork();
       host.machine.cut_to.erase(cut);
     });
