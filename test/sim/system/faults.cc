@@ -178,7 +178,10 @@ class Faults {
       static_cast<Mount&>(host).ResumePrograms();
       const Duration outage = os::Chance(0.5) ? time : scenario().store_timeout() + 8s;
       // Calls of other mounts fail if the outage and the recovery delay a recall by 30 s.
-      if (outage > 20s) os::After(25s, [this] { DisturbAllMounts(); });
+      if (outage > 20s) {
+        for (Mount* mount : system_.mounts)
+          mount->recalls_may_time_out_from = std::min(mount->recalls_may_time_out_from, os::Now() + 25s);
+      }
       os::Sleep(outage);
       LetOtherMountsWork();
       host.machine.cut_to.erase(cut);

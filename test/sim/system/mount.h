@@ -82,6 +82,8 @@ class Mount final : public Host {
 
   // A fault has occurred that allows calls to fail and unsynced changes to be lost.
   bool disturbed = false;
+  // From this time, calls may fail because another mount retains a delegation. Nothing may be lost.
+  os::Time recalls_may_time_out_from = os::Time::max();
   std::vector<os::Time> hiccups;  // The starts of the pauses that are too short to disturb it.
   Duration metadata_timeout{};    // The option --timeout of the next process.
   bool is_tenant = false;         // It mounts only kWorkDirectory. Its paths still begin with that.

@@ -26,6 +26,8 @@ void CheckError(const Mount& mount, const Status& status, std::initializer_list<
   if (status.ok() || std::ranges::count(races, status.code()) > 0) return;
   os::Count(fmt::format("error: {}", status.code()));
   if (status == Code::kQuotaExceeded && scenario().quotas()) return;
+  if ((status == Code::kUnavailable || status == Code::kIo) && os::Now() >= mount.recalls_may_time_out_from)
+    return;
   // No fault of the simulator corrupts data.
   if (!mount.disturbed || status == Code::kCorrupt)
     os::Abort(fmt::format("no fault explains the error of {} on {}: {}", os::CurrentProcess().name,
