@@ -225,7 +225,7 @@ def test_file_that_grows_under_a_lock_is_read_to_its_end(box, views, scale):
     workers = [box.fork(work, view, writes) for view in views for writes in (True, False)]
     # Concurrent writes make the kernel discard attribute replies that are in flight.
     noise = [box.fork(write_forever, view) for view in views[:2]]
-    join_all(workers)
+    join_all(workers, scale(180, 1800))  # Each invalidation competes with the writers for the page.
     for child in noise:
         child.kill()
 

@@ -78,8 +78,8 @@ class Child:
         self._reap(DEADLINE)
 
 
-def join_all(children):
-    return [child.join() for child in children]
+def join_all(children, timeout=2 * DEADLINE):
+    return [child.join(timeout) for child in children]
 
 
 class Sandbox:
