@@ -302,7 +302,7 @@ def test_moved_or_removed_directory_disappears_from_the_other_mount(views, separ
 @pytest.mark.long
 @also_partitioned
 def test_directory_moved_by_the_other_mount_can_be_moved_again(views, scale):
-    """The kernel caches the old name, and cannot update it during a rename (src/fuse/directory_aliases.h)."""
+    """The kernel caches the old name, and cannot update it during a rename (src/client/fuse/directory_aliases.h)."""
     for name in ("a/d", "b", "c"):
         (views[0] / name).mkdir(parents=True)
     for _ in range(scale(1, 3)):

@@ -161,6 +161,20 @@ def test_snapshot_mount_never_switches_to_a_newer_snapshot(box, cluster_fs, rest
 
 
 @pytest.mark.long
+@pytest.mark.long
+def test_directory_that_another_mount_moves_after_a_restart_can_be_moved_again(cluster_fs, restart):
+    """The kernel still has the old name, of which the new process knows nothing."""
+    mount, other = cluster_fs.mount(), cluster_fs.mount()
+    for name in "a/d", "b", "c":
+        (other / "top" / name).mkdir(parents=True)
+        (mount / "top" / name).stat()
+    with opened(mount / "top/a", os.O_RDONLY):
+        restart(mount)
+        os.rename(other / "top/a/d", other / "top/b/d")
+        os.rename(mount / "top/b/d", mount / "top/c/d")
+    assert os.listdir(other / "top/c") == ["d"]
+
+
 def test_append_only_handle_stays_restricted(box, mount):
     require_programs("chattr")
     write_synced(mount / "log", b"first")

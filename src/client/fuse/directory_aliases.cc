@@ -12,21 +12,37 @@ constexpr Duration kMaxInvalidationWait = std::chrono::milliseconds(100);
 
 }  // namespace
 
+DirectoryAliases::DirectoryAliases(vfs::RecoveryTable* table) : table_(table) {
+  if (table_ == nullptr) return;
+  const MutexLock lock(mu_);
+  for (vfs::RecoveryTable::NameSlot* slot : table_->Directories()) {
+    const InodeId dir(slot->inode.get()), parent(slot->parent.get());
+    // One reference represents all earlier ones, because the kernel releases them together.
+    known_[dir] = {.dentry = {}, .lookups = 1, .slot = slot};
+    if (parent != InodeId()) Put(dir, {parent, slot->GetName()});
+  }
+}
+
 // Returns the directory that had this dentry, or 0 if there was none.
 InodeId DirectoryAliases::RemoveDentry(const Dentry& dentry) {
   auto it = directories_.find(dentry);
   if (it == directories_.end()) return {};
   const InodeId dir = it->second;
   directories_.erase(it);
-  known_[dir].dentry = {};
+  Known& known = known_[dir];
+  known.dentry = {};
+  if (known.slot != nullptr) known.slot->parent.set(0);
   return dir;
 }
 
 void DirectoryAliases::Put(InodeId dir, Dentry dentry) {
-  if (known_[dir].dentry == dentry) return;
+  Known& known = known_[dir];
+  if (known.dentry == dentry) return;
   (void)RemoveDentry(dentry);
-  directories_.erase(known_[dir].dentry);
-  known_[dir].dentry = dentry;
+  directories_.erase(known.dentry);
+  known.dentry = dentry;
+  if (known.slot == nullptr && table_ != nullptr) known.slot = table_->AddDirectory(dir);
+  if (known.slot != nullptr) known.slot->SetName(dentry.first, dentry.second);
   directories_[std::move(dentry)] = dir;
 }
 
@@ -74,6 +90,7 @@ void DirectoryAliases::Forget(InodeId inode, uint64_t lookups) {
   it->second.lookups -= std::min(it->second.lookups, lookups);
   if (it->second.lookups > 0) return;
   directories_.erase(it->second.dentry);
+  if (it->second.slot != nullptr) table_->RemoveDirectory(it->second.slot);
   known_.erase(it);
 }
 

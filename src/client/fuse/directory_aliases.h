@@ -19,6 +19,7 @@
 #include <utility>
 
 #include "client/fuse/job_queue.h"
+#include "client/vfs/recovery_table.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
 
@@ -27,6 +28,10 @@ namespace curvefs::fuse {
 // Thread-safe. Uses a few hundred bytes for each directory that the kernel has cached.
 class DirectoryAliases {
  public:
+  // The kernel's dentries outlast this process, so `table` has a copy of their names, which this constructor
+  // restores. It may be null, and must outlive this object.
+  explicit DirectoryAliases(vfs::RecoveryTable* table);
+
   // Call before replying with an entry for `dir`. Counts one lookup reference, and invalidates the old
   // dentry through `fd` if the parent has changed.
   void NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name);
@@ -46,12 +51,14 @@ class DirectoryAliases {
   struct Known {
     Dentry dentry;  // Empty if unknown.
     uint64_t lookups = 0;
+    vfs::RecoveryTable::NameSlot* slot = nullptr;  // Null if the table is missing or full.
   };
   void Put(InodeId dir, Dentry dentry) CURVEFS_REQUIRES(mu_);
   InodeId RemoveDentry(const Dentry& dentry) CURVEFS_REQUIRES(mu_);
   void Await();
   bool WaitFor(uint64_t number) CURVEFS_REQUIRES(mu_);
 
+  vfs::RecoveryTable* const table_;
   Mutex mu_;
   CondVar done_;
   std::map<InodeId, Known> known_ CURVEFS_GUARDED_BY(mu_);

@@ -11,7 +11,12 @@ class NameHandlers {
  public:
   // Cache invalidations are sent to `fd`. The references must outlive this object.
   NameHandlers(vfs::Vfs& vfs, int fd, const SessionOptions& options, Replier& replier, Recovery& recovery)
-      : vfs_(vfs), fd_(fd), options_(options), replier_(replier), recovery_(recovery) {}
+      : vfs_(vfs),
+        fd_(fd),
+        options_(options),
+        replier_(replier),
+        recovery_(recovery),
+        aliases_(options.recovery) {}
 
   void On(Exchange& x, const Lookup& op);
   void On(Exchange& x, const Forget& op);

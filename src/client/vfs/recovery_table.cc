@@ -26,7 +26,7 @@ Slot* TakeSlot(Slot* slots, RecoveryTable::Word* used, std::vector<Slot*>* free)
 
 // Returns the slots among the first `count` that are in use, or those that are free.
 template <typename Slot>
-std::vector<Slot*> SelectSlots(Slot* slots, uint64_t count, RecoveryTable::Word Slot::* key, bool in_use) {
+std::vector<Slot*> SelectSlots(Slot* slots, uint64_t count, auto key, bool in_use) {
   std::vector<Slot*> selected;
   for (Slot& slot : std::span(slots, count)) {
     if (((slot.*key).get() != 0) == in_use) selected.push_back(&slot);
@@ -38,13 +38,15 @@ std::vector<Slot*> SelectSlots(Slot* slots, uint64_t count, RecoveryTable::Word 
 
 // Different versions of CurveFS share this layout during an upgrade; see mount::kRestartFormat.
 struct RecoveryTable::Layout {
-  Word next_handle, handles_used, nodes_used, generations_used, snapshot_generation, overflow;
+  Word next_handle, handles_used, nodes_used, directories_used, generations_used, snapshot_generation,
+      overflow;
   Word generations[kGenerations];
   HandleSlot handles[kSlots];
   NodeSlot nodes[kSlots];
+  NameSlot directories[kSlots];
 };
 
-void RecoveryTable::NodeSlot::SetName(InodeId dir, std::string_view text) {
+void RecoveryTable::NameSlot::SetName(InodeId dir, std::string_view text) {
   if (parent.get() == dir.value && text == name) return;
   parent.set(0);
   std::atomic_signal_fence(std::memory_order_seq_cst);  // The name must not change before that store.
@@ -52,7 +54,7 @@ void RecoveryTable::NodeSlot::SetName(InodeId dir, std::string_view text) {
   parent.set(dir.value);
 }
 
-std::string RecoveryTable::NodeSlot::GetName() const {
+std::string RecoveryTable::NameSlot::GetName() const {
   return {name, parent.get() == 0 ? 0 : ::strnlen(name, sizeof name)};
 }
 
@@ -65,11 +67,14 @@ RecoveryTable::RecoveryTable(void* memory) : shared_(*static_cast<Layout*>(memor
 void RecoveryTable::FindFreeSlots() {
   free_nodes_ = SelectSlots(shared_.nodes, shared_.nodes_used.get(), &NodeSlot::inode, /*in_use=*/false);
   free_handles_ = SelectSlots(shared_.handles, shared_.handles_used.get(), &HandleSlot::id, /*in_use=*/false);
+  free_directories_ =
+      SelectSlots(shared_.directories, shared_.directories_used.get(), &NameSlot::inode, /*in_use=*/false);
 }
 
 void RecoveryTable::Clear() {
   for (NodeSlot* slot : Nodes()) Remove(slot);
   for (HandleSlot* slot : Handles()) Remove(slot);
+  for (NameSlot* slot : Directories()) RemoveDirectory(slot);
   for (Word* word : {&shared_.next_handle, &shared_.generations_used, &shared_.overflow}) word->set(0);
   shared_.snapshot_generation.set(std::random_device()());
 }
@@ -128,6 +133,26 @@ bool RecoveryTable::TakeOverflow() {
   const bool overflow = shared_.overflow.get() != 0;
   shared_.overflow.set(0);
   return overflow;
+}
+
+RecoveryTable::NameSlot* RecoveryTable::AddDirectory(InodeId inode) {
+  const MutexLock lock(mu_);
+  NameSlot* slot = TakeSlot(shared_.directories, &shared_.directories_used, &free_directories_);
+  if (slot == nullptr) return nullptr;
+  slot->parent.set(0);
+  slot->inode.set(inode.value);
+  return slot;
+}
+
+void RecoveryTable::RemoveDirectory(NameSlot* slot) {
+  const MutexLock lock(mu_);
+  slot->inode.set(0);
+  free_directories_.push_back(slot);
+}
+
+std::vector<RecoveryTable::NameSlot*> RecoveryTable::Directories() const {
+  const MutexLock lock(mu_);
+  return SelectSlots(shared_.directories, shared_.directories_used.get(), &NameSlot::inode, /*in_use=*/true);
 }
 
 std::vector<InodeId> RecoveryTable::Generations() const {

@@ -18,7 +18,7 @@ namespace curvefs::vfs {
 
 class RecoveryTable {
  public:
-  static constexpr size_t kBytes = 340 << 20;  // Only the pages in use are ever touched.
+  static constexpr size_t kBytes = 610 << 20;  // Only the pages in use are ever touched.
 
   // A word of the shared memory. Stores become visible to the next process in program order.
   class Word {
@@ -30,11 +30,14 @@ class RecoveryTable {
     std::atomic<uint64_t> value_;
   };
   // The first word of a slot is zero while the slot is free, and is set last.
-  struct NodeSlot {
-    Word inode, state, length, loss_time, notified_pids, parent;
+  struct NameSlot {
+    Word inode, parent;
     char name[256];  // Ends with a zero byte. Valid if `parent` is not zero.
     void SetName(InodeId dir, std::string_view text);
     std::string GetName() const;
+  };
+  struct NodeSlot : NameSlot {
+    Word state, length, loss_time, notified_pids;
   };
   struct HandleSlot {
     Word id, inode, flags, state;
@@ -56,6 +59,11 @@ class RecoveryTable {
   // Returns whether AddNode has failed since the last call of this function.
   bool TakeOverflow();
 
+  // The names under which the kernel has cached directories (fuse::DirectoryAliases). The same limit applies.
+  NameSlot* AddDirectory(InodeId inode);
+  void RemoveDirectory(NameSlot* slot);
+  std::vector<NameSlot*> Directories() const;
+
   // The kernel discards an inode when a lookup returns another generation number. The list has an inode once
   // for each new generation, and ignores additions beyond 65,536.
   std::vector<InodeId> Generations() const;
@@ -70,6 +78,7 @@ class RecoveryTable {
   mutable Mutex mu_;  // No other mutex is acquired while this one is held.
   std::vector<NodeSlot*> free_nodes_ CURVEFS_GUARDED_BY(mu_);
   std::vector<HandleSlot*> free_handles_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<NameSlot*> free_directories_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::vfs
