@@ -215,6 +215,8 @@ def test_quota_is_enforced_and_expansion_lifts_it(controller, attach):
     write_synced(path / "third", bytes(12 * MIB))
     with raises_errno(errno.EDQUOT):
         create_empty_files(path, 200)
+    for file in path.iterdir():  # A full quota would make `curvefs status` fail in later tests.
+        file.unlink()
 
 
 def test_read_only_is_read_only(controller, attach):

@@ -349,3 +349,5 @@ def test_stress_ng_briefly(box, work, names):
 @pytest.mark.parametrize("name", BASIC_STRESSORS + MORE_STRESSORS)
 def test_stress_ng(box, work, name):
     run_stressors(box, work, [name], instances=2, seconds=10)
+    if name == "chattr":  # The instances share a file, so one can restore a flag that the other has set.
+        box.run("chattr", "-R", "-ia", work)

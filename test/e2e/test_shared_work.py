@@ -128,7 +128,8 @@ def test_writer_does_not_acquire_neighboring_directories(fs):
         acquire_delegation(writer / "home" / name)
         (writer / "home" / name / "lock").mkdir()
         (writer / "home" / name / "lock").rmdir()
-    assert writer.counter("delegation_grants") <= 14  # It needs 11, or a few more on a busy machine.
+    needed = 11 if len(fs.copysets()) == 1 else 22  # A mkdir in another copyset returns the parent's delegation.
+    assert writer.counter("delegation_grants") <= needed + 3  # A busy machine needs a few more.
 
 
 def test_removal_does_not_acquire_the_directories_of_tenants(box, cluster):
