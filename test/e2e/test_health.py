@@ -123,6 +123,26 @@ def test_periodic_scrub_finds_diverged_replica(box, private_cluster):
     retry(lambda: cluster.curvefs("status", "--scrub"), "the replica is rebuilt")
 
 
+@pytest.mark.long
+def test_scrub_finds_no_difference_while_files_of_a_snapshot_change(box, private_cluster):
+    mount = private_cluster.create_fs(box).mount("--sync-metadata")
+    create_empty_files(mount, 1000)
+
+    def change(first):
+        for i in itertools.cycle(range(first, 1000, 8)):
+            os.utime(mount / str(i))
+
+    workers = [box.fork(change, first) for first in range(8)]
+    for i in range(10):
+        box.curvefs("snapshot", "create", mount, f"s{i}")
+        checks = private_cluster.json("status", "--scrub", code=None)["checks"]
+        assert [check["severity"] for check in checks if check["name"] == "replica-digests"] == ["ok"]
+    for worker in workers:
+        worker.kill()
+    for name in METASERVERS:  # A later pass would clear a false alarm.
+        assert "differs from the leader" not in (private_cluster.dir / f"log/{name}.log").read_text()
+
+
 def test_nearly_full_disk(box, private_cluster):
     disk = tmpfs_disk(box, 512, "small")
     listen, grpc = (f"127.0.0.1:{port}" for port in system.free_ports(2))

@@ -16,19 +16,13 @@ constexpr std::string_view kScrubKey{"\0scrub", 6};
 // The limits of a slice. Hashing one blocks the event loop for about a millisecond.
 constexpr size_t kScrubSlicePairs = 4'000, kScrubSliceBytes = 2 << 20;
 
-struct ScrubSlice {
-  std::string begin, end;  // An empty `end` marks the last slice.
-  uint64_t digest = 0;
-};
-
 Result<ScrubSlice> HashSlice(const kv::View& state, std::string begin) {
   ScrubSlice slice{.begin = std::move(begin)};
   Xxh3Stream digest;
   size_t pairs = 0, bytes = 0;
   std::string lengths;
   RETURN_IF_ERROR(state.Scan(slice.begin, "", [&](std::string_view key, std::string_view value) {
-    // The proposed state has neither the next membership record nor a stable value for a pending scrub entry.
-    if (key == CopysetStateMachine::kMembersKey || key == kScrubKey) return true;
+    if (key == CopysetStateMachine::kMembersKey) return true;
     if (pairs++ == kScrubSlicePairs || bytes >= kScrubSliceBytes) {
       slice.end = key;
       return false;
@@ -43,40 +37,46 @@ Result<ScrubSlice> HashSlice(const kv::View& state, std::string begin) {
   return slice;
 }
 
+// A request makes the replicas hash the slice. Any other record has the leader's result.
+std::string EncodeScrubRecord(const ScrubSlice& slice, bool is_request) {
+  std::string value;
+  ProtoWriter writer(&value);
+  writer.Bytes(1, slice.begin);
+  writer.Bytes(2, slice.end);
+  writer.Varint(3, slice.digest);
+  writer.Varint(4, slice.id);
+  writer.Varint(5, uint64_t{is_request});
+  return value;
+}
+
 }  // namespace
 
 Status Scrubber::StartPass() {
   if (!proposals_.leads()) return Code::kNotLeader;
-  if (!next_to_propose_) next_to_propose_.emplace();
+  if (pass_ == Pass::kNone) pass_ = Pass::kStarting;
   Tick();
   return {};
 }
 
 void Scrubber::Tick() {
   if (in_flight_ || !proposals_.leads()) return;
-  if (!next_to_propose_) {
-    if (age() < interval_) return;
-    next_to_propose_.emplace();
-  }
-  const auto slice = HashSlice(proposals_.proposed_state(), *next_to_propose_);
-  if (!slice)
-    return LogWarning("failed to read the state for a scrub",
-                      {{"copyset", proposals_.group().id()}, {"error", slice.error()}});
-  std::string value;
-  ProtoWriter writer(&value);
-  writer.Bytes(1, slice->begin);
-  writer.Bytes(2, slice->end);
-  writer.Varint(3, slice->digest);
+  if (pass_ == Pass::kNone && age() < interval_) return;
   kv::WriteBatch batch;
-  batch.Set(kScrubKey, value);
+  ScrubSlice next;
+  next.id = static_cast<uint64_t>(clock_.Steady().time_since_epoch().count());
+  bool ends = false;
+  if (pass_ == Pass::kRunning && hashed_) {
+    batch.Set(kScrubKey, EncodeScrubRecord(*hashed_, /*is_request=*/false));
+    next.begin = hashed_->end;
+    ends = hashed_->end.empty();
+  }
+  if (!ends) batch.Set(kScrubKey, EncodeScrubRecord(next, /*is_request=*/true));
   batch.Del(kScrubKey);
-  in_flight_ = proposals_
-                   .Propose(batch,
-                            [this, end = slice->end](const Status& s) {
-                              in_flight_ = false;
-                              next_to_propose_ = s.ok() && !end.empty() ? std::optional(end) : std::nullopt;
-                            })
-                   .ok();
+  const auto applied = [this, ends](const Status& s) {
+    in_flight_ = false;
+    pass_ = s.ok() && !ends && hashed_ ? Pass::kRunning : Pass::kNone;
+  };
+  in_flight_ = proposals_.Propose(batch, applied).ok();
 }
 
 void Scrubber::BeforeApply(std::string_view batch) {
@@ -84,28 +84,44 @@ void Scrubber::BeforeApply(std::string_view batch) {
   if (!batch.substr(0, kFirstKeyWithinBytes).contains(kScrubKey)) return;
   kv::WriteBatch::ForEachTrusted(batch,
                                  [this](kv::RecordType type, std::string_view key, std::string_view value) {
-                                   if (type == kv::RecordType::kSet && key == kScrubKey) CheckSlice(value);
+                                   if (type == kv::RecordType::kSet && key == kScrubKey) ApplyRecord(value);
                                  });
 }
 
-void Scrubber::CheckSlice(std::string_view encoded) {
-  ScrubSlice expected;
+void Scrubber::ApplyRecord(std::string_view encoded) {
+  ScrubSlice slice;
+  bool is_request = false;
   for (ProtoReader fields(encoded); fields.Next();) {
-    if (fields.field() == 1) expected.begin = fields.bytes();
-    if (fields.field() == 2) expected.end = fields.bytes();
-    if (fields.field() == 3) expected.digest = fields.number();
+    if (fields.field() == 1) slice.begin = fields.bytes();
+    if (fields.field() == 2) slice.end = fields.bytes();
+    if (fields.field() == 3) slice.digest = fields.number();
+    if (fields.field() == 4) slice.id = fields.number();
+    if (fields.field() == 5) is_request = fields.number() != 0;
   }
+  if (!is_request) return CheckSlice(slice);
+  hashed_.reset();
+  auto own = HashSlice(proposals_.applied_state(), slice.begin);
+  if (!own) return NoteDifference(slice.begin);
+  own->id = slice.id;
+  hashed_ = std::move(*own);
+}
+
+void Scrubber::NoteDifference(std::string_view first_key) {
+  pass_differs_ = true;
+  if (std::exchange(diverged_, true)) return;
+  LogError("the state of this replica differs from the leader's; see 'curvefs status'",
+           {{"first_key", HexEncode(first_key)}});
+}
+
+void Scrubber::CheckSlice(const ScrubSlice& expected) {
+  // A replica misses the request if it starts from a later checkpoint.
+  if (!hashed_ || hashed_->id != expected.id || hashed_->begin != expected.begin)
+    return next_to_check_.reset();
   if (expected.begin.empty()) {
     next_to_check_.emplace();
     pass_differs_ = false;
   }
-  const auto own = HashSlice(proposals_.applied_state(), expected.begin);
-  if (!own || own->end != expected.end || own->digest != expected.digest) {
-    pass_differs_ = true;
-    if (!std::exchange(diverged_, true))
-      LogError("the state of this replica differs from the leader's; see 'curvefs status'",
-               {{"first_key", HexEncode(expected.begin)}});
-  }
+  if (hashed_->end != expected.end || hashed_->digest != expected.digest) NoteDifference(expected.begin);
   if (next_to_check_ != expected.begin) return next_to_check_.reset();
   next_to_check_ = expected.end;
   if (!expected.end.empty()) return;

@@ -1,8 +1,9 @@
 // Scrubber verifies that the replicas of a copyset have the same state. See ADR 0045.
 //
-// In a pass, the leader hashes its state in small slices, and proposes each hash in a log entry that changes
-// nothing. Every replica hashes the same slice when it applies that entry. All replicas are then at the same
-// log index, so the hashes must be equal, and mutations need not pause.
+// In a pass, the leader proposes log entries that change nothing. Every replica hashes a small slice of its
+// state when it applies one, and the next entry has the leader's hash. The hashes are from the same log
+// index, so they must be equal, and mutations need not pause. The leader cannot hash its proposed state
+// instead, because the records of snapshots appear only when a mutation is applied.
 //
 // Results exist only in memory. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -16,6 +17,12 @@
 #include "server/metaserver/replica/proposal_queue.h"
 
 namespace curvefs::metaserver {
+
+struct ScrubSlice {
+  std::string begin, end;  // An empty `end` marks the last slice.
+  uint64_t digest = 0;
+  uint64_t id = 0;  // Identifies the entry at which the slice was hashed.
+};
 
 class Scrubber {
  public:
@@ -38,17 +45,20 @@ class Scrubber {
   bool diverged() const { return diverged_; }
 
  private:
-  void CheckSlice(std::string_view encoded);
+  void ApplyRecord(std::string_view encoded);
+  void CheckSlice(const ScrubSlice& expected);
+  void NoteDifference(std::string_view first_key);
 
   ProposalQueue& proposals_;
   const Clock& clock_;
   const Duration interval_;
 
   // On the leader:
-  std::optional<std::string> next_to_propose_;  // The first key of the next slice. Unset between passes.
+  enum class Pass { kNone, kStarting, kRunning } pass_ = Pass::kNone;
   bool in_flight_ = false;
 
   // On every replica:
+  std::optional<ScrubSlice> hashed_;          // The latest slice, unless it was unreadable.
   std::optional<std::string> next_to_check_;  // Unset unless it has checked all earlier slices of the pass.
   bool pass_differs_ = false, diverged_ = false;
   uint64_t passes_ = 0;
