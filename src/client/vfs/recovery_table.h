@@ -1,5 +1,5 @@
-// RecoveryTable is the part of the nodes and handles that outlasts the mount process, so that the next
-// process can continue the mount (ADR 0053). It only stores their records; Node defines what they mean.
+// RecoveryTable holds the nodes, handles and cached directory names that outlast the mount process, so that
+// the next process can continue the mount (ADR 0053). Node and fuse::DirectoryAliases interpret the records.
 //
 // It lives in shared memory, and is consistent after every single store, because the process can be killed at
 // any instruction. Only one process uses it at a time. Thread-safe, but each slot has only one writer.
@@ -59,7 +59,7 @@ class RecoveryTable {
   // Returns whether AddNode has failed since the last call of this function.
   bool TakeOverflow();
 
-  // The names under which the kernel has cached directories (fuse::DirectoryAliases). The same limit applies.
+  // The names under which the kernel has cached directories. AddDirectory returns null if the table is full.
   NameSlot* AddDirectory(InodeId inode);
   void RemoveDirectory(NameSlot* slot);
   std::vector<NameSlot*> Directories() const;
