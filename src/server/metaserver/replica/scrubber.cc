@@ -60,7 +60,7 @@ Status Scrubber::StartPass() {
 
 void Scrubber::Tick() {
   if (in_flight_ || !proposals_.leads()) return;
-  if (pass_ == Pass::kNone && age() < interval_) return;
+  if (pass_ == Pass::kNone && (age() < interval_ || clock_.Steady() < retry_at_)) return;
   kv::WriteBatch batch;
   ScrubSlice next;
   next.id = static_cast<uint64_t>(clock_.Steady().time_since_epoch().count());
@@ -74,6 +74,7 @@ void Scrubber::Tick() {
   batch.Del(kScrubKey);
   const auto applied = [this, ends](const Status& s) {
     in_flight_ = false;
+    if (s.ok() && !hashed_) retry_at_ = clock_.Steady() + interval_;
     pass_ = s.ok() && !ends && hashed_ ? Pass::kRunning : Pass::kNone;
   };
   in_flight_ = proposals_.Propose(batch, applied).ok();
@@ -101,7 +102,10 @@ void Scrubber::ApplyRecord(std::string_view encoded) {
   if (!is_request) return CheckSlice(slice);
   hashed_.reset();
   auto own = HashSlice(proposals_.applied_state(), slice.begin);
-  if (!own) return NoteDifference(slice.begin);
+  if (!own) {
+    LogError("the scrub cannot read the state of this replica", {{"error", own.error()}});
+    return NoteDifference(slice.begin);
+  }
   own->id = slice.id;
   hashed_ = std::move(*own);
 }

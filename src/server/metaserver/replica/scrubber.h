@@ -56,6 +56,7 @@ class Scrubber {
   // On the leader:
   enum class Pass { kNone, kStarting, kRunning } pass_ = Pass::kNone;
   bool in_flight_ = false;
+  SteadyTime retry_at_;  // Delays the next pass after one that an unreadable slice has ended.
 
   // On every replica:
   std::optional<ScrubSlice> hashed_;          // The latest slice, unless it was unreadable.
