@@ -114,6 +114,8 @@ def build_dir(pytestconfig):
     os.environ.update(AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY, LC_ALL="C.UTF-8",
                       AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull,
                       no_proxy=",".join(filter(None, ["127.0.0.1", os.environ.get("no_proxy")])))
+    # With the default ratio, caches would store nothing on a well-filled disk.
+    os.environ["CURVEFS_FREE_SPACE_RATIO"] = "0"
     if kernel := pytestconfig.getoption("kernel"):
         # The processes of other users must be able to load the library.
         directory = Path(tempfile.mkdtemp(prefix="curvefs-e2e."))

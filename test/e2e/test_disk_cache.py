@@ -119,6 +119,14 @@ def test_two_file_systems_share_a_cache_directory(box, fs, cache):
     Standalone(box, "fs2").mount("--cache-dir", cache).umount()
 
 
+def test_mount_warns_if_the_cache_disk_has_too_little_free_space(box, fs):
+    disk = disks.tmpfs_disk(box, 32, "small")
+    box.run("fallocate", "-l", "30M", disk / "filler")
+    with fs.mount("--cache-dir", disk, "--free-space-ratio", 0.1, "--log-file", box / "full.log") as mount:
+        assert_has_files(mount, write_files(mount, 2, 200 * KIB))
+    assert "less free space than --free-space-ratio" in (box / "full.log").read_text()
+
+
 @pytest.mark.long
 def test_full_cache_disk_loses_nothing(box, fs):
     disk = disks.ext4_disk(box, "24M")

@@ -24,6 +24,10 @@ bool CopyRange(const BufferList& data, uint64_t offset, char* out, size_t n) {
   return cursor.slice < data.size() && cursor.CopyOut(data, out, n) == n;
 }
 
+uint64_t BytesToLeaveFree(const DiskCacheOptions& options, const DiskSpace& space) {
+  return static_cast<uint64_t>(options.free_space_ratio * static_cast<double>(space.total_bytes));
+}
+
 }  // namespace
 
 Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::unique_ptr<ObjectStore>&& inner,
@@ -54,6 +58,15 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
   };
   self->fills_.emplace(o.read_only || o.pending_only ? nullptr : fill, o.serves_group);
   if (o.read_only) return store;
+  for (size_t i = 0; i < self->shards_.size() && !o.pending_only; ++i) {
+    CacheDisk& cache_disk = *self->shards_[i].disk;
+    const auto space = cache_disk.Space();
+    MutexLock lock(self->mu_);
+    const uint64_t own_bytes = self->index_.usage(static_cast<uint16_t>(i)).bytes;
+    if (!space || space->free_bytes + own_bytes >= BytesToLeaveFree(o, *space)) continue;
+    LogWarning("the cache stores nothing on a disk that has less free space than --free-space-ratio",
+               {{"path", cache_disk.path()}, {"free_bytes", space->free_bytes}});
+  }
   const auto start = [self](void (DiskCacheStore::*main)(), const std::string& name) {
     pthread_setname_np(self->threads_.emplace_back(main, self).native_handle(), name.c_str());
   };
@@ -150,8 +163,7 @@ bool DiskCacheStore::ReserveSpace(uint16_t disk, uint64_t bytes) {
   shard.disk->RecordResult(StatusOnly(space));
   uint64_t lacking = 0;  // The shortfall against free_space_ratio.
   if (space) {
-    const auto keep =
-        static_cast<uint64_t>(options_.free_space_ratio * static_cast<double>(space->total_bytes));
+    const uint64_t keep = BytesToLeaveFree(options_, *space);
     lacking = keep + bytes > space->free_bytes ? keep + bytes - space->free_bytes : 0;
   }
   std::vector<ObjectName> victims;
@@ -460,7 +472,7 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
   if (s.ok() && !ReserveSpace(disk, bytes))
     s = {Code::kNoSpace,
          "the disk cache is full of pending uploads, or its disk has too little free space; wait for the "
-         "uploads, raise --cache-size, or free space on the disk"};
+         "uploads, raise --cache-size, lower --free-space-ratio, or free space on the disk"};
   if (s.ok()) {
     auto put = shards_[disk].disk->read().Put(name, data);
     if (!put) {
