@@ -12,7 +12,7 @@ import pytest
 
 from harness import system
 from harness.cluster import METASERVERS, Cluster
-from harness.disks import tmpfs_disk
+from harness.disks import ext4_disk, tmpfs_disk
 from harness.s3 import Forwarder
 from harness.util import (DEADLINE, MIB, OPERATION_FAILED, create_empty_files, has_data, require_programs, retry,
                           wait_until, write_synced)
@@ -152,6 +152,28 @@ def test_nearly_full_disk(box, private_cluster):
                            for row in private_cluster.status()["metaservers"]), "the metaserver has registered")
     box.run("fallocate", "-l", shutil.disk_usage(disk).free - 20 * MIB, disk / "filler")
     private_cluster.wait_for_finding("disk-space", object=listen, cause=r"9\d% full")
+
+
+@pytest.mark.long
+def test_placement_and_status_agree_on_which_disks_are_full(box):
+    disk = ext4_disk(box, "256G")  # The image is sparse, and fallocate() does not write to it.
+    box.run("fallocate", "-l", shutil.disk_usage(disk).free - 20_000 * MIB, disk / "filler")
+    cluster = Cluster(box, disk / "cluster").up_small()
+    cluster.create_fs(box)
+    cluster.wait_until_healthy()
+
+    box.run("fallocate", "-l", "10G", disk / "more")
+    cluster.wait_for_finding("disk-space", cause=r"9\d% full")
+    names = (f"more{number}" for number in itertools.count())
+
+    def create():
+        name = next(names)
+        return cluster.curvefs("fs", "create", name, "--data", f"dir:{box / name}", code=None)
+
+    wait_until(lambda: "too few metaservers have disk space" in create().output, "the MDS names the cause", interval=1)
+    (disk / "more").unlink()
+    wait_until(lambda: create().code == 0, "the MDS places copysets again", interval=1)
+    cluster.down()
 
 
 @pytest.mark.long

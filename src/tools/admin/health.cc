@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "common/base/disk_fullness.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
@@ -14,7 +15,6 @@ namespace {
 
 constexpr int kVoters = 3;
 constexpr double kNearlyFull = 0.9;
-constexpr uint64_t kAmpleDiskBytes = 16ull << 30;  // Enough for metadata, however large the disk is.
 constexpr Duration kMaxClockSkew = std::chrono::seconds(2);
 constexpr int64_t kCertificateWarningSeconds = 30 * 86'400;
 constexpr uint64_t kMountSilenceMs = 6'000;  // A mount with a disk cache reports every two seconds.
@@ -305,10 +305,10 @@ void CheckDisks(const ClusterReport& report, HealthCheck* check) {
     }
     const double used = 1 - static_cast<double>(free) / static_cast<double>(total);
     fullest = std::max(fullest, used);
-    if (used > kNearlyFull && free < kAmpleDiskBytes) {
+    if (IsDiskNearlyFull(total, free)) {
       check->Add(kWarning, server.name,
                  fmt::format("its disk is {:.0f}% full, with {} free", 100 * used, config::RoundedSize(free)),
-                 "free or add space; a replica on a full disk stops");
+                 "free or add space; it receives no new replicas, and a replica on a full disk stops");
     }
   }
   check->evidence = fmt::format("the fullest metaserver disk is {:.0f}% full", 100 * fullest);

@@ -34,8 +34,14 @@ Status MarkPartitionFull(StateTxn& txn, uint32_t fs, uint32_t id) {
 
 // `fs` is 0 for a shared copyset.
 Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
-  ASSIGN_OR_RETURN(const Placement place,
-                   ChoosePlacement(txn.state(), kReplicas, context.unreachable, context.random()));
+  const uint64_t random = context.random();
+  auto chosen = ChoosePlacement(txn.state(), kReplicas, context.unreachable, random);
+  if (!chosen && ChoosePlacement(txn.state(), kReplicas, context.silent, random)) {
+    return Fail(Code::kUnavailable,
+                "too few metaservers have disk space for a new copyset; free or add space on the disks that "
+                "'curvefs status' lists");
+  }
+  ASSIGN_OR_RETURN(const Placement place, std::move(chosen));
   proto::Copyset copyset;
   copyset.set_copyset_id(static_cast<uint32_t>(txn.NextIds(kCopysetIds)));
   copyset.set_pool_id(place.pool);

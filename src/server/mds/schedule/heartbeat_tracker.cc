@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/disk_fullness.h"
 #include "common/base/log.h"
 #include "server/mds/ops/operations.h"
 #include "server/mds/schedule/placement.h"
@@ -220,8 +221,7 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
           one.health == Health::kOnline && (now - entry->second.online_since >= options_.stable_after ||
                                             reinstalled_servers.contains(row.server_id()));
       const auto& report = entry->second.report;
-      one.full = static_cast<double>(report.disk_free_bytes()) <
-                 static_cast<double>(report.disk_bytes()) * (1 - options_.full_at);
+      one.full = IsDiskNearlyFull(report.disk_bytes(), report.disk_free_bytes());
     }
     view.metaservers[one.id] = one;
   }

@@ -26,7 +26,6 @@ struct HeartbeatOptions {
   Duration unstable_after = std::chrono::seconds(20);  // Silence after which it gets no replicas.
   Duration offline_after = std::chrono::minutes(10);   // Silence after which its replicas move.
   Duration stable_after = std::chrono::minutes(1);     // Online time before it receives work again.
-  double full_at = 0.9;                                // Used fraction at which a disk counts as full.
   uint64_t copyset_records = 16'000'000;               // Records in a full copyset; about 2 GB.
 };
 

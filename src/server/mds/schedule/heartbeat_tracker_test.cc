@@ -183,6 +183,10 @@ TEST_F(HeartbeatTrackerTest, MarksSilentMetaserverUnstableThenOffline) {
   full.set_disk_free_bytes(5);
   ASSERT_TRUE(tracker.RecordHeartbeat(state_, full, now_).ok());
   EXPECT_TRUE(tracker.View(state_, now_).metaservers.at(2).full);
+  full.set_disk_bytes(uint64_t{1000} << 30);
+  full.set_disk_free_bytes(uint64_t{20} << 30);
+  ASSERT_TRUE(tracker.RecordHeartbeat(state_, full, now_).ok());
+  EXPECT_FALSE(tracker.View(state_, now_).metaservers.at(2).full) << "2% of a large disk is ample";
 }
 
 TEST_F(HeartbeatTrackerTest, TakesMembersFromLeaderWithHighestTerm) {
