@@ -60,6 +60,13 @@ def lose(request, box):
     return on_standalone if request.param == "standalone-crash" else on_cluster
 
 
+@pytest.fixture
+def impatient(box, cluster, s3):
+    """Two mounts without delegations. The first one waits for the data store for only a second."""
+    fs = cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
+    return fs.mount("--s3-timeout", "1s", "--sync-metadata"), fs.mount("--sync-metadata")
+
+
 def test_each_loss_is_reported_where_it_happened(box, lose):
     def prepare():
         for name, data in {"target": OLD, "new": b"", "log": b"1\n", "old-name": b"", "forgotten": b""}.items():
@@ -249,19 +256,94 @@ def test_each_open_descriptor_reports_a_loss_once(standalone):
     fsync(mount / "file")
 
 
+def test_no_call_builds_on_a_loss_through_an_old_descriptor(standalone):
+    mount = standalone.mount("--commit-interval", "60s")
+    write_synced(mount / "source", OLD)
+    write_synced(mount / "file", OLD)
+    with opened(mount / "source", os.O_RDONLY) as source, opened(mount / "file", os.O_RDWR) as fd:
+        with opened(mount / "file", os.O_WRONLY) as other:
+            os.write(other, NEW)
+        mount.crash()
+        with raises_errno(errno.EIO):
+            os.fsync(fd)
+        calls = [lambda fd: os.copy_file_range(source, fd, len(OLD), 0, MIB), lambda fd: os.ftruncate(fd, 2 * MIB),
+                 lambda fd: os.posix_fallocate(fd, 0, 3 * MIB)]
+        for call in calls * 2:
+            with raises_errno(errno.EIO):
+                call(fd)
+        with opened(mount / "file", os.O_RDWR | os.O_TRUNC) as new:
+            for call in calls:
+                call(new)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("failed_before", [False, True], ids=["unsynced", "failed-fsync"])
+@pytest.mark.parametrize("old", [b"", OLD * 4], ids=["empty", "overwritten"])
+def test_own_truncation_during_an_outage_discards_nothing(impatient, s3, failed_before, old):
+    (mount, other), data = impatient, os.urandom(2 * MIB)
+    write_synced(other / "file", old)
+    with opened(mount / "file", os.O_RDWR) as fd:
+        with system.frozen(s3.pid):
+            os.write(fd, data)
+            if failed_before:
+                with raises_errno(errno.EIO):
+                    os.fsync(fd)
+                with raises_errno(errno.EIO):
+                    os.ftruncate(fd, 3 * MIB)
+            os.ftruncate(fd, MIB)
+            assert os.fstat(fd).st_size == MIB
+            assert (other / "file").stat().st_size == min(len(old), MIB), "zeros stand in for unstored data"
+        wait_until_nothing_is_buffered(mount)
+        os.fsync(fd)
+    assert has_data(other / "file", data[:MIB])
+
+
+@pytest.mark.long
+def test_error_of_a_reader_does_not_count_as_a_report_to_the_writer(impatient, s3):
+    (mount, other), data = impatient, os.urandom(2 * MIB)
+    write_synced(other / "file", b"....")
+    with opened(mount / "file", os.O_WRONLY) as fd:
+        with system.frozen(s3.pid):
+            os.pwrite(fd, data, 4)
+            with contextlib.suppress(OSError):
+                os.close(os.open(mount / "file", os.O_RDONLY))
+            with opened(other / "file", os.O_WRONLY | os.O_SYNC) as header:
+                os.write(header, b"head")
+        wait_until_nothing_is_buffered(mount)
+    assert has_data(other / "file", b"head" + data)
+
+
+@pytest.mark.long
+def test_failed_write_of_a_mapping_is_stored_if_the_other_mount_wrote_earlier(impatient, s3):
+    (mount, other), data = impatient, os.urandom(2 * MIB)
+    write_synced(other / "file", b"")
+    with opened(mount / "file", os.O_RDWR) as fd:
+        write_synced(other / "file", b"o" * len(data))
+        with mmap.mmap(fd, os.fstat(fd).st_size) as mapping:
+            assert mapping[:] == b"o" * len(data)
+            with system.frozen(s3.pid), raises_errno(errno.EIO):
+                mapping[:] = data
+                mapping.flush()
+            wait_until_nothing_is_buffered(mount)
+    assert has_data(other / "file", data)
+
+
 @pytest.mark.long
 def test_failed_write_does_not_overwrite_what_another_mount_wrote_later(box, cluster, s3):
     fs = cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
     failing, other = fs.mount("--s3-timeout", "1s"), fs.mount()
     with system.frozen(s3.pid):
-        for name in ("repeated", "left"):
+        for name in ("repeated", "left", "truncated"):
             with raises_errno(errno.EIO):
                 write_synced(failing / name, OLD * 4)
         write_synced(other / "repeated", b"second attempt")  # needs no object
+        write_synced(other / "truncated", b"second attempt")
+        os.truncate(failing / "truncated", len(b"second"))
     wait_until_nothing_is_buffered(failing)
     for mount in (failing, other):
         assert has_data(mount / "repeated", b"second attempt")
         assert has_data(mount / "left", OLD * 4)
+        assert has_data(mount / "truncated", b"second")
 
 
 @pytest.mark.long

@@ -230,6 +230,8 @@ def test_fenced_mount_cannot_write_under_its_lost_lock(fs):
             with raises_errno(errno.EIO):
                 os.ftruncate(a, 0)
             with raises_errno(errno.EIO):
+                os.posix_fallocate(a, 0, 999)
+            with raises_errno(errno.EIO):
                 os.pwrite(a, b"late", 0)
                 os.fsync(a)
         with raises_errno(errno.EIO):

@@ -60,6 +60,12 @@ def assert_fails_with_eio(function, *args):
     assert outcome(function, *args) == "EIO"
 
 
+def assert_cannot_change_data(fd):
+    assert_fails_with_eio(os.write, fd, b"without the lock")
+    assert_fails_with_eio(os.ftruncate, fd, 0)
+    assert_fails_with_eio(os.posix_fallocate, fd, 0, 1)
+
+
 def is_locked(path):
     with opened(path, os.O_RDWR) as fd:
         try:
@@ -491,7 +497,7 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
             assert is_locked(other / "file")
             crashed.crash()
             assert not is_locked(other / "file")
-            assert_fails_with_eio(os.write, fd, b"without the lock")
+            assert_cannot_change_data(fd)
             os.dup2(0, fd)
         mounts = [client for client in fs.json("client", "list", fs.name) if client["host"]]  # no maintenance service
         assert sorted(client["pid"] for client in mounts) == sorted([crashed.pid, other.pid])
@@ -546,7 +552,7 @@ def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
         wait_until(lambda: not is_locked(expired / "file"), "the mount has a new session", retry_on=OSError)
         outcome(fsync, expired)  # reports a delegation that ended with the session
         restart(expired)
-        assert_fails_with_eio(os.write, fd, b"without the lock")
+        assert_cannot_change_data(fd)
         os.dup2(0, fd)
 
 

@@ -145,9 +145,9 @@ int RunWorkload(vfs::Vfs& vfs, uint64_t seed) {
       [&](I f, H) {
         return vfs.SetAttributes({}, f, {.what = vfs::SetAttr::kSize, .size = size()}).has_value();
       },
-      [&](I f, H) { return vfs.Fallocate({}, f, FALLOC_FL_ZERO_RANGE, size(), size()).ok(); },
+      [&](I f, H h) { return vfs.Fallocate({}, f, h, FALLOC_FL_ZERO_RANGE, size(), size()).ok(); },
       [&](I f, H) {
-        return vfs.CopyFileRange({}, f, 0, random.OneOf(files).first, size(), size()).has_value();
+        return vfs.CopyFileRange({}, f, 0, random.OneOf(files).first, 0, size(), size()).has_value();
       },
       [&](I f, H) { return vfs.Seek(f, size(), random.OneIn(2)).has_value(); },
       [&](I f, H) { return vfs.admin().Compact(f, nullptr).ok(); },

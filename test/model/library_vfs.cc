@@ -239,13 +239,14 @@ bool LibraryVfs::Release(InodeId, HandleId handle) {
   return false;
 }
 
-Status LibraryVfs::Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) {
+Status LibraryVfs::Fallocate(const Caller&, InodeId inode, vfs::HandleId, uint32_t mode, uint64_t offset,
+                             uint64_t len) {
   const int flags = static_cast<int>(mode);
   return Check(curvefs_fallocate(client_, DescriptorOf(inode, O_RDONLY), flags, offset, len));
 }
 
 Result<size_t> LibraryVfs::CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
-                                         uint64_t to_offset, uint64_t len) {
+                                         vfs::HandleId, uint64_t to_offset, uint64_t len) {
   return CheckSize(curvefs_copy_file_range(client_, DescriptorOf(from, O_WRONLY), from_offset,
                                            DescriptorOf(to, O_RDONLY), to_offset, len));
 }

@@ -55,8 +55,9 @@ class LibraryVfs final : public fuse::FakeVfs {
   Status Fsync(InodeId inode, HandleId, bool) override;
   Status SyncFs() override;
   bool Release(InodeId, HandleId handle) override;
-  Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) override;
-  Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
+  Status Fallocate(const Caller&, InodeId inode, vfs::HandleId, uint32_t mode, uint64_t offset,
+                   uint64_t len) override;
+  Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to, vfs::HandleId,
                                uint64_t to_offset, uint64_t len) override;
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
   Result<vfs::Opened> OpenDir(InodeId inode) override;

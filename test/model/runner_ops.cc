@@ -310,15 +310,16 @@ std::string Runner::Fallocate(const Op& op, Slot& slot) {
   } else {
     want = model_.Allocate(slot.ino, op.at + op.n, keep, KillBy(op));
   }
-  return CompareStatus(want,
-                       Subject().Fallocate({.uid = op.uid, .gid = op.gid}, slot.id, op.mode, op.at, op.n));
+  return CompareStatus(
+      want, Subject().Fallocate({.uid = op.uid, .gid = op.gid}, slot.id, slot.handle, op.mode, op.at, op.n));
 }
 
 std::string Runner::Copy(const Op& op, Slot& from, Slot& to) {
   if (!Reads(from.flags) || !Writes(to.flags)) return {};
   Touch(to.ino, op.at2, op.n);
   auto want = model_.Copy(from.ino, op.at, to.ino, op.at2, op.n, KillBy(op));
-  auto got = Subject().CopyFileRange({.uid = op.uid, .gid = op.gid}, from.id, op.at, to.id, op.at2, op.n);
+  auto got =
+      Subject().CopyFileRange({.uid = op.uid, .gid = op.gid}, from.id, op.at, to.id, to.handle, op.at2, op.n);
   if (std::string wrong = CompareStatus(StatusOf(want), StatusOf(got)); !wrong.empty()) return wrong;
   if (want && *want != *got)
     return std::to_string(*got) + " bytes copied, " + std::to_string(*want) + " expected";

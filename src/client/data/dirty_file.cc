@@ -84,7 +84,19 @@ void DirtyFile::RequireUnchanged() {
 
 void DirtyFile::CheckUnchanged(uint64_t version) {
   const MutexLock lock(mu);
-  if (requires_unchanged_ && !empty() && !committing_ && version > base_version_) Refuse(Code::kStale);
+  if (requires_unchanged_ && !empty() && !committing_ && !truncating_ && version > base_version_)
+    Refuse(Code::kStale);
+}
+
+void DirtyFile::BeginTruncation() {
+  const MutexLock lock(mu);
+  truncating_ = true;
+}
+
+void DirtyFile::EndTruncation(uint64_t version) {
+  const MutexLock lock(mu);
+  truncating_ = false;
+  if (version == base_version_ + 1) ++base_version_;
 }
 
 void DirtyFile::BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged) {

@@ -79,6 +79,10 @@ struct DirtyFile {
   // Refuses the data now if that condition is in force and the file has reached `version` without a commit
   // of this buffer.
   void CheckUnchanged(uint64_t version);
+  // These bracket a truncation by this client, which does not violate that condition. `version` is the one
+  // that it has produced, or 0 if it has failed. The caller holds flush_mu.
+  void BeginTruncation();
+  void EndTruncation(uint64_t version);
   // These bracket a write that is flushed at once. With `length`, commits fail with kBusy if another client
   // has changed the file's length. Unless the write is `acknowledged`, they obey quotas strictly.
   void BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged);
@@ -150,6 +154,7 @@ struct DirtyFile {
   bool requires_unchanged_ CURVEFS_GUARDED_BY(mu) = false;
   bool acknowledged_ CURVEFS_GUARDED_BY(mu) = true;
   bool committing_ CURVEFS_GUARDED_BY(mu) = false;
+  bool truncating_ CURVEFS_GUARDED_BY(mu) = false;
   CondVar commit_ended_;
 };
 using FilePtr = std::shared_ptr<DirtyFile>;

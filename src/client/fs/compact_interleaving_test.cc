@@ -118,11 +118,11 @@ class Scene {
     bytes_.resize(size);
   }
   void Punch(uint64_t offset, uint64_t n) {
-    ASSERT_TRUE(vfs().Fallocate(kRoot, id_, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, n).ok());
+    ASSERT_TRUE(vfs().Fallocate(kRoot, id_, 0, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, n).ok());
     bytes_.replace(offset, n, n, '\0');
   }
   void Clone(uint64_t from, uint64_t to, uint64_t n) {
-    ASSERT_EQ(vfs().CopyFileRange(kRoot, id_, from, id_, to, n), n);
+    ASSERT_EQ(vfs().CopyFileRange(kRoot, id_, from, id_, 0, to, n), n);
     bytes_.replace(to, n, bytes_.substr(from, n));
   }
   void Delete() {

@@ -164,7 +164,7 @@ TEST_F(DataStackTest, CompactionFreesPunchedAndTruncatedData) {
   const InodeId holed = vfs.Lookup(kRoot, kRootInode, "holed")->inode.id,
                 cut = vfs.Lookup(kRoot, kRootInode, "cut")->inode.id;
   ASSERT_TRUE(
-      vfs.Fallocate(kRoot, holed, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 10, kBlockSize - 20).ok());
+      vfs.Fallocate(kRoot, holed, 0, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 10, kBlockSize - 20).ok());
   ASSERT_TRUE(vfs.SetAttributes(kRoot, cut, {.what = vfs::SetAttr::kSize, .size = 5}));
   for (const InodeId inode : {holed, cut}) ASSERT_TRUE(vfs.admin().Compact(inode, nullptr).ok());
   EXPECT_TRUE(Read("holed") ==

@@ -85,6 +85,7 @@ Operation DecodeSetAttr(Body& body) {
   change.mtime = Timestamp::From(static_cast<int64_t>(in.mtime), in.mtimensec);
   change.ctime = Timestamp::From(static_cast<int64_t>(in.ctime), in.ctimensec);
   change.by_handle = (in.valid & FATTR_FH) != 0;
+  if (change.by_handle) change.handle = in.fh;
   return SetAttributes{change};
 }
 
@@ -329,7 +330,7 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
       return FsyncDir{body.Struct<fuse_fsync_in>().fh};
     case FUSE_FALLOCATE: {
       auto in = body.Struct<fuse_fallocate_in>();
-      return Fallocate{in.mode, in.offset, in.length};
+      return Fallocate{in.mode, in.offset, in.length, in.fh};
     }
     case FUSE_LSEEK:
       return DecodeSeek(body);

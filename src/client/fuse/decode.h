@@ -141,6 +141,7 @@ struct FsyncDir {
 struct Fallocate {
   uint32_t mode = 0;  // As in fallocate(2).
   uint64_t offset = 0, len = 0;
+  vfs::HandleId handle = 0;
 };
 struct Seek {
   uint64_t offset = 0;

@@ -240,13 +240,13 @@ class FakeVfs : public vfs::Vfs, public FakeKernelCache {
   }
   Status Control(InodeId, vfs::HandleId, std::string_view) override { return Code::kNotSupported; }
 
-  Status Fallocate(const vfs::Caller& c, InodeId inode, uint32_t mode, uint64_t offset,
+  Status Fallocate(const vfs::Caller& c, InodeId inode, vfs::HandleId, uint32_t mode, uint64_t offset,
                    uint64_t len) override {
     Note("fallocate", c, inode, mode, offset, len);
     return fail.load();
   }
   Result<size_t> CopyFileRange(const vfs::Caller& c, InodeId from, uint64_t from_offset, InodeId to,
-                               uint64_t to_offset, uint64_t len) override {
+                               vfs::HandleId, uint64_t to_offset, uint64_t len) override {
     Note("copy", c, from, from_offset, to, to_offset, len);
     return Outcome<size_t>(number);
   }

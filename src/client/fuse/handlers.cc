@@ -327,7 +327,7 @@ void Handlers::On(Exchange& x, const Fallocate& op) {
   const uint32_t kind = op.mode & ~uint32_t{FALLOC_FL_KEEP_SIZE};
   if (kind != 0 && kind != FALLOC_FL_ZERO_RANGE && op.mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE))
     return x.reply.Error(EOPNOTSUPP);
-  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, op.mode, op.offset, op.len);
+  const Status s = vfs_.Fallocate(x.request.caller, x.request.inode, op.handle, op.mode, op.offset, op.len);
   if (x.request.caller.uid != 0)
     InvalidateAttributes(x.reply.fd(), x.request.inode);  // The set-id bits may be gone.
   replier_.ReplyStatus(x, s);
@@ -350,8 +350,8 @@ void Handlers::On(Exchange& x, const Seek& op) {
 void Handlers::On(Exchange& x, const CopyFileRange& op) {
   // The reply has a 32-bit count. Copy whole pages, so that the caller's next call stays aligned.
   uint64_t len = op.wide ? op.len : std::min<uint64_t>(op.len, 0xfffff000);
-  Result<size_t> copied =
-      vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to, op.to_offset, len);
+  Result<size_t> copied = vfs_.CopyFileRange(x.request.caller, x.request.inode, op.offset, op.to,
+                                             op.to_handle, op.to_offset, len);
   if (!copied) return replier_.Fail(x, copied.error());
   if (x.request.caller.uid != 0) InvalidateAttributes(x.reply.fd(), op.to);  // The set-id bits may be gone.
   if (vfs_.SyncsWrites(op.to, op.to_handle)) {  // The kernel handles O_SYNC only for write(2).

@@ -27,6 +27,8 @@ bool IsRepeatable(const Request& request) {
 vfs::HandleId HandleUsedBy(const Request& request) {
   if (IsOneOf<Release, ReleaseDir, Flush, Write>(request)) return 0;
   if (const auto* copy = std::get_if<CopyFileRange>(&request.operation)) return copy->to_handle;
+  if (const auto* set = std::get_if<SetAttributes>(&request.operation))
+    return (set->change.what & vfs::SetAttr::kSize) != 0 ? set->change.handle : 0;
   return std::visit(
       [](const auto& op) -> vfs::HandleId {
         if constexpr (requires { op.handle; }) return op.handle;

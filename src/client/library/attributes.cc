@@ -110,12 +110,14 @@ Status ChangeTimes(Context& context, const meta::Inode& inode, const timespec* t
   return change.what == 0 ? Status() : SetAttributes(context, inode, change);
 }
 
-Status Truncate(Context& context, const meta::Inode& inode, int64_t length, bool by_handle) {
+Status Truncate(Context& context, const meta::Inode& inode, int64_t length, vfs::HandleId handle) {
   if (length < 0) return {Code::kInvalid, "the length is negative"};
   if (!inode.is_file()) return inode.is_dir() ? Code::kIsDirectory : Code::kInvalid;
-  return SetAttributes(
-      context, inode,
-      {.what = SetAttr::kSize, .size = static_cast<uint64_t>(length), .by_handle = by_handle});
+  return SetAttributes(context, inode,
+                       {.what = SetAttr::kSize,
+                        .size = static_cast<uint64_t>(length),
+                        .by_handle = handle != 0,
+                        .handle = handle});
 }
 
 Result<std::string> GetXattr(Context& context, const meta::Inode& inode, std::string_view name) {

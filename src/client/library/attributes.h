@@ -21,8 +21,8 @@ Status ChangeMode(Context& context, const meta::Inode& inode, uint32_t mode);
 Status ChangeOwner(Context& context, const meta::Inode& inode, uint32_t uid, uint32_t gid);
 // `times` is null or has two elements, as for utimensat(2).
 Status ChangeTimes(Context& context, const meta::Inode& inode, const timespec* times);
-// `by_handle` means that the caller has the file open for writing.
-Status Truncate(Context& context, const meta::Inode& inode, int64_t length, bool by_handle);
+// `handle` is 0 unless the caller has the file open for writing.
+Status Truncate(Context& context, const meta::Inode& inode, int64_t length, vfs::HandleId handle);
 
 Result<std::string> GetXattr(Context& context, const meta::Inode& inode, std::string_view name);
 Status SetXattr(Context& context, const meta::Inode& inode, std::string_view name, std::string_view value,

@@ -435,7 +435,7 @@ int curvefs_access(curvefs_t* client, const char* path, int mode) {
 
 int curvefs_truncate(curvefs_t* client, const char* path, off_t length) {
   return Call(client, "truncate", Path{path}).RunOnInode([&](Context& context, const Inode& inode) {
-    return Truncate(context, inode, length, /*by_handle=*/false);
+    return Truncate(context, inode, length, /*handle=*/0);
   });
 }
 
@@ -444,7 +444,7 @@ int curvefs_ftruncate(curvefs_t* client, int fd, off_t length) {
     ASSIGN_OR_RETURN(const auto file, session.descriptors().Find(fd));
     if (!file->writable()) return {Code::kInvalid, "the descriptor is not open for writing"};
     ASSIGN_OR_RETURN(const meta::Inode inode, file->GetAttributes());
-    return Truncate(session.context(), inode, length, /*by_handle=*/true);
+    return Truncate(session.context(), inode, length, file->handle());
   });
 }
 

@@ -268,7 +268,7 @@ Status OpenFile::Fallocate(int mode, int64_t offset, int64_t length) {
   if (kind != 0 && kind != FALLOC_FL_PUNCH_HOLE && kind != FALLOC_FL_ZERO_RANGE) return Code::kNotSupported;
   if (!writable()) return {Code::kBadHandle, "the descriptor is not open for writing"};
   const MutexLock lock(context_.InodeMutex(inode_));
-  return context_.vfs.Fallocate(context_.caller, inode_, static_cast<uint32_t>(mode),
+  return context_.vfs.Fallocate(context_.caller, inode_, handle_, static_cast<uint32_t>(mode),
                                 static_cast<uint64_t>(offset), static_cast<uint64_t>(length));
 }
 
@@ -281,7 +281,7 @@ Result<size_t> OpenFile::CopyFrom(OpenFile& source, int64_t source_offset, int64
   RelockableMutexLock lock(context_.InodeMutex(inode_));
   auto copied =
       context_.vfs.CopyFileRange(context_.caller, source.inode_, static_cast<uint64_t>(source_offset), inode_,
-                                 static_cast<uint64_t>(offset), size);
+                                 handle_, static_cast<uint64_t>(offset), size);
   lock.Unlock();
   // Like the kernel, copy the bytes if they cannot be shared.
   if (!copied && (copied.error() == Code::kCrossDevice || copied.error() == Code::kNotSupported)) {

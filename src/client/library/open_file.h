@@ -27,6 +27,7 @@ class OpenFile {
   // Releases the handle and its locks.
   ~OpenFile();
 
+  vfs::HandleId handle() const { return handle_; }
   bool readable() const { return (flags_ & O_ACCMODE) != O_WRONLY; }
   bool writable() const { return (flags_ & O_ACCMODE) != O_RDONLY; }
 

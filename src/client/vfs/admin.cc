@@ -57,7 +57,7 @@ Status Admin::Compact(InodeId id, const std::function<bool(uint64_t)>& proceed) 
   RETURN_IF_ERROR(c.CheckWritable(id));
   ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
   if (!inode.is_file()) return {};
-  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(id), false));
+  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(id), false, /*for_writer=*/false));
   ASSIGN_OR_RETURN(inode, c.meta.GetInode(id));
   for (uint64_t at = 0; at < inode.length;) {
     if (proceed && !proceed(at)) return Code::kInterrupted;

@@ -180,7 +180,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   Result<meta::Inode> inode = Fail(Code::kInvalid);
   if (resized) {
     request.size = change.size;
-    inode = c.Truncate(*node, request);
+    inode = c.Truncate(*node, request, change.handle);
     if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
     if (inode) inode = c.View(*node, [&] { return inode; });
   } else if (with_data) {
@@ -199,7 +199,7 @@ Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kSetAttr);
   RETURN_IF_ERROR(c.CheckWritable(id));
-  RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id)));
+  RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id), /*for_writer=*/false));
   const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
   if (set) c.nodes.NoteChange(id);
   return StatusOnly(set);

@@ -16,10 +16,10 @@ constexpr uint64_t kMaxDeferredBytes = 32 << 20;
 
 // ---- Storing
 
-Status VfsCore::Flush(Node& node, bool durable_soon) {
+Status VfsCore::Flush(Node& node, bool durable_soon, bool for_writer) {
   Status s = data.Flush(node.id, durable_soon);
   if (s.code() == Code::kBusy) s = data.Flush(node.id, durable_soon);
-  if (!s.ok()) NoteFailureReported(node);
+  if (!s.ok() && for_writer) NoteFailureReported(node);
   nodes.CollectRefusal(node);
   return s;
 }
@@ -33,9 +33,9 @@ void VfsCore::NoteFailureReported(Node& node) {
 
 // On a shared file system, data that fails for lack of space is discarded, because it would fill the write
 // cache.
-Status VfsCore::Store(Node& node) {
+Status VfsCore::Store(Node& node, bool for_writer) {
   const Status appended = appender.Store(node);
-  const Status s = Flush(node, true);
+  const Status s = Flush(node, true, for_writer);
   CommitDeferredAttributes(node);
   if (meta.shared() && IsOutOfSpace(s.code()))
     nodes.RecordLoss(node, {Loss::Kind::kData, "there was no space for the data", s.code()});

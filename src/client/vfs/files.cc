@@ -184,11 +184,11 @@ Status VfsImpl::Control(InodeId id, HandleId handle, std::string_view part) {
   return core_->virtuals.IsControl(id) ? core_->control.Write(handle, part) : Status(Code::kNotSupported);
 }
 
-Status VfsCore::BeginDataChange(Node& node) {
+Status VfsCore::BeginDataChange(Node& node, HandleId handle) {
   // A mount that was frozen notices that it is fenced when it next relies on a delegation.
   if (meta.shared()) (void)meta.GetInode(node.id);
   nodes.CollectRefusal(node);
-  const Result<uint64_t> begun = node.BeginWrite(/*handle=*/0);
+  const Result<uint64_t> begun = node.BeginWrite(handle);
   return StatusOnly(begun);
 }
 
@@ -341,7 +341,8 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
   // The close of a reader must not take an error away from the next fsync.
   if (c.options.sync_close && (node->FindHandle(handle).value_or(Handle()).writes() || !node->GetLoss()))
     return Fsync(inode, handle, false);
-  const Status stored = store ? c.Store(*node) : Status();
+  const Status stored =
+      store ? c.Store(*node, node->FindHandle(handle).value_or(Handle()).writes()) : Status();
   c.nodes.CollectRefusal(*node);
   RETURN_IF_ERROR(node->ReportToClose(handle));
   // This writer's close succeeds, and an earlier error may have gone to another program. If the dirty data is
@@ -372,7 +373,8 @@ bool VfsImpl::Release(InodeId inode, HandleId handle) {
   return left && left->bytes == 0;
 }
 
-Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint64_t offset, uint64_t len) {
+Status VfsImpl::Fallocate(const Caller& caller, InodeId id, HandleId handle, uint32_t mode, uint64_t offset,
+                          uint64_t len) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kFallocate);
   RETURN_IF_ERROR(c.CheckWritable(id));
@@ -385,7 +387,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
   const NodeRef node = c.nodes.Activate(id);
   // The committed length must be current before dirty bytes are dropped or the file is extended.
   RETURN_IF_ERROR(c.FlushFirst(*node));
-  RETURN_IF_ERROR(c.BeginDataChange(*node));
+  RETURN_IF_ERROR(c.BeginDataChange(*node, handle));
   if (zero) {
     RETURN_IF_ERROR(c.data.MutateRange(id, offset, len, [&]() -> Status {
       for (uint64_t at = offset; at < offset + len;) {
@@ -409,6 +411,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, uint32_t mode, uint6
                              : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
   if (r && !keep_size) node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(offset + len); });
   if (r) node->NoteMtime(*r);
+  if (r) node->version = r->version;
   if (r && kill) r = c.DropForeignSetgid(caller, *std::move(r));
   if (r) c.nodes.NoteChange(*node, {.data = true, .length = keep_size ? 0 : offset + len});
   return StatusOnly(r);
@@ -422,7 +425,7 @@ bool VfsCore::CopiesByWriting(const meta::Inode& source) const {
 }
 
 Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64_t from_offset, InodeId to,
-                                      uint64_t to_offset, uint64_t len) {
+                                      HandleId to_handle, uint64_t to_offset, uint64_t len) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kCopyFileRange);
   RETURN_IF_ERROR(c.CheckWritable(to));
@@ -438,12 +441,13 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
     const size_t n = TotalSize(read);
     BufferSlice bytes{Buffer::Make(n), 0, n};
     CopyOut(read, bytes.buffer->data());
-    return Write(to, 0, to_offset, std::move(bytes), {.kill_suid_gid = caller.uid != 0, .caller = caller});
+    return Write(to, to_handle, to_offset, std::move(bytes),
+                 {.kill_suid_gid = caller.uid != 0, .caller = caller});
   }
   const NodeRef node = c.nodes.Activate(to);
-  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(from), false));
+  RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(from), false, /*for_writer=*/from == to));
   RETURN_IF_ERROR(c.FlushFirst(*node));
-  RETURN_IF_ERROR(c.BeginDataChange(*node));
+  RETURN_IF_ERROR(c.BeginDataChange(*node, to_handle));
   ASSIGN_OR_RETURN(meta::Inode source, c.meta.GetInode(from));
   if (source.is_dir()) return Fail(Code::kIsDirectory);
   if (from_offset >= source.length) return size_t{0};
@@ -463,6 +467,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
       if (!reply) return reply.error();
       copied += reply->bytes;
       node->NoteMtime(reply->to);
+      node->version = reply->to.version;
       node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(to_offset + copied); });
     }
     return Status();

@@ -30,7 +30,8 @@ Status VfsImpl::SetLock(InodeId inode, HandleId handle, meta::FileLock lock) {
   const bool unlocks = lock.type == meta::LockType::kUnlock;
   Status stored;
   if (unlocks) {
-    stored = wrote ? c.StoreForNextHolder(*node) : c.Store(*node);
+    stored = wrote ? c.StoreForNextHolder(*node)
+                   : c.Store(*node, node->FindHandle(handle).value_or(Handle()).writes());
     // The data may already have been discarded by another process's flush.
     if (const Status lost = wrote ? node->ReportToClose(handle) : Status(); stored.ok()) stored = lost;
   } else if (wrote) {

@@ -92,6 +92,7 @@ struct SetAttr {
   uint64_t size = 0;
   Timestamp atime, mtime, ctime;
   bool by_handle = false;  // From ftruncate(2) or the kernel's writeback, but never from futimens(3).
+  HandleId handle = 0;     // The open file if `by_handle`. After a loss, it cannot extend the file.
 };
 
 struct StatFs {
@@ -337,9 +338,11 @@ class Vfs {
   // invalidate the attributes, because it may have cached a placeholder block count for an empty file.
   virtual bool Release(InodeId inode, HandleId handle) = 0;
   // `mode` combines FALLOC_FL_KEEP_SIZE with FALLOC_FL_PUNCH_HOLE or FALLOC_FL_ZERO_RANGE.
-  virtual Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) = 0;
+  // After a loss, these two calls fail like a Write through the same handle, which may be 0.
+  virtual Status Fallocate(const Caller&, InodeId inode, HandleId handle, uint32_t mode, uint64_t offset,
+                           uint64_t len) = 0;
   virtual Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
-                                       uint64_t to_offset, uint64_t len) = 0;
+                                       HandleId to_handle, uint64_t to_offset, uint64_t len) = 0;
   // Implements SEEK_DATA (if `data`) or SEEK_HOLE, at a granularity of aligned 4 KiB blocks.
   virtual Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) = 0;
   // Returns whether the handle was opened with O_SYNC or O_DSYNC.

@@ -68,7 +68,8 @@ Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Ino
   }
   if (!inode.is_file()) return inode;
   node.NoteMtime(inode);
-  if (dirty.written) {  // The commit of the data will have the same result.
+  node.version = inode.version;  // Writeback of a mapping does not read the inode.
+  if (dirty.written) {           // The commit of the data will have the same result.
     inode.mtime = *dirty.written >= inode.ctime ? *dirty.written : std::max(inode.mtime, *dirty.written);
     inode.ctime = std::max(inode.ctime, *dirty.written);
   }
@@ -252,25 +253,47 @@ Status VfsCore::CheckNotVirtualName(InodeId parent, std::string_view name) {
   return Status();
 }
 
-Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request) {
+Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, HandleId handle) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
   RETURN_IF_ERROR(appender.Store(node));
   // Store the data that survives the truncation first. Otherwise a crash could leave zeros in its place.
-  if (size > 0 && node.GetUncommitted().end > 0) (void)FlushFirst(node);
+  const Status stored = size > 0 && node.GetUncommitted().end > 0
+                            ? Flush(node, high_latency_store || meta.shared(), /*for_writer=*/false)
+                            : Status();
   if (size > 0) {  // Shrinking builds on nothing that was lost, and must work on a full disk.
     ASSIGN_OR_RETURN(const meta::Inode before, Attributes(node));
-    if (size > before.length) RETURN_IF_ERROR(BeginDataChange(node));
+    if (size > before.length) RETURN_IF_ERROR(BeginDataChange(node, handle));
   }
-  RETURN_IF_ERROR(data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
+  const Status truncated = data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
     ++node.truncations;
+    if (const uint64_t unstored_end = stored.ok() ? 0 : node.GetUncommitted().end; unstored_end > 0) {
+      ASSIGN_OR_RETURN(const meta::Inode committed, meta.GetInode(node.id));
+      if (committed.length < size) {  // Only the commit of the data may raise the length.
+        if (unstored_end < size) return stored;
+        RETURN_IF_ERROR(meta::CheckUnprotected(committed));
+        RETURN_IF_ERROR(meta.CheckLocks(node.id));
+        request.size.reset();
+        request.mtime = request.mtime.value_or(clock.Wall());
+        reply = ExecuteSetAttr(node, request);
+        if (!reply) return reply.error();
+        reply->length = size;
+        node.WithPages([&](KernelPages& pages) { pages.NoteAttributes(*reply); });
+        return Status();
+      }
+    }
     do {  // A file with very many records is truncated in several steps.
+      data::DirtyFile* const buffer = node.buffer();
+      if (buffer != nullptr) buffer->BeginTruncation();
       reply = ExecuteSetAttr(node, request);
+      if (buffer != nullptr) buffer->EndTruncation(reply ? reply->version : 0);
       if (!reply) return reply.error();
       node.WithPages([&](KernelPages& pages) { pages.NoteAttributes(*reply); });
     } while (reply->length > size);
     return Status();
-  }));
+  });
+  if (!truncated.ok() && !stored.ok()) NoteFailureReported(node);
+  RETURN_IF_ERROR(truncated);
   node.version = reply->version;
   node.quota.admitted_end = 0;
   nodes.CollectRefusal(node);

@@ -151,7 +151,7 @@ struct VfsCore final : Appender::Target {
   // ---- Writing
 
   // Call before any change of file data other than a write. Reports a loss like Node::BeginWrite.
-  Status BeginDataChange(Node& node);
+  Status BeginDataChange(Node& node, HandleId handle);
   // Implements Vfs::Write for a regular file, without the sync.
   Status Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes, const Vfs::WriteFlags& flags);
   // Adds data to the node's write buffer.
@@ -168,15 +168,16 @@ struct VfsCore final : Appender::Target {
   Status StoreAtEnd(Node& node, const BufferSlice& bytes, uint64_t discards, bool acknowledged) override {
     return StoreWrite(node, std::nullopt, bytes, discards, acknowledged);
   }
-  Result<meta::Inode> Truncate(Node& node, meta::SetAttrOp request);
+  Result<meta::Inode> Truncate(Node& node, meta::SetAttrOp request, HandleId handle = 0);
   // Returns whether copying the file's bytes is cheaper than cloning its extents.
   bool CopiesByWriting(const meta::Inode& source) const;
 
   // ---- Storing
 
-  // Like DataCache::Flush(), but retries once if another mount has modified the file concurrently. If it
-  // fails, the data is stored later only if no other mount has written the file by then.
-  Status Flush(Node& node, bool durable_soon);
+  // Like DataCache::Flush(), but retries once if another mount has modified the file concurrently.
+  // `for_writer` means that the caller reports a failure to the writer. The data is then stored later only if
+  // no other mount has written the file by then.
+  Status Flush(Node& node, bool durable_soon, bool for_writer = true);
   void NoteFailureReported(Node& node);
   // Flushes the file before a mutation that must not be committed without its data. Where an upload would be
   // slow, small files are stored inline.
@@ -188,8 +189,8 @@ struct VfsCore final : Appender::Target {
     const Status appended = appender.StoreAll(), flushed = data.FlushAll();
     return flushed.ok() ? appended : flushed;
   }
-  // Stores the file's dirty data, gathered appends and deferred attributes.
-  Status Store(Node& node);
+  // Stores the file's dirty data, gathered appends and deferred attributes. See Flush for `for_writer`.
+  Status Store(Node& node, bool for_writer = true);
   // Call before releasing a write lock. Discards what cannot be stored, because it could later overwrite the
   // next holder's writes.
   Status StoreForNextHolder(Node& node);

@@ -55,9 +55,10 @@ class VfsImpl final : public Vfs {
   Status Fsync(InodeId inode, HandleId handle, bool data_only) override;
   Status SyncFs() override;
   bool Release(InodeId inode, HandleId handle) override;
-  Status Fallocate(const Caller&, InodeId inode, uint32_t mode, uint64_t offset, uint64_t len) override;
+  Status Fallocate(const Caller&, InodeId inode, HandleId handle, uint32_t mode, uint64_t offset,
+                   uint64_t len) override;
   Result<size_t> CopyFileRange(const Caller&, InodeId from, uint64_t from_offset, InodeId to,
-                               uint64_t to_offset, uint64_t len) override;
+                               HandleId to_handle, uint64_t to_offset, uint64_t len) override;
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, bool data) override;
   bool SyncsWrites(InodeId inode, HandleId handle) override;
   Status Control(InodeId inode, HandleId handle, std::string_view part) override;

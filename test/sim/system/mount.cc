@@ -448,7 +448,7 @@ Status Mount::Copy(const File& from, uint64_t from_offset, const File& to, uint6
               [&](vfs::Vfs& vfs) -> Status {
                 for (uint64_t done = 0; done < bytes;) {
                   ASSIGN_OR_RETURN(const size_t copied,
-                                   vfs.CopyFileRange({}, from.inode, from_offset + done, to.inode,
+                                   vfs.CopyFileRange({}, from.inode, from_offset + done, to.inode, to.handle,
                                                      to_offset + done, bytes - done));
                   if (copied == 0) return {Code::kIo, "the source is too short"};
                   done += copied;

@@ -118,14 +118,15 @@ class Editor final : public Program {
       if (mount.disturbed && at > 0) history_.latest().begun = previous;
       return mount.Call(fmt::format("ftruncate {}", at * unit), file, [&](vfs::Vfs& vfs) {
         return StatusOnly(vfs.SetAttributes(
-            {}, file.inode, {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true}));
+            {}, file.inode,
+            {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true, .handle = file.handle}));
       });
     }
     if (os::Chance(0.1)) {
       begin_version(Cells(count));
       return mount.Call(fmt::format("zero {}+{}", at * unit, count * unit), file, [&](vfs::Vfs& vfs) {
         return vfs.Fallocate(
-            {}, file.inode,
+            {}, file.inode, file.handle,
             at + count <= size ? FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE : FALLOC_FL_ZERO_RANGE, at * unit,
             count * unit);
       });

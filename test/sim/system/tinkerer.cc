@@ -157,12 +157,13 @@ class Tinkerer final : public Program {
           {"lseek", [&](vfs::Vfs& vfs, InodeId id) { return StatusOnly(vfs.Seek(id, at, os::Chance(0.5))); }},
           {"fallocate",
            [&](vfs::Vfs& vfs, InodeId id) {
-             return vfs.Fallocate({}, id, os::OneOf({0, FALLOC_FL_KEEP_SIZE}), at, bytes);
+             return vfs.Fallocate({}, id, file.handle, os::OneOf({0, FALLOC_FL_KEEP_SIZE}), at, bytes);
            }},
           {"ftruncate",
            [&](vfs::Vfs& vfs, InodeId id) {
-             return StatusOnly(
-                 vfs.SetAttributes({}, id, {.what = vfs::SetAttr::kSize, .size = at, .by_handle = true}));
+             return StatusOnly(vfs.SetAttributes(
+                 {}, id,
+                 {.what = vfs::SetAttr::kSize, .size = at, .by_handle = true, .handle = file.handle}));
            }},
           {"F_SETLK",
            [&](vfs::Vfs& vfs, InodeId id) { return locks ? vfs.SetLock(id, file.handle, lock) : Status(); }},

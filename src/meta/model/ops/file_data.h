@@ -83,7 +83,7 @@ struct AllocateOp {
   bool kill_suid_gid = false;
 
   using Reply = Inode;
-  OpFlags flags() const { return {.file_data = true}; }
+  OpFlags flags() const { return {.file_data = true, .needs_intact_locks = true}; }
   InodeId routing_inode() const { return inode; }
   Operands<1> operands() const { return {{{inode}}}; }
   Result<Reply> Evaluate(Txn& txn) const { return Allocate(txn, inode, end, extend, kill_suid_gid); }
