@@ -314,6 +314,22 @@ def test_error_of_a_reader_does_not_count_as_a_report_to_the_writer(impatient, s
 
 
 @pytest.mark.long
+def test_file_is_damaged_if_only_another_program_saw_its_writes_fail(impatient, s3):
+    mount, other = impatient
+    write_synced(other / "file", b"....")
+    with opened(mount / "file", os.O_WRONLY) as fd:
+        with system.frozen(s3.pid):
+            os.pwrite(fd, os.urandom(2 * MIB), 4)
+            with raises_errno(errno.EIO):
+                os.truncate(mount / "file", 3 * MIB)
+            write_synced(other / "file", b"head")
+        wait_until_nothing_is_buffered(mount)
+        for call in (lambda: os.rename(mount / "file", mount / "target"), lambda: fsync(mount), lambda: os.fsync(fd)):
+            with raises_errno(errno.EIO):
+                call()
+
+
+@pytest.mark.long
 def test_failed_write_of_a_mapping_is_stored_if_the_other_mount_wrote_earlier(impatient, s3):
     (mount, other), data = impatient, os.urandom(2 * MIB)
     write_synced(other / "file", b"")

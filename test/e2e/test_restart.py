@@ -504,6 +504,37 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
 
 
 @pytest.mark.long
+def test_mapping_that_lost_its_lock_is_not_written_through_another_descriptor(cluster_fs, restart):
+    crashed, other = cluster_fs.mount(), cluster_fs.mount()
+    write_synced(other / "file", b"....")
+    with opened(crashed / "file") as old:
+        fcntl.flock(old, fcntl.LOCK_EX)
+        with mmap.mmap(old, 4) as revoked:
+            crashed.crash()
+            restart(crashed)
+            write_synced(other / "file", b"next")
+            with opened(crashed / "file") as new, mmap.mmap(new, 4) as mapping:
+                assert mapping[:] == b"next"
+                revoked[:] = b"late"
+                assert_fails_with_eio(revoked.flush)
+                for _ in range(2):  # Both the kernel and the mount have an error to report.
+                    outcome(os.fsync, new)
+                os.dup2(0, new)
+        os.dup2(0, old)
+    outcome(fsync, crashed)
+    assert (other / "file").read_bytes() == b"next"
+
+    def write_through_a_mapping():
+        write_synced(crashed / "file", b"....")
+        with opened(crashed / "file") as fd, mmap.mmap(fd, 4) as mapping:
+            mapping[:] = b"last"
+            mapping.flush()
+        return (other / "file").read_bytes() == b"last"
+
+    wait_until(write_through_a_mapping, "the kernel has released the old descriptor", retry_on=OSError)
+
+
+@pytest.mark.long
 def test_transaction_that_lost_its_read_lock_cannot_overwrite_a_later_one(box, cluster_fs):
     require_programs("sqlite3")
     crashed, other = cluster_fs.mount(), cluster_fs.mount()

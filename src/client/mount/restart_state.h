@@ -19,7 +19,7 @@ namespace curvefs::mount {
 
 // The version of proto::MountState, the shared memory and the supervisor's messages. A process refuses to
 // continue a mount with another version. Raise it for any change that an older process would misread.
-inline constexpr uint32_t kRestartFormat = 4;
+inline constexpr uint32_t kRestartFormat = 5;
 
 // The part that is constant for one FUSE connection.
 struct MountState {

@@ -128,12 +128,12 @@ std::vector<LostPath> Admin::ListLosses(bool find_paths) {
   return core_->syncer.ListLosses();
 }
 
-// The next process cannot know about locks that this one has lost, so it must not find their writers.
+// The next process cannot know about locks that this one has lost, so it must not serve their writers.
 void Admin::PrepareHandover() {
   for (const NodeRef& node : core_->nodes.ListActive()) {
     if (!node->HasWriters() || VirtualFiles::IsVirtual(node->id) || !core_->meta.HasLostLock(node->id))
       continue;
-    node->DropWriterSlots();
+    node->RevokeWriters();
   }
 }
 

@@ -197,6 +197,10 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
 
   size_t revoked = 0;
   for (RecoveryTable::HandleSlot* slot : table.Handles()) {
+    if (Node::IsRevoked(*slot)) {
+      c.revoked_handles.Add(slot);
+      continue;
+    }
     const InodeId id(slot->inode.get());
     const bool is_virtual = VirtualFiles::IsVirtual(id);
     // A command ends with its process.
@@ -243,9 +247,13 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
         node->Supersede(fate);
     }
     // The writers would go on under a lock that another mount may have by now.
-    for (const HandleId writer : restored.locked&& crashed ? node->ListWriters() : std::vector<HandleId>()) {
-      Release(node->id, writer);
-      ++revoked;
+    if (restored.locked && crashed) {
+      node->RevokeWriters();
+      for (const HandleId writer : node->ListWriters()) {
+        node->WithHandle(writer, [&](Handle& h) { c.revoked_handles.Add(std::exchange(h.slot, nullptr)); });
+        Release(node->id, writer);
+        ++revoked;
+      }
     }
     if (restored.locked) c.NoteLocks(*node);
     table.Remove(slot);

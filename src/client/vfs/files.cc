@@ -217,6 +217,13 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
   const NodeRef node = c.nodes.Activate(id);
   const size_t n = data.size;
   Status written = CheckHandle(id, handle);
+  const auto is_write_lock = [](const meta::FileLock& held) {
+    return held.type == meta::LockType::kWrite && held.kind != meta::LockKind::kAppend;
+  };
+  if (flags.from_page_cache && c.meta.shared() && c.revoked_handles.MayBeMappedWritable(id) &&
+      !c.meta.HoldsLock(id, is_write_lock))
+    written = {Code::kIo,
+               "the pages may be from a mapping that lost its lock in a restart of the mount process"};
   if (written.ok() && n > 0) written = c.Write(*node, handle, offset, std::move(data), flags);
   // The kernel drops the pages, and reports that only once, to whichever process closes the file first.
   if (!written.ok() && flags.from_page_cache) {
@@ -356,7 +363,10 @@ bool VfsImpl::Release(InodeId inode, HandleId handle) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kRelease);
   const NodeRef node = c.nodes.Find(inode);
-  if (!node || !node->FindHandle(handle)) return false;
+  if (!node || !node->FindHandle(handle)) {
+    if (auto* slot = c.revoked_handles.Take(inode, handle)) c.options.recovery->Remove(slot);
+    return false;
+  }
   const bool is_virtual = VirtualFiles::IsVirtual(inode);
   if (is_virtual) c.control.Close(handle);
   if (c.meta.shared() && !is_virtual)

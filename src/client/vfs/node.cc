@@ -27,6 +27,7 @@ enum : uint64_t {
   kTaintsTree = 1 << 13,
   kHasLoss = 1 << 14,
   kFurtherName = 1 << 15,
+  kRevokedHandle = 1 << 16,
 };
 
 constexpr size_t kMaxNames = 16;  // Per node. Only the directory reports the loss of further hard links.
@@ -46,7 +47,8 @@ Code ErrorIf(uint64_t state, uint64_t bit) {
 
 uint64_t StateOf(const Handle& handle) {
   return ErrorBits(handle.sync_error, handle.write_error) | BitIf(handle.stale, kStaleHandle) |
-         BitIf(handle.saw_loss, kSawLoss) | BitIf(handle.append_only, kAppendOnlyHandle);
+         BitIf(handle.saw_loss, kSawLoss) | BitIf(handle.append_only, kAppendOnlyHandle) |
+         BitIf(handle.revoked, kRevokedHandle);
 }
 
 }  // namespace
@@ -165,11 +167,16 @@ std::vector<HandleId> Node::ListWriters() {
   return writers;
 }
 
-void Node::DropWriterSlots() {
+void Node::RevokeWriters() {
   const MutexLock lock(mu_);
   for (Handle& handle : handles_) {
-    if (handle.writes() && handle.slot != nullptr) table_->Remove(std::exchange(handle.slot, nullptr));
+    handle.revoked = handle.writes();
+    Persist(handle);
   }
+}
+
+bool Node::IsRevoked(const RecoveryTable::HandleSlot& slot) {
+  return (slot.state.get() & kRevokedHandle) != 0;
 }
 
 bool Node::HasUnrestrictedWriter() {

@@ -74,6 +74,7 @@ struct Handle {
   int flags = 0;  // As in open(2).
   Code sync_error = Code::kOk, write_error = Code::kOk;
   bool stale = false;
+  bool revoked = false;      // See Node::RevokeWriters.
   bool saw_loss = false;     // It was open when data was lost, so close(2) reports `sync_error` too.
   bool truncated = false;    // It was opened with O_TRUNC, and has not been flushed since.
   bool append_only = false;  // It was opened while the file was append-only.
@@ -117,7 +118,8 @@ class Node {
   std::optional<Handle> FindHandle(HandleId handle);
   bool HasWriters() const { return writers_ > 0; }
   std::vector<HandleId> ListWriters();
-  void DropWriterSlots();        // The writable handles will not survive a restart.
+  void RevokeWriters();  // The writable handles will not work after a restart.
+  static bool IsRevoked(const RecoveryTable::HandleSlot& slot);
   bool HasUnrestrictedWriter();  // Returns whether a writable handle lacks Handle::append_only.
   bool MayBeMappedWritable();    // Returns whether a handle is open for both reading and writing.
   // Records whether the mount holds an advisory lock on the file. `acquired_by` has just got one, or is 0.
@@ -232,7 +234,7 @@ class Node {
   std::atomic<Timestamp> data_mtime{};         // The mtime that was seen last, or 0 if the file was empty.
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
   std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.
-  std::atomic<bool> failure_reported = false;  // The writers know that the dirty data is not stored.
+  std::atomic<bool> failure_reported = false;  // A call has reported that the dirty data is not stored.
   std::atomic<bool> acl_changed = false;       // An ACL may have changed the mode while the file had writers.
 
  private:

@@ -202,7 +202,8 @@ void NodeTable::CollectRefusal(Node& node) {
   const MutexLock lock(mu_);
   const Code refusal = buffer->refusal();
   if (refusal == Code::kStale) {
-    RecordLossLocked(node, {node.failure_reported ? kReported : kData,
+    // Any program may have received the error. Only a writer that has closed the file is certain to know.
+    RecordLossLocked(node, {node.failure_reported && !node.HasWriters() ? kReported : kData,
                             "the writes failed, and another mount has written the file since"});
   } else if (refusal == Code::kNotPermitted) {
     RecordLossLocked(node, {kData, "the file has become immutable"});

@@ -19,6 +19,7 @@
 #include "client/vfs/operation_monitor.h"
 #include "client/vfs/process_info.h"
 #include "client/vfs/quota_guard.h"
+#include "client/vfs/revoked_handles.h"
 #include "client/vfs/root_cache.h"
 #include "client/vfs/scan_detector.h"
 #include "client/vfs/syncer.h"
@@ -104,6 +105,7 @@ struct VfsCore final : Appender::Target {
   data::DataCache data;
   NodeTable nodes;
   LostNames lost_names{meta, nodes};
+  RevokedHandles revoked_handles;
   QuotaGuard quotas{meta, data, clock};
   Syncer syncer;
   std::atomic<HandleId> next_handle{1};  // Ids are never reused.
