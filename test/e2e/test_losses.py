@@ -276,6 +276,30 @@ def test_no_call_builds_on_a_loss_through_an_old_descriptor(standalone):
                 call(new)
 
 
+@pytest.mark.parametrize("length", [MIB, 2 * MIB, 3 * MIB], ids=["shorter", "same", "longer"])
+def test_truncation_that_overtakes_dirty_pages_does_not_hide_their_loss(standalone, length):
+    mount = standalone.mount("--commit-interval", "60s")
+    data = os.urandom(2 * MIB)
+    write_synced(mount / "target", OLD)
+    for name in ("synced", "renamed", "unsynced"):
+        with opened(mount / name, os.O_WRONLY | os.O_CREAT) as fd:
+            os.write(fd, data)
+            os.ftruncate(fd, length)
+            if name == "synced":
+                os.fsync(fd)
+    os.rename(mount / "renamed", mount / "target")
+    write_synced(mount / "later", b"makes the earlier operations durable")
+    mount.crash()
+    with raises_errno(errno.EIO):
+        os.rename(mount / "unsynced", mount / "target")
+    with raises_errno(errno.EIO):
+        fsync(mount / "unsynced")
+    mount.umount()
+    mount = standalone.mount()
+    for name in ("synced", "target"):
+        assert has_data(mount / name, (data + bytes(MIB))[:length])
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("failed_before", [False, True], ids=["unsynced", "failed-fsync"])
 @pytest.mark.parametrize("old", [b"", OLD * 4], ids=["empty", "overwritten"])
