@@ -9,6 +9,7 @@
 #include <type_traits>
 
 #include "common/base/format.h"
+#include "common/base/inode_number.h"
 #include "meta/proto/mount.pb.h"
 
 namespace curvefs::mount {
@@ -17,8 +18,8 @@ namespace {
 using config::MountConfig;
 
 // A list of pairs in shared memory. A pair is complete before it is counted.
+template <uint64_t kCapacity>
 struct PairList {
-  static constexpr uint64_t kCapacity = 1 << 16;
   std::atomic<uint64_t> size;
   struct {
     std::atomic<uint64_t> key, value;
@@ -151,7 +152,8 @@ Result<MountState> DecodeMountState(const std::string& bytes) {
 }
 
 struct SharedState::Layout {
-  PairList sessions, snapshot_parts;
+  PairList<1 << 16> sessions;
+  PairList<kFirstMirrorPartition.value - kFirstSnapshotPartition.value> snapshot_parts;
   uint64_t handover_bytes;
   char handover[32 << 20];
   alignas(64) char table[vfs::RecoveryTable::kBytes];

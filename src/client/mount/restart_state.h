@@ -19,7 +19,7 @@ namespace curvefs::mount {
 
 // The version of proto::MountState, the shared memory and the supervisor's messages. A process refuses to
 // continue a mount with another version. Raise it for any change that an older process would misread.
-inline constexpr uint32_t kRestartFormat = 5;
+inline constexpr uint32_t kRestartFormat = 6;
 
 // The part that is constant for one FUSE connection.
 struct MountState {
@@ -54,8 +54,7 @@ class SharedState {
 
   // Forgets everything. Call it before a file system is opened for a new connection.
   void Clear();
-  // These two ignore entries beyond 65,536.
-  void SetSession(uint64_t copyset, uint64_t session);
+  void SetSession(uint64_t copyset, uint64_t session);  // Ignores copysets beyond the first 65,536.
   void AddSnapshotPart(fs::FileSystemOptions::SnapshotPart part);
   std::map<uint64_t, uint64_t> Sessions() const;
   std::vector<fs::FileSystemOptions::SnapshotPart> SnapshotParts() const;

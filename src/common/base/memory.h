@@ -10,7 +10,8 @@ namespace curvefs {
 // the allocator (MALLOC_TRIM_THRESHOLD_ and others; see mallopt(3)). Call it before starting threads.
 void RetainFreedMemory();
 
-// Returns the pooled buffers and all free pages of malloc to the kernel. Thread-safe.
+// Returns the pooled buffers and the free pages of malloc to the kernel, except those at the top of a
+// thread arena. Thread-safe.
 void ReleaseFreeMemory();
 
 // Calls ReleaseFreeMemory periodically on a thread of its own. malloc itself releases only the top of each

@@ -220,7 +220,7 @@ class Nemesis:
         self.fs = self.cluster.create_fs(box, *options, data=STORE if use_s3 else None)
         if all_features:
             self.fs.env.update(CURVEFS_TOKEN=self.fs.create_token("admin", "--serve-cache")[1].read_text().strip())
-            # Small caches are soon full, so that any later growth is a leak.
+            # Large data caches would take so long to fill that they would hide a leak.
             self.fs.mount_options = ["--cache-group", "nemesis", "--cache-size", "128MiB", "--memory-cache-size", "64MiB"]
         self.cluster.wait_until_healthy()
 
