@@ -160,6 +160,8 @@ TEST(Rpc, ExpiredDeadlineCancelsRequestOnServer) {
   AsioLoop loop;
   Fixture f(loop);
   Client client(loop, f.Options());
+  // A call that expires before the connection is established is never sent.
+  ASSERT_TRUE(loop.RunUntil([&] { return client.connected(); }, kLong));
   CallResult o, later;
   client.Call(kHold, "", 10ms, o.Set());
   ASSERT_TRUE(loop.RunUntil([&] { return o.done && !f.cancelled.empty(); }, kLong));
@@ -311,12 +313,13 @@ TEST(Blocking, HandlesDeadlinesAndPushesWhileIdle) {
   ThreadedFixture t;
   std::atomic<bool> pushed = false;
   BlockingClient client(t.fixture.Options(), {.push = [&](FrameType, std::string_view) { pushed = true; }});
+  ASSERT_TRUE(client.Call(kEcho, "", kLong).has_value());  // Waits for the connection.
   EXPECT_EQ(client.Call(kHold, "", 20ms).error().code(), Code::kTimedOut);
   t.loop.Post([&] { EXPECT_TRUE(t.fixture.last.lock()->Push(300, "").ok()); });
   std::atomic<bool> started = false;
   client.Start(kEcho, "x", kLong, [&](Result<std::string> r) { started = r.has_value(); });
   client.Notify(kHold, "");
-  while (!pushed || !started || t.fixture.requests < 3) std::this_thread::yield();
+  while (!pushed || !started || t.fixture.requests < 4) std::this_thread::yield();
 }
 
 }  // namespace
