@@ -5,6 +5,7 @@
 
 #include "client/cluster/request_context.h"
 #include "common/base/blocking.h"
+#include "common/base/format.h"
 #include "common/base/injected_bug.h"
 #include "common/base/wait_times.h"
 #include "meta/model/keys.h"

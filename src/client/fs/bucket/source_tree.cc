@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/format.h"
+#include "meta/model/ops/create.h"
 
 namespace curvefs::fs {
 

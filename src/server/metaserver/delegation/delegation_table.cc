@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/format.h"
 #include "common/base/injected_bug.h"
 #include "meta/model/keys.h"
 #include "meta/proto/meta_methods.h"
