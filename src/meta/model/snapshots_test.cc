@@ -1,6 +1,7 @@
 // Compares snapshots with full copies of the records, under random operations.
 #include "meta/model/snapshots.h"
 
+#include "meta/model/delegation.h"
 #include "meta/model/ops/clone.h"
 #include "meta/model/ops_fixture_test.h"
 
