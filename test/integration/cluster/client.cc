@@ -9,6 +9,7 @@ namespace curvefs::cluster {
 namespace {
 
 constexpr Duration kPause = std::chrono::milliseconds(10);
+constexpr Duration kAttemptTimeout = std::chrono::seconds(1);
 
 // Every response has its header in the same field, so any message type can parse it.
 proto::ResponseHeader HeaderOf(const std::string& bytes) {
@@ -31,15 +32,16 @@ uint16_t AdminMethodNumber(std::string_view name) {
   return 0;
 }
 
-Client::Client(net::AsioLoop& loop, std::vector<net::Address> servers, Duration attempt_limit)
-    : loop_(loop), attempt_limit_(attempt_limit), servers_(std::move(servers)) {
+Client::Client(net::AsioLoop& loop, std::vector<net::Address> servers)
+    : loop_(loop), servers_(std::move(servers)) {
   for (const net::Address& address : servers_)
     clients_.push_back(
         std::make_unique<net::Client>(loop_, net::ClientOptions{.dialer = {.address = address}}));
 }
 
-void Client::CallOnce(size_t server, uint16_t method, const std::string& request, Done done) {
-  clients_[server]->Call(method, request, attempt_limit_, std::move(done));
+void Client::CallOnce(size_t server, uint16_t method, const std::string& request, Duration timeout,
+                      Done done) {
+  clients_[server]->Call(method, request, timeout, std::move(done));
 }
 
 void Client::OpenSession(uint64_t copyset, std::function<void(Status)> done) {
@@ -66,7 +68,7 @@ void Client::Attempt(std::shared_ptr<Pending> p) {
   net::Client& client = *clients_[server];
   const std::string bytes = p->bytes;
   const uint16_t method = p->method;
-  client.Call(method, bytes, attempt_limit_, [this, p = std::move(p), server](Result<std::string> reply) {
+  client.Call(method, bytes, kAttemptTimeout, [this, p = std::move(p), server](Result<std::string> reply) {
     OnReply(p, server, std::move(reply));
   });
 }

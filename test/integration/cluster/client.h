@@ -26,11 +26,10 @@ class Client {
  public:
   using Done = std::function<void(Result<std::string>)>;  // Receives an encoded reply with a final status.
 
-  Client(net::AsioLoop& loop, std::vector<net::Address> servers,
-         Duration attempt_limit = std::chrono::seconds(1));
+  Client(net::AsioLoop& loop, std::vector<net::Address> servers);
 
   // Sends one request to one server, without retries.
-  void CallOnce(size_t server, uint16_t method, const std::string& request, Done done);
+  void CallOnce(size_t server, uint16_t method, const std::string& request, Duration timeout, Done done);
 
   // Opens the session that Mutate needs. The caller runs the loop until `done` is called.
   void OpenSession(uint64_t copyset, std::function<void(Status)> done);
@@ -76,7 +75,6 @@ class Client {
   void Retry(const std::shared_ptr<Pending>& p, Duration pause);
 
   net::AsioLoop& loop_;
-  const Duration attempt_limit_;
   std::vector<net::Address> servers_;
   std::vector<std::unique_ptr<net::Client>> clients_;
   std::map<uint64_t, size_t> leaders_;  // The presumed leader of each copyset.

@@ -6,6 +6,7 @@
 namespace curvefs::cluster {
 namespace {
 
+// Creating a replica takes dozens of syncs, and therefore seconds on a busy disk.
 constexpr Duration kLimit = std::chrono::seconds(20);
 
 std::string Emptied(std::string root) {
@@ -27,7 +28,8 @@ Cluster::~Cluster() {
 
 Result<std::string> Cluster::CallOnce(size_t server, uint16_t method, const std::string& request) {
   auto reply = std::make_shared<std::optional<Result<std::string>>>();
-  client_->CallOnce(server, method, request, [reply](Result<std::string> got) { *reply = std::move(got); });
+  client_->CallOnce(server, method, request, kLimit,
+                    [reply](Result<std::string> got) { *reply = std::move(got); });
   loop_.RunUntil([&] { return reply->has_value(); }, kLimit);
   if (!*reply) return Fail(Code::kTimedOut);
   return **std::move(reply);
@@ -53,22 +55,31 @@ Status Cluster::CreateCopysets(uint64_t first, uint64_t last) {
   return {};
 }
 
+Status Cluster::FormatCopyset(uint64_t copyset, uint32_t partition) {
+  proto::FormatCopysetRequest format;
+  format.set_fs_id(1);
+  format.set_fs_name("test");
+  format.add_partition_id(partition);
+  auto outcome = std::make_shared<std::optional<Status>>();
+  client_->Read(copyset, AdminMethodNumber("FormatCopyset"), format,
+                [this, copyset, outcome](Result<std::string> bytes) {
+                  proto::FormatCopysetResponse response;
+                  CURVEFS_CHECK(bytes && response.ParseFromString(*bytes));
+                  const Status formatted = StatusOf(response.header());
+                  // kExists means that an attempt that timed out has taken effect.
+                  if (formatted.ok() || formatted.code() == Code::kExists) {
+                    client_->OpenSession(copyset, [outcome](const Status& opened) { *outcome = opened; });
+                  } else {
+                    *outcome = formatted;
+                  }
+                });
+  loop_.RunUntil([&] { return outcome->has_value(); }, kLimit);
+  return outcome->value_or(Status(Code::kTimedOut, "cannot format copyset " + std::to_string(copyset)));
+}
+
 Status Cluster::MakeCopysets(size_t n) {
   RETURN_IF_ERROR(CreateCopysets(1, n));
-  for (uint64_t id = 1; id <= n; ++id) {
-    ASSIGN_OR_RETURN(const size_t leader, Leader(id));
-    proto::FormatCopysetRequest format;
-    format.mutable_header()->set_copyset_id(id);
-    format.set_fs_id(1);
-    format.set_fs_name("test");
-    auto formatted = Admin<proto::FormatCopysetResponse>(leader, "FormatCopyset", format);
-    if (!formatted) return formatted.error();
-    std::optional<Status> opened;
-    client_->OpenSession(id, [&](Status s) { opened = s; });
-    loop_.RunUntil([&] { return opened.has_value(); }, kLimit);
-    if (!opened) return Code::kTimedOut;
-    RETURN_IF_ERROR(*opened);
-  }
+  for (uint64_t id = 1; id <= n; ++id) RETURN_IF_ERROR(FormatCopyset(id, 0));
   return {};
 }
 

@@ -22,6 +22,8 @@ class Cluster {
   Status MakeCopysets(size_t n);
   // Creates the copysets `first` to `last` without formatting them.
   Status CreateCopysets(uint64_t first, uint64_t last);
+  // Formats a partition of file system 1 and opens a session. Retries if the leader is missing or changes.
+  Status FormatCopyset(uint64_t copyset, uint32_t partition);
   Servers& servers() { return servers_; }
   Client& client() { return *client_; }
   net::AsioLoop& loop() { return loop_; }

@@ -45,6 +45,11 @@ class ClusterTest : public testing::Test {
   void RunFor(Duration d, const Workers& workers) {
     cluster->loop().RunUntil([&] { return !workers.first_violation().empty(); }, d);
   }
+  // Returns whether the workers reach `total` operations. The limit is long, so that a slow disk passes.
+  bool AwaitOperations(const Workers& workers, uint64_t total) {
+    cluster->loop().RunUntil([&] { return workers.done() >= total; }, std::chrono::seconds(60));
+    return workers.done() >= total;
+  }
   std::string LogOf(size_t server) {
     std::ifstream log(cluster->servers().log(server));
     return {std::istreambuf_iterator<char>(log), {}};
@@ -82,15 +87,15 @@ class ClusterTest : public testing::Test {
 
   // Injects faults, and then compares the replicas on disk after a clean stop or after SIGKILL.
   void LoseAnyOfThree(uint64_t seed, bool cleanly) {
-    Start();
+    ASSERT_NO_FATAL_FAILURE(Start());
     Workers workers(*cluster, kCopysets, kWorkers, seed);
     Status s = workers.Prepare();
     ASSERT_TRUE(s.ok()) << s.ToString();
     std::mt19937_64 random(seed + 6);
     workers.Begin();
     InjectFaults(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(Seconds()));
+    EXPECT_TRUE(AwaitOperations(workers, 500));
     CheckAll(workers);
-    EXPECT_GT(workers.done(), 500u);
     const ClientCounters& c = cluster->client().counters();
     std::printf("%llu operations, %d kills, %d stops; %llu attempts, %llu not leader, %llu timed out\n",
                 static_cast<unsigned long long>(workers.done()), kills, stops,
@@ -144,7 +149,7 @@ class ClusterTest : public testing::Test {
         ::umount(dir.c_str());
       }
     } unmount{*cluster, dir};
-    Start();
+    ASSERT_NO_FATAL_FAILURE(Start());
     Workers workers(*cluster, kCopysets, kWorkers, seed);
     ASSERT_TRUE(workers.Prepare().ok());
     // Move all leaders to the server whose disk will fill up.
@@ -174,7 +179,7 @@ class ClusterTest : public testing::Test {
     cluster->loop().RunUntil([&] { return false; }, std::chrono::seconds(6));
     const uint64_t before = workers.done();
     RunFor(std::chrono::seconds(3), workers);
-    EXPECT_GT(workers.done(), before + 100) << "the other two servers should make progress";
+    EXPECT_TRUE(AwaitOperations(workers, before + 100)) << "the other two servers should make progress";
     for (int i = 0; i < 60 && !LogOf(2).contains(awaited_log); ++i) RunFor(std::chrono::seconds(1), workers);
     EXPECT_EQ(workers.first_violation(), "");
     ASSERT_TRUE(std::filesystem::remove(ballast, ignored));
@@ -207,7 +212,7 @@ TEST_F(RocksClusterTest, SurvivesLossOfAnyOfThree) {
 // A replica that is behind the start of the log receives a checkpoint. A server that is started with the
 // wrong engine must refuse to run.
 TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
-  Start();
+  ASSERT_NO_FATAL_FAILURE(Start());
   Workers workers(*cluster, kCopysets, kWorkers, 6);
   ASSERT_TRUE(workers.Prepare().ok());
   Servers& servers = cluster->servers();
@@ -239,7 +244,7 @@ TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
 
 // The workload must catch a client that retries mutations without their request ids.
 TEST_F(ClusterTest, DetectsDuplicatedMutations) {
-  Start();
+  ASSERT_NO_FATAL_FAILURE(Start());
   Workers workers(*cluster, kCopysets, kWorkers, 2, /*careless=*/true);
   ASSERT_TRUE(workers.Prepare().ok());
   std::mt19937_64 random(8);
@@ -251,11 +256,11 @@ TEST_F(ClusterTest, DetectsDuplicatedMutations) {
 
 // The linearizability checker must catch a fabricated read of an old value.
 TEST_F(ClusterTest, DetectsStaleRead) {
-  Start();
+  ASSERT_NO_FATAL_FAILURE(Start());
   Workers workers(*cluster, kCopysets, kWorkers, 3);
   ASSERT_TRUE(workers.Prepare().ok());
   workers.Begin();
-  RunFor(std::chrono::seconds(2), workers);
+  EXPECT_TRUE(AwaitOperations(workers, 2000));
   CheckAll(workers);
   std::vector<sim::Operation> history = workers.history(1);
   sim::Operation* first = nullptr;

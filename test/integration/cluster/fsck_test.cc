@@ -145,18 +145,7 @@ TEST_F(FsckTest, RepairsAcrossPartitions) {
   constexpr PartitionId kFar(1);
   Make("file");
   ASSERT_TRUE(cluster->CreateCopysets(2, 2).ok());
-  const auto leader = cluster->Leader(2);
-  ASSERT_TRUE(leader);
-  proto::FormatCopysetRequest format;
-  format.mutable_header()->set_copyset_id(2);
-  format.set_fs_id(1);
-  format.set_fs_name("test");
-  format.add_partition_id(kFar.value);
-  ASSERT_TRUE(cluster->Admin<proto::FormatCopysetResponse>(*leader, "FormatCopyset", format));
-  std::optional<Status> opened;
-  cluster->client().OpenSession(2, [&](Status s) { opened = s; });
-  cluster->loop().RunUntil([&] { return opened.has_value(); }, kCallLimit);
-  ASSERT_TRUE(opened && opened->ok());
+  ASSERT_TRUE(cluster->FormatCopyset(2, kFar.value).ok());
 
   const meta::Inode lost{
       .id = MakeInodeId(kFar, 7), .mode = S_IFDIR | 0755, .nlink = 2, .parent = kRootInode};
