@@ -40,7 +40,9 @@ def count_ctest(directory):
     commands = {}
     with open(os.path.join(directory, "tests.json"), encoding="utf-8") as f:
         for test in json.load(f)["tests"]:
-            commands[test["name"]] = os.path.basename(test.get("command", ["not built"])[0])
+            words = [os.path.basename(word) for word in test.get("command", ["not built"])]
+            # An emulator may precede the program.
+            commands[test["name"]] = next((word for word in words if word.endswith("_test")), words[0])
     by_program = {}
     for path in glob.glob(os.path.join(directory, "gtest", "*.xml")):
         cases = gtest_cases(path)
