@@ -110,6 +110,7 @@ class Client:
         self.sequences = {}  # by the name of their directory
         self.fenced_sequences = set()  # the names of those that ran while the mount lost operations
         self.silenced = self.interrupted = False  # what the current round has done to the mount
+        self._fenced_sessions = 0  # in the whole cluster, before the current round
         self._root = None  # a descriptor of the mount point, which reports each loss
         self._had_loss = False  # since the file system was last mounted
         self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
@@ -150,6 +151,10 @@ class Client:
 
     def begin_round(self):
         self.silenced = self.interrupted = False
+        self._fenced_sessions = self._count_fenced_sessions()
+
+    def _count_fenced_sessions(self):
+        return sum(log.read_bytes().count(b"fenced a session") for log in self._fs.cluster.dir.glob("log/metaserver*.log"))
 
     def _has_lost_changes(self):
         try:
@@ -161,8 +166,10 @@ class Client:
 
     def end_round(self):
         """Checks that the load runs. Only a mount that was silent may lose changes, and then its load restarts."""
-        # The operations that were in flight in an interrupted mount may fail, because their outcome is unknown.
-        if (lost := self._has_lost_changes()) or self.interrupted:
+        # The operations that were in flight in an interrupted or fenced mount may fail, because their outcome is unknown.
+        # A fenced mount that had no unsent operations reports no loss.
+        lost = self._has_lost_changes()
+        if lost or self.interrupted or (self.silenced and self._count_fenced_sessions() > self._fenced_sessions):
             self.stop_load()
             if self._has_lost_changes() or lost:
                 print(f"{self.name} has lost changes", flush=True)
