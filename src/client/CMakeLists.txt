@@ -1,4 +1,4 @@
-curvefs_folder(data DIRS data USES curvefs_meta curvefs_object)
+curvefs_folder(data DIRS data USES curvefs_meta curvefs_object absl::flat_hash_map)
 curvefs_folder(client DIRS cluster cluster/cache cluster/delegation cluster/mds cluster/rpc cluster/snapshot cluster/space
   USES curvefs_data curvefs_grpc_client curvefs_proto absl::flat_hash_map absl::flat_hash_set absl::inlined_vector
        absl::node_hash_map

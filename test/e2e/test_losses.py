@@ -227,20 +227,20 @@ def test_directory_that_contains_a_loss_is_not_published(standalone):
         os.rename(mount / f"{name}.tmp", mount / f"{name}.damaged")
 
 
-def test_upgrade_preserves_the_error_of_a_directory_for_each_process(box, standalone):
-    system.require_kernel(5, 1)  # Earlier kernels report each opendir, so the mount tracks descriptors instead.
+def test_upgrade_preserves_the_error_of_a_directory_for_each_descriptor(box, standalone):
     mount = standalone.mount("--commit-interval", "60s")
     (mount / "dir").mkdir()
     fsync(mount)
-    (mount / "dir/file").touch()
-    mount.crash()
-    box.run("sync", mount / "dir", code=1)
-    mount.upgrade()
-    for path in (mount / "dir", mount):
-        with raises_errno(errno.EIO):
-            fsync(path)
-    mount.upgrade()
-    fsync(mount / "dir")
+    with opened(mount / "dir", os.O_RDONLY) as directory, opened(mount, os.O_RDONLY) as root:
+        (mount / "dir/file").touch()
+        mount.crash()
+        box.run("sync", mount / "dir", code=1)
+        mount.upgrade()
+        for fd in (directory, root):
+            with raises_errno(errno.EIO):
+                os.fsync(fd)
+        mount.upgrade()
+        os.fsync(directory)
 
 
 def test_each_open_descriptor_reports_a_loss_once(standalone):

@@ -209,7 +209,7 @@ Result<vfs::Opened> LibraryVfs::Open(const Caller&, InodeId inode, int flags, bo
   return file.opened;
 }
 
-Result<BufferList> LibraryVfs::Read(InodeId, HandleId handle, uint64_t offset, size_t n) {
+Result<BufferList> LibraryVfs::Read(InodeId, HandleId handle, uint64_t offset, size_t n, bool) {
   ASSIGN_OR_RETURN(const std::string data, ReadString(n, [&](char* out, size_t) {
                      return curvefs_pread(client_, handle, out, n, offset);
                    }));
@@ -276,7 +276,7 @@ Status LibraryVfs::ReadDir(InodeId inode, uint64_t cookie, bool attributes,
   }
 }
 
-Status LibraryVfs::FsyncDir(const Caller&, InodeId inode, HandleId) {
+Status LibraryVfs::FsyncDir(InodeId inode, HandleId) {
   ASSIGN_OR_RETURN(const vfs::Opened dir, OpenDir(inode));
   const Status synced = Check(curvefs_fsync(client_, dir.handle));
   Release(inode, dir.handle);

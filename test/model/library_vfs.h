@@ -49,7 +49,7 @@ class LibraryVfs final : public fuse::FakeVfs {
                          int flags) override;
   Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) override;
   Result<vfs::Opened> Open(const Caller&, InodeId inode, int flags, bool) override;
-  Result<BufferList> Read(InodeId, HandleId handle, uint64_t offset, size_t n) override;
+  Result<BufferList> Read(InodeId, HandleId handle, uint64_t offset, size_t n, bool) override;
   Result<size_t> Write(InodeId, HandleId handle, uint64_t offset, BufferSlice data,
                        WriteFlags flags) override;
   Status Fsync(InodeId inode, HandleId, bool) override;
@@ -63,7 +63,7 @@ class LibraryVfs final : public fuse::FakeVfs {
   Result<vfs::Opened> OpenDir(InodeId inode) override;
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const vfs::DirEntry&)>& visit, bool) override;
-  Status FsyncDir(const Caller&, InodeId inode, HandleId) override;
+  Status FsyncDir(InodeId inode, HandleId) override;
 
  private:
   std::string PathOf(InodeId parent, std::string_view name) {

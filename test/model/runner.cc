@@ -114,7 +114,7 @@ std::string Runner::Apply(const Op& op) {
       return CompareStatus({}, s);
     }
     case Kind::kFsyncDir: {
-      const Status s = Subject().FsyncDir({}, kRootInode, 0);
+      const Status s = Subject().FsyncDir(kRootInode, 0);
       Synced();
       return CompareStatus({}, s);
     }

@@ -18,6 +18,7 @@ class MetaChunkIndex final : public data::ChunkIndex {
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override {
     return meta_.GetChunkRecords(inode, offset, len);
   }
+  Result<meta::Inode> GetInode(InodeId inode) override { return meta_.GetInode(inode); }
   bool IsDeferred(InodeId inode) override { return meta_.IsDataDeferred(inode); }
   Result<std::vector<Appended>> Append(std::vector<meta::AppendRequest> files,
                                        const std::function<bool()>& wanted) override;

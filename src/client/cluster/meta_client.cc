@@ -104,6 +104,16 @@ Status MetaClient::SyncPartition(PartitionId partition, bool urgent) {
   return session->meta->delegations().Sync(urgent);
 }
 
+Status MetaClient::SyncOtherCopysets(PartitionId partition) {
+  if (cluster_ == nullptr) return {};
+  ASSIGN_OR_RETURN(const CopysetSessionPtr own, cluster_->router().SessionFor(partition));
+  return cluster_->router().FlushDelegated(/*except=*/own.get());
+}
+
+void MetaClient::WatchData(InodeId file) {
+  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->WatchData(file);
+}
+
 void MetaClient::HandleDeferredData(DeferredDataHandler handler) {
   if (cluster_ != nullptr) cluster_->router().HandleDeferredData(std::move(handler));
 }

@@ -135,6 +135,12 @@ struct NameRecall {
   std::vector<std::pair<InodeId, std::string>> names;  // These will change. Each has its directory.
 };
 
+// The committed state of the data of a file.
+struct FileVersion {
+  InodeId inode;
+  uint64_t version = 0, length = 0;
+};
+
 // Callbacks for a cache above the client, such as the kernel's. They must return quickly and must not call
 // the metadata client.
 struct AttributeWatcher {
@@ -144,6 +150,10 @@ struct AttributeWatcher {
   // Returns true if none of the names is cached. Otherwise the mutation waits until the watcher calls `done`,
   // from another thread, or until the time from MetaClient::NameTtl has passed.
   std::function<bool(const NameRecall&, std::function<void()> done)> names_recalled;
+  // Another mount may have changed a file of MetaClient::WatchData. Returns true if no stale data of it is
+  // cached. Otherwise the writer waits, for a limited time, until the watcher calls `done` from another
+  // thread. `done` may be null.
+  std::function<bool(const FileVersion&, std::function<void()> done)> data_changed;
 };
 
 // Commits the current dirty data of files whose commit is deferred (MetaClient::DeferData), and returns
@@ -226,6 +236,8 @@ class MetaClient : public NamespaceClient {
   Duration NameTtl(InodeId, std::string_view, InodeId);
   // Sets the watcher. Passing an empty one removes it and waits for running callbacks.
   void WatchAttributes(AttributeWatcher);
+  // Has changes of an open file reported to AttributeWatcher::data_changed, until its last NoteClosed.
+  void WatchData(InodeId file);
 
   // Returns whether a delegation covers the inode, so that its mutations probably need no round trip.
   bool IsDelegated(InodeId);
@@ -250,6 +262,8 @@ class MetaClient : public NamespaceClient {
   // Like Sync, but does not wait for the copysets of other partitions. Unless it is `urgent`, it waits for
   // the regular batches and packs instead of cutting them short.
   Status SyncPartition(PartitionId partition, bool urgent);
+  // Like Sync, for all copysets except that of `partition`.
+  Status SyncOtherCopysets(PartitionId partition);
   // Sets the watcher. Passing null removes it and waits for a running call.
   void WatchLosses(LossWatcher watcher);
   // Returns counters for the statistics file, one "name value" pair per line.

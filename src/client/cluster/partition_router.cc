@@ -37,8 +37,9 @@ void PartitionRouter::Stop() {
   }
 }
 
-Status PartitionRouter::FlushDelegated() {
-  const auto sessions = OpenSessions();
+Status PartitionRouter::FlushDelegated(const CopysetSession* except) {
+  auto sessions = OpenSessions();
+  std::erase_if(sessions, [&](const auto& entry) { return entry.second.get() == except; });
   for (const auto& [id, session] : sessions) session->meta->delegations().StartFlush();
   for (const auto& [id, session] : sessions) RETURN_IF_ERROR(session->meta->delegations().Flush());
   return {};

@@ -80,8 +80,8 @@ class PartitionRouter {
   void HandleDeferredData(DeferredDataHandler handler);
   void WatchLosses(LossWatcher watcher);
 
-  // Waits until the delegated operations of all sessions are committed; see Delegations::Flush.
-  Status FlushDelegated();
+  // Waits until the delegated operations of all sessions but `except` are committed; see Delegations::Flush.
+  Status FlushDelegated(const CopysetSession* except = nullptr);
 
   // Fails the calls that are waiting, limits later calls to one attempt, and opens no more sessions.
   void Stop();

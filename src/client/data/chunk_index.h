@@ -28,6 +28,9 @@ class ChunkIndex {
   // Returns kNotFound if the inode has been deleted.
   virtual Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) = 0;
 
+  // Returns the committed inode. Only the flush of a file with PageOrigins needs it.
+  virtual Result<meta::Inode> GetInode(InodeId) { return Fail(Code::kNotSupported); }
+
   using Appended = Result<meta::AppendReply>;
   // Adds records to several distinct files. The records become the newest of their chunks, in the given
   // order; their `sequence` is ignored. Older records that they cover completely are removed. Each file's

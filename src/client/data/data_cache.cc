@@ -171,6 +171,8 @@ Status DataCache::MutateRange(InodeId inode, uint64_t offset, uint64_t len,
       if (offset < end) file->dirty.Remove(offset, end, &file->discarding);
     }
     s = commit();
+    if (const auto origins = s.ok() && offset < end ? file->origins() : nullptr)
+      origins->NoteReplaced({offset, end});
     MutexLock lock(file->mu);
     if (s.ok() || file->forgotten) {
       file->discarding.Clear();

@@ -157,7 +157,7 @@ class DataCache {
   Compactor compactor_{shared_};
   Reader reader_{shared_, compactor_};
   FlushQueue queue_{options_, budget_};
-  FileFlusher flusher_{shared_, budget_, queue_, compactor_};
+  FileFlusher flusher_{shared_, budget_, queue_, compactor_, reader_};
   Packer packer_{shared_, flusher_};
   std::vector<Thread> threads_;
 };

@@ -20,6 +20,17 @@ void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOpti
   if (empty() && discarding.empty()) {
     base_version_ = std::max(options.version, own_versions_.to);
     requires_unchanged_ = false;
+    written_end = 0;
+  }
+  const uint64_t end = offset + data.size;
+  if (!options.from_page_cache) written_end = std::max(written_end, end);
+  if (origins_ && options.from_page_cache) {
+    std::vector<Range> buffered;
+    for (const DirtyMap* map : {&dirty, &flushing})
+      std::ranges::copy(map->Runs(offset, end, /*zeros=*/false), std::back_inserter(buffered));
+    origins_->NoteWriteback({offset, end}, buffered);
+  } else if (origins_) {
+    origins_->NoteWrite(offset, data, options.direct);
   }
   dirty.Insert(offset, data);
   dirty_bytes = dirty.bytes();
@@ -51,6 +62,7 @@ void DirtyFile::DiscardLocked() {
   written_.reset();
   attributes_.reset();
   own_versions_ = {};  // Lost commits have not used their version numbers.
+  if (origins_) origins_->NoteDiscarded();
 }
 
 void DirtyFile::Refuse(Code why) {
@@ -96,7 +108,28 @@ void DirtyFile::BeginTruncation() {
 void DirtyFile::EndTruncation(uint64_t version) {
   const MutexLock lock(mu);
   truncating_ = false;
+  if (origins_ && version != 0) origins_->NoteOwnVersion(version);
   if (version == base_version_ + 1) ++base_version_;
+}
+
+void DirtyFile::SetOrigins(std::shared_ptr<PageOrigins> origins) {
+  const MutexLock lock(mu);
+  if (origins == origins_ || (origins_ && origins_->HasMappedPages())) return;
+  origins_ = std::move(origins);
+  // A commit may have ended since the caller read the version.
+  const auto version = origins_ ? origins_->unshared_version() : std::nullopt;
+  if (version && own_versions_.from <= *version) {
+    for (uint64_t own = *version + 1; own <= own_versions_.to; ++own) origins_->NoteOwnVersion(own);
+  }
+}
+
+std::shared_ptr<PageOrigins> DirtyFile::origins() const {
+  const MutexLock lock(mu);
+  return origins_;
+}
+
+void DirtyFile::NoteOwnVersion(uint64_t version) {
+  if (const auto tracked = origins()) tracked->NoteOwnVersion(version);
 }
 
 void DirtyFile::BeginSynchronousWrite(std::optional<uint64_t> length, bool acknowledged) {
@@ -155,6 +188,7 @@ void DirtyFile::EndCommit(const meta::AppendRequest& sent, const meta::AppendRep
   if (committed->inode.version == base_version_ + 1) ++base_version_;
   if (committed->inode.version != own_versions_.to + 1) own_versions_.from = committed->inode.version - 1;
   own_versions_.to = committed->inode.version;
+  if (origins_) origins_->NoteOwnVersion(committed->inode.version);
 }
 
 }  // namespace curvefs::data

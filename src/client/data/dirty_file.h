@@ -18,6 +18,7 @@
 #include "client/data/chunk_index.h"
 #include "client/data/dirty_map.h"
 #include "client/data/flush_lock.h"
+#include "client/data/page_origins.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
@@ -47,6 +48,7 @@ struct WriteOptions {
   // drops the pages if that fails. The write therefore waits for memory for about a second only, and then
   // exceeds the limit of the write cache by up to DataOptions::overdraft_bytes.
   bool from_page_cache = false;
+  bool direct = false;               // The kernel has not put the data into its page cache.
   std::optional<Timestamp> time;     // Becomes the file's mtime, in the same mutation as the data.
   std::optional<uint64_t> discards;  // The write fails with kIo if Uncommitted::discards differs.
   uint64_t version = 0;              // The newest Inode::version that the writer knows.
@@ -62,7 +64,8 @@ struct DirtyFile {
   // data.
   void Discard();
   // If the metadata has refused the data permanently, the flush has called Discard. This returns the error
-  // until ClearRefusal: kNotFound, kNotPermitted, kAccessDenied, or kStale after RequireUnchanged.
+  // until ClearRefusal: kNotFound, kNotPermitted, kAccessDenied, kStale after RequireUnchanged, or kBusy for
+  // a mapped page that cannot be merged.
   Code refusal() const { return refusal_; }
   void ClearRefusal() { refusal_ = Code::kOk; }
 
@@ -92,6 +95,13 @@ struct DirtyFile {
   // final.
   void HideFrom(uint64_t offset);
   void ShowAll() { HideFrom(UINT64_MAX); }
+
+  // From now on, flushes merge the pages of mappings, which `origins` tracks. Null ends that. Does nothing
+  // while the buffer has mapped pages of the earlier `origins`.
+  void SetOrigins(std::shared_ptr<PageOrigins> origins);
+  std::shared_ptr<PageOrigins> origins() const;
+  // Records a change of the data that this mount has made without the buffer. The caller holds flush_mu.
+  void NoteOwnVersion(uint64_t version);
 
   VersionRun GetOwnVersions() const;
   // Waits until no commit is in flight, or until `deadline`.
@@ -123,12 +133,13 @@ struct DirtyFile {
   // Removed by a MutateRange that has not committed yet. Reads use it, but it does not count for the length.
   DirtyMap discarding CURVEFS_GUARDED_BY(mu);
   uint64_t hidden_from CURVEFS_GUARDED_BY(mu) = UINT64_MAX;
-  std::atomic<bool> withdrawn{false};             // `flushing` has been discarded. Changed under `mu`.
-  uint64_t discards CURVEFS_GUARDED_BY(mu) = 0;   // See Uncommitted.
-  SteadyTime oldest CURVEFS_GUARDED_BY(mu);       // When the oldest data in `dirty` was written.
-  std::atomic<uint64_t> dirty_bytes{0};           // An estimate of dirty.bytes() that needs no lock.
-  bool forgotten CURVEFS_GUARDED_BY(mu) = false;  // The file has been deleted.
-  std::atomic<uint32_t> failures{0};              // Consecutive failed flushes.
+  uint64_t written_end CURVEFS_GUARDED_BY(mu) = 0;  // The end of the data that is not from the page cache.
+  std::atomic<bool> withdrawn{false};               // `flushing` has been discarded. Changed under `mu`.
+  uint64_t discards CURVEFS_GUARDED_BY(mu) = 0;     // See Uncommitted.
+  SteadyTime oldest CURVEFS_GUARDED_BY(mu);         // When the oldest data in `dirty` was written.
+  std::atomic<uint64_t> dirty_bytes{0};             // An estimate of dirty.bytes() that needs no lock.
+  bool forgotten CURVEFS_GUARDED_BY(mu) = false;    // The file has been deleted.
+  std::atomic<uint32_t> failures{0};                // Consecutive failed flushes.
   // When a background flush gives way to a MutateRange that waits to discard some of its data.
   std::atomic<SteadyTime> cancel_flush_at{SteadyTime::max()};
   // kNoSpace or kQuotaExceeded if the last flush failed that way. Further writes are then rejected, so that
@@ -150,6 +161,7 @@ struct DirtyFile {
   uint64_t base_version_ CURVEFS_GUARDED_BY(mu) = 0;  // The version to which the data applies.
   std::optional<uint64_t> expected_length_ CURVEFS_GUARDED_BY(mu);
   VersionRun own_versions_ CURVEFS_GUARDED_BY(mu);
+  std::shared_ptr<PageOrigins> origins_ CURVEFS_GUARDED_BY(mu);
   std::atomic<Code> refusal_{Code::kOk};
   bool requires_unchanged_ CURVEFS_GUARDED_BY(mu) = false;
   bool acknowledged_ CURVEFS_GUARDED_BY(mu) = true;

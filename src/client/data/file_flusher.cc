@@ -20,6 +20,7 @@ constexpr size_t kMaxObjectsPerRound = 128;
 constexpr size_t kMaxFollowedObjects =
     64;  // A round stops growing here, because others may wait for the file.
 constexpr int kMaxMergeAttempts = 4;
+constexpr int kMaxPageMergeAttempts = 1000;  // Each failed attempt means that another mount has succeeded.
 constexpr Duration kRetryFirst = std::chrono::milliseconds(100);
 constexpr uint32_t kRetryDoublings = 6;
 
@@ -311,9 +312,27 @@ Status FileFlusher::StoreObjects(DirtyFile& file, bool follow_writer) {
 }
 
 Status FileFlusher::CommitFile(PendingCommit commit) {
-  std::vector<PendingCommit> stored;
-  stored.push_back(std::move(commit));
-  return Commit(std::move(stored)).front();
+  PageMerger merger(*this, reader_, *commit.file, commit.records);
+  if (merger.empty()) {
+    std::vector<PendingCommit> stored;
+    stored.push_back(std::move(commit));
+    return Commit(std::move(stored)).front();
+  }
+  commit.merger = &merger;
+  Status s = Code::kBusy;
+  for (int attempt = 0; attempt < kMaxPageMergeAttempts && !IsCancelled(); ++attempt) {
+    const Result<uint64_t> version = merger.Prepare();
+    if (!version) {
+      s = version.error();
+      break;
+    }
+    commit.version = *version;
+    if (Status committed = Commit({commit}).front(); committed.code() != Code::kStale) return committed;
+  }
+  std::erase_if(commit.records, [](const meta::ChunkRecord& record) { return !record.in_object(); });
+  std::ranges::copy(merger.merged(), std::back_inserter(commit.records));
+  io_.DeleteObjects(commit.records);
+  return s;
 }
 
 std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
@@ -327,13 +346,19 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
     auto& records = stored[i].records;
     for (const auto& r : records) ranges[i].push_back({r.offset, r.end()});
     std::ranges::copy_if(records, std::back_inserter(objects_put[i]), &meta::ChunkRecord::in_object);
+    const auto merged =
+        stored[i].merger ? std::span(stored[i].merger->merged()) : std::span<const meta::ChunkRecord>();
+    std::ranges::copy(merged, std::back_inserter(objects_put[i]));
     meta::AppendRequest request{.inode = stored[i].file->inode,
                                 .base_fingerprint = stored[i].base_fingerprint};
     if (!stored[i].file->BeginCommit(&request)) continue;
+    if (request.version) stored[i].version.reset();  // The buffer's own condition is stricter.
+    if (stored[i].version) request.version = stored[i].version;
     sent.push_back(request);
     inline_records += static_cast<uint64_t>(std::ranges::count_if(records, &meta::ChunkRecord::is_inline));
     // The end of the last record determines the file's length.
     std::ranges::sort(records, {}, &meta::ChunkRecord::offset);
+    std::ranges::copy(merged, std::back_inserter(records));
     request.records = std::move(records);
     files.push_back(std::move(request));
     positions.push_back(i);
@@ -350,6 +375,10 @@ std::vector<Status> FileFlusher::Commit(std::vector<PendingCommit> stored) {
     for (size_t k = 0; k < positions.size(); ++k) {
       DirtyFile& file = *stored[positions[k]].file;
       file.EndCommit(sent[k], appended && (*appended)[k] ? &*(*appended)[k] : nullptr);
+      const PendingCommit& commit = stored[positions[k]];
+      if (appended && commit.version && StatusOnly((*appended)[k]).code() == Code::kStale)
+        return {Status(Code::kStale)};
+      if (appended && commit.merger != nullptr && (*appended)[k]) commit.merger->Finish();
       statuses[positions[k]] = appended ? FinishCommit(file, ranges[positions[k]], (*appended)[k]) : failure;
     }
     if (failure.ok()) counters_.inline_records.fetch_add(inline_records, std::memory_order_relaxed);

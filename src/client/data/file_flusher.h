@@ -15,6 +15,7 @@
 #include "client/data/data_part.h"
 #include "client/data/flush_queue.h"
 #include "client/data/object_plan.h"
+#include "client/data/page_merger.h"
 #include "client/data/workers.h"
 
 namespace curvefs::data {
@@ -24,6 +25,9 @@ struct PendingCommit {
   DirtyFile* file = nullptr;
   std::vector<meta::ChunkRecord> records;
   std::optional<uint64_t> base_fingerprint;  // The precondition of the commit; see meta::AppendRequest.
+  // For mapped pages. If the file has another version, the commit fails with kStale and retains its objects.
+  std::optional<uint64_t> version;
+  PageMerger* merger = nullptr;
 };
 
 // Returns the records for the ranges of `map` that read as zeros.
@@ -32,8 +36,8 @@ std::vector<meta::ChunkRecord> ZeroRecords(const Layout& layout, const DirtyMap&
 // Thread-safe. The constructor's arguments must outlive it.
 class FileFlusher : private DataPart {
  public:
-  FileFlusher(const DataPart& shared, Budget& budget, FlushQueue& queue, Compactor& compactor)
-      : DataPart(shared), budget_(budget), queue_(queue), compactor_(compactor) {}
+  FileFlusher(const DataPart& shared, Budget& budget, FlushQueue& queue, Compactor& compactor, Reader& reader)
+      : DataPart(shared), budget_(budget), queue_(queue), compactor_(compactor), reader_(reader) {}
 
   // Acquires flush_mu and runs a complete flush. The Packer calls the following steps itself.
   Status FlushFile(const FilePtr& file, FlushMode mode);
@@ -48,7 +52,8 @@ class FileFlusher : private DataPart {
   // data to `stored` and returns true.
   Result<bool> MergeSmallFile(const DirtyFile& file, PendingCommit* stored) CURVEFS_REQUIRES(file.flush_mu);
   // Commits the records of several files in one mutation, and returns a status for each. The caller holds the
-  // flush_mu of every file. Deletes the new objects that are certainly unreferenced afterwards.
+  // flush_mu of every file, and has dealt with their mapped pages. Deletes the new objects that are certainly
+  // unreferenced afterwards.
   std::vector<Status> Commit(std::vector<PendingCommit> stored);
   // Ends a flush whose result was `s`, and schedules a retry if it failed. Returns `s`, or ok if the data has
   // been discarded.
@@ -63,12 +68,13 @@ class FileFlusher : private DataPart {
       CURVEFS_REQUIRES(file.flush_mu);
   Status CommitInBatches(DirtyFile& file, std::span<meta::ChunkRecord> records)
       CURVEFS_REQUIRES(file.flush_mu);
-  Status CommitFile(PendingCommit commit);
+  Status CommitFile(PendingCommit commit);  // Merges mapped pages.
   Status FinishCommit(DirtyFile& file, std::span<const Range> ranges, const ChunkIndex::Appended& appended);
 
   Budget& budget_;
   FlushQueue& queue_;
   Compactor& compactor_;
+  Reader& reader_;
   Workers upload_pool_{options_.put_threads, "cfs-put"};
 };
 

@@ -29,6 +29,10 @@ Result<bool> Packer::PrepareMember(Member* member) {
   file->flush_mu.AssertHeld();
   if (!flusher_.BeginFlush(*file, FlushMode::kAll)) return false;
   member->stored.file = file.get();
+  if (const auto origins = file->origins(); origins && origins->HasMappedPages()) {
+    RETURN_IF_ERROR(flusher_.EndFlush(file, flusher_.StoreFlushing(*file, FlushMode::kAll)));
+    return false;
+  }
   const auto small = flusher_.MergeSmallFile(*file, &member->stored);
   if (!small) return Fail(flusher_.EndFlush(file, small.error()));
   if (*small) return true;

@@ -70,9 +70,10 @@ std::vector<Segment> Reader::CollectDirty(InodeId inode, Range range) const {
   return segments;
 }
 
-Result<BufferList> Reader::ReadOnce(InodeId inode, Range range, bool sequential) {
+Result<BufferList> Reader::ReadOnce(const Request& request) {
+  const auto [inode, range, sequential, committed] = request;
   // Read the dirty data first. Data that leaves the write cache after this point is already in the records.
-  auto segments = CollectDirty(inode, range);
+  auto segments = committed ? std::vector<Segment>() : CollectDirty(inode, range);
   const auto gaps = GapsOf(segments, range);
   if (!gaps.empty()) {
     const Range hull{gaps.front().begin, gaps.back().end};
@@ -145,24 +146,28 @@ Result<BufferList> Reader::Read(InodeId inode, uint64_t offset, size_t n, uint64
                                 ReadStream* stream) {
   if (offset >= length || n == 0) return BufferList{};
   const Range range{offset, offset + std::min<uint64_t>(n, length - offset)};
-  const bool ahead = Prefetch(inode, range, length, stream);
+  Result<BufferList> result = ReadRange({inode, range, Prefetch(inode, range, length, stream)});
+  if (result) counters_.read_bytes.fetch_add(range.size(), std::memory_order_relaxed);
+  return result;
+}
 
+Result<BufferList> Reader::ReadRange(const Request& request) {
   // Compaction can delete an object after its record was looked up, and a volume can then reuse its space. A
   // new lookup finds other records with the same data.
-  Result<BufferList> result = ReadOnce(inode, range, ahead);
+  Result<BufferList> result = ReadOnce(request);
   for (int attempt = 1; attempt < kMaxReadAttempts && !result && IsMissing(result.error()); ++attempt)
-    result = ReadOnce(inode, range, ahead);
+    result = ReadOnce(request);
   if (!result && options_.locate_pending_uploads && IsMissing(result.error()))
-    result = WaitForUploads(inode, range, ahead);
-  if (result) counters_.read_bytes.fetch_add(range.size(), std::memory_order_relaxed);
+    result = WaitForUploads(request);
   if (result || result.error().code() != Code::kStale) return result;
   return Fail(Code::kIo,
               fmt::format("failed to read inode {}: {}; restore the object from a backup, or delete the file",
-                          inode, result.error().message()));
+                          request.inode, result.error().message()));
 }
 
 // Retries the read for as long as the missing objects may still be in another client's write-back cache.
-Result<BufferList> Reader::WaitForUploads(InodeId inode, Range range, bool sequential) {
+Result<BufferList> Reader::WaitForUploads(const Request& request) {
+  const InodeId inode = request.inode;
   AboutToBlock();
   const SteadyTime began = clock_.Steady();
   bool repeated;
@@ -175,7 +180,7 @@ Result<BufferList> Reader::WaitForUploads(InodeId inode, Range range, bool seque
     const std::string where = options_.locate_pending_uploads();
     // Read after locating, because the upload may have finished meanwhile. The records are looked up again,
     // because they may have changed.
-    auto result = ReadOnce(inode, range, sequential);
+    auto result = ReadOnce(request);
     if (result || !IsMissing(result.error()) || where.empty()) return result;
     const bool partial = result.error().code() == Code::kCorrupt;
     const Duration timeout = partial ? std::min(kPartialObjectTimeout, options_.upload_wait_timeout)

@@ -22,13 +22,24 @@ class Reader : private DataPart {
 
   // See DataCache::Read.
   Result<BufferList> Read(InodeId inode, uint64_t offset, size_t n, uint64_t length, ReadStream* stream);
+  // Returns the committed data in `range`, with zeros beyond the end of the file.
+  Result<BufferList> ReadCommitted(InodeId inode, Range range) {
+    return ReadRange({inode, range, /*sequential=*/false, /*committed=*/true});
+  }
   // Implements DataCache::SeekData if `data` is true, and otherwise DataCache::SeekHole.
   Result<uint64_t> Seek(InodeId inode, uint64_t offset, uint64_t length, uint64_t unit_bytes, bool data);
 
  private:
   std::vector<Segment> CollectDirty(InodeId inode, Range range) const;
-  Result<BufferList> ReadOnce(InodeId inode, Range range, bool sequential);
-  Result<BufferList> WaitForUploads(InodeId inode, Range range, bool sequential);
+  struct Request {
+    InodeId inode;
+    Range range;
+    bool sequential = false;  // See ObjectIo::ReadPiece.
+    bool committed = false;   // Ignores the write buffer.
+  };
+  Result<BufferList> ReadRange(const Request& request);
+  Result<BufferList> ReadOnce(const Request& request);
+  Result<BufferList> WaitForUploads(const Request& request);
   ReadStream::Limits ReadAheadLimits(bool foreign) const;
   bool Prefetch(InodeId inode, Range range, uint64_t length, ReadStream* stream);
   void ReadAhead(InodeId inode, Range range, ReadStream& stream);

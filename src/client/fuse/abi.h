@@ -56,9 +56,6 @@ struct StatxOut {
 };
 static_assert(sizeof(StatxIn) == 24 && sizeof(StatxOut) == 288);
 
-// __FMODE_EXEC, which marks the OPEN of execve(2).
-inline constexpr int kOpenForExec = 0x20;
-
 // The size of the INIT request before version 7.36, which has no flags2.
 inline constexpr size_t kInitInV1Size = 16;
 // The size of the SETXATTR request without FUSE_SETXATTR_EXT.

@@ -105,6 +105,7 @@ Operation DecodeWrite(Body& body) {
   Write op{.handle = in.fh, .offset = in.offset, .data = body.Bytes(in.size)};
   bool cached = in.write_flags & FUSE_WRITE_CACHE;
   op.flags.from_page_cache = cached;
+  op.flags.direct = in.write_flags & FUSE_WRITE_LOCKOWNER;  // Only direct I/O names the lock owner.
   // O_SYNC includes O_DSYNC. Writeback is followed by an FSYNC if one is needed.
   op.flags.sync = !cached && (in.flags & O_DSYNC);
   op.flags.kill_suid_gid = in.write_flags & FUSE_WRITE_KILL_SUIDGID;
@@ -289,7 +290,7 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
     }
     case FUSE_READ: {
       auto in = body.Struct<fuse_read_in>();
-      return Read{in.fh, in.offset, in.size};
+      return Read{in.fh, in.offset, in.size, /*fills_pages=*/(in.read_flags & FUSE_READ_LOCKOWNER) == 0};
     }
     case FUSE_WRITE:
       return DecodeWrite(body);
@@ -318,11 +319,11 @@ Operation DecodeOperation(Body& body, uint32_t opcode, Dialect dialect, vfs::Cal
     case FUSE_INIT:
       return DecodeInit(body);
     case FUSE_OPENDIR:
-      return OpenDir{dialect.opendir_is_optional};
+      return OpenDir{};
     case FUSE_READDIR:
     case FUSE_READDIRPLUS: {
       auto in = body.Struct<fuse_read_in>();
-      return ReadDir{in.offset, in.size, opcode == FUSE_READDIRPLUS, (in.flags & O_NOATIME) != 0};
+      return ReadDir{in.offset, in.size, opcode == FUSE_READDIRPLUS, (in.flags & O_NOATIME) != 0, in.fh};
     }
     case FUSE_RELEASEDIR:
       return ReleaseDir{body.Struct<fuse_release_in>().fh};

@@ -76,6 +76,7 @@ struct Read {
   vfs::HandleId handle = 0;
   uint64_t offset = 0;
   uint32_t size = 0;
+  bool fills_pages = false;  // The data is for the page cache.
 };
 struct Write {
   vfs::HandleId handle = 0;
@@ -122,15 +123,13 @@ struct Init {
   uint32_t major = 0, minor = 0, max_readahead = 0;
   uint64_t flags = 0;
 };
-struct OpenDir {
-  bool optional =
-      false;  // After ENOSYS, the kernel opens directories without a request, and caches listings.
-};
+struct OpenDir {};
 struct ReadDir {
   uint64_t cookie = 0;
   uint32_t size = 0;
   bool plus = false;
-  bool no_atime = false;  // O_NOATIME
+  bool no_atime = false;        // O_NOATIME
+  vfs::HandleId directory = 0;  // The handle. It is 0 on a connection that version 0.1.0 has set up.
 };
 struct ReleaseDir {
   vfs::HandleId handle = 0;
@@ -192,13 +191,13 @@ struct Request {
   InodeId inode;        // The operand. For namespace operations, the parent directory.
   vfs::Caller caller;
   Operation operation;
+  bool in_backlog = false;  // It may have been waiting since before this process began to serve.
 };
 
 // The request formats that INIT negotiated.
 struct Dialect {
-  bool setxattr_ext = false;         // FUSE_SETXATTR_EXT
-  bool reports_privilege = false;    // FUSE_HANDLE_KILLPRIV_V2
-  bool opendir_is_optional = false;  // FUSE_NO_OPENDIR_SUPPORT
+  bool setxattr_ext = false;       // FUSE_SETXATTR_EXT
+  bool reports_privilege = false;  // FUSE_HANDLE_KILLPRIV_V2
 };
 
 // Decodes one message. Returns kInvalid if it is malformed; `unique` and `opcode` are still set if the header

@@ -132,7 +132,7 @@ TEST(InitTest, FollowsPolicy) {
   auto agreed =
       Negotiate(Linux618(), {.writeback_cache = false, .cache_directories = false, .max_write = 10'000});
   ASSERT_TRUE(agreed);
-  EXPECT_FALSE(agreed->flags & (FUSE_WRITEBACK_CACHE | FUSE_NO_OPENDIR_SUPPORT));
+  EXPECT_FALSE(agreed->flags & FUSE_WRITEBACK_CACHE);
   EXPECT_EQ(agreed->reply.max_pages, 3);
 }
 

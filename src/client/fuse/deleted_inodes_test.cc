@@ -17,6 +17,13 @@ TEST(DeletedInodes, OnlyTheRetryOfAPathGetsEnoent) {
   EXPECT_EQ(deleted.ChooseErrno(1, InodeId(5), {}), ENOENT);
 }
 
+TEST(DeletedInodes, CallersWithoutAThreadIdAreNotMistakenForOne) {
+  DeletedInodes deleted;
+  EXPECT_EQ(deleted.ChooseErrno(0, InodeId(2), {}), ESTALE);
+  deleted.NoteLookup(0, InodeId(3));
+  EXPECT_EQ(deleted.ChooseErrno(0, InodeId(3), {}), ESTALE);
+}
+
 TEST(DeletedInodes, NextOpenIsRetriedAfterASuccessfulRetry) {
   DeletedInodes deleted;
   EXPECT_EQ(deleted.ChooseErrno(1, InodeId(2), {}), ESTALE);

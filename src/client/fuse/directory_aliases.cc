@@ -1,18 +1,40 @@
 #include "client/fuse/directory_aliases.h"
 
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
+#include <thread>
 
 #include "client/fuse/reply.h"
+#include "common/base/blocking.h"
 #include "common/base/clock.h"
 
 namespace curvefs::fuse {
 namespace {
 
 constexpr Duration kMaxInvalidationWait = std::chrono::milliseconds(100);
+constexpr Duration kMaxRepairWait = std::chrono::milliseconds(500);
+
+// Has the kernel look up each name of `path`, without following symbolic links. Returns an errno or 0.
+int LookUp(const std::vector<std::string>& path) {
+  int at = AT_FDCWD;
+  for (const std::string& name : path) {
+    const int next = ::openat(at, name.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC), error = errno;
+    if (at != AT_FDCWD) ::close(at);
+    if (next < 0) return error;
+    at = next;
+  }
+  if (at != AT_FDCWD) ::close(at);
+  return 0;
+}
 
 }  // namespace
 
-DirectoryAliases::DirectoryAliases(vfs::RecoveryTable* table) : table_(table) {
+DirectoryAliases::DirectoryAliases(int fd, const SessionOptions& options)
+    : fd_(fd), options_(options), table_(options.recovery) {
   if (table_ == nullptr) return;
   const MutexLock lock(mu_);
   for (vfs::RecoveryTable::NameSlot* slot : table_->Directories()) {
@@ -46,32 +68,76 @@ void DirectoryAliases::Put(InodeId dir, Dentry dentry) {
   directories_[std::move(dentry)] = dir;
 }
 
-void DirectoryAliases::NoteLookup(int fd, InodeId dir, InodeId parent, std::string_view name) {
+void DirectoryAliases::NoteLookup(InodeId dir, InodeId parent, std::string_view name) {
   MutexLock lock(mu_);
   const Dentry before = known_[dir].dentry;
   ++known_[dir].lookups;
   Put(dir, {parent, std::string(name)});
   if (before.first == InodeId() || before.first == parent || jobs_.stopped()) return;
-  ++submitted_;
-  jobs_.Run([this, fd, before] {
-    InvalidateName(fd, before.first, before.second);
-    const MutexLock finishing(mu_);
-    ++finished_;
-    done_.NotifyAll();
-  });
-  if (!WaitFor(submitted_)) overdue_ = true;
-}
-
-void DirectoryAliases::Await() {
-  MutexLock lock(mu_);
-  if (WaitFor(submitted_)) overdue_ = false;
-}
-
-bool DirectoryAliases::WaitFor(uint64_t number) {
+  const uint64_t number = ++submitted_;
+  repaired_parents_.insert(parent);
+  has_repairs_ = true;
+  InvalidateAttributes(fd_, parent);  // The kernel then asks before it searches the parent again.
+  jobs_.Run([this, dir, before, parent] { Repair(dir, before, parent); });
   const SteadyTime until = Clock::System().Steady() + kMaxInvalidationWait;
-  while (!jobs_.stopped() && finished_ < number && Clock::System().Steady() < until)
-    done_.WaitUntil(mu_, until);
-  return jobs_.stopped() || finished_ >= number;
+  while (invalidated_ < number && done_.WaitUntil(mu_, until)) {
+  }
+}
+
+bool DirectoryAliases::WasRenamed(InodeId dir, InodeId parent, std::string_view name) {
+  const MutexLock lock(mu_);
+  const auto found = known_.find(dir);
+  return found != known_.end() && found->second.dentry.first == parent && found->second.dentry.second != name;
+}
+
+void DirectoryAliases::Repair(InodeId dir, const Dentry& old, InodeId parent) {
+  InvalidateName(fd_, old.first, old.second);
+  const bool in_use = InvalidateAttributes(fd_, dir);
+  RelockableMutexLock lock(mu_);
+  ++invalidated_;
+  done_.NotifyAll();
+  lock.Unlock();
+  const std::vector<std::string> path = in_use ? PathTo(dir) : std::vector<std::string>();
+  // Each attempt fails while some cross-directory rename is in progress.
+  for (const SteadyTime until = Clock::System().Steady() + kMaxRepairWait;
+       !path.empty() && !jobs_.stopped() && Clock::System().Steady() < until;) {
+    const int error = WaitForKernel(/*keep_fd=*/-1, [&] {
+      repair_thread_ = static_cast<uint32_t>(::syscall(SYS_gettid));
+      return LookUp(path);
+    });
+    repair_thread_ = 0;
+    if (error != ESTALE) break;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  lock.Lock();
+  repaired_parents_.erase(repaired_parents_.find(parent));
+  has_repairs_ = !repaired_parents_.empty();
+  done_.NotifyAll();
+}
+
+std::vector<std::string> DirectoryAliases::PathTo(InodeId dir) {
+  std::vector<std::string> path;
+  const MutexLock lock(mu_);
+  while (dir != kRootInode) {
+    const auto found = known_.find(dir);
+    // The dentries of several moved directories can form a cycle.
+    if (found == known_.end() || path.size() >= known_.size()) return {};
+    path.push_back(found->second.dentry.second);
+    dir = found->second.dentry.first;
+  }
+  path.push_back(options_.mountpoint);
+  std::ranges::reverse(path);
+  return path;
+}
+
+bool DirectoryAliases::Await(InodeId dir, uint32_t thread) {
+  const SteadyTime until = Clock::System().Steady() + kMaxRepairWait;
+  const bool may_wait = thread == 0 || thread != repair_thread_;
+  if (may_wait) AboutToBlock();
+  const MutexLock lock(mu_);
+  while (may_wait && repaired_parents_.contains(dir) && done_.WaitUntil(mu_, until)) {
+  }
+  return !repaired_parents_.contains(dir);
 }
 
 void DirectoryAliases::NoteRename(InodeId parent, std::string_view name, InodeId new_parent,

@@ -71,6 +71,7 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   Duration attr_ttl{};
   client::AttributeWatcher watcher;  // The argument of the last WatchAttributes().
 
+  void Attach(Kernel) override {}
   bool MayAppearExternally(InodeId, std::string_view name) override { return name == ".trash"; }
   bool WritersMustWait() override { return false; }
   bool NeedsAdmission(InodeId) override { return needs_admission; }
@@ -82,6 +83,11 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   bool HasWriters(InodeId) override { return has_writers; }
   bool AclChangedWhileWritten(InodeId) override { return false; }
   std::optional<vfs::StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
+  std::optional<vfs::StalePages> FindStalePages(const client::FileVersion&) override { return std::nullopt; }
+  bool GrowsOverStalePages(const meta::Inode&) override { return false; }
+  void BeginInvalidation(InodeId) override {}
+  void BeginGrowth(const vfs::StalePages&) override {}
+  bool TakeOverwrittenProgram(const meta::Inode&) override { return false; }
   bool TruncatedSince(const vfs::StalePages&) override { return false; }
   void NotePagesInvalidated(const vfs::StalePages&) override {}
   std::optional<Timestamp> MtimeForReader(const meta::Inode&) override { return std::nullopt; }
@@ -196,7 +202,7 @@ class FakeVfs : public vfs::Vfs, public FakeKernelCache {
     Note("open", c, inode, flags, kill_suid_gid);
     return Outcome(opened);
   }
-  Result<BufferList> Read(InodeId inode, vfs::HandleId handle, uint64_t offset, size_t n) override {
+  Result<BufferList> Read(InodeId inode, vfs::HandleId handle, uint64_t offset, size_t n, bool) override {
     Note("read", inode, handle, offset, n);
     return Outcome(content);
   }
@@ -270,7 +276,7 @@ class FakeVfs : public vfs::Vfs, public FakeKernelCache {
     }
     return fail.load();
   }
-  Status FsyncDir(const vfs::Caller&, InodeId inode, vfs::HandleId handle) override {
+  Status FsyncDir(InodeId inode, vfs::HandleId handle) override {
     Note("fsyncdir", inode, handle);
     return fail.load();
   }

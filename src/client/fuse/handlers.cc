@@ -19,6 +19,16 @@ namespace {
 template <typename Op>
 concept NameOperation = requires(NameHandlers& handlers, Exchange& x, const Op& op) { handlers.On(x, op); };
 
+// Returns the temporary node that the request uses (see rename_guard.h), or 0.
+InodeId FindTemporaryNode(const Request& request) {
+  if (IsOneOf<Forget>(request)) return {};
+  InodeId other;
+  if (const auto* rename = std::get_if<Rename>(&request.operation)) other = rename->new_parent;
+  if (const auto* link = std::get_if<Link>(&request.operation)) other = link->inode;
+  if (RenameGuard::IsTemporary(request.inode)) return request.inode;
+  return RenameGuard::IsTemporary(other) ? other : InodeId();
+}
+
 }  // namespace
 
 void Handlers::TranslateRoot(Request* request) const {
@@ -44,27 +54,65 @@ void Handlers::Dispatch(Exchange& x, const Op& op) {
   }
 }
 
+void Handlers::AttachKernel(uint64_t flags) {
+  const MutexLock lock(stop_mu_);
+  if (pages_.stopped()) return;
+  vfs_.kernel_cache().Attach(
+      {.write_back_pages = [this](InodeId file,
+                                  std::function<void()> then) { pages_.Post(file, std::move(then)); },
+       .maps_direct_files = (flags & kDirectIoAllowMmap) != 0});
+}
+
+client::AttributeWatcher Handlers::Watcher() {
+  client::AttributeWatcher watcher = replier_.Watcher();
+  watcher.data_changed = [this](const client::FileVersion& file, std::function<void()> done) {
+    const std::optional<vfs::StalePages> stale = vfs_.kernel_cache().FindStalePages(file);
+    if (stale) pages_.DropStalePages(*stale, std::move(done));
+    return !stale;
+  };
+  return watcher;
+}
+
 void Handlers::Handle(const Request& request, Workspace& workspace, int fd) {
   Exchange x = replier_.BeginExchange(request, workspace, fd);
   const client::RequestContext caller(request.caller.pid, &unmounted_, [this, unique = request.unique] {
     return locks_.WasInterrupted(unique);
   });
   WaitTimes waits;
-  const auto serve = [&](Exchange& exchange) {
-    std::visit([&](const auto& op) { Dispatch(exchange, op); }, exchange.request.operation);
-  };
   if (const int error = recovery_.Admit(request); error != 0) {
     x.reply.Error(error);
-  } else if (!options_.squash.enabled()) {
-    serve(x);
-  } else if (const Result<Request> squashed = SquashRequest(vfs_, options_.squash, options_.root, request)) {
-    Exchange mapped{*squashed, workspace, x.reply, x.begun, x.names_begun, request.caller.uid};
-    serve(mapped);
+  } else if (const InodeId node = FindTemporaryNode(request)) {
+    ServeTemporaryNode(x, node);
   } else {
-    replier_.Fail(x, squashed.error());
+    Serve(x);
   }
   if (options_.monitor != nullptr)
     ObserveRequest(*options_.monitor, request, Clock::System().Steady() - client::RequestStart(), waits);
+}
+
+void Handlers::Serve(Exchange& x) {
+  const auto serve = [&](Exchange& exchange) {
+    std::visit([&](const auto& op) { Dispatch(exchange, op); }, exchange.request.operation);
+  };
+  if (!options_.squash.enabled()) return serve(x);
+  const Result<Request> squashed = SquashRequest(vfs_, options_.squash, options_.root, x.request);
+  if (!squashed) return replier_.Fail(x, squashed.error());
+  Exchange mapped{*squashed, x.workspace, x.reply, x.begun, x.names_begun, x.request.caller.uid, x.cacheable};
+  serve(mapped);
+}
+
+// The real inode serves the requests that leave nothing in the kernel's caches for the node.
+void Handlers::ServeTemporaryNode(Exchange& x, InodeId node) {
+  Request real = x.request;
+  Link* const link = std::get_if<Link>(&real.operation);
+  InodeId& operand = link != nullptr ? link->inode : real.inode;
+  const bool can_redirect =
+      operand == node && IsOneOf<GetAttr, Access, ReadLink, GetXattr, ListXattr, StatFs, Link>(real);
+  const std::optional<InodeId> inode = replier_.renames().Resolve(node, real.caller.pid, can_redirect);
+  if (!inode) return x.reply.Error(ESTALE);
+  operand = *inode;
+  Exchange redirected{real, x.workspace, x.reply, x.begun, x.names_begun, 0, /*cacheable=*/false};
+  Serve(redirected);
 }
 
 // Attributes.
@@ -89,6 +137,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     if (!again) return replier_.Fail(x, again.error());
     if (*again) return ReplyAttributesAfterPageFlush(x, op.statx, op.handle);
   }
+  x.cacheable &= name_handlers_.aliases().AwaitRepairs(ToKernelInode(x.request.inode), x.request.caller.pid);
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return replier_.Fail(x, inode.error());
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.
@@ -99,7 +148,8 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     return ReplyAttributesAfterPageFlush(x, op.statx);
   if (hides_pages) inode->bytes = Replier::kPlaceholderBytes;
   const bool reader = options_.shared && op.by_handle;
-  const auto stale = reader ? vfs_.kernel_cache().FindStalePages(*inode) : std::nullopt;
+  const bool checks_pages = reader || (options_.shared && vfs_.kernel_cache().GrowsOverStalePages(*inode));
+  const auto stale = checks_pages ? vfs_.kernel_cache().FindStalePages(*inode) : std::nullopt;
   constexpr CacheTimes kNever{.entry = {}, .attr = {}};
   // After an invalidation the kernel ignores the length in this reply, and only a reply can lower it. So for
   // a truncated file, let the kernel drop the pages itself. The same goes for this mount's own appends: if we
@@ -125,6 +175,8 @@ void Handlers::On(Exchange& x, const SetAttributes& op) {
   Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
   if (!inode) return replier_.Fail(x, inode.error());
   CacheTimes times = replier_.CacheTimesFor(x, *inode);
+  // The kernel applies this reply even if an invalidation has overtaken it.
+  if (options_.shared && inode->is_file() && (op.change.what & vfs::SetAttr::kSize) != 0) times.attr = {};
   replier_.LendToCaller(x, &*inode, &times);
   x.reply.Structs(EncodeAttrOut(*inode, times));
 }
@@ -174,13 +226,23 @@ void Handlers::On(Exchange& x, const Open& op) {
   if (!opened) return replier_.Fail(x, opened.error());
   if (options_.shared) replier_.deleted().NoteOpened(x.request.caller.pid);
   // Before the reply: a stat after this open(2) must see the new times.
-  if (opened->attributes_changed || NeedsAdmission(x.request.inode))
+  if (opened->attributes_changed || NeedsAdmission(x.request.inode)) {
+    vfs_.kernel_cache().BeginInvalidation(x.request.inode);
     InvalidateAttributes(x.reply.fd(), x.request.inode);
+  }
   if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
 }
 
 void Handlers::On(Exchange& x, const Read& op) {
-  Result<BufferList> data = vfs_.Read(x.request.inode, op.handle, op.offset, std::min(op.size, kMaxTransfer));
+  Result<BufferList> data =
+      vfs_.Read(x.request.inode, op.handle, op.offset, std::min(op.size, kMaxTransfer), op.fills_pages);
+  if (!data && data.error().code() == Code::kWouldBlock) {
+    pages_.AwaitUnsent(x.request.inode);
+    replier_.attributes().Invalidate({&x.request.inode, 1});  // A later recall would disturb the retry.
+    InvalidateAttributes(x.reply.fd(), x.request.inode);
+    return x.reply.Error(
+        EINTR);  // Unlike other errors of read-ahead, this one leaves the pages to be read again.
+  }
   if (!data) return replier_.Fail(x, data.error());
   x.reply.Pieces(*data);
 }
@@ -190,7 +252,8 @@ void Handlers::On(Exchange& x, const Write& op) {
   vfs::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
   flags.append = options_.shared && op.flags.at_end;
-  bool changes_attributes = false, bypassed_pages = false;
+  bool changes_attributes = false, bypassed_pages = false, misplaced = false;
+  flags.misplaced = &misplaced;
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
   Result<size_t> written =
@@ -210,6 +273,7 @@ void Handlers::On(Exchange& x, const Write& op) {
   const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
     reply.Structs(fuse_write_out{.size = n});
   };
+  if (misplaced) return pages_.Refresh(x.request.inode, send_reply);
   if (bypassed_pages) return pages_.Post(x.request.inode, send_reply);
   send_reply();
 }

@@ -37,11 +37,16 @@ class Handlers {
   void Stop() {
     const MutexLock lock(stop_mu_);
     unmounted_ = true;
+    vfs_.kernel_cache().Attach({});
     pages_.Stop();
     locks_.Stop();
     name_handlers_.Stop();
     replier_.names().Stop();
+    replier_.renames().Stop();
   }
+  // Lets the Vfs reach the kernel's page cache, until Stop(). `flags` are the enabled FUSE_* flags.
+  void AttachKernel(uint64_t flags);
+  client::AttributeWatcher Watcher();
 
   Replier& replier() { return replier_; }
   PageDropper& pages() { return pages_; }
@@ -51,6 +56,8 @@ class Handlers {
   bool HasDeferredReplies() { return !pages_.idle(); }
 
  private:
+  void Serve(Exchange& x);
+  void ServeTemporaryNode(Exchange& x, InodeId node);
   template <typename Op>
   void Dispatch(Exchange& x, const Op& op);
   void On(Exchange& x, const GetAttr& op);

@@ -19,7 +19,7 @@ constexpr uint16_t kCongestion = 48;
 //  - AUTO_INVAL_DATA: pages are invalidated explicitly, not whenever the mtime changes.
 //  - HANDLE_KILLPRIV: unlike _V2, it does not report whether the caller may preserve set-id bits.
 //  - SPLICE_*: copying cached data once costs less than two more system calls.
-//  - NO_OPEN_SUPPORT: the Vfs counts the open handles of each file.
+//  - NO_OPEN_SUPPORT, NO_OPENDIR_SUPPORT: the Vfs reports a loss to each handle that was open at the time.
 constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
                              FUSE_DONT_MASK | FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO |
                              FUSE_PARALLEL_DIROPS | FUSE_POSIX_ACL | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS |
@@ -30,8 +30,7 @@ constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT
 
 Dialect DialectOf(uint64_t flags) {
   return {.setxattr_ext = (flags & FUSE_SETXATTR_EXT) != 0,
-          .reports_privilege = (flags & FUSE_HANDLE_KILLPRIV_V2) != 0,
-          .opendir_is_optional = (flags & FUSE_NO_OPENDIR_SUPPORT) != 0};
+          .reports_privilege = (flags & FUSE_HANDLE_KILLPRIV_V2) != 0};
 }
 
 Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
@@ -58,7 +57,6 @@ Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   // Locks must be visible to other mounts.
   if (options.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
   if (options.shared) wanted |= kHasExpireOnly;
-  if (options.cache_directories) wanted |= FUSE_NO_OPENDIR_SUPPORT;
   agreed.flags = offer.flags & wanted;
   agreed.dialect = DialectOf(agreed.flags);
 

@@ -1,5 +1,7 @@
 #include "client/fuse/job_queue.h"
 
+#include <utility>
+
 namespace curvefs::fuse {
 
 void JobQueue::Run(Job job) {
@@ -17,11 +19,14 @@ bool JobQueue::idle() {
 }
 
 void JobQueue::Stop() {
+  std::deque<Job> discarded;
   {
     MutexLock lock(mu_);
     stop_ = true;
+    discarded.swap(jobs_);
     wake_.NotifyAll();
   }
+  discarded.clear();  // A running job may depend on a thread that waits for this.
   const MutexLock joining(join_mu_);
   for (Thread& thread : threads_) thread.Join();
 }
@@ -35,7 +40,7 @@ void JobQueue::Main() {
     jobs_.pop_front();
     ++busy_;
     lock.Unlock();
-    job();
+    std::exchange(job, nullptr)();
     lock.Lock();
     --busy_;
   }

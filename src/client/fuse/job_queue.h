@@ -20,7 +20,7 @@ class JobQueue {
 
   void Run(Job job);  // Does not wait for the job.
   bool idle();
-  // Discards queued and later jobs, and joins the threads. They unblock at the latest when the FUSE
+  // Destroys queued and later jobs, and joins the threads. They unblock at the latest when the FUSE
   // connection ends. Idempotent.
   void Stop();
   bool stopped() const { return stop_; }

@@ -15,29 +15,30 @@ absl::string_view AsKey(std::string_view name) {
 
 }  // namespace
 
-void KernelNames::Record(InodeId dir, std::string_view name, SteadyTime until) {
+void KernelNames::Record(InodeId dir, std::string_view name, Dentry dentry) {
   Directory& directory = directories_[dir];
-  const auto [entry, added] = directory.expiry.try_emplace(AsKey(name), until);
+  const auto [entry, added] = directory.dentries.try_emplace(AsKey(name));
+  if (dentry.inode) entry->second.inode = dentry.inode;
   names_ += added;
   directory.last_grant = clock_.Steady();
-  for (SteadyTime* time : {&entry->second, &directory.last_expiry, &last_expiry_})
-    *time = std::max(*time, until);
+  for (SteadyTime* time : {&entry->second.expiry, &directory.last_expiry, &last_expiry_})
+    *time = std::max(*time, dentry.expiry);
 }
 
-SteadyTime KernelNames::ExpiryOf(InodeId dir, std::string_view name) const {
+KernelNames::Dentry KernelNames::Find(InodeId dir, std::string_view name) const {
   const auto directory = directories_.find(dir);
   if (directory == directories_.end()) return {};
-  const auto entry = directory->second.expiry.find(AsKey(name));
-  return entry == directory->second.expiry.end() ? SteadyTime() : entry->second;
+  const auto entry = directory->second.dentries.find(AsKey(name));
+  return entry == directory->second.dentries.end() ? Dentry() : entry->second;
 }
 
 void KernelNames::Prune(SteadyTime now) {
   names_ = 0;
   for (auto it = directories_.begin(); it != directories_.end();) {
     Directory& directory = it->second;
-    absl::erase_if(directory.expiry, [&](const auto& entry) { return entry.second < now; });
-    names_ += directory.expiry.size();
-    if (directory.expiry.empty() && directory.contended_until < now) {
+    absl::erase_if(directory.dentries, [&](const auto& entry) { return entry.second.expiry < now; });
+    names_ += directory.dentries.size();
+    if (directory.dentries.empty() && directory.contended_until < now) {
       directories_.erase(it++);
     } else {
       ++it;
@@ -46,7 +47,8 @@ void KernelNames::Prune(SteadyTime now) {
   prune_at_ = std::max<size_t>(4096, 2 * names_);
 }
 
-Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold) {
+Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view name, InodeId inode,
+                               Duration hold) {
   const Duration time = KernelTtl(hold);
   if (time == Duration()) return {};
   const SteadyTime now = clock_.Steady();
@@ -56,7 +58,7 @@ Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view nam
       found != directories_.end() && now < found->second.contended_until)
     return {};
   if (names_ >= prune_at_) Prune(now);
-  Record(dir, name, now + time + kKernelTtlMargin);
+  Record(dir, name, {now + time + kKernelTtlMargin, inode});
   return time;
 }
 
@@ -73,15 +75,15 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
     if (found == directories_.end() || found->second.last_expiry < now) continue;
     must_expire |= !can_expire_;
     last_grant = std::max(last_grant, found->second.last_grant);
-    for (const auto& [name, until] : found->second.expiry) {
-      if (until >= now) unchanged.emplace_back(dir, name);
+    for (const auto& [name, dentry] : found->second.dentries) {
+      if (dentry.expiry >= now) unchanged.emplace_back(dir, name);
     }
   }
   for (const auto& [dir, name] : recall.names) {
     invalidations_.Add(dir);
     const auto found = directories_.find(dir);
     if (found == directories_.end()) continue;
-    const bool cached = ExpiryOf(dir, name) >= now;
+    const bool cached = Find(dir, name).expiry >= now;
     if (cached) names.emplace_back(dir, name);
     if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
   }
@@ -98,11 +100,18 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
   return false;
 }
 
-bool KernelNames::NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name) {
+std::optional<InodeId> KernelNames::FindCached(InodeId dir, std::string_view name) {
   const MutexLock lock(mu_);
-  const SteadyTime until = ExpiryOf(dir, name);
+  const Dentry dentry = Find(dir, name);
+  return dentry.expiry >= clock_.Steady() ? std::optional(dentry.inode) : std::nullopt;
+}
+
+bool KernelNames::NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name,
+                           InodeId moved) {
+  const MutexLock lock(mu_);
+  const SteadyTime until = Find(dir, name).expiry;
   if (until < clock_.Steady()) return false;
-  Record(new_dir, new_name, until);
+  Record(new_dir, new_name, {until, moved});
   return true;
 }
 
@@ -113,8 +122,7 @@ void KernelNames::Expire(InodeId dir, std::string_view name) {
 // A name stays recorded until it expires, even after its invalidation. A reply that granted it may still be
 // on its way to the kernel, or a concurrent rename may have moved the dentry here.
 void KernelNames::InvalidateIfCached(InodeId dir, std::string_view name, bool expire_only) {
-  if (const MutexLock lock(mu_); ExpiryOf(dir, name) < clock_.Steady()) return;
-  invalidate_(dir, name, expire_only);
+  if (FindCached(dir, name)) invalidate_(dir, name, expire_only);
 }
 
 }  // namespace curvefs::fuse

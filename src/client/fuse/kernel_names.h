@@ -13,6 +13,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -41,14 +42,17 @@ class KernelNames {
   uint64_t Begin() const { return invalidations_.Begin(); }
   // Returns how long the kernel may cache the name. `begun` is the request's result of Begin(), and `hold` is
   // the result of KernelCache::NameTtl().
-  Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, Duration hold);
+  Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, InodeId inode, Duration hold);
+  // Returns the inode of a dentry that the kernel may use without a lookup.
+  std::optional<InodeId> FindCached(InodeId dir, std::string_view name);
 
   // Implements client::AttributeWatcher::names_recalled.
   bool Recall(const client::NameRecall& recall, std::function<void()> done);
 
   // Call before a rename through this mount, because the kernel moves the dentry together with its timeout.
-  // Returns whether the dentry is cached.
-  bool NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name);
+  // Call it again afterwards, with the inode that has `moved`. Returns whether the dentry is cached.
+  bool NoteMove(InodeId dir, std::string_view name, InodeId new_dir, std::string_view new_name,
+                InodeId moved = {});
   // Makes the kernel look the name up again soon. Does not wait.
   void Expire(InodeId dir, std::string_view name);
 
@@ -60,14 +64,18 @@ class KernelNames {
   }
 
  private:
+  struct Dentry {
+    SteadyTime expiry{};
+    InodeId inode;
+  };
   struct Directory {
-    absl::flat_hash_map<std::string, SteadyTime> expiry;
+    absl::flat_hash_map<std::string, Dentry> dentries;
     SteadyTime last_grant{}, last_expiry{};
     SteadyTime contended_until{};
   };
 
-  void Record(InodeId dir, std::string_view name, SteadyTime until) CURVEFS_REQUIRES(mu_);
-  SteadyTime ExpiryOf(InodeId dir, std::string_view name) const CURVEFS_REQUIRES(mu_);
+  void Record(InodeId dir, std::string_view name, Dentry dentry) CURVEFS_REQUIRES(mu_);
+  Dentry Find(InodeId dir, std::string_view name) const CURVEFS_REQUIRES(mu_);
   void Prune(SteadyTime now) CURVEFS_REQUIRES(mu_);
   void InvalidateIfCached(InodeId dir, std::string_view name, bool expire_only);
 

@@ -26,7 +26,7 @@ class KernelNamesTest : public testing::Test {
   };
 
   Duration Grant(InodeId dir, std::string_view name) {
-    return names_.GrantTtl(names_.Begin(), dir, name, 400ms);
+    return names_.GrantTtl(names_.Begin(), dir, name, InodeId(9), 400ms);
   }
   bool Recall(const client::NameRecall& recall) {
     return names_.Recall(recall, [this] { Record("done"); });
@@ -64,8 +64,8 @@ class KernelNamesTest : public testing::Test {
 
 TEST_F(KernelNamesTest, GrantsLeaseMinusMargin) {
   EXPECT_EQ(Grant(kDir, "a"), 250ms);
-  EXPECT_EQ(names_.GrantTtl(names_.Begin(), kDir, "b", 1h), 350ms);
-  EXPECT_EQ(names_.GrantTtl(names_.Begin(), kDir, "c", 100ms), 0ms);
+  EXPECT_EQ(names_.GrantTtl(names_.Begin(), kDir, "b", InodeId(9), 1h), 350ms);
+  EXPECT_EQ(names_.GrantTtl(names_.Begin(), kDir, "c", InodeId(9), 100ms), 0ms);
   EXPECT_TRUE(RecallName(kDir, "c"));
   names_.Stop();
   EXPECT_EQ(Grant(kOtherDir, "d"), 0ms);
@@ -113,8 +113,8 @@ TEST_F(KernelNamesTest, RequestFromBeforeRecallIsNotCached) {
        {client::NameRecall{.names = {{kDir, "a"}}}, {.directories = {kDir}}, {.all = true}}) {
     const uint64_t begun = names_.Begin();
     EXPECT_TRUE(Recall(recall));
-    EXPECT_EQ(names_.GrantTtl(begun, kDir, "a", 400ms), 0ms);
-    EXPECT_EQ(names_.GrantTtl(begun, kOtherDir, "a", 400ms), recall.all ? 0ms : 250ms);
+    EXPECT_EQ(names_.GrantTtl(begun, kDir, "a", InodeId(9), 400ms), 0ms);
+    EXPECT_EQ(names_.GrantTtl(begun, kOtherDir, "a", InodeId(9), 400ms), recall.all ? 0ms : 250ms);
     EXPECT_EQ(Grant(kDir, "a"), 250ms);
     clock_.Advance(1s);
   }

@@ -28,12 +28,7 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
 }
 
 void LockQueue::Grant(InodeId inode, Responder reply) {
-  const auto send_reply = [reply] { reply.Ok(); };
-  const auto now = vfs_.GetAttr(inode);
-  if (!now) return pages_.Post(inode, send_reply);  // Assume that the pages are stale.
-  if (const auto stale = vfs_.kernel_cache().FindStalePages(*now))
-    return pages_.DropStalePages(*stale, send_reply);
-  send_reply();
+  pages_.Refresh(inode, [reply] { reply.Ok(); });
 }
 
 // A worker may not have queued the request yet, or it may not be a lock request at all.
@@ -135,7 +130,7 @@ void LockQueue::Main() {
     uint64_t blocked_by = kUnknown;
     if (s.code() == Code::kWouldBlock && find_blocker) {
       auto conflict = vfs_.LockConflict(first->inode, first->op.lock);
-      blocked_by = conflict && *conflict && (*conflict)->pid != 0 ? (*conflict)->owner : kRemoteOwner;
+      blocked_by = conflict && *conflict && (*conflict)->owner != 0 ? (*conflict)->owner : kRemoteOwner;
     }
     lock.Lock();
     attempting_ = nullptr;

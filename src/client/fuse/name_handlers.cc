@@ -14,7 +14,7 @@ void NameHandlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::
   const InodeId inode = entry->inode.id;
   CacheTimes times = replier_.CacheTimesFor(x, entry->inode, name);
   replier_.LendToCaller(x, &entry->inode, &times);
-  fuse_entry_out out = EncodeEntry(*entry, times, recovery_.GenerationFor(inode));
+  fuse_entry_out out = EncodeEntry(*entry, times, recovery_.GenerationFor(entry->inode));
   // To resolve the NFS file handle of a directory, the kernel looks up ".." until it finds a node it knows.
   if (name == ".." && inode == options_.root) {
     out.nodeid = kRootInode.value;
@@ -26,11 +26,38 @@ void NameHandlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::
 // Call before replying that `inode` is in the request's directory.
 void NameHandlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
   if (options_.shared && inode.is_dir() && name != "." && name != "..")
-    aliases_.NoteLookup(fd_, inode.id, options_.ToKernelInode(x.request.inode), name);
+    aliases_.NoteLookup(inode.id, options_.ToKernelInode(x.request.inode), name);
+}
+
+bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history,
+                                      const vfs::Entry& entry, std::string_view name) {
+  const meta::Inode& inode = entry.inode;
+  const InodeId dir = x.request.inode;
+  RenameGuard& renames = replier_.renames();
+  if (name == "." || name == ".." || vfs::IsVirtualInode(inode.id)) return false;
+  // The previous process may have served the first lookup of a rename.
+  if (x.request.in_backlog && recovery_.resumed() &&
+      (inode.is_dir() ? aliases_.WasRenamed(inode.id, options_.ToKernelInode(dir), name)
+                      : inode.is_file() && InvalidateAttributes(x.reply.fd(), inode.id)))
+    renames.NoteUnknownName(history, inode.id, dir);
+  const auto still_names = [&](InodeId other_dir, std::string_view other_name) {
+    const Result<vfs::Entry> other = vfs_.Lookup(x.request.caller, other_dir, other_name);
+    if (other) vfs_.Forget(other->inode.id, 1);
+    return other && other->inode.id == inode.id;
+  };
+  const std::optional<InodeId> node =
+      renames.Substitute(history, inode, dir, name, x.request.caller.pid, still_names);
+  if (!node) return false;
+  vfs_.Forget(inode.id, 1);
+  fuse_entry_out out = EncodeEntry(entry, {.entry = {}, .attr = {}});
+  out.nodeid = node->value;
+  if (!x.reply.Structs(out)) renames.Forget(*node);
+  return true;
 }
 
 void NameHandlers::On(Exchange& x, const Lookup& op) {
-  aliases_.AwaitOverdue();
+  const RenameGuard::History history =
+      options_.shared ? replier_.renames().BeginLookup() : RenameGuard::History();
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
@@ -46,22 +73,27 @@ void NameHandlers::On(Exchange& x, const Lookup& op) {
     x.reply.Error(ESTALE);
     return;
   }
-  if (entry && options_.shared && op.name != ".")
+  if (entry && options_.shared && op.name != ".") {
+    if (ReplyTemporaryNode(x, history, *entry, op.name)) return;
     replier_.deleted().NoteLookup(x.request.caller.pid, entry->inode.id);
-  if (entry) NoteDirectoryDentry(x, entry->inode, op.name);
+    x.cacheable &= aliases_.AwaitRepairs(entry->inode.id, x.request.caller.pid);
+    NoteDirectoryDentry(x, entry->inode, op.name);
+  }
   ReplyEntry(x, std::move(entry), op.name);
 }
 
+void NameHandlers::ForgetNode(InodeId node, uint64_t count) {
+  if (RenameGuard::IsTemporary(node)) return replier_.renames().Forget(node);
+  vfs_.Forget(node, count);
+  if (options_.shared) aliases_.Forget(node, count);
+}
+
 void NameHandlers::On(Exchange& x, const Forget& op) {
-  vfs_.Forget(x.request.inode, op.count);
-  if (options_.shared) aliases_.Forget(x.request.inode, op.count);
+  ForgetNode(x.request.inode, op.count);
 }
 
 void NameHandlers::On(Exchange&, const BatchForget& op) {
-  for (auto [inode, count] : op.items) {
-    vfs_.Forget(inode, count);
-    if (options_.shared) aliases_.Forget(inode, count);
-  }
+  for (auto [node, count] : op.items) ForgetNode(node, count);
 }
 
 void NameHandlers::On(Exchange& x, const Symlink& op) {
@@ -78,36 +110,46 @@ void NameHandlers::On(Exchange& x, const MkDir& op) {
   ReplyEntry(x, std::move(made), op.name);
 }
 
+void NameHandlers::ReplyRemoval(const Exchange& x, std::string_view name, const Status& status) {
+  if (status.ok() && options_.shared)
+    replier_.renames().NoteDropped(x.request.inode, name, replier_.renames().Now());
+  replier_.ReplyStatus(x, status);
+}
+
 void NameHandlers::On(Exchange& x, const Unlink& op) {
-  replier_.ReplyStatus(x, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
+  ReplyRemoval(x, op.name, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
 }
 
 void NameHandlers::On(Exchange& x, const RmDir& op) {
-  replier_.ReplyStatus(x, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
+  ReplyRemoval(x, op.name, vfs_.RmDir(x.request.caller, x.request.inode, op.name));
 }
 
 void NameHandlers::On(Exchange& x, const Rename& op) {
   const InodeId parent = x.request.inode;
-  // Returns whether the source's and the target's dentries are cached and move.
-  const auto note_move = [&]() -> std::pair<bool, bool> {
-    if (!options_.shared) return {};
-    return {replier_.names().NoteMove(parent, op.name, op.new_parent, op.new_name),
-            op.mode == meta::RenameKind::kExchange &&
-                replier_.names().NoteMove(op.new_parent, op.new_name, parent, op.name)};
-  };
-  note_move();
-  const Status done =
-      vfs_.Rename(x.request.caller, x.request.inode, op.name, op.new_parent, op.new_name, op.mode);
-  if (done.ok() && options_.shared)
-    aliases_.NoteRename(options_.ToKernelInode(x.request.inode), op.name,
-                        options_.ToKernelInode(op.new_parent), op.new_name,
-                        op.mode == meta::RenameKind::kExchange);
-  const auto [moves_dentry, moves_back] = note_move();  // A concurrent lookup may have renewed a dentry.
-  replier_.ReplyStatus(x, done);
+  const bool exchange = op.mode == meta::RenameKind::kExchange;
+  KernelNames& names = replier_.names();
+  if (options_.shared) names.NoteMove(parent, op.name, op.new_parent, op.new_name);
+  if (options_.shared && exchange) names.NoteMove(op.new_parent, op.new_name, parent, op.name);
+  const Status done = vfs_.Rename(x.request.caller, parent, op.name, op.new_parent, op.new_name, op.mode);
+  if (!done.ok() || !options_.shared) return replier_.ReplyStatus(x, done);
+  aliases_.NoteRename(options_.ToKernelInode(parent), op.name, options_.ToKernelInode(op.new_parent),
+                      op.new_name, exchange);
+  RenameGuard& renames = replier_.renames();
+  renames.NoteDropped(parent, op.name, renames.Now());
+  renames.NoteDropped(op.new_parent, op.new_name, renames.Now());
+  // A concurrent lookup may have renewed a dentry.
+  const std::optional<InodeId> moved = names.FindCached(parent, op.name);
+  const std::optional<InodeId> moved_back =
+      exchange ? names.FindCached(op.new_parent, op.new_name) : std::nullopt;
+  if (moved && names.NoteMove(parent, op.name, op.new_parent, op.new_name, *moved))
+    renames.NoteEntry(*moved, op.new_parent, op.new_name, RenameGuard::kAnyThread);
+  if (moved_back && names.NoteMove(op.new_parent, op.new_name, parent, op.name, *moved_back))
+    renames.NoteEntry(*moved_back, parent, op.name, RenameGuard::kAnyThread);
+  x.reply.Ok();
   // The lease in the other partition can end before the timeout that the dentry has brought along.
-  if (!done.ok() || PartitionOf(parent) == PartitionOf(op.new_parent)) return;
-  if (moves_dentry) replier_.names().Expire(op.new_parent, op.new_name);
-  if (moves_back) replier_.names().Expire(parent, op.name);
+  if (PartitionOf(parent) == PartitionOf(op.new_parent)) return;
+  if (moved) names.Expire(op.new_parent, op.new_name);
+  if (moved_back) names.Expire(parent, op.name);
 }
 
 void NameHandlers::On(Exchange& x, const Link& op) {
@@ -158,28 +200,30 @@ void NameHandlers::On(Exchange& x, const Create& op) {
       replier_.CacheTimesFor(x, created->entry.inode, op.unnamed ? std::string_view() : op.name);
   replier_.LendToCaller(x, &created->entry.inode, &times);
   const InodeId inode = created->entry.inode.id;
-  if (x.reply.Structs(EncodeEntry(created->entry, times), EncodeOpen(created->opened))) return;
+  const uint64_t generation = recovery_.GenerationFor(created->entry.inode);
+  if (x.reply.Structs(EncodeEntry(created->entry, times, generation), EncodeOpen(created->opened))) return;
   vfs_.Release(inode, created->opened.handle);
   vfs_.Forget(inode, 1);
 }
 
-void NameHandlers::On(Exchange& x, const OpenDir& op) {
-  if (op.optional) return x.reply.Error(ENOSYS);
+void NameHandlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return replier_.Fail(x, opened.error());
-  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle})) vfs_.Release(x.request.inode, opened->handle);
+  const uint32_t flags = options_.cache_directories ? FOPEN_CACHE_DIR | FOPEN_KEEP_CACHE : 0;
+  if (!x.reply.Structs(fuse_open_out{.fh = opened->handle, .open_flags = flags}))
+    vfs_.Release(x.request.inode, opened->handle);
 }
 
 void NameHandlers::On(Exchange& x, const ReadDir& op) {
   DirectoryWriter writer(&x.workspace.scratch, std::min(op.size, kMaxTransfer), op.plus);
-  if (op.cookie == 0) vfs_.NoteListing(x.request.caller, x.request.inode);
+  if (op.cookie == 0) vfs_.NoteListing(x.request.caller, x.request.inode, op.directory);
   Status status = vfs_.ReadDir(
       x.request.inode, op.cookie, op.plus,
       [&](const vfs::DirEntry& entry) {
         if (!writer.Add(entry,
                         entry.entry == nullptr ? CacheTimes()
                                                : replier_.CacheTimesFor(x, entry.entry->inode, entry.name),
-                        entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.inode)))
+                        entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.entry->inode)))
           return false;
         if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
         return true;
@@ -197,7 +241,7 @@ void NameHandlers::On(Exchange& x, const ReleaseDir& op) {
 }
 
 void NameHandlers::On(Exchange& x, const FsyncDir& op) {
-  replier_.ReplyStatus(x, vfs_.FsyncDir(x.request.caller, x.request.inode, op.handle));
+  replier_.ReplyStatus(x, vfs_.FsyncDir(x.request.inode, op.handle != 0 ? op.handle : vfs::kUnknownHandle));
 }
 
 }  // namespace curvefs::fuse

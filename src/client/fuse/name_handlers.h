@@ -9,14 +9,9 @@ namespace curvefs::fuse {
 
 class NameHandlers {
  public:
-  // Cache invalidations are sent to `fd`. The references must outlive this object.
+  // Notifications are sent to `fd`. The references must outlive this object.
   NameHandlers(vfs::Vfs& vfs, int fd, const SessionOptions& options, Replier& replier, Recovery& recovery)
-      : vfs_(vfs),
-        fd_(fd),
-        options_(options),
-        replier_(replier),
-        recovery_(recovery),
-        aliases_(options.recovery) {}
+      : vfs_(vfs), options_(options), replier_(replier), recovery_(recovery), aliases_(fd, options) {}
 
   void On(Exchange& x, const Lookup& op);
   void On(Exchange& x, const Forget& op);
@@ -35,15 +30,20 @@ class NameHandlers {
   void On(Exchange& x, const ReleaseDir& op);
   void On(Exchange& x, const FsyncDir& op);
 
+  DirectoryAliases& aliases() { return aliases_; }
   void Stop() { aliases_.Stop(); }
 
  private:
   void ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
+  // Returns false if the lookup does not need a temporary node; see rename_guard.h.
+  bool ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history, const vfs::Entry& entry,
+                          std::string_view name);
+  void ReplyRemoval(const Exchange& x, std::string_view name, const Status& status);
+  void ForgetNode(InodeId node, uint64_t count);
   Result<vfs::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);
   void NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name);
 
   vfs::Vfs& vfs_;
-  const int fd_;
   const SessionOptions& options_;
   Replier& replier_;
   Recovery& recovery_;

@@ -17,7 +17,7 @@ struct SessionOptions {
   int workers = 8;  // From 1 to 256. More are added while all of them are stalled.
   // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
   bool writeback_cache = true;
-  // Lets the kernel open directories without a request and cache their listings. This is correct only if all
+  // Lets the kernel cache the listings of directories. This is correct only if all
   // changes go through this mount.
   bool cache_directories = true;
   // Forwards close(2) to Vfs::Flush(), as VfsOptions::sync_close and store_close require. Otherwise the

@@ -5,6 +5,8 @@
 // as long as an upload. Thread-safe.
 #pragma once
 
+#include <array>
+#include <atomic>
 #include <functional>
 
 #include "client/fuse/job_queue.h"
@@ -24,10 +26,20 @@ class PageDropper : public JobQueue {
   // process.
   void Post(InodeId inode, std::function<void()> reply);
   // Like Post(), for a result of KernelCache::FindStalePages(). Also raises the kernel's length and notifies
-  // the Vfs.
+  // the Vfs. `reply` may be null.
   void DropStalePages(const vfs::StalePages& stale, std::function<void()> reply);
+  // Reads the attributes, drops the pages if they are stale, and then calls `reply`, possibly on this thread.
+  void Refresh(InodeId inode, std::function<void()> reply);
+  // Waits until the notifications that have passed KernelCache::BeginInvalidation have reached the kernel.
+  void AwaitUnsent(InodeId inode);
 
  private:
+  // Calls `send`, and returns true, unless KernelCache::TruncatedSince holds for `unless_truncated`.
+  bool Notify(InodeId inode, const std::function<void()>& send,
+              const vfs::StalePages* unless_truncated = nullptr);
+  std::atomic<int>& UnsentOf(InodeId inode) { return unsent_[inode.value % unsent_.size()]; }
+
+  std::array<std::atomic<int>, 64> unsent_{};
   vfs::Vfs& vfs_;
   const int fd_;
 };

@@ -60,7 +60,9 @@ void Recovery::Resume(bool crashed) {
     if (!InvalidateAttributes(fd_, node)) continue;
     pages_.Post(node, [this, id] {
       // The crash may have undone a truncation.
-      if (const auto inode = vfs_.GetAttr(id); inode && inode->is_file()) RaiseLength(fd_, id, inode->length);
+      const auto inode = vfs_.GetAttr(id);
+      if (inode && inode->is_file())
+        WaitForKernel(fd_, [&] { return RaiseLength(fd_, id, inode->length), 0; });
     });
   }
 }
@@ -107,13 +109,17 @@ int Recovery::Admit(const Request& request) {
   return is_resent && !IsOneOf<Interrupt>(request) && !IsRepeatable(request) ? EIO : 0;
 }
 
-uint64_t Recovery::GenerationFor(InodeId inode) {
+uint64_t Recovery::GenerationFor(const meta::Inode& inode) {
   // Each mount numbers the inodes of snapshots differently. An NFS file handle includes the generation, so a
   // handle from an earlier mount becomes stale instead of naming another file.
-  if (table_ != nullptr && IsSnapshotInode(inode)) return table_->snapshot_generation();
-  if (!resumed_) return 0;
+  if (table_ != nullptr && IsSnapshotInode(inode.id)) return table_->snapshot_generation();
+  if (!inode.is_file() || (!resumed_ && !options_.shared)) return 0;
   const MutexLock lock(mu_);
-  const auto found = generations_.find(inode);
+  if (options_.shared && vfs_.kernel_cache().TakeOverwrittenProgram(inode)) {
+    ++generations_[inode.id].number;
+    if (table_ != nullptr) table_->AddGeneration(inode.id);
+  }
+  const auto found = generations_.find(inode.id);
   if (found == generations_.end()) return 0;
   found->second.awaiting_lookup = false;
   return found->second.number;

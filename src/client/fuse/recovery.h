@@ -23,10 +23,12 @@ class Recovery {
   // Calls Vfs::Recover. Call it before any request is served.
   void Resume(bool crashed);
 
+  bool resumed() const { return resumed_; }
+
   // Returns the errno with which the request must fail without being served, or 0.
   int Admit(const Request& request);
   // Returns the generation number for an entry that is sent to the kernel.
-  uint64_t GenerationFor(InodeId inode);
+  uint64_t GenerationFor(const meta::Inode& inode);
   // Call after writeback that would have made the file `end` bytes long has failed.
   void NoteFailedPageFlush(InodeId inode, uint64_t end);
 

@@ -59,13 +59,36 @@ CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, s
                                                                    : cache_.NeedsAdmission(inode.id));
   if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
-  if (!options_.squash.enabled() && !name.empty() && name != "." && name != "..") {
+  if (!name.empty() && name != "." && name != "..") {
     const InodeId dir = x.request.inode;
-    const Duration hold = cache_.NameTtl(dir, name, inode.id);
-    times.entry = names_.GrantTtl(x.names_begun, dir, name, hold);
+    if (x.cacheable && !options_.squash.enabled())
+      times.entry = names_.GrantTtl(x.names_begun, dir, name, inode.id, cache_.NameTtl(dir, name, inode.id));
+    if (times.entry > Duration()) {
+      renames_.NoteEntry(inode.id, dir, name, RenameGuard::kAnyThread);
+    } else if (IsOneOf<Lookup>(x.request)) {
+      renames_.NoteEntry(inode.id, dir, name, x.request.caller.pid);
+    }
   }
-  if (!hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, cache_.AttrTtl(inode));
+  // Dropping the pages could wait for this request. After an invalidation, the kernel ignores the attributes.
+  if (IsOneOf<Lookup, ReadDir>(x.request) && cache_.GrowsOverStalePages(inode)) {
+    cache_.BeginInvalidation(inode.id);
+    InvalidateAttributes(x.reply.fd(), inode.id);
+    return times;
+  }
+  const Duration hold = cache_.AttrTtl(inode);
+  if (x.cacheable && !hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, hold);
   return times;
+}
+
+client::AttributeWatcher Replier::Watcher() {
+  return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Invalidate(inodes); },
+          .names_recalled =
+              [this](const client::NameRecall& recall, std::function<void()> done) {
+                for (const auto& [dir, name] : recall.names) {
+                  if (!names_.FindCached(dir, name)) renames_.NoteRecalled(dir, name);
+                }
+                return names_.Recall(recall, std::move(done));
+              }};
 }
 
 bool Replier::MayHideDirtyPages(const meta::Inode& inode) {

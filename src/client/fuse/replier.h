@@ -9,6 +9,7 @@
 #include "client/fuse/kernel_attributes.h"
 #include "client/fuse/kernel_names.h"
 #include "client/fuse/options.h"
+#include "client/fuse/rename_guard.h"
 #include "client/fuse/reply.h"
 #include "client/fuse/request_buffer.h"
 #include "client/fuse/squasher.h"
@@ -29,6 +30,7 @@ struct Exchange {
   uint64_t begun = 0;           // From KernelAttributes::Begin().
   uint64_t names_begun = 0;     // From KernelNames::Begin().
   uint32_t unsquashed_uid = 0;  // Set only if the mount squashes.
+  bool cacheable = true;        // The kernel may cache the reply of a shared file system.
 };
 
 class Replier {
@@ -39,8 +41,11 @@ class Replier {
         options_(options),
         attributes_(
             [this, fd](InodeId inode) { return InvalidateAttributes(fd, options_.ToKernelInode(inode)); }),
+        renames_([this, fd](InodeId dir) { AwaitUnlocked(fd, options_.ToKernelInode(dir)); }),
         names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
+          const uint64_t since = renames_.Now();
           InvalidateName(fd, options_.ToKernelInode(dir), name, expire_only);
+          renames_.NoteDropped(dir, name, since);
         }) {}
 
   Exchange BeginExchange(const Request& request, Workspace& workspace, int fd) {
@@ -64,13 +69,9 @@ class Replier {
   bool IsLentToCaller(const Exchange& x, const meta::Inode& inode) const;
   void LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const;
 
-  client::AttributeWatcher Watcher() {
-    return {.changed = [this](std::span<const InodeId> inodes) { attributes_.Invalidate(inodes); },
-            .names_recalled =
-                [this](const client::NameRecall& recall, std::function<void()> done) {
-                  return names_.Recall(recall, std::move(done));
-                }};
-  }
+  client::AttributeWatcher Watcher();  // Leaves `data_changed` empty.
+  RenameGuard& renames() { return renames_; }
+  KernelAttributes& attributes() { return attributes_; }
   KernelNames& names() { return names_; }
   DeletedInodes& deleted() { return deleted_; }
 
@@ -80,6 +81,7 @@ class Replier {
   vfs::KernelCache& cache_;
   const SessionOptions& options_;
   KernelAttributes attributes_;  // Unused unless the file system is shared.
+  RenameGuard renames_;          // Likewise.
   KernelNames names_;            // Likewise.
   DeletedInodes deleted_;        // Likewise.
 };

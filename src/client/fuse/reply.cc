@@ -34,50 +34,18 @@ bool WriteMessage(int fd, std::span<const iovec> iov) {
   }
 }
 
-// Calls `write`, whose notifications wait for kernel locks, and thus for replies to other requests. It must
-// not allocate memory.
-//
-// That wait cannot be interrupted. If the process crashed meanwhile, it could neither reply nor finish
-// exiting, and its successor could not get its file locks. The write therefore runs in a child process that
-// shares the memory, as after vfork(2), and keeps no other descriptor open.
-bool WriteBlockingMessages(int fd, const std::function<bool()>& write) {
-#if defined(CURVEFS_ASAN) || defined(CURVEFS_TSAN)
-  (void)fd;
-  return write();  // The sanitizers do not support this use of clone(2).
-#else
-  struct Job {
-    int fd;
-    const std::function<bool()>& write;
-    int error = EIO;
-  } job{fd, write};
-  const auto run = [](void* argument) {
-    Job& own = *static_cast<Job*>(argument);
-    UnshareDescriptorsExcept(own.fd);
-    own.error = own.write() ? 0 : errno;
-    return 0;
-  };
-  alignas(64) char stack[64 << 10];
-  const pid_t child = ::clone(run, stack + sizeof stack, CLONE_VM | CLONE_VFORK | CLONE_FILES, &job);
-  if (child < 0) return write();
-  while (::waitpid(child, nullptr, __WALL) < 0 && errno == EINTR) {
-  }
-  errno = job.error;
-  return job.error == 0;
-#endif
-}
-
-// Sends a notification. `blocks` means that it waits for kernel locks.
-bool Notify(int fd, int32_t code, bool blocks, iovec body = {}, iovec payload = {}) {
+// Sends a notification. One that waits for kernel locks must be sent within WaitForKernel.
+bool Notify(int fd, int32_t code, iovec body = {}, iovec payload = {}) {
   fuse_out_header header{.len = static_cast<uint32_t>(sizeof header + body.iov_len + payload.iov_len),
                          .error = code};
   const iovec iov[] = {{&header, sizeof header}, body, payload};
-  return blocks ? WriteBlockingMessages(fd, [&] { return WriteMessage(fd, iov); }) : WriteMessage(fd, iov);
+  return WriteMessage(fd, iov);
 }
 
 // Returns false if the kernel does not have the inode.
-bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len, bool blocks = false) {
+bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len) {
   fuse_notify_inval_inode_out body{.ino = inode.value, .off = offset, .len = len};
-  return Notify(fd, FUSE_NOTIFY_INVAL_INODE, blocks, {&body, sizeof body}) || errno != ENOENT;
+  return Notify(fd, FUSE_NOTIFY_INVAL_INODE, {&body, sizeof body}) || errno != ENOENT;
 }
 
 thread_local SentReply last_reply;
@@ -259,6 +227,33 @@ bool Responder::Pieces(const BufferList& list) const {
   return Bytes({whole->data(), whole->size()});
 }
 
+// The wait cannot be interrupted. If the process crashed meanwhile, it could neither reply nor finish
+// exiting, and its successor could not get its file locks. The function therefore runs in a child process
+// that shares the memory, as after vfork(2).
+int WaitForKernel([[maybe_unused]] int keep_fd, const std::function<int()>& function) {
+#if defined(CURVEFS_ASAN) || defined(CURVEFS_TSAN)
+  return function();  // The sanitizers do not support this use of clone(2).
+#else
+  struct Job {
+    int fd;
+    const std::function<int()>& function;
+    int result = EIO;
+  } job{keep_fd, function};
+  const auto run = [](void* argument) {
+    Job& own = *static_cast<Job*>(argument);
+    UnshareDescriptorsExcept(own.fd);
+    own.result = own.function();
+    return 0;
+  };
+  alignas(64) char stack[64 << 10];
+  const pid_t child = ::clone(run, stack + sizeof stack, CLONE_VM | CLONE_VFORK | CLONE_FILES, &job);
+  if (child < 0) return function();
+  while (::waitpid(child, nullptr, __WALL) < 0 && errno == EINTR) {
+  }
+  return job.result;
+#endif
+}
+
 bool InvalidateAttributes(int fd, InodeId inode) {
   return NotifyInvalInode(fd, inode, -1, 0);
 }
@@ -275,25 +270,28 @@ void InvalidateNames(int fd, InodeId parent, std::span<const std::string_view> n
   constexpr uint32_t kExpireOnly = 1;  // FUSE_EXPIRE_ONLY
   std::vector<std::string> terminated(names.begin(), names.end());
   if (names.empty()) return;
-  WriteBlockingMessages(fd, [&] {
+  WaitForKernel(fd, [&] {
     for (std::string& name : terminated) {
       fuse_notify_inval_entry_out body{.parent = parent.value,
                                        .namelen = static_cast<uint32_t>(name.size()),
                                        .flags = expire_only ? kExpireOnly : 0};
       // The message includes the zero byte, but `namelen` does not.
-      Notify(fd, FUSE_NOTIFY_INVAL_ENTRY, /*blocks=*/false, {&body, sizeof body},
-             {name.data(), name.size() + 1});
+      Notify(fd, FUSE_NOTIFY_INVAL_ENTRY, {&body, sizeof body}, {name.data(), name.size() + 1});
     }
-    return true;
+    return 0;
   });
 }
 
+void AwaitUnlocked(int fd, InodeId dir) {
+  InvalidateName(fd, dir, ".");  // No dentry has this name.
+}
+
 bool InvalidateEveryName(int fd) {
-  return Notify(fd, kNotifyIncEpoch, /*blocks=*/false);
+  return Notify(fd, kNotifyIncEpoch);
 }
 
 bool ResendRequests(int fd) {
-  return Notify(fd, kNotifyResend, /*blocks=*/false);
+  return Notify(fd, kNotifyResend);
 }
 
 // FUSE has no message for this. FUSE_NOTIFY_STORE raises the length before it copies the payload
@@ -302,11 +300,11 @@ bool ResendRequests(int fd) {
 void RaiseLength(int fd, InodeId inode, uint64_t length) {
   if (length == 0) return;
   fuse_notify_store_out body{.nodeid = inode.value, .offset = length - 1, .size = 1};
-  Notify(fd, FUSE_NOTIFY_STORE, /*blocks=*/true, {&body, sizeof body}, {nullptr, 1});
+  Notify(fd, FUSE_NOTIFY_STORE, {&body, sizeof body}, {nullptr, 1});
 }
 
 void FlushPages(int fd, InodeId inode, uint64_t offset, uint64_t bytes) {
-  NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes), /*blocks=*/true);
+  NotifyInvalInode(fd, inode, static_cast<int64_t>(offset), static_cast<int64_t>(bytes));
 }
 
 }  // namespace curvefs::fuse

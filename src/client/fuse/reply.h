@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
+#include <functional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -103,6 +104,11 @@ struct SentReply {
 };
 const SentReply& LastReplyOfThread();
 
+// Calls a function that waits for kernel locks, and thus for replies to requests, and returns its result. The
+// function must not allocate memory, and can use no descriptor of this process but `keep_fd`, which may be
+// -1.
+int WaitForKernel(int keep_fd, const std::function<int()>& function);
+
 // Invalidates the cached attributes of an inode. Returns false if the kernel does not have the inode.
 bool InvalidateAttributes(int fd, InodeId inode);
 // Invalidates the cached attributes and listing of a directory.
@@ -114,6 +120,8 @@ void InvalidateName(int fd, InodeId parent, std::string_view name, bool expire_o
 // Costs little more than for one name.
 void InvalidateNames(int fd, InodeId parent, std::span<const std::string_view> names,
                      bool expire_only = false);
+// Returns when it has held the kernel's lock on `dir`.
+void AwaitUnlocked(int fd, InodeId dir);
 
 // Invalidates all dentries without blocking. Returns false before Linux 6.16.
 bool InvalidateEveryName(int fd);
@@ -121,11 +129,12 @@ bool InvalidateEveryName(int fd);
 bool ResendRequests(int fd);
 
 // Makes the kernel write back and drop the pages in a range; `bytes` = 0 means to the end of the file. Blocks
-// until that is done, so other threads must be available to serve the WRITEs.
+// until other threads have served the WRITEs, so call it within WaitForKernel.
 void FlushPages(int fd, InodeId inode, uint64_t offset = 0, uint64_t bytes = 0);
 
 // Raises the kernel's cached length of the file to at least `length`. A reply is not enough, because the
-// kernel ignores its length if the inode changed after the request was sent. Blocks like FlushPages().
+// kernel ignores its length if the inode changed after the request was sent. Blocks like FlushPages(). If the
+// last page was not cached, leaves an empty one, which read-ahead skips.
 void RaiseLength(int fd, InodeId inode, uint64_t length);
 
 }  // namespace curvefs::fuse

@@ -37,7 +37,8 @@ bool IsRetryable(int error) {
   return error == EINTR || error == EAGAIN || error == ENOENT;
 }
 
-SessionOptions Normalize(SessionOptions options) {
+SessionOptions Normalize(SessionOptions options, const Channel* channel = nullptr) {
+  if (channel != nullptr) options.mountpoint = channel->mountpoint();
   if (options.shared) options.writeback_cache = options.cache_directories = false;
   if (options.squash.enabled()) options.writeback_cache = options.cache_directories = false;
   // The kernel would deny users access to the files that they create as the anonymous user.
@@ -49,7 +50,7 @@ SessionOptions Normalize(SessionOptions options) {
 
 Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel> channel)
     : vfs_(vfs),
-      options_(Normalize(std::move(options))),
+      options_(Normalize(std::move(options), channel.get())),
       channel_(std::move(channel)),
       handlers_(vfs, channel_->fd(), options_),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
@@ -59,7 +60,7 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
     InvalidateNames(fd, options_.ToKernelInode(dir), names);
     InvalidateDirectory(fd, options_.ToKernelInode(dir));
   });
-  if (options_.shared) vfs_.kernel_cache().WatchAttributes(handlers_.replier().Watcher());
+  if (options_.shared) vfs_.kernel_cache().WatchAttributes(handlers_.Watcher());
 }
 
 Result<std::unique_ptr<Session>> Session::Mount(vfs::Vfs& vfs, SessionOptions options) {
@@ -125,6 +126,7 @@ Status Session::Run() {
   const Lane lane{.fd = devices.blocking >= 0 ? devices.blocking : devices.main,
                   .nonblocking_fd = devices.nonblocking};
   if ((agreed_.flags & kHasExpireOnly) != 0) handlers_.replier().names().EnableExpiry();
+  handlers_.AttachKernel(agreed_.flags);
   handlers_.lock_queue().SetPaused(false);
   std::jthread disconnector;  // Is joined after the mutex has been released.
   MutexLock lock(mu_);
@@ -256,7 +258,8 @@ void Session::Work(Lane lane) {
       break;
     }
     hook.SetAwaited(was_queued);
-    Request request;
+    if (!was_queued && has_backlog_) has_backlog_ = false;
+    Request request{.in_backlog = has_backlog_};
     Status decoded = DecodeRequest(workspace.buffer.message(), agreed_.dialect, &request);
     if (!decoded.ok()) {
       LogWarning("rejected a malformed FUSE request", {{"error", decoded}});

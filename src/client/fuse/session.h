@@ -120,6 +120,7 @@ class Session {
   std::atomic<int> engaged_ = 0;          // Workers that are reading or serving a request.
   std::atomic<bool> draining_ = false;    // Requests that could add dirty data fail.
   std::atomic<bool> wrote_back_ = false;  // A WRITE has arrived since Drain() last checked.
+  std::atomic<bool> has_backlog_ = true;  // No worker has had to wait for a request yet.
   std::atomic<bool> paused_ = false;
   SteadyTime paused_at_{};
   std::atomic<SteadyTime> disconnect_at_{};  // Zero until Disconnect() is called.

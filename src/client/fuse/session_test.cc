@@ -472,7 +472,9 @@ TEST_F(SessionTest, StatFsReportsBlocks) {
 
 TEST_F(SessionTest, ReadDirFillsBufferAndResumes) {
   Start();
-  EXPECT_EQ(Call(FUSE_OPENDIR, 1, Bytes(fuse_open_in{})).error, ENOSYS);
+  EXPECT_EQ(Call(FUSE_OPENDIR, 1, Bytes(fuse_open_in{})).As<fuse_open_out>().open_flags,
+            uint32_t{FOPEN_CACHE_DIR | FOPEN_KEEP_CACHE});
+  EXPECT_EQ(fake().TakeCall(), "opendir 1");
   fake().names = {".", "..", "eight888", "x"};
   // Each entry takes 24 bytes plus its name, padded to a multiple of 8. The fourth does not fit.
   Reply reply = Call(FUSE_READDIR, 1, Bytes(fuse_read_in{.offset = 1, .size = 32 + 32 + 31}));

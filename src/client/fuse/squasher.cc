@@ -70,7 +70,7 @@ class PermissionCheck {
 
   Status Adjust(Open& op) const {
     op.kill_suid_gid = (op.flags & O_TRUNC) != 0;
-    if ((op.flags & kOpenForExec) != 0) return Require(inode_, kMayExecute);
+    if ((op.flags & vfs::kOpenForExec) != 0) return Require(inode_, kMayExecute);
     ASSIGN_OR_RETURN(const InodeAndAcl file, ReadInodeAndAcl(vfs_, inode_));
     return vfs::CheckOpen(user_, file.inode, file.acl, op.flags);
   }

@@ -264,7 +264,7 @@ int curvefs_disconnect(curvefs_t* client) {
 int curvefs_syncfs(curvefs_t* client) {
   return Call(client, "syncfs").RunOnSession([](Session& session) {
     Context& context = session.context();
-    return context.vfs.FsyncDir(context.caller, context.file_system.root(), /*handle=*/0);
+    return context.vfs.FsyncDir(context.file_system.root(), /*handle=*/0);
   });
 }
 

@@ -1,5 +1,7 @@
 #include "client/library/context.h"
 
+#include <unistd.h>
+
 #include <fstream>
 
 #include "meta/model/ops/protection.h"
@@ -33,7 +35,11 @@ Context::Context(fs::FileSystem& opened, const ContextOptions& options)
     : file_system(opened),
       vfs(opened.vfs()),
       user(SquashIdentity(options.user, opened.squash())),
-      caller{.uid = user.uid, .gid = user.gid, .umask = options.umask, .groups = user.groups},
+      caller{.uid = user.uid,
+             .gid = user.gid,
+             .pid = static_cast<uint32_t>(::getpid()),
+             .umask = options.umask,
+             .groups = user.groups},
       protections(options.protections),
       locks(vfs, opened.is_cluster()),
       directories(opened.meta()),

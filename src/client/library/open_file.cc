@@ -254,7 +254,7 @@ Result<size_t> OpenFile::ReadEntries(std::span<curvefs_dirent> out, bool with_at
     next.name[entry.name.copy(next.name, kMaxName)] = '\0';
     return true;
   };
-  if (offset_ == 0) context_.vfs.NoteListing(context_.caller, inode_);
+  if (offset_ == 0) context_.vfs.NoteListing(context_.caller, inode_, handle_);
   RETURN_IF_ERROR(context_.vfs.ReadDir(inode_, static_cast<uint64_t>(offset_.load()), with_attributes, visit,
                                        /*accessed=*/(flags_ & O_NOATIME) == 0));
   RETURN_IF_ERROR(failure);
@@ -303,7 +303,7 @@ Status OpenFile::AddName(std::string_view path) {
 }
 
 Status OpenFile::Sync() {
-  return is_dir_ ? context_.vfs.FsyncDir(context_.caller, inode_, handle_)
+  return is_dir_ ? context_.vfs.FsyncDir(inode_, handle_)
                  : context_.vfs.Fsync(inode_, handle_, /*data_only=*/false);
 }
 

@@ -127,6 +127,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   if (change.what & SetAttr::kCtime) request.ctime = change.ctime;
   request.kill_suid_gid = (change.what & SetAttr::kKillSuidGid) != 0;
   const bool resized = (change.what & SetAttr::kSize) != 0;
+  if (!resized) (void)c.CommitDeferredLength(*node);  // It would undo a concurrent change of the times.
   // The metadata operation checks this too, but it may be deferred, and it cannot recognize the present time.
   ASSIGN_OR_RETURN(const meta::Inode committed, c.meta.GetInode(id));
   if ((committed.flags & meta::kSuperseded) != 0 && !change.by_handle) return Fail(Code::kStale);

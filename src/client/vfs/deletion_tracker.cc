@@ -1,7 +1,5 @@
 #include "client/vfs/deletion_tracker.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <array>
 #include <fstream>
@@ -13,8 +11,8 @@
 namespace curvefs::vfs {
 namespace {
 
-// The result survives a restart of the mount. A caller without a pid is the library's own process, or is in
-// another pid namespace, where only users can be distinguished.
+// The result survives a restart of the mount. A caller without a pid is in a pid namespace that the mount
+// cannot see, where only users can be distinguished.
 uint64_t IdentifyProcess(const Caller& caller) {
   struct Identity {
     uint32_t tid = 0, uid = 0;
@@ -22,7 +20,7 @@ uint64_t IdentifyProcess(const Caller& caller) {
     uint64_t process = 0;
   };
   thread_local std::array<Identity, 64> cache;
-  const uint32_t tid = caller.pid != 0 ? caller.pid : static_cast<uint32_t>(::getpid());
+  const uint32_t tid = caller.pid;
   Identity& cached = cache[tid % cache.size()];
   const SteadyTime now = Clock::System().Steady();
   if (tid != cached.tid || caller.uid != cached.uid || now > cached.valid_until) {
@@ -56,20 +54,39 @@ void DeletionTracker::NoteCreated(const Caller& caller, InodeId dir, std::string
     ActivityOf(process, scope).created = NextTime();
 }
 
-bool DeletionTracker::HasCreated(const Caller& caller) {
-  if (retention() == Duration()) return false;
-  const uint64_t process = IdentifyProcess(caller);
-  const MutexLock lock(mu_);
-  return ActivityOf(process, InodeId()).created.ns != 0;
+bool DeletionTracker::IsRemoving(uint64_t process, HandleId except) {
+  // A deep removal closes the upper directories, and can descend for a while before it deletes again.
+  constexpr Duration kMaxDescent = std::chrono::seconds(1);
+  const bool has_deleted = clock_.Steady() < ActivityOf(process, InodeId()).walk_deleted_at + kMaxDescent;
+  for (auto it = listings_.lower_bound({process, InodeId(), 0});
+       it != listings_.end() && std::get<0>(it->first) == process; ++it) {
+    if (std::get<2>(it->first) != except && (it->second || has_deleted)) return true;
+  }
+  return false;
 }
 
-void DeletionTracker::NoteListing(const Caller& caller, InodeId dir) {
+void DeletionTracker::NoteListing(const Caller& caller, InodeId dir, HandleId handle) {
   // Some programs, such as those written in Go, list a directory again after each batch of deletions.
   constexpr uint32_t kMinBatch = 1'000;
   const uint64_t process = IdentifyProcess(caller);
   const MutexLock lock(mu_);
+  const bool is_removing = IsRemoving(process, handle);
+  // A process that has created nothing has no journals, so all of its deletions may belong to one removal.
+  const bool may_have_deleted_other = caller.pid == 0 || ActivityOf(process, InodeId()).created.ns != 0;
   Activity& activity = ActivityOf(process, dir);
-  if (activity.created.ns != 0 || activity.deleted < kMinBatch) activity = {.listed = NextTime()};
+  const bool continues =
+      activity.created.ns == 0 && (activity.deleted >= kMinBatch || (activity.walked && is_removing));
+  if (!continues && may_have_deleted_other) activity = {.listed = NextTime()};
+  activity.walked = true;
+  if (handle == 0 || !listing_of_.try_emplace(handle, process, dir, handle).second) return;
+  listings_[{process, dir, handle}] = false;
+  has_listings_ = true;
+}
+
+void DeletionTracker::EndListing(HandleId handle) {
+  if (!has_listings_) return;
+  const MutexLock lock(mu_);
+  if (const auto listing = listing_of_.extract(handle)) listings_.erase(listing.mapped());
 }
 
 meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std::string_view name) {
@@ -85,7 +102,14 @@ meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std:
 void DeletionTracker::NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted) {
   if (deletion.time.ns == 0) return;
   const MutexLock lock(mu_);
-  ++ActivityOf(deletion.process, dir).deleted;
+  bool is_open = false;
+  for (auto it = listings_.lower_bound({deletion.process, dir, 0});
+       it != listings_.end() && it->first <= Listing(deletion.process, dir, kUnknownHandle); ++it)
+    it->second = is_open = true;
+  if (is_open) ActivityOf(deletion.process, InodeId()).walk_deleted_at = clock_.Steady();
+  Activity& activity = ActivityOf(deletion.process, dir);
+  ++activity.deleted;
+  activity.walked &= is_open || deleted.is_dir();  // The removal may have reopened it without a listing.
   recent_.erase(deletion.process + deleted.id.value);
 }
 

@@ -1,8 +1,15 @@
 // DeletionTracker describes each deletion for the trash, so that a restore can tell one recursive removal
-// from the deletions before it (ADR 0060). Thread-safe.
+// from the deletions before it (ADR 0060).
+//
+// One "process" here can stand for many callers: threads, or all callers of a user that have no process id in
+// the mount's namespace. The open directory handles therefore decide whether a removal is still in progress.
+//
+// Thread-safe.
 #pragma once
 
 #include <atomic>
+#include <map>
+#include <tuple>
 #include <unordered_map>
 
 #include "client/vfs/vfs.h"
@@ -24,8 +31,9 @@ class DeletionTracker {
   }
 
   void NoteCreated(const Caller& caller, InodeId dir, std::string_view name);
-  bool HasCreated(const Caller& caller);  // Always false if the trash is disabled.
-  void NoteListing(const Caller& caller, InodeId dir);
+  // `handle` may be 0. Call EndListing when any handle is closed.
+  void NoteListing(const Caller& caller, InodeId dir, HandleId handle);
+  void EndListing(HandleId handle);
 
   // Returns an empty Deletion if the trash is disabled. The times are strictly increasing.
   meta::Deletion Describe(const Caller& caller, InodeId dir, std::string_view name);
@@ -39,7 +47,11 @@ class DeletionTracker {
   struct Activity {
     Timestamp listed, created;
     uint32_t deleted = 0;
+    bool walked = false;  // It has listed the directory, and has since deleted only while that was open.
+    SteadyTime walk_deleted_at{};  // For directory 0: its last deletion in an open directory.
   };
+  using Listing = std::tuple<uint64_t, InodeId, HandleId>;  // The process, the directory and the handle.
+  bool IsRemoving(uint64_t process, HandleId except) CURVEFS_REQUIRES(mu_);
   Activity& ActivityOf(uint64_t process, InodeId dir) CURVEFS_REQUIRES(mu_);
   Timestamp NextTime() CURVEFS_REQUIRES(mu_);
 
@@ -50,6 +62,10 @@ class DeletionTracker {
   Timestamp last_ CURVEFS_GUARDED_BY(mu_);
   // When `recent_` is full, it replaces `older_`. The key is the sum of the process and the directory.
   std::unordered_map<uint64_t, Activity> recent_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
+  // The open handles that have been listed. The value is whether the process has deleted entries there since.
+  std::map<Listing, bool> listings_ CURVEFS_GUARDED_BY(mu_);
+  std::unordered_map<HandleId, Listing> listing_of_ CURVEFS_GUARDED_BY(mu_);
+  std::atomic<bool> has_listings_{false};
 };
 
 }  // namespace curvefs::vfs

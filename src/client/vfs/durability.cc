@@ -35,7 +35,8 @@ void VfsCore::NoteFailureReported(Node& node) {
 // cache.
 Status VfsCore::Store(Node& node, bool for_writer) {
   const Status appended = appender.Store(node);
-  const Status s = Flush(node, true, for_writer);
+  Status s = Flush(node, true, for_writer);
+  if (s.ok()) s = CommitDeferredLength(node);
   CommitDeferredAttributes(node);
   if (meta.shared() && IsOutOfSpace(s.code()))
     nodes.RecordLoss(node, {Loss::Kind::kData, "there was no space for the data", s.code()});
@@ -77,7 +78,7 @@ Status VfsImpl::Fsync(InodeId inode, HandleId handle, bool) {
   return synced;
 }
 
-Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
+Status VfsImpl::FsyncDir(InodeId inode, HandleId handle) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kFsync);
   if (c.options.read_only) return Status();
@@ -85,7 +86,7 @@ Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
   const NodeRef node = c.nodes.Activate(inode);
   if (inode != c.meta.root()) {
     const Status synced = c.syncer.SyncNode(*node);
-    RETURN_IF_ERROR(node->ReportToSync(handle, caller.pid));
+    RETURN_IF_ERROR(node->ReportToSync(handle));
     return synced;
   }
   // Most kernels do not forward syncfs(2) to FUSE, so an fsync of the root serves that purpose.
@@ -95,7 +96,7 @@ Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
   }
   if (!node->GetLoss()) return synced;
   const std::vector<NodeRef> lost = c.nodes.ListLost();
-  const Status reported = node->ReportToSync(handle, caller.pid);
+  const Status reported = node->ReportToSync(handle);
   if (reported.ok()) return synced;
   for (const NodeRef& each : lost) each->MarkReported();
   return reported;
@@ -104,8 +105,11 @@ Status VfsImpl::FsyncDir(const Caller& caller, InodeId inode, HandleId handle) {
 Status VfsImpl::SyncFs() {
   VfsCore& c = *core_;
   if (c.options.read_only) return Status();
-  const Status flushed = c.FlushAll();
-  for (const NodeRef& node : c.nodes.ListActive()) c.CommitDeferredAttributes(*node);
+  Status flushed = c.FlushAll();
+  for (const NodeRef& node : c.nodes.ListActive()) {
+    if (flushed.ok()) flushed = c.CommitDeferredLength(*node);
+    c.CommitDeferredAttributes(*node);
+  }
   const Status synced = c.syncer.SyncAll();
   return flushed.ok() ? synced : flushed;
 }
@@ -217,16 +221,21 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
     const bool stats = id == VirtualFiles::IdOf(VirtualFile::kStats);
     if (is_virtual) handle.content = BufferSlice::CopyOf(stats ? c.admin.StatsText() : c.options.config_text);
     const NodeRef node = c.nodes.Activate(id);
-    if (inode->is_file() && c.meta.shared() && !is_virtual) {
+    const bool has_pages = inode->is_file() && c.meta.shared() && !is_virtual;
+    if (has_pages && (handle.flags & kOpenForExec) != 0) handle.program_version = inode->version;
+    node->version = inode->version;
+    if (handle.writes()) c.quotas.Examine(*node);
+    c.open_writers += handle.writes();
+    c.nodes.AddHandle(*node, handle);
+    if (has_pages) {
+      Opened opened{.handle = handle.id, .direct = c.options.direct_io || (handle.flags & O_APPEND) != 0};
       node->WithPages([&](KernelPages& pages) {
         pages.Open(*inode, handle.id);
         pages.ConfirmOpen(handle.id);
         pages.Invalidate();  // The version of the kernel's pages is unknown.
       });
+      c.TrackPages(*node, *inode, handle, &opened);
     }
-    node->version = inode->version;
-    if (handle.writes()) c.quotas.Examine(*node);
-    c.nodes.AddHandle(*node, std::move(handle));
     if (inode->nlink == 0 && !IsSnapshotInode(id)) {
       CURVEFS_CHECK(!c.nodes.SetOrphan(id, true));
       c.deletions.NoteOrphan(*inode);

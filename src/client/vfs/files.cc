@@ -52,6 +52,15 @@ Status ClaimImportedFile(client::MetaClient& meta, meta::Inode* file) {
   return s.code() == Code::kNotPermitted || s.code() == Code::kNotFound ? Code::kStale : s;
 }
 
+// Call after a read, so that the data cannot be newer than the version.
+Status CheckNotOverwritten(client::MetaClient& meta, Node& node, HandleId handle) {
+  ASSIGN_OR_RETURN(const meta::Inode now, meta.GetInode(node.id));
+  if (!node.IsProgramOverwritten(now.version) && !node.FindHandle(handle).value_or(Handle()).detached)
+    return {};
+  return {Code::kIo,
+          "another mount has overwritten the file while it was running as a program; open it again"};
+}
+
 }  // namespace
 
 Result<Vfs::Created> VfsImpl::Create(const Caller& caller, InodeId parent, std::string_view name,
@@ -113,6 +122,8 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   const bool truncates = (flags & O_TRUNC) != 0 && inode.is_file();
   const auto prepare = [&]() -> Status {
     if (inode.is_dir() && Writes(flags)) return Code::kIsDirectory;
+    if (node->IsProgramOverwritten(inode.version))
+      return Code::kStale;  // The kernel looks the name up again.
     if (Writes(flags)) RETURN_IF_ERROR(ClaimImportedFile(c.meta, &inode));
     if (Writes(flags))
       RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
@@ -142,7 +153,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   return opened;
 }
 
-Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n) {
+Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, size_t n, bool fills_pages) {
   VfsCore& c = *core_;
   c.Count(OperationKind::kRead);
   const NodeRef node = c.nodes.Activate(id);
@@ -156,15 +167,31 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     ASSIGN_OR_RETURN(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
-  if (c.meta.shared()) node->WithPages([n](KernelPages& pages) { pages.NoteRead(n); });
+  KernelPages::ShortRead short_read{.range = {offset, offset + n}, .handle = handle};
+  bool watched = true;
+  if (c.meta.shared()) {
+    node->WithPages([&](KernelPages& pages) {
+      pages.NoteRead(n);
+      watched = pages.watched();
+      short_read.max_length = pages.max_length();
+    });
+  }
+  // A handle that bypasses the page cache can still be mapped.
+  if (fills_pages && !watched && !node->runs_program()) c.kernel_cache.Watch(*node);
+  const std::shared_ptr<data::PageOrigins> origins = node->origins();
   for (int attempt = 1;; ++attempt) {
-    const uint64_t truncations = node->truncations;
+    const uint64_t truncations = node->truncations, writebacks = origins ? origins->writebacks() : 0;
     ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
     if (inode.is_dir()) return Fail(Code::kIsDirectory);
     if (file && (file->flags & (O_ACCMODE | O_NOATIME)) == O_RDWR) c.UpdateAtime(inode);  // See Open().
     if (offset == 0 && c.high_latency_store) c.scans.NoteRead(inode);
+    // Until they are merged, mapped pages in the write buffer hide the changes of other mounts.
+    const bool merges = origins && origins->unshared_version() != inode.version;
+    if (merges && origins->HasMappedPages())
+      RETURN_IF_ERROR(c.Flush(*node, /*durable_soon=*/true, /*for_writer=*/false));
     ASSIGN_OR_RETURN(BufferList data,
                      c.data.Read(id, offset, n, inode.length, file ? &node->stream : nullptr));
+    if (merges && !fills_pages && origins->writebacks() != writebacks && attempt < kMaxReadAttempts) continue;
     // The length and the data are read separately, so a truncation in between looks like a hole.
     if (std::ranges::any_of(data, &BufferSlice::is_zero)) {
       ASSIGN_OR_RETURN(const meta::Inode now, c.meta.GetInode(id));
@@ -175,6 +202,18 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
           attempt < (cheap ? kMaxHoleReadAttempts : kMaxReadAttempts))
         continue;
     }
+    if (node->runs_program()) RETURN_IF_ERROR(CheckNotOverwritten(c.meta, *node, handle));
+    short_read.end = offset + TotalSize(data);
+    // The kernel asks for a page that is wholly beyond the end only if its length is too large.
+    if (fills_pages && c.meta.shared() && short_read.end + data::PageOrigins::page_bytes() <= offset + n &&
+        !c.kernel_cache.AwaitTruncation(*node, offset + n))
+      return Fail(Code::kWouldBlock);
+    short_read.version = inode.version;
+    if (fills_pages && c.meta.shared() && short_read.end < offset + n &&
+        !node->WithPages(
+            [&](KernelPages& pages) { return pages.AdmitShortRead(short_read, c.clock.Steady()); }))
+      return Fail(Code::kWouldBlock);
+    if (fills_pages && origins) origins->NoteRead(short_read.range, data);
     c.bytes_read.fetch_add(TotalSize(data), std::memory_order_relaxed);
     return data;
   }
@@ -285,15 +324,19 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
   ASSIGN_OR_RETURN(const uint64_t discards, node.BeginWrite(handle, flags.from_page_cache));
   RETURN_IF_ERROR(locks);
   const data::WriteOptions write{.from_page_cache = flags.from_page_cache,
+                                 .direct = flags.direct,
                                  .time = later ? std::optional(clock.Wall()) : std::nullopt,
                                  .discards = discards};
   const bool at_end = meta.shared() && offset >= node.WithPages(std::mem_fn(&KernelPages::length));
   if (meta.shared() && flags.append) {
     RETURN_IF_ERROR(AppendShared(node, handle, bytes, length, flags.sync));
     // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
-    if (file && flags.bypassed_pages != nullptr)
-      *flags.bypassed_pages =
-          (file->flags & O_APPEND) != 0 && node.WithPages(std::mem_fn(&KernelPages::was_read));
+    if (file && (file->flags & O_APPEND) != 0 && flags.bypassed_pages != nullptr) {
+      node.WithPages([&](KernelPages& pages) {
+        *flags.bypassed_pages = pages.was_read();
+        if ((*flags.misplaced = pages.MisplacesAppend(offset))) pages.Invalidate();
+      });
+    }
   } else if (meta.shared()) {
     RETURN_IF_ERROR(WriteShared(node, offset, std::move(bytes), write, length));
   } else if (flags.append) {
@@ -369,15 +412,20 @@ bool VfsImpl::Release(InodeId inode, HandleId handle) {
   }
   const bool is_virtual = VirtualFiles::IsVirtual(inode);
   if (is_virtual) c.control.Close(handle);
+  c.deletions.EndListing(handle);
+  if (node->deferred_length > 0 && node->FindHandle(handle).value_or(Handle()).writes())
+    (void)c.CommitDeferredLength(*node);
   if (c.meta.shared() && !is_virtual)
     c.ReleaseLocks(*node, [handle](const meta::FileLock& held) { return held.handle == handle; });
   const std::optional<Handle> file = node->RemoveHandle(handle);
   if (!file) return false;
+  c.open_writers -= file->writes();
   const bool purge = c.nodes.NoteClosed(*node);
   if (is_virtual) return false;
   c.meta.NoteClosed(inode);
   if (purge) c.PurgeOrphan(inode);
   if (c.meta.shared()) node->WithPages(std::mem_fn(&KernelPages::Close));
+  if (auto origins = node->origins(); origins && !purge) c.idle_origins.Put(inode, std::move(origins));
   if (purge || !c.options.kernel_times || !file->writes()) return false;
   const auto left = c.Attributes(*node);
   return left && left->bytes == 0;
@@ -404,6 +452,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, HandleId handle, uin
         uint64_t to = std::min(offset + len, (at / kChangeStep + 1) * kChangeStep);
         auto inode = c.meta.Execute(meta::ZeroRangeOp{id, at, to - at, kill});
         if (!inode) return inode.error();
+        node->buffer()->NoteOwnVersion(inode->version);
         // Skip holes. Discarding a sparse disk image would otherwise take thousands of steps.
         const auto next = c.data.SeekData(id, to, std::min(offset + len, inode->length));
         if (!next) return next.error().code() == Code::kNoSuchExtent ? Status() : next.error();
@@ -417,8 +466,14 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, HandleId handle, uin
     ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
     if (grown > 0 && grown + c.data.unstored_bytes() > space.free_bytes) return Code::kNoSpace;
   }
-  auto r = zero && keep_size ? c.meta.GetInode(id)
-                             : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
+  Result<meta::Inode> r = Fail(Code::kInvalid);
+  RETURN_IF_ERROR(c.data.MutateRange(id, 0, 0, [&]() -> Status {
+    r = zero && keep_size ? c.meta.GetInode(id)
+                          : c.meta.Execute(meta::AllocateOp{id, offset + len, !keep_size, kill});
+    if (r && !(zero && keep_size)) node->buffer()->NoteOwnVersion(r->version);
+    return {};
+  }));
+  node->WithPages([](KernelPages& pages) { pages.NoteOwnChange(); });
   if (r && !keep_size) node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(offset + len); });
   if (r) node->NoteMtime(*r);
   if (r) node->version = r->version;
@@ -456,6 +511,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
   }
   const NodeRef node = c.nodes.Activate(to);
   RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(from), false, /*for_writer=*/from == to));
+  RETURN_IF_ERROR(c.CommitDeferredLength(*c.nodes.Activate(from)));
   RETURN_IF_ERROR(c.FlushFirst(*node));
   RETURN_IF_ERROR(c.BeginDataChange(*node, to_handle));
   ASSIGN_OR_RETURN(meta::Inode source, c.meta.GetInode(from));
@@ -478,7 +534,11 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
       copied += reply->bytes;
       node->NoteMtime(reply->to);
       node->version = reply->to.version;
-      node->WithPages([&](KernelPages& pages) { pages.NoteGrowth(to_offset + copied); });
+      node->buffer()->NoteOwnVersion(reply->to.version);
+      node->WithPages([&](KernelPages& pages) {
+        pages.NoteGrowth(to_offset + copied);
+        pages.NoteOwnChange();
+      });
     }
     return Status();
   });

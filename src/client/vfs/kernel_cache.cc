@@ -1,7 +1,75 @@
 #include "client/vfs/vfs_core.h"
+#include "common/base/blocking.h"
+#include "common/base/cancellation.h"
+#include "common/base/log.h"
 #include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
+
+void KernelCacheImpl::Attach(Kernel kernel) {
+  const MutexLock lock(kernel_mu_);
+  kernel_ = std::move(kernel);
+  attached_ = kernel_.write_back_pages != nullptr;
+  maps_direct_files_ = kernel_.maps_direct_files;
+}
+
+bool KernelCacheImpl::MayHaveDirtyPages(Node& node) const {
+  return attached_ && node.HasWriters() && (core_->options.kernel_times || node.MayBeMappedWritable());
+}
+
+void KernelCacheImpl::Watch(Node& node) {
+  if (InjectedBug("no_file_watch")) return;
+  node.WithPages(std::mem_fn(&KernelPages::NoteWatched));
+  core_->meta.WatchData(node.id);
+}
+
+bool KernelCacheImpl::AwaitTruncation(Node& node, uint64_t length) {
+  const SteadyTime deadline = core_->clock.Steady() + 4 * KernelPages::kResumeTime;
+  for (SteadyTime now = core_->clock.Steady();
+       node.WithPages([&](KernelPages& pages) { return pages.IsTruncatingBelow(length, now); });
+       now = core_->clock.Steady()) {
+    if (now >= deadline) return false;
+    AboutToBlock();
+    SleepFor(std::chrono::milliseconds(1));
+  }
+  return true;
+}
+
+void KernelCacheImpl::WriteBackPages(InodeId file, std::function<void()> then) {
+  const MutexLock lock(kernel_mu_);
+  if (kernel_.write_back_pages) kernel_.write_back_pages(file, std::move(then));
+}
+
+Status KernelCacheImpl::WriteBackPagesAndWait(std::span<const InodeId> files) {
+  struct Progress {
+    Mutex mu;
+    CondVar changed;
+    size_t written CURVEFS_GUARDED_BY(mu) = 0;
+    bool ended CURVEFS_GUARDED_BY(mu) = false;
+  };
+  if (files.empty()) return {};
+  AboutToBlock();
+  const auto progress = std::make_shared<Progress>();
+  {
+    // The deleter runs when all callbacks are gone, whether they have been called or not.
+    const std::shared_ptr<Progress> pending(progress.get(), [progress](Progress*) {
+      const MutexLock lock(progress->mu);
+      progress->ended = true;
+      progress->changed.NotifyAll();
+    });
+    for (const InodeId file : files) {
+      WriteBackPages(file, [pending] {
+        const MutexLock lock(pending->mu);
+        ++pending->written;
+      });
+    }
+  }
+  const MutexLock lock(progress->mu);
+  while (!progress->ended) {
+    if (!WaitUnlessCancelled(progress->changed, progress->mu)) return CancelledError();
+  }
+  return progress->written == files.size() ? Status() : Status(Code::kUnavailable, "the mount is stopping");
+}
 
 bool KernelCacheImpl::MayAppearExternally(InodeId parent, std::string_view) {
   return client::IsTrashInode(parent);
@@ -46,7 +114,10 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const meta::Inode& now
   const NodeRef node = c.nodes.Find(now.id);
   if (!node) return std::nullopt;
   const auto find = [&](const meta::Inode& inode) {
-    return node->WithPages([&](KernelPages& pages) { return pages.FindStalePages(inode); });
+    return node->WithPages([&](KernelPages& pages) {
+      pages.ExpectLength(inode.length);
+      return pages.FindStalePages(inode);
+    });
   };
   const auto first = find(now);
   if (!first || (!first->ranges.empty() && first->truncated_from == 0)) return first;
@@ -56,6 +127,59 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const meta::Inode& now
   auto newer = find(c.Attributes(*node).value_or(now));
   if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
   return newer;
+}
+
+std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVersion& file) {
+  const NodeRef node = core_->nodes.Find(file.inode);
+  if (!node) return std::nullopt;
+  meta::Inode now;
+  now.id = file.inode;
+  now.version = file.version;
+  // An outdated length must not be sent to the kernel.
+  if (file.version >= node->version) now.length = std::max(file.length, node->GetUncommitted().visible_end);
+  return node->WithPages([&](KernelPages& pages) -> std::optional<StalePages> {
+    if (pages.Includes(file.version)) return std::nullopt;
+    pages.ExpectLength(now.length);
+    return pages.FindStalePages(now);
+  });
+}
+
+bool KernelCacheImpl::GrowsOverStalePages(const meta::Inode& now) {
+  const NodeRef node = now.is_file() ? core_->nodes.Find(now.id) : NodeRef();
+  return node && !InjectedBug("grow_over_stale_pages") &&
+         node->WithPages([&](KernelPages& pages) { return pages.GrowsOverStalePages(now); });
+}
+
+void KernelCacheImpl::BeginInvalidation(InodeId inode) {
+  constexpr int kMaxWaits = 4;  // A short read and its retry cause one each.
+  const NodeRef node = core_->nodes.Find(inode);
+  for (int waits = 0; node; ++waits) {
+    const SteadyTime now = core_->clock.Steady();
+    const Duration wait = node->WithPages([&](KernelPages& pages) {
+      if (now < pages.quiet_until() && waits < kMaxWaits) return Duration(pages.quiet_until() - now);
+      pages.NoteDisturbance(core_->next_handle, now);
+      return Duration();
+    });
+    if (wait == Duration()) return;
+    AboutToBlock();
+    SleepFor(wait);
+  }
+}
+
+void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
+  // A reader takes its pages before it checks the length, and the old last page ends in zeros.
+  if (stale.grows) SleepFor(std::chrono::milliseconds(1));
+  if (const NodeRef node = stale.ranges.empty() ? core_->nodes.Find(stale.inode) : NodeRef())
+    AwaitTruncation(*node, stale.length);
+}
+
+bool KernelCacheImpl::TakeOverwrittenProgram(const meta::Inode& now) {
+  const NodeRef node = now.is_file() ? core_->nodes.Find(now.id) : NodeRef();
+  if (!node || !node->IsProgramOverwritten(now.version, /*take=*/true)) return false;
+  LogWarning(
+      "another mount has overwritten a running program, which stops when it needs a page that is not cached",
+      {{"inode", now.id}});
+  return true;
 }
 
 bool KernelCacheImpl::TruncatedSince(const StalePages& stale) {
@@ -75,12 +199,14 @@ std::optional<Timestamp> KernelCacheImpl::MtimeForReader(const meta::Inode& now)
 
 Duration KernelCacheImpl::AttrTtl(const meta::Inode& inode) {
   if (inode.id == core_->meta.root()) core_->root.Update(inode);
-  if (const NodeRef node = inode.is_file() ? core_->nodes.Find(inode.id) : NodeRef()) {
-    const auto newer = node->WithPages([&](KernelPages& pages) {
+  if (const NodeRef node =
+          inode.is_file() ? core_->nodes.FindOrExpectLength(inode.id, inode.length) : NodeRef()) {
+    const bool uncacheable = node->WithPages([&](KernelPages& pages) {
       pages.NoteAttributes(inode);
-      return pages.FindStalePages(inode);
+      const auto stale = pages.FindStalePages(inode);
+      return (stale && !stale->only_appended) || core_->clock.Steady() < pages.quiet_until();
     });
-    if (newer && !newer->only_appended) return {};  // Forces a GETATTR before the next read.
+    if (uncacheable) return {};  // Forces a GETATTR before the next read.
   }
   // An attribute invalidation blocks on an inode that the kernel is evicting. Inodes that can be evicted at
   // any moment are therefore never cached, and never need one.

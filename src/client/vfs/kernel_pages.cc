@@ -1,29 +1,51 @@
 #include "client/vfs/kernel_pages.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 namespace curvefs::vfs {
 
-// The saved form has the version plus one in its upper bits, so zero stands for kUnknown.
-KernelPages::KernelPages(uint64_t saved)
-    : version_((saved >> kFetchedBits) - 1), fetched_(saved & ((1 << kFetchedBits) - 1)) {}
+// The saved state has the version plus one in its upper bits, so zero stands for kUnknown.
+KernelPages::KernelPages(Saved saved)
+    : version_((saved.state >> (kFetchedBits + kChangesBits)) - 1),
+      max_length_(saved.max_length),
+      changes_(saved.state >> kFetchedBits & kMaxChanges),
+      fetched_(saved.state & ((1 << kFetchedBits) - 1)) {}
 
-uint64_t KernelPages::Save() const {
-  if (unconfirmed_open_ != 0 || version_ >= kUnknown >> kFetchedBits) return 0;
-  return (version_ + 1) << kFetchedBits | fetched_;
+KernelPages::Saved KernelPages::Save() const {
+  const bool known = unconfirmed_open_ == 0 && version_ < kUnknown >> (kFetchedBits + kChangesBits);
+  return {((known ? version_ + 1 : 0) << kChangesBits | changes_) << kFetchedBits | (known ? fetched_ : 0),
+          max_length_};
+}
+
+void KernelPages::Advance(uint64_t version) {
+  if (Includes(version)) return;
+  if (version_ != kUnknown) changes_ = std::min(changes_ + 1, kMaxChanges);
+  version_ = version;
 }
 
 bool KernelPages::Open(const meta::Inode& inode, HandleId handle) {
   if (!std::exchange(ever_opened_, true)) {
     length_ = inode.length;
     mtime_ = inode.mtime;
+    std::tie(mode_, uid_, gid_) = std::tie(inode.mode, inode.uid, inode.gid);
   }
+  ExpectLength(inode.length);
   const bool keep = version_ == inode.version && unconfirmed_open_ == 0;
   if (!keep) unconfirmed_open_ = handle;
   // Readers on existing handles do not wait for this open to drop the pages.
-  if (++opens_ == 1) version_ = inode.version;
+  if (++opens_ == 1) {
+    Advance(inode.version);
+    version_ = inode.version;
+  }
   return keep;
+}
+
+bool KernelPages::IsContended(const meta::Inode& inode, Timestamp now) {
+  constexpr Duration kQuietTime = std::chrono::seconds(10);
+  if (Duration(now.ns - inode.ctime.ns) > kQuietTime) changes_ = 0;
+  return changes_ == kMaxChanges;
 }
 
 void KernelPages::ConfirmOpen(HandleId handle) {
@@ -33,7 +55,7 @@ void KernelPages::ConfirmOpen(HandleId handle) {
 void KernelPages::Close() {
   if (opens_ == 0 || --opens_ > 0) return;
   if (!written_.empty()) Invalidate();
-  ever_fetched_ = false;
+  ever_fetched_ = watched_ = false;
 }
 
 std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) const {
@@ -43,6 +65,7 @@ std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) 
                    .length = inode.length,
                    .invalidations = invalidations_,
                    .writes = writes_};
+  stale.grows = inode.length > length_;
   if (version_ == inode.version) {
     stale.ranges = written_;
     stale.only_appended = last_overwrite_ <= dropped_;
@@ -57,7 +80,7 @@ bool KernelPages::TruncatedSince(const StalePages& stale) const {
 
 void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   if (stale.writes > writes_) return;  // The file has been closed and opened again since.
-  if (stale.ranges.empty() && invalidations_ == stale.invalidations) version_ = stale.version;
+  if (stale.ranges.empty() && invalidations_ == stale.invalidations) Advance(stale.version);
   if (stale.ranges.empty()) fetched_ = 0;
   dropped_ = std::max(dropped_, stale.writes);
   const auto since = static_cast<ptrdiff_t>(std::min<uint64_t>(writes_ - stale.writes, written_.size()));
@@ -67,7 +90,52 @@ void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   length_version_ = stale.version;
 }
 
+// The kernel checks permissions with the attributes that it has applied, so a new mode or owner must not
+// wait.
+bool KernelPages::GrowsOverStalePages(const meta::Inode& inode) const {
+  return opens_ > 0 && version_ != inode.version && inode.length > length_ &&
+         std::tie(mode_, uid_, gid_) == std::tie(inode.mode, inode.uid, inode.gid);
+}
+
+void KernelPages::BeginTruncation(uint64_t length) {
+  truncated_to_ = truncations_++ > 0 ? std::min(truncated_to_, length) : length;
+  max_length_ = std::min(max_length_, length);
+  NoteOwnChange();
+}
+
+void KernelPages::EndTruncation(SteadyTime now) {
+  --truncations_;
+  truncation_applied_at_ = now + kResumeTime;
+}
+
+bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
+  constexpr Duration kDisturbedTime = std::chrono::milliseconds(200);  // A request can be queued that long.
+  const bool shrunk = read.end < read.max_length;
+  if (read.version > length_version_ || (shrunk && read.version == length_version_)) {  // See TruncatedSince.
+    if (shrunk) length_ = std::min(length_, read.end);
+    length_version_ = read.version;
+  }
+  if (!shrunk) return true;
+  // The pages were locked until the refusal, so the kernel has sent this request afterwards.
+  const bool is_retry = refused_.begin <= read.range.begin && read.range.begin < refused_.end &&
+                        now < quiet_until_ + kDisturbedTime;
+  const bool disturbed = version_ != read.version ||
+                         (read.handle < first_undisturbed_handle_ && now < disturbed_at_ + kDisturbedTime);
+  quiet_until_ = now + kResumeTime;
+  refused_ = disturbed && !is_retry ? read.range : data::Range();
+  if (refused_.size() > 0) return false;
+  if (max_length_ == read.max_length) max_length_ = read.end;
+  return true;
+}
+
+void KernelPages::NoteDisturbance(HandleId next_handle, SteadyTime now) {
+  first_undisturbed_handle_ = next_handle;
+  disturbed_at_ = now;
+}
+
 void KernelPages::NoteAttributes(const meta::Inode& inode) {
+  ExpectLength(inode.length);
+  std::tie(mode_, uid_, gid_) = std::tie(inode.mode, inode.uid, inode.gid);
   if (!ever_opened_ || inode.version < length_version_) return;
   length_ = inode.length;
   length_version_ = inode.version;

@@ -5,6 +5,10 @@
 // invalidation. Every page that it caches afterwards was read at that moment's version or a later one. So
 // while the file's version is unchanged, the pages are valid, and they include this mount's dirty data.
 //
+// The kernel fills a page with zeros beyond the end of the data that it has read, and shows them if its
+// cached length is larger. It lowers that length after a short read, but only if nothing has touched the
+// inode since it sent the request. This class therefore also keeps an upper bound of the cached length.
+//
 // Not thread-safe; the mutex of the file's Node guards it.
 #pragma once
 
@@ -19,10 +23,16 @@ namespace curvefs::vfs {
 
 class KernelPages {
  public:
-  // `saved` is a result of Save(), or 0 if the version of the pages is unknown.
-  explicit KernelPages(uint64_t saved = 0);
-  // Returns all that matters while the file is not open.
-  uint64_t Save() const;
+  // The time that a process is assumed to need for resuming after a reply, even on a busy machine.
+  static constexpr Duration kResumeTime = std::chrono::milliseconds(50);
+
+  // All that matters while the file is not open. All zeros mean that the version of the pages is unknown.
+  struct Saved {
+    uint64_t state;
+    uint64_t max_length;  // See max_length().
+  };
+  explicit KernelPages(Saved saved = {});
+  Saved Save() const;
 
   // Records an open. Returns whether the kernel may keep its cached pages.
   bool Open(const meta::Inode& inode, HandleId handle);
@@ -34,6 +44,11 @@ class KernelPages {
   std::optional<StalePages> FindStalePages(const meta::Inode& inode) const;
   bool TruncatedSince(const StalePages& stale) const;
   void NotePagesInvalidated(const StalePages& stale);
+  bool GrowsOverStalePages(const meta::Inode& inode) const;
+  // Returns whether the pages are known to be of this version or of a later one.
+  bool Includes(uint64_t version) const { return version_ != kUnknown && version_ >= version; }
+  // Returns whether other mounts keep changing the file. Call it after Open.
+  bool IsContended(const meta::Inode& inode, Timestamp now);
   // Records that a reply gives the kernel this length and mtime.
   void NoteAttributes(const meta::Inode& inode);
   // The kernel drops all pages when it sees a new mtime, even one caused by its own writes. While a file with
@@ -46,24 +61,66 @@ class KernelPages {
   // been dropped and read again without it. The range is therefore stale until it is invalidated.
   void NoteWrite(data::Range range, bool appended);
   // Records that the kernel has raised its cached length to at least `end`.
-  void NoteGrowth(uint64_t end) { length_ = std::max(length_, end); }
+  void NoteGrowth(uint64_t end) {
+    truncation_applied_at_ = {};
+    length_ = std::max(length_, end);
+    ExpectLength(end);
+  }
+  void ExpectLength(uint64_t length) { max_length_ = std::max(max_length_, length); }  // It may do so soon.
+  void NoteOwnChange() { changes_ = 0; }  // This mount has changed the data without a write.
+  // Records that the kernel may read from its pages without a request, until the last Close.
+  void NoteWatched() { watched_ = true; }
+  bool watched() const { return watched_; }
+  // Returns whether an append that the kernel has sent for `offset` may have left it with too small a length.
+  bool MisplacesAppend(uint64_t offset) const { return watched_ && max_length_ > offset; }
+
+  // Call around a truncation by this mount. The kernel sets its length some time after the reply, whatever
+  // has happened meanwhile, and ignores short reads until then.
+  void BeginTruncation(uint64_t length);
+  void EndTruncation(SteadyTime now);
+  // Returns whether the kernel may yet lower its length to less than `length` because of such a truncation.
+  bool IsTruncatingBelow(uint64_t length, SteadyTime now) const {
+    return truncated_to_ < length && (truncations_ > 0 || now < truncation_applied_at_);
+  }
+
+  // A read of `range` for the page cache that has found the end of the file.
+  struct ShortRead {
+    data::Range range;
+    uint64_t end = 0;  // Of the data.
+    uint64_t version = 0;
+    uint64_t max_length = 0;  // The result of max_length() before the read began.
+    HandleId handle = 0;
+  };
+  // Returns false if the kernel might not lower its length to the end of the data. It accepts the retry.
+  bool AdmitShortRead(const ShortRead& read, SteadyTime now);
+  // Until this time, nothing may invalidate the inode, because the kernel may be processing a short read.
+  SteadyTime quiet_until() const { return quiet_until_; }
+  // Records an invalidation. The handles from `next_handle` on have been opened after it.
+  void NoteDisturbance(HandleId next_handle, SteadyTime now);
+
   // The pages already include what this mount has committed, so those versions do not make them stale.
   void NoteOwnVersions(data::VersionRun run);
   // Marks all pages as stale regardless of the version, after a write bypassed them or a change was lost.
   void Invalidate();
 
-  uint64_t length() const { return length_; }  // The file length that the kernel has cached.
+  uint64_t length() const { return length_; }          // The file length that the kernel has cached.
+  uint64_t max_length() const { return max_length_; }  // It is at most this, even if it has ignored a reply.
   bool was_read() const {
     return ever_fetched_;
   }  // The kernel has read from the file while it has been open.
 
  private:
-  static constexpr int kFetchedBits = 14;
+  static constexpr int kFetchedBits = 14, kChangesBits = 2;
+  static constexpr uint32_t kMaxChanges = (1 << kChangesBits) - 1;
   static constexpr uint64_t kUnknown = ~uint64_t{0};
 
+  void Advance(uint64_t version);
+
   uint64_t version_;
-  HandleId unconfirmed_open_ = 0;           // The open whose reply may not yet have dropped older pages.
-  uint64_t length_ = 0;                     // The newest length sent to the kernel.
+  uint64_t max_length_;
+  uint32_t changes_;               // How often the version has changed other than by this mount's commits.
+  HandleId unconfirmed_open_ = 0;  // The open whose reply may not yet have dropped older pages.
+  uint64_t length_ = 0;            // The newest length sent to the kernel.
   std::optional<uint64_t> length_version_;  // The version of `length_`. If unset, any version is newer.
   uint32_t opens_ = 0, invalidations_ = 0;  // Open handles, and calls to Invalidate().
   Timestamp mtime_;                         // The last mtime sent to the kernel.
@@ -72,7 +129,15 @@ class KernelPages {
   bool ever_opened_ = false, ever_fetched_ = false;
   // The number of writes, and its values at the last overwrite and the last invalidation of ranges.
   uint64_t writes_ = 0, last_overwrite_ = 0, dropped_ = 0;
-  std::vector<data::Range> written_;  // Written ranges whose pages have not been invalidated yet.
+  std::vector<data::Range> written_;       // Written ranges whose pages have not been invalidated yet.
+  uint32_t mode_ = 0, uid_ = 0, gid_ = 0;  // The last ones sent to the kernel.
+  data::Range refused_;                    // The short read that awaits its retry.
+  SteadyTime quiet_until_{}, disturbed_at_{};
+  HandleId first_undisturbed_handle_ = 0;
+  bool watched_ = false;
+  uint32_t truncations_ = 0;  // Those in progress.
+  uint64_t truncated_to_ = 0;
+  SteadyTime truncation_applied_at_{};
 };
 
 }  // namespace curvefs::vfs

@@ -33,6 +33,38 @@ TEST_F(KernelPagesTest, KeepsPagesWhileTheInodeIsIdle) {
   EXPECT_FALSE(KernelPages(pages_.Save()).Open(At(7), kSecond));
 }
 
+TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
+  EXPECT_FALSE(pages_.GrowsOverStalePages(At(7, 200)));
+  EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 50)));
+  EXPECT_TRUE(pages_.GrowsOverStalePages(At(8, 200)));
+  pages_.NotePagesInvalidated(pages_.FindStalePages(At(8, 200)).value());
+  EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 200)));
+}
+
+TEST_F(KernelPagesTest, ShortReadBelowTheKernelsLengthIsRefusedOnce) {
+  const SteadyTime now(std::chrono::hours(1));
+  KernelPages::ShortRead read{
+      .range = {0, 4096}, .end = 100, .version = 7, .max_length = 100, .handle = kFirst};
+  EXPECT_TRUE(pages_.AdmitShortRead(read, now));
+  EXPECT_LE(pages_.quiet_until(), now);
+  read.end = 40;
+  read.version = 8;
+  EXPECT_FALSE(pages_.AdmitShortRead(read, now));
+  EXPECT_TRUE(pages_.AdmitShortRead(read, now));
+  EXPECT_GT(pages_.quiet_until(), now);
+  EXPECT_EQ(pages_.max_length(), 40u);
+}
+
+TEST_F(KernelPagesTest, FileIsContendedOnlyWhileOtherMountsKeepChangingIt) {
+  for (uint64_t version = 8; version < 11; ++version) {
+    EXPECT_FALSE(pages_.IsContended(At(version), Timestamp()));
+    pages_.Close();
+    pages_.Open(At(version), kFirst);
+  }
+  EXPECT_TRUE(pages_.IsContended(At(10), Timestamp()));
+  EXPECT_FALSE(pages_.IsContended(At(10), Timestamp::From(60, 0)));
+}
+
 TEST_F(KernelPagesTest, DoesNotKeepPagesUntilEarlierOpenIsConfirmed) {
   pages_.Close();
   EXPECT_FALSE(pages_.Open(At(8), kFirst));

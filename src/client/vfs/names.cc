@@ -219,6 +219,34 @@ Status VfsCore::PrepareRename(const meta::RenameOp& rename) {
                          : PrepareToPublish(target.id, /*flush=*/!InjectedBug("exchange_before_data"));
 }
 
+// Programs rename a file or a tree into place, and then rely on it or delete the old copy.
+Status VfsCore::CollectRenamedChanges(const meta::RenameOp& rename, bool spans_partitions) {
+  const bool has_writers = open_writers > 0 && kernel_cache.attached() && !InjectedBug("rename_before_pages");
+  if (!has_writers && !spans_partitions) return {};
+  for (const bool is_target : {false, true}) {
+    if (is_target && rename.kind != meta::RenameKind::kExchange) break;
+    ASSIGN_OR_RETURN(const meta::Inode moved, is_target ? meta.Lookup(rename.new_parent, rename.new_name)
+                                                        : meta.Lookup(rename.parent, rename.name));
+    std::vector<InodeId> files;
+    const auto add = [&](const NodeRef& node) {
+      if (node && has_writers && kernel_cache.MayHaveDirtyPages(*node)) files.push_back(node->id);
+    };
+    if (!moved.is_dir()) {
+      add(nodes.Find(moved.id));
+    } else if (has_writers) {
+      std::ranges::for_each(nodes.ListActive(), add);
+      RETURN_IF_ERROR(RetainBelow(meta, moved.id, &files));
+    }
+    RETURN_IF_ERROR(kernel_cache.WriteBackPagesAndWait(files));
+    for (const InodeId file : files) RETURN_IF_ERROR(CommitDeferredLength(*nodes.Activate(file)));
+    if (!moved.is_dir() || !spans_partitions) continue;
+    // Each copyset has its own queue of delegated operations.
+    RETURN_IF_ERROR(PrepareToPublishTree(*this, moved.id));
+    RETURN_IF_ERROR(meta.SyncOtherCopysets(PartitionOf(rename.parent)));
+  }
+  return {};
+}
+
 Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view name, InodeId new_parent,
                        std::string_view new_name, meta::RenameKind mode) {
   VfsCore& c = *core_;
@@ -233,10 +261,14 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
                          .uid = caller.uid,
                          .gid = caller.gid,
                          .trash = c.deletions.Describe(caller, new_parent, new_name)};
+  const bool spans_partitions =
+      c.meta.KnownPartitions(/*refresh=*/false).size() > 1 && !InjectedBug("rename_overtakes_partition");
   ASSIGN_OR_RETURN(const auto reply, c.RetryAfterLoss([&](const auto& no_loss) -> Result<meta::RenameReply> {
+    // The rename itself reports a bad path, with the right precedence.
+    if (const Status s = c.CollectRenamedChanges(request, spans_partitions); !IsBadPath(s))
+      RETURN_IF_ERROR(s);
     // A refusal is counted before it frees its memory, so the order of these checks matters.
     if (c.AnyDirty() || c.data.counters().refusals > 0 || c.nodes.has_losses()) {
-      // The rename itself reports a bad path, with the right precedence.
       const Status prepared = c.PrepareRename(request);
       if (!IsBadPath(prepared)) RETURN_IF_ERROR(prepared);
     }
@@ -247,12 +279,17 @@ Status VfsImpl::Rename(const Caller& caller, InodeId parent, std::string_view na
   if (new_parent != parent) c.nodes.NoteChange(new_parent);
   c.lost_names.PassOnName(new_parent, new_name, reply.moved.id);
   c.nodes.NoteChange(reply.moved.id, {.parent = new_parent, .name = new_name, .moved = true});
+  bool moves_tree = reply.moved.is_dir();
   if (mode == meta::RenameKind::kExchange) {
-    if (const auto other = c.meta.Lookup(parent, name))
+    if (const auto other = c.meta.Lookup(parent, name)) {
       c.nodes.NoteChange(other->id, {.parent = parent, .name = name, .moved = true});
+      moves_tree |= other->is_dir();
+    }
   }
   if (reply.replaced) c.AfterUnlink(*reply.replaced);
-  return Status();
+  // Later deletions in another copyset must not be committed before the rename.
+  return moves_tree && spans_partitions ? c.meta.SyncPartition(PartitionOf(parent), /*urgent=*/true)
+                                        : Status();
 }
 
 Result<std::string> VfsImpl::ReadLink(InodeId id) {
@@ -274,10 +311,10 @@ Result<Opened> VfsImpl::OpenDir(InodeId id) {
 }
 
 // Programs also list a directory to confirm that they have emptied it.
-void VfsImpl::NoteListing(const Caller& caller, InodeId dir) {
+void VfsImpl::NoteListing(const Caller& caller, InodeId dir, HandleId handle) {
   VfsCore& c = *core_;
-  if (c.deletions.HasCreated(caller) && c.meta.GetInode(dir).value_or(meta::Inode()).length > 0)
-    c.deletions.NoteListing(caller, dir);
+  if (c.deletions.retention() != Duration() && c.meta.GetInode(dir).value_or(meta::Inode()).length > 0)
+    c.deletions.NoteListing(caller, dir, handle);
 }
 
 Status VfsImpl::ReadDir(InodeId id, uint64_t cookie, bool attributes,

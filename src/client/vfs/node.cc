@@ -28,7 +28,10 @@ enum : uint64_t {
   kHasLoss = 1 << 14,
   kFurtherName = 1 << 15,
   kRevokedHandle = 1 << 16,
+  kDetachedHandle = 1 << 17,
 };
+
+constexpr int kProgramVersionShift = 24;  // The upper bits of a handle's state are that version plus one.
 
 constexpr size_t kMaxNames = 16;  // Per node. Only the directory reports the loss of further hard links.
 constexpr std::string_view kEarlierLoss = "an earlier mount process had a failure";
@@ -45,13 +48,16 @@ Code ErrorIf(uint64_t state, uint64_t bit) {
   return (state & bit) != 0 ? Code::kIo : Code::kOk;
 }
 
-uint64_t StateOf(const Handle& handle) {
+}  // namespace
+
+// The version of a program is left out while this mount's own commits can still raise it.
+uint64_t Node::StateOf(const Handle& handle) const {
+  const bool has_version = handle.program_version && GetUncommitted().end == 0;
   return ErrorBits(handle.sync_error, handle.write_error) | BitIf(handle.stale, kStaleHandle) |
          BitIf(handle.saw_loss, kSawLoss) | BitIf(handle.append_only, kAppendOnlyHandle) |
-         BitIf(handle.revoked, kRevokedHandle);
+         BitIf(handle.revoked, kRevokedHandle) | BitIf(handle.detached, kDetachedHandle) |
+         BitIf(has_version, (handle.program_version.value_or(0) + 1) << kProgramVersionShift);
 }
-
-}  // namespace
 
 // The slots stay, because the next process needs them if this one gives up.
 Node::~Node() {
@@ -95,11 +101,7 @@ void Node::Persist() {
   name_changed_ = false;
   RecoveryTable::NodeSlot& slot = *slots_.front();
   slot.length.set(kernel_length_);
-  if (loss_) {  // Any further process receives the error again after a restart.
-    const std::vector<uint32_t>& pids = loss_->notified_pids;
-    slot.loss_time.set(static_cast<uint64_t>(loss_->boot_time_ns));
-    slot.notified_pids.set(pids.empty() ? 0 : uint64_t{pids.front()} << 32 | pids.back());
-  }
+  if (loss_) slot.loss_time.set(static_cast<uint64_t>(loss_->boot_time_ns));
   slot.state.set(state);
 }
 
@@ -121,6 +123,9 @@ void Node::AddHandle(Handle handle) {
     handle.stale = (state & kStaleHandle) != 0;
     handle.saw_loss = (state & kSawLoss) != 0;
     handle.append_only = (state & kAppendOnlyHandle) != 0;
+    handle.detached = (state & kDetachedHandle) != 0;
+    if (handle.detached) handle.program_version.reset();
+    if (const uint64_t saved = state >> kProgramVersionShift; saved != 0) handle.program_version = saved - 1;
   } else {
     if (loss_) handle.sync_error = loss_->sync_error;
     if (handle.sync_error != Code::kOk && InjectedBug("new_descriptor_misses_loss"))
@@ -129,8 +134,10 @@ void Node::AddHandle(Handle handle) {
     if (table_ != nullptr) handle.slot = table_->AddHandle(handle.id, id, handle.flags, StateOf(handle));
   }
   writers_ += handle.writes();
+  if (handle.program_version) runs_program_ = true;
   const auto position = std::ranges::lower_bound(handles_, handle.id, {}, &Handle::id);
   handles_.insert(position, std::move(handle));
+  AdvancePrograms();
   Persist();
 }
 
@@ -198,7 +205,56 @@ void Node::NoteLocks(bool locked, HandleId acquired_by) {
   Persist();
 }
 
+// A program can start before this mount has committed its data.
+void Node::AdvancePrograms() {
+  if (!runs_program_ || !buffer_) return;
+  const data::VersionRun own = buffer_->GetOwnVersions();
+  for (Handle& handle : handles_) {
+    if (!handle.program_version) continue;
+    if (own.from <= *handle.program_version)
+      handle.program_version = std::max(*handle.program_version, own.to);
+    Persist(handle);
+  }
+}
+
+bool Node::IsProgramOverwritten(uint64_t version, bool take) {
+  if (!runs_program_) return false;
+  const MutexLock lock(mu_);
+  const bool committed = GetUncommitted().end == 0;
+  AdvancePrograms();
+  const bool overwritten = std::ranges::any_of(handles_, [&](const Handle& handle) {
+    return handle.program_version && (handle.detached || (committed && version > *handle.program_version));
+  });
+  for (Handle& handle : handles_) {
+    if (!overwritten) break;
+    handle.detached = true;
+    if (take) handle.program_version.reset();
+    Persist(handle);
+  }
+  return overwritten;
+}
+
 // ---- File data
+
+void Node::PinBuffer() {
+  if (buffer_) return;
+  buffer_ = data_.Pin(id);
+  buffer_view_.store(buffer_.get(), std::memory_order_release);
+}
+
+bool Node::TrackOrigins(IdleOrigins& idle, const Handle& handle, uint64_t version, bool keep_cache) {
+  const MutexLock lock(mu_);
+  IdleOrigins::Ptr tracked = idle.Take(id);
+  if (IdleOrigins::Ptr current = origins()) tracked = std::move(current);
+  if (!keep_cache && handles_.size() == 1) tracked = nullptr;
+  if (!tracked && (handle.flags & O_ACCMODE) == O_RDWR) {
+    tracked = idle.Make(version);
+    keep_cache = false;
+  }
+  if (tracked) PinBuffer();
+  if (buffer_) buffer_->SetOrigins(std::move(tracked));
+  return keep_cache;
+}
 
 bool Node::ReportsForFile(const Handle* handle) const {
   return loss_ && !(handle != nullptr && handle->saw_loss && loss_->writer_left);
@@ -219,10 +275,7 @@ Result<uint64_t> Node::BeginWrite(HandleId handle_id, bool from_page_cache) {
     }
     RETURN_IF_ERROR(Report(error));
   }
-  if (!buffer_) {
-    buffer_ = data_.Pin(id);
-    buffer_view_.store(buffer_.get(), std::memory_order_release);
-  }
+  PinBuffer();
   return buffer_->GetUncommitted().discards;
 }
 
@@ -252,13 +305,14 @@ bool Node::NoteChange(const Change& change) {
 uint64_t Node::BeginSync() {
   const MutexLock lock(mu_);
   // Appends move to the buffer, so they are examined first.
-  if (appends.gathering) return 0;
+  if (appends.gathering || deferred_length > 0) return 0;
   const data::Uncommitted dirty = GetUncommitted();
   return dirty.end > 0 || dirty.attributes ? 0 : changes_;
 }
 
 void Node::EndSync(uint64_t ticket) {
   const MutexLock lock(mu_);
+  AdvancePrograms();
   if (ticket != changes_) return;
   unsynced_data_ = unsynced_metadata_ = deleted_ = writer_left_ = false;
   name_changed_ = !names_.empty();
@@ -304,7 +358,6 @@ void Node::RecordLoss(const Loss& loss) {
   if (!loss_) loss_ = std::make_unique<LossState>();
   loss_->sync_error = loss.error;
   loss_->boot_time_ns = BootTimeNs();
-  loss_->notified_pids.clear();
   if (loss.kind != kSyncOnly) {
     loss_->cause = loss.cause;
     loss_->path.clear();
@@ -353,8 +406,9 @@ Status Node::Report(Code error) {
   return {error, "earlier changes were lost before they were durable; see the mount's log"};
 }
 
-Status Node::ReportToSync(HandleId handle_id, uint32_t pid) {
-  RelockableMutexLock lock(mu_);
+Status Node::ReportToSync(HandleId handle_id) {
+  constexpr Duration kUnknownHandleTime = std::chrono::minutes(1);
+  const MutexLock lock(mu_);
   if (Handle* handle = Find(handle_id)) {
     const Code error = std::exchange(handle->sync_error, Code::kOk);
     if (error == Code::kOk) return {};
@@ -366,17 +420,12 @@ Status Node::ReportToSync(HandleId handle_id, uint32_t pid) {
     return Report(error);
   }
   if (!loss_) return {};
-  lock.Unlock();
-  const std::optional<ProcessStart> process = pid != 0 ? StartOfProcess(pid) : std::nullopt;
-  lock.Lock();
-  if (!loss_) return {};
   Code error = std::exchange(loss_->sync_error, Code::kOk);
   loss_->taints_tree &= loss_->damaged;
-  if (process && process->boot_time_ns < loss_->boot_time_ns &&
-      std::ranges::count(loss_->notified_pids, process->pid) == 0) {
-    loss_->notified_pids.push_back(process->pid);
-    if (error == Code::kOk) error = Code::kIo;
-  }
+  // Any descriptor may have been open at the time of the loss.
+  if (handle_id == kUnknownHandle && error == Code::kOk &&
+      Duration(BootTimeNs() - loss_->boot_time_ns) < kUnknownHandleTime)
+    error = Code::kIo;
   return Report(error);
 }
 
@@ -423,7 +472,7 @@ size_t Node::MoveLostName(const NewName& name, InodeId parent) {
 // ---- Restarts
 
 Node::Restored Node::Restore(const RecoveryTable::NodeSlot& slot) {
-  const uint64_t state = slot.state.get(), pids = slot.notified_pids.get();
+  const uint64_t state = slot.state.get();
   const auto has = [state](uint64_t bit) { return (state & bit) != 0; };
   const Restored restored{.lost_data = has(kUnsyncedData),
                           .lost_metadata = has(kUnsyncedMetadata),
@@ -445,11 +494,8 @@ Node::Restored Node::Restore(const RecoveryTable::NodeSlot& slot) {
       name.parent && std::ranges::count(loss_->names, name) == 0)
     loss_->names.push_back(name);
   name_changed_ = true;
-  if (const auto time = static_cast<int64_t>(slot.loss_time.get());
-      has(kHasLoss) && time > loss_->boot_time_ns) {
-    loss_->boot_time_ns = time;
-    loss_->notified_pids = {static_cast<uint32_t>(pids >> 32), static_cast<uint32_t>(pids)};
-  }
+  if (has(kHasLoss))
+    loss_->boot_time_ns = std::max(loss_->boot_time_ns, static_cast<int64_t>(slot.loss_time.get()));
   Persist();
   return restored;
 }

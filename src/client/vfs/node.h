@@ -46,6 +46,7 @@
 #include <vector>
 
 #include "client/data/data_cache.h"
+#include "client/vfs/idle_origins.h"
 #include "client/vfs/kernel_pages.h"
 #include "client/vfs/recovery_table.h"
 #include "client/vfs/vfs.h"
@@ -78,6 +79,8 @@ struct Handle {
   bool saw_loss = false;     // It was open when data was lost, so close(2) reports `sync_error` too.
   bool truncated = false;    // It was opened with O_TRUNC, and has not been flushed since.
   bool append_only = false;  // It was opened while the file was append-only.
+  bool detached = false;     // See Node::IsProgramOverwritten. Reads fail.
+  std::optional<uint64_t> program_version;  // For execve(2) on a shared file system: the Inode::version.
   uint64_t appends = 0;
   SteadyTime no_capabilities_until{};  // Caches the absence of security.capability.
   BufferSlice content;                 // The contents of a virtual file.
@@ -95,8 +98,8 @@ struct NewName {
 
 class Node {
  public:
-  // `data` and `table` must outlive the node. `table` may be null. `pages` is a result of KernelPages::Save.
-  Node(InodeId inode, data::DataCache& data, RecoveryTable* table, uint64_t pages)
+  // `data` and `table` must outlive the node. `table` may be null.
+  Node(InodeId inode, data::DataCache& data, RecoveryTable* table, KernelPages::Saved pages)
       : id(inode), data_(data), table_(table), pages_(pages) {}
   ~Node();
 
@@ -125,6 +128,12 @@ class Node {
   // Records whether the mount holds an advisory lock on the file. `acquired_by` has just got one, or is 0.
   void NoteLocks(bool locked, HandleId acquired_by);
 
+  // A running program must not get the pages of another version. If `version` shows that another mount has
+  // written one, this detaches all handles. Returns whether that has happened since the last call with
+  // `take`.
+  bool IsProgramOverwritten(uint64_t version, bool take = false);
+  bool runs_program() const { return runs_program_; }  // It may also have run one earlier.
+
   // ---- File data
 
   // Returns the write buffer, or null if the file has not been written. It is valid as long as the node.
@@ -138,6 +147,10 @@ class Node {
   Result<uint64_t> BeginWrite(HandleId handle, bool from_page_cache = false);
   // Returns whether BeginWrite would fail for some handle.
   bool RefusesWrites();
+  // Call when a shared file has been opened, with the result of KernelPages::Open. Tracks the origins of the
+  // pages if `handle` can be mapped for writing. Returns whether the kernel may still keep its pages.
+  bool TrackOrigins(IdleOrigins& idle, const Handle& handle, uint64_t version, bool keep_cache);
+  std::shared_ptr<data::PageOrigins> origins() const { return buffer() ? buffer()->origins() : nullptr; }
   // Calls `f(KernelPages&)` under the node's mutex, and returns its result.
   template <typename F>
   auto WithPages(F f) {
@@ -177,9 +190,8 @@ class Node {
   bool HasDataAtRisk();
   // Sets `failure_reported`, unless some of the data is from a writer that has closed the file before.
   void NoteFailureReported();
-  // Reports the loss to an fsync, once. Without a handle, each process that was running at the time of the
-  // loss counts as one, because the kernel opens the directories of a standalone mount without a request.
-  Status ReportToSync(HandleId handle, uint32_t pid = 0);
+  // Reports the loss to an fsync, once. See Vfs::FsyncDir for the values that are not handles.
+  Status ReportToSync(HandleId handle);
   Status ReportToClose(HandleId handle);
   // Returns kIo if the file is damaged, and must therefore not get a new name.
   Status CheckIntact();
@@ -193,7 +205,6 @@ class Node {
     std::vector<NewName> names;  // Those that may have been lost.
     std::string path;            // Empty until SetLostPath.
     int64_t boot_time_ns = 0;
-    std::vector<uint32_t> notified_pids;
   };
   std::optional<LossState> GetLoss();
   void SetLostPath(std::string path);
@@ -233,6 +244,7 @@ class Node {
   std::atomic<uint64_t> version = 0;           // The Inode::version at the last open or write.
   std::atomic<Timestamp> data_mtime{};         // The mtime that was seen last, or 0 if the file was empty.
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
+  std::atomic<uint64_t> deferred_length = 0;   // See VfsCore::DeferLength. Changed under the flush lock.
   std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.
   std::atomic<bool> failure_reported = false;  // A call has reported that the dirty data is not stored.
   std::atomic<bool> acl_changed = false;       // An ACL may have changed the mode while the file had writers.
@@ -243,6 +255,9 @@ class Node {
   // Returns whether an error that the handle receives also settles LossState::write_error.
   bool ReportsForFile(const Handle* handle) const CURVEFS_REQUIRES(mu_);
   Status Report(Code error) CURVEFS_REQUIRES(mu_);
+  void PinBuffer() CURVEFS_REQUIRES(mu_);
+  void AdvancePrograms() CURVEFS_REQUIRES(mu_);
+  uint64_t StateOf(const Handle& handle) const;
   void Persist(const Handle& handle) CURVEFS_REQUIRES(mu_);
   // Asserts the invariants, and writes the state to the slot. Every mutating method ends with it.
   void Persist() CURVEFS_REQUIRES(mu_);
@@ -252,6 +267,7 @@ class Node {
   uint32_t references_ = 0, opens_ = 0, position_ = 0;  // Guarded by the node's shard of the NodeTable.
   bool listed_as_lost_ = false;                         // Guarded by the mutex of the lists in the NodeTable.
   std::atomic<uint32_t> writers_ = 0;
+  std::atomic<bool> runs_program_ = false;
   std::atomic<data::DirtyFile*> buffer_view_ = nullptr;
 
   Mutex mu_;  // Acquired after the locks of the metadata client and of a shard, and before the data layer's.

@@ -16,11 +16,15 @@ NodeRef::~NodeRef() {
   if (node_ != nullptr) table_->Release(node_);
 }
 
-NodeRef NodeTable::Find(InodeId inode) {
+NodeRef NodeTable::FindOrExpectLength(InodeId inode, uint64_t length) {
   Shard& shard = ShardOf(inode);
   const MutexLock lock(shard.mu);
   const auto found = shard.entries.find(inode);
-  if (found == shard.entries.end() || !found->second.active) return {};
+  if (found == shard.entries.end()) return {};
+  if (!found->second.active) {
+    found->second.pages.max_length = std::max(found->second.pages.max_length, length);
+    return {};
+  }
   ++found->second.node->references_;
   return {this, found->second.node};
 }
@@ -205,6 +209,9 @@ void NodeTable::CollectRefusal(Node& node) {
     // Any program may have received the error. Only a writer that has closed the file is certain to know.
     RecordLossLocked(node, {node.failure_reported && !node.HasWriters() ? kReported : kData,
                             "the writes failed, and another mount has written the file since"});
+  } else if (refusal == Code::kBusy) {
+    RecordLossLocked(node,
+                     {kData, "another mount has truncated or changed a page that a mapping has changed"});
   } else if (refusal == Code::kNotPermitted) {
     RecordLossLocked(node, {kData, "the file has become immutable"});
   } else if (refusal == Code::kAccessDenied) {

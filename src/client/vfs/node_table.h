@@ -1,5 +1,5 @@
 // NodeTable is the one table of the inodes that the mount has in use. An inode that only the kernel refers to
-// is *idle*: it has an entry of 24 bytes and no Node. It is *active* while a NodeRef refers to its node,
+// is *idle*: it has an entry of 32 bytes and no Node. It is *active* while a NodeRef refers to its node,
 // which each handle, each running call, and the lists of unsynced and of lost nodes do.
 //
 // Thread-safe. No method blocks or calls the metadata client. Lock order: the mutex of the lists, a shard,
@@ -56,8 +56,12 @@ class NodeTable {
   NodeTable(data::DataCache& data, RecoveryTable* recovery, InodeId root, std::function<void()> on_work)
       : data_(data), recovery_(recovery), root_(root), on_work_(std::move(on_work)) {}
 
-  NodeRef Find(InodeId inode);  // Returns null unless the inode is active.
+  NodeRef Find(InodeId inode) {
+    return FindOrExpectLength(inode, 0);
+  }  // Returns null unless the inode is active.
   NodeRef Activate(InodeId inode);
+  // Like Find. If the inode is idle, calls the equivalent of KernelPages::ExpectLength.
+  NodeRef FindOrExpectLength(InodeId inode, uint64_t length);
   std::vector<NodeRef> ListActive();
   size_t size();
 
@@ -123,12 +127,12 @@ class NodeTable {
     uint64_t orphan : 1 = 0;
     uint64_t active : 1 = 0;
     union {
-      uint64_t pages = 0;  // If idle: the result of KernelPages::Save.
-      Node* node;          // If active.
+      KernelPages::Saved pages = {};  // If idle.
+      Node* node;                     // If active.
     };
     bool IsUnused() const { return lookups == 0 && !(active && node->opens_ > 0); }
   };
-  static_assert(sizeof(Entry) == 16);
+  static_assert(sizeof(Entry) == 24);
   using Entries = absl::flat_hash_map<InodeId, Entry>;
   struct alignas(64) Shard {
     Mutex mu;

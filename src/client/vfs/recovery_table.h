@@ -37,7 +37,7 @@ class RecoveryTable {
     std::string GetName() const;
   };
   struct NodeSlot : NameSlot {
-    Word state, length, loss_time, notified_pids;
+    Word state, length, loss_time, unused;
   };
   struct HandleSlot {
     Word id, inode, flags, state;

@@ -63,6 +63,12 @@ struct Entry {
 };
 
 using HandleId = uint64_t;  // Identifies an open file or directory. Zero means none.
+// For an fsync of a directory that the kernel has opened without a request, as it does on a connection that
+// version 0.1.0 has set up.
+inline constexpr HandleId kUnknownHandle = ~HandleId{0};
+
+// An open flag (__FMODE_EXEC) that marks the open of execve(2).
+inline constexpr int kOpenForExec = 0x20;
 
 struct Opened {
   HandleId handle = 0;
@@ -168,6 +174,7 @@ struct StalePages {
   uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
   std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
   bool only_appended = false;        // `ranges` holds only data that this mount has appended.
+  bool grows = false;                // `length` exceeds the length that the kernel has cached.
   // Counters that let KernelPages detect events that happen while the pages are being dropped.
   uint32_t invalidations = 0;
   uint64_t writes = 0;
@@ -177,6 +184,17 @@ struct StalePages {
 class KernelCache {
  public:
   virtual ~KernelCache() = default;
+
+  // What the Vfs needs from the kernel.
+  struct Kernel {
+    // Starts to write the dirty pages of a file back, and returns at once. Calls `then` afterwards, on a
+    // thread that may block, or destroys it if the mount stops first.
+    std::function<void(InodeId, std::function<void()> then)> write_back_pages;
+    bool maps_direct_files = false;  // A handle that bypasses the page cache supports shared mappings.
+  };
+  // Call before the first request. Until then, and after a call with an empty Kernel, the Vfs assumes that
+  // nothing caches pages.
+  virtual void Attach(Kernel kernel) = 0;
 
   // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
   // not cache a failed lookup of it.
@@ -198,6 +216,21 @@ class KernelCache {
   // Call before an open file is read or locked, with the result of Vfs::GetAttr(). If the kernel may hold
   // stale pages, the caller must invalidate them and then call NotePagesInvalidated().
   virtual std::optional<StalePages> FindStalePages(const meta::Inode& now) = 0;
+  // The same for AttributeWatcher::data_changed. Never blocks.
+  virtual std::optional<StalePages> FindStalePages(const client::FileVersion& file) = 0;
+  // Returns whether the kernel must not apply these attributes before it has dropped the file's pages,
+  // because a reader would see the zeros at the end of the old last page.
+  virtual bool GrowsOverStalePages(const meta::Inode& now) = 0;
+  // Call before invalidating the attributes or the pages of an open file. Waits briefly if that would make
+  // the kernel ignore the end of the file that a read has just reported.
+  virtual void BeginInvalidation(InodeId inode) = 0;
+  // Call between dropping the pages and raising the length. Waits briefly for the processes that could undo
+  // the growth, or apply it to a page that they have taken before.
+  virtual void BeginGrowth(const StalePages& stale) = 0;
+  // Call before replying with an entry. Returns true once after another mount has overwritten a program that
+  // is running. The kernel must then get a new generation of the inode, so that the program retains its
+  // pages.
+  virtual bool TakeOverwrittenProgram(const meta::Inode& now) = 0;
   // Returns whether the kernel has received a newer and smaller length since `stale` was computed.
   virtual bool TruncatedSince(const StalePages& stale) = 0;
   virtual void NotePagesInvalidated(const StalePages& stale) = 0;
@@ -272,6 +305,7 @@ class Vfs {
     bool append = false;           // Write at the end of the file, and ignore the offset.
     bool at_end = false;           // The kernel chose the end of the file as the offset, because of O_APPEND.
     bool from_page_cache = false;  // This is kernel writeback, not a write(2) call.
+    bool direct = false;           // The data has bypassed the page cache.
     bool sync = false;             // Make the data durable before returning.
     bool kill_suid_gid = false;    // Clear the set-id bits, because the writer lacks CAP_FSETID.
     Caller caller;                 // Used only with `kill_suid_gid`.
@@ -280,6 +314,7 @@ class Vfs {
     // Receives whether the write bypassed cached pages. If so, the caller must invalidate them before the
     // kernel learns the new length.
     bool* bypassed_pages = nullptr;
+    bool* misplaced = nullptr;  // Receives whether the caller must also raise the kernel's length.
   };
 
   virtual ~Vfs() = default;
@@ -323,7 +358,10 @@ class Vfs {
                                  int flags) = 0;
   virtual Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) = 0;
   virtual Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false) = 0;
-  virtual Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) = 0;
+  // With `fills_pages`, the data is for the kernel's page cache. The call then fails with kWouldBlock if the
+  // kernel could take the end of the file for zeros. Invalidate the attributes, and have the kernel retry.
+  virtual Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n,
+                                  bool fills_pages = false) = 0;
   // Accepts all of `data` or fails; there are no short writes.
   virtual Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                                WriteFlags flags) = 0;
@@ -369,10 +407,10 @@ class Vfs {
   virtual Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                          const std::function<bool(const DirEntry&)>& visit, bool accessed = true) = 0;
   // Call it before a ReadDir at cookie 0 on behalf of a process. It marks where a recursive removal begins.
-  virtual void NoteListing(const Caller&, InodeId) {}
-  // Like Fsync. On the root directory, it covers the whole mount. Without a handle, a loss is reported once
-  // to each process.
-  virtual Status FsyncDir(const Caller&, InodeId inode, HandleId handle) = 0;
+  virtual void NoteListing(const Caller&, InodeId, HandleId = 0) {}
+  // Like Fsync. On the root directory, it covers the whole mount. Without a handle, a loss is reported once.
+  // With kUnknownHandle, it is reported to every call for a minute.
+  virtual Status FsyncDir(InodeId inode, HandleId handle) = 0;
 
   // ---- Restarting the mount process (see ADR 0053)
 

@@ -38,7 +38,11 @@ VfsCore::VfsCore(client::MetaClient& m, object::ObjectStore& o, data::DataOption
              return d;
            }()),
       nodes(data, options.recovery, m.root(), [this] { syncer.Schedule(); }),
-      syncer(nodes, m, options, [this](Node& node) { CommitDeferredAttributes(node); }),
+      syncer(nodes, m, options,
+             [this](Node& node) {
+               CommitDeferredAttributes(node);
+               if (!node.HasWriters()) (void)CommitDeferredLength(node);
+             }),
       deletions(c, options.read_only ? Duration() : options.trash),
       control(options.control) {
   meta.WatchLosses([this](const client::SessionLoss& loss) { RecordSessionLoss(loss); });
@@ -58,6 +62,7 @@ Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Ino
   (void)appender.Store(node);
   // This is read before the inode, so data that is committed in between appears in at least one of the two.
   data::Uncommitted dirty = node.GetUncommitted();
+  const uint64_t deferred_length = node.deferred_length;
   ASSIGN_OR_RETURN(meta::Inode inode, read());
   if (dirty.end > 0 && meta.shared()) {
     // A mount that was frozen or cut off may only now find out that the dirty data is lost.
@@ -81,7 +86,7 @@ Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Ino
     inode.uid = set->uid.value_or(inode.uid);
     inode.gid = set->gid.value_or(inode.gid);
   }
-  inode.length = std::max(inode.length, dirty.visible_end);
+  inode.length = std::max({inode.length, dirty.visible_end, deferred_length});
   inode.bytes = std::max(inode.bytes, std::min(inode.bytes + dirty.bytes, inode.length));
   return inode;
 }
@@ -265,6 +270,11 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
     ASSIGN_OR_RETURN(const meta::Inode before, Attributes(node));
     if (size > before.length) RETURN_IF_ERROR(BeginDataChange(node, handle));
   }
+  if (size > 0 && stored.ok() && options.kernel_times && kernel_cache.MayHaveDirtyPages(node)) {
+    ASSIGN_OR_RETURN(std::optional<meta::Inode> deferred, DeferLength(node, request));
+    if (deferred) return *std::move(deferred);
+  }
+  node.WithPages([&](KernelPages& pages) { pages.BeginTruncation(size); });
   const Status truncated = data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
     ++node.truncations;
     if (const uint64_t unstored_end = stored.ok() ? 0 : node.GetUncommitted().end; unstored_end > 0) {
@@ -278,6 +288,7 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
         reply = ExecuteSetAttr(node, request);
         if (!reply) return reply.error();
         reply->length = size;
+        node.deferred_length = 0;
         node.WithPages([&](KernelPages& pages) { pages.NoteAttributes(*reply); });
         return Status();
       }
@@ -290,8 +301,10 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
       if (!reply) return reply.error();
       node.WithPages([&](KernelPages& pages) { pages.NoteAttributes(*reply); });
     } while (reply->length > size);
+    node.deferred_length = 0;
     return Status();
   });
+  node.WithPages([&](KernelPages& pages) { pages.EndTruncation(clock.Steady()); });
   if (!truncated.ok() && !stored.ok()) NoteFailureReported(node);
   RETURN_IF_ERROR(truncated);
   node.version = reply->version;
@@ -303,6 +316,48 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
   // Dirty data beyond `size` no longer counts toward quotas.
   if (meta.quotas().tracks_usage()) (void)meta.quotas().AnnounceLength(node.id, size, /*exactly=*/true);
   return reply;
+}
+
+Result<std::optional<meta::Inode>> VfsCore::DeferLength(Node& node, meta::SetAttrOp request) {
+  const uint64_t size = *std::exchange(request.size, std::nullopt);
+  std::optional<meta::Inode> reply;
+  RETURN_IF_ERROR(data.MutateRange(node.id, 0, 0, [&]() -> Status {
+    ASSIGN_OR_RETURN(const meta::Inode committed, meta.GetInode(node.id));
+    if (size <= std::max(committed.length, node.GetUncommitted().end) || size > layout.max_file_size() ||
+        !meta::CheckUnprotected(committed).ok() || InjectedBug("length_overtakes_pages"))
+      return {};
+    if (meta.quotas().tracks_usage())
+      RETURN_IF_ERROR(meta.quotas().AnnounceLength(node.id, size, /*exactly=*/size < node.deferred_length));
+    request.mtime = request.mtime.value_or(clock.Wall());
+    ASSIGN_OR_RETURN(reply, ExecuteSetAttr(node, request));
+    node.deferred_length = reply->length = size;
+    return {};
+  }));
+  if (!reply) return reply;
+  node.quota.admitted_end = 0;
+  nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
+  kernel_cache.WriteBackPages(node.id, [this, id = node.id, size] {
+    if (const NodeRef written = nodes.Find(id)) (void)CommitDeferredLength(*written, size);
+  });
+  return reply;
+}
+
+Status VfsCore::CommitDeferredLength(Node& node, uint64_t only) {
+  if (node.deferred_length == 0) return {};
+  RETURN_IF_ERROR(Flush(node, high_latency_store, /*for_writer=*/false));
+  return data.MutateRange(node.id, 0, 0, [&]() -> Status {
+    const uint64_t size = node.deferred_length;
+    if (size == 0 || (only != 0 && only != size)) return {};
+    Result<meta::Inode> inode = meta.GetInode(node.id);
+    if (inode && inode->length < size)
+      inode = meta.Execute(
+          meta::SetAttrOp{.inode = node.id, .size = size, .mtime = inode->mtime, .ctime = inode->ctime});
+    if (!inode && inode.error().code() != Code::kNotFound)
+      nodes.RecordLoss(node,
+                       {Loss::Kind::kWrite, "a truncation could not be committed", inode.error().code()});
+    node.deferred_length = 0;
+    return {};
+  });
 }
 
 bool VfsCore::HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle) {
@@ -326,6 +381,7 @@ Result<meta::Inode> VfsCore::DropForeignSetgid(const Caller& caller, meta::Inode
 Opened VfsCore::AddHandle(Node& node, Handle handle) {
   syncer.CheckLostObjects();  // The new handle has no part in an earlier loss.
   const Opened opened{.handle = handle.id = next_handle.fetch_add(1, std::memory_order_relaxed)};
+  open_writers += handle.writes();
   nodes.AddHandle(node, std::move(handle));
   return opened;
 }
@@ -339,11 +395,24 @@ Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
   const bool direct = handle.append_only || (meta.shared() && (options.direct_io || (flags & O_APPEND) != 0));
   if (handle.writes()) quotas.Examine(node);
   node.version = inode.version;
-  Opened opened = AddHandle(node, std::move(handle));
+  if (meta.shared() && (flags & kOpenForExec) != 0 && kernel_cache.attached())
+    handle.program_version = inode.version;
+  Opened opened = AddHandle(node, handle);
   opened.direct = direct;
-  if (meta.shared())
-    opened.keep_cache = node.WithPages([&](KernelPages& pages) { return pages.Open(inode, opened.handle); });
+  if (!meta.shared()) return opened;
+  const bool may_bypass = kernel_cache.maps_direct_files() && !handle.program_version;
+  node.WithPages([&](KernelPages& pages) {
+    opened.keep_cache = pages.Open(inode, opened.handle);
+    opened.direct |= pages.IsContended(inode, clock.Wall()) && may_bypass;
+  });
+  if (inode.is_file() && kernel_cache.attached()) TrackPages(node, inode, handle, &opened);
   return opened;
+}
+
+void VfsCore::TrackPages(Node& node, const meta::Inode& inode, const Handle& handle, Opened* opened) {
+  opened->keep_cache = node.TrackOrigins(idle_origins, handle, inode.version, opened->keep_cache);
+  if (!opened->direct && (handle.flags & O_ACCMODE) != O_WRONLY && !handle.program_version)
+    kernel_cache.Watch(node);
 }
 
 }  // namespace curvefs::vfs

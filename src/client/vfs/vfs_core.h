@@ -67,6 +67,20 @@ class KernelCacheImpl final : public KernelCache {
  public:
   explicit KernelCacheImpl(VfsCore* core) : core_(core) {}
 
+  bool attached() const { return attached_; }
+  bool maps_direct_files() const { return maps_direct_files_; }
+  // Returns whether the kernel can have pages of the file that it has not written back.
+  bool MayHaveDirtyPages(Node& node) const;
+  // Has the changes of other mounts reported while the file is open.
+  void Watch(Node& node);
+  // Waits briefly while KernelPages::IsTruncatingBelow holds. Returns false if it still does.
+  bool AwaitTruncation(Node& node, uint64_t length);
+  // Calls Kernel::write_back_pages.
+  void WriteBackPages(InodeId file, std::function<void()> then);
+  // The same for several files. Waits until it has finished, or the mount has stopped.
+  Status WriteBackPagesAndWait(std::span<const InodeId> files);
+
+  void Attach(Kernel kernel) override;
   bool MayAppearExternally(InodeId parent, std::string_view name) override;
   bool WritersMustWait() override;
   bool NeedsAdmission(InodeId inode) override;
@@ -74,6 +88,11 @@ class KernelCacheImpl final : public KernelCache {
   bool HasWriters(InodeId inode) override;
   bool AclChangedWhileWritten(InodeId inode) override;
   std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
+  std::optional<StalePages> FindStalePages(const client::FileVersion& file) override;
+  bool GrowsOverStalePages(const meta::Inode& now) override;
+  void BeginInvalidation(InodeId inode) override;
+  void BeginGrowth(const StalePages& stale) override;
+  bool TakeOverwrittenProgram(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;
   void NotePagesInvalidated(const StalePages& stale) override;
   std::optional<Timestamp> MtimeForReader(const meta::Inode& now) override;
@@ -87,6 +106,9 @@ class KernelCacheImpl final : public KernelCache {
   VfsCore* const core_;
   Mutex watcher_mu_;  // Held while `watcher_` runs, so that replacing it waits for a running call.
   ExternalWatcher watcher_ CURVEFS_GUARDED_BY(watcher_mu_);
+  Mutex kernel_mu_;
+  Kernel kernel_ CURVEFS_GUARDED_BY(kernel_mu_);
+  std::atomic<bool> attached_ = false, maps_direct_files_ = false;
 };
 
 struct VfsCore final : Appender::Target {
@@ -102,15 +124,17 @@ struct VfsCore final : Appender::Target {
   const Clock& clock;
   client::MetaChunkIndex index{meta};
   ScanDetector scans{meta};
+  IdleOrigins idle_origins;  // Declared before the owners of PageOrigins.
   data::DataCache data;
   NodeTable nodes;
   LostNames lost_names{meta, nodes};
   RevokedHandles revoked_handles;
   QuotaGuard quotas{meta, data, clock};
   Syncer syncer;
-  std::atomic<HandleId> next_handle{1};  // Ids are never reused.
-  HandleId first_own_handle = 1;         // Lower ids come from earlier processes. Set by Recover.
-  Mutex locks_mu;                        // Orders the calls of Node::NoteLocks.
+  std::atomic<HandleId> next_handle{1};   // Ids are never reused.
+  HandleId first_own_handle = 1;          // Lower ids come from earlier processes. Set by Recover.
+  std::atomic<uint32_t> open_writers{0};  // The handles of all files that are open for writing.
+  Mutex locks_mu;                         // Orders the calls of Node::NoteLocks.
   const VirtualFiles virtuals{clock.Wall(), options.config_text.size(), options.control_uid};
   RootCache root{meta};
   DeletionTracker deletions;
@@ -171,6 +195,11 @@ struct VfsCore final : Appender::Target {
     return StoreWrite(node, std::nullopt, bytes, discards, acknowledged);
   }
   Result<meta::Inode> Truncate(Node& node, meta::SetAttrOp request, HandleId handle = 0);
+  // The kernel sends a truncation before the dirty pages of the file. If it extends the file, the length is
+  // therefore committed after those pages (ADR 0072). Returns nullopt if the truncation does not qualify.
+  Result<std::optional<meta::Inode>> DeferLength(Node& node, meta::SetAttrOp request);
+  // Stores the dirty data and then that length. With `only`, leaves any other length deferred.
+  Status CommitDeferredLength(Node& node, uint64_t only = 0);
   // Returns whether copying the file's bytes is cheaper than cloning its extents.
   bool CopiesByWriting(const meta::Inode& source) const;
 
@@ -185,7 +214,8 @@ struct VfsCore final : Appender::Target {
   // slow, small files are stored inline.
   Status FlushFirst(Node& node) {
     RETURN_IF_ERROR(appender.Store(node));
-    return Flush(node, high_latency_store || meta.shared());
+    RETURN_IF_ERROR(Flush(node, high_latency_store || meta.shared()));
+    return CommitDeferredLength(node);
   }
   Status FlushAll() {
     const Status appended = appender.StoreAll(), flushed = data.FlushAll();
@@ -205,6 +235,8 @@ struct VfsCore final : Appender::Target {
 
   Opened AddHandle(Node& node, Handle handle);
   Opened OpenFile(Node& node, const meta::Inode& inode, int flags);  // `inode` must be current.
+  // Prepares the coherence of the pages that the kernel caches through a new handle of a shared file.
+  void TrackPages(Node& node, const meta::Inode& inode, const Handle& handle, Opened* opened);
   bool ReleaseLocks(Node& node, const std::function<bool(const meta::FileLock&)>& which);
   void NoteLocks(Node& node, HandleId acquired_by = 0);
   // Returns whether any file has dirty data. For MakeEntry(), call it before reading the inode.
@@ -219,6 +251,8 @@ struct VfsCore final : Appender::Target {
   // Call before the file gets a new name. Refuses a damaged file. With `flush`, commits its data first.
   Status PrepareToPublish(InodeId inode, bool flush);
   Status PrepareRename(const meta::RenameOp& rename);
+  // Brings everything that the rename moves into the mount, and into the order of the rename's copyset.
+  Status CollectRenamedChanges(const meta::RenameOp& rename, bool spans_partitions);
   // Runs `publish`, again if it has failed because operations were lost before its mutation was ordered.
   template <typename F>
   auto RetryAfterLoss(F publish) {

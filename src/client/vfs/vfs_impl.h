@@ -48,7 +48,8 @@ class VfsImpl final : public Vfs {
                          int flags) override;
   Result<Created> TmpFile(const Caller&, InodeId parent, uint32_t mode, int flags) override;
   Result<Opened> Open(const Caller&, InodeId inode, int flags, bool kill_suid_gid = false) override;
-  Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n) override;
+  Result<BufferList> Read(InodeId inode, HandleId handle, uint64_t offset, size_t n,
+                          bool fills_pages = false) override;
   Result<size_t> Write(InodeId inode, HandleId handle, uint64_t offset, BufferSlice data,
                        WriteFlags flags) override;
   Status Flush(InodeId inode, HandleId handle) override;
@@ -66,10 +67,10 @@ class VfsImpl final : public Vfs {
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted) override;
   bool ReleaseLocks(InodeId inode, uint64_t owner) override;
   Result<Opened> OpenDir(InodeId inode) override;
-  void NoteListing(const Caller& caller, InodeId dir) override;
+  void NoteListing(const Caller& caller, InodeId dir, HandleId handle = 0) override;
   Status ReadDir(InodeId inode, uint64_t cookie, bool attributes,
                  const std::function<bool(const DirEntry&)>& visit, bool accessed = true) override;
-  Status FsyncDir(const Caller&, InodeId inode, HandleId handle) override;
+  Status FsyncDir(InodeId inode, HandleId handle) override;
   void Recover(bool crashed, const std::function<void(InodeId, uint64_t length)>& visit) override;
   Status CheckHandle(InodeId inode, HandleId handle) override;
   bool HasCommands(bool of_all_users) override;

@@ -248,7 +248,7 @@ Status Mount::SyncAll() {
   const os::Time begin = os::Now();
   const Status status = Call("fsync /", [](fs::FileSystem& fs) -> Status {
     ASSIGN_OR_RETURN(const vfs::Opened root, fs.vfs().OpenDir(fs.root()));
-    const Status synced = fs.vfs().FsyncDir({}, fs.root(), root.handle);
+    const Status synced = fs.vfs().FsyncDir(fs.root(), root.handle);
     fs.vfs().Release(fs.root(), root.handle);
     return synced;
   });
@@ -460,7 +460,7 @@ Status Mount::Copy(const File& from, uint64_t from_offset, const File& to, uint6
 Status Mount::Sync(const File& file) {
   return Call("fsync", file, [&](vfs::Vfs& vfs) {
     return (file.flags & O_DIRECTORY) != 0
-               ? vfs.FsyncDir({}, file.inode, file.handle)
+               ? vfs.FsyncDir(file.inode, file.handle)
                : RejectQuotaError(vfs.Fsync(file.inode, file.handle, /*data_only=*/os::Chance(0.3)), file);
   });
 }

@@ -174,7 +174,7 @@ class CallRecorder {
       RETURN_IF_ERROR(name >= kFirstDirectoryName ? vfs.RmDir({}, dir.inode, std::to_string(name))
                                                   : vfs.Unlink({}, dir.inode, std::to_string(name)));
       if (!sync) return {};
-      const Status synced = vfs.FsyncDir({}, dir.inode, 0);
+      const Status synced = vfs.FsyncDir(dir.inode, 0);
       CheckError(mount_, synced, {Code::kNotFound, Code::kStale});
       call.synced = synced.ok();
       return {};

@@ -288,6 +288,12 @@ bool LeaseCache::RecallNames(const proto::LeaseRecall& recall, std::function<voi
   return !watcher_.names_recalled || watcher_.names_recalled(names, std::move(done));
 }
 
+bool LeaseCache::NotifyDataChanged(const proto::FileVersion& file, std::function<void()> done) const {
+  MutexLock lock(mu_);
+  return !watcher_.data_changed ||
+         watcher_.data_changed({InodeId(file.inode_id()), file.version(), file.length()}, std::move(done));
+}
+
 void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   MutexLock lock(mu_);
   ++sequence_;

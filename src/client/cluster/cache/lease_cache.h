@@ -125,6 +125,8 @@ class LeaseCache {
   // Passes the names of a recall to the watcher; see AttributeWatcher::names_recalled. Call after
   // ApplyRecall.
   bool RecallNames(const proto::LeaseRecall& recall, std::function<void()> done) const;
+  // Calls AttributeWatcher::data_changed.
+  bool NotifyDataChanged(const proto::FileVersion& file, std::function<void()> done) const;
   // Notifies the watcher that the attributes of `inodes`, which may be empty, are about to change.
   void NotifyChanged(const std::vector<InodeId>& inodes);
   // Drops the attributes, extents and names of `inodes`, without notifying the watcher.

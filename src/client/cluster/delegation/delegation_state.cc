@@ -65,25 +65,27 @@ DelegationState::Attempt DelegationState::Read(const std::function<void(const me
 // Returns false if an inode would end up under a delegation that this mount does not hold.
 bool DelegationState::CollectInodes(const kv::WriteBatch& writes, WrittenInodes* written) const {
   bool covered = true;
-  kv::WriteBatch::ForEachTrusted(
-      writes.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
-        if (meta::KindOfKey(key) != meta::KeyKind::kInode) return;
-        CURVEFS_CHECK(type == kv::RecordType::kSet);  // Only the leader purges inodes.
-        meta::Inode inode = meta::DecodeInode(meta::OwnerOfKey(context_.fs, key), value).value();
-        const InodeId delegation = DelegationFor(inode);
-        const DelegatedRecords::Node* node = records_.Find(inode.id);
-        if (node != nullptr && node->delegation != delegation) {
-          const bool deferred = queue_.IsDeferred(inode.id);
-          if (inode.nlink == 0) {
-            // Another mount may have an older file open, and must find its data there after the deletion.
-            covered &= !(deferred && node->created == 0) && !delegations_.contains(inode.id);
-          } else {
-            covered &= IsUsable(delegation, /*while_draining=*/true) && node->delegation != inode.id &&
-                       !(deferred && delegations_.at(delegation).under_quota);
-          }
-        }
-        written->emplace_back(std::move(inode), delegation);
-      });
+  kv::WriteBatch::ForEachTrusted(writes.encoded(), [&](kv::RecordType type, std::string_view key,
+                                                       std::string_view value) {
+    if (meta::KindOfKey(key) != meta::KeyKind::kInode) return;
+    CURVEFS_CHECK(type == kv::RecordType::kSet);  // Only the leader purges inodes.
+    meta::Inode inode = meta::DecodeInode(meta::OwnerOfKey(context_.fs, key), value).value();
+    const InodeId delegation = DelegationFor(inode);
+    const DelegatedRecords::Node* node = records_.Find(inode.id);
+    if (node != nullptr && inode.nlink > 0 && delegations_.at(node->delegation).watched.contains(inode.id))
+      covered &= inode.version == node->inode.version && delegation == node->delegation;
+    if (node != nullptr && node->delegation != delegation) {
+      const bool deferred = queue_.IsDeferred(inode.id);
+      if (inode.nlink == 0) {
+        // Another mount may have an older file open, and must find its data there after the deletion.
+        covered &= !(deferred && node->created == 0) && !delegations_.contains(inode.id);
+      } else {
+        covered &= IsUsable(delegation, /*while_draining=*/true) && node->delegation != inode.id &&
+                   !(deferred && delegations_.at(delegation).under_quota);
+      }
+    }
+    written->emplace_back(std::move(inode), delegation);
+  });
   return covered;
 }
 
@@ -271,6 +273,7 @@ Status DelegationState::EndAcquire(InodeId inode, const proto::AcquireDelegation
   }
   delegation.phase = Phase::kHeld;
   delegation.under_quota = grant->under_quota();
+  for (const uint64_t file : grant->watched_inode_id()) delegation.watched.emplace(file);
   delegation.used_at = now;
   if (grant->chunk_size() == 0) return MalformedRecordsError();
   context_.hash_seed = grant->hash_seed();

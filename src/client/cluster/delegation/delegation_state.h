@@ -68,6 +68,8 @@ class DelegationState {
     uint64_t operations = 0;
     SteadyTime used_at{};
     SteadyTime recalled_at{};  // Zero unless the leader has recalled it.
+    // The covered files whose pages other mounts cache. Those mounts learn about a change from its commit.
+    absl::flat_hash_set<InodeId> watched;
   };
 
   // The outcome of an evaluation.

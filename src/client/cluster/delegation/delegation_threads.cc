@@ -136,6 +136,10 @@ void Delegations::Send(DelegationState::Batch batch) {
   const std::vector<InodeId> dropped = state_.NoteCommitted(batch, *response);
   if (dropped.empty() || !InjectedBug("keep_lease_cache")) copyset_.leases().Invalidate(dropped);
   changed_.NotifyAll();
+  if (batch.returned.empty()) return;
+  mu_.Unlock();
+  on_return_();
+  mu_.Lock();
 }
 
 // Later operations may depend on those that were lost, so all of them go.

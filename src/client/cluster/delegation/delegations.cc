@@ -41,10 +41,12 @@ bool FirstTime(absl::InlinedVector<InodeId, 4>* seen, InodeId inode) {
 }  // namespace
 
 Delegations::Delegations(CopysetClient& copyset, DelegationOptions options,
-                         std::function<bool(InodeId)> is_open, LossWatcher on_loss)
+                         std::function<bool(InodeId)> is_open, std::function<void()> on_return,
+                         LossWatcher on_loss)
     : copyset_(copyset),
       options_(options),
       is_open_(std::move(is_open)),
+      on_return_(std::move(on_return)),
       on_loss_(std::move(on_loss)),
       state_(copyset.fs()) {
   if (!options_.enabled) return;
@@ -523,6 +525,7 @@ bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
   // Under a quota, close(2) must be able to report that the data does not fit.
   const DelegationState::Delegation& delegation = *state_.Find(node->delegation);
   if (delegation.phase != Phase::kHeld || delegation.under_quota || !IsValid(now)) return false;
+  if (delegation.watched.contains(file)) return false;
   OperationQueue& queue = state_.queue();
   if (stop_ || !handler_ || deferrals_paused_ || now < no_deferrals_until_ || queue.stalled_files() > 0 ||
       queue.deferred_files() >= kMaxDeferredFiles)

@@ -41,9 +41,10 @@ struct DelegationCounters {
 class Delegations {
  public:
   // `copyset` must outlive this object. `is_open` returns whether the mount has an inode open; it is called
-  // without a lock. `on_loss` receives each inode whose operations are lost.
+  // without a lock, and so is `on_return`, after delegations have been returned. `on_loss` receives each
+  // inode whose operations are lost.
   Delegations(CopysetClient& copyset, DelegationOptions options, std::function<bool(InodeId)> is_open,
-              LossWatcher on_loss);
+              std::function<void()> on_return, LossWatcher on_loss);
   // Queued operations are lost; call Flush() first. Stops the copyset client if delegations are enabled.
   ~Delegations();
 
@@ -134,6 +135,7 @@ class Delegations {
   CopysetClient& copyset_;
   const DelegationOptions options_;
   const std::function<bool(InodeId)> is_open_;
+  const std::function<void()> on_return_;
   const LossWatcher on_loss_;
   std::atomic<bool> active_{false};  // Lets callers skip the mutex while nothing is delegated.
 

@@ -58,6 +58,7 @@ CopysetClient::CopysetClient(CopysetClientOptions options)
 CopysetClient::~CopysetClient() {
   Stop();
   keep_alive_.Join();
+  replays_after_disconnect_ = false;
   {
     MutexLock lock(lifetime_->mu);
     lifetime_->alive = false;
@@ -478,11 +479,17 @@ size_t CopysetClient::FindOrAddServer(const std::string& text) {
                                      HandleRecall(*from, bytes);
                                  },
                              .up = {},
-                             .down = [this, at](const Status&) { leases_.OnDisconnect(at); }};
+                             .down = [this, at](const Status&) { HandleDisconnect(at); }};
   servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
   *self = servers_.back().client.get();
   rotation_.push_back(at);
   return at;
+}
+
+void CopysetClient::HandleDisconnect(size_t server) {
+  leases_.OnDisconnect(server);
+  if (server == leader_.load(std::memory_order_relaxed) && replays_after_disconnect_.exchange(false))
+    ScheduleReplay();
 }
 
 // Runs on the thread that drives the connection.
@@ -498,13 +505,29 @@ void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view byt
     if (on_delegation_recall_) on_delegation_recall_(recall);
     return;
   }
+  constexpr auto call = static_cast<uint16_t>(proto::MetaCall::kDropLeases);
+  proto::DropLeasesRequest dropped;
+  const auto fill_header = [&] {
+    FillHeader(dropped.mutable_header());
+    dropped.mutable_header()->set_session_id(recall.session_id());
+  };
+  const auto acknowledge_later = [&] {
+    return [lifetime = lifetime_, &from, acknowledgment = dropped.SerializeAsString()] {
+      MutexLock lock(lifetime->mu);
+      if (lifetime->alive) from.Notify(call, acknowledgment);
+    };
+  };
+  if (recall.has_changed_file()) {
+    fill_header();
+    dropped.set_notice(recall.notice());
+    if (leases_.NotifyDataChanged(recall.changed_file(), acknowledge_later()))
+      from.Notify(call, dropped.SerializeAsString());
+    return;
+  }
   leases_.ApplyRecall(recall);
   if (recall.number() == 0) return static_cast<void>(leases_.RecallNames(recall, nullptr));
 
-  constexpr auto call = static_cast<uint16_t>(proto::MetaCall::kDropLeases);
-  proto::DropLeasesRequest dropped;
-  FillHeader(dropped.mutable_header());
-  dropped.mutable_header()->set_session_id(recall.session_id());
+  fill_header();
   std::vector<InodeId> inodes;
   for (const uint64_t inode : recall.inode_id()) inodes.emplace_back(inode);
   // The open files go first and separately, because the acknowledgment may be delayed or never sent.
@@ -514,17 +537,13 @@ void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view byt
   if (!opened.inodes.empty()) {
     proto::DropLeasesRequest report = dropped;
     for (const InodeId inode : opened.inodes) report.add_open_inode_id(inode.value);
+    for (const InodeId inode : opened.watched) report.add_watched_inode_id(inode.value);
     report.set_open_order(opened.order);
     from.Notify(call, report.SerializeAsString());
   }
 
   dropped.set_number(recall.number());
-  const std::string acknowledgment = dropped.SerializeAsString();
-  const auto acknowledge_later = [lifetime = lifetime_, &from, acknowledgment] {
-    MutexLock lock(lifetime->mu);
-    if (lifetime->alive) from.Notify(call, acknowledgment);
-  };
-  if (leases_.RecallNames(recall, acknowledge_later)) from.Notify(call, acknowledgment);
+  if (leases_.RecallNames(recall, acknowledge_later())) from.Notify(call, dropped.SerializeAsString());
 }
 
 }  // namespace curvefs::client

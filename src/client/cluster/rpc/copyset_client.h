@@ -200,6 +200,9 @@ class CopysetClient {
   // Schedules the OnNewLeader() callback. Use it when the leader's view of the session may differ from this
   // client's.
   void ScheduleReplay();
+  // From now on, a lost connection to the leader schedules that callback too, because the leader sends the
+  // changes of watched files on the connection that has reported them.
+  void ReplayAfterDisconnect() { replays_after_disconnect_ = true; }
 
   // `f` runs when the leader recalls delegations. It runs on a thread that drives a connection, so it must
   // not make calls.
@@ -208,7 +211,7 @@ class CopysetClient {
   // this mount has open, so that the leader does not purge them when they are unlinked. It runs on a thread
   // that drives a connection, so it must not make calls.
   struct OpenInodeList {
-    std::vector<InodeId> inodes;
+    std::vector<InodeId> inodes, watched;  // `watched` is a part of `inodes`.
     uint64_t order = 0;  // Orders this report relative to open and close requests; see OpenInodeRequest.
   };
   void OnRecall(std::function<OpenInodeList(std::span<const InodeId> inodes)> f);
@@ -259,6 +262,7 @@ class CopysetClient {
   // Returns the server's index, or a value >= servers() if the address is invalid or the table is full.
   size_t FindOrAddServer(const std::string& address);
   void HandleRecall(net::BlockingClient& from, std::string_view bytes);
+  void HandleDisconnect(size_t server);
 
   template <typename Response>
   static Result<Response> Decode(Result<std::string> bytes) {
@@ -290,7 +294,7 @@ class CopysetClient {
   std::atomic<size_t> leader_{0};  // The index of the presumed leader.
   std::atomic<uint64_t> calls_{0}, attempts_{0}, not_leader_{0}, unavailable_{0}, unknown_{0}, sessions_{0};
 
-  std::atomic<bool> refreshing_{false}, has_quotas_{false};
+  std::atomic<bool> refreshing_{false}, has_quotas_{false}, replays_after_disconnect_{false};
   std::atomic<SteadyTime> timed_out_at_{};  // When a call last used up the whole of `options_.timeout`.
   std::atomic<SteadyTime> recall_timed_out_at_{};  // The same for `options_.recall_timeout`.
 

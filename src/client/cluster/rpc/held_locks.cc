@@ -172,7 +172,7 @@ Result<std::optional<FileLock>> HeldLocks::Conflict(InodeId inode, const FileLoc
                    copyset_.CallInSession<proto::GetLockResponse>(MetaCall::kGetLock, request));
   if (response.lock().kind() == proto::LOCK_NONE) return std::optional<FileLock>();
   FileLock lock = LockFromWire(response.lock());
-  if (!response.same_session()) lock.pid = 0;
+  if (!response.same_session()) lock.owner = lock.pid = 0;
   return lock;
 }
 

@@ -29,7 +29,7 @@ class HeldLocks {
   // kNoMemory if there are too many locks, and kIo for the release of a write lock that had been lost, or
   // for the conversion of a lost byte-range read lock into a write lock.
   Status Set(InodeId inode, const meta::FileLock& lock);
-  // Returns a lock that conflicts with `wanted`. Its pid is 0 if it belongs to another mount.
+  // Returns a lock that conflicts with `wanted`. Its owner and pid are 0 if it belongs to another mount.
   Result<std::optional<meta::FileLock>> Conflict(InodeId inode, const meta::FileLock& wanted);
   Result<std::vector<ListedLock>> List(InodeId inode);  // See MetaClient::ListLocks.
   bool Holds(InodeId inode, const std::function<bool(const meta::FileLock&)>& which);

@@ -94,9 +94,11 @@ CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeI
   CopysetClient::OpenInodeList opened;
   MutexLock lock(mu_);
   auto add = [&](InodeId inode, Entry* entry) {
-    if (entry->count == 0 || entry->confirmed) return;
+    if (!entry->NeedsReport()) return;
     entry->reported = true;
     opened.inodes.push_back(inode);
+    if (entry->watched) opened.watched.push_back(inode);
+    if (entry->watched) copyset_.ReplayAfterDisconnect();
   };
   if (inodes.empty()) {
     for (auto& [inode, entry] : open_) add(inode, &entry);
@@ -108,6 +110,16 @@ CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeI
   return opened;
 }
 
+Status OpenInodes::SendReport(const proto::OpenInodeRequest& request) {
+  ASSIGN_OR_RETURN(const auto response,
+                   copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request));
+  if (!response.watched().empty()) copyset_.ReplayAfterDisconnect();
+  // The files may have changed while the leader did not know that they were watched.
+  for (const proto::FileVersion& file : response.watched())
+    copyset_.leases().NotifyDataChanged(file, nullptr);
+  return {};
+}
+
 void OpenInodes::ReportOpened() {
   MutexLock report_lock(report_mu_);
   for (;;) {
@@ -116,7 +128,7 @@ void OpenInodes::ReportOpened() {
       MutexLock lock(mu_);
       std::erase_if(unreported_, [&](InodeId inode) CURVEFS_REQUIRES(mu_) {
         const auto it = open_.find(inode);
-        return it == open_.end() || it->second.count == 0 || it->second.confirmed;
+        return it == open_.end() || !it->second.NeedsReport();
       });
       candidates.assign(unreported_.begin(), unreported_.end());
     }
@@ -133,26 +145,30 @@ void OpenInodes::ReportOpened() {
         if (it == open_.end() || it->second.count == 0) continue;
         it->second.reported = true;
         request.add_inode_id(inode.value);
+        if (it->second.watched) request.add_watched_inode_id(inode.value);
       }
       if (request.inode_id_size() == 0) continue;
       request.set_order(++order_);
     }
-    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
+    const Status sent = SendReport(request);
     {
       MutexLock lock(mu_);
       for (const uint64_t id : request.inode_id()) {
         auto it = open_.find(InodeId(id));
         if (it == open_.end()) continue;
-        it->second.confirmed = it->second.confirmed || response.has_value();
-        if (!response) unreported_.insert(it->first);
+        it->second.confirmed = it->second.confirmed || sent.ok();
+        if (!sent.ok()) unreported_.insert(it->first);
+      }
+      for (const uint64_t id : request.watched_inode_id()) {
+        if (const auto it = open_.find(InodeId(id)); it != open_.end() && sent.ok())
+          it->second.watch_confirmed = true;
       }
     }
     // Inodes that were opened in the meantime get their own delay.
-    if (response && candidates.size() < kMaxReportedInodes) return;
-    if (response) continue;
-    LogWarning(
-        "failed to report open inodes to the metaserver; will retry",
-        {{"copyset", copyset_.copyset()}, {"inodes", request.inode_id_size()}, {"error", response.error()}});
+    if (sent.ok() && candidates.size() < kMaxReportedInodes) return;
+    if (sent.ok()) continue;
+    LogWarning("failed to report open inodes to the metaserver; will retry",
+               {{"copyset", copyset_.copyset()}, {"inodes", request.inode_id_size()}, {"error", sent}});
     return open_task_.Schedule();
   }
 }
@@ -224,6 +240,21 @@ void OpenInodes::OpenDelegated(InodeId inode) {
   open_task_.Schedule();
 }
 
+void OpenInodes::Watch(InodeId file, Duration protected_for) {
+  MutexLock lock(mu_);
+  const auto it = open_.find(file);
+  if (it == open_.end()) return;
+  it->second.watched = true;
+  if (!it->second.NeedsReport()) return;
+  unreported_.insert(file);
+  protected_for > kMinLeaseLeft ? open_task_.Schedule() : open_task_.FlushNow();
+}
+
+void OpenInodes::ReportSoon() {
+  MutexLock lock(mu_);
+  if (!unreported_.empty()) open_task_.FlushNow();
+}
+
 bool OpenInodes::IsOpen(InodeId inode) {
   MutexLock lock(mu_);
   const auto it = open_.find(inode);
@@ -251,12 +282,12 @@ Status OpenInodes::Inherit(std::span<const InodeId> inodes) {
 }
 
 Status OpenInodes::Replay() {
-  std::vector<InodeId> inodes;
+  std::vector<std::pair<InodeId, bool>> inodes;  // Each with whether it is watched.
   uint64_t order = 0;
   {
     MutexLock lock(mu_);
     for (auto& [inode, entry] : open_) {
-      inodes.push_back(inode);
+      inodes.emplace_back(inode, entry.watched);
       entry.reported = true;
     }
     order = ++order_;
@@ -267,11 +298,13 @@ Status OpenInodes::Replay() {
     proto::OpenInodeRequest request;
     request.set_order(order);
     request.set_replay(true);
-    for (size_t i = at; i < std::min(at + kMaxReportedInodes, inodes.size()); ++i)
-      request.add_inode_id(inodes[i].value);
-    auto response = copyset_.CallInSession<proto::OpenInodeResponse>(MetaCall::kOpenInode, request);
-    if (response) continue;
-    failure = response.error();
+    for (size_t i = at; i < std::min(at + kMaxReportedInodes, inodes.size()); ++i) {
+      request.add_inode_id(inodes[i].first.value);
+      if (inodes[i].second) request.add_watched_inode_id(inodes[i].first.value);
+    }
+    const Status sent = SendReport(request);
+    if (sent.ok()) continue;
+    failure = sent;
     LogWarning("failed to replay open inodes to the new leader",
                {{"copyset", copyset_.copyset()}, {"error", failure}});
   }

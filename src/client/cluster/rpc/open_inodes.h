@@ -4,7 +4,7 @@
 // An inode under a read lease (lease_cache.h) is opened without a request. That is safe because the leader
 // recalls the lease before another mount may unlink the inode, and the client reports the open inodes before
 // it acknowledges. An inode that stays open is also reported after a short delay. Most files are closed by
-// then, and are never reported.
+// then, and are never reported. The same reports name the files that are watched (MetaClient::WatchData).
 #pragma once
 
 #include <cstdint>
@@ -54,6 +54,10 @@ class OpenInodes {
   // Counts an open of an inode that a delegation covers. It is reported like one under a lease.
   void OpenDelegated(InodeId inode);
   bool IsOpen(InodeId inode);
+  // Watches an open file. `protected_for` is the time for which a lease or a delegation covers it.
+  void Watch(InodeId file, Duration protected_for);
+  // Sends the reports that DelayReports has held back, without the usual delay.
+  void ReportSoon();
   // Reports whether the inode is open or closed and waits for the reply, unless the leader knows already.
   void ReportNow(InodeId inode);
   // Delays the report of the inodes for which `must_wait` returns true, such as those that the leader does
@@ -75,8 +79,11 @@ class OpenInodes {
     bool reported = false;   // The leader may consider it open.
     bool confirmed = false;  // The leader has confirmed that it is open.
     bool inherited = false;  // An earlier session had it open.
+    bool watched = false, watch_confirmed = false;
+    bool NeedsReport() const { return count > 0 && (!confirmed || watched != watch_confirmed); }
   };
   Result<meta::Inode> SendOpen(InodeId inode);
+  Status SendReport(const proto::OpenInodeRequest& request);
   CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
   void ReportOpened();
   void ReportClosed();

@@ -112,7 +112,9 @@ RemoteMeta::RemoteMeta(CopysetClient& copyset, const LossWatcher& on_loss, Deleg
       access_(copyset),
       open_(copyset),
       locks_(copyset, on_loss),
-      delegations_(copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); }, on_loss) {
+      delegations_(
+          copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); },
+          [this] { open_.ReportSoon(); }, on_loss) {
   // No other mount can delete an inode while it is delegated.
   open_.DelayReports(
       [this](InodeId inode) { return delegations_.Covers(inode) || delegations_.IsUncommitted(inode); });
@@ -631,6 +633,12 @@ Result<meta::Inode> RemoteMeta::OpenInode(InodeId inode) {
   Result<meta::Inode> found = Execute(meta::GetInodeOp{inode});
   if (!found) open_.Close(inode);
   return found;
+}
+
+void RemoteMeta::WatchData(InodeId file) {
+  if (delegations_.Covers(file)) return open_.Watch(file, Duration::max());
+  const std::optional<meta::Inode> cached = leases().Peek(file);
+  open_.Watch(file, cached ? leases().RemainingTtl(*cached) : Duration());
 }
 
 Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {

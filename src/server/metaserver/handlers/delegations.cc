@@ -10,6 +10,7 @@ namespace curvefs::metaserver::calls {
 namespace {
 
 constexpr size_t kMaxDelegatedRangeBytes = 256 << 10;
+constexpr int kMaxWatchedFilesPerGrant = 100'000;
 
 Status CheckRecallable(const MetaTarget& target, const proto::RequestHeader& header) {
   if (header.session_id() != 0 && target.link) return {};
@@ -72,6 +73,18 @@ std::string WithFirstRecords(const MetaTarget& target, const proto::AcquireDeleg
   proto::AcquireDelegationResponse response;
   if (!response.ParseFromString(encoded) || response.header().status() != proto::OK) return encoded;
   size_t bytes = 0;
+  const auto add_watched = [&](uint64_t inode, proto::AcquireDelegationResponse* grant) {
+    const WatchTable& watches = target.copyset->read_leases().watches();
+    for (const InodeId file :
+         watches.WatchedByOthers({target.fs, InodeId(inode)}, in.header().session_id())) {
+      if (grant->watched_inode_id_size() < kMaxWatchedFilesPerGrant) grant->add_watched_inode_id(file.value);
+    }
+  };
+  add_watched(in.inode_id(), &response);
+  for (int i = 0; i < std::min(response.next_size(), in.next_inode_id_size()); ++i) {
+    if (response.next(i).header().status() == proto::OK)
+      add_watched(in.next_inode_id(i), response.mutable_next(i));
+  }
   const auto add = [&](uint64_t inode, meta::KeyKind contents, proto::AcquireDelegationResponse* grant) {
     for (const meta::KeyKind kind : {meta::KeyKind::kInode, contents}) {
       const std::string begin = meta::InodePrefix(target.fs, kind, InodeId(inode));

@@ -123,6 +123,9 @@ Status RecordCreatedAsOpen(const MetaTarget& target, const Request& request, con
   return {};
 }
 
+// Returns a callback that replies only when other sessions have dropped the pages that `session` has changed.
+ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply);
+
 // Runs `f` as a mutation: exactly once if the request has a session, and otherwise each time it arrives.
 template <typename Response, typename Request, typename F>
 void RunMutation(F f, const MetaTarget& target, std::shared_ptr<Request> request, ReplyCallback reply,
@@ -138,6 +141,7 @@ void RunMutation(F f, const MetaTarget& target, std::shared_ptr<Request> request
     return response.SerializeAsString();
   };
   const proto::RequestHeader& header = request->header();
+  reply = ReplyAfterNotices(target, header.session_id(), std::move(reply));
   if (header.session_id() == 0 || (target.peer && header.sequence() == 0)) {
     mode.on_behalf_of = header.session_id();
     if constexpr (requires { request->open_order(); }) {

@@ -92,6 +92,14 @@ SessionManager::Done ReplySender(const MetaTarget& target, ReplyCallback reply) 
   };
 }
 
+ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply) {
+  return [&watches = target.copyset->read_leases().watches(), session,
+          reply = std::move(reply)](std::string encoded) {
+    if (!watches.HasNotices(session)) return reply(std::move(encoded));
+    watches.AfterNotices(session, [reply, encoded = std::move(encoded)] { reply(encoded); });
+  };
+}
+
 Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header) {
   if (target.peer || !target.copyset->session_table().BelongsToOther(header.session_id(), target.principal))
     return {};

@@ -42,9 +42,26 @@ Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader
   return Fail(Code::kNotFound);
 }
 
+// Watches a file that the session has open. Returns its state, or nullopt if it cannot be watched.
+std::optional<meta::Inode> WatchFile(const MetaTarget& target, uint64_t session, InodeId id) {
+  if (!target.link || !target.copyset->session_table().HasOpen(session, {target.fs, id})) return std::nullopt;
+  // The file can be moved out of the directory of the token at any time.
+  const auto may_access = [target, session](InodeId file) {
+    if (!target.subdir) return true;
+    proto::GetXattrRequest probe;
+    probe.set_inode_id(file.value);
+    return Confine(target, target.copyset->AppliedState(target.fs), session, &probe).has_value();
+  };
+  const Result<meta::Inode> file = target.copyset->AppliedState(target.fs).GetInode(id);
+  if (!file || !file->is_file() || !may_access(id)) return std::nullopt;
+  target.copyset->read_leases().Watch(target.fs, session, *file, target.link, may_access);
+  return *file;
+}
+
 Status OpenInode(const MetaTarget& target, const meta::Reader& reader, const proto::OpenInodeRequest& in,
                  proto::OpenInodeResponse* out) {
-  if (in.inode_id_size() > kMaxOpenInodes) return TooManyItems("inodes", kMaxOpenInodes);
+  if (std::max(in.inode_id_size(), in.watched_inode_id_size()) > kMaxOpenInodes)
+    return TooManyItems("inodes", kMaxOpenInodes);
   const uint64_t session = in.header().session_id();
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   // Only the attributes can be outdated. A report must not wait, because the leader could purge the inode.
@@ -61,6 +78,14 @@ Status OpenInode(const MetaTarget& target, const meta::Reader& reader, const pro
     out->add_status(ToWire(s.code()));
     if (s.ok() && inode && in.with_inodes()) ToWire(target.fs, *inode, out->add_inode());
   }
+  for (const uint64_t id : in.watched_inode_id()) {
+    const std::optional<meta::Inode> file = WatchFile(target, session, InodeId(id));
+    if (!file) continue;
+    proto::FileVersion* watched = out->add_watched();
+    watched->set_inode_id(id);
+    watched->set_version(file->version);
+    watched->set_length(file->length);
+  }
   out->set_term(target.group->status().term);
   return {};
 }
@@ -72,6 +97,8 @@ Status CloseInode(const MetaTarget& target, const meta::Reader&, const proto::Cl
     const InodeRef file{target.fs, InodeId(id)};
     RETURN_IF_ERROR(target.copyset->session_table().RecordClose(in.header().session_id(), file, in.order()));
     target.copyset->orphans().UpdateCharge(file);
+    if (!target.copyset->session_table().HasOpen(in.header().session_id(), file))
+      target.copyset->read_leases().watches().Unwatch(in.header().session_id(), file);
   }
   return {};
 }
@@ -153,6 +180,9 @@ void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesReque
              .ok())
       break;
   }
+  for (int i = 0; i < std::min(request->watched_inode_id_size(), request->open_inode_id_size()); ++i)
+    WatchFile(target, session, InodeId(request->watched_inode_id(i)));
+  if (request->notice() != 0) target.copyset->read_leases().watches().Acknowledge(session, request->notice());
   target.copyset->read_leases().AcknowledgeRecall(session, request->number());
   reply(proto::DropLeasesResponse().SerializeAsString());
 }

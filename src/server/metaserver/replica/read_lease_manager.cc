@@ -45,6 +45,10 @@ bool DiffersOnlyByEntries(meta::Inode before, const meta::Inode& after) {
   return before == after;
 }
 
+WatchTable::File WatchedStateOf(FsId fs, const meta::Inode& file) {
+  return {{fs, file.id}, file.version, file.length, meta::CoveringDirectory(file)};
+}
+
 }  // namespace
 
 ReadLeaseManager::ReadLeaseManager(const ProposalQueue& proposals, const FileSystemTable& file_systems,
@@ -70,10 +74,12 @@ void ReadLeaseManager::StepDown() {
   tracking_after_.reset();
   links_.clear();
   table_.Clear();
+  watches_.Clear();
 }
 
 void ReadLeaseManager::Tick() {
   if (table_.has_recalls()) table_.Tick(clock_.Steady());
+  if (watches_.has_notices()) watches_.Tick(clock_.Steady());
 }
 
 ReadLeaseManager::LeaseGrant ReadLeaseManager::Grant(FsId fs, uint64_t session,
@@ -103,6 +109,28 @@ ReadLeaseManager::LeaseGrant ReadLeaseManager::Grant(FsId fs, uint64_t session,
 void ReadLeaseManager::FenceSession(uint64_t session) {
   links_.erase(session);
   table_.FenceSession(session);
+  watches_.RemoveSession(session);
+}
+
+void ReadLeaseManager::Watch(FsId fs, uint64_t session, const meta::Inode& file,
+                             std::shared_ptr<ClientLink> link, std::function<bool(InodeId)> may_access) {
+  if (!tracking_after_) tracking_after_ = proposals_.last_number();
+  auto send = [this, session, link = std::move(link), may_access = std::move(may_access)](
+                  uint64_t number, const WatchTable::File& changed) {
+    if (!may_access(changed.ref.inode)) return false;
+    proto::LeaseRecall message = NewMessage(session);
+    message.set_notice(number);
+    message.mutable_changed_file()->set_inode_id(changed.ref.inode.value);
+    message.mutable_changed_file()->set_version(changed.version);
+    message.mutable_changed_file()->set_length(changed.length);
+    link->Send(proto::kLeaseRecallFrame, message.SerializeAsString());
+    return true;
+  };
+  watches_.Watch(session, WatchedStateOf(fs, file), std::move(send));
+  // The holder of a delegation learns only from its grant which files are watched.
+  InodeId delegated;
+  if (const auto* entry = delegations_.FindCovering(fs, file, &delegated); entry && entry->session != session)
+    delegations_.Recall({.inodes = {{fs, delegated}}}, session, nullptr);
 }
 
 ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& batch, RequestMode mode) const {
@@ -140,6 +168,10 @@ ReadLeaseManager::WriteSet ReadLeaseManager::WriteSetOf(const kv::WriteBatch& ba
         } else {
           name = AddChange(key, &writes.changes);
           if (name) writes.dentries.push_back(*name);
+          if (parsed.kind == meta::KeyKind::kInode && set) {
+            if (const auto inode = meta::DecodeInode(parsed.inode, value); inode && inode->is_file())
+              writes.files.push_back(WatchedStateOf(parsed.fs, *inode));
+          }
         }
         if (name && writes.update_writer) writes.adopted.push_back(*name);
       });
@@ -174,6 +206,7 @@ void ReadLeaseManager::BeginMutation(const WriteSet& writes, uint64_t session) {
 void ReadLeaseManager::EndMutation(const WriteSet& writes, uint64_t session, bool committed) {
   table_.EndMutation(writes.changes.parts);
   if (!committed) return;
+  for (const WatchTable::File& file : writes.files) watches_.NoteCommitted(session, file, clock_.Steady());
   if (writes.reset_writer) return SendRecall(session, 0, {.all = true});
   if (writes.update_writer && table_.HasSession(session)) SendUpdate(session, writes);
   for (const auto& [item, parts] : writes.changes.parts) {

@@ -1,6 +1,7 @@
 // ReadLeaseManager grants read leases to clients and recalls them before a conflicting mutation is proposed
 // (see ADR 0013). LeaseTable does the bookkeeping. This class maps batches to leased items, bounds client
-// leases by the Raft leader lease, and sends the messages.
+// leases by the Raft leader lease, and sends the messages. It also passes committed changes to the
+// WatchTable.
 //
 // It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -22,6 +23,7 @@
 #include "server/metaserver/delegation/delegation_table.h"
 #include "server/metaserver/lease/client_link.h"
 #include "server/metaserver/lease/lease_table.h"
+#include "server/metaserver/lease/watch_table.h"
 #include "server/metaserver/replica/file_system_table.h"
 #include "server/metaserver/replica/proposal_queue.h"
 #include "server/metaserver/replica/repair_lock_table.h"
@@ -55,8 +57,9 @@ class ReadLeaseManager {
     std::vector<LeaseTable::Item> dentries;  // The names that the batch writes, as opposed to locks.
     std::vector<LeaseTable::Item> adopted;   // See LeaseTable::Adopt.
     std::vector<std::pair<LeaseTable::Item, Timestamp>> accessed;
-    bool update_writer = false;  // The mutating session receives the new values.
-    bool reset_writer = false;   // It must drop its cache instead; see RequestMode::on_behalf_of.
+    std::vector<WatchTable::File> files;  // The regular files that the batch writes.
+    bool update_writer = false;           // The mutating session receives the new values.
+    bool reset_writer = false;            // It must drop its cache instead; see RequestMode::on_behalf_of.
   };
 
   // All arguments must outlive the manager.
@@ -84,6 +87,12 @@ class ReadLeaseManager {
   std::vector<uint64_t> SessionsWithUnexpiredLeases() const {
     return table_.SessionsWithUnexpiredLeases(clock_.Steady());
   }
+
+  // Makes the session a watcher of `file`, which is its committed state, and sends the notices on `link`.
+  // `may_access` returns whether the session's token still covers a file.
+  void Watch(FsId fs, uint64_t session, const meta::Inode& file, std::shared_ptr<ClientLink> link,
+             std::function<bool(InodeId)> may_access);
+  WatchTable& watches() { return watches_; }
 
   // Recalls the leases of other sessions that conflict with `writes`. Returns 0 if the batch may be
   // proposed now. Otherwise returns a recall, which the caller must pass to OnRecallDone.
@@ -117,6 +126,7 @@ class ReadLeaseManager {
   const Clock& clock_;
 
   LeaseTable table_;
+  WatchTable watches_;
   std::map<uint64_t, std::shared_ptr<ClientLink>> links_;  // By session.
   // Write sets are computed for the proposals after this one. Unset until the first lease is requested.
   std::optional<uint64_t> tracking_after_;

@@ -1,0 +1,414 @@
+"""Wrong answers that the kernel's dentries and pages could give without asking the mount."""
+import contextlib
+import ctypes
+import errno
+import mmap
+import multiprocessing
+import os
+import shutil
+import signal
+import stat
+import subprocess
+import threading
+import time
+
+import pytest
+
+from harness import system
+from harness.cluster import MetaserverGroup
+from harness.filesystem import acquire_delegation, counter_at
+from harness.sandbox import join_all
+from harness.util import DEADLINE, MIB, fsync, has_data, long, opened, partition_of, raises_errno, wait_until, write_synced
+
+OLD, NEW = b"o" * 300_000, b"n" * 300_000
+PAGE = mmap.PAGESIZE
+
+
+def mount_without_pids(box, fs, *options):
+    """Mounts in a new pid namespace, so that the requests of this process have no process id."""
+    system.require_private_mounts()
+    path = fs.free_mount_point()
+    box.spawn("unshare", "--pid", "--fork", "--kill-child", box.program("curvefs"), "mount", *fs.source, path, "-f",
+              *options, env=fs.env, log=path.name)
+    wait_until(lambda: system.is_mounted(path), f"{path} is mounted")
+    return path
+
+
+def try_rename(source, target):
+    with contextlib.suppress(FileNotFoundError):
+        os.rename(source, target)
+        return True
+    return False
+
+
+# ---- Names
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pids", ["with-pids", "without-pids"])
+def test_exactly_one_mount_claims_a_job(box, metaservers, pids, scale):
+    fs = metaservers.fs(box)
+    tops = [fs.mount().path if pids == "with-pids" else mount_without_pids(box, fs) for _ in range(2)]
+    jobs = range(scale(60, 1000))
+    ways = [(os.mknod, "todo/{}", "taken/{}"), (os.mknod, "todo/{}.new", "todo/{}.taken"),
+            (os.mkdir, "todo/{}.dir", "todo/{}.taken-dir")]
+    for name in ("todo", "taken"):
+        (tops[0] / box.path.name / name).mkdir(parents=True)
+    for create, source, _ in ways:
+        for job in jobs:
+            create(tops[0] / box.path.name / source.format(job))
+    barrier = multiprocessing.Barrier(2)
+
+    def claim(top):
+        os.chdir(top / box.path.name)
+        for _, source, target in ways:
+            for job in jobs:
+                os.stat(source.format(job))
+                barrier.wait(DEADLINE)
+                yield try_rename(source.format(job), target.format(job))
+                assert os.stat(target.format(job))
+
+    first, second = join_all([box.fork(lambda top: list(claim(top)), top) for top in tops])
+    assert [job for job, claims in enumerate(zip(first, second)) if sum(claims) != 1] == []
+
+
+@pytest.mark.parametrize("layout", ["sync-metadata"])
+@pytest.mark.parametrize("interruption", [long("freeze"), long("crash")])
+def test_rename_fails_if_the_job_is_claimed_between_its_lookups(box, mounts, views, interruption):
+    """The kernel has the source cached, and the lookup of the target waits until the other mount has renamed it."""
+    system.require_kernel(6, 9 if interruption == "crash" else 0)
+    a, b = views[:2]
+    (a / "job").touch()
+    for _ in range(3):
+        os.stat(b / "job")
+    with system.frozen(mounts[1].pid):
+        worker = box.fork(try_rename, b / "job", b / "taken")
+        wait_until(lambda: system.state_of(worker.pid) in "SD", "the rename waits for the mount", interval=0.001)
+        os.rename(a / "job", a / "taken")
+        if interruption == "crash":
+            mounts[1].crash()
+    assert worker.join() is False
+
+
+@pytest.mark.parametrize("pids", ["with-pids", "without-pids"])
+def test_moved_inodes_are_usable_at_once(box, metaservers, pids):
+    """The guard against a double rename must not be visible (src/client/fuse/rename_guard.h)."""
+    fs = metaservers.fs(box)
+    a = fs.mount() / box.path.name
+    b = (fs.mount().path if pids == "with-pids" else mount_without_pids(box, fs)) / box.path.name
+    (a / "dir0").mkdir(parents=True)
+    (a / "dir0/inner").write_text("inner")
+    (a / "file0").write_text("data")
+    (a / "link0").symlink_to("target")
+    os.mkfifo(a / "fifo0")
+    number = os.stat(a / "file0").st_ino
+    with opened(b / "fifo0", os.O_RDONLY | os.O_NONBLOCK) as reader:
+        for i in range(1, 6):
+            for kind in ("dir", "file", "link", "fifo"):
+                os.lstat(b / f"{kind}{i - 1}")
+                os.rename(a / f"{kind}{i - 1}", a / f"{kind}{i}")
+                if kind == "dir":
+                    assert (b / f"dir{i}/inner").read_text() == "inner"
+                elif kind == "link":
+                    assert os.readlink(b / f"link{i}") == "target"
+                elif kind == "fifo":
+                    with opened(b / f"fifo{i}", os.O_WRONLY | os.O_NONBLOCK) as writer:
+                        os.write(writer, b"x")
+                    assert os.read(reader, 9) == b"x"
+                else:
+                    [lambda path: os.link(path, b / "hard"), os.stat, os.utime, fsync, os.listxattr][i - 1](b / f"file{i}")
+                    assert os.stat(b / f"file{i}").st_ino == number and (b / f"file{i}").read_text() == "data"
+    os.rename(b / "file5", b / "hard")  # POSIX requires that this succeeds and does nothing.
+    assert sorted(os.listdir(b)) == ["dir5", "fifo5", "file5", "hard", "link5"]
+
+
+@pytest.mark.parametrize("relative", [False, True], ids=["absolute", "relative"])
+def test_mv_succeeds_while_a_process_is_inside_a_directory_that_another_mount_has_moved(box, views, relative):
+    a, b = views[:2]
+    for name in ("x/d/sub", "y", "z"):
+        (a / name).mkdir(parents=True)
+    inside = box.spawn("sleep", "600", cwd=b / "x/d/sub")
+    for source, target in ("xz", "zx", "xz"):
+        os.rename(a / source / "d", a / "y/d")
+        box.run("mv", *(["d", f"../{target}/d"] if relative else [b / "y/d", b / target / "d"]), cwd=b / "y")
+        assert os.listdir(a / target) == ["d"]
+    assert os.readlink(f"/proc/{inside.pid}/cwd") == str(b / "z/d/sub")
+    inside.kill()
+    inside.wait()
+
+
+# ---- Dirty pages
+
+
+def write_through_mapping(fd, data):
+    os.ftruncate(fd, len(data))
+    mapping = mmap.mmap(fd, len(data))
+    mapping[:] = data
+    return mapping
+
+
+@pytest.mark.parametrize("kind", ["standalone", long("cluster")])
+def test_rename_stores_the_dirty_pages_of_an_open_file(request, box, kind):
+    fs = request.getfixturevalue("cluster_fs" if kind == "cluster" else kind)
+    mount = fs.mount()
+    (mount / "new-tree").mkdir()
+    for name in ("written", "mapped", "exchanged"):
+        write_synced(mount / name, OLD)
+    names = ["written.new", "mapped.new", "exchanged.new", "new-tree/file"]
+    fds = [os.open(mount / name, os.O_RDWR | os.O_CREAT) for name in names]
+    mapping = write_through_mapping(fds[1], NEW)
+    for fd in (fds[0], *fds[2:]):
+        os.write(fd, NEW)
+    os.rename(mount / "written.new", mount / "written")
+    os.rename(mount / "mapped.new", mount / "mapped")
+    os.rename(mount / "new-tree", mount / "tree")
+    assert ctypes.CDLL(None).renameat2(-100, bytes(mount / "exchanged"), -100, bytes(mount / "exchanged.new"), 2) == 0
+    with opened(mount / "later") as other:
+        os.fsync(other)  # This makes the renames durable.
+    mount.kill_processes()
+    mapping.close()
+    for fd in fds:
+        with contextlib.suppress(OSError):
+            os.close(fd)
+    mount.detach()
+    mount = fs.mount()
+    assert [name for name in ("written", "mapped", "exchanged", "tree/file") if not has_data(mount / name, NEW)] == []
+
+
+def test_extending_truncation_does_not_overtake_dirty_pages(standalone):
+    mount = standalone.mount()
+    fd = os.open(mount / "file", os.O_WRONLY | os.O_CREAT)
+    os.write(fd, NEW)
+    os.ftruncate(fd, MIB)
+    assert os.fstat(fd).st_size == MIB
+    with opened(mount / "later") as other:
+        os.fsync(other)
+    mount.kill_processes()
+    with contextlib.suppress(OSError):
+        os.close(fd)
+    mount.detach()
+    data = (standalone.mount() / "file").read_bytes()
+    assert NEW.ljust(MIB, b"\0").startswith(data), "zeros have replaced the data"
+
+
+@pytest.mark.long
+def test_replaced_tree_survives_the_loss_of_the_machine_with_several_partitions(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    observer = fs.mount()
+    for attempt in range(2):
+        mount = fs.mount()
+        site = mount / f"site{attempt}"
+        (site / "current").mkdir(parents=True)
+        write_synced(site / "current/file", OLD)
+        directories = [site / "new" / str(i) for i in range(6)]
+        for directory in directories:
+            directory.mkdir(parents=True)
+        away = [directory for directory in directories if partition_of(directory) != partition_of(site)][-1]
+        acquire_delegation(away)
+        for i in range(20):
+            (away / str(i)).write_bytes(NEW[:2000])
+        os.rename(site / "current", site / "old")
+        os.rename(site / "new", site / "current")
+        shutil.rmtree(site / "old")
+        fsync(site)
+        mount.kill()
+        moved = observer / site.name / "current" / away.name
+        assert sum(path.read_bytes() == NEW[:2000] for path in moved.iterdir()) == 20
+
+
+def test_fsync_of_a_directory_reports_a_lost_rename_to_each_thread(standalone):
+    mount = standalone.mount("--commit-interval", "60s")
+    (mount / "dir").mkdir()
+    write_synced(mount / "dir/tmp", NEW)
+    with opened(mount / "dir", os.O_RDONLY) as first, opened(mount / "dir", os.O_RDONLY) as second:
+        os.rename(mount / "dir/tmp", mount / "dir/message")
+        mount.crash()
+        thread = threading.Thread(target=pytest.raises, args=(OSError, os.fsync, first))
+        thread.start()
+        thread.join()
+        with raises_errno(errno.EIO):
+            os.fsync(second)
+    with raises_errno(errno.EIO):
+        fsync(mount)
+
+
+def test_removal_by_a_caller_without_a_pid_is_restored_as_a_whole(box, standalone):
+    top = mount_without_pids(box, standalone, "--trash", "1d")
+    for i in range(5):
+        (top / f"tree/d{i}").mkdir(parents=True)
+        for name in "abc":
+            (top / f"tree/d{i}" / name).touch()
+    box.run("rm", top / "tree/d0/a")
+
+    def remove(directory):
+        """Works like `rm -r`, but another program lists each directory after its first deletion."""
+        with opened(directory, os.O_RDONLY) as fd:
+            for i, name in enumerate(os.listdir(fd)):
+                remove(directory / name) if (directory / name).is_dir() else os.unlink(name, dir_fd=fd)
+                if i == 0:
+                    box.run("ls", directory)
+        os.rmdir(directory)
+
+    remove(top / "tree")
+    box.curvefs("trash", "restore", top / "tree")
+    assert len(list((top / "tree").rglob("*"))) == 5 + 14
+
+
+# ---- Cached pages
+
+
+def sendfile(box, fd, count):
+    with opened(box / "sent", os.O_RDWR | os.O_CREAT | os.O_TRUNC) as out:
+        return os.pread(out, os.sendfile(out, fd, 0, count), 0)
+
+
+@pytest.mark.sanitized
+def test_sendfile_and_mappings_see_what_another_mount_has_closed(box, views):
+    a, b = views[:2]
+    (a / "f").write_bytes(b"0" * 5000)
+    with opened(b / "f", os.O_RDONLY) as fd, mmap.mmap(fd, 100, prot=mmap.PROT_READ) as mapping:
+        previous = b"0" * 5000
+        for i, size in enumerate([5000, 9000, 9000, 300, 20_000, 4096, 4097] * 2):
+            assert sendfile(box, fd, MIB) == previous and mapping[:] == previous[:100]
+            previous = bytes([ord("a") + i]) * size
+            with opened(a / "f", os.O_WRONLY) as writer:
+                os.write(writer, previous)
+                os.ftruncate(writer, size)
+
+
+def test_watched_file_stays_coherent_under_a_delegation(box, views):
+    a, b = views[:2]
+    (a / "f").write_bytes(b"00")
+    with opened(b / "f", os.O_RDONLY) as fd:
+        for i in range(3):
+            assert sendfile(box, fd, 9) == b"%02d" % i
+            acquire_delegation(a)
+            with opened(a / "f", os.O_WRONLY) as writer:
+                os.write(writer, b"%02d" % (i + 1))
+        assert sendfile(box, fd, 9) == b"03"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("event", ["leader", "upgrade", "frozen"])
+def test_watch_of_an_open_file_survives(box, event):
+    servers = MetaserverGroup(box)
+    a, b = (servers.fs(box).mount() for _ in range(2))
+    write_synced(a / "f", b"old")
+    with opened(b / "f", os.O_RDONLY) as fd:
+        assert sendfile(box, fd, 9) == b"old"
+        time.sleep(0.2)  # The mount reports the file after a delay.
+        if event == "leader":
+            servers.kill(servers.leader())
+        elif event == "upgrade":
+            b.upgrade()
+        with system.frozen(*[b.pid] * (event == "frozen")), opened(a / "f", os.O_WRONLY) as writer:
+            os.write(writer, b"new")
+            os.fsync(writer)
+        wait_until(lambda: sendfile(box, fd, 9) == b"new", "the stale pages are dropped")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("reopen", [True, False], ids=["cat", "pread"])
+def test_rewritten_status_file_never_reads_as_zeros(box, views, reopen, scale):
+    a, b = views[:2]
+    (a / "status").touch()
+    end = time.monotonic() + scale(3, 60)
+
+    def read():
+        with opened(b / "status", os.O_RDONLY) as fd:
+            while time.monotonic() < end:
+                data = (b / "status").read_bytes() if reopen else os.pread(fd, 1000, 0)
+                assert not data.strip(b"x"), data
+
+    readers = [box.fork(read) for _ in range(3)]
+    while time.monotonic() < end:
+        for size in (300, 40):
+            (a / "status").write_bytes(b"x" * size)
+            time.sleep(0.005)
+    join_all(readers)
+
+
+def test_file_of_one_mount_stays_in_the_page_cache(views):
+    path = views[0] / "f"
+    for i in range(6):
+        path.write_bytes(NEW + bytes(i))
+        assert has_data(path, NEW + bytes(i))
+    for flags in (os.O_RDWR, os.O_RDONLY):
+        for _ in range(2):
+            before = counter_at(path, "vfs_bytes_read")
+            with opened(path, flags) as fd:
+                assert os.read(fd, len(NEW)) == NEW
+        assert counter_at(path, "vfs_bytes_read") == before
+
+
+@contextlib.contextmanager
+def mapped(*paths):
+    with contextlib.ExitStack() as stack:
+        yield [stack.enter_context(mmap.mmap(stack.enter_context(opened(path, os.O_RDWR)), 0)) for path in paths]
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("initial", ["hole", "data"])
+@pytest.mark.parametrize("row_bytes, rows", [(100, 200), (8192, 16)])
+def test_mounts_fill_different_rows_of_one_mapped_array(views, initial, row_bytes, rows):
+    a, b = views[:2]
+    expected = bytearray(128 + rows * row_bytes) if initial == "hole" else bytearray(os.urandom(128 + rows * row_bytes))
+    with open(a / "array", "wb") as file:
+        file.truncate(len(expected)) if initial == "hole" else file.write(expected)
+    with mapped(a / "array", b / "array") as mappings:
+        for _ in range(2):
+            for row in range(rows):
+                part = slice(128 + row * row_bytes, 128 + (row + 1) * row_bytes)
+                mappings[row % 2][part] = expected[part] = os.urandom(row_bytes)
+            for mapping in mappings:
+                mapping.flush()
+    assert has_data(a / "array", expected) and has_data(b / "array", expected)
+
+
+def test_mapping_preserves_a_write_of_another_mount_to_the_same_page(views):
+    a, b = views[:2]
+    (a / "f").write_bytes(b"." * 100)
+    with mapped(a / "f") as (mapping,):
+        mapping[:4] = b"ours"
+        with opened(b / "f", os.O_WRONLY) as fd:
+            os.pwrite(fd, b"theirs", 98)
+        mapping.flush()
+    assert (b / "f").read_bytes() == b"ours" + b"." * 94 + b"theirs"
+
+
+def test_mapping_does_not_undo_a_truncation_by_another_mount(views):
+    a, b = views[:2]
+    (a / "f").write_bytes(b"." * 3 * PAGE)
+    with contextlib.suppress(OSError), mapped(a / "f") as (mapping,):
+        mapping[2 * PAGE] = 1
+        os.truncate(b / "f", 10)
+        mapping.flush()
+    assert (b / "f").read_bytes() == b"." * 10
+    os.unlink(a / "f")
+
+
+PROGRAM = """#include <stdio.h>
+const volatile char data[1 << 20] = {[0 ... (1 << 20) - 1] = '%s'};
+int main(void) {
+  for (int i = 0; getchar() != EOF; i = (i + 300000) %% sizeof data) putchar(data[i]), fflush(stdout);
+}
+"""
+
+
+@pytest.mark.parametrize("restart", [None, long("upgrade")])
+def test_running_program_never_gets_the_pages_of_its_replacement(box, mounts, views, restart):
+    a, b = views[:2]
+    for letter in "AB":
+        box.run("cc", "-x", "c", "-", "-o", box / letter, input=PROGRAM % letter)
+    shutil.copy(box / "A", a / "program")
+    process = box.spawn(b / "program", stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1)
+    process.stdin.write("\n")
+    assert process.stdout.read(1) == "A"
+    if restart:
+        mounts[1].upgrade()
+    with opened(a / "program", os.O_WRONLY) as fd:
+        os.write(fd, (box / "B").read_bytes())
+    assert box.run(b / "program", input="\n").stdout == "B"
+    assert stat.S_ISREG(os.stat(b / "program").st_mode) and has_data(b / "program", (box / "B").read_bytes())
+    output = process.communicate("\n" * 8, DEADLINE)[0]
+    assert "B" not in output and (process.returncode, len(output)) in [(0, 8), (-signal.SIGBUS, len(output))]
