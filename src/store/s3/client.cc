@@ -591,14 +591,26 @@ Result<ObjectInfo> Client::Describe(const std::string& key, const std::string& m
 
 Result<std::string> Client::FindVersion(const std::string& key, const std::string& version) {
   if (!protocol_.features().version_ids) return Fail(Code::kNotFound);
-  Request r(protocol_, Lane::kControl, {.kind = Kind::kList, .prefix = key, .versions = true});
-  Execute(&r);
-  if (r.status.code() == Code::kUnavailable) return Fail(r.status);
-  const ListPage page = protocol_.ParseListing(r.operation, r.exchange.text).value_or(ListPage());
-  for (const ListedObject& object : page.objects) {
-    if (object.key == key && object.version == version) return object.version_id;
+  for (Operation list{.kind = Kind::kList, .prefix = key, .versions = true};;) {
+    Request r(protocol_, Lane::kControl, list);
+    Execute(&r);
+    const Result<ListPage> page =
+        r.status.ok() ? protocol_.ParseListing(list, r.exchange.text) : Fail(r.status);
+    // A store without versions, or a policy that hides them, rejects the first request in one of many ways.
+    if (!page && list.after.empty() && r.status.code() != Code::kUnavailable) return Fail(Code::kNotFound);
+    if (!page) return Fail(r.status.ok() ? Code::kIo : r.status.code(), page.error().message());
+    for (const ListedObject& object : page->objects) {
+      if (object.key == key && object.version == version) return object.version_id;
+    }
+    // The versions of longer keys come last.
+    if (!page->truncated || (!page->objects.empty() && page->objects.back().key != key))
+      return Fail(Code::kNotFound);
+    if (page->marker.empty() || (page->marker == list.after && page->version_marker == list.version_id))
+      return Fail(Code::kIo,
+                  Context("LIST", key).what + ": the store does not name the next page of versions");
+    list.after = page->marker;
+    list.version_id = page->version_marker;
   }
-  return Fail(Code::kNotFound);
 }
 
 Status Client::Delete(const std::string& key, const std::string& if_version) {

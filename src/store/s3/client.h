@@ -118,8 +118,7 @@ class Client {
   // Returns the object's size. A missing bucket gives kNotFound too, because a HEAD reply has no error code.
   Result<uint64_t> Head(const std::string& key);
   Result<ObjectInfo> Describe(const std::string& key, const std::string& metadata_name);
-  // Returns the id under which a versioned S3 bucket retains this version, or else kNotFound. Searches the
-  // latest 1,000 versions.
+  // Returns the id under which a versioned S3 bucket retains this version, or else kNotFound.
   Result<std::string> FindVersion(const std::string& key, const std::string& version);
   // Succeeds if the key does not exist. `if_version` is as for Put.
   Status Delete(const std::string& key, const std::string& if_version = "");

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "common/base/cancellation.h"
+#include "common/base/format.h"
 #include "store/s3/encoding.h"
 #include "store/s3/errors.h"
 #include "store/s3/s3_fixture_test.h"
@@ -149,6 +150,43 @@ TEST_F(ClientTest, ListsPageByPage) {
     ASSERT_TRUE(client->List("p/", "", [&](const auto&) { return ++n < 6; }).ok());
     EXPECT_EQ(n, 6);
   }
+}
+
+TEST_F(ClientTest, LegacyListingFollowsMarkerOfEmptyPage) {
+  server_.set_list_v2(false);
+  server_.SetObject("p/z", "x");
+  server_.SetRule([](const test::HttpRequest& request) -> std::optional<test::HttpReply> {
+    if (request.query.contains("marker=p%2Fm")) return std::nullopt;
+    return test::HttpReply::Text(
+        200,
+        "<ListBucketResult><IsTruncated>true</IsTruncated><NextMarker>p/m</NextMarker></ListBucketResult>");
+  });
+  std::string seen;
+  ASSERT_TRUE(client_->List("p/", "", [&](const ListedObject& o) { return !(seen += o.key).empty(); }).ok());
+  EXPECT_EQ(seen, "p/z");
+}
+
+TEST_F(ClientTest, FindVersionFollowsPages) {
+  // Page N ends with the version id N. The second has only a delete marker, and the fourth another key.
+  int failing_page = -1;
+  server_.SetRule([&](const test::HttpRequest& request) -> std::optional<test::HttpReply> {
+    constexpr std::string_view kField = "version-id-marker=";
+    const size_t at = request.query.find(kField);
+    const int page = at == std::string::npos ? 0 : request.query[at + kField.size()] - '0' + 1;
+    EXPECT_EQ(page > 0, request.query.contains("key-marker=a%20b"));
+    if (page == failing_page) return test::S3Server::ErrorReply(403, "AccessDenied");
+    return test::HttpReply::Text(
+        200,
+        fmt::format(
+            "<ListVersionsResult><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>"
+            "<NextKeyMarker>a+b</NextKeyMarker><NextVersionIdMarker>{0}</NextVersionIdMarker>"
+            "<{1}><Key>a+b{2}</Key><ETag>e{0}</ETag><VersionId>{0}</VersionId></{1}></ListVersionsResult>",
+            page, page == 1 ? "DeleteMarker" : "Version", page == 3 ? "c" : ""));
+  });
+  EXPECT_EQ(client_->FindVersion("a b", "e2").value_or(""), "2");
+  EXPECT_EQ(StatusOnly(client_->FindVersion("a b", "e3")).code(), Code::kNotFound);
+  failing_page = 2;
+  EXPECT_EQ(StatusOnly(client_->FindVersion("a b", "e2")).code(), Code::kAccessDenied);
 }
 
 TEST_F(ClientTest, DeleteManyUsesBatchesOfOneThousand) {

@@ -72,7 +72,7 @@ class S3Api final : public Protocol {
 
   Result<ListPage> ParseListing(const Operation& op, std::string_view text) const override {
     ASSIGN_OR_RETURN(ListPage page, ParseListPage(text, op.versions));
-    if (op.legacy_listing) page.next.clear();
+    if (op.legacy_listing) page.next = page.marker;
     return page;
   }
 
@@ -134,12 +134,17 @@ class S3Api final : public Protocol {
   }
 
   static Fields ListQuery(const Operation& op) {
-    if (op.versions) return {{"prefix", op.prefix}, {"versions", ""}, {"encoding-type", "url"}};
     Fields query{{"prefix", op.prefix}};
+    if (op.versions) {
+      query.insert(query.end(), {{"versions", ""}, {"encoding-type", "url"}});
+      if (!op.after.empty()) query.emplace_back("key-marker", op.after);
+      if (!op.version_id.empty()) query.emplace_back("version-id-marker", op.version_id);
+      return query;
+    }
     if (op.delimited) query.emplace_back("delimiter", "/");
     if (!op.legacy_listing) query.insert(query.end(), {{"list-type", "2"}, {"encoding-type", "url"}});
     if (!op.page_token.empty()) {
-      query.emplace_back("continuation-token", op.page_token);
+      query.emplace_back(op.legacy_listing ? "marker" : "continuation-token", op.page_token);
     } else if (!op.after.empty()) {
       query.emplace_back(op.legacy_listing ? "marker" : "start-after", op.after);
     }

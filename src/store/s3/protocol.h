@@ -54,7 +54,8 @@ struct Operation {
   bool delimited = false;       // Combine the keys that have a '/' after the prefix.
   bool versions = false;        // Include earlier versions.
 
-  std::string version_id;  // For kGet: selects an earlier version.
+  // For kGet: selects an earlier version. A listing of versions continues after this version of `after`.
+  std::string version_id;
 };
 
 class Protocol {

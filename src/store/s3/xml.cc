@@ -55,7 +55,9 @@ Result<ListPage> ParseListPage(std::string_view text, bool versions) {
     page.objects.push_back({.key = decode(entry.child_value("Prefix")), .is_prefix = true});
   page.truncated = std::string_view(root.child_value("IsTruncated")) == "true";
   page.next = root.child_value("NextContinuationToken");
-  if (page.truncated && page.next.empty() && page.objects.empty())
+  page.marker = decode(root.child_value(versions ? "NextKeyMarker" : "NextMarker"));
+  page.version_marker = root.child_value("NextVersionIdMarker");
+  if (page.truncated && page.next.empty() && page.marker.empty() && page.objects.empty())
     return Fail(Code::kCorrupt, "the listing is truncated, but has neither keys nor a continuation token");
   return page;
 }

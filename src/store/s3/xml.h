@@ -25,6 +25,8 @@ struct ListPage {
   std::vector<ListedObject> objects;
   bool truncated = false;
   std::string next;  // The continuation token. Empty in a reply to version 1 of ListObjects.
+  // Where the listings without tokens continue. Version 1 of ListObjects may omit it.
+  std::string marker, version_marker;
 };
 Result<ListPage> ParseListPage(std::string_view text, bool versions = false);
 

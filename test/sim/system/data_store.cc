@@ -39,7 +39,7 @@ class Bucket {
     e.status = 200;
     if (e.method == "POST") return DeleteMany(e, body);
     Query query = absl::StrSplit(url.second, absl::ByAnyChar("&="));
-    if (key.empty()) return query.contains("versions") ? ListVersions(e, query["prefix"]) : List(e, query);
+    if (key.empty()) return query.contains("versions") ? ListVersions(e, query) : List(e, query);
     const Object* object = query.contains("versionId") ? &versions_[key].at(query["versionId"])
                            : objects_.contains(key)    ? &objects_[key]
                                                        : nullptr;
@@ -120,10 +120,18 @@ class Bucket {
     e.text = "<DeleteResult/>";
   }
 
-  void ListVersions(Exchange& e, const std::string& key) {
-    for (const auto& [etag, object] : versions_[key])
+  void ListVersions(Exchange& e, Query& query) {
+    constexpr int kPageVersions = 5;
+    const std::string& key = query["prefix"];
+    auto next = versions_[key].upper_bound(query["version-id-marker"]);
+    for (int n = 0; n < kPageVersions && next != versions_[key].end(); ++n, ++next)
       e.text += fmt::format("<Version><Key>{0}</Key><ETag>{1}</ETag><VersionId>{1}</VersionId></Version>",
-                            key, etag);
+                            key, next->first);
+    if (next != versions_[key].end())
+      e.text += fmt::format(
+          "<IsTruncated>true</IsTruncated><NextKeyMarker>{}</NextKeyMarker>"
+          "<NextVersionIdMarker>{}</NextVersionIdMarker>",
+          key, std::prev(next)->first);
     e.text = "<ListVersionsResult>" + e.text + "</ListVersionsResult>";
   }
 
