@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/mutex.h"
 #include "store/object_format.h"
@@ -82,7 +83,14 @@ Status Damaged(const ObjectName& name, const std::string& what) {
 struct OpenObject {
   std::unique_ptr<File> file;
   ChecksumTable table;
+  uint32_t name_tag = 0;  // See DirectoryStore::NameTag.
 };
+
+// Adds the tag to the CRC at the end of an object file, or removes it again.
+void ToggleNameTag(uint32_t tag, std::string* tail) {
+  for (size_t i = 0; i < sizeof tag && tail->size() >= sizeof tag; ++i)
+    (*tail)[tail->size() - sizeof tag + i] ^= static_cast<char>(tag >> 8 * i);
+}
 
 class DirectoryStore final : public ObjectStore {
  public:
@@ -106,6 +114,13 @@ class DirectoryStore final : public ObjectStore {
  private:
   std::string DirPath(uint64_t dir) const { return dir_ + "/" + FanOutName(dir); }
   std::string Path(const ObjectName& name) const { return dir_ + "/" + DirectoryStorePath(name); }
+
+  // No digest shows that a foreign block or a part has the right data, so its file is bound to its name by
+  // this number instead. Returns 0 for other objects.
+  uint32_t NameTag(const ObjectName& name) const {
+    if (!name.foreign && !(replaces_ && PartSize(name) > 0)) return 0;
+    return std::max(static_cast<uint32_t>(Xxh3(name.ToString())), uint32_t{1});
+  }
 
   std::shared_ptr<File> Root();
   Result<std::unique_ptr<File>> CreateEmpty(const ObjectName& name, const Trailer& trailer);
@@ -197,6 +212,9 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
   open_.Erase(name);
   ASSIGN_OR_RETURN(auto file, CreateEmpty(name, trailer));
   if (file == nullptr) return trailer.digest;
+  auto object = std::make_shared<OpenObject>();
+  ASSIGN_OR_RETURN(object->table, ParseTrailer(size + trailer.bytes.size(), trailer.bytes));
+  ToggleNameTag(object->name_tag = NameTag(name), &trailer.bytes);
   Status s = size < kDirectFrom ? WriteSmall(*file, data, trailer.bytes)
                                 : WriteLarge(*file, data, size, trailer.bytes);
   if (!s.ok()) {
@@ -205,9 +223,7 @@ Result<uint32_t> DirectoryStore::Put(const ObjectName& name, const BufferList& d
     return Fail(s.code(), fmt::format("failed to store object {}: {}", name.ToString(), s.message()));
   }
   // The file stays open for the sync that follows, and for readers.
-  auto object = std::make_shared<OpenObject>();
   object->file = std::move(file);
-  ASSIGN_OR_RETURN(object->table, ParseTrailer(size + trailer.bytes.size(), trailer.bytes));
   open_.Insert(name, std::move(object));
   return trailer.digest;
 }
@@ -304,6 +320,7 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
   std::string tail(std::min<uint64_t>(file_bytes, kMaxTrailerBytes), '\0');
   ASSIGN_OR_RETURN(const size_t got, fresh->file->Read(file_bytes - tail.size(), tail.data(), tail.size()));
   tail.resize(got);
+  ToggleNameTag(fresh->name_tag = NameTag(name), &tail);
   auto table = ParseTrailer(file_bytes, tail);
   if (!table) {
     if (table.error().code() != Code::kCorrupt) return Fail(WithObjectName(name, table.error()));
@@ -316,7 +333,8 @@ Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName&
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::OpenFor(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(auto object, Open(name));
-  if (object->table.digest == digest || name.foreign || (replaces_ && PartSize(name) > 0)) return object;
+  if (const uint32_t tag = NameTag(name); tag != 0 ? object->name_tag == tag : object->table.digest == digest)
+    return object;
   open_.Erase(name);  // A repaired file is then picked up without a restart.
   return Fail(Damaged(name, "its digest does not match the metadata"));
 }

@@ -35,14 +35,14 @@ class ForeignStore final : public ForwardingStore {
 // The owner of a bucket chooses the keys, so the hash must resist collisions. The object id has only 20 of
 // its bits, because the id selects the subdirectory of a disk cache.
 ObjectName ForeignBlockName(const std::string& object, uint64_t object_size, uint64_t offset) {
-  constexpr uint64_t kIds = 1 << 20;
   const uint64_t begin = offset - offset % kBlockSize;
   std::string identity = object;
   PutBe(&identity, object_size, 8);
   PutBe(&identity, begin, 8);
   const std::string hash = s3::Hasher::Sha256().Add({BufferSlice::CopyOf(identity)}).Finish();
   ByteReader bits(hash);
-  return {.object_id = ObjectId(kFirstBackupObjectId - kIds + bits.Be(3) % kIds),
+  return {.object_id =
+              ObjectId(kFirstForeignObjectId + bits.Be(3) % (kFirstBackupObjectId - kFirstForeignObjectId)),
           .block = static_cast<uint32_t>(bits.Be(4)),
           .compaction = static_cast<uint32_t>(bits.Be(4)),
           .fs = FsId(static_cast<uint32_t>(bits.Be(4))),

@@ -10,6 +10,9 @@
 
 namespace curvefs::object {
 
+// The names of foreign blocks have the ids from this value up to those of backups.
+inline constexpr uint64_t kFirstForeignObjectId = kFirstBackupObjectId - (1 << 20);
+
 // Returns the name of the block of kBlockSize bytes that contains `offset`, which must be below
 // `object_size`. The name is a hash of the encoded ForeignObject, so each version has its own.
 ObjectName ForeignBlockName(const std::string& object, uint64_t object_size, uint64_t offset);

@@ -192,6 +192,12 @@ TEST_F(CacheGroupTest, ForeignKeyNeedsAFileEvenWithoutConfinement) {
   EXPECT_EQ(reader_.Warm(name, 0).code(), Code::kAccessDenied);
 }
 
+TEST_F(CacheGroupTest, OwnObjectCannotHaveTheNameOfAForeignBlock) {
+  auto name = object::ForeignBlockName(ForeignObject{1, "key", "etag"}.Encode(), 100, 0);
+  name.foreign = nullptr;
+  EXPECT_EQ(reader_.Warm(name, store_->Put(name, {BufferSlice::Zeros(100)}).value()).code(), Code::kInvalid);
+}
+
 TEST_F(CacheGroupTest, TenantCannotOccupyAllDownloads) {
   list_.mutable_member(0)->set_ticket(std::string(HmacSha256("ticket", "/a").view()));
   Peers tenant(nullptr, "/a");

@@ -36,7 +36,9 @@ Result<object::ObjectName> ObjectOf(const CacheRequest& request) {
   object::ObjectName name;
   if (request.foreign().empty()) {
     ASSIGN_OR_RETURN(name, object::ObjectName::Parse(request.object()));
-    if (object::IsBackupObject(name) || object::PartSize(name) > 0) return Fail(malformed);
+    // This excludes backups, and objects that would be cached in the place of a foreign block or a part.
+    if (name.object_id.value >= object::kFirstForeignObjectId || object::PartSize(name) > 0)
+      return Fail(malformed);
   } else {
     if (!ForeignObject::Decode(request.foreign()) || request.foreign_offset() >= request.foreign_size() ||
         request.packed())

@@ -457,6 +457,7 @@ Status DiskCacheStore::ListDetails(ObjectId from, const ObjectVisitor& visit, ui
 // Writes the object to the read cache, unless it is cached or another thread is writing it.
 Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
   const uint64_t bytes = TotalSize(data) + TrailerBytes(TotalSize(data));
+  const ObjectName full_name = name;
   name.foreign.reset();  // The index needs only the identity.
   {
     MutexLock lock(mu_);
@@ -474,7 +475,7 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
          "the disk cache is full of pending uploads, or its disk has too little free space; wait for the "
          "uploads, raise --cache-size, lower --free-space-ratio, or free space on the disk"};
   if (s.ok()) {
-    auto put = shards_[disk].disk->read().Put(name, data);
+    auto put = shards_[disk].disk->read().Put(full_name, data);
     if (!put) {
       s = put.error();
       shards_[disk].disk->RecordResult(s);

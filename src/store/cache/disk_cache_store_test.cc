@@ -122,6 +122,20 @@ TEST_F(PackPartTest, PartOfAnEarlierObjectWithTheSameNameIsNotUsed) {
   EXPECT_EQ(ReadFile(3), 1'000u);
 }
 
+TEST_F(PackPartTest, FileUnderTheNameOfAnotherPartIsNotUsed) {
+  Open();
+  ReadFile(3);
+  ReadFile(4);
+  const auto path = [&](uint64_t file) {
+    const uint32_t digest = MakeTrailer(One(pack_)).digest;
+    return "/cache/uuid/read/" + DirectoryStorePath(PartName(Name(1), digest, file * 1'000, 1'000));
+  };
+  disk_.SetContent(path(3), disk_.ReadWholeFile(path(4), kMaxObjectFile).value());
+  Open();
+  EXPECT_EQ(ReadFile(4), 0u);
+  EXPECT_EQ(ReadFile(3), 1'000u);
+}
+
 TEST_F(PackPartTest, EvictionAndDeletionRemoveParts) {
   Open();
   ReadFile(3, 1);
