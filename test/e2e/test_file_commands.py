@@ -1,10 +1,11 @@
 """The commands that reach a file system without a mount. No test here needs /dev/fuse."""
 import json
 import os
+from pathlib import Path
 
 import pytest
 
-from harness.util import OPERATION_FAILED, USAGE_ERROR
+from harness.util import OPERATION_FAILED, USAGE_ERROR, wait_until
 
 
 @pytest.fixture
@@ -43,6 +44,20 @@ def test_failed_cp_leaves_the_target_intact(run, tree):
     run("cp", "-r", "curvefs:///tree", "curvefs:///tree/sub", code=OPERATION_FAILED, says="is inside")
     assert run("cat", "curvefs:///tree/note").stdout == "a note"
     assert run("ls", "curvefs:///tree").stdout.split() == ["link", "note", "sub"]
+
+
+@pytest.mark.parametrize("destination", ["local", "url"])
+def test_killed_cp_leaves_nothing(box, run, destination):
+    with open(box / "huge", "wb") as file:
+        file.truncate(1 << 40)
+    out = box.mkdir("out")
+    target = [out] if destination == "local" else ["curvefs:///tree", "--standalone", box / "fs"]
+    command = box.spawn(box.program("curvefs"), "cp", box / "huge", *target)
+    wait_until(lambda: any(os.readlink(fd) == str(box / "huge") for fd in Path(f"/proc/{command.pid}/fd").iterdir()),
+               "the copy has begun", retry_on=(OSError,))
+    command.kill()
+    command.wait()
+    assert not os.listdir(out) and run("ls", "curvefs:///tree").stdout.split() == ["link", "note", "sub"]
 
 
 def test_cp_refuses_two_sources_with_one_name(box, run, tree):

@@ -6,7 +6,6 @@
 
 #include "client/host/mount_table.h"
 #include "common/base/printable.h"
-#include "common/base/uuid.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/connections.h"
@@ -136,25 +135,6 @@ bool IsSameFile(const FilePath& a, const FilePath& b) {
   return x->st_ctim.tv_sec == y->st_ctim.tv_sec && x->st_ctim.tv_nsec == y->st_ctim.tv_nsec;
 }
 
-// Copies a file or a link under a temporary name, so that a failure leaves an existing target intact.
-Status ReplaceWithCopy(const FilePath& from, mode_t mode, const FilePath& to, bool exists) {
-  const FilePath temporary{to.client,
-                           to.path.substr(0, to.path.rfind('/') + 1) + ".curvefs-copy-" + NewUuid(), to.name};
-  Status status;
-  if (S_ISLNK(mode)) {
-    ASSIGN_OR_RETURN(const std::string target, from.ReadLink());
-    status = temporary.CreateLink(target);
-  } else if (exists) {
-    status = temporary.CreateFile(from, 0600);
-    if (status.ok()) status = temporary.CopyProtection(to);
-  } else {
-    status = temporary.CreateFile(from, mode & 0777);  // The copy has a new owner, so it must not be setuid.
-  }
-  if (status.ok()) status = temporary.RenameTo(to);
-  if (!status.ok()) (void)temporary.Remove(/*is_directory=*/false);
-  return status;
-}
-
 // `mode` is that of `from`. `top` is the target of the outermost call.
 Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const FilePath& top) {
   const auto existing = to.Stat(/*follow_link=*/false);
@@ -162,7 +142,12 @@ Status CopyFileTree(const FilePath& from, mode_t mode, const FilePath& to, const
   if (existing && (existing->st_mode & S_IFMT) != (mode & S_IFMT))
     return RefuseFile(to, "exists and has another file type than the source");
   if (existing && IsSameFile(from, to)) return RefuseFile(to, "is the same file as the source");
-  if (S_ISREG(mode) || S_ISLNK(mode)) return ReplaceWithCopy(from, mode, to, existing.has_value());
+  // A new file has a new owner, so it must not be setuid.
+  if (S_ISREG(mode)) return to.ReplaceWithCopy(from, existing ? std::nullopt : std::optional(mode & 0777));
+  if (S_ISLNK(mode)) {
+    ASSIGN_OR_RETURN(const std::string target, from.ReadLink());
+    return to.ReplaceWithLink(target);
+  }
   if (!S_ISDIR(mode)) return RefuseFile(from, "is a special file, which cannot be copied");
   if (IsSameFile(from, top)) return RefuseFile(top, "is inside the directory that is being copied");
   if (!existing) RETURN_IF_ERROR(to.CreateDirectory(0700));
@@ -227,7 +212,8 @@ void AddFileCommands(Command& parent) {
       cp, args, &RunCp,
       "If the target is a directory, the sources are copied into it. Existing files are replaced "
       "atomically, and retain their owner, mode and ACL. New files get the mode of the source, but not its "
-      "owner, times or hard links. A killed command can leave a partial file named .curvefs-copy-*.");
+      "owner, times or hard links. A file gets its name when it is complete, unless its file system lacks "
+      "O_TMPFILE.");
   cp.AddExample("curvefs cp -r project curvefs://10.0.0.1:8300/home/");
   cp.AddExample("curvefs cp --standalone /srv/fs curvefs:///notes.txt .");
 

@@ -1,5 +1,6 @@
 #include "tools/cli/file_path.h"
 
+#include <fcntl.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -19,6 +20,7 @@
 #include "common/base/format.h"
 #include "common/base/limits.h"
 #include "common/base/printable.h"
+#include "common/base/uuid.h"
 
 namespace curvefs::cli {
 namespace {
@@ -43,6 +45,55 @@ Status WithOpenFile(const FilePath& file, int flags, const std::function<Status(
   const Status used = use(fd);
   const Status closed = CheckFileCall(file, file.client ? curvefs_close(file.client, fd) : ::close(fd));
   return used.ok() ? closed : used;
+}
+
+Status SetModeOf(const FilePath& file, int fd, mode_t mode) {
+  return CheckFileCall(file, file.client ? curvefs_fchmod(file.client, fd, mode) : ::fchmod(fd, mode));
+}
+
+// Gives the open file the owner, group, mode and ACL of `other`, without the set-id bits.
+Status CopyProtection(const FilePath& other, int fd) {
+  constexpr const char* kAcl = "system.posix_acl_access";
+  curvefs_t* const client = other.client;
+  const auto lacks_acl = [](const Status& s) { return s == Code::kNoAttribute || s == Code::kNotSupported; };
+  ASSIGN_OR_RETURN(const auto st, other.Stat(/*follow_link=*/false));
+  const Result<std::string> acl = other.ReadAttribute(kAcl);
+  if (!acl && !lacks_acl(acl.error())) return acl.error();
+  RETURN_IF_ERROR(CheckFileCall(
+      other, client ? curvefs_fchown(client, fd, st.st_uid, st.st_gid) : ::fchown(fd, st.st_uid, st.st_gid)));
+  if (acl) {
+    RETURN_IF_ERROR(
+        CheckFileCall(other, client ? curvefs_fsetxattr(client, fd, kAcl, acl->data(), acl->size(), 0)
+                                    : ::fsetxattr(fd, kAcl, acl->data(), acl->size(), 0)));
+  } else if ((client ? curvefs_fgetxattr(client, fd, kAcl, nullptr, 0) : ::fgetxattr(fd, kAcl, nullptr, 0)) >=
+             0) {
+    // The file has inherited it from the directory.
+    RETURN_IF_ERROR(
+        CheckFileCall(other, client ? curvefs_fremovexattr(client, fd, kAcl) : ::fremovexattr(fd, kAcl)));
+  }
+  return SetModeOf(other, fd, st.st_mode & 0777);
+}
+
+// Errors about the result name `file`.
+FilePath Sibling(const FilePath& file, const std::string& entry) {
+  return {file.client, file.path.substr(0, file.path.rfind('/') + 1) + entry, file.name};
+}
+
+// Must return kExists if the path exists.
+using EntryCreator = std::function<Status(const FilePath&)>;
+
+Status PublishByRename(const FilePath& file, const EntryCreator& create) {
+  const FilePath temporary = Sibling(file, ".curvefs-copy-" + NewUuid());
+  Status status = create(temporary);
+  if (status.ok()) status = temporary.RenameTo(file);
+  if (!status.ok()) (void)temporary.Remove(/*is_directory=*/false);
+  return status;
+}
+
+// Only a rename can replace an entry, so only that case needs a temporary name.
+Status Publish(const FilePath& file, const EntryCreator& create) {
+  const Status created = create(file);
+  return created.code() == Code::kExists ? PublishByRename(file, create) : created;
 }
 
 }  // namespace
@@ -126,9 +177,9 @@ Status FilePath::ReadFile(const Sink& sink) const {
   });
 }
 
-Status FilePath::CreateFile(const FilePath& source, mode_t mode) const {
-  return WithOpenFile(*this, O_WRONLY | O_CREAT | O_EXCL, [&](int fd) -> Status {
-    const auto append = [&](std::string_view data) -> Status {
+Status FilePath::ReplaceWithCopy(const FilePath& source, std::optional<mode_t> mode) const {
+  const auto fill = [&](int fd) -> Status {
+    RETURN_IF_ERROR(source.ReadFile([&](std::string_view data) -> Status {
       while (!data.empty()) {
         const ssize_t size = client ? curvefs_write(client, fd, data.data(), data.size())
                                     : ::write(fd, data.data(), data.size());
@@ -136,16 +187,37 @@ Status FilePath::CreateFile(const FilePath& source, mode_t mode) const {
         data.remove_prefix(static_cast<size_t>(size));
       }
       return {};
-    };
-    RETURN_IF_ERROR(source.ReadFile(append));
-    RETURN_IF_ERROR(CheckFileCall(*this, client ? curvefs_fchmod(client, fd, mode) : ::fchmod(fd, mode)));
+    }));
+    RETURN_IF_ERROR(mode ? SetModeOf(*this, fd, *mode) : CopyProtection(*this, fd));
     return CheckFileCall(*this, client ? curvefs_fsync(client, fd) : ::fsync(fd));
-  });
+  };
+  // A file without a name disappears if this process is killed.
+  bool supported = false;
+  if (client || ::access("/proc/self/fd", X_OK) == 0) {
+    const Status s = WithOpenFile(Sibling(*this, "."), O_WRONLY | O_TMPFILE, [&](int fd) -> Status {
+      supported = true;
+      RETURN_IF_ERROR(fill(fd));
+      const std::string own = fmt::format("/proc/self/fd/{}", fd);
+      return Publish(*this, [&](const FilePath& at) {
+        const char* to = at.path.c_str();
+        const Status linked =
+            CheckFileCall(at, client ? curvefs_flink(client, fd, to)
+                                     : ::linkat(AT_FDCWD, own.c_str(), AT_FDCWD, to, AT_SYMLINK_FOLLOW));
+        supported = linked.code() != Code::kNotPermitted;
+        return linked;
+      });
+    });
+    if (supported) return s;
+  }
+  return PublishByRename(
+      *this, [&](const FilePath& at) { return WithOpenFile(at, O_WRONLY | O_CREAT | O_EXCL, fill); });
 }
 
-Status FilePath::CreateLink(const std::string& target) const {
-  return CheckFileCall(*this, client ? curvefs_symlink(client, target.c_str(), path.c_str())
-                                     : ::symlink(target.c_str(), path.c_str()));
+Status FilePath::ReplaceWithLink(const std::string& target) const {
+  return Publish(*this, [&](const FilePath& at) {
+    return CheckFileCall(at, client ? curvefs_symlink(client, target.c_str(), at.path.c_str())
+                                    : ::symlink(target.c_str(), at.path.c_str()));
+  });
 }
 
 Status FilePath::CreateDirectory(mode_t mode) const {
@@ -156,28 +228,6 @@ Status FilePath::CreateDirectory(mode_t mode) const {
 Status FilePath::SetMode(mode_t mode) const {
   return CheckFileCall(*this,
                        client ? curvefs_chmod(client, path.c_str(), mode) : ::chmod(path.c_str(), mode));
-}
-
-Status FilePath::CopyProtection(const FilePath& other) const {
-  constexpr const char* kAcl = "system.posix_acl_access";
-  ASSIGN_OR_RETURN(const auto st, other.Stat(/*follow_link=*/false));
-  const Result<std::string> acl = other.ReadAttribute(kAcl);
-  if (!acl && acl.error() != Code::kNoAttribute && acl.error() != Code::kNotSupported) return acl.error();
-  const bool inherited_acl = ReadAttribute(kAcl).has_value();
-  return WithOpenFile(*this, O_RDONLY | O_NOFOLLOW, [&](int fd) -> Status {
-    RETURN_IF_ERROR(CheckFileCall(*this, client ? curvefs_fchown(client, fd, st.st_uid, st.st_gid)
-                                                : ::fchown(fd, st.st_uid, st.st_gid)));
-    if (acl) {
-      RETURN_IF_ERROR(
-          CheckFileCall(*this, client ? curvefs_fsetxattr(client, fd, kAcl, acl->data(), acl->size(), 0)
-                                      : ::fsetxattr(fd, kAcl, acl->data(), acl->size(), 0)));
-    } else if (inherited_acl) {
-      RETURN_IF_ERROR(
-          CheckFileCall(*this, client ? curvefs_fremovexattr(client, fd, kAcl) : ::fremovexattr(fd, kAcl)));
-    }
-    const mode_t mode = st.st_mode & 0777;
-    return CheckFileCall(*this, client ? curvefs_fchmod(client, fd, mode) : ::fchmod(fd, mode));
-  });
 }
 
 Status FilePath::RenameTo(const FilePath& target, unsigned flags) const {

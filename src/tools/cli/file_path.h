@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -32,13 +33,13 @@ struct FilePath {
   // Passes the file data to `sink` in pieces.
   Status ReadFile(const Sink& sink) const;
 
-  // Creates a durable copy of the data of `source`. Returns kExists if this path exists.
-  Status CreateFile(const FilePath& source, mode_t mode) const;
-  Status CreateLink(const std::string& target) const;
+  // These two create or atomically replace this path. A failure leaves it unchanged.
+  // The data of the copy is durable. If `mode` is unset, the copy gets the owner, group, mode and ACL of the
+  // file that it replaces, without the set-id bits.
+  Status ReplaceWithCopy(const FilePath& source, std::optional<mode_t> mode) const;
+  Status ReplaceWithLink(const std::string& target) const;
   Status CreateDirectory(mode_t mode) const;
   Status SetMode(mode_t mode) const;
-  // Gives this regular file the owner, group, mode and ACL of `other`, without the set-id bits.
-  Status CopyProtection(const FilePath& other) const;
   // `target` must have the same client. `flags` are those of renameat2(2).
   Status RenameTo(const FilePath& target, unsigned flags = 0) const;
   // Removes a directory with all that it contains.
