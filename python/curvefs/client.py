@@ -178,7 +178,7 @@ class Client:
             file.write(view)
 
     def copy_file(self, source: StrOrBytesPath, target: StrOrBytesPath) -> None:
-        """Copies the contents of a file. Large files share their stored data, so nothing is downloaded."""
+        """Copies the contents of a file. Large files share their stored data, unless it is imported."""
         with self.open_raw(source) as old:
             if self.exists(target) and self.stat(target).st_ino == old.stat().st_ino:
                 raise OSError(errno.EINVAL, "the source and the target are the same file", source, None, target)

@@ -4,6 +4,7 @@
 #include <ranges>
 #include <thread>
 
+#include "client/data/data_cache.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
@@ -19,9 +20,9 @@ constexpr size_t kCloneThreads = 8;
 // entries are then copied in pages with CloneEntries, and the rest with ordinary operations.
 class TreeCloner {
  public:
-  TreeCloner(client::SnapshotMeta& meta, client::SnapshotClient& client,
+  TreeCloner(client::SnapshotMeta& meta, client::SnapshotClient& client, data::DataCache& data,
              const std::function<Status(uint64_t)>& progress)
-      : meta_(meta), client_(client), progress_(progress) {}
+      : meta_(meta), client_(client), data_(data), progress_(progress) {}
 
   Result<uint64_t> Run(InodeId source, InodeId parent, const std::string& name) {
     ASSIGN_OR_RETURN(const meta::Inode top, meta_.GetInode(source));
@@ -30,6 +31,7 @@ class TreeCloner {
       std::vector<std::jthread> threads;
       for (size_t i = 0; i < kCloneThreads; ++i) threads.emplace_back([this] { Work(); });
     }
+    RETURN_IF_ERROR(CopyForeignData());
     const MutexLock lock(mu_);
     RETURN_IF_ERROR(failure_);
     return inodes_;
@@ -68,6 +70,38 @@ class TreeCloner {
     changed_.NotifyAll();
     RETURN_IF_ERROR(failure_);
     return progress_(inodes_ += inodes);
+  }
+
+  Status NoteForeignData(InodeId copy, uint64_t length) {
+    ASSIGN_OR_RETURN(const auto extents, meta_.GetChunkRecords(copy, 0, length));
+    const uint64_t chunk_size = client_.context().chunk_size;
+    const MutexLock lock(mu_);
+    for (const meta::ChunkRecord& extent : extents) {
+      if (extent.is_foreign())
+        foreign_[{copy, static_cast<uint32_t>(extent.offset / chunk_size)}] += extent.len;
+    }
+    return {};
+  }
+
+  // The owner of an imported object can delete it, so the copy must not share it.
+  Status CopyForeignData() {
+    constexpr uint64_t kBatchChunks = 1'024, kBatchBytes = 1 << 30;
+    for (;;) {
+      RETURN_IF_ERROR(NoteCopied(0, {}));
+      std::vector<data::ChunkKey> batch;
+      {
+        const MutexLock lock(mu_);
+        for (uint64_t bytes = 0; !foreign_.empty() && batch.size() < kBatchChunks && bytes < kBatchBytes;) {
+          const auto next = foreign_.extract(foreign_.begin());
+          batch.push_back(next.key());
+          bytes += next.mapped();
+        }
+      }
+      if (batch.empty()) return {};
+      for (const Status& s : data_.CopyForeign(batch)) {
+        if (!s.ok()) return {s.code(), fmt::format("failed to copy imported data: {}", s)};
+      }
+    }
   }
 
   Status CopyDirectory(const Directory& dir) {
@@ -162,6 +196,7 @@ class TreeCloner {
       if (!cloned) return Fail(cloned.error());
       at += cloned->bytes;
     }
+    if (source.is_file() && source.length > 0) RETURN_IF_ERROR(NoteForeignData(copy.id, source.length));
     RETURN_IF_ERROR(CopyXattrs(source, copy));
     RETURN_IF_ERROR(CopyAttributes(source, copy.id));
     RETURN_IF_ERROR(NoteCopied(
@@ -202,6 +237,7 @@ class TreeCloner {
 
   client::SnapshotMeta& meta_;
   client::SnapshotClient& client_;
+  data::DataCache& data_;
   const std::function<Status(uint64_t)>& progress_;
   InodeId top_;     // Set before the threads start.
   Mutex links_mu_;  // Held while a file with several names is copied. Acquired before `mu_`.
@@ -209,6 +245,7 @@ class TreeCloner {
   Mutex mu_;
   CondVar changed_;
   std::vector<Directory> pending_ CURVEFS_GUARDED_BY(mu_);
+  std::map<data::ChunkKey, uint64_t> foreign_ CURVEFS_GUARDED_BY(mu_);  // The bytes to copy in each chunk.
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t inodes_ CURVEFS_GUARDED_BY(mu_) = 0;
   Status failure_ CURVEFS_GUARDED_BY(mu_);
@@ -242,7 +279,7 @@ Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& c
     return Fail(Code::kInvalid, "give one snapshot, not the directory of all");
   RETURN_IF_ERROR(vfs.SyncFs());
   const uint64_t losses = vfs.CountLosses();
-  TreeCloner cloner(meta, client, progress);
+  TreeCloner cloner(meta, client, vfs.admin().data(), progress);
   const Result<uint64_t> inodes = cloner.Run(source, parent, name);
   if (const Status s = inodes || !cloner.top() ? Status() : RemoveCopy(meta, parent, name); !s.ok())
     LogWarning("failed to remove an incomplete clone", {{"name", name}, {"error", s}});

@@ -11,7 +11,7 @@ namespace curvefs::fs {
 
 // Copies `source`, which may be in a snapshot, to the new entry `name` of `parent`, and returns the number of
 // inodes. Owners, modes, times, extended attributes and hard links within the tree are preserved; quotas are
-// not. A live source is not copied as of one instant.
+// not. A live source is not copied as of one instant. Imported data is copied into the data store.
 //
 // `progress` receives the number of inodes so far, one call at a time. If it or the copy fails, what has been
 // copied is removed again.

@@ -8,7 +8,6 @@
 
 #include "client/vfs/vfs_core.h"
 #include "common/base/blocking.h"
-#include "meta/model/ops/import.h"
 #include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
@@ -42,14 +41,8 @@ Status CheckWriteProtection(Node& node, const meta::Inode& inode, const Handle* 
   return flags.from_page_cache && node.HasUnrestrictedWriter() ? Code::kOk : Code::kNotPermitted;
 }
 
-// An import cannot see the dirty data of other processes, so a writer raises the data version before its
-// first write. If the import was faster, kStale makes the kernel look up the name again.
-Status ClaimImportedFile(client::MetaClient& meta, meta::Inode* file) {
-  if (!meta::IsUnwrittenImport(*file) || (file->flags & meta::kImmutable) != 0) return {};
-  ASSIGN_OR_RETURN(const auto replies, meta.AppendChunks({{.inode = file->id}}));
-  const Status s = StatusOnly(replies.front());
-  if (s.ok()) file->version = replies.front()->inode.version;
-  return s.code() == Code::kNotPermitted || s.code() == Code::kNotFound ? Code::kStale : s;
+bool Overlap(uint64_t a, uint64_t b, uint64_t len) {
+  return a < b + len && b < a + len;
 }
 
 // Call after a read, so that the data cannot be newer than the version.
@@ -124,7 +117,7 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
     if (inode.is_dir() && Writes(flags)) return Code::kIsDirectory;
     if (node->IsProgramOverwritten(inode.version))
       return Code::kStale;  // The kernel looks the name up again.
-    if (Writes(flags)) RETURN_IF_ERROR(ClaimImportedFile(c.meta, &inode));
+    if (Writes(flags)) RETURN_IF_ERROR(c.import_claims.Claim(&inode));
     if (Writes(flags))
       RETURN_IF_ERROR((flags & O_APPEND) != 0 ? meta::CheckNotImmutable(inode)
                                               : meta::CheckUnprotected(inode));
@@ -509,6 +502,13 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
     return Write(to, to_handle, to_offset, std::move(bytes),
                  {.kill_suid_gid = caller.uid != 0, .caller = caller});
   }
+  // The owner of an imported object can delete it, so a copy must not share it. After this error, the kernel
+  // and the library read and write the bytes.
+  if (const uint64_t n = std::min(len, seen.length - std::min(from_offset, seen.length));
+      seen.is_file() && n > 0 && !(from == to && Overlap(from_offset, to_offset, n))) {
+    ASSIGN_OR_RETURN(const auto extents, c.meta.GetChunkRecords(from, from_offset, n));
+    if (std::ranges::any_of(extents, &meta::ChunkRecord::is_foreign)) return Fail(Code::kNotSupported);
+  }
   const NodeRef node = c.nodes.Activate(to);
   RETURN_IF_ERROR(c.Flush(*c.nodes.Activate(from), false, /*for_writer=*/from == to));
   RETURN_IF_ERROR(c.CommitDeferredLength(*c.nodes.Activate(from)));
@@ -518,8 +518,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
   if (source.is_dir()) return Fail(Code::kIsDirectory);
   if (from_offset >= source.length) return size_t{0};
   len = std::min(len, source.length - from_offset);
-  if (from == to && from_offset < to_offset + len && to_offset < from_offset + len)
-    return Fail(Code::kInvalid);
+  if (from == to && Overlap(from_offset, to_offset, len)) return Fail(Code::kInvalid);
   uint64_t copied = 0;
   Status status = c.data.MutateRange(to, to_offset, len, [&]() -> Status {
     while (copied < len) {

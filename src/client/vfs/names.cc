@@ -65,7 +65,7 @@ Result<Entry> VfsImpl::Lookup(const Caller&, InodeId parent, std::string_view na
   const bool dirty = c.AnyDirty();
   if (dirty && client::IsTrashInode(parent))
     RETURN_IF_ERROR(c.FlushAll());  // The view shows only stored data.
-  ASSIGN_OR_RETURN(meta::Inode inode, c.meta.Lookup(parent, name));
+  ASSIGN_OR_RETURN(meta::Inode inode, c.import_claims.Lookup(parent, name));
   c.lost_names.NoteFound(parent, name, inode);
   Entry entry = c.MakeEntry(std::move(inode), dirty);
   entry.cacheable = !client::IsTrashInode(entry.inode.id);

@@ -14,6 +14,7 @@
 #include "client/cluster/snapshot/trash_view.h"
 #include "client/vfs/appender.h"
 #include "client/vfs/deletion_tracker.h"
+#include "client/vfs/import_claims.h"
 #include "client/vfs/lost_names.h"
 #include "client/vfs/node_table.h"
 #include "client/vfs/operation_monitor.h"
@@ -128,6 +129,7 @@ struct VfsCore final : Appender::Target {
   data::DataCache data;
   NodeTable nodes;
   LostNames lost_names{meta, nodes};
+  ImportClaims import_claims{meta, clock};
   RevokedHandles revoked_handles;
   QuotaGuard quotas{meta, data, clock};
   Syncer syncer;

@@ -16,6 +16,7 @@ import numpy
 import pytest
 
 from harness import system
+from harness.bucket import Prefix
 from harness.cluster import METASERVERS
 from harness.util import DEADLINE, opened, partition_of, raises_errno, wait_until
 
@@ -34,6 +35,15 @@ def client(request, fs):
 
 
 with_both_durabilities = pytest.mark.parametrize("client", [{}, UNSYNCED], ids=["default", "unsynced"], indirect=True)
+
+
+def test_copy_of_an_imported_file_outlives_the_object(s3, fs, client):
+    source = Prefix(s3, "data")
+    source["file"] = data = os.urandom(2_500_000)
+    fs.curvefs("import", source.url, f"curvefs://{fs.cluster.mds}/{fs.name}/top", *s3.options)
+    client.copy_file("top/file", "copy")
+    del source["file"]
+    assert (fs.mount() / "copy").read_bytes() == data
 
 
 @with_both_durabilities

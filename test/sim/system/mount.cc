@@ -444,17 +444,26 @@ Status Mount::Write(const File& file, uint64_t offset, std::string_view data) {
 
 Status Mount::Copy(const File& from, uint64_t from_offset, const File& to, uint64_t to_offset,
                    uint64_t bytes) {
-  return Call(fmt::format("copy_file_range {} {}+{} to {}", from.path, from_offset, bytes, to_offset), to,
-              [&](vfs::Vfs& vfs) -> Status {
-                for (uint64_t done = 0; done < bytes;) {
-                  ASSIGN_OR_RETURN(const size_t copied,
-                                   vfs.CopyFileRange({}, from.inode, from_offset + done, to.inode, to.handle,
-                                                     to_offset + done, bytes - done));
-                  if (copied == 0) return {Code::kIo, "the source is too short"};
-                  done += copied;
-                }
-                return {};
-              });
+  return Call(
+      fmt::format("copy_file_range {} {}+{} to {}", from.path, from_offset, bytes, to_offset), to,
+      [&](vfs::Vfs& vfs) -> Status {
+        for (uint64_t done = 0; done < bytes;) {
+          auto copied = vfs.CopyFileRange({}, from.inode, from_offset + done, to.inode, to.handle,
+                                          to_offset + done, bytes - done);
+          if (!copied && copied.error() == Code::kNotSupported) {  // The kernel then copies the bytes.
+            os::Count("reached: copy of imported data");
+            ASSIGN_OR_RETURN(const BufferList read,
+                             vfs.Read(from.inode, from.handle, from_offset + done, bytes - done));
+            BufferSlice data{Buffer::Make(TotalSize(read)), 0, TotalSize(read)};
+            CopyOut(read, data.buffer->data());
+            copied = vfs.Write(to.inode, to.handle, to_offset + done, std::move(data), {});
+          }
+          if (!copied) return copied.error();
+          if (*copied == 0) return {Code::kIo, "the source is too short"};
+          done += *copied;
+        }
+        return {};
+      });
 }
 
 Status Mount::Sync(const File& file) {

@@ -26,8 +26,10 @@ Result<InodeContents> ReadContents(const Reader& source, InodeId id) {
   if (inode.is_file()) {
     ASSIGN_OR_RETURN(contents.extents, RecordsInRange(source, id, 0, inode.length, kMaxClonedEntryBytes));
   }
-  for (const ChunkRecord& extent : contents.extents)
-    contents.bytes += kRecordBytes + extent.inline_data.size() + extent.foreign.size();
+  for (const ChunkRecord& extent : contents.extents) {
+    if (extent.is_foreign()) return Fail(Code::kTooBig);  // Only the client can copy the data.
+    contents.bytes += kRecordBytes + extent.inline_data.size();
+  }
   if ((inode.flags & kHasXattrs) == 0) return contents;
   const std::string prefix = InodePrefix(source.fs().fs, KeyKind::kXattr, id);
   RETURN_IF_ERROR(source.view().ScanPrefix(prefix, [&](std::string_view key, std::string_view value) {

@@ -18,8 +18,8 @@ struct EntryToClone {
 // copy of a directory is empty. The times of `parent` do not change. `source` may be `txn` itself.
 //
 // Returns the ids of the copies for a non-empty prefix of `entries`. An id is 0 if the caller must copy that
-// entry itself, because it is missing, is in another partition, has several names or has many extents.
-// Returns kExists if a name is in use.
+// entry itself, because it is missing, is in another partition, has several names, or has many extents or a
+// foreign one. Returns kExists if a name is in use.
 Result<std::vector<InodeId>> CloneEntries(Txn& txn, const Reader& source, InodeId parent,
                                           std::span<const EntryToClone> entries);
 
