@@ -11,6 +11,10 @@ namespace {
 constexpr Duration kStoreErrorLifetime = std::chrono::minutes(5);
 constexpr Duration kStoreStallTime = std::chrono::seconds(10);
 
+bool IsStoreError(const Status& result) {
+  return !result.ok() && result.code() != Code::kNotFound && result.code() != Code::kInterrupted;
+}
+
 class MeteredStore final : public ForwardingStore {
  public:
   MeteredStore(std::unique_ptr<ObjectStore> inner, StoreMeter& meter)
@@ -60,16 +64,18 @@ void StoreMeter::End(Kind kind, SteadyTime began, const Status& result, uint64_t
   const SteadyTime now = Clock::System().Steady();
   progress_at_.store(now, std::memory_order_relaxed);
   in_flight_.fetch_sub(1, std::memory_order_relaxed);
-  totals_[kind].latency.Record(now - began);
-  if (result.ok()) {
-    totals_[kind].bytes.fetch_add(bytes, std::memory_order_relaxed);
-    return failed_at_[kind].store({}, std::memory_order_relaxed);
-  }
-  if (result.code() == Code::kNotFound || result.code() == Code::kInterrupted) return;
-  ++totals_[kind].errors;
+  Count(kind, now - began, result, bytes);
+  if (result.ok()) return failed_at_[kind].store({}, std::memory_order_relaxed);
+  if (!IsStoreError(result)) return;
   const MutexLock lock(mu_);
   errors_[kind] = result.ToString();
   failed_at_[kind] = now;
+}
+
+void StoreMeter::Count(Kind kind, Duration took, const Status& result, uint64_t bytes) {
+  totals_[kind].latency.Record(took);
+  if (result.ok()) totals_[kind].bytes.fetch_add(bytes, std::memory_order_relaxed);
+  if (IsStoreError(result)) ++totals_[kind].errors;
 }
 
 std::string StoreMeter::CurrentProblem() const {

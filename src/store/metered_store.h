@@ -26,6 +26,9 @@ class StoreMeter {
   // Bracket a request. A missing object and a cancellation do not count as errors.
   SteadyTime Begin();
   void End(Kind kind, SteadyTime began, const Status& result, uint64_t bytes);
+  // Adds a request to the totals only. That suits a read from an imported bucket, which says nothing about
+  // the health of the data store.
+  void Count(Kind kind, Duration took, const Status& result, uint64_t bytes);
 
   const Totals& totals(Kind kind) const { return totals_[kind]; }
   // Describes an error of the last five minutes that no success of the same kind has followed, or requests

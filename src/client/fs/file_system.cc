@@ -91,7 +91,12 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   options.data.foreign_latency = [this] { return buckets_->latency(); };
   // Foreign data is plaintext, so in an encrypted file system it enters the stack above the disk cache.
   const bool encrypted = !description.wrapped_key.empty();
-  const object::ForeignReader read_foreign = std::bind_front(&Buckets::Read, buckets_.get());
+  const object::ForeignReader read_foreign = [this](const auto& block, uint64_t offset, std::span<char> out) {
+    const SteadyTime began = Clock::System().Steady();
+    const Status s = buckets_->Read(block, offset, out);
+    meters_.store.Count(object::StoreMeter::kGet, Clock::System().Steady() - began, s, out.size());
+    return s;
+  };
   opened_.store =
       object::MakeForeignStore(std::move(opened_.store), encrypted ? &RefuseToCache : read_foreign);
   if (group() != nullptr) {
@@ -135,7 +140,10 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     options.vfs.kernel_times = false;  // See SessionOptions::squash.
   }
   options.vfs.stats_text = [this] {
-    return opened_.stats_text() + (stack_.cache != nullptr ? CacheStatsText(stack_.cache->stats()) : "") +
+    auto s3 = buckets_->stats();
+    if (opened_.s3_stats) s3 = s3.value_or(object::s3::ClientStats()) += opened_.s3_stats();
+    return opened_.stats_text() + (s3 ? object::s3::StatsText(*s3) : "") +
+           (stack_.cache != nullptr ? CacheStatsText(stack_.cache->stats()) : "") +
            (group() != nullptr ? group()->StatsText() : "") + meters_.StatsText();
   };
   buckets_->Attach(backend_->snapshots(), stack_.key);

@@ -1,5 +1,7 @@
 #include "client/fs/objects.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/str_replace.h>
 #include <fcntl.h>
 #include <pwd.h>
 #include <sys/stat.h>
@@ -103,6 +105,8 @@ Status ProbeStore(s3::Client& prober, const s3::Location& location, const FsDesc
     if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
     if (writable->code() != Code::kNotOwner) RETURN_IF_ERROR(*writable);
   }
+  // This precedes the probe, which must not write among the user's objects.
+  if (use == ObjectsUse::kCreate) RETURN_IF_ERROR(s3::CheckNoOtherData(prober, location));
   bool deletes = true;
   if (Status s = s3::Probe(prober, location, use == ObjectsUse::kRead || !writable->ok(),
                            may_delete != nullptr ? &deletes : nullptr);
@@ -434,6 +438,33 @@ Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, co
   return s3::MakeS3Store(client, location);
 }
 
+Status SuggestImport(const Status& error, const ObjectsOptions& options, const std::string& create,
+                     const std::string& target) {
+  if (error.code() != Code::kNotEmpty || !options.data) return error;
+  const std::string url = options.data->substr(0, options.data->find_last_not_of('/') + 1);
+  std::string settings;
+  for (const auto& [name, value] : {std::pair("endpoint", options.s3_endpoint),
+                                    {"region", options.s3_region},
+                                    {"style", options.s3_style},
+                                    {"ca", options.s3_ca}}) {
+    if (value) settings += fmt::format(" --s3-{} {}", name, QuoteForShell(*value));
+  }
+  return {
+      error.code(),
+      fmt::format("{}. To see those objects as files, give the file system a prefix of its own, and import "
+                  "them. Add your other options to the first command:\n  curvefs {} --data {}{}\n  curvefs "
+                  "import {} {}",
+                  error.message(), create, QuoteForShell(url + "/curvefs-data"), settings, QuoteForShell(url),
+                  QuoteForShell(target))};
+}
+
+std::string QuoteForShell(const std::string& word) {
+  const auto is_plain = [](char c) {
+    return absl::ascii_isalnum(c) || std::string_view("%+,-./:=@_").contains(c);
+  };
+  return std::ranges::all_of(word, is_plain) ? word : "'" + absl::StrReplaceAll(word, {{"'", "'\\''"}}) + "'";
+}
+
 std::string AbsoluteStoreUrl(const std::string& url) {
   for (const std::string_view scheme : {std::string_view("dir:"), object::kVolumeScheme}) {
     if (!url.starts_with(scheme) || url.size() == scheme.size()) continue;
@@ -538,7 +569,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
     LogInfo("switched to a new S3 endpoint", {{"endpoint", to.s3_endpoint}, {"region", to.s3_region}});
     return {};
   };
-  opened.stats_text = [client] { return s3::StatsText(client->stats()); };
+  opened.s3_stats = [client] { return client->stats(); };
   opened.latency = [client, prober] {
     const Duration latency = client->latency();
     return latency > Duration() ? latency : prober->latency();

@@ -20,7 +20,8 @@
 
 namespace curvefs::object::s3 {
 struct ClientOptions;
-}
+struct ClientStats;
+}  // namespace curvefs::object::s3
 
 namespace curvefs::fs {
 
@@ -88,6 +89,7 @@ struct OpenedObjects {
   std::function<bool()> may_delete = [] { return true; };
   // Returns lines for .curvefs.stats.
   std::function<std::string()> stats_text = [] { return std::string(); };
+  std::function<object::s3::ClientStats()> s3_stats;  // Null unless the store is in S3.
   // See DataOptions::store_latency. Null unless the store is in S3.
   std::function<Duration()> latency;
   // Removes the marker of the store. Call it after all objects have been deleted.
@@ -121,6 +123,12 @@ Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, co
 Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const std::string& url,
                                         const ObjectsOptions& options, ObjectsUse use,
                                         std::shared_ptr<MetadataGeneration> metadata = nullptr);
+// Creating a store among other objects fails with kNotEmpty. For that error, adds the commands that import
+// them instead. `create` has the arguments of the failed command without those for the store, quoted with
+// QuoteForShell, and `target` names the new file system's root.
+Status SuggestImport(const Status& error, const ObjectsOptions& options, const std::string& create,
+                     const std::string& target);
+std::string QuoteForShell(const std::string& word);
 // Makes the path in a dir: or volume: URL absolute. Returns other URLs unchanged.
 std::string AbsoluteStoreUrl(const std::string& url);
 // Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains

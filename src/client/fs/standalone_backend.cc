@@ -198,8 +198,13 @@ class StandaloneBackend final : public Backend {
     // A disk cache can serve reads during an outage of a known endpoint. New settings must be verified.
     const bool may_be_unreachable =
         use != ObjectsUse::kCreate && url == description.url && !options.stack.cache_dirs.empty();
-    ASSIGN_OR_RETURN(OpenedObjects opened,
-                     OpenObjects(disk_, *dir_, url, options.objects, use, may_be_unreachable));
+    auto opened = OpenObjects(disk_, *dir_, url, options.objects, use, may_be_unreachable);
+    if (!opened) {
+      const std::string at = options.objects.mount_point.empty() ? "MNT" : options.objects.mount_point;
+      return Fail(SuggestImport(
+          opened.error(), options.objects,
+          fmt::format("mount --standalone {} {}", QuoteForShell(dir_->path()), QuoteForShell(at)), at));
+    }
     // New settings are saved only after OpenObjects has confirmed that they lead to the same store.
     if (!read_only && url != description.url) RETURN_IF_ERROR(dir_->SetStoreUrl(url));
     return opened;

@@ -9,6 +9,18 @@ void Line(std::string* text, std::string_view group, std::string_view name, uint
 
 }  // namespace
 
+ClientStats& ClientStats::operator+=(const ClientStats& other) {
+  using T = TransportStats;
+  for (const auto field :
+       {&T::exchanges, &T::connections, &T::sent_bytes, &T::received_bytes, &T::in_flight, &T::waiting})
+    transport.*field += other.transport.*field;
+  for (size_t i = 0; i < requests.size(); ++i) requests[i] += other.requests[i];
+  for (size_t i = 0; i < errors.size(); ++i) errors[i] += other.errors[i];
+  retries += other.retries;
+  failures += other.failures;
+  return *this;
+}
+
 std::string StatsText(const ClientStats& s) {
   std::string text;
   for (size_t i = 0; i < kKindNames.size(); ++i) Line(&text, "requests_", kKindNames[i], s.requests[i]);

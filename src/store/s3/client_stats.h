@@ -24,6 +24,7 @@ struct ClientStats {
   uint64_t retries = 0;
   uint64_t failures = 0;  // Requests that still failed when their retry period ended.
 
+  ClientStats& operator+=(const ClientStats& other);
   uint64_t of(Kind kind) const { return requests[static_cast<size_t>(kind)]; }
   uint64_t of(ErrorClass c) const { return errors[static_cast<size_t>(c)]; }
 };

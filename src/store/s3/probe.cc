@@ -6,6 +6,7 @@
 #include "common/base/hash.h"
 #include "common/base/json.h"
 #include "common/base/log.h"
+#include "common/base/printable.h"
 #include "store/s3/encoding.h"
 #include "store/s3/store.h"
 
@@ -153,6 +154,28 @@ Status CheckClaim(Client& client, const Location& location, const std::string& u
           fmt::format("the marker {0}/{1} is missing, so the data was moved or deleted, or this is the wrong "
                       "store; check --s3-endpoint, or restore everything under {0}",
                       location.ToString(), kMarker)};
+}
+
+Status CheckNoOtherData(Client& client, const Location& location) {
+  const std::string prefix = location.Key("");
+  std::string other;
+  const Status listed = client.List(prefix, "", [&](const ListedObject& object) {
+    const std::string_view key =
+        std::string_view(object.key).substr(std::min(prefix.size(), object.key.size()));
+    // Consoles create an empty object for a directory, and an interrupted probe leaves its own.
+    const bool is_probe = key.starts_with(kSharedProbe) && object.bytes == kProbeBytes;
+    if (!is_probe && !(object.key.ends_with('/') && object.bytes == 0)) other = key;
+    return other.empty();
+  });
+  if (!listed.ok()) return ProbeError("listing", location, listed);
+  // Claim explains what is wrong with the location of a file system.
+  const bool is_ours = other.starts_with("objects/") && ObjectName::Parse(other.substr(other.rfind('/') + 1));
+  if (other.empty() || is_ours) return {};
+  if (const Status marked = StatusOnly(client.Get(location.Key(kMarker))); marked.code() != Code::kNotFound)
+    return marked.ok() ? marked : ProbeError("reading", location, marked);
+  return {Code::kNotEmpty,
+          fmt::format("{} already has other objects, such as '{}', so it cannot be a data store",
+                      location.ToString(), ToPrintable(other))};
 }
 
 Status Claim(Client& client, const Location& location, const std::string& uuid, const std::string& name,

@@ -48,6 +48,8 @@ Result<Owner> ParseMarker(std::string_view text, const Location& location);
 // the marker in *found if that is not null.
 Status Claim(Client& client, const Location& location, const std::string& uuid, const std::string& name,
              Owner* found = nullptr);
+// Returns kNotEmpty if the location has no marker, but has objects of other programs. Writes nothing.
+Status CheckNoOtherData(Client& client, const Location& location);
 // Like Claim, but writes nothing, and returns kNotFound if there is no marker.
 Status CheckClaim(Client& client, const Location& location, const std::string& uuid, Owner* found = nullptr);
 // Deletes the marker if it belongs to `uuid`. Otherwise fails like CheckClaim.

@@ -136,7 +136,11 @@ Result<proto::FsInfo> RecordAndClaim(Cluster& cluster, const proto::CreateFsRequ
   const proto::FsInfo& fs = created.fs();
   if (const Status s = fs::ClaimDataStore(Disk::Posix(), fs, store); !s.ok()) {
     // The earlier command may have claimed a data store. Only the record knows the UUID of that claim.
-    if (!resumes && RecordDeletion(cluster, fs, Deletion::kAbandoned).ok()) return Fail(s);
+    if (!resumes && RecordDeletion(cluster, fs, Deletion::kAbandoned).ok()) {
+      const std::string& mds = cluster.options().mds;
+      return Fail(fs::SuggestImport(s, store, fmt::format("fs create {} --mds {}", fs.fs_name(), mds),
+                                    fmt::format("curvefs://{}/{}", mds, fs.fs_name())));
+    }
     return Fail(s.code(),
                 fmt::format("{}; '{}' remains incomplete: repeat the command, or delete the file system",
                             s.message(), fs.fs_name()));

@@ -234,7 +234,7 @@ Status Buckets::ReadVersion(const Bucket& bucket, const ForeignObject& object, u
   read.version_id = id.value_or("");
   if (!id || finds_other_version()) {
     return {
-        Code::kIo,
+        Code::kNotFound,
         fmt::format("{}/{} has been changed or deleted since it was imported; run 'curvefs import' again. If "
                     "that reports the file as changed locally, restore the object, or delete the file first",
                     bucket.location.ToString(), ToPrintable(object.key))};
@@ -263,6 +263,14 @@ Status Buckets::Read(const object::ForeignBlock& block, uint64_t offset, std::sp
   if (!gave_up_)
     LogError("failed to read an imported file", {{"key", ToPrintable(object.key)}, {"error", s.message()}});
   return {Code::kIo, s.message()};
+}
+
+std::optional<s3::ClientStats> Buckets::stats() {
+  const MutexLock lock(mu_);
+  if (clients_.empty()) return std::nullopt;
+  s3::ClientStats sum;
+  for (const auto& [name, client] : clients_) sum += client->stats();
+  return sum;
 }
 
 void Buckets::GiveUp() {

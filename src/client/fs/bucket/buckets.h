@@ -24,13 +24,13 @@ struct Bucket {
   std::optional<std::string> store_prefix;
 };
 
-// Thread-safe. The methods block, except for latency and GiveUp.
+// Thread-safe. The methods block, except for latency, stats and GiveUp.
 class Buckets {
  public:
   // `store` and `options` are those of the file system's data store, and provide defaults.
   Buckets(Disk& disk, StoreUrl store, ObjectsOptions options)
       : disk_(disk), store_(std::move(store)), options_(std::move(options)) {}
-  // Call it before any other method. `key` is that of an encrypted file system.
+  // Call it before Read and the methods for sources. `key` is that of an encrypted file system.
   void Attach(client::SnapshotClient& metadata, std::optional<DataKey> key);
 
   // Fills the empty fields from `earlier`, the profile, the data store and the environment, in that order.
@@ -46,6 +46,11 @@ class Buckets {
   // An object::ForeignReader. Logs a failure, and returns kIo for it.
   Status Read(const object::ForeignBlock& block, uint64_t offset, std::span<char> out);
   Duration latency() const { return latency_; }  // Of the bucket that was read last, or 0.
+  // The sum over all buckets, or nullopt if none has been opened.
+  std::optional<object::s3::ClientStats> stats();
+  // Reads from the version of `object`, which has `size` bytes. Returns kNotFound if the bucket has lost it.
+  Status ReadVersion(const Bucket& bucket, const ForeignObject& object, uint64_t size, uint64_t offset,
+                     std::span<char> out);
 
   void GiveUp();  // Fails all current and future requests.
 
@@ -55,8 +60,6 @@ class Buckets {
   std::string MacOf(const proto::ImportSource& source) const;
   Result<proto::ImportSource> DecodeSource(std::string_view value) const;
   Result<Bucket> OpenSource(uint64_t id, bool reload);
-  Status ReadVersion(const Bucket& bucket, const ForeignObject& object, uint64_t size, uint64_t offset,
-                     std::span<char> out);
 
   Disk& disk_;
   const StoreUrl store_;
