@@ -5,6 +5,7 @@ import fcntl
 import os
 import random
 import re
+import shlex
 import urllib.parse
 
 import pytest
@@ -95,6 +96,116 @@ def test_imported_files_are_ordinary_and_the_source_is_only_read(box, source, fs
     assert fs.count_garbage() == 0 and not proxy.injected
     proxy.close()
     assert has_tree(fs.mount() / "top", expected | {"rename": data})
+
+
+def test_copies_outlive_the_objects(box, source, fs):
+    objects = source.update({f"d{size % 3}/{size}": os.urandom(size) for size in (KIB, 20 * KIB, 100 * KIB + 2, 5 * MIB + 1)})
+    with fs.mount() as mount:
+        run_import(box, source, mount / "top")
+        os.link(mount / "top/d1/1024", mount / "second-name")
+        box.curvefs("snapshot", "create", mount, "old")
+        for origin, to in (mount / "top", mount / "live"), (mount / ".snapshots/old/top", mount / "restored"):
+            to.mkdir()
+            box.run("cp", "-r", origin, to / "cp")
+            box.curvefs("cp", "-r", origin, to / "curvefs-cp")
+            box.curvefs("clone", origin, to / "clone")
+            for key, data in objects.items():
+                (to / "range" / key).parent.mkdir(parents=True, exist_ok=True)
+                with opened(origin / key, os.O_RDONLY) as fd, opened(to / "range" / key) as copy:
+                    while os.copy_file_range(fd, copy, len(data)):
+                        pass
+        for key in objects:
+            del source[key]
+        box.curvefs("snapshot", "delete", mount, "old")
+    with fs.mount() as mount:
+        copies = [*(mount / "live").iterdir(), *(mount / "restored").iterdir()]
+        assert len(copies) == 8 and [copy for copy in copies if not has_tree(copy, objects)] == []
+        box.curvefs("clone", mount / "top", mount / "late", code=ANY_FAILURE, says="changed or deleted")
+        assert not list(mount.path.glob("*late*")) and not list(mount.path.glob(".curvefs-clone*"))
+        box.run("rm", "-r", mount / "top", mount / "second-name")
+    fs.fsck()
+
+
+def test_fsck_finds_missing_and_unreadable_objects(box, source, fs):
+    source.update(dict.fromkeys(["changed", "deleted", "intact", "snapshot"], b"old"))
+
+    def findings(*options, **run_options):
+        report = fs.json("fsck", *fs.target, *options, code=ANY_FAILURE, **run_options)
+        assert report["errors_left"] == len(report["findings"])
+        return [f"{row['level']}: {row['what']}" for row in report["findings"]]
+
+    with fs.mount() as mount:
+        run_import(box, source, mount)
+        box.curvefs("snapshot", "create", mount, "old")
+        (mount / "snapshot").write_bytes(b"mine")
+    fs.fsck()
+    [unchecked] = findings(env={"AWS_ACCESS_KEY_ID": "WRONG"})
+    assert re.match("unchecked: .*s3://bucket/data cannot be read.*/intact", unchecked)
+    source["changed"] = b"new"
+    del source["deleted"], source["snapshot"]
+    for options in [], ["--deep"], ["--repair"]:
+        assert [re.sub(r".*data/(\w+) has been changed or deleted; this affects (inode \d+ )?", r"\1 ", text) for text in findings(*options)] == [
+            "changed (/changed)", "deleted (/deleted)", "snapshot a snapshot or backup"]
+
+
+def test_backup_needs_its_imported_objects(box, s3, source, standalone):
+    source.update(dict.fromkeys(["replaced", "deleted", "intact"], b"old"))
+    store = ["s3://bucket/store", *s3.options]
+    with standalone.mount("--data", *store, "--trash", "1h") as mount:
+        run_import(box, source, mount)
+        source["replaced"] = b"new"
+        run_import(box, source, mount)  # The old file, whose object is gone, is now in the trash.
+        box.curvefs("backup", "create", mount)
+        box.curvefs("backup", "verify", mount, says="verified")
+        del source["deleted"]
+        for where in [mount], store:
+            box.curvefs("backup", "verify", *where, code=ANY_FAILURE, says="data/deleted has been changed or deleted")
+    restored = Standalone(box, "restored")
+    box.curvefs("restore", "--from", *store, "--standalone", restored.dir, code=ANY_FAILURE, says="data/deleted.*--allow-missing-objects")
+    box.curvefs("restore", "--from", *store, "--standalone", restored.dir, "--allow-missing-objects", says="data/deleted")
+    assert restored.json("fsck", restored.dir, code=ANY_FAILURE)["counts"] == {"missing-import": 1, "deleted-import": 1}
+
+
+def test_bucket_with_data_is_refused_as_a_store(box, source, fs):
+    objects = source.update({"objects/cat.jpg": b"cat", "notes": b"notes"})
+    at, is_standalone = box.mkdir("new"), isinstance(fs, Standalone)
+    command = ["mount", "--standalone", fs.dir, at] if is_standalone else ["fs", "create", box.path.name[-20:].strip("_-.")]
+    output = fs.curvefs(*command, "--data", source.url, *source.server.options, code=ANY_FAILURE, says="already has other objects").output
+    assert source.keys() == set(objects)
+    create, then = re.findall(r"^  curvefs (.*)", output, re.MULTILINE)
+    for suggestion in create, then:
+        box.curvefs(*shlex.split(suggestion))
+    assert box.curvefs("cat", shlex.split(then)[-1] + "/objects/cat.jpg").stdout == "cat"
+
+
+@pytest.mark.parametrize("data_in_s3", [False, True])
+def test_counters_include_imported_reads(box, s3, source, standalone, data_in_s3):
+    objects = source.update({"file": os.urandom(MIB)})
+    mount = standalone.mount(*["--data", "s3://bucket/store", *s3.options] * data_in_s3)
+    run_import(box, source, mount)
+    before = mount.stats()
+    assert has_tree(mount.path, objects)
+    growth = {name: value - before[name] for name, value in mount.stats().items()}
+    assert growth["s3_requests_get"] > 0 and growth["s3_received_bytes"] >= MIB and growth["store_get_bytes"] >= MIB
+
+
+@pytest.mark.long
+def test_open_succeeds_while_imports_replace_the_file(box, source, fs):
+    mount = fs.mount()
+    other = mount if isinstance(fs, Standalone) else fs.mount()
+    source["file"] = b"0"
+    run_import(box, source, mount)
+    # A descriptor for reading pins the first inode, so that its claim fails for certain.
+    with opened(other / "file", os.O_RDONLY) as old:
+        source["file"] = b"1"
+        run_import(box, source, mount)
+        with pytest.raises(OSError):
+            os.open(f"/proc/self/fd/{old}", os.O_WRONLY)
+    # This is the lookup of the kernel's only retry. No import may come between it and the open.
+    with opened(other / "file", os.O_PATH) as found:
+        source["file"] = b"2"
+        assert paths_with(run_import(box, source, mount), "kept") == {"file"}
+        os.close(os.open(f"/proc/self/fd/{found}", os.O_WRONLY))
 
 
 def test_refresh_preserves_local_changes(box, source, fs):
@@ -274,6 +385,18 @@ def test_disk_cache_holds_each_version_separately(box, source, standalone):
     assert has_tree(standalone.mount().path, objects)
 
 
+def test_cache_file_under_another_name_is_not_used(box, source, standalone):
+    objects = source.update({name: os.urandom(50 * KIB) for name in "ab"})
+    standalone.mount_options = ["--cache-dir", box / "cache"]
+    with standalone.mount() as mount:
+        run_import(box, source, mount)
+        box.curvefs("warmup", mount)
+    first, second = (box / "cache").glob("*/read/*/*")
+    second.write_bytes(first.read_bytes())
+    with standalone.mount() as mount:
+        assert has_tree(mount.path, objects) and mount.counter("cache_damaged") == 1
+
+
 def test_encrypted_file_system_stores_no_plaintext(box, source, standalone):
     objects = source.update({"file": b"plaintext" * 9000})
     with standalone.mount("--cache-dir", box / "cache", env={"CURVEFS_PASSPHRASE": "secret"}) as mount:
@@ -336,6 +459,9 @@ def test_tenant_reads_imports_and_follows_a_new_endpoint(box, source, cluster):
     first.close()
     assert run_import(box, source, mount / "tenant")["unchanged"] == len(objects)
     assert has_tree(tenant.path, objects)
+    box.curvefs("clone", tenant / "dir", tenant / "clone")
+    box.run("cp", tenant / "dir/sub/large", tenant / "copy")
+    assert all(b"imported" not in os.getxattr(tenant / name, "curvefs.inode") for name in ("clone/small", "clone/sub/large", "copy"))
 
 
 @pytest.mark.full
@@ -345,7 +471,10 @@ def test_versioned_bucket_preserves_snapshots(box, standalone):
     objects, mount = source.update(sample_objects()), standalone.mount()
     run_import(box, source, mount)
     box.curvefs("snapshot", "create", mount, "old")
-    source["dir/sub/large"] = b"shorter"
+    for _ in range(1001):  # The imported version is then on the second page.
+        source["dir/sub/large"] = b"shorter"
     del source["a b+c%é"]
     run_import(box, source, mount)
     assert has_tree(mount / ".snapshots/old", objects) and has_data(mount / "dir/sub/large", b"shorter")
+    mount.umount()
+    standalone.fsck()

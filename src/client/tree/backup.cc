@@ -402,7 +402,8 @@ Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manif
 }
 
 Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                              const BackupKeys& keys, const BackupProgress& progress) {
+                              const BackupKeys& keys, const BackupProgress& progress,
+                              const RecordSink& observe) {
   kv::ScratchMemory scratch;
   std::pmr::unordered_set<uint64_t> stored(&scratch);
   RETURN_IF_ERROR(store.List(ObjectId(0), [&](const object::ObjectName& name) {
@@ -413,6 +414,7 @@ Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupMan
   RETURN_IF_ERROR(
       ReadBackup(store, manifest, keys, [&](std::string_view record_key, std::string_view value) -> Status {
         if (records++ % 4096 == 0) RETURN_IF_ERROR(progress(records));
+        RETURN_IF_ERROR(observe(record_key, value));
         if (meta::KindOfKey(record_key) != meta::KeyKind::kChunk) return {};
         const auto extent = meta::DecodeChunk(InodeId(), 0, value);  // A restore skips a malformed one.
         missing += extent && extent->in_object() && !stored.contains(extent->object_id.value);

@@ -72,7 +72,9 @@ Status AuthenticateBackup(const proto::BackupManifest& manifest, const std::stri
 Status ReadBackup(object::ObjectStore& store, const proto::BackupManifest& manifest, const BackupKeys& keys,
                   const RecordSink& sink);
 // Reads the whole backup, and returns the number of its extents whose objects are missing from the store.
+// Also passes the records to `observe`.
 Result<uint64_t> VerifyBackup(object::ObjectStore& store, const proto::BackupManifest& manifest,
-                              const BackupKeys& keys, const BackupProgress& progress);
+                              const BackupKeys& keys, const BackupProgress& progress,
+                              const RecordSink& observe);
 
 }  // namespace curvefs::fs

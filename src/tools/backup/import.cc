@@ -64,7 +64,7 @@ Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
   return store.Commit(batch);
 }
 
-Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOptions& options,
+Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const OpenBackupOptions& options,
                           OpenedBackup* backup) {
   ASSIGN_OR_RETURN(backup->manifest, listed.manifest);
   backup->keys.recovery = options.recovery_key;
@@ -74,12 +74,15 @@ Status VerifyChosenBackup(const fs::ListedBackup& listed, const OpenBackupOption
   ASSIGN_OR_RETURN(const fs::FsDescription description, DescriptionOfImage(backup->image));
   ASSIGN_OR_RETURN(backup->keys.data,
                    fs::UnwrapDataKey({description, *options.store.data}, options.secret, /*needed=*/true));
-  ASSIGN_OR_RETURN(backup->missing_extents,
-                   fs::VerifyBackup(*backup->store, backup->manifest, backup->keys, options.progress));
-  if (backup->missing_extents == 0 || options.allow_missing_objects) return {};
-  return {Code::kCorrupt,
-          fmt::format("the objects of {} extents are missing (--allow-missing-objects restores the rest)",
-                      backup->missing_extents)};
+  // A directory has no settings that an imported bucket could share.
+  const fs::StoreUrl url =
+      fs::ResolveStoreUrl({}, /*fresh=*/true, options.store, "").value_or(fs::StoreUrl());
+  fs::Buckets buckets(disk, url, options.store);
+  ASSIGN_OR_RETURN(backup->missing, fs::FindMissingData(*backup->store, buckets, backup->manifest,
+                                                        backup->keys, options.progress));
+  const Status& s = backup->missing.status;
+  if (s.ok() || options.allow_missing_objects) return {};
+  return {s.code(), s.message() + " (--allow-missing-objects restores the rest)"};
 }
 
 Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink) {
@@ -226,7 +229,7 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
                     source));
   backup.superseded = std::any_of(newest_first.begin(), chosen,
                                   [](const auto& listed) { return listed.manifest.has_value(); });
-  const Status s = VerifyChosenBackup(*chosen, options, &backup);
+  const Status s = VerifyChosenBackup(disk, *chosen, options, &backup);
   if (s.ok()) return backup;
   if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound && s.code() != Code::kUnsupportedVersion)
     return Fail(s);

@@ -5,6 +5,7 @@
 #include <functional>
 #include <string>
 
+#include "client/fs/bucket/foreign_check.h"
 #include "client/fs/data_stack.h"
 #include "client/fs/objects.h"
 #include "client/tree/backup.h"
@@ -43,7 +44,7 @@ struct OpenedBackup {
   proto::BackupManifest manifest;
   proto::FsImage image;
   fs::BackupKeys keys;
-  uint64_t missing_extents = 0;
+  fs::MissingData missing;
   bool superseded = false;  // The store has a newer backup that is complete.
 
   // The records, followed by a snapshot that continues to protect the objects of the backup.

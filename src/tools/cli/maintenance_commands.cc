@@ -100,6 +100,7 @@ int ReportToolError(std::string_view command, const Status& error) {
 
 const char* FindingLevelName(tools::Finding::Level level) {
   using Level = tools::Finding::Level;
+  if (level == Level::kUnchecked) return "unchecked";
   return level == Level::kNote ? "note" : level == Level::kRepairable ? "error" : "lost";
 }
 
@@ -130,9 +131,12 @@ void PrintFsckReport(const tools::FsckReport& r, const FsckArgs& args) {
     const tools::Finding& f = r.findings[i];
     Print("{}: {}: {}\n", FindingLevelName(f.level), f.kind, f.what);
   }
-  uint64_t found = 0, lost = 0;
-  for (const auto& [kind, count] : r.counts) found += count;
-  for (const tools::Finding& f : r.findings) lost += f.level == tools::Finding::Level::kLost;
+  uint64_t found = 0, lost = 0, imported = 0;
+  for (const auto& [kind, count] : r.counts) {
+    found += count;
+    if (kind == "missing-import" || kind == "unreadable-import") imported += count;
+  }
+  for (const tools::Finding& f : r.findings) lost += f.level >= tools::Finding::Level::kLost;
   if (found > kMaxRowsShown)
     Print("and {} more; --json lists up to {}\n", found - kMaxRowsShown, tools::FsckReport::kMaxFindings);
   Print("{}, {}, {}, {} in {}{}\n", CountOf(r.directories, "directory", "directories"),
@@ -150,6 +154,11 @@ void PrintFsckReport(const tools::FsckReport& r, const FsckArgs& args) {
   if (args.options.repair && r.repaired > 0) Print("{} made\n", CountOf(r.repaired, "repair"));
   if (r.errors_left == 0) {
     Print("clean\n");
+  } else if (imported >= r.errors_left) {
+    Print(
+        "{} in imported buckets, which fsck cannot repair; make the objects readable again, repeat the "
+        "import, or delete the affected files and snapshots\n",
+        CountOf(r.errors_left, "error"));
   } else if (args.options.repair || lost >= r.errors_left) {
     Print("{} that fsck cannot repair; restore the affected files from a backup\n",
           CountOf(r.errors_left, "error"));

@@ -227,12 +227,12 @@ Status RunRestore(RestoreArgs args) {
   args.Report({{"backup", manifest.id()},
                {"created", JsonTime(created)},
                {"inodes", manifest.inodes()},
-               {"missing_extents", backup.missing_extents}},
+               {"missing_extents", backup.missing.own_extents + backup.missing.imported_extents}},
               fmt::format("restoring backup {} of '{}' from {}, with {}", manifest.id(),
                           ToPrintable(backup.image.name()), FormatTime(created),
                           CountOf(manifest.inodes(), "inode")));
-  if (backup.missing_extents > 0)
-    PrintWarning("some objects are missing; 'curvefs fsck' lists the files that are affected");
+  if (const Status& s = backup.missing.status; !s.ok())
+    PrintWarning(s.message() + "; 'curvefs fsck' lists the files that are affected");
   if (backup.superseded)
     PrintWarning(
         "the store has newer backups, which become unusable once this file system owns the store and deletes "
@@ -314,7 +314,7 @@ void AddRestoreCommand(Command& parent) {
   command.AddFlag("--takeover", &args->takeover,
                   "Make the new file system the owner of the data store, and the original read-only.");
   command.AddFlag("--allow-missing-objects", &args->allow_missing_objects,
-                  "Restore even if some file data is missing from the store.");
+                  "Restore even if some file data is missing from the store or from an imported bucket.");
   args->source.AddKeyOptions(command);
   AddImportOptions(command, args.get());
   command.BeginSection("S3");

@@ -138,10 +138,14 @@ Result<FsckReport> RunClusterFsck(const std::string& source, const ClusterAccess
                                          source, fs::DescribeMounts(cluster.info), fs::kDeadMountHint));
   }
   // A mount may commit pending uploads until the metadata is copied.
-  return FsckCluster(*cluster.state, *cluster.opened.store, options, [&]() -> Status {
+  const auto check_uploaded = [&]() -> Status {
     ASSIGN_OR_RETURN(const proto::FsInfo info, fs::FindFs(*cluster.mds, cluster.info.fs_name()));
     return CheckNoPendingUploads(source, info);
-  });
+  };
+  ASSIGN_OR_RETURN(const fs::StoreUrl url, cluster.info.has_s3()
+                                               ? fs::S3StoreUrl(cluster.info, {.s3_ca = access.s3_ca})
+                                               : fs::StoreUrl());
+  return FsckCluster(*cluster.state, *cluster.opened.store, options, check_uploaded, url);
 }
 
 Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& access,

@@ -5,6 +5,7 @@
 #include <memory>
 #include <utility>
 
+#include "client/fs/bucket/buckets.h"
 #include "meta/copyset/copyset.h"
 #include "meta/model/txn.h"
 #include "tools/fsck/cluster_state.h"
@@ -42,7 +43,7 @@ Status Apply(const Commit& commit, const Checker& checker) {
 
 // Runs passes until one finds nothing to repair. `view` must reflect the batches passed to `commit`. With
 // `keep_objects`, unreferenced objects are not deleted.
-Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects,
+Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects, fs::Buckets& buckets,
               const FsckOptions& options, bool keep_objects, bool is_cluster, FsckReport* report) {
   uint64_t damaged = 0;  // Found by reading the objects, which only the first pass does.
   for (int pass = 1; pass < kMaxPasses; ++pass) {
@@ -50,6 +51,7 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
     RETURN_IF_ERROR(checker.Run());
     if (is_cluster) RETURN_IF_ERROR(checker.CheckComplete());
     if (pass == 1) {
+      RETURN_IF_ERROR(checker.CheckImports(buckets));
       *report = checker.Report();
       damaged = checker.errors_of_deep_reads();
     } else {
@@ -91,7 +93,8 @@ Status OmitUnrepairableRecords(kv::KVStore& copy) {
 }
 
 Result<FsckReport> RepairCluster(RepairLock& lock, const ClusterState::Copy& copy,
-                                 object::ObjectStore& objects, const FsckOptions& options) {
+                                 object::ObjectStore& objects, fs::Buckets& buckets,
+                                 const FsckOptions& options) {
   RETURN_IF_ERROR(OmitUnrepairableRecords(*copy.store));
   meta::VersionKeeper versions;
   const auto commit = [&](const kv::WriteBatch& batch) -> Status {
@@ -99,8 +102,8 @@ Result<FsckReport> RepairCluster(RepairLock& lock, const ClusterState::Copy& cop
     return meta::ApplyWithVersions(*copy.store, versions, batch.encoded(), copy.store->applied() + 1);
   };
   FsckReport report;
-  RETURN_IF_ERROR(
-      Repair(*copy.store, commit, objects, options, /*keep_objects=*/true, /*is_cluster=*/true, &report));
+  RETURN_IF_ERROR(Repair(*copy.store, commit, objects, buckets, options, /*keep_objects=*/true,
+                         /*is_cluster=*/true, &report));
   report.leaked = report.leaked_bytes = 0;
   return report;
 }
@@ -203,6 +206,7 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.repair, options.secret));
     objects = own.get();
   }
+  fs::Buckets buckets(disk, dir->description().url, {});
   FsckReport report;
   uint64_t highest = 0;
   if (options.repair) {
@@ -230,7 +234,7 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
     // first.
     if (!cut.empty() && ProtectFromSweep(*store, highest).ok()) RETURN_IF_ERROR(store->Finish());
     auto commit = [&](const kv::WriteBatch& batch) { return store->Commit(batch); };
-    RETURN_IF_ERROR(Repair(store->view(), commit, *objects, options,
+    RETURN_IF_ERROR(Repair(store->view(), commit, *objects, buckets, options,
                            /*keep_objects=*/!cut.empty() || dir->IsMarkedCopy(), /*is_cluster=*/false,
                            &report));
     if (!cut.empty()) {
@@ -245,6 +249,7 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   } else {
     Checker checker(store->view(), *objects, DepthOf(options.deep), options.progress);
     RETURN_IF_ERROR(checker.Run());
+    RETURN_IF_ERROR(checker.CheckImports(buckets));
     report = checker.Report();
   }
   report.journal_batches = store->recovery().batches;
@@ -253,19 +258,21 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
 }
 
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
-                               const std::function<Status()>& check_uploaded) {
+                               const std::function<Status()>& check_uploaded, const fs::StoreUrl& url) {
+  fs::Buckets buckets(Disk::Posix(), url, {});
   std::unique_ptr<RepairLock> lock;
   if (options.repair) {
     ASSIGN_OR_RETURN(lock, RepairLock::Acquire(state));
   }
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
   if (check_uploaded) RETURN_IF_ERROR(check_uploaded());
-  if (options.repair) return RepairCluster(*lock, copy, objects, options);
+  if (options.repair) return RepairCluster(*lock, copy, objects, buckets, options);
   Checker checker(*copy.store, objects, DepthOf(options.deep), options.progress,
                   [&](const auto& candidates) { return state.ReferencedObjects(candidates); });
   for (const Finding& found : copy.findings) checker.AddFinding(found.level, found.kind, found.what);
   RETURN_IF_ERROR(checker.Run());
   RETURN_IF_ERROR(checker.CheckComplete());
+  RETURN_IF_ERROR(checker.CheckImports(buckets));
   FsckReport report = checker.Report();
   report.leaked = report.leaked_bytes = 0;
   return report;

@@ -31,6 +31,7 @@ struct Finding {
     kNote,        // Not an error, for example space that can be reclaimed.
     kRepairable,  // An error that --repair fixes.
     kLost,        // An error that fsck cannot fix, because the data is gone.
+    kUnchecked,   // An error, because imported data cannot be read from this machine.
   };
   Level level = Level::kNote;
   std::string kind;
@@ -64,8 +65,9 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& o
 // Checks a cluster file system, which may be in use unless `options.repair` is set. Unreferenced objects are
 // left to gc. Returns the errors of ClusterState::ReadCopy and RepairLock.
 // `check_uploaded`, unless null, runs after the metadata is copied. It must fail if a write-back cache has
-// pending uploads.
+// pending uploads. `url` is that of the data store, whose settings an imported bucket may share.
 Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
-                               const std::function<Status()>& check_uploaded = nullptr);
+                               const std::function<Status()>& check_uploaded = nullptr,
+                               const fs::StoreUrl& url = {});
 
 }  // namespace curvefs::tools

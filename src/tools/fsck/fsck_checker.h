@@ -29,6 +29,10 @@
 #include "store/object_store.h"
 #include "tools/fsck/fsck.h"
 
+namespace curvefs::fs {
+class Buckets;
+}
+
 namespace curvefs::tools {
 
 class Checker {
@@ -103,12 +107,15 @@ class Checker {
 
   // Runs the pass. Fails only if something cannot be read; inconsistencies become findings.
   Status Run();
+  // Looks for the imported objects that files and snapshots need. Call it after Run.
+  Status CheckImports(fs::Buckets& buckets);
   // Returns kUnavailable if a dentry points into a partition that the view lacks entirely. A repair would
   // then drop that partition's files. Call it after Run, for a cluster.
   Status CheckComplete() const;
 
   // Returns the findings and the totals of this pass.
   FsckReport Report() const;
+  // Includes those of CheckImports.
   uint64_t errors_of_deep_reads() const { return deep_errors_; }
   // Without a superblock, the metadata is missing rather than damaged, and must not be used for a repair.
   bool has_super() const { return super_.has_value(); }
@@ -157,7 +164,6 @@ class Checker {
 
   // fsck_data.cc: checks reference counts, partitions and objects.
   Status CheckObjects();
-  void CheckPins(const ObjectFacts& object);
   void CheckLoans();
   void CheckRefs(const ObjectFacts& object);
   struct Verdict;
@@ -197,7 +203,7 @@ class Checker {
   FsId fs_{1}, object_fs_{1};
   uint64_t hash_seed_ = 0;
   uint64_t chunk_size_ = 0;  // 0 if unknown.
-  bool has_foreign_extents_ = false;
+  bool has_sources_ = false;
   bool encrypted_ = false;  // According to the superblock.
   std::optional<meta::SuperBlock> super_;
   kv::ScratchMemory scratch_;  // For the tables that grow with the file system.

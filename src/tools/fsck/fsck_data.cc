@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/fs/bucket/foreign_check.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
 #include "meta/model/snapshots.h"
@@ -24,25 +25,21 @@ constexpr size_t kVerifiers = 16;     // Objects that are verified concurrently.
 
 using Level = Finding::Level;
 
-void Checker::CheckPins(const ObjectFacts& object) {
-  const ObjectId id = object.name.object_id;
-  if (object.pins != object.versions) {
-    AddRepairable("snapshot-pins", "snapshots have {} extents of object id {}, but its record says {}",
-                  object.versions, id, object.pins);
-    const std::string key = meta::PinKey(fs_, object.partition, id);
-    object.versions > 0 ? Set(key, meta::EncodePinCount(object.versions)) : Drop(key);
-  }
-  if (object.uses > 0 || !object.retained || object.versions > 0) return;
-  AddRepairable("snapshot-pins", "object id {} is retained, but no snapshot has it", id);
-  Drop(meta::RetainedKey(fs_, object.partition, id));
-  const object::ObjectName& name = object.name;
-  Set(meta::FreeKey(fs_, object.partition, id),
-      meta::EncodeFreeObject({id, name.block, name.compaction, name.inode, name.location}));
-}
-
 void Checker::CheckRefs(const ObjectFacts& object) {
   const ObjectId object_id = object.name.object_id;
-  CheckPins(object);
+  if (object.pins != object.versions) {
+    AddRepairable("snapshot-pins", "snapshots have {} extents of object id {}, but its record says {}",
+                  object.versions, object_id, object.pins);
+    const std::string key = meta::PinKey(fs_, object.partition, object_id);
+    object.versions > 0 ? Set(key, meta::EncodePinCount(object.versions)) : Drop(key);
+  }
+  if (object.retained && !object.needed()) {
+    AddRepairable("snapshot-pins", "object id {} is retained, but no snapshot has it", object_id);
+    Drop(meta::RetainedKey(fs_, object.partition, object_id));
+    const object::ObjectName& name = object.name;
+    Set(meta::FreeKey(fs_, object.partition, object_id),
+        meta::EncodeFreeObject({object_id, name.block, name.compaction, name.inode, name.location}));
+  }
   if (object.uses > 0 && object.freed) {
     AddRepairable("freed-in-use", "object {} is queued for deletion, but {} uses it", object.name.ToString(),
                   DescribeInode(object.user));
@@ -265,6 +262,48 @@ Status Checker::CheckObjects() {
     CheckRefs(object);
   }
   return VerifyObjects();
+}
+
+Status Checker::CheckImports(fs::Buckets& buckets) {
+  if (!has_sources_) return {};
+  fs::ForeignCheck check;
+  RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view raw_key, std::string_view value) {
+    const auto add = [&](InodeId file, std::string_view extent) {
+      check.AddExtent(file, meta::DecodeChunk(file, 0, extent).value_or(meta::ChunkRecord()));
+    };
+    meta::ParsedKey key;
+    if (!meta::ParseKey(raw_key, &key)) return true;
+    if (key.kind == meta::KeyKind::kSource) check.AddSource(value);
+    if (key.kind == meta::KeyKind::kChunk) add(key.inode, value);
+    const auto version =
+        key.kind == meta::KeyKind::kVersion ? meta::DecodeVersion(raw_key, value) : std::nullopt;
+    if (version && version->value && meta::KindOfKey(version->key) == meta::KeyKind::kChunk)
+      add(InodeId(), *version->value);
+    return true;
+  }));
+  ASSIGN_OR_RETURN(auto problems, check.Run(buckets, depth_ == Depth::kBytes, [this](uint64_t done) {
+    if (progress_) progress_(done, 0);
+    return Status();
+  }));
+  for (fs::ForeignCheck::Problem& problem : problems) {
+    const bool in_snapshot = !problem.files.front();
+    // An import moves a file to the trash because its object is gone, so that is no error.
+    std::erase_if(problem.files,
+                  [this](InodeId file) { return Find(file) == nullptr || Find(file)->nlink == 0; });
+    const bool is_error = in_snapshot || !problem.files.empty();
+    deep_errors_ += is_error;
+    AddFinding(!is_error              ? Level::kNote
+               : problem.is_missing() ? Level::kLost
+                                      : Level::kUnchecked,
+               !is_error              ? "deleted-import"
+               : problem.is_missing() ? "missing-import"
+                                      : "unreadable-import",
+               fmt::format("{}; this affects {}", problem.status.message(),
+                           !problem.files.empty() ? DescribeInode(problem.files)
+                           : in_snapshot          ? "a snapshot or backup"
+                                                  : "a deleted file"));
+  }
+  return {};
 }
 
 void Checker::CheckPartitions() {

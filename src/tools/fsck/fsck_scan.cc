@@ -112,6 +112,8 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       if (!meta::DecodeQuota(value)) malformed("quota");
       return;
     case KeyKind::kSource:
+      has_sources_ = true;
+      return;
     case KeyKind::kCatalog:
       return;
     case KeyKind::kMarker:
@@ -247,11 +249,6 @@ void Checker::CheckRecord(const meta::ParsedKey& key, const meta::ChunkRecord& r
     return bad(Level::kRepairable, "the extent is not within its chunk");
   }
   if (const auto object = ForeignObject::Decode(record.foreign)) {
-    if (!std::exchange(has_foreign_extents_, true)) {
-      AddFinding(Level::kNote, "imported",
-                 "some files have data in imported buckets, which fsck does not read; 'curvefs import "
-                 "--dry-run' compares them");
-    }
     if (std::string source;
         view_.Get(meta::SourceKey(key.fs, object->source), &source).code() == Code::kNotFound)
       bad(Level::kLost, "the record of the imported bucket is missing");

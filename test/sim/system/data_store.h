@@ -20,6 +20,7 @@ struct DataStore {
   bool drops_objects = false;  // Sabotage: some uploads are acknowledged, but not stored.
 };
 
+inline constexpr char kUnversionedPrefix[] = "unversioned";
 // The bucket retains all versions of the keys below this prefix.
 inline constexpr char kVersionedPrefix[] = "versioned/";
 // These access the bucket at once, as another program. Nullopt stands for no object.

@@ -1,5 +1,6 @@
 // What must hold after the faults have ended.
 #include "common/base/format.h"
+#include "test/sim/system/data_store.h"
 #include "test/sim/system/system.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
@@ -38,11 +39,17 @@ void CheckCopy(System& system, tools::Original image, System::Interval taken, bo
   os::Count("checked: restored file system");
 }
 
+// The bucket retains no old versions of these objects, so files, snapshots and backups can lose them.
+bool IsUnversioned(const std::string& message) {
+  return message.contains(fmt::format("the imported object s3://bucket/{}/", kUnversionedPrefix));
+}
+
 // Restores each retained backup, and reads it.
 void CheckBackups(System& system) {
   const Deployment& original = system.deployment;
   tools::OpenBackupOptions options{.store = original.store,
                                    .secret = original.codecs.secret,
+                                   .allow_missing_objects = true,
                                    .progress = [](uint64_t) { return Status(); }};
   if (!original.access.token.empty()) {
     admin::Cluster cluster = original.Connect();
@@ -57,6 +64,9 @@ void CheckBackups(System& system) {
     retained = retained || listed.id >= system.backups.rbegin()->first;
     options.id = listed.id;
     const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
+    if (const fs::MissingData& missing = backup.missing;
+        missing.own_extents > 0 || !(missing.status.ok() || IsUnversioned(missing.status.message())))
+      os::Abort("a backup lacks data: " + missing.status.message());
     if (!system.backups.contains(listed.id)) continue;
     CheckCopy(system,
               {.image = backup.image, .records = [&](const auto& sink) { return backup.ReadRecords(sink); }},
@@ -181,8 +191,12 @@ bool MayHaveLeaked(const System& system) {
 
 void CheckFindings(const tools::FsckReport& report) {
   for (const tools::Finding& finding : report.findings) {
-    if (finding.level != tools::Finding::Level::kNote)
+    if (finding.level == tools::Finding::Level::kUnchecked && !scenario().is_calm()) continue;
+    if (finding.kind == "missing-import" && IsUnversioned(finding.what)) {
+      os::Count("reached: fsck finds a changed imported object");
+    } else if (finding.level != tools::Finding::Level::kNote) {
       os::Abort(fmt::format("fsck reports {}: {}", finding.kind, finding.what));
+    }
   }
   os::Count("checked: fsck");
 }

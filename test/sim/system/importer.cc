@@ -1,4 +1,6 @@
 // A program that imports a bucket while it changes, and exports the result.
+#include <fcntl.h>
+
 #include "common/base/format.h"
 #include "meta/proto/metaserver.pb.h"
 #include "test/sim/system/data_store.h"
@@ -32,6 +34,7 @@ class Importer final : public Program {
         [&] { return Refresh(mount); },
         [&] { return Refresh(mount); },
         [&] { return ReadUnversioned(mount); },
+        [&] { return CopyUnversioned(mount); },
         [&] { return Export(mount); },
         [&]() -> Status {
           // This includes the files of other programs, while they write them.
@@ -46,7 +49,7 @@ class Importer final : public Program {
   bool may_move() const override { return true; }
 
  private:
-  static constexpr char kUnversioned[] = "unversioned";
+  static constexpr const char* kUnversioned = kUnversionedPrefix;  // Also the name of its directory.
 
   void ChangeObject(const std::string& key, const std::optional<std::string>& bytes) {
     for (const std::string& prefix : {versioned_, std::string(kUnversioned)})
@@ -80,6 +83,39 @@ class Importer final : public Program {
     return {};
   }
 
+  // A copy must outlive the object that it was made from.
+  Status CopyUnversioned(Mount& mount) {
+    const std::string original = std::string(kUnversioned) + "/file";
+    const auto name = [this] { return fmt::format("copy{}", copies_); };
+    if (copied_) {
+      if (*copied_ == versions_.back()) return {};
+      const Result<std::string> bytes = mount.ReadFile(name());
+      if (!bytes) return CheckError(mount, bytes.error()), Status();
+      if (*bytes != *std::exchange(copied_, std::nullopt))
+        os::Abort("wrong data: a copy of an imported file has changed");
+      os::Count("checked: copy of an imported file");
+      return mount.Remove(name());
+    }
+    RETURN_IF_ERROR(ReadUnversioned(mount));
+    if (!unversioned_) return {};
+    ++copies_;
+    if (os::Chance(0.5)) {
+      ASSIGN_OR_RETURN(const uint64_t source, mount.InodeNumber(original));
+      ASSIGN_OR_RETURN(const uint64_t parent, mount.InodeNumber(""));
+      RETURN_IF_ERROR(
+          StatusOnly(mount.Command("clone", {{"source", source}, {"parent", parent}, {"name", name()}})));
+    } else {
+      RETURN_IF_ERROR(mount.WithFile(original, O_RDONLY, [&](const Mount::File& from) {
+        return mount.WithFile(name(), O_WRONLY | O_CREAT, [&](const Mount::File& to) -> Status {
+          RETURN_IF_ERROR(mount.Copy(from, 0, to, 0, unversioned_->size()));
+          return mount.Sync(to);
+        });
+      }));
+    }
+    copied_ = unversioned_;
+    return {};
+  }
+
   Status Export(Mount& mount) {
     ASSIGN_OR_RETURN(const auto result, RunOnBucket(mount, "export", "exported", path));
     if (fs::NumberIn(result, "failed") > 0) return {Code::kIo, "the export is incomplete"};
@@ -94,6 +130,8 @@ class Importer final : public Program {
   FileHistory history_;
   std::vector<std::string> versions_;
   std::optional<std::string> unversioned_;  // What the second directory has, if that is known.
+  std::optional<std::string> copied_;       // What the latest copy has.
+  int copies_ = 0;
 };
 
 }  // namespace

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "client/fs/bucket/foreign_check.h"
 #include "client/fs/commands/control_commands.h"
 #include "client/fs/file_system.h"
 #include "client/tree/clone_tree.h"
@@ -145,11 +146,11 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
       return s.backup_id() == id && s.state() == proto::Snapshot::READY;
     });
     if (manifest && FlagIn(arguments, "verify")) {
-      const auto missing = VerifyBackup(site.store, *manifest, site.keys, CountReporter(progress));
-      if (!missing && missing.error().code() != Code::kCorrupt) return Fail(missing.error());
-      if (!missing) fields["error"] = missing.error().message();
-      if (missing && *missing > 0)
-        fields["error"] = fmt::format("the objects of {} extents are missing", *missing);
+      const auto missing =
+          FindMissingData(site.store, fs.buckets(), *manifest, site.keys, CountReporter(progress));
+      const Status s = missing ? missing->status : missing.error();
+      if (s.code() != Code::kCorrupt) RETURN_IF_ERROR(s);
+      if (!s.ok()) fields["error"] = s.message();
     }
     if (FlagIn(arguments, "verify") && progress.opened_for_writing() && !fs.squash().enabled()) {
       if (const Status s = fs.snapshots().RecordVerification(id, !fields.contains("error")); !s.ok())
