@@ -9,7 +9,7 @@ from harness.bucket import Prefix, paths_with, read_tree
 from harness.filesystem import Standalone
 from harness.s3 import FaultProxy
 from harness.sandbox import ANY_FAILURE
-from harness.util import MIB, describe_tree, fill_tree, mode_of, require_programs, wait_until
+from harness.util import MIB, describe_tree, fill_tree, long, mode_of, require_programs, wait_until
 
 MANIFEST, CHECKPOINT = ".curvefs-export/manifest.jsonl", ".curvefs-export/checkpoint.jsonl"
 
@@ -23,6 +23,10 @@ def run_export(box, path, target, *options, **run_options):
     return box.json("export", path, target.url, *target.server.options, *options, **run_options)
 
 
+def run_import(box, source, path, *options, **run_options):
+    return box.json("import", source.url, path, *source.server.options, *options, **run_options)
+
+
 def through(proxy, target):
     return Prefix(dataclasses.replace(target.server, endpoint=proxy.endpoint), target.prefix[:-1])
 
@@ -32,11 +36,6 @@ def write_files(root, files):
     for name, data in files.items():
         (root / name).write_bytes(data)
     return files
-
-
-def exported_attributes(root):
-    """Leaves out the link counts and the extended attributes."""
-    return {path: facts[:3] + facts[4:-1] for path, facts in describe_tree(root).items()}
 
 
 def has_objects(target, files):
@@ -61,10 +60,70 @@ def test_import_of_an_export_is_the_same_tree(box, any_s3, standalone):
 
     box.curvefs("import", target.url, mount / "copy", *any_s3.options, says="setuid: its set-id bits need")
     assert mode_of(mount / "copy/setuid") == 0o755
-    box.curvefs("import", target.url, mount / "copy", "--manifest", "trust", says=" 1 updated")
-    assert exported_attributes(mount / "copy") == exported_attributes(top)
-    box.curvefs("import", target.url + "/d1", mount / "part", *any_s3.options)
-    assert exported_attributes(mount / "part") == exported_attributes(top / "d1")
+    box.curvefs("import", target.url, mount / "copy", "--manifest", "trust")
+    assert describe_tree(mount / "copy") == describe_tree(top)
+    box.curvefs("import", target.url + "/d1", mount / "part", *any_s3.options, "--manifest", "trust")
+    part = describe_tree(top / "d1")
+    assert describe_tree(mount / "part") == part | {"hard": (*part["hard"][:3], 1, *part["hard"][4:])}
+
+
+@pytest.mark.parametrize("kind", ["standalone", long("cluster")])
+def test_links_and_attributes_follow_the_export(request, box, target, mount, kind):
+    fs = Standalone(box, "other") if kind == "standalone" else request.getfixturevalue("cluster").create_fs(box, "--partitions", 3)
+    top, copy = mount / "top", fs.mount() / "copy"
+
+    def transfer(script):
+        box.shell(f"mkdir -p {top} && cd {top} && {script}")
+        run_export(box, top, target)
+        for _ in range(2):
+            report = run_import(box, target, copy, "--manifest", "trust")
+            assert describe_tree(copy) == describe_tree(top) and not report["events"]
+        assert report["unchanged"] == report["objects"]
+
+    transfer("mkdir a b c && echo 1 >a/f && ln a/f b/f && ln a/f c/f && echo 2 >b/plain && echo 3 >b/g && ln b/g b/h && "
+             "setfacl -m u:7:rw,g::- a/f && setfacl -m u:8:rx,d:g:9:rwx b && setfattr -n user.x -v 1 a/f c && setfattr -n trusted.t -v 0x00ff b/g")
+    assert (copy / "a/f").samefile(copy / "c/f")
+    transfer("echo longer >b/f && chmod 640 b/f && setfattr -x user.x a/f && echo 4 >b/new && setfacl -b b/new && setfacl -x u:8 b")
+    transfer("mv a z && rm b/h")
+    transfer("rm -r c && rm b/f && echo separate >b/f")
+    os.setxattr(copy / "b/plain", "user.local", b"1")
+    os.setxattr(top / "b/plain", "user.x", b"2")
+    run_export(box, top, target)
+    assert paths_with(run_import(box, target, copy, "--manifest", "trust"), "warning") == {"./b/plain"}
+    assert os.listxattr(copy / "b/plain") == ["user.local"]
+
+
+def test_untrusted_manifest_grants_nothing(box, target, mount):
+    top, copy = mount / "top", Standalone(box, "other").mount() / "copy"
+    box.shell(f"mkdir -p {top}/dir && cd {top} && touch open private acl becomes-file && mkfifo -m 666 fifo && ln -sf x becomes-file && "
+              "chown -hR 7:8 . && chmod 3777 . dir && chmod 4777 open && chmod 600 private acl && setfacl -m u:9:r acl && "
+              "setfacl -m d:u:9:rwx dir && setfattr -n trusted.t -v 1 open && setfattr -n user.u -v 1 open")
+    for _ in range(2):
+        run_export(box, top, target)
+        box.curvefs("import", target.url, copy, *target.server.options, says="need '--manifest trust'")
+        tree = describe_tree(copy)
+        assert {facts[1:3] for facts in tree.values()} == {(copy.stat().st_uid, copy.stat().st_gid)} == {(0, 0)}
+        assert [mode_of(copy / name) for name in (".", "dir", "open", "private", "acl", "fifo")] == [0o1755, 0o1755, 0o755, 0o600, 0o600, 0o644]
+        assert {path: facts[-1] for path, facts in tree.items() if facts[-1]} == {"open": {"user.u": b"1"}}
+        box.shell(f"cd {top} && rm becomes-file && install -o 7 -m 666 /dev/null becomes-file")
+    assert mode_of(copy / "becomes-file") == 0o644
+
+
+@pytest.mark.parametrize("files", [3, long(1100)])
+def test_import_reports_objects_that_only_the_manifest_has(box, target, mount, files):
+    """With many files, each directory gets a listing of its own."""
+    top, copy = mount / "top", mount / "copy"
+    write_files(top, {"gone": b"1", "short": b"12"})
+    write_files(top / "dir", {str(i): b"" for i in range(files)})
+    write_files(top / "lost", {"file": b"1"})
+    run_export(box, top, target)
+    missing = {"gone", "dir/1", "lost/file"}
+    for key in missing:
+        del target[key]
+    target["short"] = b"1"
+    report = run_import(box, target, copy, code=ANY_FAILURE)
+    assert paths_with(report, "failed") == missing and report["failed"] == 3 and paths_with(report, "warning") == {"short"}
+    run_import(box, target, copy, *(f"--exclude=/{key}" for key in missing))
 
 
 def test_manifest_does_not_override_local_attributes(box, target, mount):

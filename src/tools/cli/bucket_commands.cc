@@ -230,8 +230,8 @@ void AddImportCommand(Command& parent) {
       "Remove files whose objects are gone even if their data has been copied, or if the prefix is empty.");
   command
       .AddOption("--manifest", "MODE", &args->manifest,
-                 "What to do with the manifest of an export. Only 'trust' restores devices and set-id bits, "
-                 "and widens the access to existing files.")
+                 "What to do with the manifest of an export. Only 'trust' restores owners, ACLs, devices and "
+                 "set-id bits, and permissions beyond those of PATH.")
       .OneOf({"use", "trust", "ignore"});
   AddTransferOptions(command, args.get());
   command.AddExample("curvefs import s3://datasets/imagenet /mnt/imagenet");

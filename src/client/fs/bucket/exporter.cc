@@ -123,6 +123,7 @@ ManifestEntry DescribeForExport(const meta::Inode& inode) {
                       .symlink = inode.symlink};
   if (!entry.has_object()) return entry;
   entry.size = inode.length;
+  if (inode.nlink > 1) entry.inode = inode.id.value;
   // The change time distinguishes the versions that a restored file system numbers alike.
   entry.change = fmt::format(
       "{:x}", Xxh3(fmt::format("{} {} {} {} {} {} {} {}", inode.id, inode.version, inode.length,
@@ -140,7 +141,7 @@ class Exporter {
         present_(present),
         transfer_(progress,
                   {"uploaded", "uploaded_bytes", "total_bytes", "unchanged", "deleted", "kept", "escaped",
-                   "failed"},
+                   "warnings", "failed"},
                   options.dry_run) {}
 
   Result<ControlFields> Run() {
@@ -158,7 +159,8 @@ class Exporter {
       return r.GetDirectory(top.inode);
     }));
     RETURN_IF_ERROR(PlanDirectory(dir.id, "", ""));
-    PlanEntry("", dir.id, DescribeForExport(dir));
+    ASSIGN_OR_RETURN(ManifestEntry entry, Describe(dir, "."));
+    PlanEntry("", dir.id, std::move(entry));
     PlanDeletions();
     if (!differs_ && state_.checkpoint_version.empty()) return transfer_.counters();
 
@@ -281,6 +283,25 @@ class Exporter {
     return stem + suffix;
   }
 
+  Result<ManifestEntry> Describe(const meta::Inode& inode, const std::string& path) {
+    ManifestEntry entry = DescribeForExport(inode);
+    if ((inode.flags & meta::kHasXattrs) == 0) return entry;
+    size_t bytes = 0;
+    RETURN_IF_ERROR(reader_.Read(snapshot_, [&](const meta::Reader& r) {
+      const std::string prefix = meta::InodePrefix(r.fs().fs, meta::KeyKind::kXattr, inode.id);
+      return r.view().ScanPrefix(prefix, [&](std::string_view key, std::string_view value) {
+        const std::string_view name = key.substr(prefix.size());
+        if (name.starts_with("curvefs.")) return true;  // It is hidden.
+        bytes += name.size() + value.size();
+        if (bytes <= kMaxManifestXattrBytes) entry.xattrs.emplace(name, value);
+        return bytes <= kMaxManifestXattrBytes;
+      });
+    }));
+    if (bytes > kMaxManifestXattrBytes)
+      transfer_.Report("warnings", path, "its extended attributes beyond 256 KiB are not exported");
+    return entry;
+  }
+
   // The limit on keys bounds the depth of the recursion.
   Status PlanDirectory(InodeId dir, const std::string& path, const std::string& prefix) {
     constexpr uint32_t kEntriesPerPage = 1'000;
@@ -305,7 +326,7 @@ class Exporter {
                          "its key would exceed 1,024 bytes; rename or exclude it");
         continue;
       }
-      ManifestEntry entry = DescribeForExport(inode);
+      ASSIGN_OR_RETURN(ManifestEntry entry, Describe(inode, path + child.name));
       if (component != child.name) entry.name = child.name;
       if (component != child.name + (inode.is_symlink() ? kLinkSuffix : ""))
         transfer_.Report("escaped", path + child.name, "its key is " + key);
@@ -332,6 +353,11 @@ class Exporter {
     const auto object = objects_.extract(key);
     const bool unchanged = before != earlier_.end() && object && before->second.change == entry.change &&
                            before->second.name == entry.name && before->second.version == object.mapped();
+    if (unchanged) {  // Version 0.1.0 did not record these fields.
+      differs_ |= before->second.xattrs != entry.xattrs || before->second.inode != entry.inode;
+      before->second.xattrs = std::move(entry.xattrs);
+      before->second.inode = entry.inode;
+    }
     if (before != earlier_.end()) state_.entries.insert(earlier_.extract(before));
     if (unchanged) return transfer_.Count("unchanged");
     differs_ = true;

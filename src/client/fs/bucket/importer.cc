@@ -5,6 +5,8 @@
 #include <deque>
 #include <set>
 
+#include "client/fs/bucket/imported_links.h"
+#include "client/fs/bucket/imported_xattrs.h"
 #include "client/fs/bucket/source_tree.h"
 #include "client/tree/snapshot_service.h"
 #include "client/tree/walk_tree.h"
@@ -12,6 +14,7 @@
 #include "common/base/hash.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
+#include "meta/model/acl.h"
 #include "meta/model/ops/import.h"
 #include "meta/proto/meta_methods.h"
 
@@ -32,17 +35,36 @@ bool HasLocalAttributes(const meta::Inode& inode) {
 }
 
 // Returns true if removing the directory and importing it again would lose a setting.
-bool HasLocalSettings(meta::Inode dir, const meta::Inode& parent) {
-  if ((dir.flags & (meta::kHasQuota | meta::kHasXattrs)) != 0) return true;
+bool HasLocalSettings(client::MetaClient& meta, meta::Inode dir, const meta::Inode& parent) {
   if (HasLocalAttributes(dir)) dir.mode &= ~(parent.mode & S_ISGID);  // It may be inherited.
-  return HasLocalAttributes(dir);
+  if ((dir.flags & meta::kHasQuota) != 0 || HasLocalAttributes(dir)) return true;
+  const auto xattrs = ImportedXattrs::Read(meta, dir);
+  return !xattrs || xattrs->HasLocalChanges();
+}
+
+// Any writer of the bucket can forge a manifest. So unless it is trusted, it cannot choose an owner, and can
+// only take permissions away: from those of `existing` if that has the same type, and otherwise from those of
+// `top`.
+void RestrictAccess(const meta::Inode& top, const meta::Inode& existing, ManifestEntry* entry) {
+  const bool exists = ((existing.mode ^ entry->mode) & S_IFMT) == 0;
+  const meta::Inode& model = exists ? existing : top;
+  entry->uid = model.uid;
+  entry->gid = model.gid;
+  if (S_ISLNK(entry->mode)) return;
+  entry->mode &= S_IFMT | S_ISVTX | (model.mode & (exists ? 0777 : 0775));
+  if (S_ISDIR(entry->mode)) entry->mode |= model.mode & S_ISGID;
+  // Without its ACL, the group would get the permissions of the mask.
+  const auto acl = entry->xattrs.find(std::string(meta::kAclAccess));
+  if (acl == entry->xattrs.end() || (exists && (existing.flags & meta::kHasAccessAcl) != 0)) return;
+  for (const meta::AclEntry& grant : meta::ParseAcl(acl->second).value_or(meta::Acl())) {
+    if (grant.tag == meta::AclEntry::kGroupObj) entry->mode &= ~uint32_t{S_IRWXG} | uint32_t{grant.perm} << 3;
+  }
 }
 
 bool HasSameData(const meta::Inode& inode, const proto::ImportEntriesRequest::Entry& entry) {
   return (inode.import_version ^ entry.import_version()) <= meta::kImportedAttributesMask;
 }
 
-constexpr char kUntrustedAttributes[] = "its new mode or owner needs '--manifest trust'";
 constexpr char kKeptCopy[] = "its object is gone, but the tree has copied data; see --delete";
 
 class Importer {
@@ -71,7 +93,16 @@ class Importer {
       RETURN_IF_ERROR(fs_.buckets().StoreSource(source));
     }
     Directory top{.source = opened.value_or(SourceEntry{.is_dir = true}), .found = top_, .id = top_.id};
+    RETURN_IF_ERROR(links_.RemoveOutdated(top_, std::bind_front(&Importer::NameTag, this),
+                                          std::bind_front(&Importer::IsLastCopy, this)));
     RETURN_IF_ERROR(Refresh(top));
+    RETURN_IF_ERROR(links_.CreateMissing([this](const ImportedLinks::Name& name) -> Status {
+      RETURN_IF_ERROR(StatusOnly(Apply(name.dir, name.dir_path, {&name.entry, 1})));
+      return RestoreFileXattrs(name.dir, name.dir_path, name.entry.name(), {tree_.FindInManifest(name.key)});
+    }));
+    if (withheld_)
+      transfer_.Report("warnings", ".",
+                       "the manifest has owners, permissions or ACLs that need '--manifest trust'");
     RETURN_IF_ERROR(RemoveVanished());
     RETURN_IF_ERROR(fs_.vfs().SyncMetadata(losses));
     return transfer_.counters();
@@ -88,7 +119,8 @@ class Importer {
     meta::Inode found;  // As it was before the import. Its id is 0 if it did not exist.
     InodeId id;         // 0 until it exists. Its subdirectories access it under `mu`.
     std::atomic<bool> in_bucket = false, changed = false;
-    Mutex mu;  // Held while the directory is created. Acquired before that of its parent.
+    bool passes_on_acl = false;  // New entries inherit an ACL, which those of a trusted manifest must lose.
+    Mutex mu;                    // Held while the directory is created. Acquired before that of its parent.
   };
 
   // The steps in one directory that wait until the whole bucket has been listed, in their order.
@@ -101,13 +133,22 @@ class Importer {
     std::optional<Timestamp> mtime;
   };
 
+  // What the manifest says about the extended attributes of an inode.
+  struct RecordedXattrs {
+    const ManifestEntry* recorded = nullptr;
+    bool rewritten = false;  // Another program has replaced the object.
+    bool is_new = true;      // This import creates the name.
+  };
+
   // The differences between one directory and the bucket.
   struct Plan {
     SourceTree::Entries missing;
     std::vector<Entry> replacements;
     std::deque<Directory> children;
+    std::map<std::string, RecordedXattrs> xattrs;  // For the files that have or need some.
     Cleanup cleanup;
     bool has_local_entries = false;
+    bool awaits_links = false;  // ImportedLinks will add entries.
   };
 
   uint32_t NameTag(std::string path) const {
@@ -116,20 +157,28 @@ class Importer {
     return std::max(static_cast<uint32_t>(Xxh3(path)), uint32_t{1});
   }
 
-  Entry MakeEntry(const std::string& dir_path, const std::string& name, const SourceEntry& source) const {
+  Entry MakeEntry(const std::string& dir_path, const std::string& name, const SourceEntry& source,
+                  const meta::Inode& existing = {}) {
     const auto& object = source.object;
     ManifestEntry attributes{
         .mode = source.is_dir ? S_IFDIR | (top_.mode & 0775) : S_IFREG | (top_.mode & 0664),
         .uid = top_.uid,
         .gid = top_.gid,
         .mtime = object.modified};
-    if (source.recorded != nullptr) {
-      attributes = *source.recorded;
-      const bool rewritten = S_ISREG(attributes.mode) && object.version != attributes.version &&
-                             object.version != attributes.md5;
-      if (rewritten) attributes.mtime = object.modified;
-      if (!source.is_dir && (rewritten || !options_.trust_manifest))
+    if (const ManifestEntry* recorded = source.recorded; recorded != nullptr) {
+      attributes = *recorded;
+      if (!options_.trust_manifest) RestrictAccess(top_, existing, &attributes);
+      const auto is_privileged = [](const auto& xattr) {
+        return ClassOfXattr(xattr.first) != XattrClass::kUser;
+      };
+      if ((recorded->mode & ~attributes.mode) != 0 || recorded->uid != attributes.uid ||
+          recorded->gid != attributes.gid ||
+          (!options_.trust_manifest && std::ranges::any_of(recorded->xattrs, is_privileged)))
+        withheld_ = true;
+      if (S_ISREG(attributes.mode) && !recorded->Describes(object)) {
+        attributes.mtime = object.modified;
         attributes.mode &= ~uint32_t{S_ISUID | S_ISGID};
+      }
     }
     Entry entry;
     entry.set_name(name);
@@ -197,7 +246,10 @@ class Importer {
     const uint32_t tag = NameTag(path);
     auto wanted = plan->missing.extract(found.name);
     const bool wants_dir = wanted && wanted.mapped().is_dir;
-    plan->has_local_entries |= inode.import_name != tag;
+    ASSIGN_OR_RETURN(const bool is_link, links_.IsLink(inode, tag));
+    plan->has_local_entries |= inode.import_name != tag && !is_link;
+    const bool has_several_names = wanted && ImportedLinks::HasSeveralNames(wanted.mapped());
+    if (wanted && !wants_dir) PlanExtras(dir, found.name, wanted.mapped(), inode, plan);
     if (!wanted && (inode.import_name == 0 || !MayRemove(path, inode))) return {};
     if (inode.is_dir() && (wants_dir || inode.import_name == tag)) {
       Directory& child = AddChild(dir, found.name,
@@ -206,17 +258,26 @@ class Importer {
       child.id = inode.id;
       if (wanted && !wants_dir)
         plan->cleanup.successors.push_back(MakeEntry(dir.path, found.name, wanted.mapped()));
+    } else if (links_.IsOutdated(inode.id)) {
+      transfer_.NoteChange(wanted ? "updated" : "removed", path);
+    } else if (has_several_names && inode.nlink > 1 &&
+               (is_link || (meta::IsUnwrittenImport(inode) && inode.import_name == tag &&
+                            HasSameData(inode, MakeEntry(dir.path, found.name, wanted.mapped(), inode))))) {
+      transfer_.Count("unchanged");
     } else if (!meta::IsUntouchedImport(inode, tag)) {
       const bool outdated = !wanted || !HasSameData(inode, MakeEntry(dir.path, found.name, wanted.mapped()));
       transfer_.Report("kept", path,
-                       inode.import_name == 0     ? "a local entry has the name of an object"
+                       inode.import_name == 0 ? "a local entry has the name of an object"
+                       : is_link              ? "it has several names, and its object has changed or is gone"
                        : inode.import_name != tag ? "it was renamed, or imported from another URL"
                        : outdated                 ? "it was changed both locally and in the bucket"
                                                   : "it was changed locally");
     } else if (!wanted) {
       plan->cleanup.files.push_back(MakeRemoval(found));
     } else {
-      Entry entry = MakeEntry(dir.path, found.name, wanted.mapped());
+      // Local attributes carry over anyway, and the tag must continue to differ from them.
+      Entry entry =
+          MakeEntry(dir.path, found.name, wanted.mapped(), HasLocalAttributes(inode) ? meta::Inode() : inode);
       const bool loses_object = inode.is_file() && !S_ISREG(entry.mode());
       ASSIGN_OR_RETURN(const bool keep, loses_object ? IsLastCopy(inode.id) : false);
       if (keep) {
@@ -226,27 +287,75 @@ class Importer {
         plan->replacements.push_back(MakeRemoval(found));
         plan->missing.insert(std::move(wanted));
       } else {
-        PlanUpdate(path, inode, std::move(entry), plan);
+        PlanUpdate(inode, std::move(entry), plan);
       }
     }
     return {};
   }
 
-  void PlanUpdate(const std::string& path, const meta::Inode& inode, Entry entry, Plan* plan) {
+  // Plans the extended attributes and the hard links of a file. `existing` has the id 0 for a new name.
+  void PlanExtras(const Directory& dir, const std::string& name, const SourceEntry& source,
+                  const meta::Inode& existing, Plan* plan) {
+    const ManifestEntry* recorded = source.recorded;
+    if (recorded == nullptr) return;
+    if (ImportedLinks::HasSeveralNames(source)) {
+      links_.Add({dir.id, dir.path, MakeEntry(dir.path, name, source, existing), source.object.key,
+                  static_cast<bool>(existing.id)});
+      plan->awaits_links |= !existing.id;
+      if (!existing.id) return;
+    }
+    if (!recorded->xattrs.empty() || (existing.flags & meta::kHasXattrs) != 0 ||
+        (!existing.id && dir.passes_on_acl))
+      plan->xattrs[name] = {recorded, !recorded->Describes(source.object), !existing.id};
+  }
+
+  // Does nothing unless an import has created the inode under this path, and it is unwritten.
+  Status RestoreXattrs(const Result<meta::Inode>& inode, const std::string& path,
+                       const RecordedXattrs& wanted, std::initializer_list<XattrClass> classes) {
+    const auto restore = [&]() -> Status {
+      if (!inode) return inode.error();
+      if (inode->import_name != NameTag(path) || !(inode->is_dir() || meta::IsUnwrittenImport(*inode)))
+        return {};
+      ASSIGN_OR_RETURN(ImportedXattrs xattrs, ImportedXattrs::Read(meta_, *inode));
+      Result<bool> restored = true;
+      for (const XattrClass which : classes) {
+        if (!restored ||
+            (which != XattrClass::kUser && (!options_.trust_manifest || HasLocalAttributes(*inode))))
+          continue;
+        const bool revoked = which == XattrClass::kCapability && wanted.rewritten;
+        restored = xattrs.Restore(which, revoked ? ImportedXattrs::Values() : wanted.recorded->xattrs,
+                                  wanted.is_new);
+        if (!restored.value_or(true))
+          transfer_.Report("warnings", "./" + path, "it keeps its local extended attributes or ACL");
+      }
+      if (xattrs.modified()) fs_.vfs().kernel_cache().NoteExternalChange(inode->id, "");
+      return StatusOnly(restored);
+    };
+    const Status s = restore();
+    if (s.ok() || s.code() == Code::kNotFound) return {};
+    transfer_.Report("failed", "./" + path, fmt::format("its extended attributes cannot be restored: {}", s));
+    return IsNoReply(s.code()) ? s : transfer_.status();
+  }
+
+  Status RestoreFileXattrs(InodeId dir, const std::string& dir_path, const std::string& name,
+                           const RecordedXattrs& wanted) {
+    if (options_.dry_run) return {};
+    return RestoreXattrs(meta_.Lookup(dir, name), dir_path + name, wanted,
+                         {XattrClass::kSystem, XattrClass::kCapability, XattrClass::kUser});
+  }
+
+  Status RestoreDirectoryXattrs(const Directory& dir, std::initializer_list<XattrClass> classes) {
+    const ManifestEntry* recorded = dir.source.recorded;
+    if (recorded == nullptr || options_.dry_run || !dir.in_bucket ||
+        (recorded->xattrs.empty() && (dir.found.flags & meta::kHasXattrs) == 0 && !dir.passes_on_acl))
+      return {};
+    const bool is_new = !dir.found.id || (dir.parent == nullptr && options_.top_is_new);
+    return RestoreXattrs(meta_.GetInode(dir.id), dir.path, {.recorded = recorded, .is_new = is_new}, classes);
+  }
+
+  void PlanUpdate(const meta::Inode& inode, Entry entry, Plan* plan) {
     entry.set_replaces_inode_id(inode.id.value);
     if (HasLocalAttributes(inode)) entry.set_exact(false);
-    const bool widens =
-        (entry.mode() & ~inode.mode) != 0 || entry.uid() != inode.uid || entry.gid() != inode.gid;
-    if (entry.exact() && widens && inode.is_file() && S_ISREG(entry.mode()) && !options_.trust_manifest) {
-      transfer_.Report("warnings", path, kUntrustedAttributes);
-      const ManifestEntry allowed{
-          .mode = entry.mode() & inode.mode, .uid = inode.uid, .gid = inode.gid, .mtime = {entry.mtime_ns()}};
-      entry.set_mode(allowed.mode);
-      entry.set_uid(allowed.uid);
-      entry.set_gid(allowed.gid);
-      entry.set_import_version((entry.import_version() & ~meta::kImportedAttributesMask) |
-                               AttributesTag(allowed));
-    }
     const bool same =
         entry.exact() ? entry.import_version() == inode.import_version : HasSameData(inode, entry);
     same ? transfer_.Count("unchanged") : plan->replacements.push_back(std::move(entry));
@@ -273,6 +382,10 @@ class Importer {
     bool exists = false;
     ASSIGN_OR_RETURN(plan->missing, tree_.ReadDirectory(dir.source, &exists));
     if (exists) RETURN_IF_ERROR(StatusOnly(Establish(dir)));
+    if (options_.trust_manifest && dir.id) {
+      ASSIGN_OR_RETURN(const meta::Inode now, meta_.GetInode(dir.id));
+      dir.passes_on_acl = (now.flags & meta::kHasDefaultAcl) != 0;
+    }
     std::set<std::string> refused;
     for (const auto& [name, source] : plan->missing) {
       if (!source.is_dir && !Admit(dir.path + name, source)) refused.insert(name);
@@ -287,6 +400,11 @@ class Importer {
       if (page.size() < kImportPage) break;
       cookie = page.back().cookie;
     }
+    std::erase_if(plan->missing, [&](const auto& missing) {
+      const auto& [name, source] = missing;
+      if (!source.is_dir) PlanExtras(dir, name, source, meta::Inode(), plan);
+      return ImportedLinks::HasSeveralNames(source);
+    });
     return {};
   }
 
@@ -296,8 +414,8 @@ class Importer {
     const MutexLock lock(dir.mu);
     if (dir.in_bucket) return dir.id;
     ASSIGN_OR_RETURN(const InodeId parent, dir.parent != nullptr ? Establish(*dir.parent) : InodeId());
-    const Entry self = MakeEntry(dir.path, "", dir.source);
     bool is_new = !dir.id || (dir.parent == nullptr && options_.top_is_new);
+    const Entry self = MakeEntry(dir.path, "", dir.source, is_new ? meta::Inode() : dir.found);
     if (!dir.id && !options_.dry_run) {
       auto made = meta_.Execute(meta::CreateOp{
           .parent = parent, .name = dir.name, .mode = self.mode(), .uid = self.uid(), .gid = self.gid()});
@@ -318,7 +436,7 @@ class Importer {
       RETURN_IF_ERROR(StatusOnly(Apply(dir.id, dir.path, {&self, 1})));
     } else if (differs) {
       transfer_.Report("warnings", "./" + dir.path,
-                       local ? "it keeps its local mode and owner" : kUntrustedAttributes);
+                       local ? "it keeps its local mode and owner" : "its new mode needs '--manifest trust'");
     }
     dir.in_bucket = true;
     return dir.id;
@@ -351,8 +469,15 @@ class Importer {
   Status Refresh(Directory& dir) {
     Plan plan;
     RETURN_IF_ERROR(MakePlan(dir, &plan));
+    // If it has only subdirectories that are not listed yet, one of them establishes it later.
+    const bool established = dir.in_bucket;
+    if (established) RETURN_IF_ERROR(RestoreDirectoryXattrs(dir, {XattrClass::kSystem, XattrClass::kUser}));
     RETURN_IF_ERROR(StatusOnly(Apply(dir.id, dir.path, plan.replacements)));
     RETURN_IF_ERROR(CreateMissing(dir, &plan));
+    const std::vector<std::pair<std::string, RecordedXattrs>> files(plan.xattrs.begin(), plan.xattrs.end());
+    RETURN_IF_ERROR(transfer_.ForEach(files.size(), [&](size_t i) {
+      return RestoreFileXattrs(dir.id, dir.path, files[i].first, files[i].second);
+    }));
     RETURN_IF_ERROR(transfer_.ForEach(plan.children.size(), [&](size_t i) -> Status {
       const Status s = Refresh(plan.children[i]);
       // A user has removed, replaced or protected the directory. That must not stop the rest of the import.
@@ -362,26 +487,29 @@ class Importer {
       plan.children[i].in_bucket = true;
       return {};
     }));
+    if (!established) RETURN_IF_ERROR(RestoreDirectoryXattrs(dir, {XattrClass::kSystem, XattrClass::kUser}));
+    // The default ACL comes last, so that the entries do not inherit it.
+    RETURN_IF_ERROR(RestoreDirectoryXattrs(dir, {XattrClass::kDefaultAcl}));
     Cleanup& cleanup = plan.cleanup;
     for (const Directory& child : plan.children) {
       if (child.in_bucket || child.found.import_name != NameTag(child.path) ||
           !options_.filter.Selects(child.path))
         continue;
-      if (HasLocalSettings(child.found, dir.found)) {
+      if (HasLocalSettings(meta_, child.found, dir.found)) {
         transfer_.Report("kept", child.path, "it has local attributes or a quota");
       } else {
         cleanup.directories.push_back(child.name);
       }
     }
-    const bool removes =
-        !cleanup.files.empty() || !cleanup.directories.empty() || !cleanup.successors.empty();
+    const bool changes_later = !cleanup.files.empty() || !cleanup.directories.empty() ||
+                               !cleanup.successors.empty() || plan.awaits_links;
     if (const ManifestEntry* recorded = dir.source.recorded;
         recorded != nullptr && dir.id && !plan.has_local_entries &&
-        (removes || dir.changed || !plan.replacements.empty() || dir.found.mtime != recorded->mtime))
+        (changes_later || dir.changed || !plan.replacements.empty() || dir.found.mtime != recorded->mtime))
       cleanup.mtime = recorded->mtime;
     cleanup.dir = dir.id;
     cleanup.path = dir.path;
-    if (!removes) return Finish(cleanup);
+    if (!changes_later) return Finish(cleanup);
     const MutexLock lock(mu_);
     cleanups_.push_back(std::move(cleanup));
     return {};
@@ -536,6 +664,8 @@ class Importer {
   meta::Inode top_;
   Transfer transfer_;
   SourceTree tree_;
+  ImportedLinks links_{fs_, options_, tree_, transfer_};
+  std::atomic<bool> withheld_ = false;  // The manifest has attributes that need trust.
   Mutex mu_;
   std::vector<Cleanup> cleanups_ CURVEFS_GUARDED_BY(mu_);  // A directory comes after those below it.
 };

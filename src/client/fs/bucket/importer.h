@@ -18,7 +18,7 @@ struct ImportOptions {
   bool dry_run = false;
   bool force_deletion = false;  // Remove files whose objects are gone, even if their data has been copied.
   bool use_manifest = true;
-  bool trust_manifest = false;  // Also restore devices and set-id files, and change existing directories.
+  bool trust_manifest = false;  // Also restore what grants access, such as owners, ACLs and devices.
 };
 Result<ControlFields> ImportTree(FileSystem& fs, const ImportOptions& options, ControlProgress& progress);
 

@@ -21,23 +21,34 @@ T JsonNumber(const nlohmann::json& line, const char* name) {
 
 Status ParseManifestEntry(const nlohmann::json& line, Manifest* manifest) {
   const std::string key = s3::JsonText(line, "key");
-  const ManifestEntry entry{.name = UriDecode(s3::JsonText(line, "name")),
-                            .mode = JsonNumber<uint16_t>(line, "mode"),
-                            .uid = JsonNumber<uint32_t>(line, "uid"),
-                            .gid = JsonNumber<uint32_t>(line, "gid"),
-                            .rdev = JsonNumber<uint32_t>(line, "rdev"),
-                            .mtime = {JsonNumber<int64_t>(line, "mtime_ns")},
-                            .symlink = UriDecode(s3::JsonText(line, "target")),
-                            .size = JsonNumber<uint64_t>(line, "size"),
-                            .change = s3::JsonText(line, "change"),
-                            .md5 = s3::JsonText(line, "md5"),
-                            .version = s3::JsonText(line, "version")};
+  ManifestEntry entry{.name = UriDecode(s3::JsonText(line, "name")),
+                      .mode = JsonNumber<uint16_t>(line, "mode"),
+                      .uid = JsonNumber<uint32_t>(line, "uid"),
+                      .gid = JsonNumber<uint32_t>(line, "gid"),
+                      .rdev = JsonNumber<uint32_t>(line, "rdev"),
+                      .mtime = {JsonNumber<int64_t>(line, "mtime_ns")},
+                      .symlink = UriDecode(s3::JsonText(line, "target")),
+                      .size = JsonNumber<uint64_t>(line, "size"),
+                      .change = s3::JsonText(line, "change"),
+                      .md5 = s3::JsonText(line, "md5"),
+                      .version = s3::JsonText(line, "version"),
+                      .inode = JsonNumber<uint64_t>(line, "inode")};
+  bool decoded = true;
+  if (const nlohmann::json& xattrs = s3::JsonField(line, "xattrs"); xattrs.is_object()) {
+    for (const auto& item : xattrs.items()) {
+      const auto value =
+          item.value().is_string() ? Base64Decode(item.value().get<std::string>()) : Fail(Code::kCorrupt);
+      decoded &= value.has_value();
+      entry.xattrs[UriDecode(item.key())] = value.value_or("");
+    }
+  }
   const meta::CreateOp create{
       .mode = entry.mode, .uid = entry.uid, .gid = entry.gid, .symlink = entry.symlink};
-  if (!meta::CheckCreateRequest(create).ok() || S_ISDIR(entry.mode) != (key.empty() || key.ends_with('/')) ||
-      key.size() > kMaxManifestKey || (!entry.name.empty() && !meta::CheckName(entry.name).ok()))
+  if (!decoded || !meta::CheckCreateRequest(create).ok() ||
+      S_ISDIR(entry.mode) != (key.empty() || key.ends_with('/')) || key.size() > kMaxManifestKey ||
+      (!entry.name.empty() && !meta::CheckName(entry.name).ok()))
     return {Code::kCorrupt, fmt::format("line {} is invalid", manifest->entries.size() + 2)};
-  manifest->entries.emplace_hint(manifest->entries.end(), key, entry);
+  manifest->entries.emplace_hint(manifest->entries.end(), key, std::move(entry));
   return {};
 }
 
@@ -92,6 +103,8 @@ std::string Manifest::Encode() const {
     if (!e.name.empty()) line["name"] = encode(e.name);
     if (!e.symlink.empty()) line["target"] = encode(e.symlink);
     if (e.rdev != 0) line["rdev"] = e.rdev;
+    if (e.inode != 0) line["inode"] = e.inode;
+    for (const auto& [name, value] : e.xattrs) line["xattrs"][encode(name)] = Base64Encode(value);
     if (e.has_object())
       line.update({{"size", e.size}, {"change", e.change}, {"md5", e.md5}, {"version", e.version}});
     add(line);

@@ -18,18 +18,27 @@ inline constexpr char kCheckpointKey[] = ".curvefs-export/checkpoint.jsonl";
 // The key of a symbolic link ends with this, and the object holds its target, as with `rclone --links`.
 inline constexpr char kLinkSuffix[] = ".rclonelink";
 
+// The total size of the names and values of one entry's extended attributes. It bounds the length of a line.
+inline constexpr size_t kMaxManifestXattrBytes = 256 << 10;
+
 struct ManifestEntry {
   std::string name;  // The file name, if it differs from the last component of the key.
   uint32_t mode = 0, uid = 0, gid = 0, rdev = 0;
   Timestamp mtime;
   std::string symlink;
+  std::map<std::string, std::string> xattrs;  // Includes the ACLs.
   // The remaining fields are set if there is an object.
   uint64_t size = 0;
   std::string change;   // Changes whenever the inode does.
   std::string md5;      // In hexadecimal.
   std::string version;  // Of the object.
+  uint64_t inode = 0;   // Set if the inode has several names.
 
   bool has_object() const { return S_ISREG(mode) || S_ISLNK(mode); }
+  // Returns false if another program has replaced the object.
+  bool Describes(const object::s3::ListedObject& object) const {
+    return object.version == version || object.version == md5;
+  }
   friend bool operator==(const ManifestEntry&, const ManifestEntry&) = default;
 };
 

@@ -79,13 +79,42 @@ Result<SourceTree::Objects> SourceTree::List(const std::string& prefix) {
     RETURN_IF_ERROR(transfer_.status());
     if (!split) break;
   }
+  if (!manifest_.entries.empty()) CompareWithManifest(prefix, &objects);
+  std::erase_if(objects, [this](const ListedObject& object) { return !IsWanted(object); });
+  return objects;
+}
+
+// Adds the entries that have no object, and reports the objects that the listing lacks.
+void SourceTree::CompareWithManifest(const std::string& prefix, Objects* objects) {
+  std::map<std::string_view, const ListedObject*> listed;
+  for (const ListedObject& object : *objects) listed[object.key] = &object;
+  Objects without_object;
   const std::string first = manifest_prefix_ + prefix;
   for (auto it = manifest_.entries.lower_bound(first);
        it != manifest_.entries.end() && it->first.starts_with(first); ++it) {
-    if (!it->second.has_object()) objects.push_back({.key = it->first.substr(manifest_prefix_.size())});
+    ListedObject named{.key = it->first.substr(manifest_prefix_.size())};
+    if (!it->second.has_object()) {
+      without_object.push_back(std::move(named));
+      continue;
+    }
+    const auto directory = listed.find(named.key.substr(0, named.key.find('/', prefix.size()) + 1));
+    const bool listed_later = directory != listed.end() && directory->second->is_prefix;
+    if (listed_later || !IsWanted(named)) continue;
+    if (const auto found = listed.find(named.key); found == listed.end()) {
+      // An unfinished export deletes objects before it removes their entries.
+      transfer_.Report(
+          manifest_.checkpoint_version.empty() ? "failed" : "warnings", named.key,
+          "the manifest names this object, but the bucket lacks it; restore it, or use --exclude");
+    } else if (found->second->bytes != it->second.size) {
+      transfer_.Report("warnings", named.key, "the object has another size than in the manifest");
+    }
   }
-  std::erase_if(objects, [this](const ListedObject& object) { return !IsWanted(object); });
-  return objects;
+  std::ranges::move(without_object, std::back_inserter(*objects));
+}
+
+const ManifestEntry* SourceTree::FindInManifest(const std::string& key) const {
+  const auto found = manifest_.entries.find(manifest_prefix_ + key);
+  return found != manifest_.entries.end() ? &found->second : nullptr;
 }
 
 bool SourceTree::IsWanted(const ListedObject& object) const {
@@ -96,13 +125,9 @@ bool SourceTree::IsWanted(const ListedObject& object) const {
 }
 
 const ManifestEntry* SourceTree::Recorded(const ListedObject& object) const {
-  if (manifest_.entries.empty()) return nullptr;
-  const auto found = manifest_.entries.find(manifest_prefix_ + object.key);
-  if (found == manifest_.entries.end()) return nullptr;
+  const ManifestEntry* entry = manifest_.entries.empty() ? nullptr : FindInManifest(object.key);
   // Another program may have stored an object under the key of a link, a directory or a special file.
-  const ManifestEntry& entry = found->second;
-  return S_ISREG(entry.mode) || object.version == entry.version || object.version == entry.md5 ? &entry
-                                                                                               : nullptr;
+  return entry != nullptr && (S_ISREG(entry->mode) || entry->Describes(object)) ? entry : nullptr;
 }
 
 // Returns false, and leaves `object` unchanged, if its name belongs to another entry.

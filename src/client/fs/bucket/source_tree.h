@@ -37,12 +37,15 @@ class SourceTree {
   Result<SourceEntry> Open(bool use_manifest);
   // Consumes `dir.below`. Sets `*exists` unless the filter has left nothing for certain. Thread-safe.
   Result<Entries> ReadDirectory(SourceEntry& dir, bool* exists);
+  // Returns the manifest's entry for a key, or null. Thread-safe.
+  const ManifestEntry* FindInManifest(const std::string& key) const;
 
  private:
   using Objects = std::vector<object::s3::ListedObject>;
 
   Status FindManifest();
   Result<Objects> List(const std::string& prefix);
+  void CompareWithManifest(const std::string& prefix, Objects* objects);
   bool IsWanted(const object::s3::ListedObject& object) const;
   const ManifestEntry* Recorded(const object::s3::ListedObject& object) const;
   bool TryAdd(const SourceEntry& dir, object::s3::ListedObject& object, bool taken, Entries* entries) const;
