@@ -10,6 +10,7 @@
 #   lint       formatting, source rules and documentation links
 #   site       `make site`, which fails if a link is broken
 #   nemesis    one minute of random faults in a cluster
+#   checker    40 seconds of random, colliding calls on three mounts, which must agree with the documented semantics
 #   soak       two minutes of the simulator, with seeds that depend on the commit
 #   asan, tsan the unit tests, the simulator and some end-to-end tests under a sanitizer
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
@@ -46,7 +47,7 @@ case " $* " in
   *" long "* | *" slow "* | *" full "*) long=yes ;;
   *) long= ;;
 esac
-markers="not (full or nemesis or kubernetes or gateways or package)"
+markers="not (full or nemesis or checker or kubernetes or gateways or package)"
 [ "$long" ] || markers+=" and not long"
 
 # check NAME COMMAND...: runs a command that counts as one test.
@@ -146,6 +147,11 @@ run_group() {
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers"
       ;;
     nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
+    checker)
+      check "build the checker" scripts/build_checker.sh
+      check "format, vet and unit tests of the checker" scripts/build_checker.sh check
+      run_pytest -m "checker and not full" -n 0
+      ;;
     lint)
       check "format" check_format
       check "source rules" "$python" scripts/lint/tidy.py .
@@ -173,6 +179,7 @@ run_group() {
     debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
       build "$default" all && run_ctest "$default" -L full
+      check "build the checker" scripts/build_checker.sh
       run_pytest -m full -n 0
       check "install the Python package" scripts/setup_python.sh full
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
@@ -204,7 +211,7 @@ run_group() {
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
     full)
-      for group in lint site unit e2e python nemesis soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
+      for group in lint site unit e2e python nemesis checker soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
         run_group "$group"
       done
       ;;

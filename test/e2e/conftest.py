@@ -38,6 +38,7 @@ def pytest_addoption(parser):
     group.addoption("--keep-failed", action="store_true", help="keep the directory of each test that fails")
     group.addoption("--seed", type=int, help="the seed of the tests that inject random faults")
     group.addoption("--faults", help="a comma-separated list of the only faults that the nemesis injects")
+    group.addoption("--checker-seconds", type=float, help="how long the consistency checker runs in total")
 
 
 def pytest_generate_tests(metafunc):
