@@ -25,7 +25,8 @@ func (v *Violation) String() string {
 	over := calls.filter(func(c *Call) bool { return max(c.End, c.synced) < v.culprit.Start })
 	old := over[:max(len(over)-6, 0)]
 	calls = calls.filter(func(c *Call) bool { return !slices.Contains(old, c) || (v.value != 0 && c.Value == v.value) })
-	return fmt.Sprintf("%s\n   start ms   end ms  process\n%s", v.reason, calls.format(v.culprit.Start, v.culprit))
+	return fmt.Sprintf("%s\nTime 0 is %.6f s on the monotonic clock.\n   start ms   end ms  process\n%s", v.reason,
+		float64(v.culprit.Start)/1e9, calls.format(v.culprit.Start, v.culprit))
 }
 
 // A checker checks the histories of rounds, and counts what it tolerates.

@@ -204,10 +204,14 @@ func setSyncTimes(h History) {
 		case c.Op == "lock":
 			locked[d] = c.Errno == 0 && !c.Shared
 		case c.is("close", "fsync", "msync") || (c.Op == "unlock" && locked[d]):
+			// The kernel does not write the pages of a mapping back for an unlock.
+			remains := func(write *Call) bool { return c.Op == "unlock" && write.Op == "store" }
 			for _, write := range unsynced[d] {
-				write.synced = c.End
+				if !remains(write) {
+					write.synced = c.End
+				}
 			}
-			delete(unsynced, d)
+			unsynced[d] = unsynced[d].filter(remains)
 		}
 	}
 }

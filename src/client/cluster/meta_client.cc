@@ -114,6 +114,10 @@ void MetaClient::WatchData(InodeId file) {
   if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->WatchData(file);
 }
 
+void MetaClient::AwaitWatchers(InodeId file) {
+  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->AwaitWatchers();
+}
+
 void MetaClient::HandleDeferredData(DeferredDataHandler handler) {
   if (cluster_ != nullptr) cluster_->router().HandleDeferredData(std::move(handler));
 }

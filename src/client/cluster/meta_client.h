@@ -238,6 +238,8 @@ class MetaClient : public NamespaceClient {
   void WatchAttributes(AttributeWatcher);
   // Has changes of an open file reported to AttributeWatcher::data_changed, until its last NoteClosed.
   void WatchData(InodeId file);
+  // Waits, for a limited time, until the watchers on other mounts have seen the commits of the file's data.
+  void AwaitWatchers(InodeId file);
 
   // Returns whether a delegation covers the inode, so that its mutations probably need no round trip.
   bool IsDelegated(InodeId);

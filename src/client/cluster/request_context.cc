@@ -139,6 +139,10 @@ void NoteMetadataWait(Duration waited) {
   if (waited > kEndingWaits) metadata_down_until.store(Now() + kOutageMemory, std::memory_order_relaxed);
 }
 
+uint32_t CallerThread() {
+  return request.tid;
+}
+
 SteadyTime RequestStart() {
   return request.start ? *request.start : Now();
 }

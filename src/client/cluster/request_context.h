@@ -51,6 +51,9 @@ void LetKilledCallerWait();
 // processes that are queued behind that thread.
 void NoteMetadataWait(Duration waited);
 
+// Returns the `tid` of the calling thread's request, or 0.
+uint32_t CallerThread();
+
 // Returns when the calling thread began to serve its request, or the current time if it serves none.
 SteadyTime RequestStart();
 

@@ -8,12 +8,19 @@ namespace curvefs::data {
 Uncommitted DirtyFile::GetUncommitted() const {
   const MutexLock lock(mu);
   const uint64_t end = std::max(dirty.end(), withdrawn ? 0 : flushing.end());
+  uint64_t visible_end = hidden_from < end ? 0 : end;
+  for (const DirtyMap* map : {&dirty, &flushing}) {
+    if (hidden_from >= end || (withdrawn && map == &flushing)) break;
+    // Another mount may have truncated the file since the offset of the hidden data was chosen.
+    if (const auto below = map->Collect(0, hidden_from); !below.empty())
+      visible_end = std::max(visible_end, below.back().end());
+  }
   return {.end = end,
           .bytes = dirty.bytes() + (withdrawn ? 0 : flushing.bytes()),
           .written = written_,
           .attributes = attributes_ ? std::optional(*attributes_) : std::nullopt,
           .discards = discards,
-          .visible_end = std::min(end, hidden_from)};
+          .visible_end = visible_end};
 }
 
 void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOptions& options) {
@@ -25,10 +32,8 @@ void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOpti
   const uint64_t end = offset + data.size;
   if (!options.from_page_cache) written_end = std::max(written_end, end);
   if (origins_ && options.from_page_cache) {
-    std::vector<Range> buffered;
-    for (const DirtyMap* map : {&dirty, &flushing})
-      std::ranges::copy(map->Runs(offset, end, /*zeros=*/false), std::back_inserter(buffered));
-    origins_->NoteWriteback({offset, end}, buffered);
+    origins_->NoteWriteback({offset, end}, dirty.Runs(offset, end, /*zeros=*/false),
+                            flushing.Runs(offset, end, /*zeros=*/false));
   } else if (origins_) {
     origins_->NoteWrite(offset, data, options.direct);
   }
@@ -156,6 +161,12 @@ void DirtyFile::EndSynchronousWrite(Range failed) {
 VersionRun DirtyFile::GetOwnVersions() const {
   const MutexLock lock(mu);
   return own_versions_;
+}
+
+bool DirtyFile::IsOvertaken(uint64_t version) const {
+  const MutexLock lock(mu);
+  return version > (committing_ ? std::max(base_version_, own_versions_.to) + 1 : own_versions_.to) &&
+         (committing_ || own_versions_.to > 0);
 }
 
 void DirtyFile::AwaitCommit(SteadyTime deadline) {

@@ -104,6 +104,8 @@ struct DirtyFile {
   void NoteOwnVersion(uint64_t version);
 
   VersionRun GetOwnVersions() const;
+  // Returns whether this Inode::version can follow a commit of the buffer and a change by another mount.
+  bool IsOvertaken(uint64_t version) const;
   // Waits until no commit is in flight, or until `deadline`.
   void AwaitCommit(SteadyTime deadline);
 
@@ -118,6 +120,7 @@ struct DirtyFile {
   void EndCommit(const meta::AppendRequest& sent, const meta::AppendReply* committed);
   void Refuse(Code why) CURVEFS_REQUIRES(mu);
   bool empty() const CURVEFS_REQUIRES(mu) { return dirty.empty() && (flushing.empty() || withdrawn); }
+  PageOrigins* locked_origins() const CURVEFS_REQUIRES(mu) { return origins_.get(); }  // Null unless tracked.
   // Returns `flushing`, which the holder of flush_mu may read without `mu`.
   const DirtyMap& being_stored() const CURVEFS_REQUIRES(flush_mu) CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
     return flushing;

@@ -97,6 +97,7 @@ bool FileFlusher::SelectNextBlock(DirtyFile& file, Range block) {
   file.dirty.Remove(block.begin, block.end, &file.flushing);
   file.dirty_bytes = file.dirty.bytes();
   if (file.dirty.bytes() < block.size()) file.oldest = clock_.Steady();
+  if (PageOrigins* origins = file.locked_origins()) origins->NoteFlushing(block);
   counters_.flushing_bytes += block.size();
   return true;
 }
@@ -110,6 +111,10 @@ bool FileFlusher::BeginFlush(DirtyFile& file, FlushMode mode) {
   }
   file.dirty_bytes = file.dirty.bytes();
   if (file.flushing.empty()) return false;
+  if (PageOrigins* origins = file.locked_origins(); origins != nullptr && origins->HasMappedPages()) {
+    for (const Range& run : file.flushing.Runs(0, file.flushing.end(), /*zeros=*/false))
+      origins->NoteFlushing(run);
+  }
   counters_.flushing_bytes += file.flushing.bytes();
   return true;
 }
@@ -413,7 +418,10 @@ Status FileFlusher::FinishCommit(DirtyFile& file, std::span<const Range> ranges,
       return Code::kNotFound;
     }
     const uint64_t before = file.flushing.bytes();
-    for (const Range& range : ranges) file.flushing.Remove(range.begin, range.end, nullptr);
+    for (const Range& range : ranges) {
+      file.flushing.Remove(range.begin, range.end, nullptr);
+      if (PageOrigins* origins = file.locked_origins()) origins->NoteStored(range);
+    }
     counters_.flushing_bytes -= before - file.flushing.bytes();
   }
   compactor_.OnRecordsAppended(file.inode, appended->chunks);

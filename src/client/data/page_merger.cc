@@ -113,7 +113,13 @@ void PageMerger::Finish() {
   for (const Page& page : pages_) {
     const std::string ours = Concatenate(page.bytes);
     const MutexLock lock(file_.mu);
-    origins_->NoteCommitted(page.range.begin, ours, file_.dirty.Covers(page.range.begin, page.range.end));
+    const bool rewritten = file_.dirty.Covers(page.range.begin, page.range.end);
+    origins_->NoteCommitted(page.range.begin, ours, rewritten);
+    if (rewritten) continue;
+    // The kernel's page also has the write(2) calls that have followed the start of the flush.
+    for (const Segment& later :
+         file_.dirty.Collect(page.range.begin, page.range.begin + PageOrigins::page_bytes()))
+      origins_->NoteWrite(later.offset, later.bytes, /*direct=*/false);
   }
 }
 

@@ -98,13 +98,27 @@ void PageOrigins::Patch(uint64_t offset, std::string_view bytes) {
   Set(page, HashOfPage(origin), origin, kMaxCopiesForReads);
 }
 
-void PageOrigins::MarkWritten(Range range) {
+void PageOrigins::MarkWritten(Range range, std::vector<bool> Mapped::* bytes) {
   for (auto it = mapped_.lower_bound(range.begin / page_bytes());
        it != mapped_.end() && it->first * page_bytes() < range.end; ++it) {
     const uint64_t begin = it->first * page_bytes();
-    it->second.written.resize(page_bytes());
+    std::vector<bool>& bits = it->second.*bytes;
+    bits.resize(page_bytes());
     for (uint64_t at = std::max(begin, range.begin); at < std::min(begin + page_bytes(), range.end); ++at)
-      it->second.written[at - begin] = true;
+      bits[at - begin] = true;
+  }
+}
+
+void PageOrigins::MoveWritten(Range range, std::vector<bool> Mapped::* from, std::vector<bool> Mapped::* to) {
+  for (auto it = mapped_.lower_bound(range.begin / page_bytes());
+       it != mapped_.end() && it->first * page_bytes() < range.end; ++it) {
+    const uint64_t begin = it->first * page_bytes();
+    std::vector<bool>& bits = it->second.*from;
+    if (to != nullptr && !bits.empty()) (it->second.*to).resize(page_bytes());
+    for (uint64_t at = std::max(begin, range.begin); at < std::min(begin + bits.size(), range.end); ++at) {
+      if (to != nullptr && bits[at - begin]) (it->second.*to)[at - begin] = true;
+      bits[at - begin] = false;
+    }
   }
 }
 
@@ -130,7 +144,7 @@ void PageOrigins::NoteRead(Range range, const BufferList& data) {
 void PageOrigins::NoteWrite(uint64_t offset, const BufferSlice& data, bool direct) {
   {
     const MutexLock lock(mu_);
-    MarkWritten({offset, offset + data.size});
+    MarkWritten({offset, offset + data.size}, &Mapped::dirty);
   }
   if (direct) return;
   ForEachPart(offset, data, [&](uint64_t at, std::string_view bytes) {
@@ -141,7 +155,7 @@ void PageOrigins::NoteWrite(uint64_t offset, const BufferSlice& data, bool direc
   });
 }
 
-void PageOrigins::NoteWriteback(Range range, std::span<const Range> buffered) {
+void PageOrigins::NoteWriteback(Range range, std::span<const Range> dirty, std::span<const Range> flushing) {
   const MutexLock lock(mu_);
   ++writebacks_;
   for (uint64_t at = range.begin; at < range.end; at += page_bytes()) {
@@ -150,9 +164,11 @@ void PageOrigins::NoteWriteback(Range range, std::span<const Range> buffered) {
     mapped->second.bytes = std::max(mapped->second.bytes, end - at);
     // The origin includes the earlier write(2) calls, but the committed page does not.
     if (!added) continue;
-    for (const Range& written : buffered) {
-      if (written.begin < end && at < written.end)
-        MarkWritten({std::max(at, written.begin), std::min(end, written.end)});
+    for (const auto& [ranges, bytes] : {std::pair(dirty, &Mapped::dirty), {flushing, &Mapped::flushing}}) {
+      for (const Range& written : ranges) {
+        if (written.begin < end && at < written.end)
+          MarkWritten({std::max(at, written.begin), std::min(end, written.end)}, bytes);
+      }
     }
   }
 }
@@ -200,6 +216,16 @@ std::optional<uint64_t> PageOrigins::unshared_version() const {
 
 // ---- Flushing
 
+void PageOrigins::NoteFlushing(Range range) {
+  const MutexLock lock(mu_);
+  MoveWritten(range, &Mapped::dirty, &Mapped::flushing);
+}
+
+void PageOrigins::NoteStored(Range range) {
+  const MutexLock lock(mu_);
+  MoveWritten(range, &Mapped::flushing, nullptr);
+}
+
 bool PageOrigins::HasMappedPages() const {
   const MutexLock lock(mu_);
   return !mapped_.empty();
@@ -222,7 +248,7 @@ std::optional<std::string> PageOrigins::Merge(uint64_t offset, std::string_view 
   RelockableMutexLock lock(mu_);
   const uint64_t hash = HashAt(page);
   if (const auto copy = copies_.find(page); copy != copies_.end()) origin = copy->second;
-  if (const auto mapped = mapped_.find(page); mapped != mapped_.end()) written = mapped->second.written;
+  if (const auto mapped = mapped_.find(page); mapped != mapped_.end()) written = mapped->second.flushing;
   lock.Unlock();
 
   std::string merged(ours);

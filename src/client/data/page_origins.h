@@ -46,8 +46,9 @@ class PageOrigins {
   void NoteRead(Range range, const BufferList& data);
   // A write(2) has put `data` into the write buffer. Unless it was `direct`, it has also changed the pages.
   void NoteWrite(uint64_t offset, const BufferSlice& data, bool direct);
-  // The kernel has written the pages of `range` back. The write buffer already had the ranges `buffered`.
-  void NoteWriteback(Range range, std::span<const Range> buffered);
+  // The kernel has written the pages of `range` back. The write buffer already had the ranges `dirty`, and a
+  // flush had taken the ranges `flushing`.
+  void NoteWriteback(Range range, std::span<const Range> dirty, std::span<const Range> flushing = {});
   uint64_t writebacks() const { return writebacks_; }  // The number of those calls.
   // This mount has truncated the range, or has replaced its data without a write.
   void NoteReplaced(Range range);
@@ -62,7 +63,9 @@ class PageOrigins {
 
   // ---- Flushing
 
-  bool HasMappedPages() const;  // Returns whether the write buffer has pages that were written back.
+  void NoteFlushing(Range range);  // A flush has taken the range from the write buffer.
+  void NoteStored(Range range);    // It has committed the range.
+  bool HasMappedPages() const;     // Returns whether the write buffer has pages that were written back.
   // Returns those that begin in `range`. The last page of the file is shorter than the others.
   std::vector<Range> ListMappedPages(Range range) const;
   // Returns `ours`, the mapped page at `offset`, with the changes that other mounts have made in `committed`,
@@ -77,14 +80,18 @@ class PageOrigins {
   static constexpr uint64_t kUnknown = 0;  // A hash.
   struct Mapped {
     uint64_t bytes = 0;
-    std::vector<bool> written;  // The bytes of write(2) calls, which always win. Empty if there are none.
+    // The bytes of uncommitted write(2) calls, which always win. Each is empty if there are none.
+    std::vector<bool> dirty, flushing;
   };
 
   uint64_t HashAt(uint64_t page) const CURVEFS_REQUIRES(mu_);
   // Sets the origin, and copies `bytes` unless they are zeros or the file has `max_copies` already.
   void Set(uint64_t page, uint64_t hash, std::string_view bytes, size_t max_copies) CURVEFS_REQUIRES(mu_);
   void Patch(uint64_t offset, std::string_view bytes) CURVEFS_REQUIRES(mu_);
-  void MarkWritten(Range range) CURVEFS_REQUIRES(mu_);
+  void MarkWritten(Range range, std::vector<bool> Mapped::* bytes) CURVEFS_REQUIRES(mu_);
+  // Clears the bits of `range` in `from`, and sets them in `to` unless that is null.
+  void MoveWritten(Range range, std::vector<bool> Mapped::* from, std::vector<bool> Mapped::* to)
+      CURVEFS_REQUIRES(mu_);
   bool Reserve(uint64_t bytes, uint64_t limit) CURVEFS_REQUIRES(mu_);
 
   std::atomic<uint64_t>& used_bytes_;

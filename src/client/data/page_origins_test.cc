@@ -55,12 +55,18 @@ TEST_F(PageOriginsTest, UnknownOriginMergesOnlyEqualPages) {
   EXPECT_EQ(Merge(0, With(old_, 0, "a"), old_), std::nullopt);
 }
 
-TEST_F(PageOriginsTest, BufferedWriteWinsEvenIfItChangesNothing) {
+TEST_F(PageOriginsTest, BufferedWriteWinsOnceEvenIfItChangesNothing) {
   Read(0);
   origins_.NoteWrite(1, BufferSlice::CopyOf("."), /*direct=*/false);
   const Range buffered{1, 2};
   origins_.NoteWriteback({0, kPage}, {&buffered, 1});
+  origins_.NoteFlushing({0, kPage});
+  origins_.NoteWrite(2, BufferSlice::CopyOf("c"), /*direct=*/false);  // It is not part of this flush.
   EXPECT_EQ(origins_.Merge(0, With(old_, 0, "a"), With(old_, 1, "bb")), With(old_, 0, "a.b"));
+  origins_.NoteCommitted(0, With(old_, 0, "a"), /*rewritten=*/true);
+  origins_.NoteStored({0, kPage});
+  origins_.NoteFlushing({0, kPage});
+  EXPECT_EQ(origins_.Merge(0, With(old_, 0, "a.c"), With(old_, 0, "ddd")), With(old_, 0, "ddc"));
 }
 
 TEST_F(PageOriginsTest, CommittedPageIsTheNextOrigin) {

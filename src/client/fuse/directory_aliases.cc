@@ -71,9 +71,10 @@ void DirectoryAliases::Put(InodeId dir, Dentry dentry) {
 void DirectoryAliases::NoteLookup(InodeId dir, InodeId parent, std::string_view name) {
   MutexLock lock(mu_);
   const Dentry before = known_[dir].dentry;
-  ++known_[dir].lookups;
+  // If another directory has taken the name, the kernel can still have the old dentry in use.
+  const bool had_dentry = known_[dir].lookups++ > 0;
   Put(dir, {parent, std::string(name)});
-  if (before.first == InodeId() || before.first == parent || jobs_.stopped()) return;
+  if (!had_dentry || before.first == parent || jobs_.stopped()) return;
   const uint64_t number = ++submitted_;
   repaired_parents_.insert(parent);
   has_repairs_ = true;
@@ -91,7 +92,7 @@ bool DirectoryAliases::WasRenamed(InodeId dir, InodeId parent, std::string_view 
 }
 
 void DirectoryAliases::Repair(InodeId dir, const Dentry& old, InodeId parent) {
-  InvalidateName(fd_, old.first, old.second);
+  if (old.first) InvalidateName(fd_, old.first, old.second);
   const bool in_use = InvalidateAttributes(fd_, dir);
   RelockableMutexLock lock(mu_);
   ++invalidated_;

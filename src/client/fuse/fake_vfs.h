@@ -85,7 +85,9 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   std::optional<vfs::StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
   std::optional<vfs::StalePages> FindStalePages(const client::FileVersion&) override { return std::nullopt; }
   bool GrowsOverStalePages(const meta::Inode&) override { return false; }
+  void AwaitQuiet(InodeId) override {}
   void BeginInvalidation(InodeId) override {}
+  void EndInvalidation(InodeId, bool) override {}
   void BeginGrowth(const vfs::StalePages&) override {}
   bool TakeOverwrittenProgram(const meta::Inode&) override { return false; }
   bool TruncatedSince(const vfs::StalePages&) override { return false; }

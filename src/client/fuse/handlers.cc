@@ -227,8 +227,7 @@ void Handlers::On(Exchange& x, const Open& op) {
   if (options_.shared) replier_.deleted().NoteOpened(x.request.caller.pid);
   // Before the reply: a stat after this open(2) must see the new times.
   if (opened->attributes_changed || NeedsAdmission(x.request.inode)) {
-    vfs_.kernel_cache().BeginInvalidation(x.request.inode);
-    InvalidateAttributes(x.reply.fd(), x.request.inode);
+    replier_.InvalidateOpenFile(x, x.request.inode);
   }
   if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
 }

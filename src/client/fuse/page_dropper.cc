@@ -7,23 +7,29 @@
 
 namespace curvefs::fuse {
 
-bool PageDropper::Notify(InodeId inode, const std::function<void()>& send,
+bool PageDropper::Notify(InodeId inode, bool spares_reads, const std::function<void()>& send,
                          const vfs::StalePages* unless_truncated) {
   vfs::KernelCache& cache = vfs_.kernel_cache();
   std::atomic<int>& unsent = UnsentOf(inode);
-  cache.BeginInvalidation(inode);  // Waits here, so that the second call rarely delays AwaitUnsent.
+  cache.AwaitQuiet(inode);  // So that the next wait rarely delays AwaitUnsent.
   ++unsent;
   cache.BeginInvalidation(inode);
-  if (unless_truncated != nullptr && cache.TruncatedSince(*unless_truncated)) {
+  const bool is_wanted = unless_truncated == nullptr || !cache.TruncatedSince(*unless_truncated);
+  if (is_wanted) {
+    WaitForKernel(fd_, [&] {
+      --unsent;
+      send();
+      return 0;
+    });
+  } else {
     --unsent;
-    return false;
   }
-  WaitForKernel(fd_, [&] {
-    --unsent;
-    send();
-    return 0;
-  });
-  return true;
+  cache.EndInvalidation(inode, spares_reads);
+  return is_wanted;
+}
+
+void PageDropper::Drop(InodeId inode, uint64_t offset, uint64_t bytes) {
+  Notify(inode, /*spares_reads=*/bytes == 0, [&] { FlushPages(fd_, inode, offset, bytes); });
 }
 
 void PageDropper::AwaitUnsent(InodeId inode) {
@@ -36,7 +42,7 @@ void PageDropper::AwaitUnsent(InodeId inode) {
 
 void PageDropper::Post(InodeId inode, std::function<void()> reply) {
   Run([this, inode, reply = std::move(reply)] {
-    Notify(inode, [&] { FlushPages(fd_, inode); });
+    Drop(inode, 0, 0);
     reply();
   });
 }
@@ -52,16 +58,15 @@ void PageDropper::Refresh(InodeId inode, std::function<void()> reply) {
 void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<void()> reply) {
   Run([this, stale, reply = std::move(reply)] {
     const InodeId inode = stale.inode;
-    if (stale.ranges.empty()) Notify(inode, [&] { FlushPages(fd_, inode); });
-    for (const auto& range : stale.ranges)
-      Notify(inode, [&] { FlushPages(fd_, inode, range.begin, range.size()); });
+    if (stale.ranges.empty()) Drop(inode, 0, 0);
+    for (const auto& range : stale.ranges) Drop(inode, range.begin, range.size());
     vfs_.kernel_cache().BeginGrowth(stale);
+    const auto raise = [&] { RaiseLength(fd_, inode, stale.length); };
     const bool raises = stale.truncated_from == 0 && stale.length > 0;
-    const bool is_current = raises ? Notify(
-                                         inode, [&] { RaiseLength(fd_, inode, stale.length); }, &stale)
+    const bool is_current = raises ? Notify(inode, /*spares_reads=*/true, raise, &stale)
                                    : !vfs_.kernel_cache().TruncatedSince(stale);
-    if (raises && is_current && stale.ranges.empty())
-      Notify(inode, [&] { FlushPages(fd_, inode, stale.length - 1, 1); });
+    // Only read-ahead can be refused without an error.
+    if (raises && is_current && (stale.ranges.empty() || stale.may_shrink)) Drop(inode, stale.length - 1, 0);
     if (is_current) vfs_.kernel_cache().NotePagesInvalidated(stale);
     if (reply) reply();
   });

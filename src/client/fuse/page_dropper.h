@@ -35,8 +35,9 @@ class PageDropper : public JobQueue {
 
  private:
   // Calls `send`, and returns true, unless KernelCache::TruncatedSince holds for `unless_truncated`.
-  bool Notify(InodeId inode, const std::function<void()>& send,
+  bool Notify(InodeId inode, bool spares_reads, const std::function<void()>& send,
               const vfs::StalePages* unless_truncated = nullptr);
+  void Drop(InodeId inode, uint64_t offset, uint64_t bytes);  // Calls FlushPages.
   std::atomic<int>& UnsentOf(InodeId inode) { return unsent_[inode.value % unsent_.size()]; }
 
   std::array<std::atomic<int>, 64> unsent_{};

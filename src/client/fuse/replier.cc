@@ -71,13 +71,18 @@ CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, s
   }
   // Dropping the pages could wait for this request. After an invalidation, the kernel ignores the attributes.
   if (IsOneOf<Lookup, ReadDir>(x.request) && cache_.GrowsOverStalePages(inode)) {
-    cache_.BeginInvalidation(inode.id);
-    InvalidateAttributes(x.reply.fd(), inode.id);
+    InvalidateOpenFile(x, inode.id);
     return times;
   }
   const Duration hold = cache_.AttrTtl(inode);
   if (x.cacheable && !hides_pages) times.attr = attributes_.GrantTtl(x.begun, inode.id, hold);
   return times;
+}
+
+void Replier::InvalidateOpenFile(const Exchange& x, InodeId file) {
+  cache_.BeginInvalidation(file);
+  InvalidateAttributes(x.reply.fd(), file);
+  cache_.EndInvalidation(file, /*spares_reads=*/false);
 }
 
 client::AttributeWatcher Replier::Watcher() {

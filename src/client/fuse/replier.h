@@ -55,6 +55,7 @@ class Replier {
   void ReplyStatus(const Exchange& x, const Status& status);
   CacheTimes CacheTimesWithoutLease() const;
   CacheTimes CacheTimesFor(const Exchange& x, const meta::Inode& inode, std::string_view name = {});
+  void InvalidateOpenFile(const Exchange& x, InodeId file);  // Invalidates its attributes. May wait briefly.
 
   // Whether `inode` reports no blocks although the kernel may hold dirty pages of it. Tools such as
   // `tar --sparse` treat a file without blocks as one hole, so the kernel must not cache such attributes.

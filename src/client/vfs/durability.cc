@@ -38,6 +38,7 @@ Status VfsCore::Store(Node& node, bool for_writer) {
   Status s = Flush(node, true, for_writer);
   if (s.ok()) s = CommitDeferredLength(node);
   CommitDeferredAttributes(node);
+  if (s.ok() && node.buffer() != nullptr) meta.AwaitWatchers(node.id);
   if (meta.shared() && IsOutOfSpace(s.code()))
     nodes.RecordLoss(node, {Loss::Kind::kData, "there was no space for the data", s.code()});
   return s.ok() ? appended : s;

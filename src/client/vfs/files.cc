@@ -160,18 +160,15 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     ASSIGN_OR_RETURN(std::string part, c.control.Read(handle, n));
     return part.empty() ? BufferList() : BufferList{BufferSlice::CopyOf(part)};
   }
-  KernelPages::ShortRead short_read{.range = {offset, offset + n}, .handle = handle};
-  bool watched = true;
+  KernelPages::ShortRead short_read{.range = {offset, offset + n}, .thread = client::CallerThread()};
   if (c.meta.shared()) {
     node->WithPages([&](KernelPages& pages) {
       pages.NoteRead(n);
-      watched = pages.watched();
-      short_read.max_length = pages.max_length();
+      pages.BeginShortRead(&short_read);
     });
   }
-  // A handle that bypasses the page cache can still be mapped.
-  if (fills_pages && !watched && !node->runs_program()) c.kernel_cache.Watch(*node);
   const std::shared_ptr<data::PageOrigins> origins = node->origins();
+  if (fills_pages && origins) node->arriving_write.AwaitOutside(short_read.range);
   for (int attempt = 1;; ++attempt) {
     const uint64_t truncations = node->truncations, writebacks = origins ? origins->writebacks() : 0;
     ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
@@ -187,9 +184,10 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     if (merges && !fills_pages && origins->writebacks() != writebacks && attempt < kMaxReadAttempts) continue;
     // The length and the data are read separately, so a truncation in between looks like a hole.
     if (std::ranges::any_of(data, &BufferSlice::is_zero)) {
-      ASSIGN_OR_RETURN(const meta::Inode now, c.meta.GetInode(id));
+      ASSIGN_OR_RETURN(const meta::Inode now, c.Attributes(*node));
       const bool truncated_here = node->truncations != truncations;
-      const bool maybe_truncated_remotely = now.version != inode.version && data.back().is_zero();
+      const bool maybe_truncated_remotely =
+          (now.version != inode.version || now.length < inode.length) && data.back().is_zero();
       const bool cheap = truncated_here && std::ranges::all_of(data, &BufferSlice::is_zero);
       if ((truncated_here || maybe_truncated_remotely) &&
           attempt < (cheap ? kMaxHoleReadAttempts : kMaxReadAttempts))
@@ -248,6 +246,9 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
   RETURN_IF_ERROR(c.CheckWritable(id));
   const NodeRef node = c.nodes.Activate(id);
   const size_t n = data.size;
+  std::optional<ArrivingWrite::Scope> arriving;
+  if (c.meta.shared() && !flags.from_page_cache && !flags.append)
+    arriving.emplace(node->arriving_write, data::Range{offset, offset + n});
   Status written = CheckHandle(id, handle);
   const auto is_write_lock = [](const meta::FileLock& held) {
     return held.type == meta::LockType::kWrite && held.kind != meta::LockKind::kAppend;
@@ -257,6 +258,7 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
     written = {Code::kIo,
                "the pages may be from a mapping that lost its lock in a restart of the mount process"};
   if (written.ok() && n > 0) written = c.Write(*node, handle, offset, std::move(data), flags);
+  arriving.reset();
   // The kernel drops the pages, and reports that only once, to whichever process closes the file first.
   if (!written.ok() && flags.from_page_cache) {
     c.nodes.RecordLoss(*node, {Loss::Kind::kWrite, "the kernel's writeback failed",
@@ -311,6 +313,7 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
                               offset / kBlockCountStep != (offset + n) / kBlockCountStep;
   if (flags.changes_attributes != nullptr) *flags.changes_attributes = privileged || first || count_is_stale;
 
+  if (meta.shared() && !flags.from_page_cache) kernel_cache.AwaitQuiet(node.id);
   if (!flags.append) RETURN_IF_ERROR(appender.Store(node));
   const Status locks = meta.CheckLocks(node.id);
   nodes.CollectRefusal(node);
@@ -323,6 +326,7 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
   const bool at_end = meta.shared() && offset >= node.WithPages(std::mem_fn(&KernelPages::length));
   if (meta.shared() && flags.append) {
     RETURN_IF_ERROR(AppendShared(node, handle, bytes, length, flags.sync));
+    meta.AwaitWatchers(node.id);
     // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
     if (file && (file->flags & O_APPEND) != 0 && flags.bypassed_pages != nullptr) {
       node.WithPages([&](KernelPages& pages) {
@@ -386,6 +390,7 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
     return Fsync(inode, handle, false);
   const Status stored =
       store ? c.Store(*node, node->FindHandle(handle).value_or(Handle()).writes()) : Status();
+  if (!store && node->buffer() != nullptr) c.meta.AwaitWatchers(inode);  // Another flush may have stored it.
   c.nodes.CollectRefusal(*node);
   RETURN_IF_ERROR(node->ReportToClose(handle));
   // This writer's close succeeds, and an earlier error may have gone to another program. If the dirty data is

@@ -1,3 +1,4 @@
+#include "client/cluster/request_context.h"
 #include "client/vfs/vfs_core.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
@@ -150,20 +151,27 @@ bool KernelCacheImpl::GrowsOverStalePages(const meta::Inode& now) {
          node->WithPages([&](KernelPages& pages) { return pages.GrowsOverStalePages(now); });
 }
 
-void KernelCacheImpl::BeginInvalidation(InodeId inode) {
+void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
   constexpr int kMaxWaits = 4;  // A short read and its retry cause one each.
   const NodeRef node = core_->nodes.Find(inode);
   for (int waits = 0; node; ++waits) {
     const SteadyTime now = core_->clock.Steady();
     const Duration wait = node->WithPages([&](KernelPages& pages) {
-      if (now < pages.quiet_until() && waits < kMaxWaits) return Duration(pages.quiet_until() - now);
-      pages.NoteDisturbance(core_->next_handle, now);
+      const bool has_finished = pages.quiet_thread() != 0 && pages.quiet_thread() == client::CallerThread();
+      if (now < pages.quiet_until() && !has_finished && waits < kMaxWaits)
+        return Duration(pages.quiet_until() - now);
+      if (begins_invalidation) pages.BeginInvalidation();
       return Duration();
     });
     if (wait == Duration()) return;
     AboutToBlock();
     SleepFor(wait);
   }
+}
+
+void KernelCacheImpl::EndInvalidation(InodeId inode, bool spares_reads) {
+  if (const NodeRef node = core_->nodes.Find(inode))
+    node->WithPages([&](KernelPages& pages) { pages.EndInvalidation(spares_reads, core_->clock.Steady()); });
 }
 
 void KernelCacheImpl::BeginGrowth(const StalePages& stale) {

@@ -66,6 +66,7 @@ std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) 
                    .invalidations = invalidations_,
                    .writes = writes_};
   stale.grows = inode.length > length_;
+  stale.may_shrink = inode.length < max_length_;
   if (version_ == inode.version) {
     stale.ranges = written_;
     stale.only_appended = last_overwrite_ <= dropped_;
@@ -97,6 +98,11 @@ bool KernelPages::GrowsOverStalePages(const meta::Inode& inode) const {
          std::tie(mode_, uid_, gid_) == std::tie(inode.mode, inode.uid, inode.gid);
 }
 
+void KernelPages::ExpectLength(uint64_t length) {
+  max_length_ = std::max(max_length_, length);
+  expectations_ += std::exchange(last_expected_, length) != length;
+}
+
 void KernelPages::BeginTruncation(uint64_t length) {
   truncated_to_ = truncations_++ > 0 ? std::min(truncated_to_, length) : length;
   max_length_ = std::min(max_length_, length);
@@ -109,7 +115,6 @@ void KernelPages::EndTruncation(SteadyTime now) {
 }
 
 bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
-  constexpr Duration kDisturbedTime = std::chrono::milliseconds(200);  // A request can be queued that long.
   const bool shrunk = read.end < read.max_length;
   if (read.version > length_version_ || (shrunk && read.version == length_version_)) {  // See TruncatedSince.
     if (shrunk) length_ = std::min(length_, read.end);
@@ -118,19 +123,20 @@ bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
   if (!shrunk) return true;
   // The pages were locked until the refusal, so the kernel has sent this request afterwards.
   const bool is_retry = refused_.begin <= read.range.begin && read.range.begin < refused_.end &&
-                        now < quiet_until_ + kDisturbedTime;
-  const bool disturbed = version_ != read.version ||
-                         (read.handle < first_undisturbed_handle_ && now < disturbed_at_ + kDisturbedTime);
+                        read.end >= refused_end_ && now < quiet_until_ + 4 * kResumeTime;
+  const bool disturbed = version_ != read.version || invalidating_ > 0 || now < disturbed_until_;
+  quiet_thread_ = now < quiet_until_ && !is_retry && quiet_thread_ != read.thread ? 0 : read.thread;
   quiet_until_ = now + kResumeTime;
   refused_ = disturbed && !is_retry ? read.range : data::Range();
+  refused_end_ = read.end;
   if (refused_.size() > 0) return false;
-  if (max_length_ == read.max_length) max_length_ = read.end;
+  if (expectations_ == read.expectations || last_expected_ <= read.end) max_length_ = read.end;
   return true;
 }
 
-void KernelPages::NoteDisturbance(HandleId next_handle, SteadyTime now) {
-  first_undisturbed_handle_ = next_handle;
-  disturbed_at_ = now;
+void KernelPages::EndInvalidation(bool spares_reads, SteadyTime now) {
+  invalidating_ -= invalidating_ > 0;  // The file may have been idle meanwhile.
+  disturbed_until_ = spares_reads ? disturbed_until_ : now + kResumeTime;
 }
 
 void KernelPages::NoteAttributes(const meta::Inode& inode) {

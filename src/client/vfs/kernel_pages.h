@@ -66,11 +66,10 @@ class KernelPages {
     length_ = std::max(length_, end);
     ExpectLength(end);
   }
-  void ExpectLength(uint64_t length) { max_length_ = std::max(max_length_, length); }  // It may do so soon.
+  void ExpectLength(uint64_t length);     // It may do so soon.
   void NoteOwnChange() { changes_ = 0; }  // This mount has changed the data without a write.
   // Records that the kernel may read from its pages without a request, until the last Close.
   void NoteWatched() { watched_ = true; }
-  bool watched() const { return watched_; }
   // Returns whether an append that the kernel has sent for `offset` may have left it with too small a length.
   bool MisplacesAppend(uint64_t offset) const { return watched_ && max_length_ > offset; }
 
@@ -88,15 +87,24 @@ class KernelPages {
     data::Range range;
     uint64_t end = 0;  // Of the data.
     uint64_t version = 0;
-    uint64_t max_length = 0;  // The result of max_length() before the read began.
-    HandleId handle = 0;
+    uint32_t thread = 0;
+    uint64_t max_length = 0, expectations = 0;  // The state before the read began.
   };
+  void BeginShortRead(ShortRead* read) const {
+    read->max_length = max_length_;
+    read->expectations = expectations_;
+  }
   // Returns false if the kernel might not lower its length to the end of the data. It accepts the retry.
   bool AdmitShortRead(const ShortRead& read, SteadyTime now);
   // Until this time, nothing may invalidate the inode, because the kernel may be processing a short read.
   SteadyTime quiet_until() const { return quiet_until_; }
-  // Records an invalidation. The handles from `next_handle` on have been opened after it.
-  void NoteDisturbance(HandleId next_handle, SteadyTime now);
+  uint32_t quiet_thread() const { return quiet_thread_; }  // That of the short read, or 0.
+  // Call around an invalidation. See KernelCache::EndInvalidation.
+  void BeginInvalidation() {
+    ++invalidating_;
+    refused_ = {};
+  }
+  void EndInvalidation(bool spares_reads, SteadyTime now);
 
   // The pages already include what this mount has committed, so those versions do not make them stale.
   void NoteOwnVersions(data::VersionRun run);
@@ -132,8 +140,11 @@ class KernelPages {
   std::vector<data::Range> written_;       // Written ranges whose pages have not been invalidated yet.
   uint32_t mode_ = 0, uid_ = 0, gid_ = 0;  // The last ones sent to the kernel.
   data::Range refused_;                    // The short read that awaits its retry.
-  SteadyTime quiet_until_{}, disturbed_at_{};
-  HandleId first_undisturbed_handle_ = 0;
+  SteadyTime quiet_until_{}, disturbed_until_{};
+  uint32_t invalidating_ = 0, quiet_thread_ = 0;
+  uint64_t refused_end_ = 0;  // The end of its data.
+  uint64_t last_expected_ = 0,
+           expectations_ = 0;  // The last argument of ExpectLength, and how often it has changed.
   bool watched_ = false;
   uint32_t truncations_ = 0;  // Those in progress.
   uint64_t truncated_to_ = 0;

@@ -43,8 +43,8 @@ TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
 
 TEST_F(KernelPagesTest, ShortReadBelowTheKernelsLengthIsRefusedOnce) {
   const SteadyTime now(std::chrono::hours(1));
-  KernelPages::ShortRead read{
-      .range = {0, 4096}, .end = 100, .version = 7, .max_length = 100, .handle = kFirst};
+  KernelPages::ShortRead read{.range = {0, 4096}, .end = 100, .version = 7};
+  pages_.BeginShortRead(&read);
   EXPECT_TRUE(pages_.AdmitShortRead(read, now));
   EXPECT_LE(pages_.quiet_until(), now);
   read.end = 40;

@@ -46,6 +46,7 @@
 #include <vector>
 
 #include "client/data/data_cache.h"
+#include "client/vfs/arriving_write.h"
 #include "client/vfs/idle_origins.h"
 #include "client/vfs/kernel_pages.h"
 #include "client/vfs/recovery_table.h"
@@ -241,8 +242,9 @@ class Node {
     std::atomic<SteadyTime> admitted_until{};
     std::atomic<bool> near = false, exceeded = false;
   } quota;
-  std::atomic<uint64_t> version = 0;           // The Inode::version at the last open or write.
-  std::atomic<Timestamp> data_mtime{};         // The mtime that was seen last, or 0 if the file was empty.
+  std::atomic<uint64_t> version = 0;    // The Inode::version at the last open or write.
+  std::atomic<Timestamp> data_mtime{};  // The mtime that was seen last, or 0 if the file was empty.
+  ArrivingWrite arriving_write;
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
   std::atomic<uint64_t> deferred_length = 0;   // See VfsCore::DeferLength. Changed under the flush lock.
   std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.

@@ -175,6 +175,7 @@ struct StalePages {
   std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
   bool only_appended = false;        // `ranges` holds only data that this mount has appended.
   bool grows = false;                // `length` exceeds the length that the kernel has cached.
+  bool may_shrink = false;           // The kernel may have a larger length.
   // Counters that let KernelPages detect events that happen while the pages are being dropped.
   uint32_t invalidations = 0;
   uint64_t writes = 0;
@@ -221,9 +222,14 @@ class KernelCache {
   // Returns whether the kernel must not apply these attributes before it has dropped the file's pages,
   // because a reader would see the zeros at the end of the old last page.
   virtual bool GrowsOverStalePages(const meta::Inode& now) = 0;
-  // Call before invalidating the attributes or the pages of an open file. Waits briefly if that would make
-  // the kernel ignore the end of the file that a read has just reported.
+  // Waits briefly while a change to the kernel's inode would make it ignore the end of the file that a read
+  // has just reported.
+  virtual void AwaitQuiet(InodeId inode) = 0;
+  // Call these around an invalidation of the attributes or the pages of an open file. The first calls
+  // AwaitQuiet. `spares_reads` means that no short read that the invalidation has disturbed can still be
+  // pending.
   virtual void BeginInvalidation(InodeId inode) = 0;
+  virtual void EndInvalidation(InodeId inode, bool spares_reads) = 0;
   // Call between dropping the pages and raising the length. Waits briefly for the processes that could undo
   // the growth, or apply it to a page that they have taken before.
   virtual void BeginGrowth(const StalePages& stale) = 0;

@@ -64,6 +64,15 @@ Result<meta::Inode> VfsCore::View(Node& node, absl::FunctionRef<Result<meta::Ino
   data::Uncommitted dirty = node.GetUncommitted();
   const uint64_t deferred_length = node.deferred_length;
   ASSIGN_OR_RETURN(meta::Inode inode, read());
+  // Another mount may have changed the file after a commit of that data.
+  for (int attempt = 0;
+       attempt < 4 && dirty.end > 0 && meta.shared() && node.buffer()->IsOvertaken(inode.version);
+       ++attempt) {
+    node.buffer()->AwaitCommit(clock.Steady() + std::chrono::milliseconds(200));
+    const data::Uncommitted before = std::exchange(dirty, node.GetUncommitted());
+    ASSIGN_OR_RETURN(inode, meta.GetInode(node.id));
+    if (dirty.visible_end >= before.visible_end) break;
+  }
   if (dirty.end > 0 && meta.shared()) {
     // A mount that was frozen or cut off may only now find out that the dirty data is lost.
     (void)meta.CheckLocks(node.id);
@@ -400,7 +409,8 @@ Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
   Opened opened = AddHandle(node, handle);
   opened.direct = direct;
   if (!meta.shared()) return opened;
-  const bool may_bypass = kernel_cache.maps_direct_files() && !handle.program_version;
+  // The writeback of a mapping could undo a concurrent write that has bypassed its page.
+  const bool may_bypass = kernel_cache.maps_direct_files() && !handle.program_version && !handle.writes();
   node.WithPages([&](KernelPages& pages) {
     opened.keep_cache = pages.Open(inode, opened.handle);
     opened.direct |= pages.IsContended(inode, clock.Wall()) && may_bypass;
@@ -411,8 +421,8 @@ Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
 
 void VfsCore::TrackPages(Node& node, const meta::Inode& inode, const Handle& handle, Opened* opened) {
   opened->keep_cache = node.TrackOrigins(idle_origins, handle, inode.version, opened->keep_cache);
-  if (!opened->direct && (handle.flags & O_ACCMODE) != O_WRONLY && !handle.program_version)
-    kernel_cache.Watch(node);
+  // Even a handle that bypasses the page cache uses it for mappings and for sendfile(2).
+  if ((handle.flags & O_ACCMODE) != O_WRONLY && !handle.program_version) kernel_cache.Watch(node);
 }
 
 }  // namespace curvefs::vfs

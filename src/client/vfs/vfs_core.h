@@ -91,7 +91,9 @@ class KernelCacheImpl final : public KernelCache {
   std::optional<StalePages> FindStalePages(const meta::Inode& now) override;
   std::optional<StalePages> FindStalePages(const client::FileVersion& file) override;
   bool GrowsOverStalePages(const meta::Inode& now) override;
-  void BeginInvalidation(InodeId inode) override;
+  void AwaitQuiet(InodeId inode) override { AwaitQuiet(inode, /*begins_invalidation=*/false); }
+  void BeginInvalidation(InodeId inode) override { AwaitQuiet(inode, /*begins_invalidation=*/true); }
+  void EndInvalidation(InodeId inode, bool spares_reads) override;
   void BeginGrowth(const StalePages& stale) override;
   bool TakeOverwrittenProgram(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;
@@ -104,6 +106,8 @@ class KernelCacheImpl final : public KernelCache {
   void NoteExternalChanges(InodeId dir, std::span<const std::string_view> names) override;
 
  private:
+  void AwaitQuiet(InodeId inode, bool begins_invalidation);
+
   VfsCore* const core_;
   Mutex watcher_mu_;  // Held while `watcher_` runs, so that replacing it waits for a running call.
   ExternalWatcher watcher_ CURVEFS_GUARDED_BY(watcher_mu_);

@@ -4,6 +4,8 @@
 #include <utility>
 #include <vector>
 
+#include "client/cluster/request_context.h"
+#include "common/base/blocking.h"
 #include "common/base/log.h"
 
 namespace curvefs::client {
@@ -248,6 +250,23 @@ void OpenInodes::Watch(InodeId file, Duration protected_for) {
   if (!it->second.NeedsReport()) return;
   unreported_.insert(file);
   protected_for > kMinLeaseLeft ? open_task_.Schedule() : open_task_.FlushNow();
+}
+
+void OpenInodes::NoteNotices() {
+  notices_until_ = Clock::System().Steady() + std::chrono::seconds(1);  // The leader gives up earlier.
+}
+
+void OpenInodes::AwaitNotices() {
+  SteadyTime until = notices_until_;
+  const Duration left = until == SteadyTime() ? Duration() : until - Clock::System().Steady();
+  if (left <= Duration()) return;
+  AboutToBlock();
+  std::optional<MetadataTimeLimit> limit;
+  if (!MetadataTimeLimit::Remaining()) limit.emplace(left);
+  proto::DropLeasesRequest request;
+  request.set_await_notices(true);
+  (void)copyset_.CallInSession<proto::DropLeasesResponse>(MetaCall::kDropLeases, request);
+  notices_until_.compare_exchange_strong(until, SteadyTime());
 }
 
 void OpenInodes::ReportSoon() {

@@ -56,6 +56,10 @@ class OpenInodes {
   bool IsOpen(InodeId inode);
   // Watches an open file. `protected_for` is the time for which a lease or a delegation covers it.
   void Watch(InodeId file, Duration protected_for);
+  // The first records that other mounts are dropping pages that this one has changed. The second waits for
+  // that.
+  void NoteNotices();
+  void AwaitNotices();
   // Sends the reports that DelayReports has held back, without the usual delay.
   void ReportSoon();
   // Reports whether the inode is open or closed and waits for the reply, unless the leader knows already.
@@ -92,6 +96,7 @@ class OpenInodes {
   std::function<bool(InodeId)> must_wait_;
   Mutex report_mu_;  // Keeps background open and close reports in order. Acquired before `mu_`.
   Mutex mu_;         // Acquired before the mutexes of the DeferredTasks.
+  std::atomic<SteadyTime> notices_until_{};  // Zero if none are pending.
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
   std::map<InodeId, Entry> open_ CURVEFS_GUARDED_BY(mu_);

@@ -514,9 +514,11 @@ Result<std::vector<Result<meta::AppendReply>>> RemoteMeta::AppendChunks(
   proto::AppendChunksRequest request;
   for (const meta::AppendRequest& r : requests) EncodeAppend(r, /*conditional=*/true, request.add_file());
   request.set_acknowledged(std::ranges::all_of(requests, &meta::AppendRequest::acknowledged));
+  request.set_skip_notices(true);
   ASSIGN_OR_RETURN(const proto::AppendChunksResponse response,
                    copyset_.Mutate<proto::AppendChunksResponse>(MetaCall::kAppendChunks, std::move(request),
                                                                 Duration(), nullptr, session));
+  if (response.has_notices()) open_.NoteNotices();
   if (static_cast<size_t>(response.file_size()) != requests.size())
     return Fail(Code::kIo, "malformed AppendChunks reply from the metaserver: wrong number of files");
   std::vector<Result<meta::AppendReply>> replies;

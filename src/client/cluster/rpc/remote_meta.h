@@ -68,6 +68,7 @@ class RemoteMeta final {
   Result<meta::Inode> OpenInode(InodeId inode);
   void NoteClosed(InodeId inode) { open_.Close(inode); }
   void WatchData(InodeId file);
+  void AwaitWatchers() { open_.AwaitNotices(); }
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
   Result<std::optional<meta::FileLock>> LockConflict(InodeId inode, const meta::FileLock& wanted);

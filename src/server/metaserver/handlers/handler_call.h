@@ -124,7 +124,9 @@ Status RecordCreatedAsOpen(const MetaTarget& target, const Request& request, con
 }
 
 // Returns a callback that replies only when other sessions have dropped the pages that `session` has changed.
-ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply);
+// With `skip`, it sets AppendChunksResponse.has_notices instead.
+ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply,
+                                bool skip = false);
 
 // Runs `f` as a mutation: exactly once if the request has a session, and otherwise each time it arrives.
 template <typename Response, typename Request, typename F>
@@ -141,7 +143,9 @@ void RunMutation(F f, const MetaTarget& target, std::shared_ptr<Request> request
     return response.SerializeAsString();
   };
   const proto::RequestHeader& header = request->header();
-  reply = ReplyAfterNotices(target, header.session_id(), std::move(reply));
+  bool skip_notices = false;
+  if constexpr (requires { request->skip_notices(); }) skip_notices = request->skip_notices();
+  reply = ReplyAfterNotices(target, header.session_id(), std::move(reply), skip_notices);
   if (header.session_id() == 0 || (target.peer && header.sequence() == 0)) {
     mode.on_behalf_of = header.session_id();
     if constexpr (requires { request->open_order(); }) {

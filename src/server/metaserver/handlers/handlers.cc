@@ -92,10 +92,15 @@ SessionManager::Done ReplySender(const MetaTarget& target, ReplyCallback reply) 
   };
 }
 
-ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply) {
-  return [&watches = target.copyset->read_leases().watches(), session,
+ReplyCallback ReplyAfterNotices(const MetaTarget& target, uint64_t session, ReplyCallback reply, bool skip) {
+  return [&watches = target.copyset->read_leases().watches(), session, skip,
           reply = std::move(reply)](std::string encoded) {
     if (!watches.HasNotices(session)) return reply(std::move(encoded));
+    if (skip) {
+      proto::AppendChunksResponse pending;
+      pending.set_has_notices(true);
+      return reply(encoded + pending.SerializeAsString());
+    }
     watches.AfterNotices(session, [reply, encoded = std::move(encoded)] { reply(encoded); });
   };
 }

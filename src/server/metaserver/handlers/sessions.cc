@@ -184,6 +184,7 @@ void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesReque
     WatchFile(target, session, InodeId(request->watched_inode_id(i)));
   if (request->notice() != 0) target.copyset->read_leases().watches().Acknowledge(session, request->notice());
   target.copyset->read_leases().AcknowledgeRecall(session, request->number());
+  if (request->await_notices()) reply = ReplyAfterNotices(target, session, std::move(reply));
   reply(proto::DropLeasesResponse().SerializeAsString());
 }
 
