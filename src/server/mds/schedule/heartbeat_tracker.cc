@@ -468,7 +468,7 @@ void HeartbeatTracker::List(const State& state, SteadyTime now,
   for (const auto& [key, row] : state.All<proto::Copyset>()) {
     for (const auto& peer : row.peer()) ++replicas[MetaserverOfReplica(peer.replica_id())];
   }
-  for (const auto& [id, leader] : leaders_) ++leaders[leader.metaserver];
+  for (const auto& [id, copyset] : View(state, now).copysets) ++leaders[copyset.leader];
   for (const auto& [key, row] : state.All<proto::Metaserver>()) {
     auto* out = response->add_metaserver();
     *out->mutable_metaserver() = row;
