@@ -25,7 +25,7 @@ Result<client::AdminClient> Cluster::ConnectMetaserver(const std::string& addres
 }
 
 Result<std::string> Cluster::AccessToken() {
-  if (!token_) token_.emplace(fs::ReadToken(""));
+  if (!token_) token_.emplace(fs::ReadToken(options_.token_file));
   return *token_;
 }
 

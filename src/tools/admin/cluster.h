@@ -23,8 +23,9 @@ struct ClusterOptions {
   std::string mds;  // The addresses of some or all MDS servers: HOST:PORT,HOST:PORT,...
   // Limits each request to the MDS, and each wait for a change to take effect.
   Duration timeout = std::chrono::seconds(30);
-  net::TlsFiles tls;  // Either all three files or none.
-  std::string name;   // The cluster name that the metaservers were started with, if any.
+  net::TlsFiles tls;       // Either all three files or none.
+  std::string name;        // The cluster name that the metaservers were started with, if any.
+  std::string token_file;  // For the operations that open a file system which requires a token.
   // Receives problems that do not make an operation fail. May be null.
   std::function<void(const std::string&)> on_warning;
 };
@@ -39,7 +40,8 @@ class Cluster {
   const ClusterOptions& options() const { return options_; }
 
   Result<client::AdminClient> ConnectMetaserver(const std::string& address, Duration deadline) const;
-  // Returns the value of CURVEFS_TOKEN, or an empty string. The first call removes it from the environment.
+  // Returns the token from the token file or from CURVEFS_TOKEN, or an empty string. The first call removes
+  // the variable from the environment.
   Result<std::string> AccessToken();
   void Warn(const std::string& text) const;
 

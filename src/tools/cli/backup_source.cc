@@ -28,11 +28,6 @@ void BackupSource::AddStoreOptions(Command& command) {
   AddS3CaOption(command, &store.s3_ca);
 }
 
-bool BackupSource::has_options() const {
-  return store.has_s3_settings() || !passphrase_file.empty() || !rsa_key_file.empty() ||
-         !recovery_key_file.empty();
-}
-
 Result<tools::OpenedBackup> BackupSource::Open(uint64_t id, bool allow_missing_objects) const {
   tools::OpenBackupOptions options{.store = store, .id = id, .allow_missing_objects = allow_missing_objects};
   ASSIGN_OR_RETURN(options.secret, fs::ReadSecret(Disk::Posix(), passphrase_file, rsa_key_file,

@@ -15,8 +15,6 @@ struct BackupSource {
   // These add options to a command. The object must outlive parsing.
   void AddKeyOptions(Command& command);
   void AddStoreOptions(Command& command);
-  // Returns whether any of those options was given.
-  bool has_options() const;
 
   // Verifies the backup `id`, or the newest if that is 0, and shows the progress. Fails like
   // tools::OpenBackup.

@@ -32,6 +32,11 @@ void AddTlsOptions(Command& command, net::TlsFiles* tls) {
       .OrEnvironment("CURVEFS_TLS_KEY");
 }
 
+void AddTokenFileOption(Command& command, config::ValueSink path) {
+  command.AddOption("--token-file", "FILE", std::move(path),
+                    "File with a token, if the file system requires one. Alternatively, set CURVEFS_TOKEN.");
+}
+
 void AddS3CaOption(Command& command, config::ValueSink path) {
   command.AddOption("--s3-ca", "FILE", std::move(path),
                     "CA certificates with which this command verifies the S3 server.");

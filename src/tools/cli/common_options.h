@@ -25,6 +25,7 @@ void AddFsNameArgument(Command& command, std::string* name);
 void AddMdsAddressOption(Command& command, std::string* addresses);
 void AddClusterNameOption(Command& command, std::string* name);
 void AddTlsOptions(Command& command, net::TlsFiles* tls);
+void AddTokenFileOption(Command& command, config::ValueSink path);
 void AddS3CaOption(Command& command, config::ValueSink path);
 // Adds --json, and then a section with --mds, --timeout, --cluster and the TLS options.
 void AddMdsOptions(Command& command, MdsArgs* args);

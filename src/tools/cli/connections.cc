@@ -1,17 +1,50 @@
 #include "tools/cli/connections.h"
 
 #include <signal.h>
+#include <sys/vfs.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+#include <future>
+#include <thread>
 
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "common/base/ids.h"
+#include "common/config/exit_code.h"
+#include "common/config/values.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
 
 namespace curvefs::cli {
 namespace {
+
+constexpr std::string_view kTimeoutOption = "timeout=";
+
+bool IsTimeoutOption(const std::string& option) {
+  return option.starts_with(kTimeoutOption);
+}
+
+// statfs(2) needs both the mount process and a metaserver. A command that ends soon never calls it.
+[[noreturn]] void ExitWhenMountStalls(const std::string& mount_point, Duration limit) {
+  for (;;) {
+    SleepFor(limit / 8);
+    std::packaged_task<void()> probe([mount_point] {
+      struct statfs ignored;
+      (void)::statfs(mount_point.c_str(), &ignored);  // An error is a reply too.
+    });
+    const std::future<void> replied = probe.get_future();
+    std::thread(std::move(probe)).detach();
+    if (replied.wait_for(limit) == std::future_status::ready) continue;
+    const std::string message = fmt::format(
+        "the mount at {0} has not replied for {1}, and may still complete the command; run 'curvefs doctor "
+        "{0}'",
+        mount_point, config::FormatExactDuration(limit));
+    std::_Exit(config::ReportError("", {Code::kTimedOut, message}, kExitFailed));
+  }
+}
 
 void MaskBrokenPipe(int how) {
   sigset_t signals;
@@ -43,7 +76,7 @@ void Connections::SetActionWithExitCode(Command& command, std::function<Result<i
                     "URL is curvefs://[HOST:PORT/]NAME/PATH.");
   command
       .AddOption("-o", "NAME=VALUE", &self->options_,
-                 "Without a mount, an option of 'curvefs mount', such as token-file=FILE. Can be repeated.")
+                 "Without a mount, an option of 'curvefs mount', such as cache-dir=DIR. Can be repeated.")
       .Repeated();
   command.SetActionWithExitCode([self, run] {
     Result<int> result = run(*self);
@@ -56,7 +89,53 @@ void Connections::SetActionWithExitCode(Command& command, std::function<Result<i
   });
 }
 
+void Connections::AcceptConnectionOptions(Command& root) {
+  for (Command& command : root.commands()) AcceptConnectionOptions(command);
+  auto& arguments = root.arguments();
+  const auto generic = std::ranges::find_if(arguments, [](const config::Argument& argument) {
+    return argument.names == "-o" && argument.value_name == "NAME=VALUE";
+  });
+  if (generic == arguments.end()) return;
+  const auto sink_for = [&](const std::string& name) {
+    return config::ValueSink(config::ValueSink::Function(
+        [sink = generic->sink, name](const std::string& value) { return sink.Store(name + "=" + value); }));
+  };
+  root.BeginSection(generic->section);
+  AddTokenFileOption(root, sink_for("token-file"));
+  root.AddOption(
+      "--timeout", "TIME", sink_for("timeout"),
+      "How long to wait for a mount or a server that does not reply. Default: 1m. 0 waits forever.");
+  for (const std::string name :
+       {"cluster", "tls-ca", "tls-cert", "tls-key", "encrypt-passphrase-file", "encrypt-rsa-key", "data",
+        "s3-endpoint", "s3-region", "s3-style", "s3-ca"}) {
+    if (std::ranges::count(arguments, "--" + name, &config::Argument::names) == 0)
+      root.AddOption("--" + name, "VALUE", sink_for(name), "The same as with -o.").hidden = true;
+  }
+}
+
+void Connections::AddOption(const std::string& name, const std::string& value) {
+  if (!value.empty()) options_.push_back(name + "=" + value);
+}
+
+Status Connections::WatchMountOf(const std::string& path) {
+  Duration limit = std::chrono::minutes(1);
+  for (const std::string& option : options_) {
+    if (!IsTimeoutOption(option)) continue;
+    ASSIGN_OR_RETURN(limit, config::ParseDuration(option.substr(kTimeoutOption.size())));
+  }
+  // Resolving symbolic links could already block.
+  std::error_code error;
+  const std::string absolute = std::filesystem::absolute(path, error).lexically_normal().string() + "/";
+  for (const fs::MountEntry& mount : fs::CurrentMounts()) {
+    if (limit > Duration() && mount.type == fs::kFsType && absolute.starts_with(mount.mount_point + "/") &&
+        watched_mounts_.insert(mount.mount_point).second)
+      std::thread(&ExitWhenMountStalls, mount.mount_point, limit).detach();
+  }
+  return {};
+}
+
 Result<FilePath> Connections::OpenFile(const std::string& text, Access access) {
+  if (!text.contains("://")) RETURN_IF_ERROR(WatchMountOf(text));
   if (!text.contains("://")) return FilePath::Local(text);
   if (fs::IsClusterSource(text)) return Connect(text, access, {.path = "/", .name = text});
   ASSIGN_OR_RETURN(FileUrl url, ParseFileUrl(text, mds_));
@@ -72,11 +151,13 @@ Result<FilePath> Connections::OpenFile(const std::string& text, Access access) {
 
 Result<FilePath> Connections::Open(const std::string& text, Access access) {
   if (text.starts_with(kFileUrlScheme)) return OpenFile(text, access);
+  if (!text.contains("://")) RETURN_IF_ERROR(WatchMountOf(text));
   ASSIGN_OR_RETURN(const std::string source, ResolveUnlessPath(text, mds_));
   if (source.empty()) return FilePath::Local(text);
   // Only one process can open a standalone file system, so its mount has to serve the command.
-  if (!fs::IsClusterSource(source) && options_.empty()) {
+  if (!fs::IsClusterSource(source) && std::ranges::all_of(options_, &IsTimeoutOption)) {
     for (const std::string& point : MountPointsOf(source)) {
+      RETURN_IF_ERROR(WatchMountOf(point));
       if (const FilePath root = FilePath::Local(point); ShowsWholeLiveFs(root)) return root;
     }
   }

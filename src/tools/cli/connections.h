@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -25,11 +26,22 @@ class Connections {
   // Adds --mds, --standalone and -o, and an action that calls `run` and then disconnects.
   static void SetAction(Command& command, std::function<Status(Connections&)> run);
   static void SetActionWithExitCode(Command& command, std::function<Result<int>(Connections&)> run);
+  // Lets all such commands below `root` accept the mount options that the errors of a connection suggest,
+  // such as
+  // --token-file. Call it after their own options have been added, which take precedence.
+  static void AcceptConnectionOptions(Command& root);
+
+  // Adds a mount option as -o does, unless `value` is empty.
+  void AddOption(const std::string& name, const std::string& value);
 
   // Accepts a URL or a local path. The file need not exist.
   Result<FilePath> OpenFile(const std::string& text, Access access);
   // Also accepts a name or a standalone directory, which stand for the root of that file system.
   Result<FilePath> Open(const std::string& text, Access access);
+
+  // If the local `path` is in a mount, ends the process once that mount has not replied for --timeout. A
+  // mount itself waits for its metaservers without a limit. The two methods above call this.
+  Status WatchMountOf(const std::string& path);
 
   // The values of --mds and --standalone.
   const std::string& mds() const { return mds_; }
@@ -43,6 +55,7 @@ class Connections {
   std::string mds_, standalone_;
   std::vector<std::string> options_;
   std::map<std::string, curvefs_t*> clients_;  // By source.
+  std::set<std::string> watched_mounts_;
 };
 
 }  // namespace curvefs::cli

@@ -283,8 +283,9 @@ Status RunPartitionAbandon(admin::Cluster& cluster, const AbandonArgs& args) {
   }
   RETURN_IF_ERROR(admin::AbandonPartition(cluster, fs, args.partition));
   const std::string source = fmt::format("mds://{}/{}", cluster.options().mds, args.fs);
-  const auto report = tools::RunClusterFsck(
-      source, {.tls = cluster.options().tls, .cluster = cluster.options().name}, {.repair = true});
+  tools::ClusterAccess access{.tls = cluster.options().tls, .cluster = cluster.options().name};
+  ASSIGN_OR_RETURN(access.token, cluster.AccessToken());
+  const auto report = tools::RunClusterFsck(source, access, {.repair = true});
   if (!report) {
     return {report.error().code(),
             fmt::format("the partition is abandoned, but the repair failed: {}; run 'curvefs "
@@ -428,6 +429,7 @@ void AddFsUpdateCommand(Command& parent) {
                  "mounts expire automatically. Can be repeated.")
       .Repeated();
   AddS3Options(command, &options.store, /*creating=*/false);
+  AddTokenFileOption(command, &args->cluster.token_file);
   SetMdsAction(command, args, &RunFsUpdate);
   command.AddExample("curvefs fs update home --capacity 2T --trash 7d --mds 10.0.0.1:8300");
   command.AddExample("curvefs fs update fast --grow --mds 10.0.0.1:8300");
@@ -488,10 +490,11 @@ void AddPartitionCommand(Command& parent) {
       "Replaces the partition's copyset by an empty one and repairs the file system, which must be unmounted "
       "everywhere. Files and directories that only the lost partition referred to move to /lost+found. A "
       "replica "
-      "that reappears later is destroyed. If the file system needs a token, set CURVEFS_TOKEN.");
+      "that reappears later is destroyed.");
   AddFsNameArgument(abandon, &lost->fs);
   abandon.AddPositional("PARTITION", &lost->partition, "The id of the partition.").Required();
   abandon.AddFlag("--yes", &lost->confirmed, "Confirm that the partition's files are to be given up.");
+  AddTokenFileOption(abandon, &lost->cluster.token_file);
   SetMdsAction(abandon, lost, &RunPartitionAbandon);
   abandon.AddExample("curvefs partition abandon home 2 --yes --mds 10.0.0.1:8300");
 }

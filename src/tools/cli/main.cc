@@ -12,6 +12,7 @@
 #include "common/base/private_path.h"
 #include "common/config/command_line.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/connections.h"
 
 namespace curvefs::cli {
 namespace {
@@ -80,6 +81,7 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Run servers",
               {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand, AddCacheCommand});
   add_section("Reference", {AddConfigCommand, AddVersionCommand, AddCompletionCommand, AddManualCommand});
+  Connections::AcceptConnectionOptions(*root);
   root->SetVersion(CURVEFS_VERSION);
   root->AddExample("curvefs mount --standalone /srv/fs /mnt",
                    "Create a file system in /srv/fs and mount it.");

@@ -67,9 +67,7 @@ void AddTargetArguments(Command& command, TargetArgs* args) {
   command.BeginSection(kClusterSection);
   AddMdsAddressOption(command, &args->mds);
   AddClusterNameOption(command, &args->access.cluster);
-  command.AddOption("--token-file", "FILE", &args->access.token_file,
-                    "File with a read-write token, if the file system requires one. Alternatively, set "
-                    "CURVEFS_TOKEN.");
+  AddTokenFileOption(command, &args->access.token_file);
   command.AddOption(
       "--data", "URL", &args->access.data,
       "The data directory (dir:PATH) or the volume (volume:PATH), if its path is different on this machine.");

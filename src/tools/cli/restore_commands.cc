@@ -299,7 +299,9 @@ void AddRestoreCommand(Command& parent) {
   auto args = std::make_shared<RestoreArgs>();
   Command& command = parent.AddCommand("restore", "Create a file system from a backup in a data store");
   command.SetDescription(
-      "Only the data store is needed, and its objects are not copied. Without --takeover, the new file "
+      "It needs only the data store, and the recovery key if the file system requires tokens. The objects "
+      "are "
+      "not copied. Without --takeover, the new file "
       "system is read-only and "
       "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.\n\nIf the "
       "original is lost, pass --takeover, or run 'curvefs takeover' on the copy later. 'curvefs backup list "

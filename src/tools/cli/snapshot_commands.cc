@@ -180,14 +180,22 @@ Result<std::vector<fs::ControlFields>> FetchBackups(Connections& connections, co
   if (IsStoreUrl(args.path)) {
     if (connections.has_options())
       return Fail(Code::kInvalid,
-                  "-o and --standalone do not apply to a data store; use options such as --s3-endpoint");
+                  "-o, --standalone and the options of a cluster do not apply to a data store; use options "
+                  "such as --s3-endpoint");
     BackupSource source = args.source;
     source.store.data = fs::AbsoluteStoreUrl(args.path);
     return source.List(request);
   }
-  if (args.source.has_options())
+  const BackupSource& source = args.source;
+  if (!source.recovery_key_file.empty())
     return Fail(Code::kInvalid,
-                "the options for S3 and for keys need the URL of a data store; with a file system, use -o");
+                "--recovery-key-file needs the URL of a data store; a file system knows its key");
+  connections.AddOption("encrypt-passphrase-file", source.passphrase_file);
+  connections.AddOption("encrypt-rsa-key", source.rsa_key_file);
+  connections.AddOption("s3-endpoint", source.store.s3_endpoint.value_or(""));
+  connections.AddOption("s3-region", source.store.s3_region.value_or(""));
+  connections.AddOption("s3-style", source.store.s3_style.value_or(""));
+  connections.AddOption("s3-ca", source.store.s3_ca.value_or(""));
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(
       StatusOnly(CallFileSystem(connections, args, {"backup_list", request}, "reading the backups", &rows)));
@@ -272,6 +280,7 @@ Result<fs::ControlFields> CallTrash(Connections& connections, const SnapshotArgs
                                     std::vector<fs::ControlFields>* rows = nullptr) {
   // Inside a mount, a word is a deleted file, even if a file system has that name. Emptying cannot be
   // undone, so a word in the wrong working directory must not select a whole file system either.
+  if (!args.path.contains('/')) RETURN_IF_ERROR(connections.WatchMountOf(args.path));
   const bool is_entry =
       !args.path.contains('/') && (request.command == "trash_empty" || FilePath::Local(".").Root());
   ASSIGN_OR_RETURN(const FilePath file,
@@ -339,7 +348,14 @@ Status RunTrashRestore(Connections& connections, const SnapshotArgs& args) {
                      args.all ? Timestamp() : config::ParsePastTime(*args.since, Clock::System().Wall()));
     request.arguments["since_ns"] = static_cast<uint64_t>(std::max<int64_t>(since.ns, 0));
   }
-  ASSIGN_OR_RETURN(const auto result, CallTrash(connections, args, std::move(request)));
+  // The times in the trash are not by this machine's clock. A mount of version 0.1.0 rejects the argument.
+  Result<fs::ControlFields> reply = Fail(Code::kInvalid);
+  if (const auto age = config::ParseDuration(args.since.value_or("none")))
+    reply =
+        CallTrash(connections, args, {request.command, {{"age_ns", static_cast<uint64_t>(age->count())}}});
+  if (!reply && reply.error().code() == Code::kInvalid)
+    reply = CallTrash(connections, args, std::move(request));
+  ASSIGN_OR_RETURN(const auto result, std::move(reply));
   const auto entries = [&](const char* name) { return CountOf(NumberIn(result, name), "entry", "entries"); };
   std::string text = "restored " + entries("restored");
   if (NumberIn(result, "older") > 0)
@@ -425,8 +441,8 @@ void AddBackupCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
   Command& group = parent.AddCommand("backup", "Back up the metadata into the data store");
   group.SetDescription(
-      "With a backup, the data store alone is enough for 'curvefs restore'. If the data is in S3, the mounts "
-      "create one every hour.");
+      "With a backup, the data store is enough for 'curvefs restore', with the recovery key if the file "
+      "system requires tokens. If the data is in S3, the mounts create one every hour.");
   group.AddExample("curvefs backup create /mnt");
   AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
                  "curvefs backup create /mnt");
