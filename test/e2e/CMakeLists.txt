@@ -9,5 +9,7 @@ if(CURVEFS_RAFT AND NOT CURVEFS_SANITIZE)
 endif()
 add_library(old_kernel MODULE old_kernel.cc)
 set_target_properties(old_kernel PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
+add_library(wrong_clock MODULE wrong_clock.cc)
+set_target_properties(wrong_clock PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 # Only a long test needs hostile_tenant.
-add_custom_target(e2e-tools DEPENDS crash_writer old_kernel posix_conformance s3_test_server)
+add_custom_target(e2e-tools DEPENDS crash_writer old_kernel posix_conformance s3_test_server wrong_clock)

@@ -197,22 +197,44 @@ def test_no_metaservers(box, private_cluster):
 
 @pytest.mark.long
 def test_different_configuration_and_skewed_clock(box, private_cluster):
-    require_programs("cc")
     cluster = private_cluster
     cluster.restart_with("metaserver2", {"--session-timeout": "77s"})
     cluster.wait_for_finding("configuration", object=address_of(cluster, "metaserver2"), cause="session-timeout")
-    # libfaketime would deadlock with jemalloc while they initialize each other.
-    box.run("cc", "-shared", "-fPIC", "-o", box / "skew.so", box.write("skew.c", """
-        #include <sys/syscall.h>
-        #include <time.h>
-        #include <unistd.h>
-        int clock_gettime(clockid_t clock, struct timespec* now) {
-          const int result = syscall(SYS_clock_gettime, clock, now);
-          if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) now->tv_sec += 90;
-          return result;
-        }"""))
-    cluster.restart_with("metaserver3", {}, env={"LD_PRELOAD": box / "skew.so"})
+    cluster.restart_with("metaserver3", {}, env=box.wrong_clock(90))
     cluster.wait_for_finding("clock-skew", object=address_of(cluster, "metaserver3"), cause="ahead of")
+
+
+@pytest.mark.long
+def test_overdue_backups_and_snapshots_of_a_changed_file_system(box, private_cluster):
+    cluster = private_cluster
+    fs = cluster.create_fs(box, "--partitions", 2)
+    with fs.mount() as mount:
+        for name in "a", "b":
+            write_synced(box.mkdir(mount / name) / "file", b"old")
+        box.curvefs("snapshot", "schedule", mount, "--hourly", 2)
+        wait_until(lambda: os.listdir(mount / ".snapshots"), "the scheduled snapshot exists")
+        box.curvefs("backup", "schedule", mount, "--every", "1h")
+        box.curvefs("backup", "create", mount)
+        assert (mount / "a/file").read_bytes() == b"old"  # An access time is not a change.
+    token = fs.create_token("tenant", "--subdir", "/b")[1]
+
+    def overdue():
+        return {row["name"]: row["summary"] for row in cluster.status()["checks"]
+                if row["name"] in ("backups", "snapshots") and row["severity"] not in ("ok", "notice")}
+
+    for name in METASERVERS:  # Three hours pass.
+        cluster.restart_with(name, {}, env=box.wrong_clock(3 * 3600))
+    wait_until(lambda: cluster.status()["copysets"]["led"] == len(fs.copysets()), "the copysets have leaders")
+    assert overdue() == {}
+    with fs.mount("--token-file", token) as tenant:
+        write_synced(tenant / "file", b"new")
+    finding = cluster.wait_for_finding("backups", object=fs.name, cause="no backup")
+    assert {summary.split(";")[0] for summary in overdue().values()} == {"1 problem"} and len(overdue()) == 2
+    token = fs.create_token("whole")[1]
+    cluster.curvefs(*finding["action"].split("'")[1].replace("FILE", str(token)).split()[1:])
+    assert "backups" not in overdue()
+    with fs.mount("--token-file", token):
+        wait_until(lambda: not overdue(), "the mount has taken the snapshot")
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ import json
 import os
 import pty
 import re
+import shutil
 import subprocess
 import tarfile
 import urllib.parse
@@ -17,8 +18,8 @@ import pytest
 from harness import system
 from harness.filesystem import Standalone, acquire_delegation
 from harness.s3 import SECRET_KEY
-from harness.util import (DEADLINE, GUEST, MIB, OPERATION_FAILED, fsync, long, opened, raises_errno, require_programs,
-                          wait_until, write_synced)
+from harness.util import (DEADLINE, GUEST, MIB, OPERATION_FAILED, create_empty_files, fsync, long, opened, raises_errno,
+                          require_programs, wait_until, write_synced)
 
 MONITORING = Path(__file__).resolve().parents[2] / "deploy/monitoring"
 
@@ -269,6 +270,51 @@ def test_top_finds_the_busy_client_and_directory(box, cluster):
     with busy(box, mount / "jobs/one"):
         wait_until(finds_them, "top shows the load")
         fs.curvefs("top", "--count", 1, "--interval", "200ms", says="DIRECTORY")
+
+
+@pytest.mark.long
+def test_top_shows_paths_during_a_removal_and_a_clone(box, cluster):
+    fs = cluster.create_fs(box)
+    mount = fs.mount()
+    for i in range(10):
+        create_empty_files(box.mkdir(mount / f"tree/{i}"), 20)
+
+    def busiest():
+        top, = json_lines(fs.curvefs("top", "--json", "--count", 1, "--interval", "500ms", "--rows", 100))
+        return [row["path"] for row in top["directories"] if row["fs"] == fs.name]
+
+    def repeat(script):
+        return box.spawn("sh", "-ec", f"while :; do {script}; done", cwd=box.mkdir(mount / "work"))
+
+    def has_path(prefix):
+        paths = busiest()
+        assert not [path for path in paths if path.startswith("<inode")], paths
+        return any(path.startswith(prefix) for path in paths)
+
+    (mount / "copies").mkdir()
+    shutil.copytree(mount / "tree", mount / "work/tree")
+    script = f"i=$((i+1)); {box.program('curvefs')} clone {mount}/tree {mount}/copies/$i; [ ! -e {box / 'stop'} ] || exit 0"
+    worker = repeat(script)
+    wait_until(lambda: any(re.match(r"/copies/[^/]+/\d", path) for path in busiest()), "top shows the clone")
+    box.write("stop", "")
+    assert worker.wait(DEADLINE) == 0
+    worker = repeat(f"cp -r tree copy; rm -r copy; [ -e {box / 'stop'} ] || exit 0")
+    for _ in range(3):
+        wait_until(lambda: has_path("/work"), "top shows the removal")
+    (box / "stop").unlink()
+    assert worker.wait(DEADLINE) == 0
+
+
+def test_leaders_of_deleted_copysets_are_not_counted(box, private_cluster):
+    cluster = private_cluster
+    fs = cluster.create_fs(box, "--partitions", 2)
+
+    def leaders():
+        return sum(row["leaders"] for row in cluster.metaservers())
+
+    wait_until(lambda: leaders() == len(fs.copysets()), "the leaders have reported")
+    cluster.curvefs("fs", "delete", fs.name, "--yes")
+    wait_until(lambda: leaders() == 0, "no leader is counted")
 
 
 def test_eviction_releases_locks_and_fences_the_client(box, cluster):

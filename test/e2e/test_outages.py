@@ -13,10 +13,12 @@ import pytest
 
 from harness import system
 from harness.filesystem import Standalone, acquire_delegation, parse_stats
-from harness.messages import mentions
+from harness.messages import expect_message, mentions
+from harness.s3 import Forwarder
 from harness.sandbox import ANY_FAILURE
 from harness.system import frozen
-from harness.util import DEADLINE, MIB, full, has_data, raises_errno, wait_until, write_synced
+from harness.util import (DEADLINE, MIB, OPERATION_FAILED, full, has_data, partition_of, raises_errno, wait_until,
+                          write_synced)
 
 LONG_TIMEOUT = ["--s3-timeout", "10m"]  # far above DEADLINE, so a call that waits for it fails the test
 
@@ -341,3 +343,40 @@ def test_calls_that_need_an_unstored_file_fail_during_a_long_outage(box, fs, s3)
         wait_until(lambda: not any(child.running() for child in children), "the calls end", 120)
         assert [child.join() for child in children] == [errno.EIO] * len(calls)
     assert has_data(other / "a/new/file", data) and os.listdir(other / "a/b") == ["small"]
+
+
+@pytest.mark.long
+def test_commands_end_and_name_a_mount_that_cannot_upload(box, private_cluster, s3):
+    cluster, route = private_cluster, Forwarder(box, s3.endpoint)
+    fs = cluster.create_fs(box, "--partitions", 2, "--trash", "1d", *s3.options, data="s3://bucket/fs")
+    holder, other = fs.mount("--s3-timeout", "1s", "--s3-endpoint", route.endpoint), fs.mount("--s3-timeout", "1s")
+    # The copyset of `held` and `own` learns the quota of their parent from another one.
+    directories = [box.mkdir(other / str(i)) for i in range(16)]
+    parent = next(path for path in directories if partition_of(path) == 0)
+    held, own = [path.rename(parent / path.name) for path in directories if partition_of(path) == 1][:2]
+    held = holder / held.relative_to(other)
+    route.close()
+
+    def close_without_storing():
+        acquire_delegation(held)
+        (held / "file").write_bytes(os.urandom(2 * MIB))  # It fails if the delegation has been returned.
+        return holder.counter("delegation_deferred_files") > 0
+
+    wait_until(close_without_storing, "a file is deferred", retry_on=OSError)
+    wait_until(lambda: "other mounts wait" in holder.log(), "the upload has failed")
+    box.curvefs("quota", "set", parent, "--inodes", 1000)
+    grows = box.fork(lambda: pytest.raises(OSError, os.mknod, own / "file").value.errno)
+    commands = [box.fork(lambda words=words: fs.curvefs(*words, code=OPERATION_FAILED, timeout=120).output)
+                for words in (["trash", "list", other], ["snapshot", "create", other, "s"], ["fsck", fs.name])]
+    for command in commands:
+        expect_message(command.join(120), f"client \\w+ at \\S+:{holder} has not returned")
+    assert grows.join(120) == errno.EIO
+    cluster.wait_for_finding("holdings", cause=str(holder))
+    holder.kill()
+
+
+def test_command_ends_and_names_its_frozen_mount(box, mount):
+    with frozen(mount.pid):
+        for command in "trash", "snapshot":
+            box.curvefs(command, "list", mount, "--timeout", "200ms", code=OPERATION_FAILED,
+                        says=f"the mount at {mount} has not replied")

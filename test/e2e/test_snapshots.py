@@ -1,10 +1,12 @@
 """Snapshots, clones, backups and restores, on standalone and cluster file systems."""
 import contextlib
+import datetime
 import errno
 import itertools
 import os
 import random
 import shutil
+import time
 
 import pytest
 
@@ -215,12 +217,33 @@ def test_schedule_takes_snapshots_and_retains_backups(box, fs):
 
 
 @pytest.mark.long
-def test_overdue_backup_is_a_health_warning(box, private_cluster):
-    fs = private_cluster.create_fs(box)
-    with fs.mount() as mount:
-        box.curvefs("backup", "schedule", mount, "--every", "2s")
-    with fs.mount("--read-only"):
-        private_cluster.wait_for_finding("backups", object=fs.name)
+@pytest.mark.parametrize("error", [400 * 86400, -400 * 86400])
+def test_wrong_clock_of_a_client_changes_neither_order_nor_expiry(box, cluster, error):
+    fs, env = cluster.create_fs(box, "--trash", "1d"), box.wrong_clock(error)
+    right, wrong = fs.mount(), fs.mount(env=env)
+    began = time.time()
+
+    def is_now(text):
+        return began - 60 < datetime.datetime.fromisoformat(text[:19] + "+00:00").timestamp() < time.time() + 60
+
+    ids = [box.json("backup", "create", mount)["id"] for mount in (right, wrong, right)]
+    assert ids == sorted(set(ids))
+    box.curvefs("backup", "schedule", right, "--every", "1s", "--keep", 100)
+    wait_until(lambda: len(box.json("backup", "list", right)) > len(ids), "the schedule continues")
+    box.curvefs("backup", "schedule", right, "--every", "off")
+    assert all(is_now(row["created"]) for row in box.json("backup", "list", right) if "created" in row)
+    assert is_now(box.json("snapshot", "create", wrong, "s")["created"])
+
+    for mount, data in (wrong, "first"), (right, "second"), (wrong, "third"):
+        write_synced(right / "file", data.encode())
+        box.run("rm", mount / "file")
+    assert [is_now(row["deleted"]) for row in box.json("trash", "list", right)] == [True] * 3
+    box.curvefs("trash", "restore", wrong / "file", "--since", "10m", env=env)
+    assert (right / "file").read_text() == "third"
+    right.umount()
+    wrong.umount()
+    fs.curvefs("fs", "token", "create", fs.name, "--expires", "30s", env=env)
+    assert is_now(fs.json("fs", "token", "list", fs.name)[0]["expires"])
 
 
 @pytest.mark.sanitized

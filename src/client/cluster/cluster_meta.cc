@@ -28,7 +28,8 @@ ClusterMetaOptions WithLockHandler(ClusterMetaOptions options,
 
 Result<std::unique_ptr<ClusterMeta>> ClusterMeta::Open(ClusterMetaOptions options) {
   std::unique_ptr<ClusterMeta> meta(new ClusterMeta(std::move(options)));
-  if (auto root = meta->router_.SessionFor(PartitionId(0)); !root) return Fail(root.error());
+  ASSIGN_OR_RETURN(const CopysetSessionPtr root, meta->router_.SessionFor(PartitionId(0)));
+  meta->clock_ = root->client->leader_clock();
   meta->router_.ReplacePredecessor();
   return meta;
 }

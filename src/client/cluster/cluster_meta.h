@@ -48,6 +48,8 @@ class ClusterMeta final : public MetaClient {
   // its delegations while the store is unreachable.
   bool MayDeferData() const { return !quotas_.limits().any() && !confined_; }
   const meta::FsContext& context() const { return context_; }
+  // The clock of the leader of partition 0. See LeaderClock.
+  const Clock& clock() const { return *clock_; }
   TransactionClient& transactions() { return transactions_; }
   PartitionRouter& router() { return router_; }
   // Discovers new partitions and forgets completed transactions. Call it every few seconds from a single
@@ -84,6 +86,7 @@ class ClusterMeta final : public MetaClient {
   void ReportIfOpen(const meta::Inode& deleted);
 
   meta::FsContext context_;
+  std::shared_ptr<const Clock> clock_;
   FsId original_fs_;
   InodeId root_ = kRootInode;
   PartitionRouter router_;

@@ -7,6 +7,10 @@ namespace curvefs::client {
 
 constexpr Duration kSnapshotTtl = std::chrono::hours(1);
 
+const Clock& MetaClient::SharedClock(const Clock& local) const {
+  return cluster_ != nullptr ? cluster_->clock() : local;
+}
+
 Result<CopysetSessionPtr> MetaClient::SessionFor(InodeId inode) {
   if (cluster_ == nullptr || IsSnapshotInode(inode)) return nullptr;
   return cluster_->router().SessionFor(inode);

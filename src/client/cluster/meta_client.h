@@ -186,6 +186,8 @@ class MetaClient : public NamespaceClient {
  public:
   explicit MetaClient(ClusterMeta* cluster = nullptr) : cluster_(cluster) {}
   ClusterMeta* cluster() const { return cluster_; }  // Null for a standalone file system.
+  // Returns the clock on which all clients of the file system agree. For a standalone one, that is `local`.
+  const Clock& SharedClock(const Clock& local = Clock::System()) const;
 
   // Sets the access time after a read. Other mounts may see the update late, and a crash may lose it.
   Status NoteAccess(InodeId inode, Timestamp time);

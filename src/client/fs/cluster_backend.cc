@@ -137,7 +137,7 @@ class ClusterBackend final : public Backend {
     if (options.restart) to.predecessor = options.restart->predecessor;
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
-    snapshots_.emplace(*meta_);
+    snapshots_.emplace(*meta_, std::bind_front(&vfs::OperationMonitor::CountBulk, &meters_.operations));
     InodeId top = options.restart ? options.restart->live_root : kRootInode;
     if (!options.restart) {
       const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());

@@ -172,10 +172,11 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
                                [this] { return backend_->RecoveryKey(); }, opened_.may_delete});
   if (options.standalone.copyset.background) snapshots_->Start();
   if (!read_only_ && backend_->expires_trash())
-    trash_ = std::make_unique<TrashLoop>(*meta_, clock, [this]() -> std::optional<Duration> {
-      if (backend_->maintained_by_service() || vfs_->admin().remounted_read_only()) return std::nullopt;
-      return vfs_->admin().trash_retention();
-    });
+    trash_ =
+        std::make_unique<TrashLoop>(*meta_, meta_->SharedClock(clock), [this]() -> std::optional<Duration> {
+          if (backend_->maintained_by_service() || vfs_->admin().remounted_read_only()) return std::nullopt;
+          return vfs_->admin().trash_retention();
+        });
   return {};
 }
 

@@ -147,7 +147,8 @@ proto::MountReport MountReporter::NextReport() {
   const auto operations = static_cast<double>(totals.operations - last.operations);
   proto::MountReport report = fixed_;
   report.set_wall_time_ns(Clock::System().Wall().ns);
-  report.set_operations_per_second(operations / seconds);
+  report.set_operations_per_second(
+      (operations + static_cast<double>(totals.bulk_entries - last.bulk_entries)) / seconds);
   report.set_read_bytes_per_second(static_cast<double>(totals.read_bytes - last.read_bytes) / seconds);
   report.set_written_bytes_per_second(static_cast<double>(totals.written_bytes - last.written_bytes) /
                                       seconds);

@@ -226,6 +226,21 @@ Result<proto::BackupManifest> ReadManifest(object::ObjectStore& store, const obj
   return manifest;
 }
 
+// Returns the lowest id from `id` on that sorts after all backups in the store. After a restore, the catalog
+// does not have all of them. An id that anyone with access to the store could have chosen does not count.
+uint64_t IdAfterStoredBackups(const BackupSite& site, uint64_t id) {
+  constexpr uint64_t kMaxBackupId = 9999'12'31'23'59'59;
+  const auto backups = ListBackupObjects(site.store);
+  if (!backups) return id;  // The keys of a mount need not allow this.
+  for (const auto& [stored, names] : *backups) {
+    if (stored < id || stored > kMaxBackupId) continue;
+    const auto manifest = ReadManifest(site.store, names.front());
+    if (manifest && (site.keys.recovery.empty() || AuthenticateBackup(*manifest, site.keys.recovery).ok()))
+      id = stored + 1;
+  }
+  return id;
+}
+
 }  // namespace
 
 void DescribeImage(const FsDescription& description, proto::FsImage* image) {
@@ -257,17 +272,15 @@ Result<proto::BackupManifest> CreateBackup(
   entry.set_recovery_key_id(net::RecoveryKeyId(site.keys.recovery));
   entry.set_kind(proto::Snapshot::BACKUP);
   Result<proto::Snapshot> snapshot = Fail(Code::kExists);
-  // Another backup may have been started in the same second.
-  for (Timestamp now = Clock::System().Wall(), id_time = now;
-       !snapshot && snapshot.error().code() == Code::kExists; id_time.ns += 1'000'000'000) {
-    entry.set_created_ns(now.ns);
-    entry.set_backup_id(BackupIdAt(id_time));
+  // Restores and the expiry order backups by id, so it must grow even if a clock has been wrong.
+  for (uint64_t id = IdAfterStoredBackups(site, BackupIdAt(site.client.Now()));
+       !snapshot && snapshot.error().code() == Code::kExists;) {
+    entry.set_backup_id(id);
     snapshot =
         client::CreateSnapshot(site.client, entry, [&](const proto::SnapshotCatalog& catalog) -> Status {
           if (precondition) RETURN_IF_ERROR(precondition(catalog));
-          return std::ranges::count(catalog.snapshot(), entry.backup_id(), &proto::Snapshot::backup_id) > 0
-                     ? Code::kExists
-                     : Code::kOk;
+          for (const proto::Snapshot& other : catalog.snapshot()) id = std::max(id, other.backup_id() + 1);
+          return id == entry.backup_id() ? Code::kOk : Code::kExists;
         });
   }
   if (!snapshot) return Fail(snapshot.error());
@@ -275,7 +288,7 @@ Result<proto::BackupManifest> CreateBackup(
   manifest.set_format(site.keys.recovery.empty() ? kBackupFormat : kBackupFormatWithRecoveryKey);
   manifest.set_recovery_key_id(entry.recovery_key_id());
   manifest.set_id(entry.backup_id());
-  manifest.set_created_ns(entry.created_ns());
+  manifest.set_created_ns(snapshot->created_ns());
   const auto is_this = [&](uint64_t id) { return id == manifest.id(); };
   const auto name = WriteParts(site, SnapshotId(snapshot->id()), progress, &manifest);
   if (!name) {

@@ -56,7 +56,9 @@ Status ReleaseInterruptedBackups(const BackupSite& site, const proto::SnapshotCa
                                  Timestamp before);
 
 struct ListedBackup {
-  uint64_t id = 0;  // The time of its creation in UTC, as the decimal number YYYYMMDDhhmmss.
+  // The time of its creation in UTC, as the decimal number YYYYMMDDhhmmss, or the previous id plus one if
+  // that is higher.
+  uint64_t id = 0;
   Result<proto::BackupManifest>
       manifest;  // kNotFound if the backup is incomplete, and kCorrupt if it is damaged.
 };

@@ -112,6 +112,19 @@ TEST_F(BackupTest, ReleasesSnapshotWhenThereIsNoManifest) {
   EXPECT_EQ(WithSnapshot(), Ids());
 }
 
+TEST_F(BackupTest, SortsAfterABackupFromTheFuture) {
+  constexpr uint64_t kFuture = 2200'01'01'00'00'00;
+  proto::Snapshot entry;
+  entry.set_kind(proto::Snapshot::BACKUP);
+  entry.set_backup_id(kFuture);
+  ASSERT_TRUE(client::CreateSnapshot(site_.client, entry));
+  EXPECT_EQ(Create().value(), kFuture + 1);
+
+  // A restored file system does not have the later backups in its catalog.
+  ASSERT_TRUE(fs_->snapshots().Delete([](const auto&) { return true; }).ok());
+  EXPECT_EQ(Create().value(), kFuture + 2);
+}
+
 TEST_F(BackupTest, FailsWhenOvertakenWhileStoringManifest) {
   Ids later;
   for (const bool expire : {true, false}) {

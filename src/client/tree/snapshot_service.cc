@@ -25,9 +25,10 @@ std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now) {
   return {text, std::strftime(text, sizeof text, format, ::gmtime_r(&seconds, &parts))};
 }
 
-// Returns true for a snapshot whose creator has probably crashed.
+// Returns true for a snapshot whose creator has probably crashed. Its time is in the future if the clock has
+// been set back.
 bool IsAbandoned(const proto::Snapshot& snapshot, Timestamp now) {
-  const Duration age(now.ns - snapshot.created_ns());
+  const Duration age = std::chrono::abs(Duration(now.ns - snapshot.created_ns()));
   if (snapshot.state() == proto::Snapshot::CREATING) return age > std::chrono::minutes(10);
   return snapshot.kind() == proto::Snapshot::TEMPORARY && age > kAbandonedAfter;
 }
@@ -70,7 +71,6 @@ Result<proto::Snapshot> SnapshotService::Create(std::string_view name, proto::Sn
   proto::Snapshot entry;
   entry.set_name(std::string(name));
   entry.set_kind(kind);
-  entry.set_created_ns(Clock::System().Wall().ns);
   ASSIGN_OR_RETURN(entry, client::CreateSnapshot(client_, entry));
   if (!name.empty()) vfs_.kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
   return entry;
@@ -109,7 +109,7 @@ Status SnapshotService::RecordVerification(uint64_t backup_id, bool intact) {
   return client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {
     for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
       if (snapshot.kind() == proto::Snapshot::BACKUP && snapshot.backup_id() == backup_id)
-        snapshot.set_verified_ns(intact ? Clock::System().Wall().ns : 0);
+        snapshot.set_verified_ns(intact ? client_.Now().ns : 0);
     }
     return Status();
   });
@@ -118,7 +118,12 @@ Status SnapshotService::RecordVerification(uint64_t backup_id, bool intact) {
 Status SnapshotService::UpdateSchedule(const std::function<void(proto::SnapshotSchedule&)>& change) {
   RETURN_IF_ERROR(CheckWritable());
   RETURN_IF_ERROR(client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {
-    change(*catalog.mutable_schedule());
+    proto::SnapshotSchedule& schedule = *catalog.mutable_schedule();
+    const proto::SnapshotSchedule old = schedule;
+    change(schedule);
+    if ((schedule.hourly() && !old.hourly()) || (schedule.daily() && !old.daily()) ||
+        (schedule.weekly() && !old.weekly()))
+      schedule.set_enabled_ns(client_.Now().ns);
     return Status();
   }));
   schedule_changed_ = true;
@@ -134,7 +139,7 @@ Duration SnapshotService::BackupInterval(const proto::SnapshotSchedule& schedule
 Status SnapshotService::TakeScheduled(const proto::SnapshotCatalog& catalog, proto::Snapshot::Kind kind,
                                       uint32_t retained) {
   if (retained == 0) return {};
-  const std::string name = ScheduledName(kind, Clock::System().Wall());
+  const std::string name = ScheduledName(kind, client_.Now());
   std::set<uint32_t> ids;
   for (const proto::Snapshot& snapshot : catalog.snapshot()) {
     if (snapshot.kind() == kind && client::IsVisible(snapshot)) ids.insert(snapshot.id());
@@ -153,27 +158,31 @@ Status SnapshotService::BackUpIfDue(const proto::SnapshotCatalog& catalog) {
   const Duration interval = BackupInterval(catalog.schedule());
   if (interval == Duration()) return {};
   next_run_ = std::min(next_run_, Clock::System().Steady() + interval / 4);
-  const int64_t due_before = Clock::System().Wall().ns - interval.count();
+  // A time that is far in the future comes from a wrong clock, and must not postpone the next backup.
+  const auto is_recent = [&](int64_t time_ns) {
+    return std::chrono::abs(Duration(client_.Now().ns - time_ns)) < interval;
+  };
+  const auto is_backup = [](const proto::Snapshot& s) {
+    return s.kind() == proto::Snapshot::BACKUP && s.state() != proto::Snapshot::DELETING;
+  };
   // Backups from before the current recovery key are replaced at once.
   const auto has_old_key = [key = net::RecoveryKeyId(options_.recovery_key())](const proto::Snapshot& s) {
     return s.kind() == proto::Snapshot::BACKUP && key != 0 && s.recovery_key_id() != key;
   };
   const auto check_due = [&](const proto::SnapshotCatalog& current) {
-    const bool recent = std::ranges::any_of(current.snapshot(), [&](const proto::Snapshot& s) {
-      return s.kind() == proto::Snapshot::BACKUP && s.state() != proto::Snapshot::DELETING &&
-             s.created_ns() > due_before && !has_old_key(s);
-    });
-    return recent ? Status(Code::kWouldBlock) : Status();
+    const proto::Snapshot* newest = nullptr;
+    for (const proto::Snapshot& s : current.snapshot()) {
+      if (is_backup(s) && !has_old_key(s)) newest = &s;
+    }
+    return newest != nullptr && is_recent(newest->created_ns()) ? Status(Code::kWouldBlock) : Status();
   };
   Status s = check_due(catalog);
   // The first backup is due one interval after the creation of the file system.
   if (s.ok() && std::ranges::none_of(catalog.snapshot(), has_old_key)) {
     s = client::ForEachRecord(client_, SnapshotId(), PartitionId(0), meta::KeyKind::kSuperBlock,
                               [&](std::string_view, std::string_view value) {
-                                return meta::DecodeSuperBlock(value).value_or(meta::SuperBlock()).created.ns >
-                                               due_before
-                                           ? Status(Code::kWouldBlock)
-                                           : Status();
+                                const auto super = meta::DecodeSuperBlock(value);
+                                return super && is_recent(super->created.ns) ? Code::kWouldBlock : Code::kOk;
                               });
   }
   if (s.ok()) {
@@ -196,7 +205,7 @@ void SnapshotService::RunSchedule() {
     results = {TakeScheduled(*catalog, proto::Snapshot::HOURLY, schedule.hourly()),
                TakeScheduled(*catalog, proto::Snapshot::DAILY, schedule.daily()),
                TakeScheduled(*catalog, proto::Snapshot::WEEKLY, schedule.weekly()), BackUpIfDue(*catalog)};
-    const Timestamp now = Clock::System().Wall();
+    const Timestamp now = client_.Now();
     results.push_back(
         ReleaseInterruptedBackups({client_, store_}, *catalog, {now.ns - kAbandonedAfter.count()}));
     if (!catalog->snapshot().empty())

@@ -26,14 +26,24 @@ bool OperationMonitor::Count(OperationKind kind, InodeId inode, Duration took, i
   latencies_[std::to_underlying(kind)].Record(took);
   if (error != 0 && !IsRoutineError(error)) errors_[std::to_underlying(kind)].fetch_add(1, kRelaxed);
   if (bytes > 0) (kind == OperationKind::kRead ? read_bytes_ : written_bytes_).fetch_add(bytes, kRelaxed);
-  // Reservoir sampling (Vitter's algorithm R), with a hash of the duration as the random number. A lost
-  // update of the counter only changes the sample.
+  OfferSample(inode, static_cast<uint64_t>(took.count()));
+  return traces_running_.load(kRelaxed) > 0 || (slow_ > Duration() && took > slow_);
+}
+
+void OperationMonitor::CountBulk(InodeId dir, uint64_t entries) {
+  bulk_entries_ += entries;
+  for (uint64_t i = 0; i < entries; ++i) OfferSample(dir, dir.value);
+}
+
+// Reservoir sampling (Vitter's algorithm R), with a hash of `seed` as the random number. A lost update of the
+// counter only changes the sample.
+void OperationMonitor::OfferSample(InodeId inode, uint64_t seed) {
+  constexpr auto kRelaxed = std::memory_order_relaxed;
   const uint64_t n = offered_.load(kRelaxed);
   offered_.store(static_cast<uint32_t>(n + 1), kRelaxed);
-  const uint64_t random = ((static_cast<uint64_t>(took.count()) + n) * 0x9e3779b97f4a7c15) >> 32;
+  const uint64_t random = ((seed + n) * 0x9e3779b97f4a7c15) >> 32;
   if (const uint64_t slot = n < sample_.size() ? n : (random * (n + 1)) >> 32; slot < sample_.size())
     sample_[slot].store(inode.value, kRelaxed);
-  return traces_running_.load(kRelaxed) > 0 || (slow_ > Duration() && took > slow_);
 }
 
 void OperationMonitor::Report(const OperationRecord& r) {
@@ -80,7 +90,7 @@ std::vector<OperationRecord> OperationMonitor::Trace::Take(Duration timeout, uin
 }
 
 OperationMonitor::Totals OperationMonitor::totals() const {
-  Totals totals{.read_bytes = read_bytes_, .written_bytes = written_bytes_};
+  Totals totals{.read_bytes = read_bytes_, .written_bytes = written_bytes_, .bulk_entries = bulk_entries_};
   for (size_t kind = 0; kind < latencies_.size(); ++kind) {
     totals.operations += latencies_[kind].count();
     totals.time += latencies_[kind].sum();

@@ -101,11 +101,13 @@ class OperationMonitor {
   // Counts an operation that has ended. Returns true if the caller must also pass its details to Report.
   bool Count(OperationKind kind, InodeId inode, Duration took, int error, uint64_t bytes);
   void Report(const OperationRecord& record);
+  // Counts entries that a command has created in `dir`. They are in the sample, but not in the latencies.
+  void CountBulk(InodeId dir, uint64_t entries);
   // The monitor must outlive the trace.
   std::shared_ptr<Trace> StartTrace();
 
   struct Totals {
-    uint64_t operations = 0, errors = 0, read_bytes = 0, written_bytes = 0;
+    uint64_t operations = 0, errors = 0, read_bytes = 0, written_bytes = 0, bulk_entries = 0;
     Duration time{};
   };
   // `errors` excludes routine results, such as ENOENT and EEXIST.
@@ -116,10 +118,12 @@ class OperationMonitor {
   std::vector<InodeId> TakeSample();
 
  private:
+  void OfferSample(InodeId inode, uint64_t seed);
+
   const Duration slow_;
   std::array<TimeHistogram, kOperationNames.size()> latencies_;
   std::array<std::atomic<uint64_t>, kOperationNames.size()> errors_{};
-  std::atomic<uint64_t> read_bytes_{0}, written_bytes_{0};
+  std::atomic<uint64_t> read_bytes_{0}, written_bytes_{0}, bulk_entries_{0};
   std::atomic<uint32_t> offered_{0};  // Operations since the last TakeSample.
   std::array<std::atomic<uint64_t>, 64> sample_{};
 

@@ -43,7 +43,7 @@ VfsCore::VfsCore(client::MetaClient& m, object::ObjectStore& o, data::DataOption
                CommitDeferredAttributes(node);
                if (!node.HasWriters()) (void)CommitDeferredLength(node);
              }),
-      deletions(c, options.read_only ? Duration() : options.trash),
+      deletions(m.SharedClock(c), options.read_only ? Duration() : options.trash),
       control(options.control) {
   meta.WatchLosses([this](const client::SessionLoss& loss) { RecordSessionLoss(loss); });
   meta.HandleDeferredData(

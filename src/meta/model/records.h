@@ -188,7 +188,7 @@ Result<Quota> DecodeQuota(std::string_view value);
 
 // What the deleting client states about a deletion that goes to the trash.
 struct Deletion {
-  Timestamp time;        // By the client's clock. 0: the deletion bypasses the trash.
+  Timestamp time;        // By MetaClient::SharedClock. 0: the deletion bypasses the trash.
   uint64_t process = 0;  // Identifies the deleting process among those of all machines.
   uint32_t uid = 0;      // The user of that process.
   // When the process listed the parent. What it deleted there before belongs to another removal. May be 0.

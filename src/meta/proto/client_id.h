@@ -10,6 +10,7 @@
 
 #include "common/base/format.h"
 #include "common/base/hash.h"
+#include "common/base/printable.h"
 
 namespace curvefs::proto {
 
@@ -30,6 +31,17 @@ inline std::string MakeClientId(uint64_t bits) {
 inline std::string ClientIdOf(std::string_view session_owner) {
   const std::string_view first = session_owner.substr(0, session_owner.find(' '));
   return IsClientId(first) ? std::string(first) : MakeClientId(Xxh3(session_owner));
+}
+
+// Returns "client ID at HOST:MOUNT_POINT" for a mount. The result is printable.
+inline std::string DescribeClient(std::string_view session_owner) {
+  const std::string id = ClientIdOf(session_owner);
+  const size_t host = id.size() + 1, pid = session_owner.find(' ', host);
+  const size_t path = pid == session_owner.npos ? pid : session_owner.find(' ', pid + 1);
+  if (!session_owner.starts_with(id) || path == session_owner.npos)
+    return fmt::format("client {} ({})", id, ToPrintable(session_owner));
+  return fmt::format("client {} at {}:{}", id, ToPrintable(session_owner.substr(host, pid - host)),
+                     ToPrintable(session_owner.substr(path + 1)));
 }
 
 }  // namespace curvefs::proto

@@ -104,7 +104,10 @@ Status SendS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user,
 
 Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
                                  const CreateTokenOptions& options) {
-  const int64_t now = Clock::System().Wall().sec();
+  // The servers compare the expiry with their own clocks.
+  ASSIGN_OR_RETURN(const auto mds, cluster.mds().Call<proto::GetMdsReportResponse>(
+                                       "MonitorService/GetMdsReport", proto::GetMdsReportRequest()));
+  const int64_t now = Timestamp{mds.server().wall_time_ns()}.sec();
   proto::CreateFsTokenRequest request;
   request.set_fs_name(fs_name);
   request.set_read_only(options.read_only);

@@ -4,6 +4,7 @@
 #include <absl/strings/str_split.h>
 
 #include <algorithm>
+#include <ranges>
 #include <set>
 #include <tuple>
 #include <utility>
@@ -94,6 +95,18 @@ Json BusiestRows(const Json& rows, size_t max_rows, const char* first, const cha
   return busiest;
 }
 
+// The directory may be deleted before its path has been found. The result is then that of an ancestor.
+std::string DescribeDirectory(NamespaceInspector& inspector, uint32_t fs, uint64_t dir) {
+  constexpr int kAttempts = 8;
+  for (int attempt = 0; dir != 0 && attempt < kAttempts; ++attempt) {
+    if (std::string path = inspector.PathOf(fs, dir); !path.empty()) return path;
+    const uint64_t remaining = inspector.DirectoriesOf(fs, {dir})[dir];
+    if (remaining == dir) return fmt::format("<inode {}>", dir);
+    dir = remaining;
+  }
+  return "<new or deleted files>";
+}
+
 // Estimates from samples the operations on each directory and on the files directly in it.
 Json BusiestDirectories(Cluster& cluster, const ClusterReport& report, const std::vector<ClientInfo>& clients,
                         size_t max_rows) {
@@ -111,13 +124,14 @@ Json BusiestDirectories(Cluster& cluster, const ClusterReport& report, const std
     std::map<uint64_t, uint64_t> directory_of = inspector.DirectoriesOf(fs, inodes);
     for (const uint64_t inode : inodes) by_directory[{fs, directory_of[inode]}] += weights.at(inode);
   }
+  std::map<std::pair<uint32_t, std::string>, double> by_path;
+  for (const auto& [fs, dir] : Busiest(by_directory, max_rows))
+    by_path[{fs, DescribeDirectory(inspector, fs, dir)}] += by_directory[{fs, dir}];
   Json directories = Json::array();
-  for (const auto& [fs, dir] : Busiest(by_directory, max_rows)) {
-    const std::string path = dir == 0 ? "<deleted files>" : inspector.PathOf(fs, dir);
+  for (const auto& [fs, path] : Busiest(by_path, max_rows))
     directories.push_back({{"fs", report.FindFs(fs)->fs_name()},
-                           {"path", path.empty() ? fmt::format("<inode {}>", dir) : path},
-                           {"operations_per_second", by_directory[{fs, dir}]}});
-  }
+                           {"path", path},
+                           {"operations_per_second", by_path[{fs, path}]}});
   return directories;
 }
 
@@ -248,20 +262,38 @@ Result<Response> NamespaceInspector::CallLeader(uint32_t fs, uint32_t copyset, c
   return CallMetaserver<Response>(cluster_, report_.AddressOf(leader->replica_id()), call, request);
 }
 
-std::map<uint64_t, uint64_t> NamespaceInspector::DirectoriesOf(uint32_t fs,
-                                                               const std::vector<uint64_t>& inodes) {
+std::map<uint64_t, proto::InspectInodesResponse::Entry> NamespaceInspector::Inspect(
+    uint32_t fs, const std::set<uint64_t>& inodes) {
   std::map<uint32_t, proto::InspectInodesRequest> requests;
   for (const uint64_t inode : inodes) {
     if (const auto copyset = CopysetOf(fs, inode)) requests[*copyset].add_inode_id(inode);
   }
-  std::map<uint64_t, uint64_t> directories;
+  std::map<uint64_t, proto::InspectInodesResponse::Entry> entries;
   for (const auto& [copyset, request] : requests) {
     const auto reply =
         CallLeader<proto::InspectInodesResponse>(fs, copyset, client::AdminCall::kInspectInodes, request);
-    for (int i = 0; reply && i < std::min(reply->inode_size(), request.inode_id_size()); ++i) {
-      const uint64_t dir =
-          reply->inode(i).is_directory() ? request.inode_id(i) : reply->inode(i).parent_inode_id();
-      if (dir != 0) directories[request.inode_id(i)] = dir;
+    for (int i = 0; reply && i < std::min(reply->inode_size(), request.inode_id_size()); ++i)
+      entries[request.inode_id(i)] = reply->inode(i);
+  }
+  return entries;
+}
+
+std::map<uint64_t, uint64_t> NamespaceInspector::DirectoriesOf(uint32_t fs,
+                                                               const std::vector<uint64_t>& inodes) {
+  constexpr int kMaxDeletedAncestors = 64;
+  std::map<uint64_t, uint64_t> directories;
+  std::multimap<uint64_t, uint64_t> pending;  // From the next inode to inspect, to one of `inodes`.
+  for (const uint64_t inode : inodes) pending.emplace(inode, inode);
+  for (int level = 0; !pending.empty() && level <= kMaxDeletedAncestors; ++level) {
+    const auto next = std::views::keys(pending);
+    auto entries = Inspect(fs, {next.begin(), next.end()});
+    for (const auto& [at, inode] : std::exchange(pending, {})) {
+      const proto::InspectInodesResponse::Entry& entry = entries[at];
+      if (entry.parent_inode_id() != 0) {
+        directories[inode] = entry.is_directory() ? at : entry.parent_inode_id();
+      } else if (entry.former_parent_inode_id() != 0) {
+        pending.emplace(entry.former_parent_inode_id(), inode);
+      }
     }
   }
   return directories;

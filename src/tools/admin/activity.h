@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -45,7 +46,8 @@ class NamespaceInspector {
   // The arguments must outlive the inspector.
   NamespaceInspector(Cluster& cluster, const ClusterReport& report) : cluster_(cluster), report_(report) {}
 
-  // Maps each inode that exists to itself if it is a directory, and otherwise to its parent.
+  // Maps each inode to itself if it is a directory, and otherwise to its parent. One that has just been
+  // deleted maps to its nearest remaining ancestor. Omits the inodes for which that is unknown.
   std::map<uint64_t, uint64_t> DirectoriesOf(uint32_t fs, const std::vector<uint64_t>& inodes);
   // Returns an empty string if the path cannot be determined.
   std::string PathOf(uint32_t fs, uint64_t dir);
@@ -56,6 +58,8 @@ class NamespaceInspector {
   Result<proto::InspectRetentionResponse> Retention(uint32_t fs);
 
  private:
+  std::map<uint64_t, proto::InspectInodesResponse::Entry> Inspect(uint32_t fs,
+                                                                  const std::set<uint64_t>& inodes);
   Result<uint32_t> CopysetOf(uint32_t fs, uint64_t inode);
   template <typename Response, typename Request>
   Result<Response> CallLeader(uint32_t fs, uint32_t copyset, client::AdminCall call, Request request);

@@ -8,6 +8,7 @@
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
+#include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
 
 namespace curvefs::admin {
@@ -121,6 +122,27 @@ void ForEachUsage(const ClusterReport& report, F f) {
   });
 }
 
+// Returns the words that name the file system to a command that opens it.
+std::string FsArgument(const proto::FsInfo& fs) {
+  return fs.fs_name() + (fs.require_token() ? " --token-file FILE" : "");
+}
+
+// Returns whether the file system has anything that a snapshot lacks. 0 stands for an empty file system.
+bool HasChangedSince(const ClusterReport& report, const proto::FsInfo& fs, uint32_t snapshot) {
+  bool changed = false;
+  uint64_t inodes = 0;
+  for (const proto::Copyset& copyset : report.copysets.copyset()) {
+    const proto::CopysetStatus* leader = HoldsFs(copyset, fs.fs_id()) ? report.FindLeader(copyset) : nullptr;
+    if (leader == nullptr) continue;
+    const proto::FsUsage& usage = UsageIn(*leader, fs.fs_id());
+    inodes += usage.inodes();
+    // A metaserver of version 0.1.0 does not know.
+    changed |= usage.has_changed_after_snapshot_id() ? usage.changed_after_snapshot_id() >= snapshot
+                                                     : fs.mount_num() > 0;
+  }
+  return snapshot == 0 ? inodes > 1 : changed;
+}
+
 // ---- The checks
 
 void CheckMds(const ClusterReport& report, HealthCheck* check) {
@@ -214,7 +236,7 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
 }
 
 void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quorum, HealthCheck* lag) {
-  size_t copysets = 0, following = 0;
+  size_t copysets = 0, following = 0, voters = 0;
   ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
     const uint32_t id = copyset.copyset_id();
     const std::string name = fmt::format("copyset {}", id);
@@ -224,6 +246,7 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
                          "wait, and check that the MDS can reach all metaservers");
     const Members members = MembersOf(report, copyset);
     following += members.following.size();
+    voters += members.voters;
     health->copysets_with_leader += members.leader != nullptr;
     health->copysets_fully_replicated +=
         members.following.size() == members.voters && members.voters >= kVoters;
@@ -249,15 +272,16 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
   });
   quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
                                  health->copysets_with_leader, health->copysets_fully_replicated);
-  lag->evidence = fmt::format("{} replicas have applied their leader's log", following);
+  lag->evidence = fmt::format("{} of {} replicas have applied their leader's log", following, voters);
 }
 
 void CheckDigests(const ClusterReport& report, HealthCheck* check) {
-  size_t verified = 0;
+  size_t verified = 0, voters = 0;
   ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
     const uint32_t id = copyset.copyset_id();
     const Members members = MembersOf(report, copyset);
     const auto diverged = [](const proto::CopysetStatus* replica) { return replica->scrub().diverged(); };
+    voters += members.voters;
     if (members.leader == nullptr) return;
     const auto dissenters = static_cast<size_t>(std::ranges::count_if(members.following, diverged));
     const auto rebuild = [&](const proto::CopysetStatus& replica, const char* cause) {
@@ -290,7 +314,7 @@ void CheckDigests(const ClusterReport& report, HealthCheck* check) {
       }
     }
   });
-  check->evidence = fmt::format("{} replicas matched their leader in the last scrub", verified);
+  check->evidence = fmt::format("{} of {} replicas matched their leader in the last scrub", verified, voters);
 }
 
 void CheckDisks(const ClusterReport& report, HealthCheck* check) {
@@ -333,7 +357,10 @@ void CheckConfiguration(const ClusterReport& report, HealthCheck* check) {
                              key.second == "version" ? "version" : "value"));
     }
   }
-  check->evidence = fmt::format("{} settings compared", values.size());
+  check->evidence = fmt::format(
+      "{} of {} settings differ",
+      std::ranges::count_if(values, [](const auto& setting) { return setting.second.size() > 1; }),
+      values.size());
 }
 
 void CheckClocks(const ClusterReport& report, HealthCheck* check) {
@@ -349,7 +376,8 @@ void CheckClocks(const ClusterReport& report, HealthCheck* check) {
     check->Add(kWarning, name,
                fmt::format("its clock is {} {} those of the servers", FormatDuration(std::chrono::abs(skew)),
                            skew.count() > 0 ? "ahead of" : "behind"),
-               "synchronize it with NTP; file times, token expiry and the trash depend on it");
+               "synchronize it with NTP; file times depend on it, and on a server so do snapshots, the trash "
+               "and tokens");
   };
   for (const ServerFacts& server : servers) compare(server.name, server.clock_offset, server.round_trip / 2);
   const auto leader = std::ranges::find_if(report.mds, &MdsReport::leads);
@@ -362,14 +390,16 @@ void CheckClocks(const ClusterReport& report, HealthCheck* check) {
     compare(MountName(mount), leader->clock_offset + offset,
             leader->round_trip / 2 + (offset.count() < 0 ? kReportDelay : Duration()));
   });
-  check->evidence = fmt::format("{} clocks compared", compared);
+  check->evidence = fmt::format("{} of {} clocks are off", check->findings.size(), compared);
 }
 
 void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
+  const auto leader = std::ranges::find_if(report.mds, &MdsReport::leads);
+  const Timestamp now{report.time.ns + leader->clock_offset.count()};
   std::optional<int64_t> least_s;
   const auto examine = [&](const std::string& name, int64_t expires_s) {
     if (expires_s <= 0) return;
-    const int64_t left_s = expires_s - report.time.sec();
+    const int64_t left_s = expires_s - now.sec();
     least_s = std::min(left_s, least_s.value_or(left_s));
     if (left_s > kCertificateWarningSeconds) return;
     check->Add(left_s < 0 ? kError : kWarning, name,
@@ -384,8 +414,9 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     examine(MountName(mount), entry.report().certificate_expires_s());
   });
   check->evidence =
-      least_s ? fmt::format("the first expires in {}", FormatDuration(std::chrono::seconds(*least_s)))
-              : "TLS is not in use";
+      !least_s       ? "TLS is not in use"
+      : *least_s < 0 ? "one has expired"
+                     : fmt::format("the first expires in {}", FormatDuration(std::chrono::seconds(*least_s)));
 }
 
 void CheckStores(const ClusterReport& report, HealthCheck* check) {
@@ -398,7 +429,7 @@ void CheckStores(const ClusterReport& report, HealthCheck* check) {
                            ToPrintable(entry.report().store_error())),
                fmt::format("run 'curvefs doctor {}' on that machine", ToPrintable(mount.mount_dir())));
   });
-  check->evidence = fmt::format("{} mounts report", reporting);
+  check->evidence = fmt::format("{} of {} reporting mounts have errors", check->findings.size(), reporting);
 }
 
 void CheckLosses(const ClusterReport& report, HealthCheck* check) {
@@ -465,7 +496,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
 
 void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
   const std::vector<CacheGroupInfo> groups = ListCacheGroups(report);
-  size_t members = 0;
+  size_t members = 0, faulty = 0;
   for (const CacheGroupInfo& group : groups) {
     const std::string name = fmt::format("the cache group '{}' of '{}'", group.name, group.fs);
     members += group.members.size();
@@ -481,12 +512,13 @@ void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
         check->Add(kNotice, subject, fmt::format("it has dropped {} damaged objects", member.damaged_objects),
                    "check its cache disk");
       if (member.fault.empty()) continue;
+      ++faulty;
       check->Add(kWarning, subject, member.fault,
                  "check that machine, its cache disk and its firewall; the other members serve its objects "
                  "meanwhile");
     }
   }
-  check->evidence = fmt::format("groups: {}, members: {}", groups.size(), members);
+  check->evidence = fmt::format("groups: {}, members: {}, faulty: {}", groups.size(), members, faulty);
 }
 
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
@@ -502,29 +534,51 @@ void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, Heal
   }
   if (std::ranges::any_of(usage.backup_key_id(),
                           [&](uint64_t id) { return id == 0 || id != fs.recovery_key().id(); })) {
-    check->Add(
-        kNotice, subject, "some of its backups are not protected by its current recovery key",
-        "replace them with 'curvefs backup create MNT' on a read-write mount of the whole file system");
+    check->Add(kNotice, subject, "some of its backups are not protected by its current recovery key",
+               fmt::format("replace them with 'curvefs backup create {}'", FsArgument(fs)));
   }
 }
 
-// Only mounts create backups, and a file system without mounts does not change.
+constexpr char kWhoFollowsSchedules[] =
+    "only a read-write mount of the whole file system follows the schedule, so start one or read its log";
+
 void CheckBackups(const ClusterReport& report, HealthCheck* check) {
+  size_t overdue = 0;
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
     CheckRecoveryKey(*fs, usage, check);
-    if (fs->mount_num() == 0) return;
     const uint64_t interval = usage.has_backup_interval_s() ? usage.backup_interval_s()
                               : fs->has_s3()                ? proto::kDefaultBackupIntervalSeconds
                                                             : 0;
-    if (interval == 0 || usage.backup_age_s() <= 2 * interval) return;
+    if (interval == 0 || usage.backup_age_s() <= 2 * interval ||
+        !HasChangedSince(report, *fs, usage.backup_snapshot_id()))
+      return;
+    ++overdue;
     check->Add(
         kWarning, FsName(*fs),
-        fmt::format("no backup has been completed for {}, although one is due every {}",
+        fmt::format("no backup has been completed for {}, although it has changed and one is due every {}",
                     FormatDuration(std::chrono::seconds(usage.backup_age_s())),
                     FormatDuration(std::chrono::seconds(interval))),
-        "run 'curvefs backup create MNT' on a read-write mount of the whole file system, and check its log");
+        fmt::format("run 'curvefs backup create {}'; {}", FsArgument(*fs), kWhoFollowsSchedules));
   });
-  check->evidence = "no automatic backup is overdue";
+  check->evidence = fmt::format("{} of {} file systems are overdue", overdue, report.file_systems.fs_size());
+}
+
+void CheckSnapshots(const ClusterReport& report, HealthCheck* check) {
+  constexpr uint64_t kToleranceSeconds = 600;  // A mount looks once a minute, unless it is writing a backup.
+  size_t scheduled = 0;
+  ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    for (const proto::FsUsage::ScheduledSnapshots& snapshots : usage.scheduled()) {
+      ++scheduled;
+      // A restored file system has only its backup, which is its first snapshot.
+      const uint32_t baseline = std::max(snapshots.newest_id(), usage.backup_snapshot_id() == 1 ? 1U : 0U);
+      if (snapshots.overdue_s() <= kToleranceSeconds || !HasChangedSince(report, *fs, baseline)) continue;
+      check->Add(kWarning, FsName(*fs),
+                 fmt::format("it has changed, and its {} snapshot has been overdue for {}", snapshots.kind(),
+                             FormatDuration(std::chrono::seconds(snapshots.overdue_s()))),
+                 kWhoFollowsSchedules);
+    }
+  });
+  check->evidence = fmt::format("{} of {} schedules are overdue", check->findings.size(), scheduled);
 }
 
 void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
@@ -532,16 +586,25 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
   constexpr uint64_t kStuckPinMs = 3'600'000;  // A scan of a large file system needs its pin for minutes.
   uint64_t oldest_ms = 0;
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
-    const auto examine = [&](uint64_t age_ms, uint64_t limit_ms, const char* cause, const char* action) {
+    const auto examine = [&](uint64_t age_ms, uint64_t limit_ms, const std::string& cause,
+                             const std::string& action) {
       oldest_ms = std::max(oldest_ms, age_ms);
       if (age_ms <= limit_ms) return;
       check->Add(kWarning, FsName(*fs),
                  fmt::format("{} for {}", cause, FormatDuration(std::chrono::milliseconds(age_ms))), action);
     };
-    examine(usage.oldest_transaction_ms(), kStuckMs, "a prepared transaction has held its locks",
-            "make all of its copysets available; if the transaction remains, run 'curvefs fsck --repair'");
-    examine(usage.oldest_recall_ms(), kStuckMs, "a client has not returned a recalled delegation",
-            "find the client with 'curvefs client list', and evict it or revoke its token");
+    examine(
+        usage.oldest_transaction_ms(), kStuckMs, "a prepared transaction has held its locks",
+        fmt::format(
+            "make all of its copysets available; if the transaction remains, run 'curvefs fsck --repair {}'",
+            FsArgument(*fs)));
+    const std::string& holder = usage.oldest_recall_client();  // Empty in version 0.1.0.
+    examine(usage.oldest_recall_ms(), kStuckMs,
+            (holder.empty() ? "a client" : proto::DescribeClient(holder)) +
+                " has not returned a recalled delegation",
+            fmt::format("check its access to the data store, or give up its unsynced changes with 'curvefs "
+                        "client evict {}'",
+                        holder.empty() ? "ID" : proto::ClientIdOf(holder)));
     examine(usage.oldest_pin_ms(), kStuckPinMs, "a client has pinned a view of the metadata",
             "stop the fsck, gc or dump that uses it, or revoke its token");
   });
@@ -565,9 +628,9 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
     const auto usage = fs.state() == proto::FS_INITED ? report.UsageOf(fs.fs_id()) : std::nullopt;
     if (!usage) continue;
     const auto name = [&] { return FsName(fs); };
-    const std::string action = fmt::format("raise the limit with 'curvefs fs update {}'", fs.fs_name());
-    examine(name, usage->bytes(), fs.capacity(), true, action);
-    examine(name, usage->inodes(), fs.inodes(), false, action);
+    const std::string action = fmt::format("raise the limit with 'curvefs fs update {}", fs.fs_name());
+    examine(name, usage->bytes(), fs.capacity(), true, action + " --capacity SIZE'");
+    examine(name, usage->inodes(), fs.inodes(), false, action + " --inodes N'");
     examine([&] { return "the volume of " + name(); }, usage->volume_bytes(), fs.volume().volume_size(), true,
             "grow the volume");
   }
@@ -586,7 +649,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
       examine(name, quota.used().files() + quota.used().subdirs(), quota.inodes(), false, action);
     }
   });
-  check->evidence = fmt::format("{} limits compared with their usage", limits);
+  check->evidence = fmt::format("{} of {} limits are nearly reached", check->findings.size(), limits);
 }
 
 void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
@@ -604,7 +667,9 @@ void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
                  fmt::format("copyset {} no longer has its metadata; it may have been deleted after the etcd "
                              "backup that the MDS runs on",
                              copyset.copyset_id()),
-                 "delete it with 'curvefs fs delete', without --data if you want to restore a backup of it");
+                 fmt::format("delete it with 'curvefs fs delete {} --yes', without --data if you want to "
+                             "restore a backup of it",
+                             fs->fs_name()));
     }
   }
   for (const auto& unknown : report.heartbeats.unknown_fs()) {
@@ -642,6 +707,14 @@ void HealthCheck::Add(Severity level, std::string object, std::string cause, std
                   Finding{level, std::move(object), std::move(cause), std::move(action)});
 }
 
+std::string HealthCheck::Summary() const {
+  if (evidence.empty()) return "needs an MDS leader";
+  const auto problems =
+      std::ranges::count_if(findings, [](const Finding& f) { return f.severity > kNotice; });
+  if (problems == 0) return evidence;
+  return fmt::format("{} problem{}; {}", problems, problems == 1 ? "" : "s", evidence);
+}
+
 Severity HealthCheck::severity() const {
   return !findings.empty() ? findings.front().severity : evidence.empty() ? kUnknown : kOk;
 }
@@ -677,6 +750,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   run("holdings", CheckHoldings);
   run("quotas", [&](const auto&, HealthCheck* check) { CheckQuotas(report, name_directory, check); });
   run("backups", CheckBackups);
+  run("snapshots", CheckSnapshots);
   run("file-systems", CheckFileSystems);
   health.level = LevelOf(health.checks);
   return health;

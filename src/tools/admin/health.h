@@ -31,6 +31,9 @@ struct HealthCheck {
   // Adds a finding after those that are at least as severe.
   void Add(Severity level, std::string object, std::string cause, std::string action);
   Severity severity() const;  // That of the worst finding.
+  // Returns the evidence, after the number of findings that need attention if there are any. The evidence
+  // alone may describe only the part that works.
+  std::string Summary() const;
 
   std::string name;
   std::string evidence;           // What was verified. Empty if the check could not run.

@@ -107,6 +107,40 @@ TEST_F(HealthTest, DegradedWhileHoldingIsStuck) {
   }
 }
 
+TEST_F(HealthTest, OverdueSchedulesMatterOnlyIfFilesHaveChanged) {
+  report_.file_systems.add_fs()->set_fs_id(4);
+  report_.copysets.mutable_copyset(0)->set_fs_id(4);
+  proto::FsUsage& usage = *Replica(1).add_file_system();
+  usage.set_fs_id(4);
+  usage.set_inodes(1);
+  usage.set_backup_interval_s(5);
+  usage.set_backup_age_s(11);
+  usage.set_changed_after_snapshot_id(0);
+  usage.add_scheduled()->set_overdue_s(601);
+  EXPECT_EQ(Summary(), "healthy");
+  usage.set_inodes(2);
+  EXPECT_EQ(Summary(), "degraded backups snapshots");
+  usage.set_backup_snapshot_id(7);
+  usage.mutable_scheduled(0)->set_newest_id(6);
+  usage.set_changed_after_snapshot_id(5);
+  EXPECT_EQ(Summary(), "healthy");
+  usage.set_changed_after_snapshot_id(6);
+  EXPECT_EQ(Summary(), "degraded snapshots");
+  usage.set_changed_after_snapshot_id(7);
+  EXPECT_EQ(Summary(), "degraded backups snapshots");
+  usage.set_backup_age_s(10);
+  usage.mutable_scheduled(0)->set_overdue_s(600);
+  EXPECT_EQ(Summary(), "healthy");
+}
+
+TEST(HealthCheck, SummaryStartsWithItsProblems) {
+  HealthCheck check{.evidence = "3 of 3 up"};
+  check.Add(Severity::kNotice, "", "", "");
+  EXPECT_EQ(check.Summary(), "3 of 3 up");
+  check.Add(Severity::kWarning, "", "", "");
+  EXPECT_EQ(check.Summary(), "1 problem; 3 of 3 up");
+}
+
 TEST_F(HealthTest, BlamesReplicaThatDiffersFromMajority) {
   Replica(2).mutable_scrub()->set_diverged(true);
   EXPECT_EQ(Summary(), "broken replica-digests");

@@ -36,7 +36,7 @@ Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
       {"name", fs.fs_name()},      {"id", fs.fs_id()},         {"ready", fs.state() == proto::FS_INITED},
       {"state", FsStateName(fs)},  {"mounts", fs.mount_num()}, {"data", fs::DataStoreText(fs)},
       {"capacity", fs.capacity()}, {"inodes", fs.inodes()},    {"volume_bytes", fs.volume().volume_size()},
-      {"used_bytes", nullptr},     {"used_inodes", nullptr}};
+      {"used_bytes", nullptr},     {"used_inodes", nullptr},   {"require_token", fs.require_token()}};
   if (const auto usage = report.UsageOf(fs.fs_id())) {
     json["used_bytes"] = usage->bytes();
     json["used_inodes"] = usage->inodes();
@@ -96,6 +96,7 @@ Json ChecksToJson(const std::vector<HealthCheck>& checks) {
     json.push_back({{"name", check.name},
                     {"severity", SeverityName(check.severity())},
                     {"evidence", check.evidence},
+                    {"summary", check.Summary()},
                     {"findings", std::move(findings)}});
   }
   return json;

@@ -33,8 +33,7 @@ constexpr int kExitCodeOfLevel[] = {kExitOk, kExitDegraded, kExitErrorsLeft};  /
 void PrintChecks(const std::vector<admin::HealthCheck>& checks, size_t max_findings = 10) {
   Table table(std::vector<Table::Column>(3), 2);
   for (const admin::HealthCheck& check : checks)
-    table.AddRow(admin::SeverityName(check.severity()), check.name,
-                 check.evidence.empty() ? "needs an MDS leader" : check.evidence);
+    table.AddRow(admin::SeverityName(check.severity()), check.name, check.Summary());
   table.Print();
   std::vector<admin::HealthCheck> sorted = checks;
   std::ranges::stable_sort(sorted, std::greater(), &admin::HealthCheck::severity);

@@ -115,6 +115,7 @@ Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& b
     ASSIGN_OR_RETURN(client::ConsistentCut cut, Connect());
     begin();
     last = Pin(cut, hold);
+    const bool timed_out = last.code() == Code::kUnavailable;  // The client has already retried.
     Duration pause = kAttemptPause, tenure = min_tenure;
     for (const auto& [copyset, member] : cut.members()) tenure = std::min(tenure, member.leader_tenure);
     if (last.ok() && tenure < min_tenure) {
@@ -123,7 +124,7 @@ Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& b
     }
     if (last.ok()) last = ReadPinned(cut, fs(), visit);
     (void)cut.ForAll(&Member::Unpin);
-    if (last.ok() || !IsRetryable(last.code())) return last;
+    if (last.ok() || timed_out || !IsRetryable(last.code())) return last;
     SleepFor(pause);
   }
   return {Code::kUnavailable,

@@ -203,7 +203,7 @@ Result<bool> FsMaintainer::FreeSpace() {
 
 void FsMaintainer::BeginPass() {
   partitions_ = meta_->KnownPartitions(/*refresh=*/true);
-  trash_.emplace(*meta_, fs::TrashCutoff(Clock::System().Wall(), trash_retention_));
+  trash_.emplace(*meta_, fs::TrashCutoff(meta_->clock().Wall(), trash_retention_));
   phase_ = Phase::kBackups;
   skipped_chunks_ = false;
 }

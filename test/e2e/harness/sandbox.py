@@ -118,6 +118,11 @@ class Sandbox:
             pytest.skip(f"{self.build_dir / name} has not been built")
         return self.build_dir / name
 
+    def wrong_clock(self, seconds):
+        """Returns the environment of a process whose wall clock is ahead by `seconds`."""
+        libraries = [os.environ.get("LD_PRELOAD"), str(self.program("wrong_clock.so"))]
+        return {"LD_PRELOAD": ":".join(filter(None, libraries)), "E2E_CLOCK_ERROR": seconds}
+
     def defer(self, function, *args, **options):
         """Calls the function in close(), after the processes have been killed."""
         self._cleanup.callback(function, *args, **options)

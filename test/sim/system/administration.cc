@@ -101,7 +101,11 @@ Status TakeBackup(System& system, Mount& mount) {
   const os::Time begin = os::Now();
   RETURN_IF_ERROR(StatusOnly(mount.Command("schedule", {{"backups", uint64_t{2}}})));
   ASSIGN_OR_RETURN(const fs::ControlFields backup, mount.Command("backup_create"));
-  system.backups[fs::NumberIn(backup, "id")] = {begin, os::Now()};
+  const uint64_t id = fs::NumberIn(backup, "id");
+  for (const auto& [other, taken] : system.backups) {
+    if (other >= id && taken.end < begin) os::Abort("wrong order: a restore would prefer an earlier backup");
+  }
+  system.backups[id] = {begin, os::Now()};
   return {};
 }
 

@@ -126,7 +126,10 @@ Status Deployment::CheckHealth() const {
   admin::Cluster cluster = Connect();
   ASSIGN_OR_RETURN(const auto report, admin::CollectClusterReport(cluster, admin::Verification::kScrub));
   for (const admin::HealthCheck& check : admin::EvaluateHealth(report).checks) {
-    if (check.severity() <= admin::Severity::kNotice || check.name == "quotas") continue;
+    // Only a mount can clear these.
+    const bool needs_mount = check.name == "quotas" || check.name == "backups" || check.name == "snapshots";
+    if (check.severity() <= admin::Severity::kNotice || needs_mount) continue;
+    if (check.name == "clock-skew" && scenario().wrong_clocks()) continue;
     const admin::Finding finding = check.findings.empty() ? admin::Finding() : check.findings.front();
     return {Code::kUnavailable, fmt::format("{}: {}: {}", check.name, finding.object, finding.cause)};
   }

@@ -83,6 +83,7 @@ Result<InodeId> Forget(vfs::Vfs& vfs, const Result<vfs::Entry>& entry) {
 Mount::Mount(const std::string& name, const Deployment& deployment) : Host(name), deployment_(deployment) {
   // The disk cache makes system calls of its own if its disk is Disk::Posix().
   machine.disk = new test::SimDisk;
+  if (scenario().wrong_clocks()) machine.wall_clock_error += os::Between(1s, 96h) - 48h;
 }
 
 fs::FileSystemOptions Mount::ChooseOptions() const {

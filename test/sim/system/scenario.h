@@ -39,6 +39,7 @@ class Scenario {
   bool mount_faults() { return Choose("mount_faults", {0, 1, 1}) != 0; }
   bool store_faults() { return store() != kDirectory && Enables("store_faults", 3); }
   Duration store_timeout() { return Choose("s3_timeout_s", {5, 5, 20, 60}) * 1s; }
+  bool wrong_clocks() { return !standalone() && Enables("wrong_clocks", 3); }  // Of the mounts.
   bool server_faults() { return !standalone() && Enables("server_faults", 2); }
   // Returns whether the run has the fault of this name, provided that it has faults of that class.
   bool Injects(const std::string& fault);

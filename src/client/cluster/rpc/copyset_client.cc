@@ -38,6 +38,11 @@ proto::ResponseHeader HeaderOf(const std::string& bytes) {
   return any.header();
 }
 
+// `reply` is the leader's description of the holder.
+Status RecallTimeoutError(Code code, const Status& reply) {
+  return {code, reply.message() + "; check that mount's access to the data store, and run 'curvefs status'"};
+}
+
 }  // namespace
 
 Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions options) {
@@ -213,6 +218,8 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
   CallResult result{Fail(Code::kUnavailable), false, false};
   Status last, refreshed;
   Duration recall_wait{};
+  Status awaited;  // The leader's last reply, if that has named the holder of a delegation.
+  SteadyTime replied_at = begin;
   const bool has_default_timeout = timeout == options_.timeout;
   const bool counts_timeout =
       timeout > Duration() && has_default_timeout && call != proto::MetaCall::kRenewSession;
@@ -226,7 +233,9 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
   for (uint32_t round = 0;; ++round) {
     const std::optional<Duration> time_left = MetadataTimeLimit::Remaining();
     if (time_left && *time_left <= Duration()) {
-      result.reply = Fail(Code::kUnavailable, "no metaserver replied within the time limit");
+      result.reply =
+          Fail(awaited.ok() ? Status(Code::kUnavailable, "no metaserver replied within the time limit")
+                            : RecallTimeoutError(Code::kUnavailable, awaited));
       return result;
     }
     attempts_.fetch_add(1, std::memory_order_relaxed);
@@ -250,12 +259,20 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
         result.outcome_unknown = true;
         unknown_.fetch_add(1, std::memory_order_relaxed);
       }
+      if (!MetadataTimeLimit::Expired()) awaited = {};
       try_next_server();
       ExpediteKeepAlive();
     } else {
       const proto::ResponseHeader header = HeaderOf(*result.reply);
       wait.Reattribute(WaitKind::kRecall, std::chrono::microseconds(header.recall_wait_us()));
       last = StatusOf(header);
+      // Some requests fail at once instead of waiting for the recall, so the pauses between them count too.
+      const Duration since_reply =
+          Clock::System().Steady() - std::exchange(replied_at, Clock::System().Steady());
+      const Duration waited = header.awaits_recall() && !awaited.ok()
+                                  ? since_reply
+                                  : std::chrono::microseconds(header.recall_wait_us());
+      awaited = header.awaits_recall() ? last : Status();
       switch (last.code()) {
         case Code::kNotLeader:
           ExpediteKeepAlive();
@@ -274,7 +291,7 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
           misses = 0;
           ExpediteKeepAlive();
           unavailable_.fetch_add(1, std::memory_order_relaxed);
-          if (has_default_timeout) recall_wait += std::chrono::microseconds(header.recall_wait_us());
+          if (has_default_timeout) recall_wait += waited;
           break;
         case Code::kTimedOut:
           misses = 0;
@@ -305,11 +322,13 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
     if (late && counts_timeout && !repeated) timed_out_at_ = now;
     const bool stuck = RecallHasTimedOut(recall_wait);
     if (stuck || late || abandoned() || !Pause(pause)) {
+      const Code code = result.outcome_unknown ? Code::kIo : Code::kUnavailable;
       result.reply =
-          Fail(result.outcome_unknown ? Code::kIo : Code::kUnavailable,
-               stuck ? last.message() + "; check the data store, and run 'curvefs status' to find that mount"
-                     : fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
-                                   options_.copyset, last));
+          stuck || !awaited.ok()
+              ? Fail(RecallTimeoutError(code, awaited.ok() ? last : awaited))
+              : Fail(code,
+                     fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
+                                 options_.copyset, last));
       return result;
     }
   }
@@ -356,6 +375,7 @@ Status CopysetClient::ReopenSession(uint64_t ended, Duration timeout) {
   ASSIGN_OR_RETURN(const proto::OpenSessionResponse opened,
                    Decode<proto::OpenSessionResponse>(
                        Call(proto::MetaCall::kOpenSession, request.SerializeAsString(), timeout).reply));
+  leader_clock_->Observe({opened.time_ns()});
   sessions_.fetch_add(1, std::memory_order_relaxed);
   {
     MutexLock lock(mu_);
@@ -376,6 +396,7 @@ Status CopysetClient::KeepAlive(bool with_leases) {
   CallResult result = Call(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
   if (result.session_expired) return ReopenSession(session, options_.timeout);
   ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(result.reply)));
+  leader_clock_->Observe({response.time_ns()});
   // The mutex keeps a late reply from reinstating a session that another thread has replaced.
   if (!LockUnlessCancelled(renewing_)) return CancelledError();
   const AdoptedLock renewing(renewing_);

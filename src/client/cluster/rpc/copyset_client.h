@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "client/cluster/cache/lease_cache.h"
+#include "client/cluster/rpc/leader_clock.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
@@ -112,6 +113,7 @@ class CopysetClient {
     }
   }
   LeaseCache& leases() { return leases_; }
+  std::shared_ptr<const Clock> leader_clock() const { return leader_clock_; }
   FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
   Duration recall_timeout() const { return options_.recall_timeout; }
@@ -275,6 +277,7 @@ class CopysetClient {
 
   const CopysetClientOptions options_;
   LeaseCache leases_;
+  const std::shared_ptr<LeaderClock> leader_clock_ = std::make_shared<LeaderClock>(Clock::System());
   // Lets an acknowledgment that the watcher has delayed find out whether the connections still exist.
   struct Lifetime {
     Mutex mu;  // Held while such an acknowledgment is sent.

@@ -107,20 +107,27 @@ Result<proto::CloneEntriesResponse> ClusterSnapshots::CloneEntries(proto::CloneE
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(parent));
   RETURN_IF_ERROR(session->meta->delegations().Flush());
   const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), {parent});
-  return session->client->Mutate<proto::CloneEntriesResponse>(MetaCall::kCloneEntries, std::move(request));
+  auto cloned =
+      session->client->Mutate<proto::CloneEntriesResponse>(MetaCall::kCloneEntries, std::move(request));
+  if (cloned && count_entries_) count_entries_(parent, cloned->inode_id().size());
+  return cloned;
 }
 
 Result<proto::ImportEntriesResponse> ClusterSnapshots::ImportEntries(proto::ImportEntriesRequest request) {
-  std::vector<InodeId> changed{InodeId(request.parent_inode_id())};
+  const InodeId parent(request.parent_inode_id());
+  std::vector<InodeId> changed{parent};
   for (const auto& entry : request.entry()) {
     for (const uint64_t id : {entry.replaces_inode_id(), entry.unnamed_inode_id()}) {
       if (id != 0) changed.emplace_back(id);
     }
   }
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(changed.front()));
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(parent));
   RETURN_IF_ERROR(session->meta->delegations().Flush());
   const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), std::move(changed));
-  return session->client->Mutate<proto::ImportEntriesResponse>(MetaCall::kImportEntries, std::move(request));
+  auto imported =
+      session->client->Mutate<proto::ImportEntriesResponse>(MetaCall::kImportEntries, std::move(request));
+  if (imported && count_entries_) count_entries_(parent, imported->inode_id().size());
+  return imported;
 }
 
 }  // namespace curvefs::client

@@ -8,10 +8,15 @@ namespace curvefs::client {
 
 class ClusterSnapshots final : public SnapshotClient {
  public:
-  // `meta` must outlive this object.
-  explicit ClusterSnapshots(ClusterMeta& meta) : meta_(meta) {}
+  // Receives the number of entries that a request has cloned or imported into a directory.
+  using EntryCounter = std::function<void(InodeId dir, uint64_t entries)>;
+
+  // `meta` must outlive this object. `count_entries` may be null.
+  explicit ClusterSnapshots(ClusterMeta& meta, EntryCounter count_entries = nullptr)
+      : meta_(meta), count_entries_(std::move(count_entries)) {}
 
   meta::FsContext context() const override { return meta_.context(); }
+  Timestamp Now() const override { return meta_.clock().Wall(); }
   Result<std::vector<PartitionId>> ListPartitions() override;
   Result<proto::ReadSnapshotResponse> ReadSnapshot(PartitionId partition,
                                                    proto::ReadSnapshotRequest request) override;
@@ -24,6 +29,7 @@ class ClusterSnapshots final : public SnapshotClient {
 
  private:
   ClusterMeta& meta_;
+  const EntryCounter count_entries_;
 };
 
 }  // namespace curvefs::client

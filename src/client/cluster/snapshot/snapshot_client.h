@@ -15,6 +15,8 @@ class SnapshotClient {
   virtual ~SnapshotClient() = default;
 
   virtual meta::FsContext context() const = 0;
+  // The clock for all times in the catalog. See MetaClient::SharedClock.
+  virtual Timestamp Now() const { return Clock::System().Wall(); }
   virtual Result<std::vector<PartitionId>> ListPartitions() = 0;
 
   virtual Result<proto::ReadSnapshotResponse> ReadSnapshot(PartitionId partition,

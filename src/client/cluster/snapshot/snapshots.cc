@@ -331,6 +331,7 @@ Result<Snapshot> CreateSnapshot(SnapshotClient& client, Snapshot entry,
                           kMaxSnapshots)};
     catalog.set_last_id(catalog.last_id() + 1);
     entry.set_id(catalog.last_id());
+    entry.set_created_ns(client.Now().ns);
     *catalog.add_snapshot() = entry;
     return {};
   }));

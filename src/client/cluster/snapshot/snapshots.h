@@ -26,7 +26,7 @@ Result<proto::Snapshot> FindSnapshot(SnapshotClient& client, std::string_view na
 // Applies `change`, again if another client was faster. If `change` fails, nothing is written.
 Status UpdateCatalog(SnapshotClient& client, const std::function<Status(proto::SnapshotCatalog&)>& change);
 
-// Takes a snapshot with the name, kind, time and backup id of `entry`. It has the mutations that any client
+// Takes a snapshot with the name, kind and backup id of `entry`. It has the mutations that any client
 // has completed, but not this process's dirty data. `precondition`, which may be null, is evaluated
 // atomically with adding the entry. Returns kExists if the name is in use, and kUnavailable if no instant was
 // found at which all copysets could pause.

@@ -58,7 +58,7 @@ class TemporarySnapshot {
     renewed_ = now;
     return client::UpdateCatalog(service_.client(), [&](proto::SnapshotCatalog& catalog) {
       for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
-        if (snapshot.id() == id_.value) snapshot.set_created_ns(Clock::System().Wall().ns);
+        if (snapshot.id() == id_.value) snapshot.set_created_ns(service_.client().Now().ns);
       }
       return Status();
     });

@@ -568,7 +568,7 @@ class Importer {
 
   meta::Deletion DescribeDeletion() const {
     if (fs_.vfs().admin().trash_retention() == Duration()) return {};
-    return {.time = Clock::System().Wall(), .process = run_id_, .uid = ::geteuid()};
+    return {.time = meta_.SharedClock().Wall(), .process = run_id_, .uid = ::geteuid()};
   }
 
   static Status WithPath(const std::string& path, const Status& error) {

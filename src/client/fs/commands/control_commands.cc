@@ -300,7 +300,8 @@ const std::vector<ControlCommand>& ControlCommands() {
       {"backup_create", BackupCreate, kAdminister},
       {"backup_list", BackupList, kWholeFs, {{"id", kNumber}, {"verify", kFlag}}},
       {"trash_list", TrashList, kRead, {{"path", kBytes}}, kForAllUsers},
-      {"trash_restore", TrashRestore, kWrite, {{"path", kBytes}, {"since_ns", kNumber}}, kForAllUsers},
+      {"trash_restore", TrashRestore, kWrite, {{"path", kBytes}, {"since_ns", kNumber}, {"age_ns", kNumber}},
+       kForAllUsers},
       {"trash_empty", TrashEmpty, kWrite, {{"path", kBytes}}, kForAllUsers},
   };
   // clang-format on

@@ -169,7 +169,7 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
             " quota_list quota_report quota_check snapshot_list snapshot_diff:old:new schedule"
             " backup_list:id:verify trash_list:path");
   EXPECT_EQ(AllowedRequests(*fs_, user, kRootInode),
-            " trash_list:path trash_restore:path:since_ns trash_empty:path");
+            " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 
   ASSERT_TRUE(vfs().MkDir(kRoot, kRootInode, "inside", 0755));
   const InodeId outside = vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;
@@ -179,7 +179,7 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
   EXPECT_EQ(AllowedRequests(*fs_, FakeControlSender(), outside),
             " remount probe losses locks trace:milliseconds warmup:threads:check:evict compact clone:name"
             " quota_get quota_set:bytes:inodes quota_list snapshot_list snapshot_diff:old:new"
-            " trash_list:path trash_restore:path:since_ns trash_empty:path");
+            " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 }
 
 TEST_F(ControlTest, LimitsOpenHandlesAndRequestSize) {

@@ -55,6 +55,10 @@ Result<ControlFields> TrashRestore(FileSystem& fs, const ControlFields& argument
   ASSIGN_OR_RETURN(TrashIndex index, LoadTrash(fs, arguments, progress));
   std::optional<Timestamp> since;
   if (arguments.contains("since_ns")) since = {static_cast<int64_t>(NumberIn(arguments, "since_ns"))};
+  if (arguments.contains("age_ns")) {
+    const auto now_ns = static_cast<uint64_t>(fs.meta().SharedClock().Wall().ns);
+    since = {static_cast<int64_t>(now_ns - std::min(now_ns, NumberIn(arguments, "age_ns")))};
+  }
   const uint64_t losses = fs.vfs().CountLosses();
   ASSIGN_OR_RETURN(const TrashIndex::Restored restored,
                    index.Restore(since, [&](InodeId inode, std::string_view name) {

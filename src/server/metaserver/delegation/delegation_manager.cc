@@ -45,27 +45,37 @@ Status NotDelegated(std::string_view why) {
 
 // ---- DelegationManager
 
+Duration DelegationManager::TenantRecallAge(const DelegationTable::Holder& holder) const {
+  if (holder.recalled.empty() || !holder.IsConfined()) return {};
+  return clock_.Steady() - std::ranges::min(std::views::values(holder.recalled));
+}
+
+bool DelegationManager::MayRenew(uint64_t session) const {
+  const auto holder = table_.holders().find(session);
+  return holder == table_.holders().end() ||
+         TenantRecallAge(holder->second) <= kMaxTenantRecall - fencing_delay();
+}
+
 void DelegationManager::Tick() {
   table_.Tick();
   std::erase_if(barred_until_, [this](const auto& barred) { return barred.second < clock_.Steady(); });
   if (table_.size() == 0) return;
-  // The margin allows for the drift of both clocks.
-  const SteadyTime silent_since = clock_.Steady() - validity() * 7 / 5;
+  const SteadyTime silent_since = clock_.Steady() - fencing_delay();
   const auto is_silent = [&](SteadyTime last_contact) {
     return last_contact < silent_since ||
            (last_contact < silent_since + validity() && InjectedBug("fence_early"));
   };
   std::vector<uint64_t> silent;
   for (const auto& [session, holder] : table_.holders()) {
+    if (holder.recalled.empty()) continue;
+    const Duration time = TenantRecallAge(holder);
     for (const auto& [partition, account] : holder.accounts) {
-      if (!account.subtree || holder.recalled.empty()) continue;
-      const Duration time = clock_.Steady() - std::ranges::min(std::views::values(holder.recalled));
-      // The session can then no longer renew, and so becomes silent.
-      if (time > kMaxTenantRecall) session_table_.SetEnding(session, true);
+      if (!account.subtree) continue;
       SteadyTime& barred = barred_until_[{partition.first, account.subtree}];
       barred = std::max(barred, clock_.Steady() + BarAfterRecall(time));
     }
-    if (!holder.recalled.empty() && is_silent(session_table_.LastContact(session)) &&
+    // At kMaxTenantRecall, MayRenew has refused all renewals for the fencing delay.
+    if ((time > kMaxTenantRecall || is_silent(session_table_.LastContact(session))) &&
         fencing_.insert(session).second)
       silent.push_back(session);
   }

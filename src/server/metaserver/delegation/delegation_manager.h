@@ -43,6 +43,10 @@ class DelegationManager {
   void BeginQuotaChange() { ++quota_changes_; }
   void EndQuotaChange() { --quota_changes_; }
 
+  // Returns false for a tenant that is slow to return a delegation. Its delegations then become invalid, so
+  // that it can be fenced.
+  bool MayRenew(uint64_t session) const;
+
   // How long a holder may rely on its delegations after it has sent a session renewal that succeeds.
   Duration validity() const { return std::min<Duration>(sessions_.timeout() / 2, std::chrono::seconds(5)); }
 
@@ -51,6 +55,10 @@ class DelegationManager {
  private:
   friend class DelegationTxn;
 
+  // How long after its last renewal a holder may be fenced. The margin allows for the drift of both clocks.
+  Duration fencing_delay() const { return validity() * 7 / 5; }
+  // Returns the age of the oldest recall if the holder has a subtree token, and otherwise zero.
+  Duration TenantRecallAge(const DelegationTable::Holder& holder) const;
   bool HasOwnerQuotas(FsId fs);
   // Includes the quotas of the inode's user and group.
   Result<std::vector<QuotaUsage>> QuotasAbove(FsId fs, const meta::Inode& inode);

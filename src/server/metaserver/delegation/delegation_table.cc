@@ -168,6 +168,17 @@ std::map<uint64_t, meta::Allowance> DelegationTable::ReservationsAgainst(InodeRe
   return reservations;
 }
 
+DelegationTable::OutstandingRecall DelegationTable::OldestRecallIn(FsId fs) const {
+  OutstandingRecall oldest;
+  const SteadyTime now = clock_.Steady();
+  for (const auto& [session, holder] : holders_) {
+    for (const auto& [inode, since] : holder.recalled) {
+      if (inode.fs == fs && now - since >= oldest.age) oldest = {session, now - since};
+    }
+  }
+  return oldest;
+}
+
 bool DelegationTable::IsContended(InodeRef inode, uint64_t session) const {
   const SteadyTime now = clock_.Steady();
   return now < no_grants_until_ || draining() || contention_.IsContended(inode, session, now);
@@ -194,7 +205,7 @@ void DelegationTable::Recall(const DelegationConflict& conflict, uint64_t reques
     if (session != requester && conflict.inodes.contains(inode)) contention_.NoteRecall(inode, now);
   }
   for (const uint64_t session : notify) SendRecall(session, &holders_.at(session));
-  if (then) waiters_.push_back({std::move(inodes), now + kMaxWait, std::move(then)});
+  if (then) waiters_.push_back({std::move(inodes), now + kMaxWait, std::move(then), RecallWait::Current()});
 }
 
 Status DelegationTable::RecallAll(FsId fs) {
@@ -234,6 +245,9 @@ void DelegationTable::ResumeWaiters() {
     if (waiter->inodes.empty() || now >= waiter->deadline) finished.splice(finished.end(), waiters_, waiter);
   }
   for (const Waiter& waiter : finished) {
+    const RecallWait::Scope scope(waiter.request);
+    if (const Entry* entry = waiter.inodes.empty() ? nullptr : Find(waiter.inodes.back()))
+      RecallWait::NoteHolder(entry->session);
     waiter.then(waiter.inodes.empty()
                     ? Status()
                     : Status(Code::kUnavailable,

@@ -25,6 +25,7 @@
 #include "meta/model/delegation.h"
 #include "server/metaserver/delegation/contention_tracker.h"
 #include "server/metaserver/lease/client_link.h"
+#include "server/metaserver/replica/recall_wait.h"
 
 namespace curvefs::metaserver {
 
@@ -97,9 +98,15 @@ class DelegationTable {
   // Returns the space that each session has reserved against the quota of `dir`.
   std::map<uint64_t, meta::Allowance> ReservationsAgainst(InodeRef dir) const;
   size_t size() const { return entries_.size(); }
+  struct OutstandingRecall {
+    uint64_t session = 0;  // 0: there is none.
+    Duration age{};
+  };
+  OutstandingRecall OldestRecallIn(FsId fs) const;
 
   // Recalls the delegations for a request of `requester` (0 for none). If `then` is not null, it runs later:
-  // with OK when all have been returned, with kUnavailable after kMaxWait, or with kNotLeader.
+  // with OK when all have been returned, with kUnavailable after kMaxWait, or with kNotLeader. It runs with
+  // the caller's RecallWait, which then names the holder.
   void Recall(const DelegationConflict& conflict, uint64_t requester, std::function<void(Status)> then);
   // Returns OK if nothing in `fs` is delegated. Otherwise recalls everything and returns kUnavailable.
   Status RecallAll(FsId fs);
@@ -144,6 +151,7 @@ class DelegationTable {
     std::vector<InodeRef> inodes;  // Those that may still be delegated.
     SteadyTime deadline;
     std::function<void(Status)> then;
+    RecallWait::Ptr request;
   };
 
   Status Put(std::string_view key, std::string_view value);

@@ -715,12 +715,15 @@ class ConfinedHolderTest : public DelegationTest {
 };
 
 TEST_F(ConfinedHolderTest, CannotIgnoreARecallByRenewingItsSession) {
-  for (int second = 0; second < 20 && table().size() > 0; ++second) {
-    (void)Try(holder, "RenewSession", proto::RenewSessionRequest());
+  int second = 0, last_renewal = 0;
+  for (; second < 20 && table().size() > 0; ++second) {
+    if (Try(holder, "RenewSession", proto::RenewSessionRequest()) == Code::kOk) last_renewal = second;
     (void)Try(holder, "ApplyOperations", proto::ApplyOperationsRequest());
     (void)Try(other, "Lookup", LookupOf(dir, "file"));
   }
   EXPECT_EQ(table().counters().fenced_holders, 1u);
+  EXPECT_LE(second, 11);
+  EXPECT_GE(second - last_renewal, 7) << "the holder may still rely on its delegations";
   holder = {.subdir = "/top"};
   Connect(holder);
   EXPECT_EQ(Acquire(holder, sibling), Code::kBusy);

@@ -9,6 +9,7 @@
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 #include "common/net/token.h"
+#include "meta/proto/client_id.h"
 #include "meta/proto/meta_methods.h"
 #include "server/metaserver/handlers/handler_call.h"
 
@@ -38,6 +39,19 @@ void ListTrash(const MetaTarget& target, std::shared_ptr<proto::ListTrashRequest
   const DelegationConflict holders{.sessions = delegations.HoldersIn(target.fs)};
   if (!request->recall() || holders.empty()) return list({});
   delegations.Recall(holders, 0, std::move(list));
+}
+
+// A tenant does not learn the hosts and paths of other mounts.
+std::string EncodeRecallFailure(const MetaTarget& target, Code code, uint64_t holder) {
+  const std::string owner = target.copyset->session_table().OwnerOf(holder);
+  proto::CloseSessionResponse response;
+  proto::ResponseHeader& header = *response.mutable_header();
+  header.set_status(ToWire(code));
+  header.set_message(
+      fmt::format("{} has not returned its delegations",
+                  target.subdir ? "client " + proto::ClientIdOf(owner) : proto::DescribeClient(owner)));
+  header.set_awaits_recall(true);
+  return response.SerializeAsString();
 }
 
 // Returns the table, sorted by number. A hand-written row overrides a generated one.
@@ -80,6 +94,9 @@ const MetaMethod* FindMetaMethod(std::string_view name) {
 
 std::string FailureOf(const MetaTarget& target, const Status& status) {
   if (status.code() == Code::kLocked) return EncodeLocked(status, target.copyset->locked_by());
+  const uint64_t holder = RecallWait::Current() ? RecallWait::Current()->holder : 0;
+  if (holder != 0 && (status.code() == Code::kUnavailable || status.code() == Code::kBusy))
+    return EncodeRecallFailure(target, status.code(), holder);
   if (status.code() != Code::kNotLeader) return EncodeFailure(status);
   target.group->Wake();
   const raft::ReplicaId leader = target.group->status().leader;

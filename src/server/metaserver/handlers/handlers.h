@@ -71,7 +71,8 @@ const MetaMethod* FindMetaMethod(std::string_view name);
 inline constexpr size_t kMaxListed = 10'000;
 inline constexpr size_t kMaxListedBytes = 1 << 20;
 
-// Encodes an error response, with the leader hint for kNotLeader or the lock holder for kLocked.
+// Encodes an error response, with the leader hint for kNotLeader, the lock holder for kLocked, or the holder
+// of a delegation that the current RecallWait names.
 std::string FailureOf(const MetaTarget& target, const Status& status);
 
 }  // namespace curvefs::metaserver

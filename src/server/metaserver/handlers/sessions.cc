@@ -22,9 +22,11 @@ Status ServeRenewSession(const MetaTarget& target, const meta::Reader&, const pr
                          proto::RenewSessionResponse* out) {
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
-  const raft::Term term = target.group->status().term;
+  if (!target.copyset->delegations().MayRenew(in.header().session_id()))
+    return {Code::kUnavailable, "the session must first return the delegations that have been recalled"};
   out->set_lease_ms(SessionLeaseMs(target));
-  out->set_term(term);
+  out->set_term(target.group->status().term);
+  out->set_time_ns(target.copyset->now().ns);
   return {};
 }
 
@@ -124,6 +126,7 @@ void OpenSession(const MetaTarget& target, std::shared_ptr<proto::OpenSessionReq
                                            response.set_session_id(*session);
                                            response.set_lease_ms(SessionLeaseMs(target));
                                            response.set_term(target.group->status().term);
+                                           response.set_time_ns(target.copyset->now().ns);
                                            reply(response.SerializeAsString());
                                          });
 }

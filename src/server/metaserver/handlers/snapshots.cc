@@ -1,6 +1,7 @@
 // The handlers for snapshots, for cloning trees (ADR 0049), and for pinned views (ADR 0016).
 
 #include "common/base/bytes.h"
+#include "common/base/format.h"
 #include "common/net/token.h"
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/model/delegation.h"
@@ -131,11 +132,30 @@ Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
   return {};
 }
 
+// A client of version 0.1.0 dates a snapshot by its own clock. A wrong time would postpone the backups of the
+// other clients, and make a restore prefer this one.
+Status CheckTimesOfNewSnapshots(const meta::Txn& txn, const proto::SnapshotCatalog& catalog) {
+  constexpr Duration kMaxError = std::chrono::minutes(5);
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog current, GetSnapshotCatalog(txn));
+  for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+    const int64_t time_ns = snapshot.created_ns();
+    if (snapshot.state() != proto::Snapshot::CREATING ||
+        (time_ns >= txn.now().ns - kMaxError.count() && time_ns <= txn.now().ns + kMaxError.count()) ||
+        std::ranges::count(current.snapshot(), time_ns, &proto::Snapshot::created_ns) > 0)
+      continue;
+    return {Code::kNotPermitted,
+            fmt::format("the snapshot has the time {}, but the metaserver has {}; synchronize the clocks",
+                        FormatTime({time_ns}), FormatTime(txn.now()))};
+  }
+  return {};
+}
+
 Status UpdateSnapshots(const MetaTarget&, meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
                        proto::UpdateSnapshotsResponse* out) {
   if (in.has_capture()) return {Code::kInvalid, "a snapshot can only be started with CaptureSnapshot"};
   RETURN_IF_ERROR(
       meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
+  if (in.has_catalog()) RETURN_IF_ERROR(CheckTimesOfNewSnapshots(txn, in.catalog()));
   return metaserver::UpdateSnapshots(txn, in, out);
 }
 

@@ -224,6 +224,7 @@ void FillReport(MetaServer& server, const HostedCopyset& hosted, proto::CopysetS
   for (proto::FsUsage& usage : *out->mutable_file_system()) {
     DescribeQuotas(hosted, &usage);
     DescribeHoldings(hosted, &usage);
+    DescribeChanges(hosted, &usage);
   }
   for (const proto::CopysetPeer& peer : out->peer()) {
     if (peer.replica_id() != out->replica_id() &&

@@ -34,19 +34,49 @@ meta::FsContext ContextOf(const HostedCopyset& hosted, FsId fs) {
   return context;
 }
 
-void DescribeBackups(const meta::Reader& reader, Timestamp now, proto::FsUsage* out) {
+// A time in the future comes from a wrong clock, and must not hide that nothing has followed it.
+uint64_t AgeInSeconds(Timestamp time, Timestamp now) {
+  return static_cast<uint64_t>(std::abs(now.sec() - time.sec()));
+}
+
+void DescribeScheduledSnapshots(const proto::SnapshotCatalog& catalog, Timestamp created, Timestamp now,
+                                proto::FsUsage* out) {
+  const proto::SnapshotSchedule& schedule = catalog.schedule();
+  const Timestamp enabled = std::max(created, Timestamp{schedule.enabled_ns()});
+  const auto describe = [&](const char* name, proto::Snapshot::Kind kind, uint64_t period_s) {
+    proto::FsUsage::ScheduledSnapshots& scheduled = *out->add_scheduled();
+    scheduled.set_kind(name);
+    uint64_t overdue_s = UINT64_MAX;
+    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+      if (snapshot.kind() != kind || snapshot.state() != proto::Snapshot::READY) continue;
+      scheduled.set_newest_id(snapshot.id());
+      overdue_s = std::max(AgeInSeconds({snapshot.created_ns()}, now), period_s) - period_s;
+    }
+    scheduled.set_overdue_s(std::min(overdue_s, AgeInSeconds(enabled, now)));
+  };
+  if (schedule.hourly() > 0) describe("hourly", proto::Snapshot::HOURLY, 3'600);
+  if (schedule.daily() > 0) describe("daily", proto::Snapshot::DAILY, 86'400);
+  if (schedule.weekly() > 0) describe("weekly", proto::Snapshot::WEEKLY, 7 * 86'400);
+}
+
+void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage* out) {
   std::string encoded;
   const auto catalog = GetSnapshotCatalog(reader);
   if (!catalog || !reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &encoded).ok()) return;
-  Timestamp last = meta::DecodeSuperBlock(encoded).value_or(meta::SuperBlock()).created;
+  const Timestamp created = meta::DecodeSuperBlock(encoded).value_or(meta::SuperBlock()).created;
+  Timestamp last = created;
   for (const proto::Snapshot& snapshot : catalog->snapshot()) {
-    if (snapshot.uploaded()) last = std::max(last, Timestamp{snapshot.created_ns()});
-    if (snapshot.uploaded() && std::ranges::count(out->backup_key_id(), snapshot.recovery_key_id()) == 0)
+    if (!snapshot.uploaded()) continue;
+    last = {snapshot.created_ns()};
+    out->set_backup_snapshot_id(snapshot.id());
+    if (std::ranges::count(out->backup_key_id(), snapshot.recovery_key_id()) == 0)
       out->add_backup_key_id(snapshot.recovery_key_id());
   }
-  out->set_backup_age_s(static_cast<uint64_t>(std::max<int64_t>(now.sec() - last.sec(), 0)));
+  // A restored file system starts with an old backup.
+  out->set_backup_age_s(std::min(AgeInSeconds(last, now), AgeInSeconds(created, now)));
   if (catalog->schedule().has_backup_interval_s())
     out->set_backup_interval_s(catalog->schedule().backup_interval_s());
+  DescribeScheduledSnapshots(*catalog, created, now, out);
 }
 
 }  // namespace
@@ -74,7 +104,7 @@ void DescribeFileSystems(const HostedCopyset& hosted,
     const meta::Reader reader = AppliedState(hosted, context);
     const meta::PartitionRecord counters = reader.GetPartition(partition).value_or(meta::PartitionRecord());
     if (partition == PartitionId(0) && reader.GetInode(kRootInode))
-      DescribeBackups(reader, hosted.copyset->now(), usage);
+      DescribeSchedules(reader, hosted.copyset->now(), usage);
     usage->set_inodes(usage->inodes() + counters.inodes);
     usage->set_bytes(usage->bytes() + counters.bytes);
     usage->set_volume_bytes(usage->volume_bytes() + counters.volume_bytes +
@@ -99,7 +129,7 @@ void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {
   ReplicatedCopyset& copyset = *hosted.copyset;
   const FsId fs(out->fs_id());
   const SteadyTime now = Clock::System().Steady();
-  Duration transaction{}, recall{};
+  Duration transaction{};
   const auto visit = [&](const meta::TransactionId&, const meta::Intent& intent) {
     transaction = std::max(transaction, meta::AgeOf(intent.since, copyset.now()));
     return true;
@@ -107,15 +137,23 @@ void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {
   (void)ForEachPartition(copyset.store(), [&](FsId owner, PartitionId partition) {  // Best effort.
     return owner != fs || meta::ForEachIntent(copyset.AppliedState(fs), partition, visit).ok();
   });
-  for (const auto& [session, holder] : copyset.delegations().table().holders()) {
-    for (const auto& [inode, since] : holder.recalled) {
-      if (inode.fs == fs) recall = std::max<Duration>(recall, now - since);
-    }
-  }
+  const auto recall = copyset.delegations().table().OldestRecallIn(fs);
   const auto in_ms = [](Duration age) { return static_cast<uint64_t>(age / std::chrono::milliseconds(1)); };
   out->set_oldest_transaction_ms(in_ms(transaction));
-  out->set_oldest_recall_ms(in_ms(recall));
+  out->set_oldest_recall_ms(in_ms(recall.age));
+  out->set_oldest_recall_client(copyset.session_table().OwnerOf(recall.session));
   out->set_oldest_pin_ms(in_ms(copyset.pins().AgeOfOldestPin(fs, now)));
+}
+
+void DescribeChanges(const HostedCopyset& hosted, proto::FsUsage* out) {
+  if (!hosted.group->leads()) return;
+  SnapshotId outdated;
+  (void)ForEachPartition(hosted.copyset->store(), [&](FsId fs, PartitionId partition) {  // Best effort.
+    if (fs.value == out->fs_id())
+      outdated = std::max(outdated, hosted.copyset->changes().NewestOutdatedSnapshot(fs, partition));
+    return true;
+  });
+  out->set_changed_after_snapshot_id(outdated.value);
 }
 
 void DescribeSessions(const HostedCopyset& hosted,
@@ -145,6 +183,10 @@ void InspectInodes(const HostedCopyset& hosted, FsId fs, const proto::InspectIno
     proto::InspectInodesResponse::Entry* entry = out->add_inode();
     entry->set_parent_inode_id(inode.parent.value);
     entry->set_is_directory(inode.is_dir());
+    if (inode.parent) continue;
+    const InodeId former =
+        inode.id ? inode.former_parent : hosted.copyset->orphans().FormerParentOf({fs, InodeId(id)});
+    entry->set_former_parent_inode_id(former.value);
   }
 }
 

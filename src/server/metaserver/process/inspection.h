@@ -16,6 +16,8 @@ void DescribeFileSystems(const HostedCopyset& hosted,
 void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out);
 // Adds the ages of the oldest transaction, recall and pin. Does nothing on a follower.
 void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out);
+// Adds the newest snapshot that lacks a change. Does nothing on a follower.
+void DescribeChanges(const HostedCopyset& hosted, proto::FsUsage* out);
 // Appends nothing on a follower.
 void DescribeSessions(const HostedCopyset& hosted,
                       google::protobuf::RepeatedPtrField<proto::SessionInfo>* out);

@@ -1,6 +1,7 @@
 #include "server/metaserver/replica/orphan_collector.h"
 
 #include <iterator>
+#include <utility>
 #include <vector>
 
 #include "common/base/log.h"
@@ -32,6 +33,7 @@ OrphanCollector::OrphanCollector(RequestPipeline& pipeline, const ProposalQueue&
 void OrphanCollector::StepDown() {
   purger_.Reset();
   intact_.clear();
+  for (auto& parents : former_parents_) parents = {};
 }
 
 bool OrphanCollector::MayPurge(InodeRef orphan) const {
@@ -58,9 +60,17 @@ bool OrphanCollector::HasPendingPurge(FsId fs) const {
   return purger_.has_steps_in_flight();
 }
 
+InodeId OrphanCollector::FormerParentOf(InodeRef purged) const {
+  for (const auto& parents : former_parents_) {
+    if (const auto found = parents.find(purged); found != parents.end()) return found->second;
+  }
+  return {};
+}
+
 void OrphanCollector::Scan() {
   constexpr size_t kMaxOrphansPerPartition = 20'000;
-  ++scans_;
+  constexpr uint64_t kScansToRememberParents = 8;  // Longer than the samples of a mount are valid.
+  if (++scans_ % kScansToRememberParents == 0) former_parents_[1] = std::exchange(former_parents_[0], {});
   for (auto it = intact_.begin(); it != intact_.end();) {
     auto& [orphan, until] = *it;
     // The retention time does not run while the orphan is open, or while clients cannot report opens.
@@ -81,8 +91,15 @@ void OrphanCollector::Scan() {
 }
 
 void OrphanCollector::PurgeNextBatch() {
+  constexpr size_t kMaxRememberedParents = 100'000;
   const std::vector<OrphanPurger::Step> steps = purger_.NextBatch();
-  for (const OrphanPurger::Step& step : steps) MarkPurgeStarted(step.orphan);
+  for (const OrphanPurger::Step& step : steps) {
+    MarkPurgeStarted(step.orphan);
+    const auto inode = ProposedState(step.orphan.fs).GetInode(step.orphan.inode);
+    // Most samples are directories, so files must leave space for them.
+    if (inode && former_parents_[0].size() < kMaxRememberedParents / (inode->is_dir() ? 1 : 2))
+      former_parents_[0][step.orphan] = inode->former_parent;
+  }
   for (const OrphanPurger::Step& step : steps) {
     pipeline_.Mutate(
         step.orphan.fs, [step](meta::Txn& txn) { return step.Run(txn); },

@@ -8,6 +8,8 @@
 // It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <cstdint>
 #include <map>
 
@@ -51,6 +53,9 @@ class OrphanCollector {
   void MarkPurgeStarted(InodeRef orphan) { intact_.erase(orphan); }
   // Returns true if an orphan of the file system is being purged, or will be within two scans.
   bool HasPendingPurge(FsId fs) const;
+  // Returns the directory from which an inode was deleted if it has been purged in the last seconds, and
+  // otherwise 0. `curvefs top` attributes the operations on the inode to that directory.
+  InodeId FormerParentOf(InodeRef purged) const;
 
  private:
   static constexpr int kScansToWaitForLink = 60;
@@ -71,6 +76,7 @@ class OrphanCollector {
   OrphanPurger purger_;
   uint64_t scans_ = 0;
   std::map<InodeRef, uint64_t> intact_;  // The value is the last scan that must skip the orphan.
+  absl::flat_hash_map<InodeRef, InodeId> former_parents_[2];  // The second has the older ones.
 };
 
 }  // namespace curvefs::metaserver

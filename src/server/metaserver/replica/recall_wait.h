@@ -34,7 +34,14 @@ struct RecallWait {
     return current;
   }
 
+  // Records that the current request is about to fail because `session`, unless that is 0, has not returned a
+  // delegation.
+  static void NoteHolder(uint64_t session) {
+    if (Current()) Current()->holder = session;
+  }
+
   Duration total{};
+  uint64_t holder = 0;
   // When the request first needed remote usage: the incarnation, and the last round that it had started.
   uint64_t usage_incarnation = 0, usage_round = 0;
 };

@@ -49,7 +49,9 @@ Status RepairLockManager::Acquire(FsId fs, uint64_t session) {
     const FsId used = session_table_.FsOf(other);
     return other != session && (!used || used == fs);
   });
-  if (!delegations_.RecallAll(fs).ok() || leased || sessions_.locks().HeldByOthers(session, fs))
+  const bool delegated = !delegations_.RecallAll(fs).ok();
+  if (delegated) RecallWait::NoteHolder(delegations_.OldestRecallIn(fs).session);
+  if (delegated || leased || sessions_.locks().HeldByOthers(session, fs))
     return {Code::kBusy, "cannot lock the file system: other clients are using it"};
   Result<bool> locked = false;
   RETURN_IF_ERROR(ForEachPartition(proposals_.applied_state(), [&](FsId owner, PartitionId partition) {

@@ -66,6 +66,7 @@ ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_
       repair_locks_(repair_lock_table_, proposals_, file_systems_, read_leases_, delegation_table_, sessions_,
                     session_table_, clock),
       orphans_(pipeline_, proposals_, file_systems_, repair_lock_table_, session_table_, pins_),
+      changes_(state_machine_->view()),
       scrubber_(proposals_, clock, options_.scrub_interval) {
   state_machine_->set_observer(this);
 }
@@ -102,6 +103,7 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
     file_systems_.StepDown();
     object_jobs_.Clear();
     orphans_.StepDown();
+    changes_.Clear();
     read_leases_.StepDown();
     delegation_table_.Clear();
     repair_locks_.StepDown();
@@ -138,6 +140,7 @@ void ReplicatedCopyset::RunMaintenance() {
   FenceEvictedClients();
   exchange_.Activate();
   file_systems_.ContinueCounting();
+  changes_.Continue();
   if (!pins_.paused()) {
     for (const auto& drop : trash_.TakeExcess())  // The background pass makes up for a failure.
       Mutate(drop.first, [op = drop.second](meta::Txn& txn) { return op.Evaluate(txn); }, [](const auto&) {});
@@ -251,11 +254,17 @@ void ReplicatedCopyset::SyncUsage(const proto::SyncUsageRequest& request, SyncDo
       });
 }
 
+Status ReplicatedCopyset::RecallAllDelegations(FsId fs) {
+  delegation_table_.ExcludeTenants();
+  Status s = delegation_table_.RecallAll(fs);
+  if (!s.ok()) RecallWait::NoteHolder(delegation_table_.OldestRecallIn(fs).session);
+  return s;
+}
+
 Status ReplicatedCopyset::Drain(FsId fs) {
   if (!proposals_.leads()) return Code::kNotLeader;
-  delegation_table_.ExcludeTenants();
   // Draining begins only afterward, because a slow holder must not stop the transactions of others.
-  RETURN_IF_ERROR(delegation_table_.RecallAll(fs));
+  RETURN_IF_ERROR(RecallAllDelegations(fs));
   delegation_table_.BeginDraining();
   Status s;
   RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {
@@ -272,8 +281,7 @@ void ReplicatedCopyset::PinState(PinOwner owner, uint64_t session, Duration max_
                                  std::function<void(Result<uint64_t>)> done) {
   if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
   if (Status s = repair_lock_table_.Admit(owner.fs, session); !s.ok()) return done(Fail(s));
-  delegation_table_.ExcludeTenants();
-  if (Status s = delegation_table_.RecallAll(owner.fs); !s.ok()) return done(Fail(s));
+  if (Status s = RecallAllDelegations(owner.fs); !s.ok()) return done(Fail(s));
   const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());
   if (!pin) return done(pin);
   proposals_.WaitForPending([this, id = *pin, owner, done = std::move(done)](const Status& s) {

@@ -18,6 +18,7 @@
 //   OrphanCollector       purging of deleted files
 //   ObjectJobs            which client deletes and repacks objects
 //   ReadViews             point-in-time views for fsck, gc and dump
+//   ChangeFinder          whether files have changed since a snapshot
 //   Scrubber              comparison of the replicas
 //
 // Not thread-safe: all methods run on the event loop of the Raft group. A callback may run before the call
@@ -44,6 +45,7 @@
 #include "meta/model/txn.h"
 #include "server/metaserver/delegation/delegation_manager.h"
 #include "server/metaserver/replica/background.h"
+#include "server/metaserver/replica/change_finder.h"
 #include "server/metaserver/replica/file_system_table.h"
 #include "server/metaserver/replica/object_jobs.h"
 #include "server/metaserver/replica/orphan_collector.h"
@@ -180,6 +182,7 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   OrphanCollector& orphans() { return orphans_; }
   ObjectJobs& object_jobs() { return object_jobs_; }
   ReadViews& pins() { return pins_; }
+  ChangeFinder& changes() { return changes_; }
   Scrubber& scrubber() { return scrubber_; }
 
   const kv::KVStore& store() const { return state_machine_->store(); }
@@ -191,6 +194,8 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
                     const Clock& clock, ReplicatedOptions options);
 
   void PurgeDroppedTenants();
+  // Returns kUnavailable until the file system has no delegations.
+  Status RecallAllDelegations(FsId fs);
 
   // CopysetStateMachine::Observer:
   void BeforeApply(std::string_view batch) override;
@@ -216,6 +221,7 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   DelegationManager delegations_;
   RepairLockManager repair_locks_;
   OrphanCollector orphans_;
+  ChangeFinder changes_;
   Scrubber scrubber_;
   bool purging_tenant_ = false;  // A batch of PurgeDroppedTenants is in flight.
 };

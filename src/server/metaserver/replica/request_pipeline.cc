@@ -7,7 +7,8 @@
 namespace curvefs::metaserver {
 
 RequestPipeline::Evaluation::Evaluation(RequestPipeline& pipeline, FsId fs, DelegationGuard::Request request)
-    : request_(request),
+    : fs_(fs),
+      request_(request),
       state_(request.mutation ? pipeline.proposals_.proposed_state() : pipeline.proposals_.applied_state()),
       locks_(state_, pipeline.file_systems_.ContextOf(fs), pipeline.clock_.Wall(), std::nullopt,
              meta::LockGuard::Partitions::kSome),
@@ -20,7 +21,17 @@ RequestPipeline::Recall RequestPipeline::RecallConflicts(Evaluation& evaluation,
   const uint64_t session = evaluation.request_.session;
   const meta::Txn* may_wait = evaluation.request_.mode.on_delegation == OnDelegation::kHolder ? nullptr : txn;
   if (exchange_.MustWait(may_wait) || (may_wait != nullptr && trash_.MustWait(*may_wait))) {
-    return InRequest(std::bind_front(&UsageExchange::Wait, &exchange_), /*timed=*/false);
+    const Recall wait = InRequest(std::bind_front(&UsageExchange::Wait, &exchange_), /*timed=*/false);
+    return [this, wait, fs = evaluation.fs_](std::function<void(Status)> then) {
+      wait([this, fs, then = std::move(then)](Status s) {
+        // The exchange recalls delegations before it applies a quota, so their holder is the likely cause.
+        if (s.code() == Code::kUnavailable) {
+          const auto [holder, age] = delegations_.OldestRecallIn(fs);
+          if (age >= DelegationTable::kMaxWait) RecallWait::NoteHolder(holder);
+        }
+        then(std::move(s));
+      });
+    };
   }
   // A batch that cannot be built is rejected by Commit.
   const kv::WriteBatch batch = txn != nullptr ? txn->ToBatch().value_or(kv::WriteBatch()) : kv::WriteBatch();

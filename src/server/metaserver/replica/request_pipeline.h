@@ -131,6 +131,7 @@ class RequestPipeline {
 
    private:
     friend class RequestPipeline;
+    const FsId fs_;
     const RecallWait::Scope wait_{RecallWait::Current() ? RecallWait::Current()
                                                         : std::make_shared<RecallWait>()};
     const DelegationGuard::Request request_;

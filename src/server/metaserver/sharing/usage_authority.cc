@@ -145,8 +145,8 @@ void UsageAuthority::NotifyAll(InodeId id) {
 
 void UsageAuthority::StartRound(InodeId id, Subject& subject) {
   subject.round = ++last_round_;
-  subject.round_began = host_.now();
-  rounds_.insert(id);
+  // Each retry of a waiting request starts a round. That must not postpone the timeout forever.
+  if (rounds_.insert(id).second) subject.round_began = host_.now();
   NotifyAll(id);
 }
 

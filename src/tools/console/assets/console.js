@@ -200,7 +200,7 @@ const usedText = fs => fs.used_bytes === null ? 'unknown'
 function checkRow(check) {
   const shown = check.findings.slice(0, 5);
   return el('div.check', {'data-check': check.name},
-    pill(check.severity), el('strong', check.name), el('span.muted', check.evidence || 'This check needs the MDS.'),
+    pill(check.severity), el('strong', check.name), el('span.muted', check.summary),
     shown.map(f => el(`div.finding.${f.severity}`,
                       `${capitalized(f.object)}: ${f.cause}.`, el('div.muted', `Next step: ${f.action}.`))),
     check.findings.length > shown.length &&
@@ -373,19 +373,20 @@ function treemap(directory) {
 function retentionCards(fs, retention) {
   const {snapshots, backups} = retention, verified = backups.findLast(backup => backup.verified);
   const fact = (name, value) => el('div.item.row', name, el('span.muted.tight', value));
-  const hint = (text, command) => el('div.item.muted', `${text} with `, el('code', `curvefs ${command}`), '.');
+  const hint = (text, command) => el('div.item.muted', `${text} with `, el('code', command), '.');
+  const token = fs.require_token ? ' --token-file FILE' : '';
   return el('div.zones',
-    card(`Snapshots (${count(snapshots.length)})`, snapshots.length === 0 ? hint('Take one', `snapshot create ${fs.name} NAME`)
+    card(`Snapshots (${count(snapshots.length)})`, snapshots.length === 0 ? hint('Take one', `curvefs snapshot create ${fs.name} NAME${token}`)
       : el('div.list', snapshots.map(s => fact(s.name, utcTime(s.created))).reverse())),
-    card(`Backups (${count(backups.length)})`, fs.volume_bytes ? hint('A volume has no backups. Save its metadata', 'dump')
-      : backups.length === 0 ? hint('Create one', `backup create ${fs.name}`) : [
+    card(`Backups (${count(backups.length)})`, fs.volume_bytes ? hint('A volume has no backups. Save its metadata', `curvefs dump ${fs.name} FILE${token}`)
+      : backups.length === 0 ? hint('Create one', `curvefs backup create ${fs.name}${token}`) : [
         fact('Newest', utcTime(backups.at(-1).created)),
         fact('Newest verified', verified ? utcTime(verified.created) : 'none'),
-        verified ? fact('Verified at', utcTime(verified.verified)) : hint('Verify one on a mount', 'backup verify MNT')]),
+        verified ? fact('Verified at', utcTime(verified.verified)) : hint('Verify one on a mount', 'curvefs backup verify MNT')]),
     card('Trash',
       fact('Retention', retention.trash_seconds ? duration(retention.trash_seconds) : 'off'),
       fact('Entries', (retention.trash_truncated ? 'more than ' : '') + count(retention.trash_entries)),
-      !retention.trash_seconds && hint('Enable it', `fs update ${fs.name} --trash 7d`)));
+      !retention.trash_seconds && hint('Enable it', `curvefs fs update ${fs.name} --trash 7d`)));
 }
 
 function renderFileSystems(cluster) {

@@ -1,0 +1,65 @@
+#include "server/metaserver/replica/change_finder.h"
+
+#include <algorithm>
+#include <tuple>
+
+#include "meta/model/delegation.h"
+#include "meta/model/snapshots.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+// A request can cover many file systems. Either amount blocks the event loop for a few milliseconds.
+constexpr size_t kVersionsPerRequest = 500, kVersionsPerSecond = 20'000;
+
+// Every change by a user modifies a quota or an inode with a name: a file, or the directory of an entry.
+bool DiffersForUsers(const kv::View& state, const meta::Version& version) {
+  if (meta::KindOfKey(version.key) == meta::KeyKind::kQuota) return true;
+  const auto visible_fields = [](std::optional<std::string_view> value) {
+    meta::Inode i = value ? meta::DecodeInode(InodeId(), *value).value_or(meta::Inode()) : meta::Inode();
+    if (i.nlink == 0) i = {};
+    return std::tuple(i.nlink, i.ctime, i.mtime, i.version, i.length, i.mode, i.uid, i.gid);
+  };
+  const auto live = state.FindValue(version.key);
+  return !live || visible_fields(version.value) != visible_fields(*live);
+}
+
+}  // namespace
+
+SnapshotId ChangeFinder::NewestOutdatedSnapshot(FsId fs, PartitionId partition) {
+  auto& entry = *passes_.try_emplace({fs, partition}).first;
+  Advance(entry, kVersionsPerRequest);
+  return entry.second.outdated;
+}
+
+void ChangeFinder::Continue() {
+  const auto next = std::ranges::find_if(passes_, [](const auto& e) { return !e.second.cursor.empty(); });
+  if (next != passes_.end()) Advance(*next, kVersionsPerSecond);
+}
+
+void ChangeFinder::Advance(Passes::value_type& entry, size_t max_versions) {
+  const auto [fs, partition] = entry.first;
+  Pass& pass = entry.second;
+  const std::string from = std::exchange(pass.cursor, {});
+  const meta::FsContext context{.fs = fs};
+  const auto history = meta::GetMarker({state_, context}, partition, SnapshotId());
+  if (!history) return;  // The partition has never had a snapshot.
+  for (const meta::KeyKind kind : {meta::KeyKind::kInode, meta::KeyKind::kQuota}) {
+    const std::string begin = meta::VersionPrefix(meta::KindPrefix(fs, partition, kind));
+    const std::string end = kv::PrefixEnd(begin);
+    if (pass.outdated >= history->highest || !pass.cursor.empty() || from >= end) continue;
+    // After an error, the next pass starts over.
+    (void)state_.Scan(std::max(from, begin), end, [&](std::string_view key, std::string_view value) {
+      if (max_versions-- == 0) {
+        pass.cursor = key;
+        return false;
+      }
+      const auto version = meta::DecodeVersion(key, value);
+      if (version && version->snapshot > pass.outdated && DiffersForUsers(state_, *version))
+        pass.outdated = version->snapshot;
+      return pass.outdated < history->highest;
+    });
+  }
+}
+
+}  // namespace curvefs::metaserver

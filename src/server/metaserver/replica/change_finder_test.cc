@@ -1,0 +1,71 @@
+#include "server/metaserver/replica/change_finder.h"
+
+#include <gtest/gtest.h>
+
+#include "meta/kv/scratch_memory.h"
+#include "meta/model/snapshots.h"
+
+namespace curvefs::metaserver {
+namespace {
+
+// The inodes 2 to kLastInode exist before the first snapshot.
+class ChangeFinderTest : public testing::Test {
+ protected:
+  static constexpr uint64_t kLastInode = 1'500;
+
+  ChangeFinderTest() {
+    Apply([&](meta::Txn& txn) {
+      ASSERT_TRUE(txn.ReserveInodeIds(PartitionId(0), kLastInode));
+      for (uint64_t id = 2; id <= kLastInode; ++id) Put(txn, {.id = InodeId(id)});
+    });
+  }
+  void Put(meta::Txn& txn, meta::Inode inode) {
+    inode.mode = S_IFREG;
+    inode.nlink = 1;
+    txn.Set(meta::InodeKey(fs_.fs, inode.id), meta::EncodeInode(inode));
+  }
+  void Apply(const std::function<void(meta::Txn&)>& change) {
+    meta::Txn txn(*store_, fs_, {});
+    change(txn);
+    const kv::WriteBatch batch = txn.ToBatch().value();
+    ASSERT_TRUE(meta::ApplyWithVersions(*store_, keeper_, batch.encoded(), store_->applied() + 1).ok());
+  }
+  void Snapshot(uint32_t id) {
+    Apply(
+        [&](meta::Txn& txn) { ASSERT_TRUE(meta::AddMarker(txn, PartitionId(0), SnapshotId(id), "").ok()); });
+  }
+  uint32_t Outdated() { return finder_.NewestOutdatedSnapshot(fs_.fs, PartitionId(0)).value; }
+
+  const meta::FsContext fs_;
+  const std::unique_ptr<kv::KVStore> store_ = kv::MakeScratchStore();
+  meta::VersionKeeper keeper_;
+  ChangeFinder finder_{*store_};
+};
+
+TEST_F(ChangeFinderTest, ReportsNewestSnapshotBeforeAChange) {
+  Snapshot(1);
+  Snapshot(2);
+  EXPECT_EQ(Outdated(), 0u);
+  Apply([&](meta::Txn& txn) { Put(txn, {.id = InodeId(2), .ctime = {1}}); });
+  Snapshot(3);
+  EXPECT_EQ(Outdated(), 2u);
+  Apply(
+      [&](meta::Txn& txn) { txn.Set(meta::QuotaKey(fs_.fs, InodeId(2)), meta::EncodeQuota({.bytes = 1})); });
+  EXPECT_EQ(Outdated(), 3u);
+}
+
+TEST_F(ChangeFinderTest, FindsOneChangeBehindManyAccessTimes) {
+  Snapshot(1);
+  Apply([&](meta::Txn& txn) {
+    for (uint64_t id = 2; id <= kLastInode; ++id) Put(txn, {.id = InodeId(id), .atime = {1}});
+  });
+  for (int i = 0; i < 5; ++i) EXPECT_EQ(Outdated(), 0u);
+  Apply([&](meta::Txn& txn) { txn.Del(meta::InodeKey(fs_.fs, InodeId(kLastInode))); });
+  finder_.Clear();
+  EXPECT_EQ(Outdated(), 0u) << "a request does a bounded amount of work";
+  finder_.Continue();
+  EXPECT_EQ(Outdated(), 1u);
+}
+
+}  // namespace
+}  // namespace curvefs::metaserver
