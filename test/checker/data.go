@@ -226,9 +226,12 @@ func (f *fileHistory) permitsError(c *Call) bool {
 	case unix.EIO:
 		return c.End >= f.atRisk[c.mount()]
 	case unix.EINTR:
-		return c.reads() && f.truncatedDuring(c, func(t *Call) bool { return t.mount() != c.mount() })
+		// The kernel may not have applied a truncation of the last moments.
+		return c.reads() && f.truncations.any(func(t *Call) bool { return t.overlaps(c.Start-200e6, c.End) })
 	case sigbus:
-		return f.truncatedDuring(c, func(*Call) bool { return true }) || f.mayHaveFailed(c)
+		// fstat can report the size of a write before the kernel has extended the file.
+		extends := func(w *Call) bool { return w.mount() == c.mount() && w.overlaps(c.Start, c.End) }
+		return f.truncatedDuring(c, func(*Call) bool { return true }) || f.changes.any(extends) || f.mayHaveFailed(c)
 	}
 	return false
 }
@@ -348,6 +351,16 @@ func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 	// after the end of the file in whichever page becomes the last one.
 	if value == 0 && f.truncatedDuring(c, func(t *Call) bool {
 		return t.Offset <= offset && (offset < endOfPage(t.Offset) || c.Op == "mmap")
+	}) {
+		return true
+	}
+	// The kernel applies O_TRUNC to its own size late, and sendfile does not ask for the size again.
+	if c.Op == "sendfile" && value == absent && f.truncations.any(func(t *Call) bool {
+		return t.Op == "open-file" && t.mount() == c.mount() && t.Start <= c.End && f.changes.any(func(w *Call) bool {
+			return w != t && w.mount() == c.mount() && w.overlaps(t.Start, t.End) && !f.changes.any(func(later *Call) bool {
+				return later.truncates() && later.Start > t.End && later.End < c.Start
+			})
+		})
 	}) {
 		return true
 	}

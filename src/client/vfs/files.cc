@@ -195,9 +195,9 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
     }
     if (node->runs_program()) RETURN_IF_ERROR(CheckNotOverwritten(c.meta, *node, handle));
     short_read.end = offset + TotalSize(data);
-    // The kernel asks for a page that is wholly beyond the end only if its length is too large.
-    if (fills_pages && c.meta.shared() && short_read.end + data::PageOrigins::page_bytes() <= offset + n &&
-        !c.kernel_cache.AwaitTruncation(*node, offset + n))
+    if (fills_pages && c.meta.shared() && short_read.end < offset + n &&
+        node->WithPages([&](KernelPages& pages) { return pages.RacesWithTruncation(short_read); }) &&
+        !c.kernel_cache.AwaitTruncation(*node, UINT64_MAX))
       return Fail(Code::kWouldBlock);
     short_read.version = inode.version;
     if (fills_pages && c.meta.shared() && short_read.end < offset + n &&

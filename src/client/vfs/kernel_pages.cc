@@ -104,6 +104,7 @@ void KernelPages::ExpectLength(uint64_t length) {
 }
 
 void KernelPages::BeginTruncation(uint64_t length) {
+  truncated_from_ = truncations_ > 0 ? std::max(truncated_from_, max_length_) : max_length_;
   truncated_to_ = truncations_++ > 0 ? std::min(truncated_to_, length) : length;
   max_length_ = std::min(max_length_, length);
   NoteOwnChange();
@@ -112,6 +113,12 @@ void KernelPages::BeginTruncation(uint64_t length) {
 void KernelPages::EndTruncation(SteadyTime now) {
   --truncations_;
   truncation_applied_at_ = now + kResumeTime;
+}
+
+// The kernel asks for a page that is wholly beyond the end only if its length is too large.
+bool KernelPages::RacesWithTruncation(const ShortRead& read) const {
+  return read.end + data::PageOrigins::page_bytes() <= read.range.end ||
+         (truncations_ > 0 && read.end < std::max(truncated_from_, max_length_));
 }
 
 bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {

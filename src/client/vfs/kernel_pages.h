@@ -94,6 +94,8 @@ class KernelPages {
     read->max_length = max_length_;
     read->expectations = expectations_;
   }
+  // Returns whether the read must wait until the kernel has applied any truncation by this mount.
+  bool RacesWithTruncation(const ShortRead& read) const;
   // Returns false if the kernel might not lower its length to the end of the data. It accepts the retry.
   bool AdmitShortRead(const ShortRead& read, SteadyTime now);
   // Until this time, nothing may invalidate the inode, because the kernel may be processing a short read.
@@ -147,7 +149,7 @@ class KernelPages {
            expectations_ = 0;  // The last argument of ExpectLength, and how often it has changed.
   bool watched_ = false;
   uint32_t truncations_ = 0;  // Those in progress.
-  uint64_t truncated_to_ = 0;
+  uint64_t truncated_from_ = 0, truncated_to_ = 0;
   SteadyTime truncation_applied_at_{};
 };
 
