@@ -1,7 +1,9 @@
 // Tests the client against the test server: requests, retries and error messages.
 #include "store/s3/client.h"
 
+#include <dlfcn.h>
 #include <gtest/gtest.h>
+#include <netdb.h>
 #include <unistd.h>
 
 #include <array>
@@ -18,12 +20,32 @@
 #include "store/s3/s3_fixture_test.h"
 #include "store/s3/signer.h"
 
+static std::atomic<const char*> address_of_moving_host;
+
+// Replaces the resolver of libcurl for one name.
+extern "C" int getaddrinfo(const char* host, const char* service, const addrinfo* hints, addrinfo** found) {
+  const auto resolve = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
+  const bool moving = host != nullptr && std::string_view(host) == "moving.test";
+  return resolve(moving ? address_of_moving_host.load() : host, service, hints, found);
+}
+
 namespace curvefs::object::s3 {
 namespace {
 
 using std::chrono::milliseconds;
 
 class ClientTest : public S3Test {};
+
+TEST_F(ClientTest, ResolvesTheEndpointAgainAfterAFailure) {
+  ClientOptions options = NoRetryOptions();
+  options.endpoint =
+      *Endpoint::Parse("http://moving.test" + server_.endpoint().substr(server_.endpoint().rfind(':')));
+  const auto client = MakeClient(options);
+  address_of_moving_host = "127.0.0.2";  // The server does not listen there.
+  ASSERT_EQ(client->Put("k", One("data")).code(), Code::kUnavailable);
+  address_of_moving_host = "127.0.0.1";
+  EXPECT_EQ(client->Put("k", One("data")).ToString(), Status().ToString());
+}
 
 TEST_F(ClientTest, PutGetHeadAndDeleteRoundTrip) {
   const std::string bytes = RandomBytes(3'000'001);

@@ -9,6 +9,7 @@
 #include <cstring>
 #include <deque>
 #include <list>
+#include <optional>
 #include <thread>
 
 #include "common/base/blocking.h"
@@ -25,6 +26,7 @@ constexpr long kSendBuffer = 512 << 10;
 constexpr long kReceiveBuffer = 256 << 10;
 constexpr int kInitialReceiveWindow = 4 << 20;  // One object.
 constexpr long kLimitedBuffer = 16 << 10;       // Smaller transfers make a bandwidth limit smoother.
+constexpr long kDnsCacheSeconds = 60;           // The default of libcurl.
 constexpr Duration kMaxPollTimeout = std::chrono::seconds(1);
 
 struct Batch {  // The exchanges of one call of Run.
@@ -180,6 +182,8 @@ class Transport::Driver {
   std::deque<Running*> paused_;
   RateLimit up_, down_;
   SteadyTime now_;
+  SteadyTime served_at_;                    // When the server last replied without an error of its own.
+  std::optional<SteadyTime> suspected_at_;  // When a failure last suggested that its address has changed.
 
   std::atomic<uint64_t> exchanges_ = 0, connections_ = 0, sent_ = 0, received_ = 0, in_flight_ = 0;
   std::atomic<bool> given_up_ = false;
@@ -366,6 +370,12 @@ void Transport::Driver::SetUp(Running* r) {
   set(CURLOPT_HTTP_VERSION,
       long{CURL_HTTP_VERSION_1_1});  // With HTTP/2, all exchanges would share one connection.
   set(CURLOPT_TCP_KEEPALIVE, 1L);
+  if (suspected_at_) {
+    // Use no address and no connection from before that failure. A lifetime of 0 would mean no limit.
+    const long age_s = std::max<long>(0, (now_ - *suspected_at_) / std::chrono::seconds(1));
+    set(CURLOPT_DNS_CACHE_TIMEOUT, std::min(age_s, kDnsCacheSeconds));
+    age_s == 0 ? set(CURLOPT_FRESH_CONNECT, 1L) : set(CURLOPT_MAXLIFETIME_CONN, age_s);
+  }
   // With a bandwidth limit, the window must hold the sender back.
   if (!down_.limited()) set(CURLOPT_SOCKOPTFUNCTION, &EnlargeReceiveWindow);
   set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(options_.connect_timeout / milliseconds(1)));
@@ -566,6 +576,13 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   e->outcome = r->too_long ? Exchange::Outcome::kTooLong : OutcomeOf(code);
   if (e->outcome != Exchange::Outcome::kReplied)
     e->error = why != nullptr ? why : r->error[0] != '\0' ? r->error : curl_easy_strerror(code);
+  // A proxy that has been retired replies with errors. A server that only throttles also serves some
+  // requests.
+  if (e->outcome == Exchange::Outcome::kReplied && status < 500) {
+    served_at_ = now_;
+  } else if (!r->batch->cancelled && (status == 0 || now_ - served_at_ > std::chrono::seconds(1))) {
+    suspected_at_ = Now();
+  }
   if (e->outcome == Exchange::Outcome::kReplied && (e->method == "GET" || e->method == "HEAD")) {
     curl_off_t sent_us = 0, replied_us = 0;
     curl_easy_getinfo(r->easy, CURLINFO_PRETRANSFER_TIME_T, &sent_us);
