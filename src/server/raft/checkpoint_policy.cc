@@ -9,17 +9,17 @@ void CheckpointPolicy::OnTransferStarted() {
   hold_until_tick_ = 0;
 }
 
-bool CheckpointPolicy::IsLogLong() const {
-  return state_.applied - state_.checkpoint.index >= host_.options.checkpoint_entries ||
-         applied_bytes_ >= host_.options.checkpoint_bytes;
-}
-
-// Rewriting a large state to discard a comparatively small log is wasteful, unless that log prevents
-// trimming.
 bool CheckpointPolicy::IsDue() const {
-  if (!IsLogLong() || state_.ticks < hold_until_tick_) return false;
-  const uint64_t cost = machine_.checkpoint_cost_bytes();
+  if (state_.ticks < hold_until_tick_) return false;
   const GroupLogInfo log = *host_.log.Info(state_.group);
+  // A checkpoint does not help if most of the log is retained for a follower.
+  const bool is_long = state_.applied - state_.checkpoint.index >= host_.options.checkpoint_entries ||
+                       applied_bytes_ >= host_.options.checkpoint_bytes ||
+                       (log.bytes > log.limit_bytes && applied_bytes_ > log.bytes / 2);
+  if (!is_long) return false;
+  // Rewriting a large state to discard a comparatively small log is wasteful, unless that log prevents
+  // trimming.
+  const uint64_t cost = machine_.checkpoint_cost_bytes();
   return cost <= host_.options.checkpoint_bytes || log.bytes >= cost / 4 || log.blocks_trim;
 }
 

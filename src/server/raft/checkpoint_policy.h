@@ -28,8 +28,6 @@ class CheckpointPolicy {
   bool TryStart();
   void OnFinished(bool success);
 
-  // True if checkpoint_entries or checkpoint_bytes have been applied since the last checkpoint.
-  bool IsLogLong() const;
   bool requested() const { return requested_; }
   bool in_progress() const { return in_progress_; }
 

@@ -31,6 +31,7 @@ class CheckpointSender {
   State Tick(Transport& transport);
   State OnReply(const CheckpointReply& reply, Transport& transport);
   Index index() const { return reader_->meta().index; }  // The checkpoint's index.
+  uint64_t sent_bytes() const { return offset_; }
 
  private:
   CheckpointChunk chunk_;  // The fields that all chunks have in common.

@@ -210,9 +210,12 @@ void Driver::Tick() {
   reads_.Tick();
   if (transfer_) ContinueLeaderTransfer();
   if (resigning_ticks_ > 0) ResignAfterRemoval();
-  if (!stopped() && checkpoint_policy_.IsLogLong() && host_.log.Info(id())->blocks_trim) MaybeCheckpoint();
   // A replica must not start an election while it installs a checkpoint, however long that takes.
   if (stopped() || installing()) return;
+  if (const GroupLogInfo log = *host_.log.Info(id()); log.bytes > log.limit_bytes || log.blocks_trim) {
+    if (phase_ == Phase::kIdle) outgoing_.CompactLog();
+    MaybeCheckpoint();
+  }
   quiescence_.CheckPeers();
   if (quiescence_.quiescent()) return;
   ++state_.ticks;
@@ -563,14 +566,7 @@ void Driver::OnCheckpointTaken(Result<CheckpointMeta> taken) {
   } else {
     state_.checkpoint = *taken;
     host_.engine.OnCheckpointCreated(id(), *taken);
-    const Index keep = host_.options.keep_entries;
-    const Index upto = outgoing_.LimitCompaction(taken->index > keep ? taken->index - keep : 0);
-    const std::optional<Term> term = host_.log.TermOf(id(), upto);
-    // If compaction fails, the log only stays longer than necessary.
-    if (upto > host_.log.Info(id())->base.index && term &&
-        host_.log.Compact(id(), {.index = upto, .term = *term, .members = {}}).ok()) {
-      host_.engine.Compact(id(), upto);
-    }
+    outgoing_.CompactLog();
   }
   StepReceivedCheckpoint();
   pump_();

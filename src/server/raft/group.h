@@ -29,6 +29,8 @@ struct TransferOptions {
   uint32_t timeout_ticks = 100;     // A transfer without progress fails after this long.
   uint32_t backoff_ticks = 100;     // The delay before the next attempt if the receiver refused.
   uint32_t install_ticks = 10'000;  // How long the log is retained for a replica that is installing.
+  // The log is retained for a replica only while it is at most this much larger than the bytes sent.
+  uint64_t retain_bytes = 256 << 20;
 };
 
 // Options for all groups of a host. A tick is one call of Host::Tick.
@@ -43,8 +45,10 @@ struct GroupOptions {
   // A new Raft checkpoint is taken once this many entries or bytes were applied since the last one.
   uint64_t checkpoint_entries = 100'000;
   uint64_t checkpoint_bytes = 64 << 20;
-  uint64_t keep_entries = 1'000;  // Entries retained before a checkpoint, for followers that lag.
-  uint64_t promote_lag = 1'000;   // A learner that lags by more entries cannot be promoted.
+  // Both limit the entries that are retained before a checkpoint, for followers that lag.
+  uint64_t keep_entries = 1'000;
+  uint64_t keep_bytes = 8 << 20;
+  uint64_t promote_lag = 1'000;  // A learner that lags by more entries cannot be promoted.
   TransferOptions transfer;
   LeaseOptions lease;
 };

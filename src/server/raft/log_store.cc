@@ -174,11 +174,24 @@ std::optional<GroupLogInfo> LogStore::Info(GroupId group) const {
   auto it = groups_.find(group);
   if (it == groups_.end()) return std::nullopt;
   const GroupLog& log = it->second;
-  return GroupLogInfo{.hard = log.hard,
-                      .base = log.base,
-                      .last = log.last(),
-                      .bytes = log.bytes,
-                      .blocks_trim = log.trims_waited > 0};
+  return GroupLogInfo{
+      .hard = log.hard,
+      .base = log.base,
+      .last = log.last(),
+      .bytes = log.bytes,
+      .blocks_trim = log.trims_waited > 0,
+      .limit_bytes = std::min(share_bytes_, log.trims_waited > 0 ? options_.eager_copy_bytes : UINT64_MAX)};
+}
+
+Index LogStore::BaseWithin(GroupId group, Index last, uint64_t max_bytes) const {
+  MutexLock lock(mu_);
+  const GroupLog& log = groups_.at(group);
+  Index base = std::clamp(last, log.base.index, log.last());
+  for (uint64_t bytes = 0; base > log.base.index; --base) {
+    bytes += log.slots[base - log.base.index - 1].size;
+    if (bytes > max_bytes) break;
+  }
+  return base;
 }
 
 std::optional<Term> LogStore::TermOf(GroupId group, Index index) const {
@@ -333,26 +346,24 @@ Seq LogStore::GroupLog::OldestFrame() const {
 
 Status LogStore::Trim() {
   MutexLock trimming(trimming_mu_);
-  // If nonzero, live records before this frame are copied so that the oldest segment can be deleted.
-  Seq keep_from = 0;
-  uint64_t total = 0;
-  {
-    MutexLock lock(places_mu_);
-    size_t segments = 0;
-    Seq segment = 0, second = 0;
-    for (const kv::FrameLocation& place : places_) {
-      if (place.segment == segment) continue;
-      segment = place.segment;
-      if (++segments == 2) second = segment;
-    }
-    if (segments > options_.max_segments) keep_from = second;
-    total = segments * options_.journal.segment_bytes;
-  }
+  uint64_t live_bytes = 0;
   {
     MutexLock lock(mu_);
-    uint64_t live_bytes = 0;
     for (const auto& [group, log] : groups_) live_bytes += log.bytes + log.slots.size() * kEntryOnDisk;
-    if (2 * live_bytes > total) keep_from = 0;
+    share_bytes_ =
+        live_bytes > options_.max_live_bytes ? options_.max_live_bytes / groups_.size() : UINT64_MAX;
+  }
+  // If nonzero, live records before this frame are copied so that the segments before it can be deleted.
+  Seq keep_from = 0;
+  {
+    MutexLock lock(places_mu_);
+    std::vector<Seq> segments;
+    for (const kv::FrameLocation& place : places_) {
+      if (segments.empty() || segments.back() != place.segment) segments.push_back(place.segment);
+    }
+    const size_t allowed =
+        std::max<size_t>({options_.max_segments, 2 * live_bytes / options_.journal.segment_bytes, 1});
+    if (segments.size() > allowed) keep_from = segments[segments.size() - allowed];
   }
   RETURN_IF_ERROR(CopyOld(keep_from));
   Seq upto = 0;

@@ -9,7 +9,8 @@
 // the payloads that are recent or not yet written. Other payloads are read from disk and verified.
 //
 // Trim deletes the segments that no group needs. If there are too many segments, it first copies the live
-// records of the oldest one to the end of the stream, so that an idle group cannot pin the log of a busy one.
+// records of the oldest ones to the end of the stream, so that an idle group cannot pin the log of a busy
+// one. It thereby keeps the stream within twice the live bytes, or within max_segments.
 //
 // All functions are thread-safe. The caller must serialize the changes to each group.
 #pragma once
@@ -47,14 +48,17 @@ struct LogOptions {
   // instead.
   uint64_t eager_copy_bytes = 64 << 20;
   uint32_t max_deferred_trims = 12;
+  // If all logs together are larger, Trim gives each group an equal share as GroupLogInfo::limit_bytes.
+  uint64_t max_live_bytes = 256 << 20;
 };
 
 struct GroupLogInfo {
   HardState hard;
   CheckpointMeta base;
-  Index last = 0;            // Equal to base.index if there are no entries.
-  uint64_t bytes = 0;        // The total size of the payloads.
-  bool blocks_trim = false;  // Trim will copy this log unless it is compacted soon.
+  Index last = 0;                     // Equal to base.index if there are no entries.
+  uint64_t bytes = 0;                 // The total size of the payloads.
+  bool blocks_trim = false;           // Trim will copy this log unless it is compacted soon.
+  uint64_t limit_bytes = UINT64_MAX;  // The group should compact its log if `bytes` is larger.
 };
 
 class LogStore {
@@ -72,6 +76,9 @@ class LogStore {
   // Returns the longest prefix of the entries [begin, end) whose payloads fit into `max_bytes`, but at least
   // one entry. Returns kNotFound if `begin` is not in the log.
   Result<std::vector<Entry>> Read(GroupId group, Index begin, Index end, uint64_t max_bytes) const;
+  // Returns the lowest base at which the entries up to `last` would have at most `max_bytes` of payloads.
+  // The group must have a log. The result is never below its current base.
+  Index BaseWithin(GroupId group, Index last, uint64_t max_bytes) const;
   // An entry without its payload. Heads returns one for each entry of a group's log.
   struct EntryHead {
     Term term = 0;
@@ -172,6 +179,7 @@ class LogStore {
   size_t cached_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, cached_payloads_ CURVEFS_GUARDED_BY(mu_) = 0;
   Seq trimmed_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t rewritten_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t share_bytes_ CURVEFS_GUARDED_BY(mu_) = UINT64_MAX;
 
   mutable Mutex places_mu_;
   // places_[i] is the position on disk of frame first_place_ + i.

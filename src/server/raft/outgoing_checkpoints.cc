@@ -52,7 +52,7 @@ void OutgoingCheckpoints::OnReply(const CheckpointReply& reply) {
   if (result == CheckpointSender::State::kInProgress) return;
   const bool delivered = result == CheckpointSender::State::kDelivered;
   if (delivered) {
-    installs_[reply.from] = {it->second.index(), state_.ticks};
+    installs_[reply.from] = {it->second.index(), state_.ticks, it->second.sent_bytes()};
   } else if (reply.failed) {
     backoff_until_tick_[reply.from] = state_.ticks + host_.options.transfer.backoff_ticks;
   }
@@ -65,12 +65,32 @@ void OutgoingCheckpoints::OnAppendReply(const Message& reply) {
   if (it != installs_.end() && !reply.reject && reply.index > it->second.index) installs_.erase(it);
 }
 
+void OutgoingCheckpoints::CompactLog() {
+  const GroupLogInfo log = *host_.log.Info(state_.group);
+  const Index covered = state_.checkpoint.index;
+  const Index by_count = covered - std::min(covered, host_.options.keep_entries);
+  const Index by_size =
+      host_.log.BaseWithin(state_.group, covered, std::min(host_.options.keep_bytes, log.limit_bytes / 4));
+  const Index upto = LimitCompaction(std::max(by_count, by_size));
+  const std::optional<Term> term = host_.log.TermOf(state_.group, upto);
+  // If compaction fails, the log only stays longer than necessary.
+  if (upto > log.base.index && term &&
+      host_.log.Compact(state_.group, {.index = upto, .term = *term, .members = {}}).ok())
+    host_.engine.Compact(state_.group, upto);
+}
+
+// Returns the highest index, at most `wanted`, up to which the log may be compacted.
 Index OutgoingCheckpoints::LimitCompaction(Index wanted) {
-  for (const auto& [replica, sender] : senders_) wanted = std::min(wanted, sender.index());
+  const auto retain = [&](Index index, uint64_t sent_bytes) {
+    const uint64_t max_bytes = sent_bytes + host_.options.transfer.retain_bytes;
+    if (index < wanted && host_.log.BaseWithin(state_.group, state_.applied, max_bytes) <= index)
+      wanted = index;
+  };
+  for (const auto& [replica, sender] : senders_) retain(sender.index(), sender.sent_bytes());
   std::erase_if(installs_, [&](const auto& install) {
     return state_.ticks - install.second.start_tick > host_.options.transfer.install_ticks;
   });
-  for (const auto& [replica, install] : installs_) wanted = std::min(wanted, install.index);
+  for (const auto& [replica, install] : installs_) retain(install.index, install.sent_bytes);
   return wanted;
 }
 

@@ -28,9 +28,10 @@ class OutgoingCheckpoints {
   // Notices when a follower has installed its checkpoint and continues from the log.
   void OnAppendReply(const Message& reply);
 
-  // Returns the highest index, at most `wanted`, up to which the log may be compacted. Without the entries
-  // after its checkpoint, a follower would immediately need another checkpoint.
-  Index LimitCompaction(Index wanted);
+  // Discards the entries that the checkpoint covers, except for a few that lagging followers may need. Also
+  // retains those after a checkpoint in transfer, without which the follower would immediately need another
+  // one, up to TransferOptions::retain_bytes.
+  void CompactLog();
 
   // These abandon transfers without notifying the engine.
   void Cancel(ReplicaId replica);
@@ -43,8 +44,10 @@ class OutgoingCheckpoints {
   struct Install {
     Index index;
     uint64_t start_tick;
+    uint64_t sent_bytes;
   };
 
+  Index LimitCompaction(Index wanted);
   void ReportFailure(ReplicaId replica) { host_.engine.ReportCheckpoint(state_.group, replica, false); }
 
   HostContext& host_;

@@ -129,10 +129,13 @@ class HostTest : public testing::Test {
     EXPECT_TRUE(disk.MakeDir("/log").ok() && disk.SyncDir("/").ok());
     OpenLog();
   }
+  uint64_t max_live_bytes = LogOptions().max_live_bytes;
   void OpenLog() {
-    auto opened = LogStore::Open(
-        disk, "/log",
-        {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false}, .eager_copy_bytes = 1000}, nullptr);
+    auto opened = LogStore::Open(disk, "/log",
+                                 {.journal = {.segment_bytes = 64 << 10, .prepare_ahead = false},
+                                  .eager_copy_bytes = 1000,
+                                  .max_live_bytes = max_live_bytes},
+                                 nullptr);
     ASSERT_TRUE(opened.has_value()) << opened.error().ToString();
     log = *std::move(opened);
     log_pointer = log.get();

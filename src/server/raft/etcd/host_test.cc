@@ -1,3 +1,5 @@
+#include <deque>
+
 #include "server/raft/etcd/host_fixture_test.h"
 
 namespace curvefs::raft {
@@ -723,6 +725,46 @@ TEST_F(HostTest, LargeStateDelaysCheckpointUnlessLogBlocksTrim) {
   ASSERT_TRUE(log->Trim().ok());
   EXPECT_EQ(log->rewritten_bytes(), 0u);
   EXPECT_LE(disk.Files().size(), 2u);
+}
+
+TEST_F(HostTest, RetainsFewerEntriesIfTheyAreLarge) {
+  options.checkpoint_bytes = 10'000;
+  options.keep_bytes = 2'500;
+  OpenLog();
+  FakeMachine machine(First({k1}));
+  Group* group = Create(kGroup, machine);
+  group->Campaign();
+  for (Drain(); !machine.FinishPending(); Drain())
+    ASSERT_TRUE(group->Propose(MakePayload(std::string(1000, 'x')), [](Result<Index>) {}).ok());
+  EXPECT_EQ(log->Info(kGroup)->bytes, 2000u);
+}
+
+TEST_F(HostTest, ManyGroupsBelowTheirOwnLimitsShareABoundedLog) {
+  constexpr size_t kGroups = 40, kSegmentBytes = 64 << 10;
+  max_live_bytes = 4 * kSegmentBytes;
+  OpenLog();
+  std::deque<FakeMachine> machines;
+  for (uint64_t id = 1; id <= kGroups; ++id) {
+    Group* group = Create(GroupId(id), machines.emplace_back(First({k1})));
+    group->Campaign();
+    for (int entries = 0; Drain(), entries < 64; ++entries)
+      ASSERT_TRUE(group->Propose(MakePayload(std::string(1000, 'x')), [](Result<Index>) {}).ok());
+    ASSERT_TRUE(log->Trim().ok());
+    host->Tick();
+    for (FakeMachine& machine : machines) machine.FinishPending();
+    ASSERT_LE(disk.used_bytes(), 4 * max_live_bytes) << id;
+  }
+}
+
+TEST_F(HostTest, OneTrimFreesAllSegmentsThatIdleGroupsPin) {
+  for (uint64_t id = 1; id <= 20; ++id) {
+    ASSERT_TRUE(log->Reset(GroupId(id), First({k1}), {}).ok());
+    const Entry entry{.term = 1, .index = 2, .payload = MakePayload(std::string(60'000, 'x'))};
+    ASSERT_TRUE(log->Append(GroupId(id), nullptr, {&entry, 1}).ok());
+    ASSERT_TRUE(log->Compact(GroupId(id), {.index = 2, .term = 1}).ok() && log->Sync().ok());
+  }
+  ASSERT_TRUE(log->Trim().ok());
+  EXPECT_LE(disk.Files().size(), LogOptions().max_segments + 1);
 }
 
 TEST_F(HostTest, CreateAndOpenCheckWhetherLogExists) {
