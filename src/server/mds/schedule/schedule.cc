@@ -126,7 +126,10 @@ void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, 
       continue;
     }
     if (op.by == Scheduler::kCopyset) no_rebalance_until_[op.copyset] = now + options_.rebalance_interval;
-    if (failed) paused_until_[op.copyset] = now + options_.retry_after;
+    if (op.by == Scheduler::kLeader && failed) PauseLeaderMoves(op.lead, now, events);
+    if (op.by != Scheduler::kLeader && failed) paused_until_[op.copyset] = now + options_.retry_after;
+    if (op.by == Scheduler::kLeader && reason == "done")
+      moved_leaders_[op.copyset] = {op.lead, now + options_.leader_probation};
     ++(reason == "done" ? done_ : abandoned_)[static_cast<size_t>(op.by)];
     events->push_back({reason == "done"
                            ? Describe("finished a copyset change", op)
@@ -136,9 +139,39 @@ void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, 
   }
 }
 
+void Schedule::CheckMovedLeaders(const ClusterView& view, SteadyTime now, std::vector<Notice>* events) {
+  std::erase_if(leader_pauses_,
+                [&](const auto& entry) { return now >= entry.second.end + options_.rebalance_interval; });
+  std::erase_if(moved_leaders_, [&](const auto& entry) {
+    const auto& [id, moved] = entry;
+    const auto copyset = view.copysets.find(id);
+    if (copyset == view.copysets.end() || operators_.contains(id) || now >= moved.probation_end) return true;
+    if (copyset->second.leader == 0 || copyset->second.leader == moved.metaserver) return false;
+    PauseLeaderMoves(moved.metaserver, now, events);
+    return true;
+  });
+}
+
+void Schedule::PauseLeaderMoves(uint32_t metaserver, SteadyTime now, std::vector<Notice>* events) {
+  LeaderPause& pause = leader_pauses_[metaserver];
+  if (now < pause.end) return;  // One incident usually costs several leaders.
+  pause.length = std::min(std::max(2 * pause.length, options_.retry_after), options_.rebalance_interval);
+  pause.end = now + pause.length;
+  events->push_back(
+      {FormatLogLine("a metaserver did not remain the leader, and gets no more leaders for a while",
+                     {{"metaserver", metaserver}, {"pause", pause.length}}),
+       true, "rebalance"});
+}
+
+bool Schedule::MayReceiveLeader(uint32_t metaserver, SteadyTime now) const {
+  const auto pause = leader_pauses_.find(metaserver);
+  return pause == leader_pauses_.end() || now >= pause->second.end;
+}
+
 std::vector<Notice> Schedule::Tick(const ClusterView& view, SteadyTime now,
                                    const std::function<uint32_t()>& generation) {
   std::vector<Notice> events;
+  CheckMovedLeaders(view, now, &events);
   RemoveFinishedOperators(view, now, &events);
   Round round(*this, view, now, generation);
   round.Recover();

@@ -11,8 +11,9 @@
 //   copyset   balances the number of replicas per metaserver
 //   leader    balances the number of leaders per metaserver
 //
-// Balancing makes only moves that reduce the sum of the squared loads by more than a tolerance, so it cannot
-// oscillate.
+// Balancing makes only moves that reduce the sum of the squared loads by more than a tolerance, so it does
+// not undo its own moves. Elections can undo them, when a metaserver is too overloaded to remain a leader.
+// Such a metaserver receives no leaders for a pause that doubles each time.
 #pragma once
 
 #include <algorithm>
@@ -108,6 +109,9 @@ struct ScheduleOptions {
   size_t max_per_metaserver = 4;  // Concurrent incoming replicas per metaserver, and as many outgoing.
   Duration operator_timeout = std::chrono::minutes(15);  // An operator is abandoned after this time.
   Duration retry_after = std::chrono::minutes(1);        // The pause after an abandoned operator.
+  Duration transfer_timeout = std::chrono::seconds(30);  // The operator_timeout of the leader scheduler.
+  // A leader transfer has failed if the new leader does not last this long.
+  Duration leader_probation = std::chrono::minutes(10);
   Duration rebalance_interval =
       std::chrono::hours(2);         // The minimum time between balancing moves of one copyset.
   size_t tolerance = 2;              // The accepted imbalance in replicas or leaders; at least 2.
@@ -137,6 +141,9 @@ class Schedule {
  private:
   friend class Round;
   void RemoveFinishedOperators(const ClusterView& view, SteadyTime now, std::vector<Notice>* events);
+  void CheckMovedLeaders(const ClusterView& view, SteadyTime now, std::vector<Notice>* events);
+  void PauseLeaderMoves(uint32_t metaserver, SteadyTime now, std::vector<Notice>* events);
+  bool MayReceiveLeader(uint32_t metaserver, SteadyTime now) const;
 
   const ScheduleOptions options_;
   std::map<uint32_t, Operator> operators_;
@@ -144,6 +151,16 @@ class Schedule {
   std::map<uint32_t, SteadyTime> no_rebalance_until_;  // The same, but only for balancing.
   // Pairs of a copyset and a metaserver that failed to receive its replica in time. Others are preferred.
   std::set<std::pair<uint32_t, uint32_t>> too_slow_;
+  struct MovedLeader {
+    uint32_t metaserver;
+    SteadyTime probation_end;
+  };
+  std::map<uint32_t, MovedLeader> moved_leaders_;  // By copyset.
+  struct LeaderPause {
+    Duration length{};
+    SteadyTime end{};
+  };
+  std::map<uint32_t, LeaderPause> leader_pauses_;  // By metaserver.
   uint64_t done_[kSchedulers] = {}, abandoned_[kSchedulers] = {};
 };
 

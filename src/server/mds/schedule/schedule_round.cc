@@ -121,7 +121,7 @@ void Round::AddOperator(Operator op, const CopysetView& copyset) {
   op.copyset = copyset.id;
   op.source = copyset.leader;
   op.begun = now_;
-  op.deadline = now_ + options_.operator_timeout;
+  op.deadline = now_ + (op.by == Scheduler::kLeader ? options_.transfer_timeout : options_.operator_timeout);
   op.min_voters = std::min(options_.replicas, copyset.voters());
   if (op.add != 0) {
     AdjustLoad(MetaserverOfReplica(op.add), copyset.FindMember(op.add) ? 0 : 1, 1);
@@ -349,7 +349,7 @@ void Round::BalanceLeaders() {
         const uint32_t id = MetaserverOfReplica(member.replica);
         const Load& load = loads_[id];
         if (member.learner || member.failed || id == source || load.view == nullptr || !load.view->stable ||
-            load.view->health != Health::kOnline)
+            load.view->health != Health::kOnline || !schedule_.MayReceiveLeader(id, now_))
           continue;
         if (target == 0 || load.leaders < loads_[target].leaders) target = id;
       }

@@ -427,6 +427,36 @@ TEST(Schedule, CancelsLeaderTransferToSilentMetaserver) {
   for (const auto& [id, op] : schedule.operators()) EXPECT_NE(op.lead, silent);
 }
 
+// An overloaded metaserver still sends heartbeats, but loses its leaders in elections, or never wins them.
+TEST(Schedule, BacksOffFromMetaserverThatDoesNotRemainLeader) {
+  for (const bool seen_as_leader : {true, false}) {
+    Schedule schedule({});
+    ClusterView view;
+    for (uint32_t id = 1; id <= 3; ++id)
+      view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
+    for (uint32_t id = 1; id <= 12; ++id)
+      view.copysets[id] = {id, 1, {{1, false}, {2, false}, {3, false}}, 1 + id % 2, {1, 2, 3}};
+    SteadyTime now;
+    const auto count_transfers = [&](Duration time, bool overloaded) {
+      int transfers = 0;
+      for (const SteadyTime end = now + time; now < end; now += kTick) {
+        schedule.Tick(view, now, [] { return 1; });
+        for (auto& [id, copyset] : view.copysets) {
+          if (overloaded && copyset.leader == 3) copyset.leader = 1 + id % 2;
+        }
+        for (const auto& [id, op] : schedule.operators()) {
+          ++transfers;
+          if (seen_as_leader || !overloaded) view.copysets.at(id).leader = op.lead;
+        }
+      }
+      return transfers;
+    };
+    EXPECT_LE(count_transfers(1h, true), seen_as_leader ? 25 : 150);
+    count_transfers(2h, false);
+    EXPECT_GE(std::ranges::count(view.copysets, 3u, [](const auto& c) { return c.second.leader; }), 3);
+  }
+}
+
 TEST(Schedule, AbandonsOperatorAfterTimeoutAndRetriesLater) {
   ScheduleOptions options;
   Schedule schedule(options);
