@@ -13,7 +13,7 @@ from harness.util import (DEADLINE, MIB, disk_usage, files_below, has_data, open
                           wait_until, write_synced)
 from harness.workloads import SyncedFiles
 
-# For tests that wait until a session expires. A new leader also waits this long before it purges orphans.
+# For tests that wait until a session expires. A new leader also waits up to this long before it purges orphans.
 short_sessions = pytest.mark.parametrize("group", ["5s"], indirect=True)
 
 
@@ -241,3 +241,18 @@ def test_fenced_mount_cannot_write_under_its_lost_lock(fs):
         os.pwrite(a, b"last", 0)
         fcntl.flock(a, fcntl.LOCK_UN)
         assert (second / "f").read_text() == "last"
+
+
+@pytest.mark.parametrize("group", ["10m"], indirect=True)
+def test_new_leader_purges_as_soon_as_all_mounts_have_replayed(group, fs):
+    holder, remover = fs.mount(), fs.mount()
+    data = os.urandom(5 * MIB)
+    write_synced(holder / "open", data)
+    write_synced(holder / "closed", data)
+    with opened(holder / "open") as fd:
+        (remover / "open").unlink()
+        group.kill(leader := group.leader())
+        group.start(leader)
+        (remover / "closed").unlink()
+        wait_until(lambda: disk_usage(group.store) < 7 * MIB, "the closed file is purged")
+        assert os.pread(fd, len(data), 0) == data

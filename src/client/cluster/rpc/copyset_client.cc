@@ -393,6 +393,7 @@ Status CopysetClient::KeepAlive(bool with_leases) {
   FillHeader(request.mutable_header());
   const uint64_t session = SetSession(request.mutable_header());
   request.mutable_header()->set_wants_leases(with_leases);
+  if (MutexLock lock(mu_); last_replay_.first == session) request.set_replayed_term(last_replay_.second);
   CallResult result = Call(proto::MetaCall::kRenewSession, request.SerializeAsString(), options_.timeout);
   if (result.session_expired) return ReopenSession(session, options_.timeout);
   ASSIGN_OR_RETURN(const auto response, Decode<proto::RenewSessionResponse>(std::move(result.reply)));
@@ -409,6 +410,7 @@ Status CopysetClient::KeepAlive(bool with_leases) {
 void CopysetClient::RunKeepAlive() {
   for (;;) {
     std::function<bool()> replay;
+    std::pair<uint64_t, uint64_t> replay_for;
     bool with_leases = false;
     {
       MutexLock lock(mu_);
@@ -422,24 +424,25 @@ void CopysetClient::RunKeepAlive() {
         changed_.WaitUntil(mu_, until());
       if (stopped_) return;
       with_leases = std::exchange(renew_leases_, false);
+      replay_for = {session_, term_};
       if (!replayed_) replay = on_new_leader_;
+      if (!replayed_ && !replay) last_replay_ = replay_for;  // The session has no such state.
       replayed_ = true;
       replaying_ = replay != nullptr;
     }
+    const bool replay_failed = replay && !replay();
     if (replay) {
-      const bool replayed = replay();
-      {
-        MutexLock lock(mu_);
-        replaying_ = false;
-        changed_.NotifyAll();
-      }
-      if (replayed) continue;
+      MutexLock lock(mu_);
+      if (!replay_failed) last_replay_ = replay_for;
+      replaying_ = false;
+      changed_.NotifyAll();
     }
+    // After a replay, this renewal lets the leader end its grace period.
     if (Status s = KeepAlive(with_leases); !s.ok())
       LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
     MutexLock lock(mu_);
     expedited_ = false;
-    if (!replay) continue;
+    if (!replay_failed) continue;
     // Retry the replay. Otherwise the leader would eventually grant this mount's locks to other mounts.
     const SteadyTime until = Clock::System().Steady() + kReplayRetryDelay;
     while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);

@@ -310,6 +310,8 @@ class CopysetClient {
   Duration lease_ CURVEFS_GUARDED_BY(mu_) = std::chrono::seconds(1);
   uint64_t term_ CURVEFS_GUARDED_BY(mu_) = 0;     // The last leader term seen.
   bool replayed_ CURVEFS_GUARDED_BY(mu_) = true;  // `on_new_leader_` has run for `term_` and `session_`.
+  // The values of `session_` and `term_` before the last successful run of `on_new_leader_`.
+  std::pair<uint64_t, uint64_t> last_replay_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime confirmed_at_ CURVEFS_GUARDED_BY(mu_){};
   bool renew_leases_ CURVEFS_GUARDED_BY(mu_) = false;
   bool expedited_ CURVEFS_GUARDED_BY(mu_) = false;

@@ -130,7 +130,7 @@ std::vector<Row> Table() {
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
       {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration"}, kAll},
 
-      {{"OpenSession", "RenewSession", "CloseSession"}, kAll, {{"owner", kValue}}},
+      {{"OpenSession", "RenewSession", "CloseSession"}, kAll, {{"owner", kValue}, {"replayed_term", kValue}}},
       {{"CloseInode"}, kAll, {{"inode_id", kOwnSession}}},
       {{"DropLeases"},
        kAll,

@@ -431,6 +431,31 @@ TEST_F(OpenFilesTest, UnlinkedFileSurvivesUntilClosed) {
   EXPECT_EQ(OpenInode(two, f, 8), Code::kNotFound);
 }
 
+TEST_F(OpenFilesTest, GracePeriodEndsWhenEverySessionHasReplayedInThisTerm) {
+  Open({raft::ReplicaId(1)});
+  const uint64_t one = OpenSession(), two = OpenSession(), closed = OpenSession();
+  const uint64_t f = Make(1, "f").inode().inode_id();
+  Unlink("f");
+  const auto renew = [&](uint64_t session, uint64_t replayed_term) {
+    proto::RenewSessionRequest request;
+    request.mutable_header()->set_session_id(session);
+    request.set_replayed_term(replayed_term);
+    return Call<proto::RenewSessionResponse>("RenewSession", request).term();
+  };
+  const uint64_t old_term = renew(one, 0);
+  ASSERT_NO_FATAL_FAILURE(Start());
+  const uint64_t term = renew(one, old_term);
+  renew(two, term);
+  proto::CloseSessionRequest close;
+  close.mutable_header()->set_session_id(closed);
+  ASSERT_EQ(CodeOf(Call<proto::CloseSessionResponse>("CloseSession", close)), Code::kOk);
+  RunMaintenance(2);
+  EXPECT_TRUE(Exists(f));
+  renew(one, term);
+  RunMaintenance(2);
+  EXPECT_FALSE(Exists(f));
+}
+
 TEST_F(OpenFilesTest, PurgingKeepsUpWithUnlinks) {
   Open({raft::ReplicaId(1)});
   uint64_t last = 0;

@@ -24,8 +24,12 @@ Status ServeRenewSession(const MetaTarget& target, const meta::Reader&, const pr
   target.copyset->delegations().table().SetLink(in.header().session_id(), target.link, /*create=*/false);
   if (!target.copyset->delegations().MayRenew(in.header().session_id()))
     return {Code::kUnavailable, "the session must first return the delegations that have been recalled"};
+  const raft::Term term = target.group->status().term;
+  // ReplayLocks would not prove a complete replay: the replay of the open inodes may have gone to an earlier
+  // leader.
+  if (in.replayed_term() == term) target.copyset->sessions().OnReplayed(in.header().session_id());
   out->set_lease_ms(SessionLeaseMs(target));
-  out->set_term(target.group->status().term);
+  out->set_term(term);
   out->set_time_ns(target.copyset->now().ns);
   return {};
 }

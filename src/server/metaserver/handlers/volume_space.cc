@@ -70,7 +70,8 @@ Status ListSpace(const MetaTarget& target, const meta::Reader& reader, const pro
   ASSIGN_OR_RETURN(const meta::PartitionRecord counters, reader.GetPartition(partition));
   ASSIGN_OR_RETURN(const uint64_t retained, meta::RetainedVolumeBytes(reader, partition));
   out->set_object_bytes(counters.volume_bytes + retained);
-  out->set_purging(target.copyset->orphans().HasPendingPurge(target.fs));
+  out->set_purging(target.copyset->sessions().in_grace_period() ||
+                   target.copyset->orphans().HasPendingPurge(target.fs));
   if (partition == PartitionId(0)) {
     const auto volume = meta::GetVolume(reader);
     if (!volume && volume.error().code() != Code::kNotFound) return volume.error();

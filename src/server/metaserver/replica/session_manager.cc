@@ -39,8 +39,10 @@ bool IsRetryable(Code code) {
 Status SessionManager::BecomeLeader() {
   RETURN_IF_ERROR(table_.Load(proposals_.applied_state(), clock_.Steady()));
   elected_at_ = clock_.Steady();
-  inherited_sessions_ = table_.size() > 0;
-  locks_.ExpectReplay(table_.List(clock_.Steady()));
+  const std::vector<SessionTable::Info> inherited = table_.List(elected_at_);
+  unreplayed_.clear();
+  for (const SessionTable::Info& info : inherited) unreplayed_.insert(info.session);
+  locks_.ExpectReplay(inherited);
   return {};
 }
 
@@ -178,6 +180,7 @@ void SessionManager::EndSession(uint64_t session, std::function<void(Status)> do
       [this, session, done = std::move(done)](Status s) {
         if (s.ok()) {
           table_.Remove(session);
+          unreplayed_.erase(session);
           locks_.RemoveSession(session);
           delegations_.RemoveSession(session);
           read_leases_.FenceSession(session);

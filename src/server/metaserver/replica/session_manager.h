@@ -7,7 +7,7 @@
 // kTimedOut, kIo, kCorrupt, kNoMemory, kInterrupted, kWrongPartition and kLocked.
 //
 // Open files and advisory locks exist only in the leader's memory. After a failover, clients have a grace
-// period of one session timeout to replay them.
+// period to replay them. It ends when all have done so, or after one session timeout.
 //
 // Not thread-safe; it belongs to the event loop of the copyset. A callback may run before the call returns.
 #pragma once
@@ -15,6 +15,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -90,7 +91,9 @@ class SessionManager {
   Duration timeout() const { return timeout_; }
   Duration time_as_leader() const { return clock_.Steady() - elected_at_; }
   // Returns true while sessions from earlier terms may still replay their open files and locks.
-  bool in_grace_period() const { return inherited_sessions_ && time_as_leader() <= timeout_; }
+  bool in_grace_period() const { return !unreplayed_.empty() && time_as_leader() <= timeout_; }
+  // Records that a session has replayed all of them in this term.
+  void OnReplayed(uint64_t session) { unreplayed_.erase(session); }
 
   // Returns false while a session may hold advisory locks that it has not replayed yet.
   bool locks_known() const { return !locks_.awaiting_replay() || !in_grace_period(); }
@@ -122,7 +125,7 @@ class SessionManager {
   LockTable locks_;
   size_t opening_ = 0;  // The number of OpenSession calls in flight.
   SteadyTime elected_at_{};
-  bool inherited_sessions_ = false;  // Sessions existed when this replica was elected.
+  std::set<uint64_t> unreplayed_;  // Sessions from earlier terms that have neither replayed nor ended.
 };
 
 }  // namespace curvefs::metaserver
