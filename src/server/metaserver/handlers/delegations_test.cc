@@ -866,6 +866,7 @@ TEST_F(DelegatedQuotaTest, MutationThatNeedsReservedSpaceRecallsTheAllowanceAlso
 }
 
 TEST_F(DelegatedQuotaTest, OrphanThatGrowsWithoutAReportedChargeIsBounded) {
+  const uint64_t second = MakeFile(sibling, "second");
   proto::OpenInodeRequest open;
   open.add_inode_id(file);
   ASSERT_EQ(Apply(holder, OperationBatch().Add(MetaCall::kUnlink, RemovalOf(dir, "file"))), Code::kOk);
@@ -876,8 +877,15 @@ TEST_F(DelegatedQuotaTest, OrphanThatGrowsWithoutAReportedChargeIsBounded) {
          Apply(holder, OperationBatch().Add(MetaCall::kAppendChunks, AppendOf(file, length + kStep))) ==
              Code::kOk)
     length += kStep;
-  EXPECT_GE(length, kQuotaBytes);
-  EXPECT_LE(length, 2 * kQuotaBytes);
+  EXPECT_EQ(length, 2 * kQuotaBytes);
+  // Buffered writes add their margin. The sum is the bound in docs/reference/guarantees.md.
+  ASSERT_EQ(Apply(holder, OperationBatch().ReturnAll()), Code::kOk);
+  for (const uint64_t beyond : {1, 0}) {
+    auto append = AppendOf(second, 1);
+    append.mutable_file(0)->mutable_chunk(0)->set_offset(kMaxQuotaExcess + kQuotaBytes / 16 + beyond - 1);
+    append.set_acknowledged(true);
+    EXPECT_EQ(Try(holder, "AppendChunks", append), beyond ? Code::kQuotaExceeded : Code::kOk);
+  }
 }
 
 TEST_F(DelegatedQuotaTest, GrowthOfAFileRecallsTheAllowance) {

@@ -95,6 +95,27 @@ TEST_F(UsageCallsTest, QuotasRejectMutationsThatExceedThem) {
   EXPECT_EQ(Append(file, 2001), Code::kOk);
 }
 
+TEST_F(UsageCallsTest, EachLeaderAllowsOneMarginForBufferedWrites) {
+  constexpr uint64_t kQuota = 8 << 20, kStep = kQuota / 16, kMargin = kMaxQuotaExcess + kQuota / 16;
+  const uint64_t dir = MkDir(1, "a"), file = Make(dir, "f").inode().inode_id();
+  ASSERT_EQ(SetQuota(dir, kQuota, 0), Code::kOk);
+  const auto fill = [&] {
+    proto::AppendChunksRequest request;
+    request.set_acknowledged(true);
+    request.add_file()->set_inode_id(file);
+    proto::S3ChunkInfo* chunk = request.mutable_file(0)->add_chunk();
+    chunk->set_len(kStep);
+    do chunk->set_offset(Below(dir).usage().bytes());
+    while (chunk->offset() < 4 * kMargin &&
+           CodeOf(Call<proto::AppendChunksResponse>("AppendChunks", request)) == Code::kOk);
+    return chunk->offset();
+  };
+  EXPECT_EQ(fill(), kQuota + kMargin);
+  EXPECT_EQ(fill(), kQuota + kMargin);
+  ASSERT_NO_FATAL_FAILURE(Start());
+  EXPECT_EQ(fill(), kQuota + 2 * kMargin);
+}
+
 TEST_F(UsageCallsTest, CheckRecountsWithoutLosingQuotas) {
   const uint64_t a = MkDir(1, "a");
   ASSERT_EQ(SetQuota(a, 0, 10), Code::kOk);
