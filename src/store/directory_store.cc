@@ -11,6 +11,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/mutex.h"
+#include "common/base/timed_disk.h"
 #include "store/object_format.h"
 #include "store/object_lru.h"
 #include "store/object_store.h"
@@ -60,8 +61,7 @@ Status WriteLarge(File& file, const BufferList& data, size_t size, const std::st
   CopyOut(data, buffer->data());
   std::memcpy(buffer->data() + size, trailer.data(), trailer.size());
   std::memset(buffer->data() + end, 0, padded - end);
-  const iovec all{buffer->data(), padded};
-  RETURN_IF_ERROR(file.WriteDirect(0, std::span(&all, 1)));
+  RETURN_IF_ERROR(file.WriteOwned(0, {buffer->data(), padded}, buffer));
   return file.Truncate(end);
 }
 
@@ -94,8 +94,13 @@ void ToggleNameTag(uint32_t tag, std::string* tail) {
 
 class DirectoryStore final : public ObjectStore {
  public:
-  DirectoryStore(Disk& disk, std::string dir, size_t open_files, bool replaces)
-      : disk_(disk), dir_(std::move(dir)), replaces_(replaces), open_(open_files, kIdleFileTime) {}
+  DirectoryStore(Disk& disk, std::string dir, size_t open_files, bool replaces,
+                 std::unique_ptr<Disk> owned = nullptr)
+      : owned_disk_(std::move(owned)),
+        disk_(disk),
+        dir_(std::move(dir)),
+        replaces_(replaces),
+        open_(open_files, kIdleFileTime) {}
 
   Result<uint32_t> Put(const ObjectName& name, const BufferList& data) override;
   Status Sync(std::span<const ObjectName> names) override;
@@ -133,6 +138,7 @@ class DirectoryStore final : public ObjectStore {
   Status SyncEach(std::span<const ObjectName> names, bool root);
   Status Rewrite(const ObjectName& name);
 
+  const std::unique_ptr<Disk> owned_disk_;  // Null, or the same as disk_.
   Disk& disk_;
   const std::string dir_;
   const bool replaces_;  // Put overwrites an existing object.
@@ -457,6 +463,14 @@ std::string DirectoryStorePath(const ObjectName& name) {
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files) {
   return std::make_unique<DirectoryStore>(
       disk, std::move(dir), open_files == 0 ? OpenFilesLimit() : open_files, /*replaces=*/false);
+}
+
+std::unique_ptr<ObjectStore> MakeTimedDirectoryStore(Disk& disk, std::string dir, Duration timeout) {
+  auto timed =
+      std::make_unique<TimedDisk>(disk, dir, DiskTimeouts{.full = timeout}, TimedCalls::Use::kRequired);
+  Disk& used = *timed;
+  return std::make_unique<DirectoryStore>(used, std::move(dir), OpenFilesLimit(), /*replaces=*/false,
+                                          std::move(timed));
 }
 
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files) {

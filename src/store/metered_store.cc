@@ -40,6 +40,13 @@ class MeteredStore final : public ForwardingStore {
     meter_.End(StoreMeter::kGet, began, StatusOnly(whole), whole ? (*whole)->size() : 0);
     return whole;
   }
+  Status Sync(std::span<const ObjectName> names) override {
+    if (names.empty()) return inner_->Sync(names);
+    meter_.Begin();
+    Status s = inner_->Sync(names);
+    meter_.EndSync(s);
+    return s;
+  }
   Status DeleteMany(std::span<const ObjectName> names) override {
     const SteadyTime began = meter_.Begin();
     Status s = inner_->DeleteMany(names);
@@ -60,15 +67,30 @@ SteadyTime StoreMeter::Begin() {
   return now;
 }
 
-void StoreMeter::End(Kind kind, SteadyTime began, const Status& result, uint64_t bytes) {
+SteadyTime StoreMeter::EndAny() {
   const SteadyTime now = Clock::System().Steady();
   progress_at_.store(now, std::memory_order_relaxed);
   in_flight_.fetch_sub(1, std::memory_order_relaxed);
+  return now;
+}
+
+void StoreMeter::EndSync(const Status& result) {
+  const SteadyTime now = EndAny();
+  if (result.ok() || !IsStoreError(result)) return;
+  ++totals_[kPut].errors;
+  RecordError(kPut, result, now);
+}
+
+void StoreMeter::End(Kind kind, SteadyTime began, const Status& result, uint64_t bytes) {
+  const SteadyTime now = EndAny();
   Count(kind, now - began, result, bytes);
   if (result.ok()) return failed_at_[kind].store({}, std::memory_order_relaxed);
-  if (!IsStoreError(result)) return;
+  if (IsStoreError(result)) RecordError(kind, result, now);
+}
+
+void StoreMeter::RecordError(Kind kind, const Status& error, SteadyTime now) {
   const MutexLock lock(mu_);
-  errors_[kind] = result.ToString();
+  errors_[kind] = error.ToString();
   failed_at_[kind] = now;
 }
 

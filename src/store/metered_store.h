@@ -29,6 +29,7 @@ class StoreMeter {
   // Adds a request to the totals only. That suits a read from an imported bucket, which says nothing about
   // the health of the data store.
   void Count(Kind kind, Duration took, const Status& result, uint64_t bytes);
+  void EndSync(const Status& result);  // A sync is not counted, but its failure is that of a put.
 
   const Totals& totals(Kind kind) const { return totals_[kind]; }
   // Describes an error of the last five minutes that no success of the same kind has followed, or requests
@@ -36,6 +37,9 @@ class StoreMeter {
   std::string CurrentProblem() const;
 
  private:
+  SteadyTime EndAny();
+  void RecordError(Kind kind, const Status& error, SteadyTime now);
+
   std::array<Totals, kKinds> totals_;
   std::atomic<uint32_t> in_flight_{0};
   std::atomic<SteadyTime> progress_at_{};

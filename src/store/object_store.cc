@@ -4,6 +4,7 @@
 #include <random>
 
 #include "common/base/format.h"
+#include "common/base/timed_calls.h"
 
 namespace curvefs::object {
 
@@ -92,9 +93,7 @@ Result<uint64_t> ObjectStore::Size(const ObjectName& name) {
 
 Result<std::shared_ptr<Buffer>> ObjectStore::ReadWhole(const ObjectName& name, uint32_t digest) {
   ASSIGN_OR_RETURN(const ObjectStat stat, Stat(name));
-  auto bytes = Buffer::Make(stat.size);
-  RETURN_IF_ERROR(Read(name, digest, 0, bytes->data(), stat.size));
-  return bytes;
+  return ReadIntoNewBuffer(stat.size, [&](char* out) { return Read(name, digest, 0, out, stat.size); });
 }
 
 }  // namespace curvefs::object

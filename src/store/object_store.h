@@ -161,6 +161,8 @@ class ObjectStore {
 // Returns a store whose objects are the files `dir`/<object id / 4096, in hex>/<name>. `dir` must exist. The
 // store keeps up to `open_files` files open; 0 derives the number from RLIMIT_NOFILE.
 std::unique_ptr<ObjectStore> MakeDirectoryStore(Disk& disk, std::string dir, size_t open_files = 0);
+// Like MakeDirectoryStore, but a request fails with kUnavailable if the disk does not respond for `timeout`.
+std::unique_ptr<ObjectStore> MakeTimedDirectoryStore(Disk& disk, std::string dir, Duration timeout);
 // Like MakeDirectoryStore, but Put replaces an existing object, and the store can hold parts.
 std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir, size_t open_files);
 // A directory store syncs up to this many objects one by one, and more of them with a single syncfs(2).

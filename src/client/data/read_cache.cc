@@ -5,15 +5,15 @@
 
 #include "client/data/data_options.h"
 #include "common/base/cancellation.h"
+#include "common/base/timed_calls.h"
 
 namespace curvefs::data {
 
 Result<std::shared_ptr<Buffer>> ReadCache::Fetch(ObjectRef object) {
   object.name.hint.repeated = repeated_reads_;
-  auto bytes = Buffer::Make(object.size);
-  RETURN_IF_ERROR(
-      objects_.Read(object.name, object.digest, object.part_at.value_or(0), bytes->data(), object.size));
-  return bytes;
+  return ReadIntoNewBuffer(object.size, [&](char* out) {
+    return objects_.Read(object.name, object.digest, object.part_at.value_or(0), out, object.size);
+  });
 }
 
 ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,

@@ -278,7 +278,11 @@ class ClusterBackend final : public Backend {
     return [this, reporter = std::make_shared<MountReporter>(meters_, std::move(fixed))] {
       proto::MountReport report = reporter->NextReport();
       const MutexLock lock(mu_);
-      if (attached_ && cache_ != nullptr) report.set_pending_upload_bytes(cache_->stats().waiting_bytes);
+      if (attached_ && cache_ != nullptr) {
+        const object::DiskCacheStats stats = cache_->stats();
+        report.set_pending_upload_bytes(stats.waiting_bytes);
+        report.set_cache_error(TruncatePrintable(stats.disk_problem, /*max_bytes=*/512));
+      }
       if (attached_ && group_ != nullptr) *report.mutable_cache_group() = group_->MakeReport();
       if (attached_) AddLosses(vfs_->admin().ListLosses(/*find_paths=*/false), &report);
       return report;

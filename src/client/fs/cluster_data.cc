@@ -11,6 +11,7 @@
 #include "common/base/format.h"
 #include "common/base/json.h"
 #include "common/base/private_path.h"
+#include "common/base/timed_disk.h"
 #include "store/codec/data_key.h"
 #include "store/s3/location.h"
 
@@ -216,8 +217,9 @@ Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const O
                                 fs.fs_name(), directory));
       directory = DirectoryOf(*options.data);
     }
-    RETURN_IF_ERROR(CheckStorePath(directory, options));
-    Status status = CheckMarker(disk, directory, fs);
+    TimedDisk timed(disk, directory, {.full = options.s3_timeout}, TimedCalls::Use::kRequired);
+    RETURN_IF_ERROR(timed.Run([directory, options](Disk&) { return CheckStorePath(directory, options); }));
+    Status status = CheckMarker(timed, directory, fs);
     if (status.code() == Code::kNotFound) {
       return Fail(
           Code::kNotFound,
@@ -226,12 +228,13 @@ Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const O
                       fs.fs_name(), directory, kMarker));
     }
     RETURN_IF_ERROR(status);
-    if (!read_only) RETURN_IF_ERROR(disk.MakeDir(directory + kObjects));
+    if (!read_only) RETURN_IF_ERROR(timed.MakeDir(directory + kObjects));
     OpenedObjects opened;
-    opened.store = object::MakeDirectoryStore(disk, directory + kObjects);
+    opened.store = object::MakeTimedDirectoryStore(disk, directory + kObjects, options.s3_timeout);
     opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
     if (metadata != nullptr && !read_only)
-      RETURN_IF_ERROR(GuardDirectoryStore(disk, directory, StoreUuidOf(fs), std::move(metadata), &opened));
+      RETURN_IF_ERROR(GuardDirectoryStore(disk, directory, StoreUuidOf(fs), options.s3_timeout,
+                                          std::move(metadata), &opened));
     return opened;
   }
   if (fs.has_volume())

@@ -189,7 +189,8 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
   std::vector<std::string> marked;
   if (owner.dir != nullptr) {
     ASSIGN_OR_RETURN(marked, ReadWritebackMark(disk, *owner.dir));
-    RETURN_IF_ERROR(CheckMarkedDirs(disk, *owner.dir, marked, mounts ? options.cache_dirs : marked));
+    TimedDisk timed(disk, absl::StrJoin(marked, ":"), options.disk_timeouts, TimedCalls::Use::kRequired);
+    RETURN_IF_ERROR(CheckMarkedDirs(timed, *owner.dir, marked, mounts ? options.cache_dirs : marked));
   }
   const std::vector<std::string>& dirs = mounts ? options.cache_dirs : marked;
 
@@ -204,6 +205,7 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
     cache.size_bytes = options.cache_bytes;
     cache.free_space_ratio = options.free_space_ratio;
     cache.writeback = options.writeback && use == StackUse::kMount;
+    cache.timeouts = options.disk_timeouts;
     cache.serves_group = options.serves_group;
     cache.read_only = use == StackUse::kCheck;
     cache.pending_only = !mounts;

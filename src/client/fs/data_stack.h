@@ -42,7 +42,8 @@ struct DataStackOptions {
   double free_space_ratio = 0.1;  // The fraction of each cache disk that stays free.
   bool writeback = false;         // Writes go to the cache disk and are uploaded in the background.
   uint32_t upload_threads = 8;
-  bool lend_cache = false;  // Let other processes fill the cache. Needs a real disk.
+  DiskTimeouts disk_timeouts;  // For the cache disks.
+  bool lend_cache = false;     // Let other processes fill the cache. Needs a real disk.
   // If another process owns the cache, read through that one instead of failing. DataStack::cache is then
   // null.
   bool borrow_busy_cache = false;

@@ -19,6 +19,7 @@
 #include "common/base/json.h"
 #include "common/base/log.h"
 #include "common/base/mutex.h"
+#include "common/base/timed_disk.h"
 #include "meta/model/store_generation.h"
 #include "store/forwarding_store.h"
 #include "store/lazy_store.h"
@@ -199,9 +200,12 @@ Status WriteMarkerFile(Disk& disk, const std::string& directory, const Json& mar
   return s;
 }
 
-OwnerMarker DirectoryMarker(Disk& disk, const std::string& directory, const std::string& uuid) {
-  return {.read = [&disk, directory, uuid]() -> Result<OwnerRecord> {
-            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(disk, directory, uuid));
+OwnerMarker DirectoryMarker(Disk& inner, const std::string& directory, const std::string& uuid,
+                            Duration timeout) {
+  const auto timed = std::make_shared<TimedDisk>(inner, directory, DiskTimeouts{.full = timeout},
+                                                 TimedCalls::Use::kRequired);
+  return {.read = [timed, directory, uuid]() -> Result<OwnerRecord> {
+            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(*timed, directory, uuid));
             OwnerRecord record;
             if (marker["generation"].is_number_unsigned())
               record.generation = marker["generation"].get<uint64_t>();
@@ -210,11 +214,12 @@ OwnerMarker DirectoryMarker(Disk& disk, const std::string& directory, const std:
             }
             return record;
           },
-          .write = [&disk, directory, uuid](const OwnerRecord& record) -> Status {
-            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(disk, directory, uuid));
+          .write = [timed, directory, uuid](const OwnerRecord& record) -> Status {
+            ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(*timed, directory, uuid));
             marker["generation"] = record.generation;
             marker["directories"] = record.directories;
-            return WriteMarkerFile(disk, directory, marker);
+            return timed->Run(
+                [directory, marker](Disk& disk) { return WriteMarkerFile(disk, directory, marker); });
           }};
 }
 
@@ -354,8 +359,9 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
 }
 
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
-                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened) {
-  OwnerMarker marker = DirectoryMarker(disk, directory, uuid);
+                           Duration timeout, std::shared_ptr<MetadataGeneration> metadata,
+                           OpenedObjects* opened) {
+  OwnerMarker marker = DirectoryMarker(disk, directory, uuid, timeout);
   ASSIGN_OR_RETURN(const OwnerRecord record, marker.read());
   opened->ownership = std::make_shared<StoreOwnership>(std::move(marker), std::move(metadata), directory,
                                                        StoreOwnership::Options());
@@ -374,10 +380,13 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
     return OpenS3Objects(disk, description, url, options, use, std::move(metadata), may_be_unreachable);
   OpenedObjects opened;
   const std::string objects = dir.objects_dir();
-  opened.store = object::MakeDirectoryStore(disk, objects);
+  // If the disk of DIR hangs, so does the journal, and a time limit would only cost speed.
+  const bool separate = IsMountRoot(objects);
+  opened.store = separate ? object::MakeTimedDirectoryStore(disk, objects, options.s3_timeout)
+                          : object::MakeDirectoryStore(disk, objects);
   if (use == ObjectsUse::kRead) return opened;
   // A copy of DIR has objects of its own, unless another directory is mounted at DIR/objects.
-  if (!IsMountRoot(objects)) {
+  if (!separate) {
     // With a generation, the mount may only be missing at the moment.
     if (description.store_generation == 0 && !dir.CopyId().empty())
       (void)dir.SetStoreGeneration(0, /*adopt=*/true);
@@ -389,7 +398,8 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
     // A full or read-only disk must not prevent the mount. A later mount creates the marker.
     if (!WriteMarkerFile(disk, objects, marker).ok()) return opened;
   }
-  RETURN_IF_ERROR(GuardDirectoryStore(disk, objects, description.uuid, std::move(metadata), &opened));
+  RETURN_IF_ERROR(
+      GuardDirectoryStore(disk, objects, description.uuid, options.s3_timeout, std::move(metadata), &opened));
   return opened;
 }
 
@@ -423,7 +433,8 @@ Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const 
 
 Result<std::unique_ptr<object::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options) {
   if (const std::string_view prefix = "dir:"; options.data->starts_with(prefix))
-    return object::MakeDirectoryStore(disk, options.data->substr(prefix.size()) + "/objects");
+    return object::MakeTimedDirectoryStore(disk, options.data->substr(prefix.size()) + "/objects",
+                                           options.s3_timeout);
   if (!s3::ProviderOf(*options.data))
     return Fail(Code::kInvalid,
                 fmt::format("'{}' is neither s3://BUCKET/PREFIX nor dir:PATH", *options.data));

@@ -132,9 +132,11 @@ std::string QuoteForShell(const std::string& word);
 // Makes the path in a dir: or volume: URL absolute. Returns other URLs unchanged.
 std::string AbsoluteStoreUrl(const std::string& url);
 // Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
-// its curvefs.json. Returns kExists if that names a file system other than `uuid`.
+// its curvefs.json. Returns kExists if that names a file system other than `uuid`. `timeout` limits each
+// access to that file.
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
-                           std::shared_ptr<MetadataGeneration> metadata, OpenedObjects* opened);
+                           Duration timeout, std::shared_ptr<MetadataGeneration> metadata,
+                           OpenedObjects* opened);
 // Makes the unmounted standalone file system in `path` the owner of its store; see StoreOwnership::TakeOver.
 // Returns kInvalid if its objects are inside the directory, and kBusy if it is in use.
 Status TakeOverStore(Disk& disk, const std::string& path);

@@ -77,7 +77,8 @@ Result<std::shared_ptr<client::SpaceManager>> AttachSpace(std::unique_ptr<client
   options.discard = [volume = opened.volume, ownership = opened.ownership](VolumeExtent range,
                                                                            SteadyTime start_by) -> Status {
     if (ownership != nullptr) RETURN_IF_ERROR(ownership->CheckWrite());
-    return volume->device().Discard(range, start_by);
+    const Status s = volume->device().Discard(range, start_by);
+    return s == Code::kTimedOut && volume->device().stalled() ? Status(Code::kBusy, s.message()) : s;
   };
   auto manager = std::make_shared<client::SpaceManager>(std::move(service), std::move(options));
   ASSIGN_OR_RETURN(const uint64_t device_bytes, opened.volume->device().Size());

@@ -10,6 +10,7 @@
 #include "client/group/threads.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/timed_calls.h"
 #include "common/net/blocking_client.h"
 #include "common/net/listener.h"
 #include "common/net/server.h"
@@ -34,24 +35,29 @@ class LenderSocket {
 class Lender final : public object::ForwardingStore {
  public:
   Lender(std::unique_ptr<ObjectStore> inner, const std::string& dir)
-      : ForwardingStore(std::move(inner)), socket_(dir) {
+      : ForwardingStore(std::move(inner)), dir_(dir), socket_(std::make_shared<LenderSocket>(dir)) {
     constexpr size_t kMaxQueuedBytes = size_t{1} << 30;
-    ::unlink(socket_.path().c_str());
+    ::unlink(socket_->path().c_str());
     listener_ = net::Listener::Open(loop_,
-                                    {.unix_path = socket_.path(),
+                                    {.unix_path = socket_->path(),
                                      .connection = {.max_payload = kMaxRequestBytes,
                                                     .max_queue = kMaxQueuedBytes,
                                                     .hard_max_queue = kMaxQueuedBytes,
                                                     .outgoing = net::HostLimit(kMaxQueuedBytes)}},
                                     {.connected = std::bind_front(&net::Server::Adopt, &server_)});
     if (listener_) {
-      ::chmod(socket_.path().c_str(), 0600);
+      ::chmod(socket_->path().c_str(), 0600);
       thread_.emplace(loop_, "cfs-lend");
     } else {
       LogInfo("other processes cannot fill the disk cache", {{"path", dir}, {"error", listener_.error()}});
     }
   }
-  ~Lender() override { ::unlink(socket_.path().c_str()); }
+  ~Lender() override {
+    // Best effort: the next owner removes the socket too.
+    (void)TimedCalls(dir_, {}, TimedCalls::Use::kOptional).Run([socket = socket_] {
+      return Disk::Posix().Remove(socket->path());
+    });
+  }
 
  private:
   Result<std::string> Serve(const std::string& encoded) {
@@ -67,7 +73,8 @@ class Lender final : public object::ForwardingStore {
     return bytes;
   }
 
-  const LenderSocket socket_;
+  const std::string dir_;
+  const std::shared_ptr<const LenderSocket> socket_;
   net::AsioLoop loop_;
   net::Server server_{{.request = [this](net::Session&, const net::Request& frame, net::Reply reply) {
     pool_.Post([this, request = std::string(frame.bytes), reply] { reply(Serve(request)); });

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/base/gcm.h"
+#include "common/base/timed_calls.h"
 
 namespace curvefs::group {
 namespace {
@@ -240,9 +241,11 @@ Result<BufferSlice> MemberServer::Execute(const Call& call) {
   }
   // Aligned data can be read with direct I/O.
   const size_t at = object::UnitsOf(head.size()) * kChecksumUnit, n = end - begin;
-  const auto buffer = Buffer::Make(at + n);
+  const auto read = [&](char* out) {
+    return cache_.ReadCached(call.name, request.digest(), begin, out + at, n);
+  };
+  ASSIGN_OR_RETURN(const auto buffer, ReadIntoNewBuffer(at + n, read));
   head.copy(buffer->data() + at - head.size(), head.size());
-  RETURN_IF_ERROR(cache_.ReadCached(call.name, request.digest(), begin, buffer->data() + at, n));
   served_bytes_ += n;
   return BufferSlice{buffer, at - head.size(), head.size() + n};
 }

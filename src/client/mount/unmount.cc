@@ -76,8 +76,10 @@ Status AwaitMountProcess(const MountProcess& process, const std::string& mount_p
                          const UnmountOptions& options) {
   constexpr Duration kProgressInterval = std::chrono::seconds(1);
   const Clock& clock = Clock::System();
+  // A thread that is stuck on a hung disk prevents the exit of a process that has finished its work.
+  constexpr Duration kExitTimeout = std::chrono::seconds(20);
   const SteadyTime deadline = clock.Steady() + options.timeout;
-  while (true) {
+  for (SteadyTime working_at = clock.Steady(); clock.Steady() - working_at < kExitTimeout;) {
     const Duration left = options.timeout.count() > 0 ? deadline - clock.Steady() : kProgressInterval;
     if (left <= Duration()) {
       return {Code::kTimedOut,
@@ -85,10 +87,9 @@ Status AwaitMountProcess(const MountProcess& process, const std::string& mount_p
                           mount_point, process.pid())};
     }
     if (process.AwaitExit(std::min(left, kProgressInterval))) break;
-    if (options.progress) {
-      const MountProcess::State state = process.Read();
-      options.progress({process.pid(), state.waiting_objects, state.waiting_bytes});
-    }
+    const MountProcess::State state = process.Read();
+    if (!state.stored) working_at = clock.Steady();
+    if (options.progress) options.progress({process.pid(), state.waiting_objects, state.waiting_bytes});
   }
   const std::optional<Status> stored = process.Read().stored;
   if (stored && stored->ok()) return {};

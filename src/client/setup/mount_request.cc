@@ -17,6 +17,7 @@
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/private_path.h"
+#include "common/base/timed_calls.h"
 #include "common/base/uuid.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
@@ -206,7 +207,13 @@ void MakeEnvironmentPathsAbsolute() {
 
 Status CheckPathOwners(const MountRequest& r) {
   if (!r.dir.empty()) RETURN_IF_ERROR(CheckTrustedPath(r.dir));
-  for (const std::string& dir : CacheDirs(r.config)) RETURN_IF_ERROR(CheckTrustedPath(dir));
+  for (const std::string& dir : CacheDirs(r.config)) {
+    // This is the first access to the disk, which may hang.
+    TimedCalls calls(dir, {.full = r.config.s3_timeout}, TimedCalls::Use::kRequired);
+    const Status s = calls.Run([dir] { return CheckTrustedPath(dir); });
+    if (s == Code::kTimedOut) return {Code::kIo, s.message() + "; repair it, or remove it from --cache-dir"};
+    RETURN_IF_ERROR(s);
+  }
   if (!LogsToFile(r.config) || IsDescriptorPath(r.config.log_file)) return {};
   return CheckTrustedPath(r.config.log_file);
 }
@@ -279,6 +286,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
   o.stack.cache_dirs = CacheDirs(c);
   o.stack.cache_bytes = c.cache_size;
   o.stack.free_space_ratio = static_cast<double>(c.free_space_ratio) / 1000;
+  o.stack.disk_timeouts.full = c.s3_timeout;
   o.stack.lend_cache = true;
   o.stack.writeback = c.writeback;
   o.stack.upload_threads = static_cast<uint32_t>(std::clamp<uint64_t>(c.s3_uploads / 2, 1, 256));

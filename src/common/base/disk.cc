@@ -21,6 +21,7 @@
 
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
+#include "common/base/timed_calls.h"
 
 namespace curvefs {
 namespace {
@@ -101,6 +102,7 @@ bool LockAfterKilledHolderExits(int fd, int how) {
     const std::string holder = LockHolder(fd);
     alive = holder.empty() || !IsExiting(holder) ? alive + 1 : 0;
     if (alive == 3) break;
+    TimedCalls::NoteProgress();
     std::this_thread::sleep_for(kPause);
   }
   errno = EWOULDBLOCK;
@@ -115,7 +117,8 @@ class PosixFile final : public File {
  public:
   PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
   ~PosixFile() override {
-    const ForkGuard guard;
+    std::optional<ForkGuard> guard;  // Only if necessary, because close(2) can hang with the disk.
+    if (close_on_fork_) guard.emplace();
     close_on_fork_.reset();
     ::close(fd_);
   }
@@ -143,6 +146,11 @@ class PosixFile final : public File {
     ::fcntl(fd_, F_SETFL, flags);
     // EINVAL means that this file system does not support direct I/O with this alignment.
     return s.code() == Code::kInvalid ? Write(offset, pieces) : s;
+  }
+
+  bool ReadFromPageCache(uint64_t offset, char* out, size_t n) override {
+    const iovec all{out, n};
+    return ::preadv2(fd_, &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(n);
   }
 
   Result<size_t> Read(uint64_t offset, char* out, size_t n) override {
@@ -277,6 +285,7 @@ class PosixDisk final : public Disk {
     std::vector<std::string> names;
     errno = 0;
     while (dirent* entry = ::readdir(dir)) {
+      TimedCalls::NoteProgress();
       std::string_view name = entry->d_name;
       if (name != "." && name != "..") names.emplace_back(name);
       errno = 0;

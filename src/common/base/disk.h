@@ -39,6 +39,12 @@ class File {
   static constexpr size_t kDirectUnit = 4096;
   virtual Result<size_t> ReadDirect(uint64_t offset, char* out, size_t n) { return Read(offset, out, n); }
   virtual Status WriteDirect(uint64_t offset, std::span<const iovec> pieces) { return Write(offset, pieces); }
+  // Like WriteDirect. `owner` keeps the memory of `piece` alive, which saves a TimedDisk a copy.
+  virtual Status WriteOwned(uint64_t offset, iovec piece, std::shared_ptr<const void> /*owner*/) {
+    return WriteDirect(offset, std::span(&piece, 1));
+  }
+  // Reads exactly `n` bytes if the page cache has them. Otherwise returns false without waiting for the disk.
+  virtual bool ReadFromPageCache(uint64_t /*offset*/, char* /*out*/, size_t /*n*/) { return false; }
 
   // Makes the data and the size durable (fdatasync). After a failure, everything written since the last
   // successful Sync may be lost, even if a retry succeeds. The caller must write that data to another file.

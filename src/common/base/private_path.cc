@@ -10,6 +10,8 @@
 #include <filesystem>
 #include <vector>
 
+#include "common/base/timed_calls.h"
+
 namespace curvefs {
 namespace {
 
@@ -73,6 +75,7 @@ Result<std::string> ResolveTrusted(const std::string& path) {
 
 // Entries may vanish during the walk, because another process may be using the directory.
 Status CheckTree(const std::string& path, int depth, std::string_view skip) {
+  TimedCalls::NoteProgress();
   struct stat st{};
   if (::lstat(path.c_str(), &st) != 0) return errno == ENOENT ? Status() : FromErrno(errno, "stat " + path);
   RETURN_IF_ERROR(CheckPrivateEntry(path, st));

@@ -172,7 +172,8 @@ std::vector<row::Group> MountGroups() {
            Time("s3-timeout", &C::s3_timeout, 1'000, 3'600'000,
                 "How long a failing request is retried before the application gets an error. An attempt "
                 "that makes no progress for this long, or for 20s if that is shorter, counts as failed. "
-                "Written data is retained and uploaded when the store is reachable again."),
+                "Written data is retained and uploaded when the store is reachable again. "
+                "It also limits the wait for a data directory, or for a cache disk that has the only copy."),
        }},
       {"Logging",
        {

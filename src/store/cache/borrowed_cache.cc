@@ -1,6 +1,7 @@
 #include "store/cache/borrowed_cache.h"
 
 #include "common/base/private_path.h"
+#include "common/base/timed_disk.h"
 #include "store/forwarding_store.h"
 
 namespace curvefs::object {
@@ -9,13 +10,19 @@ namespace {
 // An open file still occupies the disk after the owner has evicted it, so the number is small.
 constexpr size_t kBorrowedOpenFiles = 64;
 
+struct BorrowedDisk {
+  std::unique_ptr<TimedDisk> disk;
+  std::unique_ptr<ObjectStore> objects;
+};
+
 class BorrowedCache final : public ForwardingStore {
  public:
-  BorrowedCache(std::unique_ptr<ObjectStore> inner, std::vector<std::unique_ptr<ObjectStore>> caches)
+  BorrowedCache(std::unique_ptr<ObjectStore> inner, std::vector<BorrowedDisk> caches)
       : ForwardingStore(std::move(inner)), caches_(std::move(caches)) {}
 
   Status Read(const ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override {
-    for (const auto& cache : caches_) {
+    for (const auto& [disk, cache] : caches_) {
+      if (disk->calls().avoided()) continue;
       if (cache->Read(name, digest, offset, out, n).ok()) return {};
       if (name.hint.packed && cache->Read(PartName(name, digest, offset, n), digest, 0, out, n).ok())
         return {};
@@ -24,14 +31,15 @@ class BorrowedCache final : public ForwardingStore {
   }
 
   Result<std::shared_ptr<Buffer>> ReadWhole(const ObjectName& name, uint32_t digest) override {
-    for (const auto& cache : caches_) {
+    for (const auto& [disk, cache] : caches_) {
+      if (disk->calls().avoided()) continue;
       if (auto whole = cache->ReadWhole(name, digest)) return whole;
     }
     return inner_->ReadWhole(name, digest);
   }
 
  private:
-  const std::vector<std::unique_ptr<ObjectStore>> caches_;
+  const std::vector<BorrowedDisk> caches_;
 };
 
 }  // namespace
@@ -39,11 +47,15 @@ class BorrowedCache final : public ForwardingStore {
 Result<std::unique_ptr<ObjectStore>> BorrowDiskCache(Disk& disk, std::unique_ptr<ObjectStore> inner,
                                                      const std::vector<std::string>& dirs,
                                                      const std::string& uuid) {
-  std::vector<std::unique_ptr<ObjectStore>> caches;
+  std::vector<BorrowedDisk> caches;
   for (const std::string& dir : dirs) {
     const std::string path = dir + "/" + uuid;
-    RETURN_IF_ERROR(CheckPrivateDirectory(disk, path, {.follow_link = false, .depth = 2}));
-    caches.push_back(MakeCacheDirectoryStore(disk, path + "/read", kBorrowedOpenFiles));
+    auto timed = std::make_unique<TimedDisk>(disk, path, DiskTimeouts(), TimedCalls::Use::kOptional);
+    const TimedCalls::Required required;
+    RETURN_IF_ERROR(timed->Run(
+        [path](Disk& raw) { return CheckPrivateDirectory(raw, path, {.follow_link = false, .depth = 2}); }));
+    auto objects = MakeCacheDirectoryStore(*timed, path + "/read", kBorrowedOpenFiles);
+    caches.push_back({std::move(timed), std::move(objects)});
   }
   return std::make_unique<BorrowedCache>(std::move(inner), std::move(caches));
 }

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <limits>
 #include <map>
 
 #include "common/base/format.h"
@@ -35,7 +36,8 @@ bool IsHarmless(Code code) {
     case Code::kUnsupportedVersion:
     case Code::kNoSpace:
     case Code::kTooBig:
-    case Code::kNoMemory:  // Includes running out of file descriptors.
+    case Code::kUnavailable:  // A disk that hangs is out of use only until it responds again.
+    case Code::kNoMemory:     // Includes running out of file descriptors.
       return true;
     default:
       return false;
@@ -80,32 +82,68 @@ Status CheckCacheFormat(Disk& disk, const std::string& dir) {
 }
 
 // A simulated disk has no symbolic links.
-Result<std::string> Resolve(Disk& disk, const std::string& path) {
-  if (&disk != &Disk::Posix()) return path;
-  return WalkPath(path, [](const std::string&, const struct stat*) { return Status(); });
+Result<std::string> Resolve(TimedDisk& timed, const std::string& path) {
+  return timed.Run([path](Disk& disk) -> Result<std::string> {
+    if (&disk != &Disk::Posix()) return path;
+    return WalkPath(path, [](const std::string&, const struct stat*) { return Status(); });
+  });
 }
 
+// Returns a nonzero number that distinguishes the file named LOCK from any replacement, or 0 if there is no
+// such file. The inode number cannot be reused while the file is open. A simulated disk has no inode numbers.
+uint64_t IdentifyLock(Disk& disk, const std::string& dir, uint64_t known) {
+  const std::string path = dir + "/LOCK";
+  if (&disk != &Disk::Posix()) return disk.Exists(path).value_or(true) ? 1 : 0;
+  struct stat st{};
+  if (::lstat(path.c_str(), &st) != 0) {
+    const Result<bool> exists = disk.Exists(path);  // An I/O error is no evidence that the file is gone.
+    return !exists && exists.error().code() == Code::kIo ? known : 0;
+  }
+  return std::max<uint64_t>(st.st_ino ^ (uint64_t{st.st_dev} << 40), 1);
+}
+
+constexpr int kWholeTree = std::numeric_limits<int>::max();
+
 }  // namespace
+
+CacheDisk::CacheDisk(Disk& disk, std::string path, DiskTimeouts timeouts)
+    : disk_(disk, path, timeouts, TimedCalls::Use::kOptional), path_(std::move(path)) {
+  disk_.SetOpenCheck(
+      [dir = path_, identity = lock_identity_](Disk& inner, const std::string& file) -> Status {
+        const uint64_t known = *identity;
+        if (known == 0 || !file.starts_with(dir + "/read/") || IdentifyLock(inner, dir, known) == known)
+          return {};
+        return Code::kNotFound;
+      });
+}
+
+Status CacheDisk::CheckPrivate(int depth) {
+  return disk_.Run([path = path_, depth](Disk& disk) {
+    return CheckPrivateDirectory(disk, path, {.follow_link = false, .depth = depth});
+  });
+}
 
 Status CacheDisk::MakeDirs(const std::string& dir) {
   for (const std::string& path : {dir, path_, path_ + "/read", path_ + "/write", DamagedDir()}) {
     ASSIGN_OR_RETURN(const bool there, disk_.Exists(path));
     if (there) continue;
-    RETURN_IF_ERROR(MakePrivateDirectory(disk_, path));
+    RETURN_IF_ERROR(disk_.Run([path](Disk& disk) { return MakePrivateDirectory(disk, path); }));
     RETURN_IF_ERROR(disk_.SyncDir(ParentDirectory(path)));
   }
   // In a sticky directory, another user may have created `path_` at any time before it existed.
-  return CheckPrivateDirectory(disk_, path_, {.follow_link = false, .depth = 1});
+  return CheckPrivate(/*depth=*/1);
 }
 
-Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& disk, const std::string& dir,
+Result<std::unique_ptr<CacheDisk>> CacheDisk::Open(Disk& inner, const std::string& dir,
                                                    const std::string& uuid, bool read_only,
-                                                   ScanResult* found) {
-  std::unique_ptr<CacheDisk> d(new CacheDisk(disk, dir + "/" + uuid));
+                                                   DiskTimeouts timeouts, ScanResult* found) {
+  std::unique_ptr<CacheDisk> d(new CacheDisk(inner, dir + "/" + uuid, timeouts));
+  TimedDisk& disk = d->disk_;
+  const TimedCalls::Required required;
   d->read_ = MakeCacheDirectoryStore(disk, d->path_ + "/read", kOpenFiles);
   d->write_ = MakeCacheDirectoryStore(disk, d->path_ + "/write", kOpenFiles);
   // Checksums do not authenticate an object, so no other user may ever have been able to write here.
-  RETURN_IF_ERROR(CheckPrivateDirectory(disk, d->path_, {.follow_link = false}));
+  RETURN_IF_ERROR(d->CheckPrivate(kWholeTree));
   ASSIGN_OR_RETURN(d->resolved_path_, Resolve(disk, d->path_));
   RETURN_IF_ERROR(CheckCacheFormat(disk, d->path_));
   if (read_only) {
@@ -135,29 +173,23 @@ Status CacheDisk::Acquire() {
   const uint64_t identity = IdentifyLockFile();
   if (identity == 0) return {Code::kNotFound, path_ + "/LOCK was deleted right after its creation"};
   lock_ = *std::move(lock);
-  lock_identity_ = identity;
+  *lock_identity_ = identity;
   return {};
 }
 
-// Returns a nonzero number that distinguishes the file named LOCK from any replacement, or 0 if there is no
-// such file. The inode number cannot be reused while lock_ is open. A simulated disk has no inode numbers.
 uint64_t CacheDisk::IdentifyLockFile() {
-  const std::string path = path_ + "/LOCK";
-  if (&disk_ != &Disk::Posix()) return disk_.Exists(path).value_or(true) ? 1 : 0;
-  struct stat st{};
-  if (::lstat(path.c_str(), &st) != 0) {
-    const Result<bool> exists = disk_.Exists(path);  // An I/O error is no evidence that the file is gone.
-    return !exists && exists.error().code() == Code::kIo ? lock_identity_.load() : 0;
-  }
-  return std::max<uint64_t>(st.st_ino ^ (uint64_t{st.st_dev} << 40), 1);
+  const uint64_t known = *lock_identity_;
+  return disk_
+      .Run([dir = path_, known](Disk& disk) -> Result<uint64_t> { return IdentifyLock(disk, dir, known); })
+      .value_or(known);
 }
 
 bool CacheDisk::HoldsLockFile() {
-  return IdentifyLockFile() == lock_identity_;
+  return IdentifyLockFile() == *lock_identity_;
 }
 
 bool CacheDisk::IsAttached() {
-  if (lock_identity_ != 0 && !detached_ && !HoldsLockFile()) Recover();
+  if (*lock_identity_ != 0 && !detached_ && !HoldsLockFile()) Recover();
   return !detached_;
 }
 
@@ -174,7 +206,7 @@ void CacheDisk::Recover() {
               fmt::format("a symbolic link now leads to {} instead of {}; remove the link, or mount again",
                           resolved, resolved_path_)};
     }
-    RETURN_IF_ERROR(CheckPrivateDirectory(disk_, path_, {.follow_link = false}));
+    RETURN_IF_ERROR(CheckPrivate(kWholeTree));
     RETURN_IF_ERROR(MakeAncestors(disk_, ParentDirectory(path_)));
     RETURN_IF_ERROR(Acquire());
     ASSIGN_OR_RETURN(new_root_, disk_.Open(path_ + "/write", Disk::Mode::kRead));
@@ -344,6 +376,19 @@ Status CacheDisk::ScanRead(bool read_only, ScanResult* found) {
   return {};
 }
 
+void CacheDisk::DeleteCached(const ObjectName& name) {
+  const Status s = read_->Delete(name);
+  RecordResult(s);
+  if (s != Code::kUnavailable) return;
+  const MutexLock lock(undeleted_mu_);
+  undeleted_.insert(name);
+}
+
+std::set<ObjectName> CacheDisk::TakeUndeleted() {
+  const MutexLock lock(undeleted_mu_);
+  return std::exchange(undeleted_, {});
+}
+
 Status CacheDisk::LinkForReading(const ObjectName& name) {
   const std::string path = DirectoryStorePath(name);
   const std::string from = path_ + "/write/" + path, to = path_ + "/read/" + path;
@@ -421,6 +466,12 @@ Status CacheDisk::Quarantine(const ObjectName& name) {
 
 Status CacheDisk::SaveOrder(std::span<const CachedObject> objects) {
   return disk_.WriteFileAtomically(path_ + "/order", EncodeCacheOrder(objects));
+}
+
+std::string CacheDisk::CurrentProblem() const {
+  if (failed_) return fmt::format("the disk of {} has failed repeatedly", path_);
+  if (detached_) return fmt::format("{} was deleted or replaced, and cannot be recreated", path_);
+  return disk_.calls().CurrentProblem();
 }
 
 void CacheDisk::RecordResult(const Status& status) {

@@ -5,7 +5,8 @@
 //   <cache dir>/<uuid>/damaged/  pending uploads that were quarantined
 //
 // read/ and write/ are directory stores, so all reads are verified. DiskCacheStore decides what is cached and
-// what is evicted.
+// what is evicted. All I/O has the time limits of common/base/timed_calls.h, and fails with kUnavailable
+// after them.
 #pragma once
 
 #include <atomic>
@@ -21,6 +22,7 @@
 #include "common/base/disk.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
+#include "common/base/timed_disk.h"
 #include "store/cache/cache_order.h"
 #include "store/object_store.h"
 
@@ -44,12 +46,15 @@ class CacheDisk {
   // Creates and locks <dir>/<uuid>, and scans it. Returns kBusy if another process holds the lock. If
   // `read_only`, it creates, removes and locks nothing, and treats a missing directory as empty.
   static Result<std::unique_ptr<CacheDisk>> Open(Disk& disk, const std::string& dir, const std::string& uuid,
-                                                 bool read_only, ScanResult* found);
+                                                 bool read_only, DiskTimeouts timeouts, ScanResult* found);
 
   const std::string& path() const { return path_; }
   ObjectStore& read() { return *read_; }
   ObjectStore& write() { return *write_; }
 
+  // Deletes a file of read/. If the disk hangs, leaves it for TakeUndeleted.
+  void DeleteCached(const ObjectName& name);
+  std::set<ObjectName> TakeUndeleted();
   // Creates the link in read/ for a file in write/.
   Status LinkForReading(const ObjectName& name);
   // Removes a file from write/. A crash can bring it back until SyncRemoved has succeeded for it. If the
@@ -65,7 +70,8 @@ class CacheDisk {
   // replaced it, prepares and locks it again, with the same checks as Open. If that fails, the disk is
   // detached: it is out of use until a later call succeeds.
   void Recover();
-  // A cheap check before the directory is used by path. Calls Recover if the LOCK file is no longer ours.
+  // A check before the directory is used by path. Calls Recover if the LOCK file is no longer ours. Reads
+  // from read() need no such call, because they fail with kNotFound then.
   bool IsAttached();
   // ConsumeChanged returns true once after Recover has changed something or MarkChanged was called. The
   // caller must then verify all objects.
@@ -90,16 +96,21 @@ class CacheDisk {
   // the disk out of use.
   void RecordResult(const Status& status);
   bool out_of_use() const {
-    return failed_.load(std::memory_order_relaxed) || detached_.load(std::memory_order_relaxed);
+    return failed_.load(std::memory_order_relaxed) || detached_.load(std::memory_order_relaxed) ||
+           disk_.calls().avoided();
   }
+  bool dead() const { return disk_.calls().dead(); }
+  // Describes why the disk is out of use or late. Otherwise returns an empty string.
+  std::string CurrentProblem() const;
   uint64_t errors() const { return errors_.load(std::memory_order_relaxed); }
 
  private:
   static constexpr uint64_t kMaxErrors = 3;
   static constexpr size_t kMaxUnsyncedRemovals = 1024;
 
-  CacheDisk(Disk& disk, std::string path) : disk_(disk), path_(std::move(path)) {}
+  CacheDisk(Disk& disk, std::string path, DiskTimeouts timeouts);
   std::string DamagedDir() const { return path_ + "/damaged"; }
+  Status CheckPrivate(int depth);
   Status MakeDirs(const std::string& dir);
   Status Acquire() CURVEFS_REQUIRES(recover_mu_);
   uint64_t IdentifyLockFile();
@@ -110,7 +121,7 @@ class CacheDisk {
   std::vector<CachedObject> LoadOrder();
   Status SyncRemovedDirs(const std::set<std::string>& dirs) CURVEFS_REQUIRES(removals_mu_);
 
-  Disk& disk_;
+  TimedDisk disk_;
   const std::string path_;
   std::string resolved_path_;  // `path_` without symbolic links, as of Open.
   std::unique_ptr<ObjectStore> read_, write_;
@@ -118,8 +129,9 @@ class CacheDisk {
   std::atomic<bool> failed_{false};
   std::atomic<bool> detached_{false};  // The directory was removed and could not be prepared again.
   std::atomic<bool> changed_{false};
-  std::atomic<uint64_t> lock_identity_{0};  // IdentifyLockFile() for lock_, or 0 if read-only.
-  Mutex recover_mu_;                        // Held during the I/O of Recover and Restore.
+  // IdentifyLockFile() for lock_, or 0 if read-only. Shared with calls that may be abandoned.
+  const std::shared_ptr<std::atomic<uint64_t>> lock_identity_ = std::make_shared<std::atomic<uint64_t>>(0);
+  Mutex recover_mu_;  // Held during the I/O of Recover and Restore.
   std::unique_ptr<File> lock_ CURVEFS_GUARDED_BY(recover_mu_);
   std::shared_ptr<File> new_root_ CURVEFS_GUARDED_BY(recover_mu_);  // write/, if Recover has prepared it.
 
@@ -129,6 +141,9 @@ class CacheDisk {
   std::set<std::pair<std::string, ObjectName>> removals_ CURVEFS_GUARDED_BY(removals_mu_);
   // Files whose removal failed. There are few, because such a disk is soon out of use.
   std::set<ObjectName> unremoved_ CURVEFS_GUARDED_BY(removals_mu_);
+
+  Mutex undeleted_mu_;  // A leaf in the lock order.
+  std::set<ObjectName> undeleted_ CURVEFS_GUARDED_BY(undeleted_mu_);
 };
 
 }  // namespace curvefs::object

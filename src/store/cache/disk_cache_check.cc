@@ -21,7 +21,13 @@ void DiskCacheStore::CheckMain() {
 
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
-  for (CacheShard& shard : shards_) shard.disk->Recover();
+  for (CacheShard& shard : shards_) {
+    shard.disk->Recover();
+    if (shard.disk->out_of_use()) continue;
+    for (const ObjectName& name : shard.disk->TakeUndeleted()) {
+      if (!Contains(name)) shard.disk->DeleteCached(name);
+    }
+  }
   RelockableMutexLock lock(mu_);
   const std::vector<ObjectName> sample = index_.NextSample();
   lock.Unlock();

@@ -36,7 +36,8 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
   std::vector<CacheShard> shards;
   std::vector<CacheDisk::ScanResult> scans;
   for (const std::string& dir : options.dirs) {
-    auto opened = CacheDisk::Open(disk, dir, options.uuid, options.read_only, &scans.emplace_back());
+    auto opened =
+        CacheDisk::Open(disk, dir, options.uuid, options.read_only, options.timeouts, &scans.emplace_back());
     if (!opened) {
       if (opened.error().code() == Code::kNotPermitted) return Fail(opened.error());
       return Fail(opened.error().code(),
@@ -181,7 +182,7 @@ bool DiskCacheStore::ReserveSpace(uint16_t disk, uint64_t bytes) {
     stats_.evicted += victims.size();
     if (fits) index_.Reserve(disk, bytes);
   }
-  for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
+  for (const ObjectName& name : victims) shard.disk->DeleteCached(name);
   return fits;
 }
 
@@ -195,7 +196,7 @@ void DiskCacheStore::ReleaseSpace(uint16_t disk, uint64_t bytes, const Status& e
     if (error.code() == Code::kNoSpace) victims = index_.Evict(disk, 2 * bytes);
     stats_.evicted += victims.size();
   }
-  for (const ObjectName& name : victims) shard.disk->RecordResult(shard.disk->read().Delete(name));
+  for (const ObjectName& name : victims) shard.disk->DeleteCached(name);
 }
 
 // ---- Reads
@@ -218,8 +219,17 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
         return Local::kMiss;  // A pending upload is read even from such a disk, because it has no other copy.
       if (e->state == State::kClean) index_.Touch(*e);
     }
-    if (!disk->IsAttached() && !written) return Local::kMiss;
-    *result = read(written ? disk->write() : disk->read());
+    if (written) {
+      (void)disk->IsAttached();
+      const TimedCalls::Required required([&] {
+        const MutexLock lock(mu_);
+        const Entry* e = index_.Find(name);
+        return e == nullptr || e->stored;
+      });
+      *result = read(disk->write());
+    } else {
+      *result = read(disk->read());
+    }
     if (result->ok()) return Local::kDone;
     disk->RecordResult(*result);
     if (result->code() == Code::kNotFound && attempt + 1 < kMaxAttempts) {
@@ -361,8 +371,12 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   const bool whole = RecordMiss(name, n) && (offset > 0 || n != name.hint.object_bytes);
   if (options_.read_only || options_.pending_only || ShardFor(name) < 0 || n == 0 ||
       (!whole && (offset > 0 || name.hint.packed))) {
-    RETURN_IF_ERROR(inner_->Read(name, digest, offset, out, n));
-    if (name.hint.packed && n > 0) fills_->Add(part, digest, {BufferSlice::CopyOf({out, n})});
+    if (!name.hint.packed || n == 0) return inner_->Read(name, digest, offset, out, n);
+    // The part must not come from `out`, which an abandoned read may overwrite. See ReadIntoNewBuffer.
+    const BufferSlice bytes{Buffer::Make(n), 0, n};
+    RETURN_IF_ERROR(inner_->Read(name, digest, offset, bytes.buffer->data(), n));
+    std::memcpy(out, bytes.data(), n);
+    fills_->Add(part, digest, {bytes});
     return {};
   }
   const auto bytes = Fetch(name, digest, offset + n, whole);
@@ -407,6 +421,7 @@ ObjectStore* DiskCacheStore::WriteDirectoryOf(const ObjectName& name) {
 Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
   ObjectStore* written = WriteDirectoryOf(name);
   if (written == nullptr) return inner_->Stat(name);
+  const TimedCalls::Required required;
   auto stat = written->Stat(name);
   if (!stat && stat.error().code() == Code::kNotFound) return inner_->Stat(name);  // Uploaded meanwhile.
   return stat;
@@ -415,6 +430,7 @@ Result<ObjectStat> DiskCacheStore::Stat(const ObjectName& name) {
 Result<Timestamp> DiskCacheStore::WrittenAt(const ObjectName& name) {
   ObjectStore* written = WriteDirectoryOf(name);
   if (written == nullptr) return inner_->WrittenAt(name);
+  const TimedCalls::Required required;
   auto at = written->WrittenAt(name);
   if (!at && at.error().code() == Code::kNotFound) return inner_->WrittenAt(name);  // Uploaded meanwhile.
   return at;
@@ -459,15 +475,18 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
   const uint64_t bytes = TotalSize(data) + TrailerBytes(TotalSize(data));
   const ObjectName full_name = name;
   name.foreign.reset();  // The index needs only the identity.
+  const int shard = ShardFor(name);
   {
-    MutexLock lock(mu_);
-    if (Entry* found = index_.Find(name);
-        found != nullptr && found->state == State::kClean && shards_[found->disk].disk->out_of_use())
-      index_.Erase(name);
+    RelockableMutexLock lock(mu_);
+    if (const Entry* found = index_.Find(name);
+        shard >= 0 && found != nullptr && shards_[found->disk].disk->out_of_use()) {
+      lock.Unlock();
+      EvictClean(name, /*only_parts=*/false);
+      lock.Lock();
+    }
     if (index_.entries().contains(name) || !filling_.insert(name).second) return {};
   }
-  if (PartSize(name) == 0) EvictClean(name, /*only_parts=*/true);
-  const int shard = ShardFor(name);
+  if (shard >= 0 && PartSize(name) == 0) EvictClean(name, /*only_parts=*/true);
   Status s = shard < 0 ? Status(Code::kUnavailable, "all cache disks are out of use; see the log") : Status();
   const auto disk = static_cast<uint16_t>(std::max(shard, 0));
   if (s.ok() && !ReserveSpace(disk, bytes))
@@ -479,6 +498,7 @@ Status DiskCacheStore::FillNow(ObjectName name, const BufferList& data) {
     if (!put) {
       s = put.error();
       shards_[disk].disk->RecordResult(s);
+      if (s == Code::kUnavailable) shards_[disk].disk->DeleteCached(name);
       ReleaseSpace(disk, bytes, s);
     }
   }
@@ -557,7 +577,7 @@ bool DiskCacheStore::EvictClean(const ObjectName& name, bool only_parts) {
       index_.Erase(victim);
     }
   }
-  for (const auto& [disk, victim] : victims) disk->RecordResult(disk->read().Delete(victim));
+  for (const auto& [disk, victim] : victims) disk->DeleteCached(victim);
   return !victims.empty();
 }
 
@@ -571,6 +591,7 @@ DiskCacheStats DiskCacheStore::stats() const {
     s.bytes += index_.usage(disk).bytes;
     s.disk_errors += shard.disk->errors();
     s.disks_out += shard.disk->out_of_use();
+    if (s.disk_problem.empty()) s.disk_problem = shard.disk->CurrentProblem();
   }
   s.objects = index_.entries().size();
   s.lost_objects = lost_.size();

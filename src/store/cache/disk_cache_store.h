@@ -13,10 +13,10 @@
 // deletions treat a pending upload as if it were in the store. If pending uploads fill the cache, Put writes
 // directly to the store.
 //
-// A failing or full disk affects only speed and pending uploads, never data that is in the store. The same
-// holds if another process deletes or replaces a cache directory; see CheckDisks.
+// A failing, full, slow or hung disk affects only speed and pending uploads, never data that is in the store.
+// The same holds if another process deletes or replaces a cache directory; see CheckDisks.
 //
-// Thread-safe. mu_ is a leaf in the lock order and is never held during I/O.
+// Thread-safe. mu_ is never held during I/O. Only the lock of a TimedCalls is acquired under it.
 #pragma once
 
 #include <atomic>
@@ -61,6 +61,7 @@ struct DiskCacheOptions {
   Duration max_backoff = std::chrono::seconds(30);
   Duration check_interval =
       std::chrono::seconds(1);  // Between background calls of CheckDisks. 0 disables them.
+  DiskTimeouts timeouts;        // Only the start and the uses of pending uploads wait for the full time.
   // Called before the first object becomes pending. It must durably record that some data exists only in this
   // cache. If it fails, Put writes to the store, and the next Put calls it again.
   std::function<Status()> before_writeback;
@@ -77,6 +78,7 @@ struct DiskCacheStats {
   uint64_t waiting_objects = 0, waiting_bytes = 0;  // Pending uploads.
   uint64_t uploads = 0, upload_failures = 0;
   uint64_t put_through = 0;  // Puts that went directly to the store because the cache could not take them.
+  std::string disk_problem;  // Describes a disk that is out of use or late, if there is one.
 };
 
 class DiskCacheStore final : public ForwardingStore, public Warmable {
@@ -101,7 +103,7 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
 
   // Waits until all pending uploads are done. Periodically calls `keep_going`, if it is set, with the
   // remaining objects and bytes. Returns kInterrupted if that returns false, or if this process cannot
-  // upload.
+  // upload, and kUnavailable if the remaining objects are on disks that hang.
   Status Drain(const std::function<bool(uint64_t objects, uint64_t bytes)>& keep_going);
   // Returns true, and starts a new round, if every object that was pending at the start of the current round
   // has been uploaded and durably removed from write/. A caller that registered the cache in before_writeback

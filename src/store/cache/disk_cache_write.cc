@@ -172,9 +172,17 @@ Status DiskCacheStore::Sync(std::span<const ObjectName> names) {
     }
   }
   for (const auto& [shard, group] : written) {
+    // If the disk hangs, the uploads may make the objects durable instead.
+    const auto uploaded = [this, &pinned = group] {
+      const MutexLock lock(mu_);
+      return std::ranges::all_of(
+          pinned, [&](const ObjectName& name) CURVEFS_REQUIRES(mu_) { return index_.Find(name)->stored; });
+    };
+    const TimedCalls::Required required(uploaded);
     CacheDisk& disk = *shards_[shard].disk;
     Status s = disk.SyncWritten(group);
     disk.RecordResult(s);
+    if (s == Code::kUnavailable && uploaded()) continue;
     if (result.ok()) result = std::move(s);
   }
   if (!written.empty()) {
@@ -206,7 +214,7 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
   if (found->state == State::kClean) {
     index_.Erase(name);
     lock.Unlock();
-    disk.RecordResult(disk.read().Delete(name));  // Best effort: a leftover file is evicted after a restart.
+    disk.DeleteCached(name);
     return {};
   }
   Entry& e = *found;
@@ -214,7 +222,7 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
   e.state = State::kRemoving;
   lock.Unlock();
   Status s = disk.RemoveWritten(name);
-  if (s.ok()) disk.RecordResult(disk.read().Delete(name));
+  if (s.ok()) disk.DeleteCached(name);
   disk.RecordResult(s);
   lock.Lock();
   if (s.ok()) {
@@ -289,7 +297,13 @@ Status DiskCacheStore::DeleteMany(std::span<const ObjectName> names) {
 
 // Sets *fault if the failure is due to the object's file instead of the store.
 Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t digest, Fault* fault) {
-  auto bytes = disk.write().ReadWhole(name, digest);
+  auto bytes = [&] {
+    const TimedCalls::Required required([this] {
+      const MutexLock lock(mu_);
+      return stop_;
+    });
+    return disk.write().ReadWhole(name, digest);
+  }();
   if (!bytes && bytes.error().code() == Code::kNotFound && Verify(name) != Presence::kLost)
     bytes = disk.ReadWritten(name, digest);
   if (!bytes) {
@@ -443,7 +457,17 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   while (!AllStored()) {
     const uint64_t objects = pending_, bytes = pending_bytes_;
     const bool refused = ownership_lost_;
+    const auto is_dead = [](const CacheShard& shard) { return shard.disk->dead(); };
+    const bool hopeless =
+        std::ranges::any_of(shards_, is_dead) && std::ranges::all_of(index_.entries(), [&](const auto& e) {
+          return e.second.state == State::kClean || e.second.stored || is_dead(shards_[e.second.disk]);
+        });
     lock.Unlock();
+    if (hopeless) {
+      return {Code::kUnavailable, fmt::format("cannot upload {} objects of the write-back cache: {}; repair "
+                                              "the disk, and mount again with the same --cache-dir",
+                                              objects, stats().disk_problem)};
+    }
     if (options_.upload_threads == 0 || options_.read_only || refused ||
         (keep_going && !keep_going(objects, bytes))) {
       return {Code::kInterrupted,
@@ -457,8 +481,11 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   }
   const bool all_gone = pending_ == 0;
   lock.Unlock();
+  const TimedCalls::Required required([all_gone] { return !all_gone; });
   for (CacheShard& shard : shards_) {
-    if (Status s = shard.disk->SyncAllRemoved(); all_gone && !s.ok()) return s;
+    // The data is in the store. The next mount finishes the removals.
+    if (Status s = shard.disk->SyncAllRemoved(); all_gone && !s.ok())
+      return s == Code::kUnavailable ? Status(Code::kInterrupted, s.message()) : s;
   }
   return {};
 }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/timed_calls.h"
 #include "store/forwarding_store.h"
 #include "store/object_lru.h"
 
@@ -158,8 +159,9 @@ Status CodecStore::Read(const ObjectName& name, uint32_t digest, uint64_t offset
   const auto first = static_cast<uint32_t>(offset / kFrameBytes);
   const auto last = static_cast<uint32_t>((offset + n - 1) / kFrameBytes);
   const uint64_t base = layout->begin(first);
-  auto bytes = Buffer::Make(layout->end(last) - base);
-  RETURN_IF_ERROR(inner_->Read(name, digest, base, bytes->data(), bytes->size()));
+  const size_t size = layout->end(last) - base;
+  const auto read = [&](char* to) { return inner_->Read(name, digest, base, to, size); };
+  ASSIGN_OR_RETURN(const auto bytes, ReadIntoNewBuffer(size, read));
   return DecodeRange(name, *layout, {bytes->data(), bytes->size()}, base, offset, out, n);
 }
 

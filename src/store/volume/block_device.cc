@@ -11,7 +11,9 @@
 #include <cstring>
 #include <utility>
 
+#include "common/base/buffer.h"
 #include "common/base/format.h"
+#include "common/base/timed_calls.h"
 
 namespace curvefs::object {
 namespace {
@@ -98,6 +100,40 @@ class LocalDevice final : public BlockDevice {
   std::atomic<bool> discards_{true};
 };
 
+// Gives up on a device that does not respond. An abandoned request must not touch the caller's memory.
+class TimedDevice final : public BlockDevice {
+ public:
+  TimedDevice(std::unique_ptr<BlockDevice> device, const std::string& path)
+      : device_(std::move(device)),
+        calls_(path, {.full = std::chrono::seconds(30)}, TimedCalls::Use::kRequired) {}
+  ~TimedDevice() override { calls_.Release(std::move(device_)); }
+
+  Result<uint64_t> Size() override {
+    return calls_.Run([device = device_] { return device->Size(); });
+  }
+  Status Read(VolumeExtent range, char* out) override {
+    return StatusOnly(
+        calls_.RunRead(out, range.length, [device = device_, range](char* to) -> Result<size_t> {
+          RETURN_IF_ERROR(device->Read(range, to));
+          return range.length;
+        }));
+  }
+  Status Write(VolumeExtent range, const char* data, SteadyTime start_by) override {
+    const BufferSlice bytes = BufferSlice::CopyOf({data, range.length});
+    return calls_.Run(
+        [device = device_, range, bytes, start_by] { return device->Write(range, bytes.data(), start_by); });
+  }
+  Status Discard(VolumeExtent range, SteadyTime start_by) override {
+    return calls_.Run([device = device_, range, start_by] { return device->Discard(range, start_by); });
+  }
+  Status CheckUnused() override { return device_->CheckUnused(); }
+  bool stalled() const override { return calls_.stalled(); }
+
+ private:
+  std::shared_ptr<BlockDevice> device_;
+  TimedCalls calls_;
+};
+
 Result<std::unique_ptr<BlockDevice>> OpenLocalDevice(const std::string& path, bool writable) {
   if (!path.starts_with('/'))
     return Fail(Code::kInvalid, fmt::format("volume:PATH needs an absolute path, not '{}'", path));
@@ -111,7 +147,7 @@ Result<std::unique_ptr<BlockDevice>> OpenLocalDevice(const std::string& path, bo
   // A file system without direct I/O, such as tmpfs, is local, so all its users share the page cache.
   if (fd < 0 && errno == EINVAL && is_file) fd = ::open(path.c_str(), flags);
   if (fd < 0) return Fail(FromErrno(errno, "open the volume " + path));
-  auto device = std::make_unique<LocalDevice>(fd, path, is_file);
+  auto device = std::make_unique<TimedDevice>(std::make_unique<LocalDevice>(fd, path, is_file), path);
   if (is_file) return device;
   int sector_bytes = 0, read_only = 0;
   if (::ioctl(fd, BLKSSZGET, &sector_bytes) == 0 && std::cmp_greater(sector_bytes, kVolumeBlockBytes)) {

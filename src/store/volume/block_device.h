@@ -34,6 +34,8 @@ class BlockDevice {
   virtual Status Discard(VolumeExtent range, SteadyTime start_by) = 0;
   // Returns kBusy if the kernel uses the device, for example because a file system on it is mounted.
   virtual Status CheckUnused() { return {}; }
+  // True while a request that has timed out is still in the kernel, which may hold it for any time.
+  virtual bool stalled() const { return false; }
 };
 
 inline constexpr std::string_view kVolumeScheme = "volume:";

@@ -60,6 +60,8 @@ Result<VolumeLocation> VolumeStore::WriteOnce(VolumeAllocator& allocator, const 
     const auto deadline = allocator.WriteDeadline(partition, location);
     const Status s = deadline ? volume_->device().Write(extent, bytes, *deadline) : deadline.error();
     if (!s.ok()) {
+      // The space of a write that the kernel still holds stays in use, because no quarantine is long enough.
+      if (s.code() == Code::kTimedOut && volume_->device().stalled()) return Fail(s);
       allocator.EndWrite(partition, location,
                          s.code() == Code::kTimedOut ? Outcome::kUnknown : Outcome::kFailed);
       return Fail(s.code() == Code::kFenced ? Code::kUnavailable : s.code(), s.message());

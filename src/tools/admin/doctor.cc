@@ -202,7 +202,7 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
   std::map<std::string, uint64_t> stats = fs::ParseStats(facts->stats);
   const std::pair<const char*, const char*> alarms[] = {
       {"cache_lost_objects", "objects were lost before their upload"},
-      {"cache_disks_out", "cache disks have failed"},
+      {"cache_disks_out", "cache disks have failed, hang or are slow"},
       {"journal_failures", "writes to the metadata journal have failed"}};
   for (const auto& [counter, meaning] : alarms) {
     if (stats[counter] > 0)

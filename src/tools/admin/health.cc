@@ -91,6 +91,8 @@ Members MembersOf(const ClusterReport& report, const proto::Copyset& copyset) {
     const auto probed = report.metaservers.find(static_cast<uint32_t>(id));
     if (probed == report.metaservers.end() || !probed->second.reply) {
       members.down.emplace_back(id, "its metaserver is unreachable");
+    } else if (probed->second.reply->server().disk_stalled_ms() > 0) {
+      members.down.emplace_back(id, "the disk of its metaserver does not respond");
     } else if (replica == nullptr || replica->removed()) {
       members.down.emplace_back(id, "its metaserver no longer has it");
     } else if (replica->failure() != proto::OK) {
@@ -214,6 +216,11 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
               "start it; the MDS rebuilds its replicas after --offline-after, or after 'curvefs topology "
               "retire {}'",
               id));
+    } else if (const uint64_t stalled_ms = probed->second.reply->server().disk_stalled_ms()) {
+      check->Add(kWarning, name,
+                 fmt::format("its disk has not responded for {}",
+                             FormatDuration(std::chrono::milliseconds(stalled_ms))),
+                 "check that disk; the MDS rebuilds its replicas after --offline-after");
     } else {
       ++up;
       if (state.health() == proto::METASERVER_UNSTABLE || state.health() == proto::METASERVER_OFFLINE)
@@ -320,7 +327,7 @@ void CheckDigests(const ClusterReport& report, HealthCheck* check) {
 void CheckDisks(const ClusterReport& report, HealthCheck* check) {
   double fullest = 0;
   for (const ServerFacts& server : RepliedServers(report)) {
-    if (server.is_mds) continue;
+    if (server.is_mds || server.report->disk_stalled_ms() > 0) continue;
     const uint64_t total = server.report->disk_bytes(), free = server.report->disk_free_bytes();
     if (total == 0) {
       check->Add(kUnknown, server.name, "it cannot determine the size of its disk",
@@ -423,6 +430,10 @@ void CheckStores(const ClusterReport& report, HealthCheck* check) {
   size_t reporting = 0;
   ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
     reporting += entry.has_report();
+    if (!entry.report().cache_error().empty())
+      check->Add(kWarning, MountName(mount),
+                 "its disk cache fails: " + ToPrintable(entry.report().cache_error()),
+                 "check that disk; the mount uses the data store instead");
     if (entry.report().store_error().empty()) return;
     check->Add(kWarning, MountName(mount),
                fmt::format("the data store of '{}' fails: {}", fs.fs_name(),

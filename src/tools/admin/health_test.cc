@@ -69,6 +69,13 @@ TEST_F(HealthTest, HealthyWhenAllChecksHaveEvidence) {
   EXPECT_EQ(EvaluateHealth(report_).copysets_fully_replicated, 1u);
 }
 
+TEST_F(HealthTest, ReplicaOnAHungDiskDoesNotCount) {
+  report_.metaservers.at(2).reply->mutable_server()->set_disk_stalled_ms(6'000);
+  EXPECT_EQ(Summary(), "degraded metaservers quorum");
+  EXPECT_TRUE(MayStop({"2"}));
+  EXPECT_FALSE(MayStop({"3"}));
+}
+
 TEST_F(HealthTest, ChecksAreUnknownWithoutMdsLeader) {
   report_.mds[0].leads = false;
   const Health health = EvaluateHealth(report_);

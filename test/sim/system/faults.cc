@@ -186,6 +186,14 @@ class Faults {
       LetOtherMountsWork();
       host.machine.cut_to.erase(cut);
     });
+    if (scenario().disk_cache()) {
+      Add(
+          "hung_cache", [this] { return &system_.RandomMount(); },
+          [](Host& host, Duration time) {
+            host.cache_hangs_until = os::Now() + time;
+            os::Sleep(time);
+          });
+    }
     // The loss of a write-back cache is one of the disasters.
     if (scenario().disk_cache() && !scenario().writeback()) {
       Add(

@@ -11,7 +11,9 @@ Host::Host(const std::string& name) : machine(os::AddMachine(name)) {
     machine.clock_rate = 0.95 + static_cast<double>(os::Below(1001)) / 1e4;
   machine.wall_clock_error = os::Between(1us, 100ms);
   disk.SetCapacity(kDiskBytes);
-  disk.SetHook([this](test::SimDisk::Op op, const std::string&) {
+  disk.SetHook([this](test::SimDisk::Op op, const std::string& path) {
+    if (path.starts_with("/cache/") && os::Now() < cache_hangs_until)
+      os::Sleep(cache_hangs_until - os::Now());
     if (op != test::SimDisk::Op::kSync && op != test::SimDisk::Op::kSyncDir) return;
     os::Notify(&activity);
     os::Sleep(os::Between(100us, max_sync_time));

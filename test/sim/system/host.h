@@ -27,6 +27,7 @@ class Host {
   os::Machine& machine;
   test::SimDisk disk;
   Duration max_sync_time = 2ms;
+  os::Time cache_hangs_until{};  // Calls below /cache block until then.
   // An event that is notified when the host begins a write, a rename or a sync of its disk.
   char activity = 0;
   std::function<void()> before_start;  // If set, it runs once, in the next process.

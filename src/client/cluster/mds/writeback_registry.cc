@@ -38,8 +38,9 @@ Result<std::unique_ptr<WritebackRegistry>> WritebackRegistry::Open(Disk& disk, c
                                                     .timeout = kMdsTimeout,
                                                     .silence = kMdsTimeout}));
   const MutexLock lock(caches->mu_);
+  const TimedCalls::Required required;
   for (const std::string& dir : caches->options_.dirs) {
-    auto id = disk.ReadWholeFile(caches->IdPath(dir), proto::kMaxCacheIdBytes);
+    auto id = caches->disk_.ReadWholeFile(caches->IdPath(dir), proto::kMaxCacheIdBytes);
     if (!id && id.error().code() == Code::kNotFound) continue;
     if (!id) return Fail(id.error());
     Known& known = caches->known_[dir] = {*id, FirstRound()};

@@ -21,6 +21,7 @@
 #include "common/base/loop.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
+#include "common/base/timed_disk.h"
 #include "meta/proto/mds.pb.h"
 #include "store/cache/disk_cache_store.h"
 
@@ -63,7 +64,7 @@ class WritebackRegistry {
 
  private:
   WritebackRegistry(Disk& disk, const proto::FsInfo& fs, WritebackRegistryOptions options)
-      : disk_(disk),
+      : disk_(disk, "the write-back cache", {}, TimedCalls::Use::kOptional),
         options_(std::move(options)),
         fs_(fs.fs_id()),
         uuid_(fs.has_origin() ? fs.origin().uuid() : fs.uuid()) {}
@@ -78,7 +79,7 @@ class WritebackRegistry {
   void ReportPeriodically(object::DiskCacheStore& cache);
   Result<std::vector<proto::WritebackCacheInfo>> FetchOtherCaches();
 
-  Disk& disk_;
+  TimedDisk disk_;
   const WritebackRegistryOptions options_;
   const uint32_t fs_;
   const std::string uuid_;

@@ -410,6 +410,7 @@ Result<uint64_t> SpaceManager::ReclaimFrom(PartitionId partition) {
     for (const VolumeExtent& extent : adopted.extents) reservation->busy.Add(extent);
   }
   const Status discarded = DiscardAll(root.owner, adopted.extents);
+  if (discarded.code() == Code::kBusy) return Fail(discarded);
   if (discarded.code() == Code::kTimedOut) {
     EndWrite(kPoolPartition, adopted, Outcome::kUnknown);
     return Fail(discarded);

@@ -28,6 +28,7 @@ namespace curvefs::client {
 
 struct SpaceManagerOptions {
   // Discards unused space on the device. It must send nothing after `start_by`. See BlockDevice::Discard.
+  // kBusy means that the discard may take effect at any later time, so the space must stay in use.
   std::function<Status(VolumeExtent range, SteadyTime start_by)> discard;
   Duration interval = std::chrono::milliseconds(500);  // Between the rounds of the background thread.
   Duration idle = std::chrono::seconds(5);             // A reservation is returned after this time unused.

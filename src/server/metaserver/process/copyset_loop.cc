@@ -165,6 +165,8 @@ void CopysetLoop::RunMaintenance() {
   }
   if (loop_.clock().Steady() >= next_space_check_) ReopenAfterDiskFull();
   if (number_ == 0 && now >= next_purge_) PurgeRetained();
+  if (const Duration stalled = parts_.sync->StalledFor(); number_ == 0 && stalled > Duration())
+    LogError("the disk does not respond; check it", {{"path", parts_.dir->path()}, {"waited", stalled}});
   loop_.After(kMaintenanceInterval, [this] { RunMaintenance(); });
 }
 

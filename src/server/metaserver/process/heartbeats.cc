@@ -193,6 +193,9 @@ std::string Heartbeats::CallServer(uint16_t method, const std::string& request) 
 }
 
 Status Heartbeats::SendHeartbeat(Duration* interval) {
+  // Without heartbeats, the MDS moves no leaders here, and eventually replaces the replicas.
+  if (server_.DiskStalledFor() > Duration())
+    return {Code::kIo, "heartbeats are suspended while the disk does not respond"};
   proto::HeartbeatRequest request;
   request.set_metaserver_id(static_cast<uint32_t>(server_.id()));
   request.set_token(registration_.token);

@@ -149,7 +149,8 @@ Status MetaServer::Open() {
   if (options_.listen.port != 0) rollback.address = options_.listen.ToString();
   ASSIGN_OR_RETURN(rollback_guard_,
                    RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
-  sync_ = std::make_unique<SyncThread>(*log_, [this] { rollback_guard_->AfterSync(); });
+  sync_ = std::make_unique<SyncThread>(
+      *log_, [this] { rollback_guard_->AfterSync(); }, [this] { dir_->ProbeDisk(); });
   background_ = std::make_unique<ThreadLoop>("background");
   TrimPeriodically(*log_, *background_);
   return {};
@@ -445,7 +446,9 @@ std::string MetaServer::AddressOf(raft::ReplicaId replica) const {
 
 proto::ServerReport MetaServer::Report() const {
   proto::ServerReport report = options_.report;
-  if (const auto space = Disk::Posix().Space(options_.dir)) {
+  if (const Duration stalled = DiskStalledFor(); stalled > Duration()) {
+    report.set_disk_stalled_ms(static_cast<uint64_t>(stalled / std::chrono::milliseconds(1)));
+  } else if (const auto space = report_disk_.Space(options_.dir)) {
     report.set_disk_bytes(space->total_bytes);
     report.set_disk_free_bytes(space->free_bytes);
   }

@@ -22,6 +22,7 @@
 
 #include "common/base/disk.h"
 #include "common/base/mutex.h"
+#include "common/base/timed_disk.h"
 #include "common/net/listener.h"
 #include "common/net/server.h"
 #include "meta/proto/monitor.pb.h"
@@ -112,6 +113,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::string AddressOf(raft::ReplicaId replica) const;
   std::string MetricsText();
   proto::ServerReport Report() const;
+  Duration DiskStalledFor() const { return sync_->StalledFor(); }  // See SyncThread::StalledFor.
   // Whether Raft messages arrive from the metaserver of `replica`.
   bool IsPeerAlive(raft::GroupId group, raft::ReplicaId replica) const {
     return transport_->IsPeerAlive(group, replica);
@@ -150,6 +152,9 @@ class MetaServer final : public raft::NetTransport::Receiver {
   std::unique_ptr<raft::LogStore> log_;
   std::unique_ptr<RollbackGuard> rollback_guard_;
   std::unique_ptr<SyncThread> sync_;
+  // For reports, which run on an event loop and must not hang with the disk.
+  mutable TimedDisk report_disk_{
+      Disk::Posix(), options_.dir, {.brief = std::chrono::seconds(1)}, TimedCalls::Use::kOptional};
   std::unique_ptr<ThreadLoop> background_;
   std::vector<std::unique_ptr<CopysetLoop>> loops_;
   std::unique_ptr<raft::NetTransport> transport_;

@@ -194,6 +194,11 @@ Status ServerDir::WriteLockInfo(const std::string& text) {
   return written.code() == Code::kNoSpace ? Status() : written;
 }
 
+// The text of WriteLockInfo always starts with this byte. Errors show when the log is written.
+void ServerDir::ProbeDisk() {
+  if (lock_->Write(0, "p").ok()) (void)lock_->Sync();
+}
+
 Status ServerDir::LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine, bool read_only) {
   const std::string path = dir_ + std::string(kDescription);
   auto text = disk_.ReadWholeFile(path, 64 << 10);

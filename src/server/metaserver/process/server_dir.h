@@ -78,6 +78,8 @@ class ServerDir {
 
   // Writes the pid and `text`, such as the listening addresses, into LOCK for local tools and tests.
   Status WriteLockInfo(const std::string& text);
+  // Writes and syncs a byte of the LOCK file without changing it. It blocks if the disk hangs. Thread-safe.
+  void ProbeDisk();
 
   Result<std::vector<CopysetDescription>> Copysets() const;
   // Durably creates the directory and the description of a replica.

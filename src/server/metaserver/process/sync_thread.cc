@@ -11,6 +11,7 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr Duration kTrimInterval = std::chrono::seconds(5);
+constexpr Duration kDiskProbeInterval = std::chrono::seconds(5), kDiskStallTime = std::chrono::seconds(5);
 constexpr Duration kDeadDiskTimeout = std::chrono::minutes(1);
 
 // A metaserver with a dead disk still sends heartbeats, so the MDS would never replace its replicas unless it
@@ -29,8 +30,8 @@ void ExitIfDiskIsDead(const Status& status, SteadyTime now, SteadyTime* failing_
 
 }  // namespace
 
-SyncThread::SyncThread(raft::LogStore& log, std::function<void()> after_sync)
-    : log_(log), after_sync_(std::move(after_sync)), thread_([this] { Main(); }) {
+SyncThread::SyncThread(raft::LogStore& log, std::function<void()> after_sync, std::function<void()> probe)
+    : log_(log), after_sync_(std::move(after_sync)), probe_(std::move(probe)), thread_([this] { Main(); }) {
   pthread_setname_np(thread_.native_handle(), "log-sync");
 }
 
@@ -51,23 +52,37 @@ void SyncThread::Sync(Loop& loop, std::function<void(Status)> done) {
   wake_.NotifyOne();
 }
 
+Duration SyncThread::StalledFor() const {
+  const SteadyTime since = busy_since_;
+  const Duration time = since == SteadyTime() ? Duration() : Clock::System().Steady() - since;
+  return time >= kDiskStallTime ? time : Duration();
+}
+
 void SyncThread::Main() {
   std::vector<Waiting> taken;
   SteadyTime failing_since{};
   RelockableMutexLock lock(mu_);
   while (true) {
-    while (!stop_ && waiting_.empty()) wake_.Wait(mu_);
+    const SteadyTime probe_at = Clock::System().Steady() + kDiskProbeInterval;
+    while (!stop_ && waiting_.empty() && wake_.WaitUntil(mu_, probe_at)) {
+    }
     if (stop_) return;
     taken.swap(waiting_);
     lock.Unlock();
     const SteadyTime begin = Clock::System().Steady();
-    const Status status = log_.Sync();
-    const SteadyTime end = Clock::System().Steady();
-    times_.Record(end - begin);
-    ExitIfDiskIsDead(status, end, &failing_since);
-    if (status.ok()) after_sync_();
-    for (Waiting& w : taken) w.loop->Post([done = std::move(w.done), status] { done(status); });
-    taken.clear();
+    busy_since_ = begin;
+    if (taken.empty()) {
+      probe_();
+    } else {
+      const Status status = log_.Sync();
+      const SteadyTime end = Clock::System().Steady();
+      times_.Record(end - begin);
+      ExitIfDiskIsDead(status, end, &failing_since);
+      if (status.ok()) after_sync_();
+      for (Waiting& w : taken) w.loop->Post([done = std::move(w.done), status] { done(status); });
+      taken.clear();
+    }
+    busy_since_ = SteadyTime();
     lock.Lock();
   }
 }

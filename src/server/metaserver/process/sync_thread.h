@@ -2,6 +2,7 @@
 // for jobs such as Raft checkpoints.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <thread>
@@ -17,16 +18,19 @@
 namespace curvefs::metaserver {
 
 // Syncs the shared Raft log with group commit: all requests that arrive during one sync share the next. If
-// syncs fail for a minute, other than for lack of space, the process exits.
+// syncs fail for a minute, other than for lack of space, the process exits. While it is idle, it calls
+// `probe` every few seconds, so that a disk that hangs is noticed before it is needed.
 class SyncThread {
  public:
   // `after_sync` runs on this thread after each successful sync, before the loops are notified.
-  SyncThread(raft::LogStore& log, std::function<void()> after_sync);
+  SyncThread(raft::LogStore& log, std::function<void()> after_sync, std::function<void()> probe);
   ~SyncThread();  // Drops pending requests. The loops must have stopped.
 
   // Runs `done` on `loop`, which must outlive this thread.
   void Sync(Loop& loop, std::function<void(Status)> done);
   const TimeHistogram& times() const { return times_; }
+  // Returns for how long the current sync or probe has been running, if that is five seconds or more, else 0.
+  Duration StalledFor() const;
 
  private:
   struct Waiting {
@@ -36,8 +40,9 @@ class SyncThread {
   void Main();
 
   raft::LogStore& log_;
-  const std::function<void()> after_sync_;
-  TimeHistogram times_;  // The duration of each sync.
+  const std::function<void()> after_sync_, probe_;
+  std::atomic<SteadyTime> busy_since_{};  // Zero while it is idle.
+  TimeHistogram times_;                   // The duration of each sync.
   Mutex mu_;
   CondVar wake_;
   std::vector<Waiting> waiting_ CURVEFS_GUARDED_BY(mu_);
