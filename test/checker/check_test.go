@@ -133,7 +133,7 @@ func fileExamples() []example {
 			at(12, 13, c0, read("read", Run{2, 40}, Run{1, 260}, Run{0, 100})),
 			at(12, 13, c0, read("read", Run{1, 300}, Run{0, 100}))},
 		{"EINTR after the truncation", ones(rewrite...),
-			at(4, 6, b0, fails(unix.EINTR, read("read"))), at(6, 7, b0, fails(unix.EINTR, read("read")))},
+			at(4, 6, b0, fails(unix.EINTR, read("read"))), at(300, 301, b0, fails(unix.EINTR, read("read")))},
 		{"SIGBUS after the truncation", ones(rewrite...),
 			at(4, 6, b0, fails(sigbus, read("mmap"))), at(6, 7, b0, fails(sigbus, read("mmap")))},
 		{"lost append", appends,
@@ -191,6 +191,7 @@ func TestCounterexampleOmitsUnrelatedCalls(t *testing.T) {
 			at(2+2*i, 3+2*i, c0, finds("stat", "a/x", 7, 1)), at(2+2*i, 3+2*i, a1, finds("create", "a/y", 8, 1)))
 	}
 	const want = `no order of the namespace operations explains the marked result
+Time 0 is 0.103000 s on the monotonic clock.
    start ms   end ms  process
    -103.000 -102.000  A0  create a/x -> file 7, nlink 1
      -1.000    2.000  A0  rename a/x b/x
