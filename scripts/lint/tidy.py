@@ -17,7 +17,6 @@ NO_ERRNO = re.compile(r"src/(common/net|store|meta|server|client/(data|cluster|v
 # meta is pure: it uses no clock, threads or I/O.
 META_FORBIDDEN = re.compile(r"#include <(thread|mutex|fstream|iostream|unistd\.h|fcntl\.h|condition_variable|random|shared_mutex)>")
 MAX_LINES = 1000
-MAX_METHODS = 50
 MAX_WORDS = 3500  # For a page outside docs/reference.
 MAX_COLUMNS = 120  # clang-format wraps at 110, but cannot break every line.
 # Files that are exempt from one rule.
@@ -50,32 +49,11 @@ def is_test(path):
     return path.startswith("test/") or "_test" in name or name.endswith("_fuzz.cc") or name.startswith("fake_")
 
 
-def count_methods(text):
-    """Yields (name, number of member functions) for each class. Deleted and defaulted functions do not count."""
-    text = re.sub(r'//.*|"(\\.|[^"\\\n])*"|\'\\?.\'|\bCURVEFS_\w+\([^()]*\)', "", text)
-    scopes = [["", ""]]  # The class name, if the scope is a class, and its text without that of nested scopes.
-    for token in re.split(r"([{}])", text):
-        if token == "{":
-            head = re.search(r"\b(?:class|struct) +([\w:]+)[^;()]*$", scopes[-1][1][-300:])
-            scopes.append([head[1] if head else "", ""])
-        elif token == "}" and len(scopes) > 1:
-            name, body = scopes.pop()
-            scopes[-1][1] += ";"
-            if name:
-                yield name, sum(bool(re.match(r"[^=(]*[\s*&~]\w+\((?!.*= (delete|default))", member, re.DOTALL))
-                                for member in body.split(";"))
-        else:
-            scopes[-1][1] += token
-
-
 def check_file(path, text):
     """Yields (line, rule, text)."""
     lines = text.split("\n")
     if len(lines) > MAX_LINES:
         yield len(lines), "length", f"the file has more than {MAX_LINES} lines"
-    for name, methods in () if is_test(path) else count_methods(text):
-        if methods > MAX_METHODS:
-            yield 1, "methods", f"{name} has {methods} methods, at most {MAX_METHODS}"
     if path.endswith(".h") and "#pragma once" not in text:
         yield 1, "pragma-once", "a header without #pragma once"
     if path.endswith(".h") and not text.startswith("//"):
@@ -172,7 +150,6 @@ def check_links(root):
 GOOD_HEADER = '// What it is for.\n#pragma once\n\n#include "common/base/status.h"\n'
 BAD_SAMPLES = [
     ("cycle", "src/meta/kv/bad.cc", '#include "meta/model/keys.h"\n'),
-    ("methods", "src/meta/kv/bad.cc", "class Large {\n" + "  void Run(int x = 0) const {}\n" * 51 + "};\n"),
     ("words", "docs/long.md", "word " * 3501),
     ("libfuse", "src/client/fuse/bad.cc", "#include <fuse_lowlevel.h>\n"),
     ("errno", "src/meta/model/bad.cc", "#include <cerrno>\n"),

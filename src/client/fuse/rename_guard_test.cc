@@ -28,7 +28,7 @@ class RenameGuardTest : public testing::Test {
                              [this](InodeId, std::string_view) { return still_linked_; });
   }
   void AwaitRealInode(uint32_t thread) {
-    while (LookUp(kTaken, "7", thread)) std::this_thread::sleep_for(1ms);
+    while (LookUp(kTaken, "7", thread)) std::this_thread::yield();
   }
 
   meta::Inode job_;
@@ -102,7 +102,7 @@ TEST_F(RenameGuardTest, NamesExpireExceptForALookupInProgress) {
     guard.NoteEntry(kJob, kTodo, "7", kWorker);
     slow = guard.BeginLookup();
   } while (!finds(slow));
-  while (finds(guard.BeginLookup())) std::this_thread::sleep_for(1ms);
+  while (finds(guard.BeginLookup())) std::this_thread::yield();
   EXPECT_TRUE(finds(slow));
 }
 
