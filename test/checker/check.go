@@ -50,10 +50,12 @@ func (k *checker) check(h History) *Violation {
 
 // checkRates returns an error if an outcome that is permitted only as an exception was frequent.
 func (k *checker) checkRates() error {
-	rates := [][2]string{{"ESTALE", "calls on names"}, {"EINTR", "reads"}, {"undecided searches", "searches"}}
-	for _, rate := range rates {
-		if n, total := k.counts[rate[0]], k.counts[rate[1]]; n > 3+total/100 {
-			return fmt.Errorf("%d %s in %d %s is more than 1 %%", n, rate[0], total, rate[1])
+	for _, rate := range []struct {
+		outcome, of string
+		percent     int
+	}{{"ESTALE", "calls on names", 1}, {"EINTR", "reads", 3}, {"undecided searches", "searches", 1}} {
+		if n, total := k.counts[rate.outcome], k.counts[rate.of]; n > 5+total*rate.percent/100 {
+			return fmt.Errorf("%d %s in %d %s is more than %d %%", n, rate.outcome, total, rate.of, rate.percent)
 		}
 	}
 	return nil

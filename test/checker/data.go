@@ -226,8 +226,7 @@ func (f *fileHistory) permitsError(c *Call) bool {
 	case unix.EIO:
 		return c.End >= f.atRisk[c.mount()]
 	case unix.EINTR:
-		// The kernel may not have applied a truncation of the last moments.
-		return c.reads() && f.truncations.any(func(t *Call) bool { return t.overlaps(c.Start-200e6, c.End) })
+		return c.reads() && f.truncations.any(func(t *Call) bool { return t.overlaps(c.Start-truncationLag, c.End) })
 	case sigbus:
 		// fstat can report the size of a write before the kernel has extended the file.
 		extends := func(w *Call) bool { return w.mount() == c.mount() && w.overlaps(c.Start, c.End) }
@@ -345,6 +344,18 @@ func (f *fileHistory) stepsAt(offset int) (history steps) {
 	return history
 }
 
+// The time in nanoseconds for which a kernel may not have applied a truncation.
+const truncationLag = 200e6
+
+// racesWithSeveralMounts reports whether a read follows one mount's truncation closely, and overlaps that of another.
+func (f *fileHistory) racesWithSeveralMounts(c *Call) bool {
+	return f.truncatedDuring(c, func(t *Call) bool {
+		return f.truncations.any(func(u *Call) bool {
+			return u.mount() != t.mount() && u.overlaps(c.Start-truncationLag, c.End)
+		})
+	})
+}
+
 // excuses reports whether an observation is permitted in any state of the model.
 func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 	// As on ext4, a truncation clears the rest of its page while a read may be copying it. A mapping also has zeros
@@ -354,10 +365,14 @@ func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 	}) {
 		return true
 	}
-	// The kernel applies O_TRUNC to its own size late, and sendfile does not ask for the size again.
+	// The kernel can ignore the end of the file that a read reports, if another truncation interferes.
+	if value == 0 && f.racesWithSeveralMounts(c) {
+		return true
+	}
+	// The kernel applies a truncation to its own size late, and sendfile does not ask for the size again.
 	if c.Op == "sendfile" && value == absent && f.truncations.any(func(t *Call) bool {
-		return t.Op == "open-file" && t.mount() == c.mount() && t.Start <= c.End && f.changes.any(func(w *Call) bool {
-			return w != t && w.mount() == c.mount() && w.overlaps(t.Start, t.End) && !f.changes.any(func(later *Call) bool {
+		return t.mount() == c.mount() && t.Start <= c.End && f.changes.any(func(w *Call) bool {
+			return w != t && t.overlaps(w.Start, max(w.End, w.synced)) && !f.changes.any(func(later *Call) bool {
 				return later.truncates() && later.Start > t.End && later.End < c.Start
 			})
 		})

@@ -90,6 +90,23 @@ def test_rename_fails_if_the_job_is_claimed_between_its_lookups(box, mounts, vie
     assert worker.join() is False
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("layout", ["sync-metadata"])
+def test_directory_stays_usable_if_rmdir_has_removed_its_successor(box, mounts, views):
+    a, b = views[:2]
+    (a / "d").mkdir()
+    with opened(b / "d", os.O_RDONLY):
+        os.stat(b / "d")
+        with system.frozen(mounts[1].pid):
+            worker = box.fork(os.rmdir, b / "d")
+            wait_until(lambda: system.state_of(worker.pid) in "SD", "rmdir waits for the mount", interval=0.001)
+            os.rename(a / "d", a / "moved")
+            (a / "d").mkdir()
+        worker.join()
+        (b / "moved/file").touch()
+        assert os.listdir(b / "moved") == ["file"]
+
+
 @pytest.mark.parametrize("pids", ["with-pids", "without-pids"])
 def test_moved_inodes_are_usable_at_once(box, metaservers, pids):
     """The guard against a double rename must not be visible (src/client/fuse/rename_guard.h)."""

@@ -15,6 +15,7 @@ Uncommitted DirtyFile::GetUncommitted() const {
     if (const auto below = map->Collect(0, hidden_from); !below.empty())
       visible_end = std::max(visible_end, below.back().end());
   }
+  if (origins_) visible_end = std::min(visible_end, written_end);  // A mapping cannot extend the file.
   return {.end = end,
           .bytes = dirty.bytes() + (withdrawn ? 0 : flushing.bytes()),
           .written = written_,

@@ -85,6 +85,12 @@ void DirectoryAliases::NoteLookup(InodeId dir, InodeId parent, std::string_view 
   }
 }
 
+InodeId DirectoryAliases::Find(InodeId parent, std::string_view name) {
+  const MutexLock lock(mu_);
+  const auto found = directories_.find({parent, std::string(name)});
+  return found == directories_.end() ? InodeId() : found->second;
+}
+
 bool DirectoryAliases::WasRenamed(InodeId dir, InodeId parent, std::string_view name) {
   const MutexLock lock(mu_);
   const auto found = known_.find(dir);

@@ -36,6 +36,7 @@ class DirectoryAliases {
   // Call before replying with an entry for `dir`. Counts one lookup reference, and starts a repair if the
   // parent has changed.
   void NoteLookup(InodeId dir, InodeId parent, std::string_view name);
+  InodeId Find(InodeId parent, std::string_view name);  // Returns the kernel's directory of that name, or 0.
   // Returns whether the kernel has the directory under a different name in the same parent.
   bool WasRenamed(InodeId dir, InodeId parent, std::string_view name);
   // Records a rename made through this mount, for which the kernel updates its own dentries.

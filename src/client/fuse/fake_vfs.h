@@ -88,6 +88,8 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   void AwaitQuiet(InodeId) override {}
   void BeginInvalidation(InodeId) override {}
   void EndInvalidation(InodeId, bool) override {}
+  void NoteRecalled(InodeId) override {}
+  bool HasRemoved(InodeId) override { return true; }
   void BeginGrowth(const vfs::StalePages&) override {}
   bool TakeOverwrittenProgram(const meta::Inode&) override { return false; }
   bool TruncatedSince(const vfs::StalePages&) override { return false; }

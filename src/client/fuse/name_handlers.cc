@@ -110,9 +110,17 @@ void NameHandlers::On(Exchange& x, const MkDir& op) {
   ReplyEntry(x, std::move(made), op.name);
 }
 
+// The kernel never uses a directory again that it takes for removed, although another mount may have moved
+// it away after the lookup.
+void NameHandlers::NoteRemoved(InodeId parent, std::string_view name) {
+  replier_.renames().NoteDropped(parent, name, replier_.renames().Now());
+  const InodeId dir = aliases_.Find(options_.ToKernelInode(parent), name);
+  if (!dir || vfs_.kernel_cache().HasRemoved(dir)) return;
+  if (const auto inode = vfs_.GetAttr(dir); inode && inode->nlink > 0) recovery_.RaiseGeneration(dir);
+}
+
 void NameHandlers::ReplyRemoval(const Exchange& x, std::string_view name, const Status& status) {
-  if (status.ok() && options_.shared)
-    replier_.renames().NoteDropped(x.request.inode, name, replier_.renames().Now());
+  if (status.ok() && options_.shared) NoteRemoved(x.request.inode, name);
   replier_.ReplyStatus(x, status);
 }
 
@@ -132,11 +140,12 @@ void NameHandlers::On(Exchange& x, const Rename& op) {
   if (options_.shared && exchange) names.NoteMove(op.new_parent, op.new_name, parent, op.name);
   const Status done = vfs_.Rename(x.request.caller, parent, op.name, op.new_parent, op.new_name, op.mode);
   if (!done.ok() || !options_.shared) return replier_.ReplyStatus(x, done);
+  if (!exchange) NoteRemoved(op.new_parent, op.new_name);
   aliases_.NoteRename(options_.ToKernelInode(parent), op.name, options_.ToKernelInode(op.new_parent),
                       op.new_name, exchange);
   RenameGuard& renames = replier_.renames();
   renames.NoteDropped(parent, op.name, renames.Now());
-  renames.NoteDropped(op.new_parent, op.new_name, renames.Now());
+  if (exchange) renames.NoteDropped(op.new_parent, op.new_name, renames.Now());
   // A concurrent lookup may have renewed a dentry.
   const std::optional<InodeId> moved = names.FindCached(parent, op.name);
   const std::optional<InodeId> moved_back =

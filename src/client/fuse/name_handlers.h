@@ -38,6 +38,7 @@ class NameHandlers {
   // Returns false if the lookup does not need a temporary node; see rename_guard.h.
   bool ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history, const vfs::Entry& entry,
                           std::string_view name);
+  void NoteRemoved(InodeId parent, std::string_view name);
   void ReplyRemoval(const Exchange& x, std::string_view name, const Status& status);
   void ForgetNode(InodeId node, uint64_t count);
   Result<vfs::Vfs::Created> CreateOrOpen(const Request& request, const Create& op);

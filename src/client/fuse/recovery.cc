@@ -113,16 +113,23 @@ uint64_t Recovery::GenerationFor(const meta::Inode& inode) {
   // Each mount numbers the inodes of snapshots differently. An NFS file handle includes the generation, so a
   // handle from an earlier mount becomes stale instead of naming another file.
   if (table_ != nullptr && IsSnapshotInode(inode.id)) return table_->snapshot_generation();
-  if (!inode.is_file() || (!resumed_ && !options_.shared)) return 0;
+  if (!resumed_ && !options_.shared) return 0;
   const MutexLock lock(mu_);
-  if (options_.shared && vfs_.kernel_cache().TakeOverwrittenProgram(inode)) {
-    ++generations_[inode.id].number;
-    if (table_ != nullptr) table_->AddGeneration(inode.id);
-  }
+  if (options_.shared && vfs_.kernel_cache().TakeOverwrittenProgram(inode)) RaiseGenerationLocked(inode.id);
   const auto found = generations_.find(inode.id);
   if (found == generations_.end()) return 0;
   found->second.awaiting_lookup = false;
   return found->second.number;
+}
+
+void Recovery::RaiseGeneration(InodeId inode) {
+  const MutexLock lock(mu_);
+  RaiseGenerationLocked(inode);
+}
+
+void Recovery::RaiseGenerationLocked(InodeId inode) {
+  ++generations_[inode].number;
+  if (table_ != nullptr) table_->AddGeneration(inode);
 }
 
 void Recovery::NoteFailedPageFlush(InodeId inode, uint64_t end) {

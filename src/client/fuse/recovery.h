@@ -29,6 +29,8 @@ class Recovery {
   int Admit(const Request& request);
   // Returns the generation number for an entry that is sent to the kernel.
   uint64_t GenerationFor(const meta::Inode& inode);
+  // Makes the next lookup give the kernel a new inode, because its old one is unusable.
+  void RaiseGeneration(InodeId inode);
   // Call after writeback that would have made the file `end` bytes long has failed.
   void NoteFailedPageFlush(InodeId inode, uint64_t end);
 
@@ -39,6 +41,7 @@ class Recovery {
     bool awaiting_lookup = false;  // The kernel has the old number.
   };
   bool ReplaceIfShorter(InodeId inode, uint64_t kernel_length);
+  void RaiseGenerationLocked(InodeId inode) CURVEFS_REQUIRES(mu_);
   void InvalidateAllNames();
 
   vfs::Vfs& vfs_;

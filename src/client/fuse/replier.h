@@ -39,8 +39,10 @@ class Replier {
   Replier(vfs::KernelCache& cache, int fd, const SessionOptions& options)
       : cache_(cache),
         options_(options),
-        attributes_(
-            [this, fd](InodeId inode) { return InvalidateAttributes(fd, options_.ToKernelInode(inode)); }),
+        attributes_([this, fd](InodeId inode) {
+          cache_.NoteRecalled(inode);
+          return InvalidateAttributes(fd, options_.ToKernelInode(inode));
+        }),
         renames_([this, fd](InodeId dir) { AwaitUnlocked(fd, options_.ToKernelInode(dir)); }),
         names_([this, fd](InodeId dir, std::string_view name, bool expire_only) {
           const uint64_t since = renames_.Now();

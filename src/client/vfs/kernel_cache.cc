@@ -151,22 +151,44 @@ bool KernelCacheImpl::GrowsOverStalePages(const meta::Inode& now) {
          node->WithPages([&](KernelPages& pages) { return pages.GrowsOverStalePages(now); });
 }
 
+void KernelCacheImpl::WarnIfReadIsDisturbed(Node& node) {
+  if (!core_->meta.shared() || !node.WithPages([&](KernelPages& pages) {
+        return !pages.awaits_retry() &&
+               pages.QuietTime(client::CallerThread(), core_->clock.Steady()) > Duration();
+      }))
+    return;
+  LogWarning(
+      "a read has raced with several changes of the file's size, and may have returned zeros; use a lock or "
+      "O_DIRECT",
+      {{"inode", node.id}});
+}
+
 void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
   constexpr int kMaxWaits = 4;  // A short read and its retry cause one each.
-  const NodeRef node = core_->nodes.Find(inode);
+  const NodeRef node = core_->meta.shared() ? core_->nodes.Find(inode) : NodeRef();
   for (int waits = 0; node; ++waits) {
-    const SteadyTime now = core_->clock.Steady();
+    if (waits == kMaxWaits) WarnIfReadIsDisturbed(*node);
     const Duration wait = node->WithPages([&](KernelPages& pages) {
-      const bool has_finished = pages.quiet_thread() != 0 && pages.quiet_thread() == client::CallerThread();
-      if (now < pages.quiet_until() && !has_finished && waits < kMaxWaits)
-        return Duration(pages.quiet_until() - now);
-      if (begins_invalidation) pages.BeginInvalidation();
-      return Duration();
+      const Duration quiet =
+          waits < kMaxWaits ? pages.QuietTime(client::CallerThread(), core_->clock.Steady()) : Duration();
+      if (quiet == Duration() && begins_invalidation) pages.BeginInvalidation();
+      return quiet;
     });
     if (wait == Duration()) return;
     AboutToBlock();
     SleepFor(wait);
   }
+}
+
+void KernelCacheImpl::NoteRecalled(InodeId inode) {
+  const NodeRef node = core_->nodes.Find(inode);
+  if (!node) return;
+  WarnIfReadIsDisturbed(*node);
+  node->WithPages([&](KernelPages& pages) { pages.NoteDisturbance(core_->clock.Steady()); });
+}
+
+bool KernelCacheImpl::HasRemoved(InodeId inode) {
+  return core_->nodes.IsOrphan(inode);
 }
 
 void KernelCacheImpl::EndInvalidation(InodeId inode, bool spares_reads) {
@@ -177,8 +199,12 @@ void KernelCacheImpl::EndInvalidation(InodeId inode, bool spares_reads) {
 void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
   // A reader takes its pages before it checks the length, and the old last page ends in zeros.
   if (stale.grows) SleepFor(std::chrono::milliseconds(1));
-  if (const NodeRef node = stale.ranges.empty() ? core_->nodes.Find(stale.inode) : NodeRef())
-    AwaitTruncation(*node, stale.length);
+  const NodeRef node = stale.ranges.empty() ? core_->nodes.Find(stale.inode) : NodeRef();
+  if (!node) return;
+  AwaitTruncation(*node, stale.length);
+  node->WithPages([&](KernelPages& pages) {
+    if (!pages.TruncatedSince(stale)) pages.ExpectLength(stale.length);
+  });
 }
 
 bool KernelCacheImpl::TakeOverwrittenProgram(const meta::Inode& now) {
@@ -212,7 +238,7 @@ Duration KernelCacheImpl::AttrTtl(const meta::Inode& inode) {
     const bool uncacheable = node->WithPages([&](KernelPages& pages) {
       pages.NoteAttributes(inode);
       const auto stale = pages.FindStalePages(inode);
-      return (stale && !stale->only_appended) || core_->clock.Steady() < pages.quiet_until();
+      return (stale && !stale->only_appended) || pages.QuietTime(0, core_->clock.Steady()) > Duration();
     });
     if (uncacheable) return {};  // Forces a GETATTR before the next read.
   }

@@ -104,9 +104,7 @@ void KernelPages::ExpectLength(uint64_t length) {
 }
 
 void KernelPages::BeginTruncation(uint64_t length) {
-  truncated_from_ = truncations_ > 0 ? std::max(truncated_from_, max_length_) : max_length_;
   truncated_to_ = truncations_++ > 0 ? std::min(truncated_to_, length) : length;
-  max_length_ = std::min(max_length_, length);
   NoteOwnChange();
 }
 
@@ -118,7 +116,7 @@ void KernelPages::EndTruncation(SteadyTime now) {
 // The kernel asks for a page that is wholly beyond the end only if its length is too large.
 bool KernelPages::RacesWithTruncation(const ShortRead& read) const {
   return read.end + data::PageOrigins::page_bytes() <= read.range.end ||
-         (truncations_ > 0 && read.end < std::max(truncated_from_, max_length_));
+         (truncations_ > 0 && read.end < read.max_length);
 }
 
 bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
@@ -143,7 +141,7 @@ bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
 
 void KernelPages::EndInvalidation(bool spares_reads, SteadyTime now) {
   invalidating_ -= invalidating_ > 0;  // The file may have been idle meanwhile.
-  disturbed_until_ = spares_reads ? disturbed_until_ : now + kResumeTime;
+  if (!spares_reads) NoteDisturbance(now);
 }
 
 void KernelPages::NoteAttributes(const meta::Inode& inode) {

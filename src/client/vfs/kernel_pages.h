@@ -76,6 +76,7 @@ class KernelPages {
   // Call around a truncation by this mount. The kernel sets its length some time after the reply, whatever
   // has happened meanwhile, and ignores short reads until then.
   void BeginTruncation(uint64_t length);
+  void NoteTruncated(uint64_t length) { max_length_ = length; }  // It has succeeded.
   void EndTruncation(SteadyTime now);
   // Returns whether the kernel may yet lower its length to less than `length` because of such a truncation.
   bool IsTruncatingBelow(uint64_t length, SteadyTime now) const {
@@ -98,15 +99,19 @@ class KernelPages {
   bool RacesWithTruncation(const ShortRead& read) const;
   // Returns false if the kernel might not lower its length to the end of the data. It accepts the retry.
   bool AdmitShortRead(const ShortRead& read, SteadyTime now);
-  // Until this time, nothing may invalidate the inode, because the kernel may be processing a short read.
-  SteadyTime quiet_until() const { return quiet_until_; }
-  uint32_t quiet_thread() const { return quiet_thread_; }  // That of the short read, or 0.
+  // Returns for how long `thread`, which may be 0, must not touch the inode, because the kernel may be
+  // processing a short read.
+  Duration QuietTime(uint32_t thread, SteadyTime now) const {
+    return (thread != 0 && thread == quiet_thread_) ? Duration() : std::max<Duration>(quiet_until_ - now, {});
+  }
+  bool awaits_retry() const { return refused_.size() > 0; }
   // Call around an invalidation. See KernelCache::EndInvalidation.
   void BeginInvalidation() {
     ++invalidating_;
     refused_ = {};
   }
   void EndInvalidation(bool spares_reads, SteadyTime now);
+  void NoteDisturbance(SteadyTime now) { disturbed_until_ = now + kResumeTime; }
 
   // The pages already include what this mount has committed, so those versions do not make them stale.
   void NoteOwnVersions(data::VersionRun run);
@@ -149,7 +154,7 @@ class KernelPages {
            expectations_ = 0;  // The last argument of ExpectLength, and how often it has changed.
   bool watched_ = false;
   uint32_t truncations_ = 0;  // Those in progress.
-  uint64_t truncated_from_ = 0, truncated_to_ = 0;
+  uint64_t truncated_to_ = 0;
   SteadyTime truncation_applied_at_{};
 };
 

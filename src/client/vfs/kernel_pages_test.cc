@@ -46,12 +46,12 @@ TEST_F(KernelPagesTest, ShortReadBelowTheKernelsLengthIsRefusedOnce) {
   KernelPages::ShortRead read{.range = {0, 4096}, .end = 100, .version = 7};
   pages_.BeginShortRead(&read);
   EXPECT_TRUE(pages_.AdmitShortRead(read, now));
-  EXPECT_LE(pages_.quiet_until(), now);
+  EXPECT_EQ(pages_.QuietTime(0, now), Duration());
   read.end = 40;
   read.version = 8;
   EXPECT_FALSE(pages_.AdmitShortRead(read, now));
   EXPECT_TRUE(pages_.AdmitShortRead(read, now));
-  EXPECT_GT(pages_.quiet_until(), now);
+  EXPECT_GT(pages_.QuietTime(0, now), Duration());
   EXPECT_EQ(pages_.max_length(), 40u);
 }
 

@@ -144,7 +144,7 @@ Status VfsCore::StoreWrite(Node& node, std::optional<uint64_t> at, const BufferS
   // No other flush may see the bytes unless they are deferred. It would take their refusal for its own
   // failure.
   const Status s = data.MutateRange(node.id, 0, 0, [&]() -> Status {
-    const uint64_t dirty_end = node.GetUncommitted().end;
+    const uint64_t dirty_end = node.GetUncommitted().visible_end;
     ASSIGN_OR_RETURN(const meta::Inode stored, meta.GetInode(node.id));
     if (appends) {
       at = std::max(stored.length, dirty_end);

@@ -201,6 +201,9 @@ class KernelCache {
   // not cache a failed lookup of it.
   virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
 
+  // Returns whether this mount has removed the last name of an inode that the kernel has.
+  virtual bool HasRemoved(InodeId inode) = 0;
+
   // Returns true while writeback from the kernel has filled the write cache beyond its limit. Never blocks.
   virtual bool WritersMustWait() = 0;
   // With its writeback cache, the kernel accepts write(2) without a request, unless it lacks the attributes.
@@ -230,6 +233,8 @@ class KernelCache {
   // pending.
   virtual void BeginInvalidation(InodeId inode) = 0;
   virtual void EndInvalidation(InodeId inode, bool spares_reads) = 0;
+  // Call before an invalidation of the attributes that cannot wait. Never blocks.
+  virtual void NoteRecalled(InodeId inode) = 0;
   // Call between dropping the pages and raising the length. Waits briefly for the processes that could undo
   // the growth, or apply it to a page that they have taken before.
   virtual void BeginGrowth(const StalePages& stale) = 0;

@@ -1,5 +1,6 @@
 #include "client/vfs/vfs_core.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 
 #include <algorithm>
@@ -270,6 +271,11 @@ Status VfsCore::CheckNotVirtualName(InodeId parent, std::string_view name) {
 Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, HandleId handle) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
+  kernel_cache.WarnIfReadIsDisturbed(node);
+  node.WithPages([&](KernelPages& pages) { pages.BeginTruncation(size); });
+  const absl::Cleanup end = [&] {
+    node.WithPages([&](KernelPages& pages) { pages.EndTruncation(clock.Steady()); });
+  };
   RETURN_IF_ERROR(appender.Store(node));
   // Store the data that survives the truncation first. Otherwise a crash could leave zeros in its place.
   const Status stored = size > 0 && node.GetUncommitted().end > 0
@@ -283,7 +289,6 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
     ASSIGN_OR_RETURN(std::optional<meta::Inode> deferred, DeferLength(node, request));
     if (deferred) return *std::move(deferred);
   }
-  node.WithPages([&](KernelPages& pages) { pages.BeginTruncation(size); });
   const Status truncated = data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
     ++node.truncations;
     if (const uint64_t unstored_end = stored.ok() ? 0 : node.GetUncommitted().end; unstored_end > 0) {
@@ -313,9 +318,9 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
     node.deferred_length = 0;
     return Status();
   });
-  node.WithPages([&](KernelPages& pages) { pages.EndTruncation(clock.Steady()); });
   if (!truncated.ok() && !stored.ok()) NoteFailureReported(node);
   RETURN_IF_ERROR(truncated);
+  node.WithPages([&](KernelPages& pages) { pages.NoteTruncated(size); });
   node.version = reply->version;
   node.quota.admitted_end = 0;
   nodes.CollectRefusal(node);

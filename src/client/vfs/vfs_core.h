@@ -76,6 +76,8 @@ class KernelCacheImpl final : public KernelCache {
   void Watch(Node& node);
   // Waits briefly while KernelPages::IsTruncatingBelow holds. Returns false if it still does.
   bool AwaitTruncation(Node& node, uint64_t length);
+  // Call before an action that would make the kernel ignore a short read, and that cannot wait.
+  void WarnIfReadIsDisturbed(Node& node);
   // Calls Kernel::write_back_pages.
   void WriteBackPages(InodeId file, std::function<void()> then);
   // The same for several files. Waits until it has finished, or the mount has stopped.
@@ -94,6 +96,8 @@ class KernelCacheImpl final : public KernelCache {
   void AwaitQuiet(InodeId inode) override { AwaitQuiet(inode, /*begins_invalidation=*/false); }
   void BeginInvalidation(InodeId inode) override { AwaitQuiet(inode, /*begins_invalidation=*/true); }
   void EndInvalidation(InodeId inode, bool spares_reads) override;
+  void NoteRecalled(InodeId inode) override;
+  bool HasRemoved(InodeId inode) override;
   void BeginGrowth(const StalePages& stale) override;
   bool TakeOverwrittenProgram(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;
