@@ -84,7 +84,7 @@ class BugHunt:
 
     def __init__(self, names):
         _, historical, synthetic, *_ = BUG_LIST.read_text().split("\n## ")
-        listed = re.findall(r"^\| `(\w+)`", historical, re.M) + re.findall(r"^\| `(\w+)` \| (?:Delegations|Leases)", synthetic, re.M)
+        listed = re.findall(r"^\| `(\w+)`", historical, re.M) + re.findall(r"^\| `(\w+)` \| (?:Delegations|Leases|Attributes|Quotas)", synthetic, re.M)
         if unknown := set(names) - set(re.findall(r"^\| `(\w+)`", historical + synthetic, re.M)):
             raise UsageError(f"{BUG_LIST} does not list {', '.join(sorted(unknown))}")
         self.seconds, self.found = dict.fromkeys(names or listed, 0.0), set()
@@ -137,7 +137,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=float("inf"), help="start no run after this time")
     parser.add_argument("--twice", action="store_true", help="check that each seed gives the same trace again")
     parser.add_argument("--brief", action="store_true", help="omit the counters and the branches")
-    parser.add_argument("--bugs", nargs="*", metavar="NAME", help="look for these injected bugs (default: the historical ones and those of delegations and leases)")
+    parser.add_argument("--bugs", nargs="*", metavar="NAME", help="look for these injected bugs (default: all but those of Raft and the MDS)")
     parser.add_argument("--coverage", type=pathlib.Path, metavar="DIR", help="collect the line coverage in DIR")
     args = parser.parse_intermixed_args()
     hunt = None if args.bugs is None else BugHunt(args.bugs)

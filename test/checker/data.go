@@ -326,7 +326,7 @@ func (f *fileHistory) stepsAt(offset int) (history steps) {
 			observed = c.byteAt(offset)
 		}
 		if observed >= 0 && !f.excuses(c, offset, observed) {
-			observations.add(c, visibleSince(c, f.changes), c.End, byteStep{c, observe, observed})
+			observations.add(c, f.visibleSince(c), c.End, byteStep{c, observe, observed})
 		}
 	}
 	// The search is exponential in the number of concurrent steps, so leave out what a shorter observation implies.
@@ -342,6 +342,18 @@ func (f *fileHistory) stepsAt(offset int) (history steps) {
 		}
 	}
 	return history
+}
+
+// visibleSince returns the earliest time whose state a read may observe. sendfile and mappings send no request, so
+// they need not show a change of another mount before it is synced, even if a third mount has already seen it.
+func (f *fileHistory) visibleSince(c *Call) int64 {
+	since := visibleSince(c, f.changes)
+	for _, change := range f.changes {
+		if c.is("sendfile", "mmap") && change.mount() != c.mount() && c.Start <= max(change.End, change.synced) {
+			since = min(since, change.Start)
+		}
+	}
+	return since
 }
 
 // The time in nanoseconds for which a kernel may not have applied a truncation.

@@ -79,10 +79,7 @@ func (k *checker) checkNames(h History) *Violation {
 		c.quiet = len(concurrent) == 0
 		since := visibleSince(c, changes)
 		switch {
-		case c.Errno == unix.ESTALE && concurrent.any(func(other *Call) bool {
-			removes := other.renames() || other.is("unlink", "rmdir")
-			return removes && other.mount() != c.mount() && mayShareName(c, other)
-		}):
+		case c.Errno == unix.ESTALE && mayBeStale(c, h, changes):
 			k.counts["ESTALE"]++
 		case c.observes():
 			history.add(c, since, since, nameStep{c, begin})
@@ -103,6 +100,19 @@ func (k *checker) checkNames(h History) *Violation {
 	v := explain(nameModel, history, culprit, "no order of the namespace operations explains the marked result")
 	v.related = v.related.filter(func(c *Call) bool { return mayShareName(c, culprit) })
 	return v
+}
+
+// mayBeStale reports whether another mount removes or moves an operand during the call. An earlier move also counts
+// if another process of the call's mount is active, because the kernel can then fail to move its own entry.
+func mayBeStale(c *Call, h, changes History) bool {
+	busy := h.any(func(other *Call) bool {
+		return other != c && other.mount() == c.mount() && other.overlaps(c.Start, c.End)
+	})
+	return changes.any(func(other *Call) bool {
+		races := other.overlaps(c.Start, c.End) && (other.renames() || other.is("unlink", "rmdir"))
+		precedes := other.Start <= c.End && other.renames()
+		return other.mount() != c.mount() && mayShareName(c, other) && (races || (precedes && busy))
+	})
 }
 
 // indexOf returns the index in `names` of a path or of its parent, or -1.

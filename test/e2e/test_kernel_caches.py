@@ -192,11 +192,19 @@ def test_rename_stores_the_dirty_pages_of_an_open_file(request, box, kind):
     assert [name for name in ("written", "mapped", "exchanged", "tree/file") if not has_data(mount / name, NEW)] == []
 
 
-def test_extending_truncation_does_not_overtake_dirty_pages(standalone):
+@pytest.mark.parametrize("call", ["ftruncate", "fallocate", "copy_file_range"])
+def test_extension_does_not_overtake_dirty_pages(standalone, call):
     mount = standalone.mount()
+    write_synced(mount / "zeros", bytes(MIB // 2))
     fd = os.open(mount / "file", os.O_WRONLY | os.O_CREAT)
     os.write(fd, NEW)
-    os.ftruncate(fd, MIB)
+    if call == "ftruncate":
+        os.ftruncate(fd, MIB)
+    elif call == "fallocate":
+        os.posix_fallocate(fd, 0, MIB)
+    else:
+        with opened(mount / "zeros", os.O_RDONLY) as zeros:
+            os.copy_file_range(zeros, fd, MIB // 2, 0, MIB // 2)
     assert os.fstat(fd).st_size == MIB
     with opened(mount / "later") as other:
         os.fsync(other)
@@ -402,6 +410,21 @@ def test_mapping_does_not_undo_a_truncation_by_another_mount(views):
         mapping.flush()
     assert (b / "f").read_bytes() == b"." * 10
     os.unlink(a / "f")
+
+
+def test_writeback_of_a_mapping_does_not_undo_an_open_with_o_trunc(box, views):
+    path, sizes = views[0] / "f", set()
+    for _ in range(20):
+        path.write_bytes(b"." * 64 * PAGE)
+        with mapped(path) as (mapping,):
+            mapping[:] = b"m" * 64 * PAGE
+            truncation = box.fork(lambda: os.close(os.open(path, os.O_WRONLY | os.O_TRUNC)))
+            for offset in range(0, 64 * PAGE, PAGE):
+                mapping.flush(offset, PAGE)
+            join_all([truncation])
+        sizes.add((views[1] / "f").stat().st_size)
+    assert sizes == {0}
+    os.unlink(path)
 
 
 PROGRAM = """#include <stdio.h>

@@ -504,6 +504,26 @@ def test_crash_releases_locks_and_delegations_without_waiting_for_the_session(cl
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("contended", [False, True])
+def test_dirty_mapped_page_survives_a_crash_but_undoes_no_write_of_another_mount(cluster_fs, contended):
+    crashed, other = cluster_fs.mount("--sync-metadata"), cluster_fs.mount("--sync-metadata")
+    write_synced(other / "file", b"....")
+    with opened(crashed / "file") as fd, mmap.mmap(fd, 4) as mapping:
+        os.ftruncate(fd, 8)  # The mount's own change is no conflict.
+        os.fsync(fd)
+        mapping[0:2] = b"my"
+        system.send_signal(crashed.pid, signal.SIGSTOP)
+        if contended:
+            with opened(other / "file", os.O_WRONLY) as theirs:
+                os.pwrite(theirs, b"go", 2)
+        crashed.crash()
+        assert outcome(mapping.flush) == ("EIO" if contended else None)
+        outcome(os.fsync, fd)
+    outcome(fsync, crashed)
+    assert (other / "file").read_bytes()[:4] == (b"..go" if contended else b"my..")
+
+
+@pytest.mark.long
 def test_mapping_that_lost_its_lock_is_not_written_through_another_descriptor(cluster_fs, restart):
     crashed, other = cluster_fs.mount(), cluster_fs.mount()
     write_synced(other / "file", b"....")

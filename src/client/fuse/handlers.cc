@@ -58,8 +58,8 @@ void Handlers::AttachKernel(uint64_t flags) {
   const MutexLock lock(stop_mu_);
   if (pages_.stopped()) return;
   vfs_.kernel_cache().Attach(
-      {.write_back_pages = [this](InodeId file,
-                                  std::function<void()> then) { pages_.Post(file, std::move(then)); },
+      {.write_back_pages = [this](InodeId file, uint64_t offset,
+                                  std::function<void()> then) { pages_.Post(file, std::move(then), offset); },
        .maps_direct_files = (flags & kDirectIoAllowMmap) != 0});
 }
 
@@ -229,7 +229,11 @@ void Handlers::On(Exchange& x, const Open& op) {
   if (opened->attributes_changed || NeedsAdmission(x.request.inode)) {
     replier_.InvalidateOpenFile(x, x.request.inode);
   }
-  if (!x.reply.Structs(EncodeOpen(*opened))) vfs_.Release(x.request.inode, opened->handle);
+  const auto send_reply = [this, inode = x.request.inode, opened = *opened, reply = x.reply] {
+    if (!reply.Structs(EncodeOpen(opened))) vfs_.Release(inode, opened.handle);
+  };
+  if (opened->has_grown) return pages_.Refresh(x.request.inode, send_reply);
+  send_reply();
 }
 
 void Handlers::On(Exchange& x, const Read& op) {

@@ -40,9 +40,9 @@ void PageDropper::AwaitUnsent(InodeId inode) {
   }
 }
 
-void PageDropper::Post(InodeId inode, std::function<void()> reply) {
-  Run([this, inode, reply = std::move(reply)] {
-    Drop(inode, 0, 0);
+void PageDropper::Post(InodeId inode, std::function<void()> reply, uint64_t offset) {
+  Run([this, inode, offset, reply = std::move(reply)] {
+    Drop(inode, offset, 0);
     reply();
   });
 }

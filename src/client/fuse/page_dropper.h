@@ -22,9 +22,9 @@ class PageDropper : public JobQueue {
   PageDropper(vfs::Vfs& vfs, int fd) : JobQueue(/*max_threads=*/64), vfs_(vfs), fd_(fd) {}
   ~PageDropper() { Stop(); }  // The jobs use the members.
 
-  // Drops all pages of the file, then calls `reply`. The queue is bounded because each entry has a blocked
-  // process.
-  void Post(InodeId inode, std::function<void()> reply);
+  // Drops the pages of the file from `offset` on, then calls `reply`. The queue is bounded because each entry
+  // has a blocked process.
+  void Post(InodeId inode, std::function<void()> reply, uint64_t offset = 0);
   // Like Post(), for a result of KernelCache::FindStalePages(). Also raises the kernel's length and notifies
   // the Vfs. `reply` may be null.
   void DropStalePages(const vfs::StalePages& stale, std::function<void()> reply);

@@ -233,9 +233,13 @@ void VfsImpl::Recover(bool crashed, const std::function<void(InodeId, uint64_t l
       node->WithPages([&](KernelPages& pages) {
         pages.Open(*inode, handle.id);
         pages.ConfirmOpen(handle.id);
-        pages.Invalidate();  // The version of the kernel's pages is unknown.
+        pages.ForgetLength();  // The kernel's length and the version of its pages are unknown.
       });
       c.TrackPages(*node, *inode, handle, &opened);
+      // If another mount has changed the file meanwhile, a dirty page must not be committed whole.
+      const std::optional<uint64_t> mapped = node->FindHandle(handle.id)->mapped_version;
+      if (mapped && *mapped != inode->version && !InjectedBug("restart_stores_whole_pages"))
+        node->origins()->NoteCommittedVersion(*mapped);
     }
     if (inode->nlink == 0 && !IsSnapshotInode(id)) {
       CURVEFS_CHECK(!c.nodes.SetOrphan(id, true));

@@ -441,6 +441,7 @@ Status VfsImpl::Fallocate(const Caller& caller, InodeId id, HandleId handle, uin
   if ((mode & FALLOC_FL_PUNCH_HOLE) != 0 && !keep_size) return Code::kNotSupported;
   const bool kill = caller.uid != 0;
   const NodeRef node = c.nodes.Activate(id);
+  if (!keep_size) RETURN_IF_ERROR(c.CollectPagesBelow(*node, offset + len));
   // The committed length must be current before dirty bytes are dropped or the file is extended.
   RETURN_IF_ERROR(c.FlushFirst(*node));
   RETURN_IF_ERROR(c.BeginDataChange(*node, handle));
@@ -499,6 +500,7 @@ Result<size_t> VfsImpl::CopyFileRange(const Caller& caller, InodeId from, uint64
   ASSIGN_OR_RETURN(const meta::Inode seen, c.Attributes(from));
   ASSIGN_OR_RETURN(const meta::Inode destination, c.meta.GetInode(to));
   RETURN_IF_ERROR(meta::CheckUnprotected(destination));
+  RETURN_IF_ERROR(c.CollectPagesBelow(*c.nodes.Activate(to), to_offset));
   if (from != to && c.CopiesByWriting(seen)) {
     ASSIGN_OR_RETURN(const BufferList read, c.data.Read(from, from_offset, len, seen.length, nullptr));
     const size_t n = TotalSize(read);

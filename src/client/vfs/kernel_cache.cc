@@ -36,12 +36,12 @@ bool KernelCacheImpl::AwaitTruncation(Node& node, uint64_t length) {
   return true;
 }
 
-void KernelCacheImpl::WriteBackPages(InodeId file, std::function<void()> then) {
+void KernelCacheImpl::WriteBackPages(InodeId file, uint64_t offset, std::function<void()> then) {
   const MutexLock lock(kernel_mu_);
-  if (kernel_.write_back_pages) kernel_.write_back_pages(file, std::move(then));
+  if (kernel_.write_back_pages) kernel_.write_back_pages(file, offset, std::move(then));
 }
 
-Status KernelCacheImpl::WriteBackPagesAndWait(std::span<const InodeId> files) {
+Status KernelCacheImpl::WriteBackPagesAndWait(std::span<const InodeId> files, uint64_t offset) {
   struct Progress {
     Mutex mu;
     CondVar changed;
@@ -59,7 +59,7 @@ Status KernelCacheImpl::WriteBackPagesAndWait(std::span<const InodeId> files) {
       progress->changed.NotifyAll();
     });
     for (const InodeId file : files) {
-      WriteBackPages(file, [pending] {
+      WriteBackPages(file, offset, [pending] {
         const MutexLock lock(pending->mu);
         ++pending->written;
       });
@@ -222,8 +222,7 @@ bool KernelCacheImpl::TruncatedSince(const StalePages& stale) {
 }
 
 void KernelCacheImpl::NotePagesInvalidated(const StalePages& stale) {
-  if (const NodeRef node = core_->nodes.Find(stale.inode))
-    node->WithPages([&](KernelPages& pages) { pages.NotePagesInvalidated(stale); });
+  if (const NodeRef node = core_->nodes.Find(stale.inode)) node->NotePagesInvalidated(stale);
 }
 
 std::optional<Timestamp> KernelCacheImpl::MtimeForReader(const meta::Inode& now) {

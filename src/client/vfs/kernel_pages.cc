@@ -11,12 +11,13 @@ KernelPages::KernelPages(Saved saved)
     : version_((saved.state >> (kFetchedBits + kChangesBits)) - 1),
       max_length_(saved.max_length),
       changes_(saved.state >> kFetchedBits & kMaxChanges),
+      length_(saved.may_be_shorter ? 0 : saved.max_length),
       fetched_(saved.state & ((1 << kFetchedBits) - 1)) {}
 
 KernelPages::Saved KernelPages::Save() const {
   const bool known = unconfirmed_open_ == 0 && version_ < kUnknown >> (kFetchedBits + kChangesBits);
   return {((known ? version_ + 1 : 0) << kChangesBits | changes_) << kFetchedBits | (known ? fetched_ : 0),
-          max_length_};
+          max_length_ & INT64_MAX, length_ < max_length_};
 }
 
 void KernelPages::Advance(uint64_t version) {
@@ -40,6 +41,11 @@ bool KernelPages::Open(const meta::Inode& inode, HandleId handle) {
     version_ = inode.version;
   }
   return keep;
+}
+
+void KernelPages::ForgetLength() {
+  Invalidate();
+  length_ = 0;
 }
 
 bool KernelPages::IsContended(const meta::Inode& inode, Timestamp now) {
@@ -147,6 +153,7 @@ void KernelPages::EndInvalidation(bool spares_reads, SteadyTime now) {
 void KernelPages::NoteAttributes(const meta::Inode& inode) {
   ExpectLength(inode.length);
   std::tie(mode_, uid_, gid_) = std::tie(inode.mode, inode.uid, inode.gid);
+  if (!ever_opened_) length_ = inode.length;
   if (!ever_opened_ || inode.version < length_version_) return;
   length_ = inode.length;
   length_version_ = inode.version;

@@ -29,13 +29,17 @@ class KernelPages {
   // All that matters while the file is not open. All zeros mean that the version of the pages is unknown.
   struct Saved {
     uint64_t state;
-    uint64_t max_length;  // See max_length().
+    uint64_t max_length : 63;     // See max_length().
+    uint64_t may_be_shorter : 1;  // The kernel's length may be below `max_length`.
   };
   explicit KernelPages(Saved saved = {});
   Saved Save() const;
 
   // Records an open. Returns whether the kernel may keep its cached pages.
   bool Open(const meta::Inode& inode, HandleId handle);
+  // Marks the pages as stale, and any length as a growth. Call it after Open if the kernel may have a smaller
+  // length than the file.
+  void ForgetLength();
   // Records a request on `handle`, which proves that the kernel has processed the reply to its open.
   void ConfirmOpen(HandleId handle);
   void Close();
@@ -47,6 +51,7 @@ class KernelPages {
   bool GrowsOverStalePages(const meta::Inode& inode) const;
   // Returns whether the pages are known to be of this version or of a later one.
   bool Includes(uint64_t version) const { return version_ != kUnknown && version_ >= version; }
+  uint64_t min_version() const { return version_ != kUnknown ? version_ : 0; }  // No page is older.
   // Returns whether other mounts keep changing the file. Call it after Open.
   bool IsContended(const meta::Inode& inode, Timestamp now);
   // Records that a reply gives the kernel this length and mtime.

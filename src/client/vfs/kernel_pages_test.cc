@@ -41,6 +41,20 @@ TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 200)));
 }
 
+TEST_F(KernelPagesTest, AnyLengthIsAGrowthWhenTheKernelsIsUnknown) {
+  pages_.ForgetLength();
+  EXPECT_TRUE(pages_.GrowsOverStalePages(At(7)));
+  EXPECT_TRUE(pages_.FindStalePages(At(7)).value().grows);
+}
+
+TEST_F(KernelPagesTest, IdleInodeRetainsALowerBoundOfTheKernelsLength) {
+  pages_.Close();
+  KernelPages idle(pages_.Save());
+  EXPECT_EQ(idle.length(), 100u);
+  idle.NoteAttributes(At(8, 40));
+  EXPECT_LE(KernelPages(idle.Save()).length(), 40u);
+}
+
 TEST_F(KernelPagesTest, ShortReadBelowTheKernelsLengthIsRefusedOnce) {
   const SteadyTime now(std::chrono::hours(1));
   KernelPages::ShortRead read{.range = {0, 4096}, .end = 100, .version = 7};

@@ -88,9 +88,18 @@ Status VfsCore::WriteShared(Node& node, uint64_t at, BufferSlice bytes, const da
   ++node.pending_writes;
   const absl::Cleanup finish = [&] { --node.pending_writes; };
   RETURN_IF_ERROR(meta.CheckLocks(node.id));
-  // A mapping cannot extend the file.
-  ASSIGN_OR_RETURN(const bool buffered,
-                   write.from_page_cache ? true : quotas.MayBuffer(node, length, at + bytes.size));
+  if (write.from_page_cache) {
+    // A mapping cannot extend the file. But the kernel keeps writing pages back during an open with O_TRUNC,
+    // and they must not undo it.
+    const BlockingLock without_truncation(node.truncation_mu);
+    if (node.truncations > 0 && at + bytes.size > node.WithPages(std::mem_fn(&KernelPages::max_length))) {
+      ASSIGN_OR_RETURN(const meta::Inode inode, Attributes(node));
+      if (at >= inode.length) return {};
+      bytes = bytes.Sub(0, std::min<uint64_t>(bytes.size, inode.length - at));
+    }
+    return BufferWrite(node, at, std::move(bytes), write);
+  }
+  ASSIGN_OR_RETURN(const bool buffered, quotas.MayBuffer(node, length, at + bytes.size));
   if (buffered) return BufferWrite(node, at, std::move(bytes), write);
   AboutToBlock();
   if (!LockUnlessCancelled(node.appends.mu)) return CancelledError();

@@ -31,7 +31,8 @@ enum : uint64_t {
   kDetachedHandle = 1 << 17,
 };
 
-constexpr int kProgramVersionShift = 24;  // The upper bits of a handle's state are that version plus one.
+// The upper bits of a handle's state are its `program_version` or its `mapped_version`, plus one.
+constexpr int kVersionShift = 24;
 
 constexpr size_t kMaxNames = 16;  // Per node. Only the directory reports the loss of further hard links.
 constexpr std::string_view kEarlierLoss = "an earlier mount process had a failure";
@@ -52,11 +53,12 @@ Code ErrorIf(uint64_t state, uint64_t bit) {
 
 // The version of a program is left out while this mount's own commits can still raise it.
 uint64_t Node::StateOf(const Handle& handle) const {
-  const bool has_version = handle.program_version && GetUncommitted().end == 0;
+  const std::optional<uint64_t> version =
+      handle.program_version && GetUncommitted().end == 0 ? handle.program_version : handle.mapped_version;
   return ErrorBits(handle.sync_error, handle.write_error) | BitIf(handle.stale, kStaleHandle) |
          BitIf(handle.saw_loss, kSawLoss) | BitIf(handle.append_only, kAppendOnlyHandle) |
          BitIf(handle.revoked, kRevokedHandle) | BitIf(handle.detached, kDetachedHandle) |
-         BitIf(has_version, (handle.program_version.value_or(0) + 1) << kProgramVersionShift);
+         BitIf(version.has_value(), (version.value_or(0) + 1) << kVersionShift);
 }
 
 // The slots stay, because the next process needs them if this one gives up.
@@ -125,7 +127,8 @@ void Node::AddHandle(Handle handle) {
     handle.append_only = (state & kAppendOnlyHandle) != 0;
     handle.detached = (state & kDetachedHandle) != 0;
     if (handle.detached) handle.program_version.reset();
-    if (const uint64_t saved = state >> kProgramVersionShift; saved != 0) handle.program_version = saved - 1;
+    if (const uint64_t saved = state >> kVersionShift; saved != 0)
+      (handle.writes() ? handle.mapped_version : handle.program_version) = saved - 1;
   } else {
     if (loss_) handle.sync_error = loss_->sync_error;
     if (handle.sync_error != Code::kOk && InjectedBug("new_descriptor_misses_loss"))
@@ -256,6 +259,25 @@ bool Node::TrackOrigins(IdleOrigins& idle, const Handle& handle, uint64_t versio
   return keep_cache;
 }
 
+void Node::NotePagesInvalidated(const StalePages& stale) {
+  WithPages([&](KernelPages& pages) { pages.NotePagesInvalidated(stale); });
+  const MutexLock lock(mu_);
+  AdvanceMappedVersions();
+}
+
+// The origins of the pages end with this process. The next one can only tell whether the file has changed.
+void Node::AdvanceMappedVersions() {
+  const std::shared_ptr<data::PageOrigins> tracked = origins();
+  if (!tracked) return;
+  pages_.NoteOwnVersions(buffer_->GetOwnVersions());
+  const uint64_t version = std::max(pages_.min_version(), tracked->unshared_version().value_or(0));
+  for (Handle& handle : handles_) {
+    if (!handle.mapped_version || *handle.mapped_version >= version) continue;
+    handle.mapped_version = version;
+    Persist(handle);
+  }
+}
+
 bool Node::ReportsForFile(const Handle* handle) const {
   return loss_ && !(handle != nullptr && handle->saw_loss && loss_->writer_left);
 }
@@ -313,6 +335,7 @@ uint64_t Node::BeginSync() {
 void Node::EndSync(uint64_t ticket) {
   const MutexLock lock(mu_);
   AdvancePrograms();
+  AdvanceMappedVersions();
   if (ticket != changes_) return;
   unsynced_data_ = unsynced_metadata_ = deleted_ = writer_left_ = false;
   name_changed_ = !names_.empty();

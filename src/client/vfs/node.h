@@ -82,6 +82,8 @@ struct Handle {
   bool append_only = false;  // It was opened while the file was append-only.
   bool detached = false;     // See Node::IsProgramOverwritten. Reads fail.
   std::optional<uint64_t> program_version;  // For execve(2) on a shared file system: the Inode::version.
+  // For O_RDWR on a shared file system: no mapped page derives from an older Inode::version.
+  std::optional<uint64_t> mapped_version;
   uint64_t appends = 0;
   SteadyTime no_capabilities_until{};  // Caches the absence of security.capability.
   BufferSlice content;                 // The contents of a virtual file.
@@ -152,6 +154,7 @@ class Node {
   // pages if `handle` can be mapped for writing. Returns whether the kernel may still keep its pages.
   bool TrackOrigins(IdleOrigins& idle, const Handle& handle, uint64_t version, bool keep_cache);
   std::shared_ptr<data::PageOrigins> origins() const { return buffer() ? buffer()->origins() : nullptr; }
+  void NotePagesInvalidated(const StalePages& stale);
   // Calls `f(KernelPages&)` under the node's mutex, and returns its result.
   template <typename F>
   auto WithPages(F f) {
@@ -245,6 +248,8 @@ class Node {
   std::atomic<uint64_t> version = 0;    // The Inode::version at the last open or write.
   std::atomic<Timestamp> data_mtime{};  // The mtime that was seen last, or 0 if the file was empty.
   ArrivingWrite arriving_write;
+  // Excludes the kernel's writeback from a truncation of a shared file. Held during I/O.
+  Mutex truncation_mu;
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
   std::atomic<uint64_t> deferred_length = 0;   // See VfsCore::DeferLength. Changed under the flush lock.
   std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.
@@ -259,6 +264,7 @@ class Node {
   Status Report(Code error) CURVEFS_REQUIRES(mu_);
   void PinBuffer() CURVEFS_REQUIRES(mu_);
   void AdvancePrograms() CURVEFS_REQUIRES(mu_);
+  void AdvanceMappedVersions() CURVEFS_REQUIRES(mu_);
   uint64_t StateOf(const Handle& handle) const;
   void Persist(const Handle& handle) CURVEFS_REQUIRES(mu_);
   // Asserts the invariants, and writes the state to the slot. Every mutating method ends with it.

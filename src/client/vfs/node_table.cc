@@ -22,7 +22,9 @@ NodeRef NodeTable::FindOrExpectLength(InodeId inode, uint64_t length) {
   const auto found = shard.entries.find(inode);
   if (found == shard.entries.end()) return {};
   if (!found->second.active) {
-    found->second.pages.max_length = std::max(found->second.pages.max_length, length);
+    KernelPages::Saved& pages = found->second.pages;
+    pages.max_length = std::max<uint64_t>(pages.max_length, length) & INT64_MAX;
+    pages.may_be_shorter = length < pages.max_length;
     return {};
   }
   ++found->second.node->references_;

@@ -76,6 +76,9 @@ struct Opened {
   // The handle must bypass the page cache. Not needed for O_DIRECT, which the kernel handles itself.
   bool direct = false;
   bool attributes_changed = false;  // The attributes that the kernel has cached are now stale.
+  // The file may have grown since the kernel got its length. Call KernelCache::FindStalePages before the
+  // reply.
+  bool has_grown = false;
 };
 
 // The arguments of SetAttributes(). The bits of `what` select the fields to apply.
@@ -188,9 +191,9 @@ class KernelCache {
 
   // What the Vfs needs from the kernel.
   struct Kernel {
-    // Starts to write the dirty pages of a file back, and returns at once. Calls `then` afterwards, on a
-    // thread that may block, or destroys it if the mount stops first.
-    std::function<void(InodeId, std::function<void()> then)> write_back_pages;
+    // Starts to write back the dirty pages of a file from `offset` on, and returns at once. Calls `then`
+    // afterwards, on a thread that may block, or destroys it if the mount stops first.
+    std::function<void(InodeId, uint64_t offset, std::function<void()> then)> write_back_pages;
     bool maps_direct_files = false;  // A handle that bypasses the page cache supports shared mappings.
   };
   // Call before the first request. Until then, and after a call with an empty Kernel, the Vfs assumes that

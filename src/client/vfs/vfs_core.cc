@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/base/blocking.h"
 #include "common/base/injected_bug.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/protection.h"
@@ -149,7 +150,7 @@ Result<bool> VfsCore::SetAttributesWithData(Node& node, meta::SetAttrOp* request
   if (times_only) set = {.inode = node.id, .atime = set.atime, .mtime = set.mtime};
   if (!set.ctime) set.ctime = clock.Wall();
   const bool attached = node.buffer()->SetAttributes(set);
-  if (attached && times_only) return true;
+  if (attached && (times_only || InjectedBug("owner_waits_for_data"))) return true;
   (void)data.Flush(node.id, true);
   const data::Uncommitted left = node.GetUncommitted();
   if (attached && !left.attributes && left.discards == dirty.discards) return true;
@@ -289,6 +290,7 @@ Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, Handl
     ASSIGN_OR_RETURN(std::optional<meta::Inode> deferred, DeferLength(node, request));
     if (deferred) return *std::move(deferred);
   }
+  const BlockingLock without_writeback(node.truncation_mu);
   const Status truncated = data.MutateRange(node.id, size, ~uint64_t{0}, [&]() -> Status {
     ++node.truncations;
     if (const uint64_t unstored_end = stored.ok() ? 0 : node.GetUncommitted().end; unstored_end > 0) {
@@ -340,7 +342,7 @@ Result<std::optional<meta::Inode>> VfsCore::DeferLength(Node& node, meta::SetAtt
     if (size <= std::max(committed.length, node.GetUncommitted().end) || size > layout.max_file_size() ||
         !meta::CheckUnprotected(committed).ok() || InjectedBug("length_overtakes_pages"))
       return {};
-    if (meta.quotas().tracks_usage())
+    if (meta.quotas().tracks_usage() && !InjectedBug("deferred_length_ignores_quota"))
       RETURN_IF_ERROR(meta.quotas().AnnounceLength(node.id, size, /*exactly=*/size < node.deferred_length));
     request.mtime = request.mtime.value_or(clock.Wall());
     ASSIGN_OR_RETURN(reply, ExecuteSetAttr(node, request));
@@ -350,7 +352,7 @@ Result<std::optional<meta::Inode>> VfsCore::DeferLength(Node& node, meta::SetAtt
   if (!reply) return reply;
   node.quota.admitted_end = 0;
   nodes.NoteChange(node, {.data = true, .length = size, .truncates = true});
-  kernel_cache.WriteBackPages(node.id, [this, id = node.id, size] {
+  kernel_cache.WriteBackPages(node.id, /*offset=*/0, [this, id = node.id, size] {
     if (const NodeRef written = nodes.Find(id)) (void)CommitDeferredLength(*written, size);
   });
   return reply;
@@ -372,6 +374,14 @@ Status VfsCore::CommitDeferredLength(Node& node, uint64_t only) {
     node.deferred_length = 0;
     return {};
   });
+}
+
+Status VfsCore::CollectPagesBelow(Node& node, uint64_t hole_end) {
+  if (!options.kernel_times || !kernel_cache.MayHaveDirtyPages(node)) return {};
+  ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(node.id));
+  // The write buffer can have holes too, because the kernel has just sent the pages of the range itself.
+  if (hole_end <= inode.length || InjectedBug("allocation_overtakes_pages")) return {};
+  return kernel_cache.WriteBackPagesAndWait({&node.id, 1}, inode.length);
 }
 
 bool VfsCore::HasCapabilities(Node& node, const meta::Inode& inode, HandleId handle) {
@@ -411,13 +421,19 @@ Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
   node.version = inode.version;
   if (meta.shared() && (flags & kOpenForExec) != 0 && kernel_cache.attached())
     handle.program_version = inode.version;
+  if (meta.shared() && (flags & O_ACCMODE) == O_RDWR) handle.mapped_version = inode.version;
   Opened opened = AddHandle(node, handle);
   opened.direct = direct;
   if (!meta.shared()) return opened;
   // The writeback of a mapping could undo a concurrent write that has bypassed its page.
   const bool may_bypass = kernel_cache.maps_direct_files() && !handle.program_version && !handle.writes();
   node.WithPages([&](KernelPages& pages) {
+    // sendfile(2) and mappings use the length from before the open.
+    opened.has_grown = pages.length() < inode.length && kernel_cache.attached() &&
+                       (flags & O_ACCMODE) != O_WRONLY && !handle.program_version;
     opened.keep_cache = pages.Open(inode, opened.handle);
+    opened.has_grown = opened.has_grown && !opened.keep_cache && !InjectedBug("open_keeps_old_length");
+    if (opened.has_grown) pages.ForgetLength();
     opened.direct |= pages.IsContended(inode, clock.Wall()) && may_bypass;
   });
   if (inode.is_file() && kernel_cache.attached()) TrackPages(node, inode, handle, &opened);

@@ -79,9 +79,9 @@ class KernelCacheImpl final : public KernelCache {
   // Call before an action that would make the kernel ignore a short read, and that cannot wait.
   void WarnIfReadIsDisturbed(Node& node);
   // Calls Kernel::write_back_pages.
-  void WriteBackPages(InodeId file, std::function<void()> then);
+  void WriteBackPages(InodeId file, uint64_t offset, std::function<void()> then);
   // The same for several files. Waits until it has finished, or the mount has stopped.
-  Status WriteBackPagesAndWait(std::span<const InodeId> files);
+  Status WriteBackPagesAndWait(std::span<const InodeId> files, uint64_t offset = 0);
 
   void Attach(Kernel kernel) override;
   bool MayAppearExternally(InodeId parent, std::string_view name) override;
@@ -210,6 +210,9 @@ struct VfsCore final : Appender::Target {
   Result<std::optional<meta::Inode>> DeferLength(Node& node, meta::SetAttrOp request);
   // Stores the dirty data and then that length. With `only`, leaves any other length deferred.
   Status CommitDeferredLength(Node& node, uint64_t only = 0);
+  // Call before anything else extends the file over a hole that ends at `hole_end`. The kernel may have dirty
+  // pages in that hole, so this collects them.
+  Status CollectPagesBelow(Node& node, uint64_t hole_end);
   // Returns whether copying the file's bytes is cheaper than cloning its extents.
   bool CopiesByWriting(const meta::Inode& source) const;
 

@@ -120,12 +120,17 @@ class Faults {
       const os::Time end = os::Now() + time;
       os::Trace(fmt::format("FAULT on {} for {}", host.machine.name, FormatDuration(time)));
       os::Count("fault: " + name);
+      ++system_.faults_in_progress;
       fault(host, time);
       os::Sleep(end - os::Now());
-      if (!invited) return;
-      LetOtherMountsWork();
-      if (scenario().Enables("double_faults", 2) && os::Chance(0.7)) RestartAgain(static_cast<Mount&>(host));
-      static_cast<Mount&>(host).ResumePrograms();
+      if (invited) {
+        LetOtherMountsWork();
+        if (scenario().Enables("double_faults", 2) && os::Chance(0.7))
+          RestartAgain(static_cast<Mount&>(host));
+        static_cast<Mount&>(host).ResumePrograms();
+      }
+      --system_.faults_in_progress;
+      system_.last_disruption = os::Now();
     });
   }
 

@@ -22,7 +22,7 @@ Result<fs::ControlFields> RunOnBucket(Mount& mount, const std::string& command, 
 // the same objects without versions.
 class Importer final : public Program {
  public:
-  Importer(Mount& mount, const std::string& directory) : history_(directory + "/file", /*atomic=*/true) {
+  Importer(Mount& mount, const std::string& directory) : history_(directory + "/file", FileHistory::kAtomic) {
     ChangeObject("file", "");
     Must(mount.MakeDirectory(kUnversioned), "create a directory");
     Must(RunOnBucket(mount, "import", versioned_, directory), "import a bucket");

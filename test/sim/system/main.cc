@@ -42,6 +42,27 @@ void TraceLogLine(LogLevel, const std::string& line) {
   os::Count("log: " + line.substr(0, field == line.npos ? field : line.rfind(' ', field)));
 }
 
+// Keeps the file of a program open, and reads its cached pages without a request, as sendfile(2) does.
+void FollowFile(System& system, Program& program, Mount& mount) {
+  constexpr Duration kTimeToCatchUp = 10s;
+  const auto follow = [&](const Mount::File& file) {
+    const void* const event = file.cached.get();
+    program.followers.push_back(event);
+    Status status;
+    for (uint64_t left = 2 + os::Below(10); left > 0 && status.ok() && !system.stopping; --left) {
+      // A writer does not wait for a mount that is slow or disconnected. The open has still revalidated.
+      const os::Time disrupted = std::max(system.last_disruption, mount.kernel()->last_slow_notice());
+      const bool lags = system.faults_in_progress > 0 || os::Now() < disrupted + kTimeToCatchUp;
+      status = program.Verify({.mount = mount, .begin = lags ? file.opened : os::Now(), .mapped = &file});
+      if (!lags) os::Count("checked: cached pages of an open file");
+      os::Wait(event, os::Now() + os::Between(10ms, 5s));
+    }
+    program.followers.erase(std::ranges::find(program.followers, event));
+    return status;
+  };
+  CheckError(mount, mount.WithFile(program.path, O_RDONLY, follow));
+}
+
 void StartPrograms(System& system, Duration duration) {
   // A run is either short and busy, or long and calm, because many cheap runs find more than a few costly
   // ones.
@@ -53,8 +74,10 @@ void StartPrograms(System& system, Duration duration) {
           program->name, pause,
           [&system, program, mount]() mutable {
             // A mount asks for a delegation only after several changes in a row.
-            for (int steps = os::OneOf({1, 1, 4}); steps > 0 && !system.stopping; --steps)
+            for (int steps = os::OneOf({1, 1, 4}); steps > 0 && !system.stopping; --steps) {
               program->Step(*mount);
+              std::ranges::for_each(program->followers, &os::Notify);
+            }
             // A reader directly after a change finds the caches that have not been invalidated.
             if (scenario().Enables("eager_readers", 3) && os::Chance(0.5))
               ReadFiles(*program, system.RandomMount());
@@ -67,6 +90,12 @@ void StartPrograms(System& system, Duration duration) {
     system.Repeat(
         "reader", pause * scenario().Choose("reader_slowness", {1, 10}),
         [&programs = system.programs, mount] { ReadFiles(*programs[os::Below(programs.size())], *mount); });
+    if (scenario().kernel_caches() && scenario().Enables("followers", 2)) {
+      system.Repeat("follower", pause / 10, [&system, mount] {
+        Program& program = *system.programs[os::Below(system.programs.size())];
+        if (program.changes_in_place) FollowFile(system, program, *mount);
+      });
+    }
     if (scenario().Enables("sync_all", 2))
       system.Repeat("sync", 30s, [mount] { CheckError(*mount, mount->SyncAll()); });
   }
@@ -103,6 +132,11 @@ void Simulate() {
   const Duration duration = scenario().Choose("duration_s", {20, 60, 150}) * 1s;
 
   System& system = *new System;
+  SetLogSink([&system](LogLevel level, const std::string& line) {
+    const os::IgnoreRaces ignore;
+    if (line.starts_with("became the leader of a copyset")) system.last_disruption = os::Now();
+    TraceLogLine(level, line);
+  });
   os::After(duration + 30min, [&system] {
     std::string calls;
     for (const Mount* mount : system.mounts) calls += " " + mount->PendingCalls();

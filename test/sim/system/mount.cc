@@ -57,6 +57,26 @@ Result<std::string> ReadToEnd(vfs::Vfs& vfs, const Mount::File& file) {
   }
 }
 
+Status FlushPages(const Mount::File& file) {
+  return file.cached ? file.cached->Flush() : Status();
+}
+
+Status ChangeRange(const Mount::File& file, uint64_t offset,
+                   const std::function<Result<uint64_t>()>& request) {
+  return file.cached ? file.cached->ChangeRange(offset, request) : StatusOnly(request());
+}
+
+Result<size_t> CopySome(vfs::Vfs& vfs, const Mount::File& from, uint64_t from_offset, const Mount::File& to,
+                        uint64_t to_offset, uint64_t bytes) {
+  const auto copied = vfs.CopyFileRange({}, from.inode, from_offset, to.inode, to.handle, to_offset, bytes);
+  if (copied || copied.error() != Code::kNotSupported) return copied;
+  os::Count("reached: copy of imported data");  // The kernel then copies the bytes.
+  ASSIGN_OR_RETURN(const BufferList read, vfs.Read(from.inode, from.handle, from_offset, bytes));
+  BufferSlice data{Buffer::Make(TotalSize(read)), 0, TotalSize(read)};
+  CopyOut(read, data.buffer->data());
+  return vfs.Write(to.inode, to.handle, to_offset, std::move(data), {});
+}
+
 Result<fs::ControlFields> Exchange(vfs::Vfs& vfs, const Mount::File& control, const std::string& request) {
   RETURN_IF_ERROR(
       StatusOnly(vfs.Write(control.inode, control.handle, 0, BufferSlice::CopyOf(request + "\n"), {})));
@@ -110,7 +130,7 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
       options.cluster.cache_listen = is_tenant ? "none" : machine.address + ":8500";
     }
   }
-  options.vfs.kernel_times = false;
+  options.vfs.kernel_times = has_writeback_cache();
   options.objects.s3_uploads = 4;
   options.objects.s3_timeout = s.store_timeout();
   options.data.inline_max = s.Choose("inline_max", {0, 256, 4 << 10, 4 << 10});
@@ -161,20 +181,23 @@ Status Mount::Main() {
     client_id_ = proto::MakeClientId(os::Below(UINT64_MAX));
     shared_memory_ = ::mmap(nullptr, vfs::RecoveryTable::kBytes, PROT_READ | PROT_WRITE,
                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (scenario().kernel_caches()) kernel_ = new Kernel(/*has_writeback_cache=*/deployment_.servers.empty());
   }
   vfs::RecoveryTable table(shared_memory_);
   fs::FileSystemOptions options = ChooseOptions();
   options.vfs.recovery = &table;
   ConfigureRestarts(&options);
   ASSIGN_OR_RETURN(auto opened, fs::FileSystem::Open(disk, Clock::System(), deployment_.source, options));
-  if (restart_) Recover(opened->vfs());
+  if (kernel_ != nullptr) {
+    kernel_->Attach(opened->vfs(), restart_.has_value(), restart_ && restart_->crashed);
+  } else if (restart_) {
+    Recover(opened->vfs());
+  }
   restart_ = {.crashed = true, .live_root = opened->live_root(), .uuid = opened->uuid()};
-  // A descriptor of an earlier process could modify a file without the knowledge of the new model.
-  const bool caches = opened->meta().shared() && open_files_ == 0 && scenario().Enables("kernel_caches", 2);
-  kernel_ = caches ? new Kernel(opened->vfs()) : nullptr;
   os::Trace("serves");
   for (opened_ = opened.release();;) {
     file_system_ = opened_;
+    if (kernel_ != nullptr) kernel_->SetPaused(false);
     os::Notify(this);
     upgrading_ = false;
     do AwaitStopRequest();
@@ -191,9 +214,11 @@ Status Mount::HandOver() {
   const client::RequestContext context(0);
   const client::MetadataTimeLimit limit(30s);
   file_system_ = nullptr;
-  for (const os::Time deadline = os::Now() + 500ms; !calls_.empty(); os::Sleep(5ms)) {
+  for (const os::Time deadline = os::Now() + 500ms;
+       !calls_.empty() || (kernel_ != nullptr && kernel_->has_running_jobs()); os::Sleep(5ms)) {
     if (os::Now() > deadline) return Code::kBusy;
   }
+  if (kernel_ != nullptr) kernel_->SetPaused(true);
   RETURN_IF_ERROR(fs.vfs().SyncFs());
   std::vector<client::HeldLock> locks = fs.HeldLocks();
   std::erase_if(locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
@@ -202,6 +227,7 @@ Status Mount::HandOver() {
   restart_->predecessor.locks = locks;
   os::Trace("exits for an upgrade");
   os::Count("reached: upgrade");
+  disturbed |= shared_mappings > 0;  // The next process cannot merge their pages.
   // If an outage delays the next process, the sessions can expire.
   os::After(5s, [this] { disturbed |= file_system_ == nullptr; });
   Kill(10ms);
@@ -217,7 +243,7 @@ Status Mount::Shutdown(fs::FileSystem& fs) {
   const os::Time begin = os::Now();
   file_system_ = nullptr;
   restart_.reset();
-  if (kernel_ != nullptr) kernel_->Evict();
+  if (kernel_ != nullptr) kernel_->Detach();
   RETURN_IF_ERROR(std::unique_ptr<fs::FileSystem>(&fs)->Shutdown());
   confirmations_.push_back({last_error_, begin, os::Now()});
   return {};
@@ -347,32 +373,33 @@ Status Mount::Open(fs::FileSystem& fs, File* file) {
   file->generation = generation();
   file->opened = os::Now();
   ASSIGN_OR_RETURN(const auto at, ResolveParent(fs, file->path));
-  const bool cached = kernel_ != nullptr && flags == O_RDONLY;
+  const bool cached = kernel_ != nullptr && fs.meta().shared() && flags == O_RDONLY;
   Result<vfs::Entry> entry =
       cached ? kernel_->Lookup(at.directory, at.name) : vfs.Lookup({}, at.directory, at.name);
-  Result<vfs::Opened> opened;
-  if (entry && (flags & O_TMPFILE) == O_TMPFILE) {
-    ASSIGN_OR_RETURN(const auto created,
-                     vfs.TmpFile(caller(), *Forget(vfs, entry), 0644, flags & ~O_TMPFILE));
-    entry = created.entry;
-    opened = created.opened;
-  } else if (entry) {
-    opened = entry->inode.is_dir() ? vfs.OpenDir(entry->inode.id) : vfs.Open({}, entry->inode.id, flags);
-  } else if (entry.error() == Code::kNotFound && (file->flags & O_CREAT) != 0) {
-    ASSIGN_OR_RETURN(const auto created, vfs.Create(caller(), at.directory, at.name, 0644, flags));
-    entry = created.entry;
-    opened = created.opened;
+  std::optional<vfs::Opened> created;
+  const bool is_temporary = (flags & O_TMPFILE) == O_TMPFILE;
+  if (entry ? is_temporary : entry.error() == Code::kNotFound && (file->flags & O_CREAT) != 0) {
+    ASSIGN_OR_RETURN(const auto result,
+                     is_temporary ? vfs.TmpFile(caller(), *Forget(vfs, entry), 0644, flags & ~O_TMPFILE)
+                                  : vfs.Create(caller(), at.directory, at.name, 0644, flags));
+    entry = result.entry;
+    created = result.opened;
+    file->handle = created->handle;
   }
   if (!entry) return entry.error();
   file->inode = entry->inode.id;
-  if (opened) file->handle = opened->handle;
-  if (opened && kernel_ != nullptr) {
-    file->kernel = kernel_;
-    kernel_->NoteOpen(file->inode, (flags & O_ACCMODE) != O_RDONLY, opened->keep_cache);
+  Status status;
+  if (kernel_ != nullptr && entry->inode.is_file()) {
+    file->cached = kernel_->GetFile(file->inode);
+    status = file->cached->Open(file, created ? &*created : nullptr);
+  } else if (!created) {
+    const auto opened = entry->inode.is_dir() ? vfs.OpenDir(file->inode) : vfs.Open({}, file->inode, flags);
+    if (opened) file->handle = opened->handle;
+    status = StatusOnly(opened);
   }
   if (!cached) vfs.Forget(file->inode, 1);
   // The file was deleted after the lookup. The FUSE layer makes the kernel resolve the path again.
-  return !opened && opened.error() == Code::kNotFound ? Status(Code::kStale) : StatusOnly(opened);
+  return status == Code::kNotFound ? Status(Code::kStale) : status;
 }
 
 Status Mount::WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use) {
@@ -380,25 +407,27 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
   const std::string description =
       fmt::format("open {}{}{}", path, (flags & O_ACCMODE) == O_RDONLY ? "" : " for writing",
                   (flags & O_TRUNC) != 0 ? " O_TRUNC" : "");
-  RETURN_IF_ERROR(Call(description, [&](fs::FileSystem& fs) { return Open(fs, &file); }));
+  const Status opened = Call(description, [&](fs::FileSystem& fs) { return Open(fs, &file); });
+  if (file.handle == 0) return opened;
   ++open_files_;
   const os::Time reported = os::Now() + 25ms;
-  Status used = use(file);
+  Status used = opened.ok() ? use(file) : opened;
   // A deleted file can be purged if the mount pauses before it has reported the open (docs/semantics.md).
   if (used == Code::kNotFound &&
       std::ranges::any_of(hiccups, [&](os::Time at) { return at >= file.opened && at <= reported; }))
     used = Code::kStale;
   bool released = false;
   const auto close = [&](vfs::Vfs& vfs) {
-    const Status flushed =
-        flags == O_DIRECTORY || deployment_.servers.empty() ? Status() : vfs.Flush(file.inode, file.handle);
+    Status flushed = FlushPages(file);
+    if (flushed.ok() && flags != O_DIRECTORY && !deployment_.servers.empty())
+      flushed = vfs.Flush(file.inode, file.handle);
     vfs.Release(file.inode, file.handle);
     released = true;
-    if (kernel_ != nullptr && file.kernel == kernel_)
-      kernel_->NoteRelease(file.inode, (flags & O_ACCMODE) != O_RDONLY);
+    if (kernel_ != nullptr && os::Chance(0.03)) kernel_->Evict();
     return flushed;
   };
   const Status closed = RejectQuotaError(Call("close", file, close), file);
+  if (file.cached) file.cached->NoteRelease(file);
   if (!released)
     (void)Call("release", file,
                [&](vfs::Vfs& vfs) { return vfs.Release(file.inode, file.handle), Status(); });
@@ -406,14 +435,14 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
   return used.ok() ? closed : used;
 }
 
-Result<std::string> Mount::Read(const File& file) {
+Result<std::string> Mount::Read(const File& file, bool revalidates) {
   Result<std::string> result;
-  RETURN_IF_ERROR(Call("read", file, [&](vfs::Vfs& vfs) {
+  RETURN_IF_ERROR(Call(revalidates ? "read" : "sendfile", file, [&](vfs::Vfs& vfs) {
     if (replaced_.contains(file.inode) && file.opened < replaced_.at(file.inode))
       return Status(Code::kIo, "a crash has made the file shorter");
-    const auto fetch = [&] { return ReadToEnd(vfs, file); };
-    return StatusOnly(result = kernel_ != nullptr && file.kernel == kernel_ ? kernel_->Read(file.inode, fetch)
-                                                                            : fetch());
+    return StatusOnly(result = file.cached && !(file.direct && revalidates)
+                                   ? file.cached->Read(file, revalidates)
+                                   : ReadToEnd(vfs, file));
   }));
   return result;
 }
@@ -438,37 +467,63 @@ Status Mount::Write(const File& file, uint64_t offset, std::string_view data) {
   const bool append = (file.flags & O_APPEND) != 0;
   return Call(fmt::format("write {}+{}", append ? "end" : std::to_string(offset), data.size()), file,
               [&](vfs::Vfs& vfs) {
+                if (file.cached) return file.cached->Write(file, offset, data);
                 return StatusOnly(vfs.Write(file.inode, file.handle, offset, BufferSlice::CopyOf(data),
                                             {.append = append, .at_end = append}));
               });
 }
 
+Status Mount::Store(const File& file, uint64_t offset, std::string_view data) {
+  if (!file.cached) return Write(file, offset, data);
+  return Call(fmt::format("store {}+{} in a mapping of", offset, data.size()), file,
+              [&](vfs::Vfs&) { return file.cached->Store(file, offset, data); });
+}
+
+Status Mount::Truncate(const File& file, uint64_t size) {
+  const vfs::SetAttr change{
+      .what = vfs::SetAttr::kSize, .size = size, .by_handle = true, .handle = file.handle};
+  return Call(fmt::format("ftruncate {}", size), file, [&](vfs::Vfs& vfs) {
+    return file.cached ? file.cached->Truncate(change)
+                       : StatusOnly(vfs.SetAttributes({}, file.inode, change));
+  });
+}
+
+Status Mount::Fallocate(const File& file, uint32_t mode, uint64_t offset, uint64_t bytes) {
+  return Call(fmt::format("fallocate {:#x} {}+{}", mode, offset, bytes), file, [&](vfs::Vfs& vfs) {
+    return ChangeRange(file, mode == 0 ? UINT64_MAX : offset, [&]() -> Result<uint64_t> {
+      RETURN_IF_ERROR(vfs.Fallocate({}, file.inode, file.handle, mode, offset, bytes));
+      return offset + bytes;
+    });
+  });
+}
+
+Status Mount::SetAttributes(const File& file, const vfs::SetAttr& change) {
+  return Call("setattr", file, [&](vfs::Vfs& vfs) -> Status {
+    if (has_writeback_cache()) RETURN_IF_ERROR(FlushPages(file));
+    return StatusOnly(vfs.SetAttributes({}, file.inode, change));
+  });
+}
+
 Status Mount::Copy(const File& from, uint64_t from_offset, const File& to, uint64_t to_offset,
                    uint64_t bytes) {
-  return Call(
-      fmt::format("copy_file_range {} {}+{} to {}", from.path, from_offset, bytes, to_offset), to,
-      [&](vfs::Vfs& vfs) -> Status {
-        for (uint64_t done = 0; done < bytes;) {
-          auto copied = vfs.CopyFileRange({}, from.inode, from_offset + done, to.inode, to.handle,
-                                          to_offset + done, bytes - done);
-          if (!copied && copied.error() == Code::kNotSupported) {  // The kernel then copies the bytes.
-            os::Count("reached: copy of imported data");
-            ASSIGN_OR_RETURN(const BufferList read,
-                             vfs.Read(from.inode, from.handle, from_offset + done, bytes - done));
-            BufferSlice data{Buffer::Make(TotalSize(read)), 0, TotalSize(read)};
-            CopyOut(read, data.buffer->data());
-            copied = vfs.Write(to.inode, to.handle, to_offset + done, std::move(data), {});
-          }
-          if (!copied) return copied.error();
-          if (*copied == 0) return {Code::kIo, "the source is too short"};
-          done += *copied;
-        }
-        return {};
-      });
+  return Call(fmt::format("copy_file_range {} {}+{} to {}", from.path, from_offset, bytes, to_offset), to,
+              [&](vfs::Vfs& vfs) -> Status {
+                RETURN_IF_ERROR(FlushPages(from));
+                for (uint64_t done = 0; done < bytes;) {
+                  RETURN_IF_ERROR(ChangeRange(to, to_offset + done, [&]() -> Result<uint64_t> {
+                    ASSIGN_OR_RETURN(const size_t copied, CopySome(vfs, from, from_offset + done, to,
+                                                                   to_offset + done, bytes - done));
+                    if (copied == 0) return Fail(Code::kIo, "the source is too short");
+                    return to_offset + (done += copied);
+                  }));
+                }
+                return {};
+              });
 }
 
 Status Mount::Sync(const File& file) {
-  return Call("fsync", file, [&](vfs::Vfs& vfs) {
+  return Call("fsync", file, [&](vfs::Vfs& vfs) -> Status {
+    RETURN_IF_ERROR(RejectQuotaError(FlushPages(file), file));
     return (file.flags & O_DIRECTORY) != 0
                ? vfs.FsyncDir(file.inode, file.handle)
                : RejectQuotaError(vfs.Fsync(file.inode, file.handle, /*data_only=*/os::Chance(0.3)), file);
@@ -539,6 +594,15 @@ Result<Mount::Entries> Mount::List(const std::string& path) {
     });
   }));
   return entries;
+}
+
+Result<meta::Inode> Mount::Stat(const std::string& path) {
+  Result<meta::Inode> inode;
+  RETURN_IF_ERROR(Call("stat " + path, [&](fs::FileSystem& fs) -> Status {
+    ASSIGN_OR_RETURN(const InodeId id, Resolve(fs, path));
+    return StatusOnly(inode = fs.vfs().GetAttr(id));
+  }));
+  return inode;
 }
 
 Result<uint64_t> Mount::InodeNumber(const std::string& path) {

@@ -15,15 +15,7 @@ Result<InodeId> Forget(vfs::Vfs& vfs, const Result<vfs::Entry>& entry);
 
 class Mount final : public Host {
  public:
-  struct File {
-    std::string path;
-    int flags = 0;
-    InodeId inode{};
-    vfs::HandleId handle = 0;
-    uint64_t generation = 0;
-    os::Time opened{};
-    Kernel* kernel = nullptr;  // The caches that know the descriptor, if any.
-  };
+  using File = OpenFile;
   using Entries = std::map<std::string, uint32_t>;  // The values are types, as in d_type.
 
   // Start mounts the file system, and RequestStop upgrades the process. `deployment` must outlive the mount.
@@ -38,9 +30,15 @@ class Mount final : public Host {
 
   // Opens a file, runs `use`, and closes the file. Returns the first error.
   Status WithFile(const std::string& path, int flags, const std::function<Status(const File&)>& use);
-  Result<std::string> Read(const File& file);  // Reads all of it, with one request per MiB.
+  // Reads all of it, with one request per MiB. See CachedFile::Read for `revalidates`.
+  Result<std::string> Read(const File& file, bool revalidates = true);
   Result<std::string> ReadFile(const std::string& path);
   Status Write(const File& file, uint64_t offset, std::string_view data);
+  // Writes through a shared mapping, or like Write if the run has no kernel caches.
+  Status Store(const File& file, uint64_t offset, std::string_view data);
+  Status Truncate(const File& file, uint64_t size);
+  Status Fallocate(const File& file, uint32_t mode, uint64_t offset, uint64_t bytes);
+  Status SetAttributes(const File& file, const vfs::SetAttr& change);  // Except for the size.
   Status Copy(const File& from, uint64_t from_offset, const File& to, uint64_t to_offset, uint64_t bytes);
   Status Sync(const File& file);
   Status SyncDirectory(const std::string& path);
@@ -51,6 +49,7 @@ class Mount final : public Host {
   Status Link(const std::string& from, const std::string& to);
   Status Link(const File& file, const std::string& to);
   Result<Entries> List(const std::string& path);
+  Result<meta::Inode> Stat(const std::string& path);
   Result<uint64_t> InodeNumber(const std::string& path);
   // Sends a request through the control file, as the tools do.
   Result<fs::ControlFields> Command(const std::string& name, const fs::ControlFields& arguments = {});
@@ -77,6 +76,8 @@ class Mount final : public Host {
   // Rises whenever the mount forgets its open files and its losses, as in a power failure.
   uint64_t generation() const { return machine.power_failures + remounts_after_faults_; }
   const std::string& client_id() const { return client_id_; }
+  const Kernel* kernel() const { return kernel_; }  // Null if the run has no kernel caches.
+  bool has_writeback_cache() const { return kernel_ != nullptr && kernel_->has_writeback_cache(); }
   // Describes the calls in progress.
   std::string PendingCalls() const;
 
@@ -85,6 +86,7 @@ class Mount final : public Host {
   // From this time, calls may fail because another mount retains a delegation. Nothing may be lost.
   os::Time recalls_may_time_out_from = os::Time::max();
   std::vector<os::Time> hiccups;  // The starts of the pauses that are too short to disturb it.
+  int shared_mappings = 0;        // The mappings of pages that other mounts also write.
   Duration metadata_timeout{};    // The option --timeout of the next process.
   bool is_tenant = false;         // It mounts only kWorkDirectory. Its paths still begin with that.
 
@@ -103,8 +105,9 @@ class Mount final : public Host {
   fs::FileSystem* file_system_ = nullptr;  // Null while no process serves calls.
   fs::FileSystem* opened_ = nullptr;       // That of the latest process.
   std::multiset<std::string> calls_;
-  Kernel* kernel_ = nullptr;              // Null if the run has no kernel caches.
-  std::map<InodeId, os::Time> replaced_;  // Descriptors that were opened before these times cannot read.
+  Kernel* kernel_ = nullptr;
+  // Without kernel caches: descriptors that were opened before these times cannot read.
+  std::map<InodeId, os::Time> replaced_;
   int open_files_ = 0;
   bool upgrading_ = false;
   uint64_t remounts_after_faults_ = 0;

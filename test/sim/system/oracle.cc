@@ -73,10 +73,10 @@ Cells DecodeCells(const std::string& path, std::string_view bytes, size_t cell_b
   return cells;
 }
 
-FileHistory::FileHistory(std::string file_path, bool atomic)
+FileHistory::FileHistory(std::string file_path, Kind kind)
     : path(std::move(file_path)),
       cell_bytes(os::OneOf({8, 64, 512, 4096, scenario().Enables("large_files", 10) ? 32768 : 4096})),
-      atomic_(atomic),
+      kind_(kind),
       versions_{{.change = {.durable = 0s}}} {}
 
 void FileHistory::Begin(const Mount& mount, Cells cells) {
@@ -84,39 +84,45 @@ void FileHistory::Begin(const Mount& mount, Cells cells) {
   versions_.push_back({std::move(cells), {&mount}});
 }
 
-bool FileHistory::IsMixtureOf(std::span<const Version> versions, const Cells& cells) {
+bool FileHistory::IsMixtureOf(std::span<const Version> versions, const Cells& cells) const {
   const auto any_version = [&](const std::function<bool(const Cells&)>& matches) {
     return std::ranges::any_of(versions, matches, &Version::cells);
   };
+  const bool may_pad = kind_ == kMixed || CachedFile::zeros_may_replace_data;
   for (size_t i = 0; i < cells.size(); ++i) {
-    if (!any_version([&](const Cells& version) { return cells[i] == (i < version.size() ? version[i] : 0); }))
-      return false;
+    const auto has_cell = [&](const Cells& version) {
+      return i < version.size() ? cells[i] == version[i] : cells[i] == 0 && may_pad;
+    };
+    if (!any_version(has_cell)) return false;
   }
   return any_version([&](const Cells& version) { return version.size() <= cells.size(); }) &&
          any_version([&](const Cells& version) { return version.size() >= cells.size(); });
 }
 
 Status FileHistory::Verify(const View& view) {
-  ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
-  const Cells cells = DecodeCells(view.root + path, bytes, cell_bytes);
+  ASSIGN_OR_RETURN(const std::string bytes, view.ReadFile(path));
+  Check(view, DecodeCells(view.root + path, bytes, cell_bytes));
+  return {};
+}
+
+void FileHistory::Check(const View& view, const Cells& cells) {
   size_t last = versions_.size() - 1;
   while (versions_[last].change.begun > view.end) --last;
   size_t first = last;
   while (!versions_[first].change.IsRequiredIn(view)) --first;
   const auto allowed = std::span(versions_).subspan(first, last + 1 - first);
   const auto match = std::ranges::find(allowed, cells, &Version::cells);
-  if (match == allowed.end() && (atomic_ || !IsMixtureOf(allowed, cells))) {
+  if (match == allowed.end() && (kind_ == kAtomic || !IsMixtureOf(allowed, cells))) {
     os::Abort(
         fmt::format("wrong data: {} reads {} from {}{}, but must see version {} to {}, which are {} to {}",
                     view.mount.machine.name, DescribeCells(cells), view.root, path, first, last,
                     DescribeCells(allowed.front().cells), DescribeCells(allowed.back().cells)));
   }
   // Whatever another mount has seen is durable.
-  if (atomic_ && view.live() && match->change.mount != &view.mount)
+  if (kind_ == kAtomic && view.live() && match->change.mount != &view.mount)
     match->change.durable = std::min(match->change.durable, os::Now());
   os::Count(first == last ? "checked: read with one allowed result"
                           : "checked: read with several allowed results");
-  return {};
 }
 
 }  // namespace curvefs::sim

@@ -20,10 +20,14 @@ void CheckCommand(const Status& status);
 struct View {
   static View Live(Mount& mount) { return {mount, "", os::Now()}; }
   bool live() const { return end == os::kNever; }
+  Result<std::string> ReadFile(const std::string& path) const {
+    return mapped != nullptr ? mount.Read(*mapped, /*revalidates=*/false) : mount.ReadFile(root + path);
+  }
 
   Mount& mount;
   std::string root;
   os::Time begin, end = os::kNever;
+  const Mount::File* mapped = nullptr;  // If set, the view has only this file, and shows its cached pages.
 };
 
 // The progress of one change. Each time is that at which the corresponding call returned.
@@ -47,9 +51,13 @@ Cells DecodeCells(const std::string& path, std::string_view bytes, size_t cell_b
 // All versions of a file that has one writer at a time.
 class FileHistory {
  public:
-  // If `atomic`, a read must return one version. Otherwise each cell may come from another one. The file
-  // starts empty.
-  FileHistory(std::string file_path, bool atomic);
+  enum Kind {
+    kAtomic,   // A read must return one version.
+    kMixed,    // Each cell may come from another version, or be zero beyond the end of one.
+    kGrowing,  // Likewise, but the file is written in order, so zeros must not take the place of data.
+  };
+  // The file starts empty.
+  FileHistory(std::string file_path, Kind kind);
 
   // Call it before the operation that creates the version.
   void Begin(const Mount& mount, Cells cells);
@@ -59,6 +67,8 @@ class FileHistory {
   // Reads the file, and aborts the run if the contract does not allow the result. Returns the errors of the
   // calls.
   Status Verify(const View& view);
+  // The same for cells that the caller has just read from the view.
+  void Check(const View& view, const Cells& cells);
 
   const std::string path;
   const size_t cell_bytes;
@@ -68,9 +78,9 @@ class FileHistory {
     Cells cells;
     Change change;
   };
-  static bool IsMixtureOf(std::span<const Version> versions, const Cells& cells);
+  bool IsMixtureOf(std::span<const Version> versions, const Cells& cells) const;
 
-  const bool atomic_;
+  const Kind kind_;
   std::vector<Version> versions_;
 };
 

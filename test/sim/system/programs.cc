@@ -30,19 +30,13 @@ size_t RandomCellCount() {
   return 1 + os::Below(os::OneOf<size_t>({2, 8, kMaxCells}));
 }
 
-// Leaves time for background work and faults in the middle of a step.
-void MaybePause(Mount& mount) {
-  if (os::Chance(0.3)) mount.InviteFault();
-  if (os::Chance(0.1)) os::Sleep(os::Between(1ms, 3s));
-  // This is long enough for a batch to be committed, and short enough for the mount to keep its delegations.
-  if (scenario().faults_await_queue() && os::Chance(0.2)) os::Sleep(os::Between(40ms, 150ms));
-}
-
+// Writes through a mapping if `flags` allow one.
 void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t offset,
                     const std::string& data, Change* change) {
   const Status status = mount.WithFile(path, flags, [&](const Mount::File& file) -> Status {
-    RETURN_IF_ERROR(mount.Write(file, offset, data));
+    RETURN_IF_ERROR(flags == O_RDWR ? mount.Store(file, offset, data) : mount.Write(file, offset, data));
     change->acknowledged = os::Now();
+    if (flags == O_RDWR) MaybePause(mount);
     if (os::Chance(0.8)) return {};
     MaybePause(mount);
     RETURN_IF_ERROR(mount.Sync(file));
@@ -56,13 +50,18 @@ void WriteAndRecord(Mount& mount, const std::string& path, int flags, uint64_t o
 // Modifies a file in place. After an error, it writes the file again from the start.
 class Editor final : public Program {
  public:
-  Editor(Mount& mount, const std::string& file) : history_(file, /*atomic=*/false) {
+  // If it `only_extends` the file, each change is at its end.
+  Editor(Mount& mount, const std::string& file, bool only_extends)
+      : history_(file, only_extends ? FileHistory::kGrowing : FileHistory::kMixed),
+        only_extends_(only_extends) {
+    changes_in_place = true;
     if (scenario().Enables("imports", 3)) ImportFile(mount, &history_);
   }
 
   void Step(Mount& mount) override {
     if (std::exchange(generation_, mount.generation()) != generation_ && !synced_) failed_ = true;
-    const bool restart = failed_ || os::Chance(0.1);
+    const bool restart =
+        failed_ || os::Chance(0.1) || (only_extends_ && history_.cells().size() >= kMaxCells);
     synced_ = false;
     if (restart) history_.Begin(mount, {});
     Status status =
@@ -70,7 +69,7 @@ class Editor final : public Program {
           if (file.generation != generation_) return Code::kIo;
           if (restart) MaybePause(mount);
           for (uint64_t left = os::Below(6); left > 0; --left, MaybePause(mount)) {
-            RETURN_IF_ERROR(Edit(mount, file));
+            RETURN_IF_ERROR(only_extends_ ? Extend(mount, file) : Edit(mount, file));
             history_.latest().acknowledged = os::Now();
           }
           return os::Chance(0.7) ? Status() : Sync(mount, file);
@@ -116,20 +115,13 @@ class Editor final : public Program {
       // Unlike a write, a truncation can succeed after a loss, and retains what is left of the earlier
       // version.
       if (mount.disturbed && at > 0) history_.latest().begun = previous;
-      return mount.Call(fmt::format("ftruncate {}", at * unit), file, [&](vfs::Vfs& vfs) {
-        return StatusOnly(vfs.SetAttributes(
-            {}, file.inode,
-            {.what = vfs::SetAttr::kSize, .size = at * unit, .by_handle = true, .handle = file.handle}));
-      });
+      return mount.Truncate(file, at * unit);
     }
     if (os::Chance(0.1)) {
       begin_version(Cells(count));
-      return mount.Call(fmt::format("zero {}+{}", at * unit, count * unit), file, [&](vfs::Vfs& vfs) {
-        return vfs.Fallocate(
-            {}, file.inode, file.handle,
-            at + count <= size ? FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE : FALLOC_FL_ZERO_RANGE, at * unit,
-            count * unit);
-      });
+      return mount.Fallocate(
+          file, at + count <= size ? FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE : FALLOC_FL_ZERO_RANGE,
+          at * unit, count * unit);
     }
     if (count <= std::min(at, size) && os::Chance(0.1)) {
       begin_version(Cells(cells.data(), cells.data() + count));
@@ -140,17 +132,28 @@ class Editor final : public Program {
     return mount.Write(file, at * unit, EncodeCells(data, unit));
   }
 
+  Status Extend(Mount& mount, const Mount::File& file) {
+    const bool writes = os::Chance(0.6);
+    const Cells added = writes ? NewCells(1 + os::Below(8)) : Cells(1 + os::Below(2));
+    Cells cells = history_.cells();
+    const uint64_t end = cells.size() * history_.cell_bytes, bytes = added.size() * history_.cell_bytes;
+    cells.insert(cells.end(), added.begin(), added.end());
+    history_.Begin(mount, cells);
+    if (writes) return mount.Write(file, end, EncodeCells(added, history_.cell_bytes));
+    return os::Chance(0.7) ? mount.Truncate(file, end + bytes)
+                           : mount.Fallocate(file, /*mode=*/0, end, bytes);
+  }
+
   FileHistory history_;
+  const bool only_extends_;
   uint64_t generation_ = 0;
   bool failed_ = false, synced_ = true;
 };
 
-// Writes a new file, and renames it over the old one. If the file is in a directory of its own, it exchanges
-// the directories instead.
+// Writes a new file, and renames it over the old one.
 class Publisher final : public Program {
  public:
-  explicit Publisher(const std::string& file)
-      : history_(file, /*atomic=*/true), in_directory_(file.ends_with("/file")) {}
+  explicit Publisher(const std::string& file) : history_(file, FileHistory::kAtomic) {}
 
   void Step(Mount& mount) override {
     const std::string temporary =
@@ -205,37 +208,58 @@ class Publisher final : public Program {
     return {};
   }
 
+  // Calls `rename` while the data may still be in the kernel's pages.
+  static Status RenameOpenFile(Mount& mount, const std::string& temporary, const std::string& data,
+                               const std::function<Status()>& rename) {
+    return mount.WithFile(temporary, O_RDWR | O_CREAT, [&](const Mount::File& file) -> Status {
+      const bool maps = os::Chance(0.5);
+      if (maps) RETURN_IF_ERROR(mount.Truncate(file, data.size()));
+      RETURN_IF_ERROR(maps ? mount.Store(file, 0, data) : mount.Write(file, 0, data));
+      MaybePause(mount);
+      RETURN_IF_ERROR(rename());
+      MaybePause(mount);
+      return {};
+    });
+  }
+
   Status Publish(Mount& mount, const std::string& temporary) {
     const Cells cells = NewCells(RandomCellCount());
+    const std::string data = EncodeCells(cells, history_.cell_bytes);
     const uint64_t generation = mount.generation();
-    if (in_directory_) RETURN_IF_ERROR(mount.MakeDirectory(temporary));
-    const bool links = !in_directory_ && os::Chance(0.1);
-    const std::string file = temporary + (in_directory_ ? "/file" : links ? ".link" : "");
-    RETURN_IF_ERROR(WriteNewFile(mount, file, EncodeCells(cells, history_.cell_bytes)));
-    if (links) RETURN_IF_ERROR(mount.Link(file, temporary));
-    if (links) RETURN_IF_ERROR(mount.Remove(file));
-    // A real program would not have survived a power failure.
-    mount.AwaitProcess();
-    if (generation != mount.generation()) return Code::kIo;
-    history_.Begin(mount, cells);
-    const bool exchanges = in_directory_ || os::Chance(0.15);
-    RETURN_IF_ERROR(exchanges ? mount.Rename(path, temporary, meta::RenameKind::kExchange)
-                              : mount.Rename(temporary, path));
-    history_.latest().acknowledged = history_.latest().closed = os::Now();
-    if (exchanges && !in_directory_) RETURN_IF_ERROR(mount.Remove(temporary));
-    if (!in_directory_ && os::Chance(0.7)) return {};
+    const bool exchanges = os::Chance(0.15);
+    const auto rename = [&]() -> Status {
+      // A real program would not have survived a power failure.
+      mount.AwaitProcess();
+      if (generation != mount.generation()) return Code::kIo;
+      history_.Begin(mount, cells);
+      RETURN_IF_ERROR(exchanges ? mount.Rename(path, temporary, meta::RenameKind::kExchange)
+                                : mount.Rename(temporary, path));
+      history_.latest().acknowledged = history_.latest().closed = os::Now();
+      return {};
+    };
+    if (os::Chance(0.2)) {
+      RETURN_IF_ERROR(RenameOpenFile(mount, temporary, data, rename));
+    } else {
+      const bool links = os::Chance(0.1);
+      const std::string file = temporary + (links ? ".link" : "");
+      RETURN_IF_ERROR(WriteNewFile(mount, file, data));
+      if (links) RETURN_IF_ERROR(mount.Link(file, temporary));
+      if (links) RETURN_IF_ERROR(mount.Remove(file));
+      RETURN_IF_ERROR(rename());
+    }
+    if (exchanges) RETURN_IF_ERROR(mount.Remove(temporary));
+    if (os::Chance(0.7)) return {};
     MaybePause(mount);
     // Another program could otherwise receive the report of a loss in the directory.
-    RETURN_IF_ERROR(mount.WithFile(path, in_directory_ ? O_DIRECTORY : O_RDONLY,
-                                   [&](const Mount::File& opened) { return mount.Sync(opened); }));
-    if (in_directory_ || os::Chance(0.5)) RETURN_IF_ERROR(mount.SyncDirectory(ParentOf(path)));
+    RETURN_IF_ERROR(
+        mount.WithFile(path, O_RDONLY, [&](const Mount::File& opened) { return mount.Sync(opened); }));
+    if (os::Chance(0.5)) RETURN_IF_ERROR(mount.SyncDirectory(ParentOf(path)));
     synced_ = generation == mount.generation();
     if (synced_) history_.latest().durable = std::min(history_.latest().durable, os::Now());
-    return synced_ && in_directory_ ? RemoveTree(mount, temporary) : Status();
+    return {};
   }
 
   FileHistory history_;
-  const bool in_directory_;
   uint64_t attempts_ = 0;
   bool synced_ = true;
 };
@@ -243,6 +267,8 @@ class Publisher final : public Program {
 // Appends records to a shared log.
 class Appender final : public Program {
  public:
+  Appender() { changes_in_place = true; }
+
   void Step(Mount& mount) override {
     if (records_.size() > kMaxRecords) return;
     std::vector<Change*> written;
@@ -264,13 +290,14 @@ class Appender final : public Program {
   }
 
   Status Verify(const View& view) override {
-    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    ASSIGN_OR_RETURN(const std::string bytes, view.ReadFile(path));
     const auto fail = [&](std::string_view problem, uint32_t stamp) {
       os::Abort(fmt::format("wrong log: {}{} on {} {} record {}", view.root, path, view.mount.machine.name,
                             problem, stamp));
     };
     std::set<uint32_t> found;
     for (const uint32_t stamp : DecodeCells(path, bytes, record_bytes_)) {
+      if (stamp == 0 && CachedFile::zeros_may_replace_data) continue;
       if (!records_.contains(stamp) || records_[stamp].begun > view.end) fail("has the unknown", stamp);
       if (!found.insert(stamp).second) fail("repeats", stamp);
     }
@@ -289,16 +316,29 @@ class Appender final : public Program {
 // Lets each mount overwrite its own cell of a shared file, without a lock.
 class Sharer final : public Program {
  public:
+  Sharer(Mount& mount, const std::string& file) {
+    changes_in_place = true;
+    // A mapping cannot extend the file.
+    const auto allocate = [&](const Mount::File& opened) {
+      return mount.Truncate(opened, (kMaxMounts * stride_) * cell_bytes_);
+    };
+    if (maps_) Must(mount.WithFile(file, O_WRONLY | O_CREAT, allocate), "allocate " + file);
+  }
+
   void Step(Mount& mount) override {
     Slot& slot = slots_.try_emplace(&mount, slots_.size() * stride_).first->second;
     const Cells stamp = NewCells(1);
     Change& change = slot.writes[stamp[0]] = {&mount};
     os::Trace(fmt::format("writes stamp {} to {}", stamp[0], path));
-    WriteAndRecord(mount, path, O_WRONLY, slot.cell * cell_bytes_, EncodeCells(stamp, cell_bytes_), &change);
+    const bool maps = maps_ && os::Chance(0.7);
+    mount.shared_mappings += maps;
+    WriteAndRecord(mount, path, maps ? O_RDWR : O_WRONLY, slot.cell * cell_bytes_,
+                   EncodeCells(stamp, cell_bytes_), &change);
+    mount.shared_mappings -= maps;
   }
 
   Status Verify(const View& view) override {
-    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    ASSIGN_OR_RETURN(const std::string bytes, view.ReadFile(path));
     const Cells cells = DecodeCells(path, bytes, cell_bytes_);
     for (const auto& [mount, slot] : slots_) {
       const uint32_t stamp = slot.cell < cells.size() ? cells[slot.cell] : 0;
@@ -316,8 +356,77 @@ class Sharer final : public Program {
     size_t cell = 0;
     std::map<uint32_t, Change> writes{};  // By stamp.
   };
+  static constexpr size_t kMaxMounts = 4;
+  const bool maps_ = scenario().kernel_caches() && scenario().Choose("shared_mappings", {0, 1, 1}) != 0;
   const size_t cell_bytes_ = os::OneOf({8, 1024, 4096}), stride_ = os::OneOf({1, 1, 40});
   std::map<const Mount*, Slot> slots_;
+};
+
+// Changes the mode and the owner of a directory, or of a file that it is writing.
+class Chowner final : public Program {
+ public:
+  Chowner(Mount& mount, const std::string& target, bool is_directory)
+      : mode_(target + " (mode)", FileHistory::kAtomic),
+        owner_(target + " (owner)", FileHistory::kAtomic),
+        is_directory_(is_directory) {
+    const meta::Inode inode = Must(mount.Stat(target), "find " + target);
+    mode_.Begin(mount, {inode.mode & 07777});
+    owner_.Begin(mount, {inode.uid, inode.gid});
+    mode_.latest().durable = owner_.latest().durable = os::Now();
+  }
+
+  void Step(Mount& mount) override {
+    synced_ = false;
+    CheckError(
+        mount,
+        mount.WithFile(path, is_directory_ ? O_DIRECTORY : O_WRONLY, [&](const Mount::File& file) -> Status {
+          const os::Time begin = os::Now();
+          for (uint64_t left = 1 + os::Below(3); left > 0; --left, MaybePause(mount)) {
+            if (!is_directory_ && os::Chance(0.5))
+              RETURN_IF_ERROR(mount.Write(file, 0, EncodeCells(NewCells(1), os::OneOf({8, 8192}))));
+            RETURN_IF_ERROR(ChangeAttributes(mount, file));
+          }
+          if (os::Chance(0.6)) return {};
+          RETURN_IF_ERROR(mount.Sync(file));
+          synced_ = true;
+          for (Change* change : {&mode_.latest(), &owner_.latest()}) {
+            if (change->begun >= begin) change->durable = std::min(change->durable, os::Now());
+          }
+          return {};
+        }));
+  }
+
+  Status Verify(const View& view) override {
+    ASSIGN_OR_RETURN(const meta::Inode inode, view.mount.Stat(view.root + path));
+    mode_.Check(view, {inode.mode & 07777});
+    owner_.Check(view, {inode.uid, inode.gid});
+    os::Count("checked: mode and owner");
+    return {};
+  }
+  bool runs_on_all_mounts() const override { return false; }
+  bool may_move() const override { return synced_; }
+
+ private:
+  Status ChangeAttributes(Mount& mount, const Mount::File& file) {
+    using Set = vfs::SetAttr;
+    const bool chmods = os::Chance(0.5);
+    ++changes_;
+    const Set change{.what = chmods ? Set::kMode : Set::kUid | Set::kGid,
+                     .mode = changes_ % 01000,
+                     .uid = 2'000 + changes_,
+                     .gid = 3'000 + changes_};
+    FileHistory& history = chmods ? mode_ : owner_;
+    history.Begin(mount, chmods ? Cells{change.mode} : Cells{change.uid, change.gid});
+    RETURN_IF_ERROR(mount.SetAttributes(file, change));
+    // Unlike data, the change is visible on all mounts at once.
+    history.latest().acknowledged = history.latest().closed = os::Now();
+    return {};
+  }
+
+  FileHistory mode_, owner_;
+  const bool is_directory_;
+  uint32_t changes_ = 0;
+  bool synced_ = true;
 };
 
 // Creates many small files in a directory of its own, and deletes most of them again.
@@ -372,13 +481,17 @@ class Unpacker final : public Program {
   };
   // The data of an O_TMPFILE file is visible as soon as it has a name.
   Status WriteAndLink(Mount& mount, uint32_t stamp) {
-    return mount.WithFile(path, O_TMPFILE | O_WRONLY, [&](const Mount::File& file) -> Status {
+    Change& written = files_[stamp].written;
+    RETURN_IF_ERROR(mount.WithFile(path, O_TMPFILE | O_WRONLY, [&](const Mount::File& file) -> Status {
       RETURN_IF_ERROR(mount.Write(file, 0, ContentOf(stamp)));
       RETURN_IF_ERROR(mount.Link(file, PathOf(stamp)));
-      files_[stamp].written.acknowledged = files_[stamp].written.closed = os::Now();
+      written.acknowledged = os::Now();
+      if (!mount.has_writeback_cache()) written.closed = os::Now();  // A snapshot lacks the dirty pages.
       os::Sleep(os::Between(50ms, 1s));
       return {};
-    });
+    }));
+    written.closed = std::min(written.closed, os::Now());
+    return {};
   }
   std::string PathOf(uint32_t stamp) const { return fmt::format("{}/{}", path, stamp); }
   static std::string ContentOf(uint32_t stamp) { return EncodeCells({stamp}, size_t{512} << stamp % 8); }
@@ -407,6 +520,8 @@ class Undeleter final : public Program {
   static fs::ControlFields Argument(const std::string& tree) { return {{"path", Base64Encode("/" + tree)}}; }
 
   static Status DeleteAndRestore(Mount& mount, const std::string& tree) {
+    const vfs::SetAttr attributes{
+        .what = vfs::SetAttr::kMode | vfs::SetAttr::kGid, .mode = 0640, .gid = 3'000};
     std::map<std::string, std::string> files;
     for (const std::string& directory : {tree, tree + "/inner"}) {
       RETURN_IF_ERROR(mount.MakeDirectory(directory));
@@ -414,6 +529,7 @@ class Undeleter final : public Program {
       RETURN_IF_ERROR(
           mount.WithFile(directory + "/file", O_WRONLY | O_CREAT, [&](const Mount::File& file) -> Status {
             RETURN_IF_ERROR(mount.Write(file, 0, data));
+            RETURN_IF_ERROR(mount.SetAttributes(file, attributes));
             return mount.Sync(file);
           }));
     }
@@ -433,8 +549,8 @@ class Undeleter final : public Program {
     const Status restored = StatusOnly(mount.Command("trash_restore", Argument(tree)));
     // Otherwise entries can expire, or the removal can be split into several.
     const auto is_exact = [&] {
-      return !scenario().quotas() && !mount.disturbed && os::Now() - begin < 19s &&
-             process == &mount.process();
+      return !scenario().quotas() && !scenario().accountant() && !mount.disturbed &&
+             os::Now() - begin < 19s && process == &mount.process();
     };
     const bool complete = is_exact();
     if (complete) RETURN_IF_ERROR(restored);
@@ -448,6 +564,9 @@ class Undeleter final : public Program {
       const Result<std::string> bytes = mount.ReadFile(file);
       if (bytes && *bytes != data) os::Abort("wrong data: the trash has changed " + file);
       if (complete) RETURN_IF_ERROR(StatusOnly(bytes));
+      const Result<meta::Inode> inode = mount.Stat(file);
+      if (inode && ((inode->mode & 07777) != attributes.mode || inode->gid != attributes.gid))
+        os::Abort("wrong restore: the trash has changed the mode or the group of " + file);
     }
     os::Count("checked: restore from the trash");
     return {};
@@ -459,6 +578,8 @@ class Undeleter final : public Program {
 // Increments a shared counter under a lock.
 class Counter final : public Program {
  public:
+  Counter() { changes_in_place = true; }
+
   void Step(Mount& mount) override {
     CheckError(mount,
                mount.WithFile(path, O_RDWR, [&](const Mount::File& file) { return Increment(mount, file); }),
@@ -466,7 +587,7 @@ class Counter final : public Program {
   }
 
   Status Verify(const View& view) override {
-    ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + path));
+    ASSIGN_OR_RETURN(const std::string bytes, view.ReadFile(path));
     // A mount that has lost its lock may still see its own write.
     if (view.live() && view.mount.disturbed) return {};
     const auto next = durable_.upper_bound(ValueOf(bytes));
@@ -576,6 +697,13 @@ class Mover final : public Program {
 
 }  // namespace
 
+void MaybePause(Mount& mount) {
+  if (os::Chance(0.3)) mount.InviteFault();
+  if (os::Chance(0.1)) os::Sleep(os::Between(1ms, 3s));
+  // This is long enough for a batch to be committed, and short enough for the mount to keep its delegations.
+  if (scenario().faults_await_queue() && os::Chance(0.2)) os::Sleep(os::Between(40ms, 150ms));
+}
+
 Programs CreatePrograms(const std::vector<Mount*>& mounts) {
   Mount& mount = *mounts.front();
   const auto make_directory = [&](const std::string& path) {
@@ -597,22 +725,32 @@ Programs CreatePrograms(const std::vector<Mount*>& mounts) {
       programs.back()->path = path;
     }
   };
-  add("editor", {0, 1, 3}, [&](const std::string& path) { return new Editor(mount, path); });
+  add("editor", {0, 1, 3},
+      [&](const std::string& path) { return new Editor(mount, path, /*only_extends=*/false); });
+  add("extender", {0, 1},
+      [&](const std::string& path) { return new Editor(mount, path, /*only_extends=*/true); });
   add("publisher", {1, 1, 3}, [](const std::string& path) { return new Publisher(path); });
   add("appender", {0, 0, 1}, [](const std::string&) { return new Appender; });
-  add("sharer", {0, 0, 1}, [](const std::string&) { return new Sharer; });
+  add("sharer", {0, 0, 1}, [&](const std::string& path) { return new Sharer(mount, path); });
   // The kernel implements the locks of a standalone file system.
   if (!scenario().standalone()) add("counter", {0, 1}, [](const std::string&) { return new Counter; });
   for (const auto& program : programs) {
     make_file(program->path);
     program->has_one_file = true;
   }
-  // While the store fails, only the rename of the file itself waits for its data.
-  if (!scenario().store_requests_fail() && !scenario().standalone()) {
-    add("releaser", {0, 1}, [&](const std::string& path) {
+  add("releaser", {0, 1}, [&](const std::string& path) {
+    make_directory(path);
+    return NewReleaser(mount, path);
+  });
+  add("chowner", {0, 0, 1}, [&](const std::string& path) {
+    const bool is_directory = os::Chance(0.3);
+    is_directory ? make_directory(path) : make_file(path);
+    return new Chowner(mount, path, is_directory);
+  });
+  if (scenario().accountant()) {
+    add("accountant", {1}, [&](const std::string& path) {
       make_directory(path);
-      make_file(path + "/file");
-      return new Publisher(path + "/file");
+      return NewAccountant(mount, path);
     });
   }
   if (scenario().trash() > 0s)

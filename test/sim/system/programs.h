@@ -28,8 +28,10 @@ class Program {
   virtual bool may_move() const { return false; }
 
   std::string name;
-  std::string path;           // Its main file or directory.
-  bool has_one_file = false;  // `path` is a file, and that name always exists.
+  std::string path;                    // Its main file or directory.
+  bool has_one_file = false;           // `path` is a file, and that name always exists.
+  bool changes_in_place = false;       // It also names the same inode, and the program checks only its data.
+  std::vector<const void*> followers;  // The events that are notified after each step.
 };
 using Programs = std::vector<std::unique_ptr<Program>>;
 
@@ -39,10 +41,17 @@ Programs CreatePrograms(const std::vector<Mount*>& mounts);
 // Verifies the live files of a program, and checks the errors.
 void ReadFiles(Program& program, Mount& mount);
 
+// Leaves time for background work and faults in the middle of a step.
+void MaybePause(Mount& mount);
+
 // Returns a program that makes the less common calls on shared names in its directory. The caller owns it.
 Program* NewTinkerer();
 // Likewise, one that hands trees from mount to mount.
 Program* NewRelay(const std::vector<Mount*>& mounts);
+// Likewise, one that replaces the empty directory `tree` with new trees.
+Program* NewReleaser(Mount& mount, const std::string& tree);
+// Likewise, one that checks a quota below `directory`.
+Program* NewAccountant(Mount& mount, const std::string& directory);
 // Likewise, one that imports a changing bucket into `directory`, and exports it.
 Program* NewImporter(Mount& mount, const std::string& directory);
 // Durably creates the file of `history` by importing an object.

@@ -34,6 +34,8 @@ class Scenario {
   bool disk_cache() { return writeback() || Enables("disk_cache", 4); }
   bool cache_group() { return !standalone() && store() == kS3 && Enables("cache_group", 3); }
   bool quotas() { return Enables("quotas", 4); }
+  bool accountant() { return Enables("accountant", 4); }  // It has a quota that restricts no other program.
+  bool kernel_caches() { return Enables("kernel_caches", 2); }
   Duration trash() { return Choose("trash_s", {0, 0, 20, 3600}) * 1s; }
   std::string passphrase() { return Enables("encryption", 5) ? "passphrase" : ""; }
   bool mount_faults() { return Choose("mount_faults", {0, 1, 1}) != 0; }

@@ -23,6 +23,9 @@ struct System {
   bool stopping = false;
   std::multiset<std::string> running;  // The names of the processes that Repeat has started.
 
+  int faults_in_progress = 0;
+  os::Time last_disruption{};  // The end of a fault, or the election of a Raft leader.
+
   struct Interval {
     os::Time begin, end;
   };

@@ -6,13 +6,13 @@ namespace curvefs::metaserver {
 namespace {
 
 constexpr uint64_t kWriter = 1, kReader = 2;
-constexpr InodeRef kDirectory{FsId(1), InodeId(2)}, kFile{FsId(1), InodeId(3)};
+constexpr InodeRef kDirectory{FsId(1), InodeId(2)}, kWatched{FsId(1), InodeId(3)};
 
 class WatchTableTest : public testing::Test {
  protected:
   WatchTableTest() {
     for (const uint64_t session : {kWriter, kReader}) {
-      table_.Watch(session, {kFile, version_, 0, kDirectory.inode},
+      table_.Watch(session, {kWatched, version_, 0, kDirectory.inode},
                    [this, session](uint64_t number, const auto&) {
                      notices_.emplace_back(session, number);
                      return allowed_;
@@ -21,7 +21,7 @@ class WatchTableTest : public testing::Test {
   }
   // Returns whether the writer has to wait.
   bool Commit(uint64_t versions = 1) {
-    table_.NoteCommitted(kWriter, {kFile, version_ += versions, 0, kDirectory.inode}, SteadyTime());
+    table_.NoteCommitted(kWriter, {kWatched, version_ += versions, 0, kDirectory.inode}, SteadyTime());
     if (table_.HasNotices(kWriter)) table_.AfterNotices(kWriter, [this] { ++replies_; });
     return table_.HasNotices(kWriter);
   }
@@ -58,13 +58,13 @@ TEST_F(WatchTableTest, SilentWatcherDelaysOnlyOneCommit) {
 }
 
 TEST_F(WatchTableTest, SessionWithoutAccessLosesItsWatch) {
-  EXPECT_EQ(table_.WatchedByOthers(kDirectory, kWriter), std::vector{kFile.inode});
+  EXPECT_EQ(table_.WatchedByOthers(kDirectory, kWriter), std::vector{kWatched.inode});
   allowed_ = false;
   EXPECT_FALSE(Commit());
   EXPECT_TRUE(table_.WatchedByOthers(kDirectory, kWriter).empty());
-  EXPECT_EQ(table_.WatchedByOthers(kFile, kReader), std::vector{kFile.inode});
+  EXPECT_EQ(table_.WatchedByOthers(kWatched, kReader), std::vector{kWatched.inode});
   table_.RemoveSession(kWriter);
-  EXPECT_TRUE(table_.WatchedByOthers(kFile, kReader).empty());
+  EXPECT_TRUE(table_.WatchedByOthers(kWatched, kReader).empty());
 }
 
 }  // namespace

@@ -110,6 +110,7 @@ void ReplicatedCopyset::LeadershipChanged(bool leads, raft::Term term) {
     pins_.Clear();
     return;
   }
+  LogInfo("became the leader of a copyset", {{"copyset", proposals_.group().id()}, {"term", term}});
   // Lease epochs and pin ids contain the term, so that no two leaders use the same value.
   constexpr int kCounterBits = 24;
   const uint64_t first_id = (term << kCounterBits) + 1;
