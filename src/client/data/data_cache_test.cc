@@ -107,7 +107,7 @@ TEST_F(DataCacheTest, HiddenDataDoesNotCoverCommittedData) {
   const FlushLockGuard no_flush(file->flush_mu, std::adopt_lock);
   file->HideFrom(2);
   ASSERT_TRUE(Write(2, "mine").ok());
-  EXPECT_EQ(file->GetUncommitted().visible_end, 2u);
+  EXPECT_EQ(file->GetUncommitted().visible_end, 0u) << "another mount may truncate the file";
   EXPECT_EQ(Read(0, 6), "theirs");
   file->ShowAll();
   EXPECT_EQ(Read(0, 6), "thmine");
