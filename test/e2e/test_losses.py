@@ -16,8 +16,8 @@ from harness.cluster import MetaserverGroup, uncommitted_changes
 from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
 from harness.sandbox import ANY_FAILURE
-from harness.util import (DEADLINE, GUEST, KIB, MIB, directory_usage, fsync, has_data, long, opened, partition_of,
-                          raises_errno, retry, wait_until, write_synced)
+from harness.util import (DEADLINE, GUEST, KIB, MIB, directory_usage, fsync, has_data, long, opened, outcome,
+                          partition_of, raises_errno, retry, wait_until, write_synced)
 
 OLD, NEW = b"o" * 300 * KIB, b"n" * 300 * KIB
 
@@ -281,6 +281,7 @@ def test_truncation_that_overtakes_dirty_pages_does_not_hide_their_loss(standalo
     mount = standalone.mount("--commit-interval", "60s")
     data = os.urandom(2 * MIB)
     write_synced(mount / "target", OLD)
+    write_synced(mount / "replaced", OLD)
     for name in ("synced", "renamed", "unsynced"):
         with opened(mount / name, os.O_WRONLY | os.O_CREAT) as fd:
             os.write(fd, data)
@@ -290,13 +291,15 @@ def test_truncation_that_overtakes_dirty_pages_does_not_hide_their_loss(standalo
     os.rename(mount / "renamed", mount / "target")
     write_synced(mount / "later", b"makes the earlier operations durable")
     mount.crash()
-    with raises_errno(errno.EIO):
-        os.rename(mount / "unsynced", mount / "target")
-    with raises_errno(errno.EIO):
-        fsync(mount / "unsynced")
+    # A truncation has the pages written back, so they may or may not have been stored in time.
+    lost = outcome(os.rename, mount / "unsynced", mount / "replaced")
+    assert lost in (None, "EIO")
+    if lost:
+        with raises_errno(errno.EIO):
+            fsync(mount / "unsynced")
     mount.umount()
     mount = standalone.mount()
-    for name in ("synced", "target"):
+    for name in ("synced", "target") if lost else ("synced", "target", "replaced"):
         assert has_data(mount / name, (data + bytes(MIB))[:length])
 
 

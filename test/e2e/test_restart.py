@@ -21,8 +21,8 @@ from harness.cluster import MetaserverGroup
 from harness.filesystem import Standalone
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS
-from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, long, opened, require_programs, wait_until,
-                          write_synced)
+from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, long, opened, outcome, require_programs,
+                          wait_until, write_synced)
 
 NO_BACKGROUND_SYNC = ["--commit-interval", "60s"]
 
@@ -46,14 +46,6 @@ def old_kernel(request, box):
     if request.param == "linux-6.1":
         box.env.update(LD_PRELOAD=box.program("old_kernel.so"), E2E_KERNEL=os.environ.get("E2E_KERNEL", "6.1"))
     return request.param == "linux-6.1" or system.kernel_version() < (6, 9)
-
-
-def outcome(function, *args):
-    """Returns the function's result, or the name of its errno."""
-    try:
-        return function(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
 
 
 def assert_fails_with_eio(function, *args):

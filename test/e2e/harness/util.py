@@ -1,5 +1,6 @@
 """Waiting, prerequisites and small file operations."""
 import contextlib
+import errno
 import hashlib
 import os
 import shutil
@@ -78,6 +79,14 @@ def sample_tree(size="small"):
     if not path.is_dir():
         pytest.skip(f"{path} is missing (install linux-libc-dev)")
     return path
+
+
+def outcome(function, *args):
+    """Returns the function's result, or the name of its errno."""
+    try:
+        return function(*args)
+    except OSError as error:
+        return errno.errorcode[error.errno]
 
 
 @contextlib.contextmanager
