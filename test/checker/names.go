@@ -103,9 +103,9 @@ func (k *checker) checkNames(h History) *Violation {
 }
 
 // mayBeStale reports whether another mount removes or moves an operand during the call. An earlier move also counts
-// if another process of the call's mount is active, because the kernel can then fail to move its own entry.
+// if the kernel can fail to move its own entries in one attempt: another process is active, or there are two operands.
 func mayBeStale(c *Call, h, changes History) bool {
-	busy := h.any(func(other *Call) bool {
+	busy := c.Target != "" || h.any(func(other *Call) bool {
 		return other != c && other.mount() == c.mount() && other.overlaps(c.Start, c.End)
 	})
 	return changes.any(func(other *Call) bool {
