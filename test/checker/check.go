@@ -53,7 +53,8 @@ func (k *checker) checkRates() error {
 	for _, rate := range []struct {
 		outcome, of string
 		percent     int
-	}{{"ESTALE", "calls on names", 1}, {"EINTR", "reads", 3}, {"undecided searches", "searches", 1}} {
+	}{{"ESTALE", "calls on names", 1}, {"EINTR", "reads", 3}, {"failed merges", "rounds", 1},
+		{"undecided searches", "searches", 1}} {
 		if n, total := k.counts[rate.outcome], k.counts[rate.of]; n > 5+total*rate.percent/100 {
 			return fmt.Errorf("%d %s in %d %s is more than %d %%", n, rate.outcome, total, rate.of, rate.percent)
 		}

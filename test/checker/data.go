@@ -148,6 +148,15 @@ func (k *checker) checkData(h History) *Violation {
 			f.atRisk[c.mount()] = min(f.atRisk[c.mount()], c.Start)
 		}
 	}
+	// Rarely, a mount cannot tell which bytes of a mapped page it has changed, although nothing was truncated.
+	for _, c := range h.filter(func(c *Call) bool { return c.Errno == unix.EIO }) {
+		stores := h.filter(func(s *Call) bool { return s.Op == "store" && s.mount() == c.mount() && s.Start <= c.End })
+		if c.End < f.atRisk[c.mount()] && len(stores) > 0 &&
+			f.changes.any(func(w *Call) bool { return w.mount() != c.mount() && w.Start <= c.End }) {
+			f.atRisk[c.mount()] = stores[0].Start
+			k.counts["failed merges"]++
+		}
+	}
 	for _, c := range h {
 		if c.Errno != 0 && !isRefusedLock(c) {
 			if !f.permitsError(c) {
@@ -222,15 +231,16 @@ func (f *fileHistory) truncatedDuring(c *Call, match func(t *Call) bool) bool {
 }
 
 func (f *fileHistory) permitsError(c *Call) bool {
+	followsTruncation := f.truncations.any(func(t *Call) bool { return t.overlaps(c.Start-truncationLag, max(c.End, c.synced)) })
 	switch c.Errno {
 	case unix.EIO:
 		return c.End >= f.atRisk[c.mount()]
 	case unix.EINTR:
-		return c.reads() && f.truncations.any(func(t *Call) bool { return t.overlaps(c.Start-truncationLag, c.End) })
+		return c.reads() && followsTruncation
 	case sigbus:
 		// fstat can report the size of a write before the kernel has extended the file.
 		extends := func(w *Call) bool { return w.mount() == c.mount() && w.overlaps(c.Start, c.End) }
-		return f.truncatedDuring(c, func(*Call) bool { return true }) || f.changes.any(extends) || f.mayHaveFailed(c)
+		return followsTruncation || f.changes.any(extends) || f.mayHaveFailed(c)
 	}
 	return false
 }

@@ -81,6 +81,8 @@ func (k *checker) checkNames(h History) *Violation {
 		switch {
 		case c.Errno == unix.ESTALE && mayBeStale(c, h, changes):
 			k.counts["ESTALE"]++
+		case c.Errno == unix.EIO && c.opendir != nil && wasTakenForRemoved(c, changes):
+			k.counts["ESTALE"]++
 		case c.observes():
 			history.add(c, since, since, nameStep{c, begin})
 			history.add(c, c.End, c.End, nameStep{c, end})
@@ -112,6 +114,17 @@ func mayBeStale(c *Call, h, changes History) bool {
 		races := other.overlaps(c.Start, c.End) && (other.renames() || other.is("unlink", "rmdir"))
 		precedes := other.Start <= c.End && other.renames()
 		return other.mount() != c.mount() && mayShareName(c, other) && (races || (precedes && busy))
+	})
+}
+
+// wasTakenForRemoved reports whether the call's mount may have removed or replaced a name at the moment when another
+// mount moved the call's open directory away from it. The kernel cannot use that descriptor again.
+func wasTakenForRemoved(c *Call, changes History) bool {
+	return changes.any(func(own *Call) bool {
+		return own.mount() == c.mount() && own.is("rmdir", "rename") && own.overlaps(c.opendir.Start, c.End) &&
+			changes.any(func(other *Call) bool {
+				return other.mount() != c.mount() && other.renames() && other.overlaps(own.Start, own.End)
+			})
 	})
 }
 

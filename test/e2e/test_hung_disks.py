@@ -1,13 +1,14 @@
 """Disks that stop responding. Such a disk is a standalone file system whose process is frozen."""
 import errno
 import os
+import signal
 
 import pytest
 
 from harness import system
 from harness.filesystem import Standalone
 from harness.sandbox import ANY_FAILURE
-from harness.util import MIB, has_data, opened, raises_errno, retry, wait_until, write_synced
+from harness.util import DEADLINE, MIB, has_data, opened, raises_errno, retry, wait_until, write_synced
 
 pytestmark = pytest.mark.long
 
@@ -30,6 +31,8 @@ def test_hung_cache_disk_is_bypassed_and_reported(box, cluster, disk):
         write_synced(member / "new", data)
         cluster.wait_for_finding("store-errors", cause="disk cache .* has not responded")
         assert "a disk does not respond" in member.log()
+        box.curvefs("status", member, code=1, says="has not responded")
+        box.curvefs("mount", "--upgrade", member, code=ANY_FAILURE, says="has not responded")
         member.umount()
     assert has_data(client / "new", data)
 
@@ -38,6 +41,20 @@ def test_mount_with_a_hung_cache_disk_fails(standalone, disk):
     with system.frozen(disk.pid):
         standalone.assert_mount_fails("--cache-dir", disk / "cache", "--s3-timeout", "1s", code=ANY_FAILURE,
                                       says="has not responded")
+
+
+def test_restarted_mount_does_without_a_hung_read_cache(standalone, disk):
+    mount = standalone.mount("--cache-dir", disk / "cache", "--free-space-ratio", 0, "--s3-timeout", "1s")
+    write_synced(mount / "file", b"data")
+    with system.frozen(mount.supervisor_pid):
+        system.send_signal(mount.pid, signal.SIGKILL)
+        assert system.has_exited(mount.pid, DEADLINE)
+        system.send_signal(disk.pid, signal.SIGSTOP)
+    try:
+        assert has_data(mount / "file", b"data")
+        assert "continuing without the disk cache" in mount.log()
+    finally:
+        system.send_signal(disk.pid, signal.SIGCONT)
 
 
 def test_hung_data_directory_fails_fsync_and_retains_the_data(box, cluster, disk):

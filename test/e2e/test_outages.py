@@ -377,6 +377,6 @@ def test_commands_end_and_name_a_mount_that_cannot_upload(box, private_cluster, 
 
 def test_command_ends_and_names_its_frozen_mount(box, mount):
     with frozen(mount.pid):
-        for command in "trash", "snapshot":
-            box.curvefs(command, "list", mount, "--timeout", "200ms", code=OPERATION_FAILED,
+        for command in "trash list", "snapshot list", "status", "stats", "profile", "trace":
+            box.curvefs(*command.split(), mount, "--timeout", "200ms", code=OPERATION_FAILED,
                         says=f"the mount at {mount} has not replied")

@@ -230,6 +230,10 @@ Result<DataStack> MakeDataStack(Disk& disk, const StackOwner& owner,
           {{"cache_dir", absl::StrJoin(dirs, ":")}});
       stack.objects = group::ReadThroughOwner(std::move(stack.objects), home);
       ASSIGN_OR_RETURN(stack.objects, object::BorrowDiskCache(disk, std::move(stack.objects), dirs, d.uuid));
+    } else if (opened.error().code() == Code::kUnavailable && options.skip_hung_cache && !options.writeback &&
+               marked.empty()) {
+      LogError("continuing without the disk cache until the next upgrade or mount",
+               {{"error", opened.error()}});
     } else {
       return Fail(opened.error());
     }

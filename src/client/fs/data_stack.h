@@ -47,6 +47,7 @@ struct DataStackOptions {
   // If another process owns the cache, read through that one instead of failing. DataStack::cache is then
   // null.
   bool borrow_busy_cache = false;
+  bool skip_hung_cache = false;  // Do without a read cache whose disk does not respond, instead of failing.
   // Adds the layer of a cache group, or is null. A member has it above its disk cache, so that it caches only
   // its own share of the objects. Another client has it below.
   std::function<std::unique_ptr<object::ObjectStore>(std::unique_ptr<object::ObjectStore>)> add_group;

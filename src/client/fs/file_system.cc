@@ -99,6 +99,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   };
   opened_.store =
       object::MakeForeignStore(std::move(opened_.store), encrypted ? &RefuseToCache : read_foreign);
+  options.stack.skip_hung_cache = options.restart.has_value();
   if (group() != nullptr) {
     options.stack.add_group = std::bind_front(&group::GroupReader::Wrap, &group()->reader());
     options.stack.serves_group = store.may_serve_group;
@@ -275,6 +276,9 @@ Status FileSystem::EnableImports() {
 }
 
 Status FileSystem::CheckRestartable() {
+  // A process cannot exit while it waits for a disk.
+  if (const auto stats = cache() != nullptr ? cache()->stats() : object::DiskCacheStats(); stats.disk_stalled)
+    return {Code::kUnavailable, stats.disk_problem};
   return backend_->CheckRestartable();
 }
 

@@ -85,6 +85,7 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   std::optional<vfs::StalePages> FindStalePages(const meta::Inode&) override { return std::nullopt; }
   std::optional<vfs::StalePages> FindStalePages(const client::FileVersion&) override { return std::nullopt; }
   bool GrowsOverStalePages(const meta::Inode&) override { return false; }
+  void AwaitAppliedAppends(InodeId) override {}
   void AwaitQuiet(InodeId) override {}
   void BeginInvalidation(InodeId) override {}
   void EndInvalidation(InodeId, bool) override {}

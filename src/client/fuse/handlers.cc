@@ -138,6 +138,7 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
     if (*again) return ReplyAttributesAfterPageFlush(x, op.statx, op.handle);
   }
   x.cacheable &= name_handlers_.aliases().AwaitRepairs(ToKernelInode(x.request.inode), x.request.caller.pid);
+  if (op.by_handle && options_.shared) vfs_.kernel_cache().AwaitAppliedAppends(x.request.inode);
   Result<meta::Inode> inode = vfs_.GetAttr(x.request.inode);
   if (!inode) return replier_.Fail(x, inode.error());
   // stat(2) and fstat(2) name no handle. read(2) and write(2) do, and they do not need the block count.

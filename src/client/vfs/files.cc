@@ -327,6 +327,7 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
   if (meta.shared() && flags.append) {
     RETURN_IF_ERROR(AppendShared(node, handle, bytes, length, flags.sync));
     meta.AwaitWatchers(node.id);
+    if (kernel_cache.attached()) kernel_cache.NoteAppended(node, offset + n);
     // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
     if (file && (file->flags & O_APPEND) != 0 && flags.bypassed_pages != nullptr) {
       node.WithPages([&](KernelPages& pages) {

@@ -6,6 +6,16 @@
 #include "meta/model/ops/protection.h"
 
 namespace curvefs::vfs {
+namespace {
+
+void WarnOfZeros(InodeId file) {
+  LogWarning(
+      "a read has raced with several changes of the file's size, and may have returned zeros; use a lock or "
+      "O_DIRECT",
+      {{"inode", file}});
+}
+
+}  // namespace
 
 void KernelCacheImpl::Attach(Kernel kernel) {
   const MutexLock lock(kernel_mu_);
@@ -34,6 +44,25 @@ bool KernelCacheImpl::AwaitTruncation(Node& node, uint64_t length) {
     SleepFor(std::chrono::milliseconds(1));
   }
   return true;
+}
+
+void KernelCacheImpl::NoteAppended(Node& node, uint64_t kernel_end) {
+  if (node.appends.gathering || !node.WithPages(std::mem_fn(&KernelPages::was_read))) return;
+  if (const Result<meta::Inode> now = core_->Attributes(node); !now || kernel_end <= now->length) return;
+  node.WithPages([&](KernelPages& pages) { pages.NoteOvershoot(core_->clock.Steady()); });
+  AboutToBlock();
+  SleepFor(std::chrono::milliseconds(2));  // For the readers that have already started.
+}
+
+void KernelCacheImpl::AwaitAppliedAppends(InodeId inode) {
+  const NodeRef node = core_->nodes.Find(inode);
+  const SteadyTime deadline = core_->clock.Steady() + 4 * KernelPages::kResumeTime;
+  while (node &&
+         node->WithPages([&](KernelPages& pages) { return pages.Overshoots(core_->clock.Steady()); })) {
+    if (core_->clock.Steady() >= deadline) return WarnOfZeros(inode);
+    AboutToBlock();
+    SleepFor(std::chrono::milliseconds(1));
+  }
 }
 
 void KernelCacheImpl::WriteBackPages(InodeId file, uint64_t offset, std::function<void()> then) {
@@ -157,10 +186,7 @@ void KernelCacheImpl::WarnIfReadIsDisturbed(Node& node) {
                pages.QuietTime(client::CallerThread(), core_->clock.Steady()) > Duration();
       }))
     return;
-  LogWarning(
-      "a read has raced with several changes of the file's size, and may have returned zeros; use a lock or "
-      "O_DIRECT",
-      {{"inode", node.id}});
+  WarnOfZeros(node.id);
 }
 
 void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
@@ -237,7 +263,9 @@ Duration KernelCacheImpl::AttrTtl(const meta::Inode& inode) {
     const bool uncacheable = node->WithPages([&](KernelPages& pages) {
       pages.NoteAttributes(inode);
       const auto stale = pages.FindStalePages(inode);
-      return (stale && !stale->only_appended) || pages.QuietTime(0, core_->clock.Steady()) > Duration();
+      const SteadyTime now = core_->clock.Steady();
+      return pages.AwaitsShortRead(inode, now) || (stale && !stale->only_appended) ||
+             pages.QuietTime(0, now) > Duration();
     });
     if (uncacheable) return {};  // Forces a GETATTR before the next read.
   }

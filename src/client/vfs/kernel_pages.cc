@@ -109,6 +109,12 @@ void KernelPages::ExpectLength(uint64_t length) {
   expectations_ += std::exchange(last_expected_, length) != length;
 }
 
+bool KernelPages::AwaitsShortRead(const meta::Inode& inode, SteadyTime now) {
+  if (!watched_ || inode.length >= max_length_) return false;
+  if (std::exchange(shrunk_version_, inode.version) != inode.version) shrunk_at_ = now;
+  return now < shrunk_at_ + 2 * kResumeTime;
+}
+
 void KernelPages::BeginTruncation(uint64_t length) {
   truncated_to_ = truncations_++ > 0 ? std::min(truncated_to_, length) : length;
   NoteOwnChange();
@@ -148,6 +154,8 @@ bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
 void KernelPages::EndInvalidation(bool spares_reads, SteadyTime now) {
   invalidating_ -= invalidating_ > 0;  // The file may have been idle meanwhile.
   if (!spares_reads) NoteDisturbance(now);
+  if (Overshoots(now))
+    overshoots_until_ = std::max(overshoots_until_, now + kResumeTime);  // The reply follows.
 }
 
 void KernelPages::NoteAttributes(const meta::Inode& inode) {

@@ -78,6 +78,14 @@ class KernelPages {
   // Returns whether an append that the kernel has sent for `offset` may have left it with too small a length.
   bool MisplacesAppend(uint64_t offset) const { return watched_ && max_length_ > offset; }
 
+  // After another mount's truncation, an append can have an offset beyond the end of the file. The kernel
+  // raises its length to there some time after the reply, so readers must not start until then.
+  void NoteOvershoot(SteadyTime now) { overshoots_until_ = now + 2 * kResumeTime; }
+  bool Overshoots(SteadyTime now) const { return now < overshoots_until_; }
+  // Returns whether a reader may be about to discover a truncation. The kernel must not cache the attributes
+  // then, because their recall would make it ignore the short read.
+  bool AwaitsShortRead(const meta::Inode& inode, SteadyTime now);
+
   // Call around a truncation by this mount. The kernel sets its length some time after the reply, whatever
   // has happened meanwhile, and ignores short reads until then.
   void BeginTruncation(uint64_t length);
@@ -160,7 +168,10 @@ class KernelPages {
   bool watched_ = false;
   uint32_t truncations_ = 0;  // Those in progress.
   uint64_t truncated_to_ = 0;
-  SteadyTime truncation_applied_at_{};
+  SteadyTime truncation_applied_at_{}, overshoots_until_{};
+  uint64_t shrunk_version_ =
+      0;  // The last version that was shorter than `max_length_`, and when it was seen.
+  SteadyTime shrunk_at_{};
 };
 
 }  // namespace curvefs::vfs

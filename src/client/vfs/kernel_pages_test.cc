@@ -166,5 +166,24 @@ TEST(KernelPages, ReadersGetOldMtimeForLimitedTimeAfterWrite) {
   EXPECT_FALSE(pages.MtimeForReader(inode));
 }
 
+TEST_F(KernelPagesTest, AttributesAreUncacheableJustAfterATruncation) {
+  const SteadyTime seen = SteadyTime() + std::chrono::hours(1);
+  pages_.NoteWatched();
+  EXPECT_FALSE(pages_.AwaitsShortRead(At(8, 100), seen));
+  EXPECT_TRUE(pages_.AwaitsShortRead(At(9, 0), seen));
+  EXPECT_TRUE(pages_.AwaitsShortRead(At(9, 0), seen + KernelPages::kResumeTime));
+  EXPECT_FALSE(pages_.AwaitsShortRead(At(9, 0), seen + 2 * KernelPages::kResumeTime));
+}
+
+TEST_F(KernelPagesTest, OvershootLastsUntilTheKernelHasAppliedTheReply) {
+  const SteadyTime appended = SteadyTime() + std::chrono::hours(1);
+  const Duration step = KernelPages::kResumeTime / 2;
+  pages_.NoteOvershoot(appended);
+  pages_.BeginInvalidation();
+  pages_.EndInvalidation(/*spares_reads=*/true, appended + 3 * step);
+  EXPECT_TRUE(pages_.Overshoots(appended + 4 * step));
+  EXPECT_FALSE(pages_.Overshoots(appended + 5 * step));
+}
+
 }  // namespace
 }  // namespace curvefs::vfs

@@ -199,6 +199,8 @@ class KernelCache {
   // Call before the first request. Until then, and after a call with an empty Kernel, the Vfs assumes that
   // nothing caches pages.
   virtual void Attach(Kernel kernel) = 0;
+  // Call before a read starts. Waits briefly while an append may yet give the kernel too large a length.
+  virtual void AwaitAppliedAppends(InodeId inode) = 0;
 
   // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
   // not cache a failed lookup of it.

@@ -78,12 +78,15 @@ class KernelCacheImpl final : public KernelCache {
   bool AwaitTruncation(Node& node, uint64_t length);
   // Call before an action that would make the kernel ignore a short read, and that cannot wait.
   void WarnIfReadIsDisturbed(Node& node);
+  // Call before the reply to an append that ends at `kernel_end` in the kernel's view.
+  void NoteAppended(Node& node, uint64_t kernel_end);
   // Calls Kernel::write_back_pages.
   void WriteBackPages(InodeId file, uint64_t offset, std::function<void()> then);
   // The same for several files. Waits until it has finished, or the mount has stopped.
   Status WriteBackPagesAndWait(std::span<const InodeId> files, uint64_t offset = 0);
 
   void Attach(Kernel kernel) override;
+  void AwaitAppliedAppends(InodeId inode) override;
   bool MayAppearExternally(InodeId parent, std::string_view name) override;
   bool WritersMustWait() override;
   bool NeedsAdmission(InodeId inode) override;

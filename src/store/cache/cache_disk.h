@@ -99,6 +99,7 @@ class CacheDisk {
     return failed_.load(std::memory_order_relaxed) || detached_.load(std::memory_order_relaxed) ||
            disk_.calls().avoided();
   }
+  bool stalled() const { return disk_.calls().stalled(); }
   bool dead() const { return disk_.calls().dead(); }
   // Describes why the disk is out of use or late. Otherwise returns an empty string.
   std::string CurrentProblem() const;

@@ -591,7 +591,8 @@ DiskCacheStats DiskCacheStore::stats() const {
     s.bytes += index_.usage(disk).bytes;
     s.disk_errors += shard.disk->errors();
     s.disks_out += shard.disk->out_of_use();
-    if (s.disk_problem.empty()) s.disk_problem = shard.disk->CurrentProblem();
+    s.disk_stalled |= shard.disk->stalled();
+    if (s.disk_problem.empty() || shard.disk->stalled()) s.disk_problem = shard.disk->CurrentProblem();
   }
   s.objects = index_.entries().size();
   s.lost_objects = lost_.size();

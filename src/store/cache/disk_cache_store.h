@@ -77,8 +77,9 @@ struct DiskCacheStats {
   uint64_t lost_objects = 0;  // Objects that were lost before their upload and have not been deleted since.
   uint64_t waiting_objects = 0, waiting_bytes = 0;  // Pending uploads.
   uint64_t uploads = 0, upload_failures = 0;
-  uint64_t put_through = 0;  // Puts that went directly to the store because the cache could not take them.
-  std::string disk_problem;  // Describes a disk that is out of use or late, if there is one.
+  uint64_t put_through = 0;   // Puts that went directly to the store because the cache could not take them.
+  std::string disk_problem;   // Describes a disk that is out of use or late, if there is one.
+  bool disk_stalled = false;  // A call to a disk has not returned in time, and is still running.
 };
 
 class DiskCacheStore final : public ForwardingStore, public Warmable {

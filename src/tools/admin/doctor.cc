@@ -113,7 +113,7 @@ struct MountFacts {
   std::string config, stats;
   int error = 0;  // The errno of reading them.
   Result<fs::ControlFields> probe = Fail(Code::kTimedOut);
-  Result<HealthCheck> losses = Fail(Code::kTimedOut);
+  Result<std::vector<HealthCheck>> checks = Fail(Code::kTimedOut);
 };
 
 // Returns nullopt if the mount does not reply.
@@ -124,7 +124,7 @@ std::optional<MountFacts> QueryMount(const std::string& mount_point) {
     if (facts.config.empty()) facts.error = errno != 0 ? errno : EIO;
     facts.stats = ReadText(fmt::format("{}/{}", mount_point, vfs::kStatsName));
     facts.probe = fs::ControlClient(mount_point).Call({"probe", {}});
-    facts.losses = CheckLostChanges(mount_point);
+    facts.checks = CheckMount(mount_point);
     return facts;
   });
   auto facts = query.get_future();
@@ -214,7 +214,7 @@ void ExamineMount(const fs::MountEntry& entry, ClusterOptions* cluster, Diagnosi
                      "its servers cannot be probed: " + facts->probe.error().message(),
                      "run this command as root");
   }
-  if (facts->losses) diagnosis->checks.push_back(*facts->losses);
+  if (facts->checks) diagnosis->checks.push_back(facts->checks->front());  // The alarms cover the cache.
   ExamineProbe(*facts->probe, diagnosis);
 }
 
@@ -284,7 +284,7 @@ void RedactAfter(std::string* text, std::string_view marker, std::string_view en
 
 }  // namespace
 
-Result<HealthCheck> CheckLostChanges(const std::string& mount_point) {
+Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point) {
   HealthCheck check{"lost-changes"};
   const auto add = [&](const fs::ControlFields& lost) {
     const bool reported = fs::FieldOr<bool>(lost, "reported", false);
@@ -294,10 +294,14 @@ Result<HealthCheck> CheckLostChanges(const std::string& mount_point) {
                        : fmt::format("write it again, or delete it; 'sync {}' acknowledges all losses",
                                      mount_point));
   };
-  if (const auto done = fs::ControlClient(mount_point).Call({"losses", {}}, add); !done)
-    return Fail(done.error());
+  ASSIGN_OR_RETURN(const fs::ControlFields reply, fs::ControlClient(mount_point).Call({"losses", {}}, add));
   check.evidence = fmt::format("{} paths have lost changes", check.findings.size());
-  return check;
+  std::vector checks{check};
+  if (const auto problem = fs::FieldOr<std::string>(reply, "cache_problem", ""); !problem.empty()) {
+    checks.push_back({"disk-cache"});
+    checks.back().Add(Severity::kWarning, "the disk cache", problem, "repair the disk, or mount without it");
+  }
+  return checks;
 }
 
 Result<Diagnosis> Diagnose(const std::string& mount_point, ClusterOptions cluster) {

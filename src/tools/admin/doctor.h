@@ -20,8 +20,8 @@ struct Diagnosis {
 Result<Diagnosis> Diagnose(const std::string& mount_point, ClusterOptions cluster);
 
 // Returns the check "lost-changes" for one mount, with a finding for each path that has lost unsynced
-// changes. Fails like fs::ControlClient::Call.
-Result<HealthCheck> CheckLostChanges(const std::string& mount_point);
+// changes, and the check "disk-cache" if a cache disk is out of use. Fails like fs::ControlClient::Call.
+Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point);
 
 // Replaces tokens, private keys, passwords in URLs, and the secrets in this process's environment.
 std::string RedactSecrets(std::string text);

@@ -1,7 +1,9 @@
 #include "tools/cli/connections.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/vfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -12,6 +14,7 @@
 
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
+#include "client/vfs/virtual_names.h"
 #include "common/base/ids.h"
 #include "common/config/exit_code.h"
 #include "common/config/values.h"
@@ -27,14 +30,24 @@ bool IsTimeoutOption(const std::string& option) {
   return option.starts_with(kTimeoutOption);
 }
 
-// statfs(2) needs both the mount process and a metaserver. A command that ends soon never calls it.
-[[noreturn]] void ExitWhenMountStalls(const std::string& mount_point, Duration limit) {
+// A probe returns when the mount has replied. An error is a reply too.
+using Probe = void (*)(const std::string& mount_point);
+
+void ProbeProcessAndMetaserver(const std::string& mount_point) {
+  struct statfs ignored;
+  (void)::statfs(mount_point.c_str(), &ignored);
+}
+
+void ProbeProcess(const std::string& mount_point) {
+  const int fd = ::open(fmt::format("{}/{}", mount_point, vfs::kConfigName).c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd >= 0) ::close(fd);
+}
+
+// A command that ends soon sends no probe.
+[[noreturn]] void ExitWhenMountStalls(const std::string& mount_point, Probe send_probe, Duration limit) {
   for (;;) {
     SleepFor(limit / 8);
-    std::packaged_task<void()> probe([mount_point] {
-      struct statfs ignored;
-      (void)::statfs(mount_point.c_str(), &ignored);  // An error is a reply too.
-    });
+    std::packaged_task<void()> probe([=] { send_probe(mount_point); });
     const std::future<void> replied = probe.get_future();
     std::thread(std::move(probe)).detach();
     if (replied.wait_for(limit) == std::future_status::ready) continue;
@@ -43,6 +56,18 @@ bool IsTimeoutOption(const std::string& option) {
         "{0}'",
         mount_point, config::FormatExactDuration(limit));
     std::_Exit(config::ReportError("", {Code::kTimedOut, message}, kExitFailed));
+  }
+}
+
+// Watches the mounts that contain `path`, except those that are already in `watched`.
+void WatchMounts(const std::string& path, Probe probe, Duration limit, std::set<std::string>* watched) {
+  // Resolving symbolic links could already block.
+  std::error_code error;
+  const std::string absolute = std::filesystem::absolute(path, error).lexically_normal().string() + "/";
+  for (const fs::MountEntry& mount : fs::CurrentMounts()) {
+    if (limit > Duration() && mount.type == fs::kFsType && absolute.starts_with(mount.mount_point + "/") &&
+        watched->insert(mount.mount_point).second)
+      std::thread(&ExitWhenMountStalls, mount.mount_point, probe, limit).detach();
   }
 }
 
@@ -60,6 +85,14 @@ bool ShowsWholeLiveFs(const FilePath& mount_point) {
 }
 
 }  // namespace
+
+Result<std::string> ResolveAndWatchMount(const std::string& text, const std::string& mds, Duration limit) {
+  std::set<std::string> watched;
+  WatchMounts(text, &ProbeProcess, limit, &watched);
+  ASSIGN_OR_RETURN(std::string path, ResolveMountPoint(text, mds));
+  WatchMounts(path, &ProbeProcess, limit, &watched);
+  return path;
+}
 
 void Connections::SetAction(Command& command, std::function<Status(Connections&)> run) {
   SetActionWithExitCode(command, [run](Connections& connections) -> Result<int> {
@@ -118,19 +151,12 @@ void Connections::AddOption(const std::string& name, const std::string& value) {
 }
 
 Status Connections::WatchMountOf(const std::string& path) {
-  Duration limit = std::chrono::minutes(1);
+  Duration limit = kDefaultMountTimeout;
   for (const std::string& option : options_) {
     if (!IsTimeoutOption(option)) continue;
     ASSIGN_OR_RETURN(limit, config::ParseDuration(option.substr(kTimeoutOption.size())));
   }
-  // Resolving symbolic links could already block.
-  std::error_code error;
-  const std::string absolute = std::filesystem::absolute(path, error).lexically_normal().string() + "/";
-  for (const fs::MountEntry& mount : fs::CurrentMounts()) {
-    if (limit > Duration() && mount.type == fs::kFsType && absolute.starts_with(mount.mount_point + "/") &&
-        watched_mounts_.insert(mount.mount_point).second)
-      std::thread(&ExitWhenMountStalls, mount.mount_point, limit).detach();
-  }
+  WatchMounts(path, &ProbeProcessAndMetaserver, limit, &watched_mounts_);
   return {};
 }
 

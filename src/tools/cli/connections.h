@@ -17,6 +17,12 @@ namespace curvefs::cli {
 inline constexpr char kAnyPathHelp[] =
     "A path in a mount, a URL, or the name or the standalone directory of a file system.";
 
+inline constexpr Duration kDefaultMountTimeout = std::chrono::minutes(1);
+
+// Like ResolveMountPoint, for a command that must keep working while the metaservers are down. Ends the
+// process once the mount's own process has not replied for `limit`, unless that is zero.
+Result<std::string> ResolveAndWatchMount(const std::string& text, const std::string& mds, Duration limit);
+
 // The library clients of one command, one for each file system. Not thread-safe.
 class Connections {
  public:

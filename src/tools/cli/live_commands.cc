@@ -35,7 +35,7 @@ namespace {
 struct LiveArgs {
   std::string path, mds;
   Duration interval = std::chrono::seconds(1);
-  Duration duration{}, slower_than{};
+  Duration duration{}, slower_than{}, timeout = kDefaultMountTimeout;
   uint64_t count = 0, rows = 8;
   bool json = false;
   tools::BenchOptions bench;
@@ -415,8 +415,9 @@ Command& AddLiveCommand(
   command.AddPositional("MNT", &args->path, help).Required();
   AddJsonFlag(command, &args->json);
   AddMdsAddressOption(command, &args->mds);
+  command.AddOption("--timeout", "TIME", &args->timeout, "How long to wait for a mount that does not reply.");
   command.SetAction([args, run]() -> Status {
-    ASSIGN_OR_RETURN(args->path, ResolveMountPoint(args->path, args->mds));
+    ASSIGN_OR_RETURN(args->path, ResolveAndWatchMount(args->path, args->mds, args->timeout));
     return run(*args);
   });
   return command;

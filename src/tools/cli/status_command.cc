@@ -7,6 +7,7 @@
 #include "tools/admin/json.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/connections.h"
 #include "tools/cli/fs_source.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
@@ -95,12 +96,15 @@ void PrintOperators(const Json& all) {
 Result<int> RunMountStatus(const StatusArgs& args) {
   if (args.operators || args.scrub)
     return Fail(Code::kInvalid, "--operators and --scrub apply to a cluster; omit MNT");
-  ASSIGN_OR_RETURN(const std::string path, ResolveMountPoint(args.mount_point, args.cluster.mds));
+  ASSIGN_OR_RETURN(const std::string path,
+                   ResolveAndWatchMount(args.mount_point, args.cluster.mds, args.cluster.timeout));
   ASSIGN_OR_RETURN(const fs::ControlClient mount, fs::ControlClient::For(path));
-  ASSIGN_OR_RETURN(const admin::HealthCheck check, admin::CheckLostChanges(mount.mount_point()));
-  args.json ? PrintJson({{"checks", admin::ChecksToJson({check})}})
-            : PrintChecks({check}, /*max_findings=*/SIZE_MAX);
-  return check.severity() > admin::Severity::kNotice ? kExitDegraded : kExitOk;
+  ASSIGN_OR_RETURN(const auto checks, admin::CheckMount(mount.mount_point()));
+  args.json ? PrintJson({{"checks", admin::ChecksToJson(checks)}})
+            : PrintChecks(checks, /*max_findings=*/SIZE_MAX);
+  return std::ranges::max(checks, {}, &admin::HealthCheck::severity).severity() > admin::Severity::kNotice
+             ? kExitDegraded
+             : kExitOk;
 }
 
 Result<int> RunStatus(const StatusArgs& args) {

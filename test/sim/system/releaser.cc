@@ -49,7 +49,9 @@ class Releaser final : public Program {
       for (size_t i = 0; i < files_.size(); ++i) files_[i].Begin(mount, contents[i]);
       RETURN_IF_ERROR(mount.Rename(path, tree, meta::RenameKind::kExchange));
       for (FileHistory& file : files_) file.latest().acknowledged = file.latest().closed = os::Now();
-      MaybePause(mount);
+      // This sends the exchange ahead of whatever is queued for the other partitions.
+      if (os::Chance(0.5)) RETURN_IF_ERROR(mount.SyncDirectory(path.substr(0, path.rfind('/'))));
+      mount.InviteFault();
       return {};
     };
     RETURN_IF_ERROR(mount.MakeDirectory(tree));
@@ -57,6 +59,11 @@ class Releaser final : public Program {
       RETURN_IF_ERROR(mount.MakeDirectory(fmt::format("{}/{}", tree, i)));
     const bool closes_first = os::Chance(0.7);
     for (size_t i = 0; i < files_.size(); ++i) {
+      // A mount queues its changes only in a directory in which it has been busy.
+      for (int64_t other = scenario().Choose("release_other_files", {0, 6}); other > 0; --other) {
+        RETURN_IF_ERROR(mount.WithFile(fmt::format("{}/{}/{}", tree, i, other), O_WRONLY | O_CREAT,
+                                       [](const Mount::File&) { return Status(); }));
+      }
       contents.push_back(NewCells(1 + os::Below(8)));
       RETURN_IF_ERROR(mount.WithFile(
           fmt::format("{}/{}/file", tree, i), O_WRONLY | O_CREAT, [&](const Mount::File& file) {

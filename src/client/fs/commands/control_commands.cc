@@ -238,7 +238,7 @@ Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, Control
   for (const auto& [path, cause, reported] : fs.vfs().admin().ListLosses(/*find_paths=*/true)) {
     RETURN_IF_ERROR(progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}));
   }
-  return ControlFields();
+  return ControlFields{{"cache_problem", fs.cache() != nullptr ? fs.cache()->stats().disk_problem : ""}};
 }
 
 Result<ControlFields> WarmupCommand(FileSystem& fs, const ControlFields& arguments,
