@@ -391,6 +391,11 @@ func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 	if value == 0 && f.racesWithSeveralMounts(c) {
 		return true
 	}
+	// During a truncation through its own mount, it also ignores the size that another one has set.
+	if value == absent && f.racesWithSeveralMounts(c) &&
+		f.truncatedDuring(c, func(t *Call) bool { return t.mount() == c.mount() }) {
+		return true
+	}
 	// The kernel applies a truncation to its own size late, and sendfile does not ask for the size again.
 	if c.Op == "sendfile" && value == absent && f.truncations.any(func(t *Call) bool {
 		return t.mount() == c.mount() && t.Start <= c.End && f.changes.any(func(w *Call) bool {

@@ -318,8 +318,9 @@ void Checker::CheckPartitions() {
     // A partition that has never allocated an inode has no counter.
     if (facts.highest_inode > kRootInode.value)
       right.next_inode = std::max(stored.next_inode, facts.highest_inode + 1);
-    // Partition 0 allocates the object ids for all partitions.
-    if (number == 0 && highest_object_id_ > 0)
+    // Partition 0 allocates the object ids for all partitions. In a cluster that is in use, it continues
+    // while the others are being pinned.
+    if (number == 0 && highest_object_id_ > 0 && (!referenced_now_ || partitions_.size() == 1))
       right.next_object_id = std::max(stored.next_object_id, highest_object_id_ + 1);
     auto check = [&](const char* what, uint64_t is, uint64_t should) {
       if (is == should) return;
