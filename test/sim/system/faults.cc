@@ -136,7 +136,8 @@ class Faults {
 
   bool AwaitInvitation(Mount& mount) {
     // A mount acquires delegations only while it is busy.
-    for (int wakeups = scenario().faults_await_queue() ? 6 : 1; wakeups > 0; --wakeups) {
+    const int max_wakeups = scenario().faults_await_release() ? 50 : scenario().faults_await_queue() ? 6 : 1;
+    for (int wakeups = max_wakeups; wakeups > 0; --wakeups) {
       system_.WakePrograms();
       if (mount.AwaitInvitation(wakeups > 1 ? 200ms : 1s)) return true;
     }

@@ -292,7 +292,8 @@ bool Mount::Confirms(os::Time begun, os::Time closed, os::Time deadline) const {
 
 // ---- The timing of faults
 
-void Mount::InviteFault() {
+void Mount::InviteFault(bool after_release) {
+  if (scenario().faults_await_release() && !after_release) return;
   if (waiting_faults_ == 0 || (scenario().faults_await_queue() && !HasQueuedOperations())) return;
   if (waiting_faults_ == 0) return;  // The fault may have stopped waiting during that call.
   os::Notify(&waiting_faults_);
@@ -303,7 +304,8 @@ bool Mount::AwaitInvitation(Duration limit) {
   ++waiting_faults_;
   const bool invited = os::Wait(&waiting_faults_, os::Now() + limit);
   // Meanwhile other programs reach their pauses. A queued operation is sent after 30 ms.
-  if (invited) os::Sleep(os::Between(1ms, scenario().faults_await_queue() ? 30ms : 100ms));
+  if (invited && !scenario().faults_await_release())
+    os::Sleep(os::Between(1ms, scenario().faults_await_queue() ? 30ms : 100ms));
   --waiting_faults_;
   return invited;
 }

@@ -66,7 +66,7 @@ class Mount final : public Host {
   bool Confirms(os::Time begun, os::Time closed, os::Time deadline) const;
 
   // If a fault is waiting for the middle of a program's step, lets it happen now, and waits for its end.
-  void InviteFault();
+  void InviteFault(bool after_release = false);
   // Returns false after `limit`. Otherwise the caller must call ResumePrograms after its fault.
   bool AwaitInvitation(Duration limit);
   void ResumePrograms() { os::Notify(&paused_programs_); }

@@ -38,7 +38,7 @@ class Releaser final : public Program {
   bool may_move() const override { return synced_; }
 
  private:
-  Status Release(Mount& mount, const std::string& tree) {
+  Status Release(Mount& mount, std::string tree) {
     const uint64_t generation = mount.generation();
     std::vector<Cells> contents;
     const auto exchange = [&]() -> Status {
@@ -49,9 +49,7 @@ class Releaser final : public Program {
       for (size_t i = 0; i < files_.size(); ++i) files_[i].Begin(mount, contents[i]);
       RETURN_IF_ERROR(mount.Rename(path, tree, meta::RenameKind::kExchange));
       for (FileHistory& file : files_) file.latest().acknowledged = file.latest().closed = os::Now();
-      // This sends the exchange ahead of whatever is queued for the other partitions.
-      if (os::Chance(0.5)) RETURN_IF_ERROR(mount.SyncDirectory(path.substr(0, path.rfind('/'))));
-      mount.InviteFault();
+      MaybePause(mount);
       return {};
     };
     RETURN_IF_ERROR(mount.MakeDirectory(tree));
@@ -71,6 +69,13 @@ class Releaser final : public Program {
             return written.ok() && !closes_first && i + 1 == files_.size() ? exchange() : written;
           }));
     }
+    if (closes_first && os::Chance(0.7)) {
+      mount.AwaitProcess();
+      if (generation != mount.generation()) return Code::kIo;
+      RETURN_IF_ERROR(mount.Rename(tree, tree + ".complete"));
+      tree += ".complete";
+      RETURN_IF_ERROR(CheckSurvivesFault(mount, tree, contents));
+    }
     if (closes_first) RETURN_IF_ERROR(exchange());
     if (os::Chance(0.3)) {
       // Another program could otherwise receive the report of a loss in the parent.
@@ -83,6 +88,24 @@ class Releaser final : public Program {
     }
     RETURN_IF_ERROR(RemoveTree(mount, tree));
     mount.InviteFault();
+    return {};
+  }
+
+  // A fault may undo the rename of a tree, but not the changes within it that came first.
+  Status CheckSurvivesFault(Mount& mount, const std::string& tree, const std::vector<Cells>& contents) {
+    // This sends the rename ahead of whatever is queued for the other partitions.
+    RETURN_IF_ERROR(mount.SyncDirectory(path.substr(0, path.rfind('/'))));
+    mount.InviteFault(/*after_release=*/true);
+    for (size_t i = 0; i < files_.size(); ++i) {
+      const std::string file = fmt::format("{}/{}/file", tree, i);
+      for (int attempt = 1;; ++attempt) {
+        const Result<std::string> found = View::Live(mount).ReadFile(file);
+        if (found && *found == EncodeCells(contents[i], files_[i].cell_bytes)) break;
+        if (!found && found.error() != Code::kNotFound) return found.error();
+        RETURN_IF_ERROR(StatusOnly(mount.Stat(tree)));
+        if (attempt == 5) os::Abort("wrong tree: " + file + " is missing or incomplete");
+      }
+    }
     return {};
   }
 

@@ -51,6 +51,8 @@ class Scenario {
   // Returns whether faults wait for operations that a mount has completed, but not sent. Only those can be
   // lost.
   bool faults_await_queue() { return !standalone() && Enables("faults_await_queue", 2); }
+  // They come at the moment when a new tree has been renamed.
+  bool faults_await_release() { return faults_await_queue() && Enables("faults_await_release", 5); }
   // Returns whether every call and command must succeed promptly.
   bool is_calm() { return !mount_faults() && !store_faults() && !server_faults(); }
   // Returns whether a request to the data store can fail. Such a request can still take effect.
