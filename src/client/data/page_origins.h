@@ -69,7 +69,7 @@ class PageOrigins {
   // Returns those that begin in `range`. The last page of the file is shorter than the others.
   std::vector<Range> ListMappedPages(Range range) const;
   // Returns `ours`, the mapped page at `offset`, with the changes that other mounts have made in `committed`,
-  // which is a whole page. Returns nullopt if the changes cannot be told apart.
+  // which is a whole page. Returns nullopt if the changes are indistinguishable.
   std::optional<std::string> Merge(uint64_t offset, std::string_view ours, std::string_view committed) const;
   // The mapped page has been committed, with `ours` as its unmerged data. `rewritten` means that the write
   // buffer has a newer version of it.

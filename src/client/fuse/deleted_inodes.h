@@ -29,7 +29,7 @@ class DeletedInodes {
   }
 
   int ChooseErrno(uint32_t thread, InodeId inode, SteadyTime now) {
-    if (thread == 0) return ESTALE;  // Callers from another pid namespace cannot be told apart.
+    if (thread == 0) return ESTALE;  // Callers from another pid namespace are indistinguishable.
     const MutexLock lock(mu_);
     std::erase_if(retries_, [now](const auto& retry) { return retry.second.expiry <= now; });
     if (const auto retry = retries_.extract(thread)) {
