@@ -252,8 +252,13 @@ func (f *fileHistory) mayHaveFailed(c *Call) bool {
 }
 
 func (f *fileHistory) mayBeLost(write *Call) bool {
+	// A write takes effect until it returns, so it can overwrite a store even if a read has already shown its data.
+	overwritten := write.Op == "store" && f.changes.any(func(w *Call) bool {
+		return w.Op == "pwrite" && w.mount() == write.mount() && w.overlaps(write.Start, write.End) &&
+			w.Offset < write.end() && write.Offset < w.end()
+	})
 	// A store beyond the end of the file is undefined.
-	return write.Errno != 0 || f.mayHaveFailed(write) ||
+	return write.Errno != 0 || overwritten || f.mayHaveFailed(write) ||
 		(write.Op == "store" && f.truncatedDuring(write, func(t *Call) bool { return t.Offset < write.end() }))
 }
 
