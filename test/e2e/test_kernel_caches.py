@@ -427,6 +427,17 @@ def test_writeback_of_a_mapping_does_not_undo_an_open_with_o_trunc(box, views):
     os.unlink(path)
 
 
+def test_first_open_of_an_unchanged_file_refreshes_nothing(views):
+    a, b = views[:2]
+    names = [f"unchanged{i}" for i in range(50)]
+    for name in names:
+        write_synced(a / name, b"data")
+    before = counter_at(b, "vfs_calls_getattr")
+    for name in names:
+        os.close(os.open(b / name, os.O_RDONLY | os.O_NOATIME))
+    assert counter_at(b, "vfs_calls_getattr") - before < len(names)
+
+
 PROGRAM = """#include <stdio.h>
 const volatile char data[1 << 20] = {[0 ... (1 << 20) - 1] = '%s'};
 int main(void) {

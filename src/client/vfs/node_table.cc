@@ -16,15 +16,16 @@ NodeRef::~NodeRef() {
   if (node_ != nullptr) table_->Release(node_);
 }
 
-NodeRef NodeTable::FindOrExpectLength(InodeId inode, uint64_t length) {
+NodeRef NodeTable::FindOrExpectLength(InodeId inode, std::optional<uint64_t> length) {
   Shard& shard = ShardOf(inode);
   const MutexLock lock(shard.mu);
   const auto found = shard.entries.find(inode);
   if (found == shard.entries.end()) return {};
   if (!found->second.active) {
+    if (!length) return {};
     KernelPages::Saved& pages = found->second.pages;
-    pages.max_length = std::max<uint64_t>(pages.max_length, length) & INT64_MAX;
-    pages.may_be_shorter = length < pages.max_length;
+    pages.max_length = std::max<uint64_t>(pages.max_length, *length) & INT64_MAX;
+    pages.may_be_shorter = *length < pages.max_length;
     return {};
   }
   ++found->second.node->references_;

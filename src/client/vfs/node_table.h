@@ -57,11 +57,11 @@ class NodeTable {
       : data_(data), recovery_(recovery), root_(root), on_work_(std::move(on_work)) {}
 
   NodeRef Find(InodeId inode) {
-    return FindOrExpectLength(inode, 0);
+    return FindOrExpectLength(inode, std::nullopt);
   }  // Returns null unless the inode is active.
   NodeRef Activate(InodeId inode);
   // Like Find. If the inode is idle, calls the equivalent of KernelPages::ExpectLength.
-  NodeRef FindOrExpectLength(InodeId inode, uint64_t length);
+  NodeRef FindOrExpectLength(InodeId inode, std::optional<uint64_t> length);
   std::vector<NodeRef> ListActive();
   size_t size();
 
