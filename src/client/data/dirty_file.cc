@@ -34,7 +34,7 @@ void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOpti
   if (!options.from_page_cache) written_end = std::max(written_end, end);
   if (origins_ && options.from_page_cache) {
     origins_->NoteWriteback({offset, end}, dirty.Runs(offset, end, /*zeros=*/false),
-                            flushing.Runs(offset, end, /*zeros=*/false));
+                            withdrawn ? std::vector<Range>() : flushing.Runs(offset, end, /*zeros=*/false));
   } else if (origins_) {
     origins_->NoteWrite(offset, data, options.direct);
   }
