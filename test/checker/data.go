@@ -238,8 +238,8 @@ func (f *fileHistory) permitsError(c *Call) bool {
 	case unix.EINTR:
 		return c.reads() && followsTruncation
 	case sigbus:
-		// fstat can report the size of a write before the kernel has extended the file.
-		extends := func(w *Call) bool { return w.mount() == c.mount() && w.overlaps(c.Start, c.End) }
+		// fstat can report the size of a write on any mount before the kernel has extended the file.
+		extends := func(w *Call) bool { return w.Start <= c.End && c.Start <= max(w.End, w.synced) }
 		return followsTruncation || f.changes.any(extends) || f.mayHaveFailed(c)
 	}
 	return false

@@ -130,6 +130,11 @@ Status Deployment::CheckHealth() const {
     const bool needs_mount = check.name == "quotas" || check.name == "backups" || check.name == "snapshots";
     if (check.severity() <= admin::Severity::kNotice || needs_mount) continue;
     if (check.name == "clock-skew" && scenario().wrong_clocks()) continue;
+    // A cache disk that has had injected errors stays out of use until its process is restarted.
+    const auto needs_restart = [](const admin::Finding& f) {
+      return f.cause.ends_with("has failed repeatedly");
+    };
+    if (!check.findings.empty() && std::ranges::all_of(check.findings, needs_restart)) continue;
     const admin::Finding finding = check.findings.empty() ? admin::Finding() : check.findings.front();
     return {Code::kUnavailable, fmt::format("{}: {}: {}", check.name, finding.object, finding.cause)};
   }
