@@ -227,6 +227,12 @@ Result<std::string> CachedFile::Read(const OpenFile& file, bool revalidates) {
   return CopyOutAll().value();
 }
 
+void CachedFile::BeginDirectRead() {
+  const os::IgnoreRaces ignore;
+  const PageLock lock(*this);
+  WriteBack();
+}
+
 // Follows Handlers::On(GetAttr).
 Status CachedFile::AdmitWrite(const OpenFile& file) {
   vfs::KernelCache& cache = vfs().kernel_cache();

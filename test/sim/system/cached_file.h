@@ -44,6 +44,7 @@ class CachedFile {
   void NoteRelease(const OpenFile& file);
   // Returns the whole file. Unless it `revalidates`, it trusts the cache, as sendfile(2) and mappings do.
   Result<std::string> Read(const OpenFile& file, bool revalidates);
+  void BeginDirectRead();  // Linux writes the dirty pages back before a read that bypasses them.
   Status Write(const OpenFile& file, uint64_t offset, std::string_view data);
   // Writes through a shared mapping.
   Status Store(const OpenFile& file, uint64_t offset, std::string_view data);

@@ -132,7 +132,7 @@ Status Deployment::CheckHealth() const {
     if (check.name == "clock-skew" && scenario().wrong_clocks()) continue;
     // A cache disk that has had injected errors stays out of use until its process is restarted.
     const auto needs_restart = [](const admin::Finding& f) {
-      return f.cause.ends_with("has failed repeatedly");
+      return f.cause.ends_with("has failed repeatedly") || f.cause.ends_with("is full or fails");
     };
     if (!check.findings.empty() && std::ranges::all_of(check.findings, needs_restart)) continue;
     const admin::Finding finding = check.findings.empty() ? admin::Finding() : check.findings.front();

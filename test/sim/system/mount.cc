@@ -442,6 +442,7 @@ Result<std::string> Mount::Read(const File& file, bool revalidates) {
   RETURN_IF_ERROR(Call(revalidates ? "read" : "sendfile", file, [&](vfs::Vfs& vfs) {
     if (replaced_.contains(file.inode) && file.opened < replaced_.at(file.inode))
       return Status(Code::kIo, "a crash has made the file shorter");
+    if (file.cached && file.direct && revalidates) file.cached->BeginDirectRead();
     return StatusOnly(result = file.cached && !(file.direct && revalidates)
                                    ? file.cached->Read(file, revalidates)
                                    : ReadToEnd(vfs, file));
