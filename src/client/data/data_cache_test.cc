@@ -131,28 +131,6 @@ TEST_F(DataCacheTest, DiscardWithdrawsAFlushInProgress) {
   cache_->Unpin(std::move(file));
 }
 
-TEST_F(DataCacheTest, WithdrawnFlushDoesNotMakeAMappedPageOverwriteOtherMounts) {
-  Start();
-  static std::atomic<uint64_t> used_bytes = 0;
-  FilePtr file = cache_->Pin(kFile);
-  objects_.HoldPuts(true);
-  ASSERT_TRUE(Write(0, Pattern(kBlockSize)).ok());
-  std::thread flush([&] { (void)cache_->Flush(kFile, false); });
-  objects_.AwaitBlockedPuts(1);
-  file->Discard();
-  const auto origins = std::make_shared<PageOrigins>(/*version=*/1, used_bytes);
-  file->SetOrigins(origins);
-  origins->NoteRead({0, PageOrigins::page_bytes()}, {BufferSlice::CopyOf("....")});
-  EXPECT_TRUE(cache_->Write(kFile, 0, BufferSlice::CopyOf("my.."), {.from_page_cache = true}).ok());
-  std::string committed = "..go";
-  committed.resize(PageOrigins::page_bytes());
-  EXPECT_EQ(origins->Merge(0, "my..", committed), "mygo");
-  file->Discard();
-  objects_.HoldPuts(false);
-  flush.join();
-  cache_->Unpin(std::move(file));
-}
-
 TEST_F(DataCacheTest, FailedWritesAreRefusedOnceAnotherClientHasWritten) {
   Start();
   FilePtr file = cache_->Pin(kFile);

@@ -40,6 +40,26 @@ TEST_F(DirtyFileTest, WritesGetDistinctTimesUnlessTheClockWasSetBack) {
   EXPECT_EQ(file_.GetUncommitted().written, Timestamp{1'000});
 }
 
+TEST_F(DirtyFileTest, WithdrawnFlushDoesNotMakeAMappedPageOverwriteOtherMounts) {
+  static std::atomic<uint64_t> used_bytes = 0;
+  const BufferSlice old = BufferSlice::CopyOf("data"), ours = BufferSlice::CopyOf("my..");
+  {
+    const MutexLock lock(file_.mu);
+    ASSERT_TRUE(budget_.TryAcquire(file_.flushing.Cost(0, old)));
+    file_.flushing.Insert(0, old);
+  }
+  file_.Discard();
+  const auto origins = std::make_shared<PageOrigins>(/*version=*/1, used_bytes);
+  file_.SetOrigins(origins);
+  origins->NoteRead({0, PageOrigins::page_bytes()}, {BufferSlice::CopyOf("....")});
+  const MutexLock lock(file_.mu);
+  ASSERT_TRUE(budget_.TryAcquire(file_.dirty.Cost(0, ours)));
+  file_.Insert(0, ours, {.from_page_cache = true});
+  std::string committed = "..go";
+  committed.resize(PageOrigins::page_bytes());
+  EXPECT_EQ(origins->Merge(0, "my..", committed), "mygo");
+}
+
 TEST_F(DirtyFileTest, CommitClearsOnlyWhatItHasSent) {
   Write(100);
   ASSERT_TRUE(file_.SetAttributes(Times(1)));
