@@ -107,8 +107,13 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
     }
     request.set_order(++order_);
     round = replays_;
+    requested_ = HeldLock{.inode = inode, .lock = lock};
   }
   auto response = copyset_.CallInGivenSession<proto::SetLockResponse>(session, MetaCall::kSetLock, request);
+  {
+    MutexLock guard(mu_);
+    requested_.reset();
+  }
   const Code code = response ? Code::kOk : response.error().code();
   if (code == Code::kFenced) {
     const Status reopened = copyset_.ReopenSession(session);
@@ -254,6 +259,22 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
   return !released.empty();
 }
 
+// The leader may have executed an unlock or a downgrade whose reply is still missing, and granted the range
+// to another mount. A replay of the old lock would then report it as lost.
+void HeldLocks::ApplyRequestedRelease() {
+  const auto it = requested_ ? held_.find(requested_->inode) : held_.end();
+  if (it == held_.end() || requested_->lock.type == meta::LockType::kWrite) return;
+  const FileLock& wanted = requested_->lock;
+  for (FileLock part : std::vector(it->second.all())) {
+    if (part.kind != wanted.kind || part.owner != wanted.owner || !part.Overlaps(wanted)) continue;
+    part.type = wanted.type;
+    part.begin = std::max(part.begin, wanted.begin);
+    part.last = std::min(part.last, wanted.last);
+    it->second.Apply(part);
+  }
+  if (it->second.empty()) held_.erase(it);
+}
+
 Status HeldLocks::Replay() {
   uint64_t session = 0;
   proto::ReplayLocksRequest request;
@@ -264,6 +285,7 @@ Status HeldLocks::Replay() {
     request.set_order(++order_);
     request.set_predecessor_session_id(predecessor_);
     ++replays_;
+    ApplyRequestedRelease();
     for (const auto& [inode, locks] : held_) {
       for (const FileLock& lock : locks.all()) replayed.emplace_back(inode, lock);
     }

@@ -52,6 +52,7 @@ class HeldLocks {
   std::vector<meta::FileLock> HeldOrLost(InodeId inode);
   Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(request_mu_);
   Status TrySet(InodeId inode, const meta::FileLock& lock, bool* again);
+  void ApplyRequestedRelease() CURVEFS_REQUIRES(mu_);
   uint64_t SyncSession() CURVEFS_REQUIRES(mu_);  // Acquires the CopysetClient's mutex under `mu_`.
 
   CopysetClient& copyset_;
@@ -60,9 +61,10 @@ class HeldLocks {
   Mutex request_mu_;
   Mutex mu_;
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;      // Counts calls to Replay().
-  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;      // The session that owns `held_`.
-  uint64_t predecessor_ CURVEFS_GUARDED_BY(mu_) = 0;  // Not zero while Inherit is running.
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;               // Counts calls to Replay().
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;               // The session that owns `held_`.
+  uint64_t predecessor_ CURVEFS_GUARDED_BY(mu_) = 0;           // Not zero while Inherit is running.
+  std::optional<HeldLock> requested_ CURVEFS_GUARDED_BY(mu_);  // The SetLock call in progress.
   std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
   std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
 };

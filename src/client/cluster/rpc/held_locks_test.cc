@@ -55,6 +55,28 @@ TEST(HeldLocks, FileIsFencedUntilAllLostLocksAreReleased) {
   EXPECT_TRUE(locks.SessionFor(std::vector{kFile}));
 }
 
+TEST(HeldLocks, ReplayOmitsWhatIsBeingReleased) {
+  for (const meta::LockType type : {meta::LockType::kUnlock, meta::LockType::kRead}) {
+    FakeCopyset f;
+    HeldLocks locks(*f.copyset, [](const SessionLoss&) { ADD_FAILURE() << "a lock was lost"; });
+    ASSERT_TRUE(locks.Set(kFile, {.type = meta::LockType::kWrite, .begin = 0, .last = 9}).ok());
+    std::promise<void> in_flight, resume;
+    f.server.BeforeNextReply([&] {
+      in_flight.set_value();
+      resume.get_future().wait();
+    });
+    std::thread releaser([&] { EXPECT_TRUE(locks.Set(kFile, {.type = type, .begin = 5}).ok()); });
+    in_flight.get_future().wait();
+    std::thread replayer([&] { EXPECT_TRUE(locks.Replay().ok()); });
+    EXPECT_TRUE(test::Eventually(
+        [&] { return locks.Holds(kFile, [](const meta::FileLock& lock) { return lock.last == 4; }); }));
+    EXPECT_FALSE(locks.Holds(kFile, [](const meta::FileLock& lock) { return lock.last > 9; }));
+    resume.set_value();
+    releaser.join();
+    replayer.join();
+  }
+}
+
 TEST(HeldLocks, ReleaseKeepsLockOfNewHandleWhenOwnerIsReused) {
   FakeCopyset f;
   HeldLocks locks(*f.copyset, [](const SessionLoss&) {});
