@@ -353,6 +353,29 @@ def test_rewritten_status_file_never_reads_as_zeros(box, views, reopen, scale):
     join_all(readers)
 
 
+@pytest.mark.parametrize("change", ["append", "truncate"])
+def test_size_change_under_a_reader_is_logged(mounts, views, change):
+    a, b = views[:2]
+    warning = "the size of a shared file has changed"
+    for size in (300, 40, 9000):  # Readers that follow a close are not at risk, and neither are a mount's own files.
+        (a / "f").write_bytes(b"x" * size)
+        assert (b / "f").read_bytes() == b"x" * size
+        (b / "own").write_bytes(b"x" * size)
+        with opened(b / "own", os.O_RDWR) as fd:
+            for length in (10, 5000):
+                os.read(fd, size)
+                os.ftruncate(fd, length)
+    assert warning not in mounts[1].log()
+    with opened(b / "f", os.O_RDONLY) as fd:
+        assert os.read(fd, 9000) == b"x" * 9000
+        if change == "append":
+            with open(a / "f", "ab") as file:
+                file.write(b"x")
+        else:
+            os.truncate(a / "f", 10)
+        wait_until(lambda: warning in mounts[1].log(), "the mount warns")
+
+
 def test_file_of_one_mount_stays_in_the_page_cache(views):
     path = views[0] / "f"
     for i in range(6):

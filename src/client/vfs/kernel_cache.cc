@@ -8,11 +8,17 @@
 namespace curvefs::vfs {
 namespace {
 
-void WarnOfZeros(InodeId file) {
+void WarnOfResize(InodeId file) {
   LogWarning(
-      "a read has raced with several changes of the file's size, and may have returned zeros; use a lock or "
-      "O_DIRECT",
+      "the size of a shared file has changed while it was open for reading; in rare cases, a concurrent read "
+      "returns zeros or ends early unless it uses a lock or O_DIRECT",
       {{"inode", file}});
+}
+
+std::optional<StalePages> WarnIfResized(Node& node, std::optional<StalePages> stale) {
+  if (stale && node.WithPages([&](KernelPages& pages) { return pages.TakeResizeWarning(*stale); }))
+    WarnOfResize(node.id);
+  return stale;
 }
 
 }  // namespace
@@ -46,6 +52,16 @@ bool KernelCacheImpl::AwaitTruncation(Node& node, uint64_t length) {
   return true;
 }
 
+void KernelCacheImpl::BeginTruncation(Node& node, uint64_t length) {
+  WarnIfReadIsDisturbed(node);
+  node.WithPages([&](KernelPages& pages) { pages.BeginTruncation(length); });
+}
+
+void KernelCacheImpl::EndTruncation(Node& node) {
+  if (node.WithPages([&](KernelPages& pages) { return pages.EndTruncation(core_->clock.Steady()); }))
+    WarnOfResize(node.id);
+}
+
 void KernelCacheImpl::NoteAppended(Node& node, uint64_t kernel_end) {
   if (node.appends.gathering || !node.WithPages(std::mem_fn(&KernelPages::was_read))) return;
   if (const Result<meta::Inode> now = core_->Attributes(node); !now || kernel_end <= now->length) return;
@@ -59,7 +75,7 @@ void KernelCacheImpl::AwaitAppliedAppends(InodeId inode) {
   const SteadyTime deadline = core_->clock.Steady() + 4 * KernelPages::kResumeTime;
   while (node &&
          node->WithPages([&](KernelPages& pages) { return pages.Overshoots(core_->clock.Steady()); })) {
-    if (core_->clock.Steady() >= deadline) return WarnOfZeros(inode);
+    if (core_->clock.Steady() >= deadline) return WarnOfResize(inode);
     AboutToBlock();
     SleepFor(std::chrono::milliseconds(1));
   }
@@ -156,7 +172,7 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const meta::Inode& now
     node->buffer()->AwaitCommit(Clock::System().Steady() + std::chrono::milliseconds(20));
   auto newer = find(c.Attributes(*node).value_or(now));
   if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
-  return newer;
+  return WarnIfResized(*node, std::move(newer));
 }
 
 std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVersion& file) {
@@ -167,11 +183,12 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVers
   now.version = file.version;
   // An outdated length must not be sent to the kernel.
   if (file.version >= node->version) now.length = std::max(file.length, node->GetUncommitted().visible_end);
-  return node->WithPages([&](KernelPages& pages) -> std::optional<StalePages> {
+  const auto find = [&](KernelPages& pages) -> std::optional<StalePages> {
     if (pages.Includes(file.version)) return std::nullopt;
     pages.ExpectLength(now.length);
     return pages.FindStalePages(now);
-  });
+  };
+  return WarnIfResized(*node, node->WithPages(find));
 }
 
 bool KernelCacheImpl::GrowsOverStalePages(const meta::Inode& now) {
@@ -186,7 +203,7 @@ void KernelCacheImpl::WarnIfReadIsDisturbed(Node& node) {
                pages.QuietTime(client::CallerThread(), core_->clock.Steady()) > Duration();
       }))
     return;
-  WarnOfZeros(node.id);
+  WarnOfResize(node.id);
 }
 
 void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {

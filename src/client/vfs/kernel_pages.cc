@@ -61,7 +61,14 @@ void KernelPages::ConfirmOpen(HandleId handle) {
 void KernelPages::Close() {
   if (opens_ == 0 || --opens_ > 0) return;
   if (!written_.empty()) Invalidate();
-  ever_fetched_ = watched_ = false;
+  ever_fetched_ = warned_ = false;
+  if (truncations_ == 0) watched_ = false;  // Otherwise EndTruncation needs it.
+}
+
+bool KernelPages::TakeResizeWarning(const StalePages& stale) {
+  const bool has_reader = watched_ && (opens_ > 1 || unconfirmed_open_ == 0);
+  const bool resized = stale.grows || stale.may_shrink || quiet_until_ != SteadyTime();
+  return has_reader && resized && stale.ranges.empty() && !std::exchange(warned_, true);
 }
 
 std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) const {
@@ -105,6 +112,7 @@ bool KernelPages::GrowsOverStalePages(const meta::Inode& inode) const {
 }
 
 void KernelPages::ExpectLength(uint64_t length) {
+  grew_elsewhere_ |= length > max_length_ && (truncations_ > 0 ? length != truncated_to_ : opens_ > 0);
   max_length_ = std::max(max_length_, length);
   expectations_ += std::exchange(last_expected_, length) != length;
 }
@@ -120,9 +128,11 @@ void KernelPages::BeginTruncation(uint64_t length) {
   NoteOwnChange();
 }
 
-void KernelPages::EndTruncation(SteadyTime now) {
-  --truncations_;
+bool KernelPages::EndTruncation(SteadyTime now) {
+  const bool warns = watched_ && std::exchange(grew_elsewhere_, false);
+  if (--truncations_ == 0 && opens_ == 0) watched_ = false;
   truncation_applied_at_ = now + kResumeTime;
+  return warns;
 }
 
 // The kernel asks for a page that is wholly beyond the end only if its length is too large.

@@ -54,6 +54,9 @@ class KernelPages {
   uint64_t min_version() const { return version_ != kUnknown ? version_ : 0; }  // No page is older.
   // Returns whether other mounts keep changing the file. Call it after Open.
   bool IsContended(const meta::Inode& inode, Timestamp now);
+  // Returns whether the change can race with a read in a way that only the waits of this class prevent. The
+  // mount cannot see whether they have sufficed. The result is true at most once until the last Close.
+  bool TakeResizeWarning(const StalePages& stale);
   // Records that a reply gives the kernel this length and mtime.
   void NoteAttributes(const meta::Inode& inode);
   // The kernel drops all pages when it sees a new mtime, even one caused by its own writes. While a file with
@@ -69,6 +72,7 @@ class KernelPages {
   void NoteGrowth(uint64_t end) {
     truncation_applied_at_ = {};
     length_ = std::max(length_, end);
+    max_length_ = std::max(max_length_, end);
     ExpectLength(end);
   }
   void ExpectLength(uint64_t length);     // It may do so soon.
@@ -90,7 +94,8 @@ class KernelPages {
   // has happened meanwhile, and ignores short reads until then.
   void BeginTruncation(uint64_t length);
   void NoteTruncated(uint64_t length) { max_length_ = length; }  // It has succeeded.
-  void EndTruncation(SteadyTime now);
+  // Returns whether a reader may have missed a length that another mount had set, and should be warned.
+  bool EndTruncation(SteadyTime now);
   // Returns whether the kernel may yet lower its length to less than `length` because of such a truncation.
   bool IsTruncatingBelow(uint64_t length, SteadyTime now) const {
     return truncated_to_ < length && (truncations_ > 0 || now < truncation_applied_at_);
@@ -133,9 +138,8 @@ class KernelPages {
 
   uint64_t length() const { return length_; }          // The file length that the kernel has cached.
   uint64_t max_length() const { return max_length_; }  // It is at most this, even if it has ignored a reply.
-  bool was_read() const {
-    return ever_fetched_;
-  }  // The kernel has read from the file while it has been open.
+  // Returns whether the kernel has read from the file while it has been open.
+  bool was_read() const { return ever_fetched_; }
 
  private:
   static constexpr int kFetchedBits = 14, kChangesBits = 2;
@@ -163,14 +167,15 @@ class KernelPages {
   SteadyTime quiet_until_{}, disturbed_until_{};
   uint32_t invalidating_ = 0, quiet_thread_ = 0;
   uint64_t refused_end_ = 0;  // The end of its data.
-  uint64_t last_expected_ = 0,
-           expectations_ = 0;  // The last argument of ExpectLength, and how often it has changed.
-  bool watched_ = false;
-  uint32_t truncations_ = 0;  // Those in progress.
+  // The last argument of ExpectLength, and how often it has changed.
+  uint64_t last_expected_ = 0, expectations_ = 0;
+  bool watched_ = false, warned_ = false;
+  bool grew_elsewhere_ = false;  // The file has become longer than this mount had made it, while in use.
+  uint32_t truncations_ = 0;       // Those in progress.
   uint64_t truncated_to_ = 0;
   SteadyTime truncation_applied_at_{}, overshoots_until_{};
-  uint64_t shrunk_version_ =
-      0;  // The last version that was shorter than `max_length_`, and when it was seen.
+  // The last version that was shorter than `max_length_`, and when it was seen.
+  uint64_t shrunk_version_ = 0;
   SteadyTime shrunk_at_{};
 };
 

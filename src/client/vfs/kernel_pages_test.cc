@@ -185,5 +185,20 @@ TEST_F(KernelPagesTest, OvershootLastsUntilTheKernelHasAppliedTheReply) {
   EXPECT_FALSE(pages_.Overshoots(appended + 5 * step));
 }
 
+TEST(KernelPagesWarningTest, WarnsIfOwnTruncationHidesGrowthFromReader) {
+  for (const bool grows : {false, true}) {
+    KernelPages pages;
+    meta::Inode inode;
+    inode.length = 40;
+    pages.NoteAttributes(inode);
+    pages.BeginTruncation(10);
+    if (grows) inode.length = 300;
+    pages.Open(inode, 1);
+    pages.NoteWatched();
+    pages.Close();
+    EXPECT_EQ(pages.EndTruncation({}), grows);
+  }
+}
+
 }  // namespace
 }  // namespace curvefs::vfs

@@ -272,11 +272,8 @@ Status VfsCore::CheckNotVirtualName(InodeId parent, std::string_view name) {
 Result<meta::Inode> VfsCore::Truncate(Node& node, meta::SetAttrOp request, HandleId handle) {
   Result<meta::Inode> reply = Fail(Code::kInvalid);
   const uint64_t size = *request.size;
-  kernel_cache.WarnIfReadIsDisturbed(node);
-  node.WithPages([&](KernelPages& pages) { pages.BeginTruncation(size); });
-  const absl::Cleanup end = [&] {
-    node.WithPages([&](KernelPages& pages) { pages.EndTruncation(clock.Steady()); });
-  };
+  kernel_cache.BeginTruncation(node, size);
+  const absl::Cleanup end = [&] { kernel_cache.EndTruncation(node); };
   RETURN_IF_ERROR(appender.Store(node));
   // Store the data that survives the truncation first. Otherwise a crash could leave zeros in its place.
   const Status stored = size > 0 && node.GetUncommitted().end > 0

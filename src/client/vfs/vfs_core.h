@@ -74,6 +74,9 @@ class KernelCacheImpl final : public KernelCache {
   bool MayHaveDirtyPages(Node& node) const;
   // Has the changes of other mounts reported while the file is open.
   void Watch(Node& node);
+  // Call around a truncation by this mount.
+  void BeginTruncation(Node& node, uint64_t length);
+  void EndTruncation(Node& node);
   // Waits briefly while KernelPages::IsTruncatingBelow holds. Returns false if it still does.
   bool AwaitTruncation(Node& node, uint64_t length);
   // Call before an action that would make the kernel ignore a short read, and that cannot wait.
