@@ -43,6 +43,23 @@ def try_rename(source, target):
 
 # ---- Names
 
+@pytest.mark.parametrize("reuse", ["unlink", "rename a file", "rename a directory"])
+def test_open_directory_survives_the_reuse_of_its_old_name(views, reuse):
+    a, b = views[:2]
+    (a / "current").mkdir()
+    with opened(a / "current", os.O_RDONLY) as fd:
+        (b / "current").rename(b / "old")
+        if reuse == "unlink":
+            (b / "current").touch()
+            (a / "current").unlink()
+        else:
+            (a / "new").touch() if reuse == "rename a file" else (a / "new").mkdir()
+            (a / "new").rename(a / "current")
+        assert (a / "old").is_dir()
+        os.mkdir("inside", dir_fd=fd)
+    assert os.listdir(b / "old") == ["inside"]
+
+
 
 @pytest.mark.long
 @pytest.mark.parametrize("pids", ["with-pids", "without-pids"])

@@ -85,6 +85,11 @@ void DirectoryAliases::NoteLookup(InodeId dir, InodeId parent, std::string_view 
   }
 }
 
+void DirectoryAliases::NoteNoDirectory(InodeId parent, std::string_view name) {
+  const MutexLock lock(mu_);
+  (void)RemoveDentry({parent, std::string(name)});
+}
+
 InodeId DirectoryAliases::Find(InodeId parent, std::string_view name) {
   const MutexLock lock(mu_);
   const auto found = directories_.find({parent, std::string(name)});

@@ -36,6 +36,8 @@ class DirectoryAliases {
   // Call before replying with an entry for `dir`. Counts one lookup reference, and starts a repair if the
   // parent has changed.
   void NoteLookup(InodeId dir, InodeId parent, std::string_view name);
+  // Call before replying that the name is missing or is not a directory.
+  void NoteNoDirectory(InodeId parent, std::string_view name);
   InodeId Find(InodeId parent, std::string_view name);  // Returns the kernel's directory of that name, or 0.
   // Returns whether the kernel has the directory under a different name in the same parent.
   bool WasRenamed(InodeId dir, InodeId parent, std::string_view name);

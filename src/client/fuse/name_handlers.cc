@@ -25,8 +25,9 @@ void NameHandlers::ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::
 
 // Call before replying that `inode` is in the request's directory.
 void NameHandlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& inode, std::string_view name) {
-  if (options_.shared && inode.is_dir() && name != "." && name != "..")
-    aliases_.NoteLookup(inode.id, options_.ToKernelInode(x.request.inode), name);
+  if (!options_.shared || name == "." || name == "..") return;
+  const InodeId parent = options_.ToKernelInode(x.request.inode);
+  inode.is_dir() ? aliases_.NoteLookup(inode.id, parent, name) : aliases_.NoteNoDirectory(parent, name);
 }
 
 bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history,
@@ -49,6 +50,8 @@ bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::Hist
       renames.Substitute(history, inode, dir, name, x.request.caller.pid, still_names);
   if (!node) return false;
   vfs_.Forget(inode.id, 1);
+  aliases_.NoteNoDirectory(options_.ToKernelInode(dir),
+                           name);  // The kernel's dentry gets the temporary node.
   fuse_entry_out out = EncodeEntry(entry, {.entry = {}, .attr = {}});
   out.nodeid = node->value;
   if (!x.reply.Structs(out)) renames.Forget(*node);
@@ -61,6 +64,7 @@ void NameHandlers::On(Exchange& x, const Lookup& op) {
   Result<vfs::Entry> entry = vfs_.Lookup(x.request.caller, x.request.inode, op.name);
   // Let the kernel cache a negative entry, except for ".", which is a lookup of an NFS file handle.
   if (!entry && entry.error().code() == Code::kNotFound && op.name != ".") {
+    if (options_.shared) aliases_.NoteNoDirectory(options_.ToKernelInode(x.request.inode), op.name);
     const bool cacheable = !vfs_.kernel_cache().MayAppearExternally(x.request.inode, op.name);
     x.reply.Structs(EncodeNegativeEntry(cacheable ? replier_.CacheTimesWithoutLease()
                                                   : CacheTimes{.entry = {}, .attr = {}}));
