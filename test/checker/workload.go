@@ -23,12 +23,14 @@ var boundaries = []int{0, 40, 300, pageSize - 100, pageSize, pageSize + 100, 2 *
 
 // A workload lists actions; see addNameAction and addFileAction. Each round uses the first two, and a random subset
 // of the others with random weights. That finds more than one fixed mix (Groce et al., "Swarm Testing", 2012).
-// A workload with "create" or "unlink" is about names, and one with "race" consists of addRace.
+// A workload with "create" or "unlink" is about names, and one with "race" consists of addRace. One with "poll"
+// consists of addPolledRewrites.
 var workloads = map[string]string{
 	"names": "create stat rename open create-exclusive unlink link mkdir rmdir rename-noreplace rename-exchange " +
 		"child held",
 	"races":    "rename rename unlink create rename-noreplace rename-exchange rmdir link race",
 	"rewrites": "rewrite read sendfile mmap fstat truncate",
+	"status":   "rewrite poll",
 	"writes":   "pwrite sendfile read mmap fsync close",
 	"mappings": "store read msync load pwrite sendfile mmap close",
 	"appends":  "append read sendfile mmap fstat truncate close",
@@ -89,6 +91,10 @@ func generateRound(actions []string, random *rand.Rand) [][workers][]Call {
 			g.addRace()
 			continue
 		}
+		if g.uses("poll") {
+			g.addPolledRewrites()
+			continue
+		}
 		// A mount that is alone for a while acquires leases and delegations, which the next burst recalls.
 		for _, g.worker = range g.Perm(workers)[:pick(g, 1, 2, 3, 5, workers, workers)] {
 			for range length {
@@ -144,6 +150,27 @@ func (g *generator) addRace() {
 	// Some calls should still be resolving their names when the first one commits.
 	for _, w := range racers[1:] {
 		g.scripts[w][0].Delay = time.Duration(g.IntN(pick(g, 1000, 4000))) * time.Microsecond
+	}
+}
+
+// addPolledRewrites lets one worker keep rewriting the file, while all workers of another mount keep reading it.
+func (g *generator) addPolledRewrites() {
+	const rewrites = 4
+	writer := g.IntN(workers)
+	g.worker = writer
+	for range rewrites {
+		first := len(g.scripts[writer])
+		g.addFileAction("rewrite")
+		g.scripts[writer][first].Delay = time.Duration(g.IntN(5000)) * time.Microsecond
+	}
+	for g.worker = (writer + 1) % mounts; g.worker < workers; g.worker += mounts {
+		read := Call{Op: "read", Length: wholeFile, Poll: true}
+		if g.IntN(2) == 0 {
+			read.Descriptor = g.longLived(Call{Op: "open-file", Flags: unix.O_RDONLY})
+		}
+		for range rewrites {
+			g.add(read)
+		}
 	}
 }
 

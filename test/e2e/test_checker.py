@@ -13,7 +13,7 @@ from harness.util import read_log, require_fuse, require_programs, require_root,
 pytestmark = [pytest.mark.checker, pytest.mark.timeout(24 * 3600)]  # run_checker() has the real limit
 
 CHECKER = Path(__file__).resolve().parents[2] / "build/checker/checker"
-WORKLOADS = ["names", "races", "rewrites", "writes", "mappings", "appends", "locks", "mixed"]
+WORKLOADS = ["names", "races", "rewrites", "status", "writes", "mappings", "appends", "locks", "mixed"]
 
 
 def run_checker(box, seconds, seed, *args, wrapper=()):

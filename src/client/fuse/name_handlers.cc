@@ -129,6 +129,7 @@ void NameHandlers::ReplyRemoval(const Exchange& x, std::string_view name, const 
 }
 
 void NameHandlers::On(Exchange& x, const Unlink& op) {
+  if (options_.shared) aliases_.NoteNoDirectory(options_.ToKernelInode(x.request.inode), op.name);
   ReplyRemoval(x, op.name, vfs_.Unlink(x.request.caller, x.request.inode, op.name));
 }
 
