@@ -142,7 +142,7 @@ bool HasChangedSince(const ClusterReport& report, const proto::FsInfo& fs, uint3
     changed |= usage.has_changed_after_snapshot_id() ? usage.changed_after_snapshot_id() >= snapshot
                                                      : fs.mount_num() > 0;
   }
-  return snapshot == 0 ? inodes > 1 : changed;
+  return snapshot == 0 ? inodes > 0 : changed;  // The root is not counted.
 }
 
 // ---- The checks

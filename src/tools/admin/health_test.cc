@@ -119,13 +119,13 @@ TEST_F(HealthTest, OverdueSchedulesMatterOnlyIfFilesHaveChanged) {
   report_.copysets.mutable_copyset(0)->set_fs_id(4);
   proto::FsUsage& usage = *Replica(1).add_file_system();
   usage.set_fs_id(4);
-  usage.set_inodes(1);
+  usage.set_inodes(0);
   usage.set_backup_interval_s(5);
   usage.set_backup_age_s(11);
   usage.set_changed_after_snapshot_id(0);
   usage.add_scheduled()->set_overdue_s(601);
   EXPECT_EQ(Summary(), "healthy");
-  usage.set_inodes(2);
+  usage.set_inodes(1);
   EXPECT_EQ(Summary(), "degraded backups snapshots");
   usage.set_backup_snapshot_id(7);
   usage.mutable_scheduled(0)->set_newest_id(6);
