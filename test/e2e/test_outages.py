@@ -375,6 +375,18 @@ def test_commands_end_and_name_a_mount_that_cannot_upload(box, private_cluster, 
     holder.kill()
 
 
+def test_command_ends_if_its_mount_freezes_while_it_waits_for_output(box, mount):
+    trace = box.spawn(box.program("curvefs"), "trace", mount, "--timeout", "1s", log="trace")
+
+    def is_tracing():
+        (mount / "file").touch()
+        return "setattr" in (box / "trace.log").read_text()
+
+    wait_until(is_tracing, "the command shows operations")
+    with frozen(mount.pid):
+        assert trace.wait(DEADLINE) == OPERATION_FAILED
+
+
 def test_command_ends_and_names_its_frozen_mount(box, mount):
     with frozen(mount.pid):
         for command in "trash list", "snapshot list", "status", "stats", "profile", "trace":

@@ -2,14 +2,18 @@
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <sys/ioctl.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <fstream>
+#include <optional>
 #include <utility>
 
 #include "client/host/mount_table.h"
@@ -26,6 +30,50 @@ std::string MountIdOf(int fd) {
     if (name == "mnt_id:") return value;
   }
   return {};
+}
+
+// Copies `fd` to `out`, and exits with the errno of the failed read or with 0. Runs in the child of a process
+// with threads, so it uses only system calls.
+[[noreturn]] void Relay(int fd, int out, pid_t parent, std::string& buffer) {
+  if (::prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || ::getppid() != parent) ::_exit(EPIPE);
+  for (const int standard : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
+    if (standard != fd && standard != out) ::close(standard);
+  }
+  for (;;) {
+    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n <= 0) ::_exit(n < 0 ? errno : 0);
+    if (::write(out, buffer.data(), static_cast<size_t>(n)) != n) ::_exit(EPIPE);
+  }
+}
+
+// Passes the data of `fd` to `consume` until that returns false, and closes `fd`. Returns an errno or 0.
+//
+// A read waits for the mount's next line. If the mount stops meanwhile, the kernel does not let the reading
+// process exit, not even on SIGKILL. A child therefore reads, so that the command can still time out.
+int ReadInChild(int fd, const std::function<bool(std::string_view)>& consume) {
+  std::string buffer(64 << 10, '\0');
+  int ends[2] = {-1, -1};
+  sigset_t all, before;
+  ::sigfillset(&all);
+  ::pthread_sigmask(SIG_SETMASK, &all, &before);
+  const pid_t parent = ::getpid(), child = ::pipe2(ends, O_CLOEXEC) == 0 ? ::fork() : -1;
+  if (child == 0) Relay(fd, ends[1], parent, buffer);
+  const int error = errno;
+  ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  ::close(fd);
+  ::close(ends[1]);
+  const absl::Cleanup close_pipe = [&] { ::close(ends[0]); };
+  if (child < 0) return error;
+  ssize_t n = 0;
+  do {
+    n = ::read(ends[0], buffer.data(), buffer.size());
+  } while (n < 0 ? errno == EINTR : n > 0 && consume({buffer.data(), static_cast<size_t>(n)}));
+  if (n != 0) ::kill(child, SIGKILL);
+  int status = 0;
+  while (::waitpid(child, &status, 0) < 0 && errno == EINTR) {
+  }
+  return n == 0 && WIFEXITED(status) ? WEXITSTATUS(status) : 0;
 }
 
 }  // namespace
@@ -71,7 +119,7 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request, const P
                   fmt::format("too many commands are running on {}; try again later", mount_point_));
     return Fail(FromErrno(errno, name));
   }
-  const absl::Cleanup close_file = [fd] { ::close(fd); };
+  absl::Cleanup close_file = [fd] { ::close(fd); };
   const std::string line = EncodeControlRequest(request) + "\n";
   for (size_t at = 0; at < line.size();) {
     vfs::ControlPart part;
@@ -86,23 +134,27 @@ Result<ControlFields> ControlClient::Call(const ControlRequest& request, const P
     if (n < 0) return Fail(FromErrno(errno, "writing to " + name));
     at += static_cast<size_t>(n);
   }
+  std::move(close_file).Cancel();
   std::string text;
-  std::string buffer(64 << 10, '\0');
-  while (true) {
-    ssize_t n = ::read(fd, buffer.data(), buffer.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0 && errno == EIO) break;  // The handle belongs to an earlier process.
-    if (n < 0) return Fail(FromErrno(errno, "reading from " + name));
-    if (n == 0) break;
-    text.append(buffer, 0, static_cast<size_t>(n));
-    for (size_t end; (end = text.find('\n')) != std::string::npos; text.erase(0, end + 1)) {
+  std::optional<Result<ControlFields>> result;
+  const int error = ReadInChild(fd, [&](std::string_view part) {
+    text += part;
+    for (size_t end; !result && (end = text.find('\n')) != std::string::npos; text.erase(0, end + 1)) {
       if (end == 0) continue;  // A keepalive.
-      ASSIGN_OR_RETURN(ControlLine answer, DecodeControlLine(std::string_view(text).substr(0, end)));
-      if (answer.kind == ControlLine::Kind::kError) return Fail(answer.error);
-      if (answer.kind == ControlLine::Kind::kResult) return std::move(answer.fields);
-      if (progress) progress(answer.fields);
+      Result<ControlLine> answer = DecodeControlLine(std::string_view(text).substr(0, end));
+      if (!answer || answer->kind == ControlLine::Kind::kError) {
+        result.emplace(Fail(answer ? answer->error : answer.error()));
+      } else if (answer->kind == ControlLine::Kind::kResult) {
+        result.emplace(std::move(answer->fields));
+      } else if (progress) {
+        progress(answer->fields);
+      }
     }
-  }
+    return !result;
+  });
+  if (result) return *std::move(result);
+  // After EIO, the handle belongs to an earlier process.
+  if (error != 0 && error != EIO) return Fail(FromErrno(error, "reading from " + name));
   return Fail(Code::kInterrupted,
               fmt::format("the mount at {} stopped or restarted before the command finished", mount_point_));
 }
