@@ -37,6 +37,13 @@ def test_hung_cache_disk_is_bypassed_and_reported(box, cluster, disk):
     assert has_data(client / "new", data)
 
 
+def test_upgrade_is_refused_as_soon_as_the_cache_disk_hangs(standalone, disk):
+    mount = standalone.mount("--cache-dir", disk / "cache", "--free-space-ratio", 0)
+    with system.frozen(disk.pid):
+        standalone.box.curvefs("mount", "--upgrade", mount, code=ANY_FAILURE, says="has not responded")
+        assert os.listdir(mount) == []
+
+
 def test_mount_with_a_hung_cache_disk_fails(standalone, disk):
     with system.frozen(disk.pid):
         standalone.assert_mount_fails("--cache-dir", disk / "cache", "--s3-timeout", "1s", code=ANY_FAILURE,

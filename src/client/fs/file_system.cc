@@ -277,6 +277,7 @@ Status FileSystem::EnableImports() {
 
 Status FileSystem::CheckRestartable() {
   // A process cannot exit while it waits for a disk.
+  if (cache() != nullptr) cache()->ProbeDisks();
   if (const auto stats = cache() != nullptr ? cache()->stats() : object::DiskCacheStats(); stats.disk_stalled)
     return {Code::kUnavailable, stats.disk_problem};
   return backend_->CheckRestartable();

@@ -99,6 +99,8 @@ class CacheDisk {
     return failed_.load(std::memory_order_relaxed) || detached_.load(std::memory_order_relaxed) ||
            disk_.calls().avoided();
   }
+  // Makes a call that needs the disk, so that stalled() is current. Takes up to DiskTimeouts::brief.
+  void Probe() { (void)Space(); }
   bool stalled() const { return disk_.calls().stalled(); }
   bool dead() const { return disk_.calls().dead(); }
   // Describes why the disk is out of use or late. Otherwise returns an empty string.

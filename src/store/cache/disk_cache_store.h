@@ -133,6 +133,10 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   // Recreates cache directories that another process has emptied, deleted or replaced, and verifies that a
   // sample of the objects still exists. If one is missing, verifies all objects of that disk.
   void CheckDisks();
+  // Makes a call to each disk, so that stats() reports a hang that has only just begun.
+  void ProbeDisks() {
+    for (CacheShard& shard : shards_) shard.disk->Probe();
+  }
   // Waits until all queued writes to the read cache ("fills") have finished or been skipped.
   void AwaitFills() { fills_->AwaitAll(); }
 

@@ -299,6 +299,7 @@ Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point) {
   std::vector checks{check};
   if (const auto problem = fs::FieldOr<std::string>(reply, "cache_problem", ""); !problem.empty()) {
     checks.push_back({"disk-cache"});
+    checks.back().evidence = "a cache disk is out of use";
     checks.back().Add(Severity::kWarning, "the disk cache", problem, "repair the disk, or mount without it");
   }
   return checks;
