@@ -223,7 +223,13 @@ void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
   }
 }
 
+bool KernelCacheImpl::WasJustRecalled(InodeId file) const {
+  const SteadyTime at = recalled_at_[file.value % recalled_at_.size()];
+  return at != SteadyTime() && core_->clock.Steady() < at + 4 * KernelPages::kResumeTime;
+}
+
 void KernelCacheImpl::NoteRecalled(InodeId inode) {
+  recalled_at_[inode.value % recalled_at_.size()] = core_->clock.Steady();
   const NodeRef node = core_->nodes.Find(inode);
   if (!node) return;
   WarnIfReadIsDisturbed(*node);

@@ -426,7 +426,8 @@ Opened VfsCore::OpenFile(Node& node, const meta::Inode& inode, int flags) {
   const bool may_bypass = kernel_cache.maps_direct_files() && !handle.program_version && !handle.writes();
   node.WithPages([&](KernelPages& pages) {
     // sendfile(2) and mappings use the length from before the open.
-    opened.has_grown = pages.length() < inode.length && kernel_cache.attached() &&
+    const uint64_t known_length = kernel_cache.WasJustRecalled(node.id) ? 0 : pages.length();
+    opened.has_grown = known_length < inode.length && kernel_cache.attached() &&
                        (flags & O_ACCMODE) != O_WRONLY && !handle.program_version;
     opened.keep_cache = pages.Open(inode, opened.handle);
     opened.has_grown = opened.has_grown && !opened.keep_cache && !InjectedBug("open_keeps_old_length");

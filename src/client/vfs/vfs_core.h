@@ -74,6 +74,8 @@ class KernelCacheImpl final : public KernelCache {
   bool MayHaveDirtyPages(Node& node) const;
   // Has the changes of other mounts reported while the file is open.
   void Watch(Node& node);
+  // Returns whether a recent recall may have made the kernel ignore a reply with the file's length.
+  bool WasJustRecalled(InodeId file) const;
   // Call around a truncation by this mount.
   void BeginTruncation(Node& node, uint64_t length);
   void EndTruncation(Node& node);
@@ -124,6 +126,9 @@ class KernelCacheImpl final : public KernelCache {
   Mutex kernel_mu_;
   Kernel kernel_ CURVEFS_GUARDED_BY(kernel_mu_);
   std::atomic<bool> attached_ = false, maps_direct_files_ = false;
+  // The time of the last recall, by inode number modulo the size. An idle inode has no Node that could hold
+  // it.
+  std::array<std::atomic<SteadyTime>, 251> recalled_at_{};
 };
 
 struct VfsCore final : Appender::Target {
