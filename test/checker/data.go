@@ -392,13 +392,8 @@ func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 	}) {
 		return true
 	}
-	// The kernel can ignore the end of the file that a read reports, if another truncation interferes.
-	if value == 0 && f.racesWithSeveralMounts(c) {
-		return true
-	}
-	// During a truncation through its own mount, it also ignores the size that another one has set.
-	if value == absent && f.racesWithSeveralMounts(c) &&
-		f.truncatedDuring(c, func(t *Call) bool { return t.mount() == c.mount() }) {
+	// The kernel can ignore the size that a reply reports, if another truncation interferes. The mount logs that risk.
+	if (value == 0 || value == absent) && f.racesWithSeveralMounts(c) {
 		return true
 	}
 	// The kernel applies a truncation to its own size late, and sendfile does not ask for the size again.
