@@ -393,6 +393,25 @@ def test_size_change_under_a_reader_is_logged(mounts, views, change):
         wait_until(lambda: warning in mounts[1].log(), "the mount warns")
 
 
+def test_close_waits_for_a_truncation_that_discards_its_data(metaservers, views):
+    a, b = views[:2]
+    (b / "f").write_bytes(b"old")
+    with opened(b / "f", os.O_RDONLY) as reader:
+        writer = os.open(a / "f", os.O_WRONLY)
+        os.stat(a / "f")
+        os.write(writer, b"new")
+        truncation = threading.Thread(target=lambda: os.close(os.open(a / "f", os.O_WRONLY | os.O_TRUNC)))
+        close = threading.Thread(target=os.close, args=[writer])
+        with system.frozen(*[process.pid for process in metaservers.processes.values()]):
+            for thread in truncation, close:
+                thread.start()
+                thread.join(0.15)
+            assert close.is_alive()
+        close.join()
+        assert os.pread(reader, 9, 0) != b"old"
+        truncation.join()
+
+
 def test_file_of_one_mount_stays_in_the_page_cache(views):
     path = views[0] / "f"
     for i in range(6):

@@ -383,8 +383,15 @@ Status VfsImpl::Flush(InodeId inode, HandleId handle) {
     // O_TRUNC has already destroyed the old data, so the new data must not stay volatile.
     return !truncated && c.TryDefer(inode);
   };
-  const bool store =
-      !c.options.sync_close && c.options.store_close && node->GetUncommitted().end > 0 && !may_wait();
+  // A truncation takes the data that it discards out of the buffer, before other mounts can see either
+  // change.
+  const auto has_data = [&] {
+    return node->GetUncommitted().end > 0 ||
+           (c.meta.shared() && node->buffer() != nullptr &&
+            node->FindHandle(handle).value_or(Handle()).writes() &&
+            (!c.data.RunBetweenFlushes(inode, [] { return true; }) || node->GetUncommitted().end > 0));
+  };
+  const bool store = !c.options.sync_close && c.options.store_close && has_data() && !may_wait();
   if (c.options.sync_close || store) AboutToBlock();
   // The close of a reader must not take an error away from the next fsync.
   if (c.options.sync_close && (node->FindHandle(handle).value_or(Handle()).writes() || !node->GetLoss()))
