@@ -171,7 +171,7 @@ class KernelPages {
   uint64_t last_expected_ = 0, expectations_ = 0;
   bool watched_ = false, warned_ = false;
   bool grew_elsewhere_ = false;  // The file has become longer than this mount had made it, while in use.
-  uint32_t truncations_ = 0;       // Those in progress.
+  uint32_t truncations_ = 0;     // Those in progress.
   uint64_t truncated_to_ = 0;
   SteadyTime truncation_applied_at_{}, overshoots_until_{};
   // The last version that was shorter than `max_length_`, and when it was seen.
