@@ -50,8 +50,8 @@ bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::Hist
       renames.Substitute(history, inode, dir, name, x.request.caller.pid, still_names);
   if (!node) return false;
   vfs_.Forget(inode.id, 1);
-  aliases_.NoteNoDirectory(options_.ToKernelInode(dir),
-                           name);  // The kernel's dentry gets the temporary node.
+  // The kernel's dentry gets the temporary node.
+  aliases_.NoteNoDirectory(options_.ToKernelInode(dir), name);
   fuse_entry_out out = EncodeEntry(entry, {.entry = {}, .attr = {}});
   out.nodeid = node->value;
   if (!x.reply.Structs(out)) renames.Forget(*node);
