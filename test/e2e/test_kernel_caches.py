@@ -431,6 +431,40 @@ def mapped(*paths):
         yield [stack.enter_context(mmap.mmap(stack.enter_context(opened(path, os.O_RDWR)), 0)) for path in paths]
 
 
+@pytest.mark.parametrize("appender", [0, 1], ids=["same mount", "other mount"])
+def test_writeback_of_a_mapped_header_spares_concurrent_appends(box, views, scale, appender):
+    def store(path):
+        with opened(path, os.O_RDWR) as fd, mmap.mmap(fd, 64) as header:
+            while not (box / path.name).exists():
+                header[0] = 1 + header[0] % 100
+                # Unlike msync, this starts a writeback without waiting for the append (SYNC_FILE_RANGE_WRITE).
+                ctypes.CDLL(None).sync_file_range(fd, ctypes.c_long(0), ctypes.c_long(0), 2)
+
+    for name in (f"log{i}" for i in range(scale(4, 200))):
+        path = views[0] / name
+        path.write_bytes(b"h" * 64)
+        storer = box.fork(store, path)
+        wait_until(lambda path=path: path.read_bytes()[0] != ord("h"), "the header is mapped", interval=0.001)
+        with opened(views[appender] / name, os.O_WRONLY | os.O_APPEND) as fd:
+            for _ in range(40):
+                os.write(fd, b"x" * 150)
+        (box / name).touch()
+        join_all([storer])
+        assert [(view / name).read_bytes()[64:] for view in views[:2]] == [b"x" * 6000] * 2
+
+
+@pytest.mark.parametrize("writer, flags", [(0, os.O_APPEND), (1, os.O_APPEND), (0, 0)])
+def test_a_mapping_can_clear_the_bytes_that_were_just_added(views, writer, flags):
+    (views[0] / "log").write_bytes(b"h")
+    with opened(views[0] / "log", os.O_RDWR) as fd, opened(views[writer] / "log", os.O_WRONLY | flags) as out:
+        for end in range(11, 200, 10):
+            os.pwrite(out, b"x" * 10, end - 10)
+            with mmap.mmap(fd, end) as mapping:
+                mapping[end - 10 :] = bytes(10)
+                mapping.flush()
+    assert (views[1] / "log").read_bytes() == b"h" + bytes(190)
+
+
 @pytest.mark.sanitized
 @pytest.mark.parametrize("initial", ["hole", "data"])
 @pytest.mark.parametrize("row_bytes, rows", [(100, 200), (8192, 16)])

@@ -32,11 +32,12 @@ void DirtyFile::Insert(uint64_t offset, const BufferSlice& data, const WriteOpti
   }
   const uint64_t end = offset + data.size;
   if (!options.from_page_cache) written_end = std::max(written_end, end);
-  if (origins_ && options.from_page_cache) {
+  // The rest of a page that has a gap cannot be merged, so it counts as a write.
+  if (origins_ && options.from_page_cache && offset % PageOrigins::page_bytes() == 0) {
     origins_->NoteWriteback({offset, end}, dirty.Runs(offset, end, /*zeros=*/false),
                             withdrawn ? std::vector<Range>() : flushing.Runs(offset, end, /*zeros=*/false));
   } else if (origins_) {
-    origins_->NoteWrite(offset, data, options.direct);
+    origins_->NoteWrite(offset, data, options.direct || options.from_page_cache);
   }
   dirty.Insert(offset, data);
   dirty_bytes = dirty.bytes();

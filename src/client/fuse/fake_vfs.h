@@ -91,6 +91,8 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   void EndInvalidation(InodeId, bool) override {}
   void NoteRecalled(InodeId) override {}
   bool HasRemoved(InodeId) override { return true; }
+  void BeginExtension(InodeId) override {}
+  void EndExtension(InodeId) override {}
   void BeginGrowth(const vfs::StalePages&) override {}
   bool TakeOverwrittenProgram(const meta::Inode&) override { return false; }
   bool TruncatedSince(const vfs::StalePages&) override { return false; }

@@ -256,13 +256,17 @@ void Handlers::On(Exchange& x, const Write& op) {
   vfs::Vfs::WriteFlags flags = op.flags;
   flags.caller = x.request.caller;
   flags.append = options_.shared && op.flags.at_end;
-  bool changes_attributes = false, bypassed_pages = false, misplaced = false;
-  flags.misplaced = &misplaced;
+  bool changes_attributes = false, bypassed_pages = false, needs_refresh = false, extends_mapped_page = false;
+  flags.extends_mapped_page = &extends_mapped_page;
+  flags.needs_refresh = &needs_refresh;
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
+  vfs::KernelCache* const extended = flags.append ? &vfs_.kernel_cache() : nullptr;
+  if (extended != nullptr) extended->BeginExtension(x.request.inode);
   Result<size_t> written =
       vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);
   if (!written) {
+    if (extended != nullptr) extended->EndExtension(x.request.inode);
     if (flags.from_page_cache) {
       if (written.error().code() == Code::kIo)
         recovery_.NoteFailedPageFlush(x.request.inode, op.offset + size);
@@ -274,12 +278,16 @@ void Handlers::On(Exchange& x, const Write& op) {
   }
   if (changes_attributes || NeedsAdmission(x.request.inode))
     InvalidateAttributes(x.reply.fd(), x.request.inode);
-  const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size))] {
+  const auto send_reply = [reply = x.reply, n = static_cast<uint32_t>(std::min(*written, size)), extended,
+                           inode = x.request.inode] {
+    if (extended != nullptr) extended->EndExtension(inode);
     reply.Structs(fuse_write_out{.size = n});
   };
-  if (misplaced) return pages_.Refresh(x.request.inode, send_reply);
+  if (needs_refresh && !flags.from_page_cache) return pages_.Refresh(x.request.inode, send_reply);
+  if (extends_mapped_page) pages_.RaiseDuringWrite(x.request.inode, op.offset + size);
   if (bypassed_pages) return pages_.Post(x.request.inode, send_reply);
   send_reply();
+  if (needs_refresh) pages_.Refresh(x.request.inode, [] {});
 }
 
 void Handlers::On(Exchange& x, const Release& op) {

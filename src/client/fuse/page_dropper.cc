@@ -47,6 +47,21 @@ void PageDropper::Post(InodeId inode, std::function<void()> reply, uint64_t offs
   });
 }
 
+// The notification sets the length, and then waits for the page that the write has locked. So the reply
+// cannot wait for its end.
+void PageDropper::RaiseDuringWrite(InodeId inode, uint64_t length) {
+  const auto decided = std::make_shared<std::atomic<bool>>(false);
+  Run([this, inode, length, decided] {
+    Notify(inode, /*spares_reads=*/true, [&] {
+      if (!decided->exchange(true)) RaiseLength(fd_, inode, length);
+    });
+  });
+  AboutToBlock();
+  for (int waits = 0; !*decided && waits < 500; ++waits) SleepFor(std::chrono::microseconds(200));
+  // After the reply, the notification could undo a truncation.
+  if (decided->exchange(true)) SleepFor(std::chrono::milliseconds(1));
+}
+
 void PageDropper::Refresh(InodeId inode, std::function<void()> reply) {
   const auto now = vfs_.GetAttr(inode);
   if (!now) return Post(inode, std::move(reply));  // Assume that the pages are stale.
@@ -58,6 +73,7 @@ void PageDropper::Refresh(InodeId inode, std::function<void()> reply) {
 void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<void()> reply) {
   Run([this, stale, reply = std::move(reply)] {
     const InodeId inode = stale.inode;
+    vfs_.kernel_cache().BeginExtension(inode);
     if (stale.ranges.empty()) Drop(inode, 0, 0);
     for (const auto& range : stale.ranges) Drop(inode, range.begin, range.size());
     vfs_.kernel_cache().BeginGrowth(stale);
@@ -66,8 +82,10 @@ void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<voi
     const bool is_current = raises ? Notify(inode, /*spares_reads=*/true, raise, &stale)
                                    : !vfs_.kernel_cache().TruncatedSince(stale);
     // Only read-ahead can be refused without an error.
-    if (raises && is_current && (stale.ranges.empty() || stale.may_shrink)) Drop(inode, stale.length - 1, 0);
+    if (raises && is_current && (stale.ranges.empty() || stale.may_shrink))
+      Drop(inode, stale.last_page_at, 0);
     if (is_current) vfs_.kernel_cache().NotePagesInvalidated(stale);
+    vfs_.kernel_cache().EndExtension(inode);
     if (reply) reply();
   });
 }

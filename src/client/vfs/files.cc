@@ -163,7 +163,7 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
   KernelPages::ShortRead short_read{.range = {offset, offset + n}, .thread = client::CallerThread()};
   if (c.meta.shared()) {
     node->WithPages([&](KernelPages& pages) {
-      pages.NoteRead(n);
+      pages.NoteRead(n, fills_pages);
       pages.BeginShortRead(&short_read);
     });
   }
@@ -324,18 +324,34 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
                                  .time = later ? std::optional(clock.Wall()) : std::nullopt,
                                  .discards = discards};
   const bool at_end = meta.shared() && offset >= node.WithPages(std::mem_fn(&KernelPages::length));
+  bool awaits_refresh = false;
   if (meta.shared() && flags.append) {
     RETURN_IF_ERROR(AppendShared(node, handle, bytes, length, flags.sync));
     meta.AwaitWatchers(node.id);
     if (kernel_cache.attached()) kernel_cache.NoteAppended(node, offset + n);
     // If O_APPEND was set with fcntl(2), the write came through the page cache, and its pages may be locked.
     if (file && (file->flags & O_APPEND) != 0 && flags.bypassed_pages != nullptr) {
+      const bool may_be_mapped = node.MayBeMappedWritable();
       node.WithPages([&](KernelPages& pages) {
         *flags.bypassed_pages = pages.was_read();
-        if ((*flags.misplaced = pages.MisplacesAppend(offset))) pages.Invalidate();
+        *flags.needs_refresh = awaits_refresh =
+            pages.MisplacesAppend(offset) || (may_be_mapped && pages.was_filled());
+        if (awaits_refresh) pages.Invalidate();
       });
     }
+  } else if (meta.shared() && flags.from_page_cache && !bytes.is_zero()) {
+    const std::vector<data::Range> parts = node.WithPages([&](KernelPages& pages) {
+      if (flags.needs_refresh != nullptr) *flags.needs_refresh = pages.NoteWriteback(offset + n);
+      return pages.zeroed_tails().ListStoredParts(offset, bytes.view());
+    });
+    for (const data::Range& part : parts)
+      RETURN_IF_ERROR(
+          WriteShared(node, part.begin, bytes.Sub(part.begin - offset, part.size()), write, length));
   } else if (meta.shared()) {
+    if (flags.extends_mapped_page != nullptr && !flags.direct) {
+      *flags.extends_mapped_page = node.WithPages(
+          [&](KernelPages& pages) { return pages.zeroed_tails().ExtendsMappedPage({offset, offset + n}); });
+    }
     RETURN_IF_ERROR(WriteShared(node, offset, std::move(bytes), write, length));
   } else if (flags.append) {
     BlockingLock appending(node.appends.mu);
@@ -346,7 +362,8 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
   }
   nodes.NoteChange(node, {.data = true, .length = offset + n});
   if (meta.shared() && !flags.from_page_cache)
-    node.WithPages([&](KernelPages& pages) { pages.NoteWrite({offset, offset + n}, at_end); });
+    node.WithPages(
+        [&](KernelPages& pages) { pages.NoteWrite({offset, offset + n}, at_end, awaits_refresh); });
   if (touch && (!later || privileged)) {
     const Timestamp now = clock.Wall();
     const auto touched = meta.Execute(

@@ -245,6 +245,15 @@ void KernelCacheImpl::EndInvalidation(InodeId inode, bool spares_reads) {
     node->WithPages([&](KernelPages& pages) { pages.EndInvalidation(spares_reads, core_->clock.Steady()); });
 }
 
+void KernelCacheImpl::BeginExtension(InodeId inode) {
+  if (const NodeRef node = core_->nodes.Find(inode))
+    node->WithPages(std::mem_fn(&KernelPages::BeginExtension));
+}
+
+void KernelCacheImpl::EndExtension(InodeId inode) {
+  if (const NodeRef node = core_->nodes.Find(inode)) node->WithPages(std::mem_fn(&KernelPages::EndExtension));
+}
+
 void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
   // A reader takes its pages before it checks the length, and the old last page ends in zeros.
   if (stale.grows) SleepFor(std::chrono::milliseconds(1));

@@ -39,6 +39,8 @@ bool KernelPages::Open(const meta::Inode& inode, HandleId handle) {
   if (++opens_ == 1) {
     Advance(inode.version);
     version_ = inode.version;
+    tails_.NoteLength(inode.length);
+    tails_.NotePublished(inode.length);
   }
   return keep;
 }
@@ -61,7 +63,8 @@ void KernelPages::ConfirmOpen(HandleId handle) {
 void KernelPages::Close() {
   if (opens_ == 0 || --opens_ > 0) return;
   if (!written_.empty()) Invalidate();
-  ever_fetched_ = warned_ = false;
+  tails_.NoteDropped(invalidations_);  // The next open drops the pages if they are stale.
+  ever_fetched_ = ever_filled_ = warned_ = false;
   if (truncations_ == 0) watched_ = false;  // Otherwise EndTruncation needs it.
 }
 
@@ -76,6 +79,7 @@ std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) 
   StalePages stale{.inode = inode.id,
                    .version = inode.version,
                    .length = inode.length,
+                   .last_page_at = std::min(tails_.published(), inode.length - 1),
                    .invalidations = invalidations_,
                    .writes = writes_};
   stale.grows = inode.length > length_;
@@ -95,7 +99,11 @@ bool KernelPages::TruncatedSince(const StalePages& stale) const {
 void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   if (stale.writes > writes_) return;  // The file has been closed and opened again since.
   if (stale.ranges.empty() && invalidations_ == stale.invalidations) Advance(stale.version);
-  if (stale.ranges.empty()) fetched_ = 0;
+  if (stale.ranges.empty()) {
+    fetched_ = 0;
+    tails_.NotePublished(stale.length);
+    tails_.NoteDropped(stale.invalidations);
+  }
   dropped_ = std::max(dropped_, stale.writes);
   const auto since = static_cast<ptrdiff_t>(std::min<uint64_t>(writes_ - stale.writes, written_.size()));
   written_.erase(written_.begin(), written_.end() - since);
@@ -128,6 +136,12 @@ void KernelPages::BeginTruncation(uint64_t length) {
   NoteOwnChange();
 }
 
+void KernelPages::NoteTruncated(uint64_t length) {
+  max_length_ = length;
+  tails_.NoteLength(length);
+  tails_.NotePublished(length);
+}
+
 bool KernelPages::EndTruncation(SteadyTime now) {
   const bool warns = watched_ && std::exchange(grew_elsewhere_, false);
   if (--truncations_ == 0 && opens_ == 0) watched_ = false;
@@ -144,7 +158,7 @@ bool KernelPages::RacesWithTruncation(const ShortRead& read) const {
 bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
   const bool shrunk = read.end < read.max_length;
   if (read.version > length_version_ || (shrunk && read.version == length_version_)) {  // See TruncatedSince.
-    if (shrunk) length_ = std::min(length_, read.end);
+    if (shrunk && read.end < length_) tails_.NoteLength(length_ = read.end);
     length_version_ = read.version;
   }
   if (!shrunk) return true;
@@ -175,6 +189,7 @@ void KernelPages::NoteAttributes(const meta::Inode& inode) {
   if (!ever_opened_ || inode.version < length_version_) return;
   length_ = inode.length;
   length_version_ = inode.version;
+  tails_.NoteLength(length_);
   if (std::exchange(mtime_, inode.mtime) != inode.mtime) fetched_ = 0;
 }
 
@@ -185,16 +200,17 @@ std::optional<Timestamp> KernelPages::MtimeForReader(const meta::Inode& inode) {
   return mtime_;
 }
 
-void KernelPages::NoteRead(uint64_t bytes) {
+void KernelPages::NoteRead(uint64_t bytes, bool fills_pages) {
   constexpr uint64_t kPage = 4096, kMax = 10'000;
   static_assert(kMax < 1 << kFetchedBits);
   ever_fetched_ = true;
+  ever_filled_ |= fills_pages;
   fetched_ = static_cast<uint32_t>(std::min(kMax, fetched_ + bytes / kPage));
 }
 
-void KernelPages::NoteWrite(data::Range range, bool appended) {
+void KernelPages::NoteWrite(data::Range range, bool appended, bool awaits_refresh) {
   constexpr size_t kMax = 256;
-  NoteGrowth(range.end);
+  NoteGrowth(range.end, /*published=*/!awaits_refresh);
   old_mtime_replies_ = 0;
   if (!ever_fetched_) return;
   ++writes_;
@@ -202,6 +218,12 @@ void KernelPages::NoteWrite(data::Range range, bool appended) {
   if (written_.empty() || written_.back().end != range.begin) written_.push_back(range);
   written_.back().end = range.end;
   if (written_.size() > kMax) Invalidate();
+}
+
+bool KernelPages::NoteWriteback(uint64_t end) {
+  if (!tails_.NoteWriteback(end, length_, invalidations_ + 1)) return false;
+  Invalidate();
+  return true;
 }
 
 void KernelPages::NoteOwnVersions(data::VersionRun run) {

@@ -18,6 +18,7 @@
 
 #include "client/data/dirty_file.h"
 #include "client/vfs/vfs.h"
+#include "client/vfs/zeroed_tails.h"
 
 namespace curvefs::vfs {
 
@@ -64,12 +65,21 @@ class KernelPages {
   // Returns that mtime, or nullopt if the true one should be used.
   std::optional<Timestamp> MtimeForReader(const meta::Inode& inode);
   // Call before serving a read.
-  void NoteRead(uint64_t bytes);
+  void NoteRead(uint64_t bytes, bool fills_pages = true);
   // Call after accepting a write(2). The kernel unlocks the pages before it sends the write, so they may have
   // been dropped and read again without it. The range is therefore stale until it is invalidated.
-  void NoteWrite(data::Range range, bool appended);
+  // An append that `awaits_refresh` is not published yet; see ZeroedTails.
+  void NoteWrite(data::Range range, bool appended, bool awaits_refresh = false);
+  // Call before storing a writeback that ends at `end`. Returns whether the kernel has cleared a part of its
+  // page, in which case the pages are now stale.
+  bool NoteWriteback(uint64_t end);
+  const ZeroedTails& zeroed_tails() const { return tails_; }
+  // See KernelCache::BeginExtension.
+  void BeginExtension() { tails_.BeginExtension(); }
+  void EndExtension() { tails_.EndExtension(length_); }
   // Records that the kernel has raised its cached length to at least `end`.
-  void NoteGrowth(uint64_t end) {
+  void NoteGrowth(uint64_t end, bool published = true) {
+    if (published) tails_.NotePublished(end);
     truncation_applied_at_ = {};
     length_ = std::max(length_, end);
     max_length_ = std::max(max_length_, end);
@@ -93,7 +103,7 @@ class KernelPages {
   // Call around a truncation by this mount. The kernel sets its length some time after the reply, whatever
   // has happened meanwhile, and ignores short reads until then.
   void BeginTruncation(uint64_t length);
-  void NoteTruncated(uint64_t length) { max_length_ = length; }  // It has succeeded.
+  void NoteTruncated(uint64_t length);  // It has succeeded.
   // Returns whether a reader may have missed a length that another mount had set, and should be warned.
   bool EndTruncation(SteadyTime now);
   // Returns whether the kernel may yet lower its length to less than `length` because of such a truncation.
@@ -140,6 +150,7 @@ class KernelPages {
   uint64_t max_length() const { return max_length_; }  // It is at most this, even if it has ignored a reply.
   // Returns whether the kernel has read from the file while it has been open.
   bool was_read() const { return ever_fetched_; }
+  bool was_filled() const { return ever_filled_; }  // One of those reads was for the page cache.
 
  private:
   static constexpr int kFetchedBits = 14, kChangesBits = 2;
@@ -158,7 +169,7 @@ class KernelPages {
   Timestamp mtime_;                         // The last mtime sent to the kernel.
   uint32_t fetched_;                        // Pages read since `mtime_` changed.
   uint32_t old_mtime_replies_ = ~0u;        // Replies with the old mtime since the last write.
-  bool ever_opened_ = false, ever_fetched_ = false;
+  bool ever_opened_ = false, ever_fetched_ = false, ever_filled_ = false;
   // The number of writes, and its values at the last overwrite and the last invalidation of ranges.
   uint64_t writes_ = 0, last_overwrite_ = 0, dropped_ = 0;
   std::vector<data::Range> written_;       // Written ranges whose pages have not been invalidated yet.
@@ -177,6 +188,7 @@ class KernelPages {
   // The last version that was shorter than `max_length_`, and when it was seen.
   uint64_t shrunk_version_ = 0;
   SteadyTime shrunk_at_{};
+  ZeroedTails tails_;
 };
 
 }  // namespace curvefs::vfs

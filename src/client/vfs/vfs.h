@@ -174,6 +174,7 @@ struct VfsOptions {
 struct StalePages {
   InodeId inode;
   uint64_t version = 0, length = 0;  // The current data version and length.
+  uint64_t last_page_at = 0;         // An offset in the kernel's last page, or in an earlier one.
   uint64_t truncated_from = 0;       // The length that the kernel has cached, if it exceeds `length`.
   std::vector<data::Range> ranges;   // The stale byte ranges. Empty means the whole file.
   bool only_appended = false;        // `ranges` holds only data that this mount has appended.
@@ -240,6 +241,10 @@ class KernelCache {
   virtual void EndInvalidation(InodeId inode, bool spares_reads) = 0;
   // Call before an invalidation of the attributes that cannot wait. Never blocks.
   virtual void NoteRecalled(InodeId inode) = 0;
+  // Call these around an append and around the whole of an invalidation that can raise the kernel's length.
+  // Meanwhile, writeback does not store zeros beyond the old length; see zeroed_tails.h. They never block.
+  virtual void BeginExtension(InodeId inode) = 0;
+  virtual void EndExtension(InodeId inode) = 0;
   // Call between dropping the pages and raising the length. Waits briefly for the processes that could undo
   // the growth, or apply it to a page that they have taken before.
   virtual void BeginGrowth(const StalePages& stale) = 0;
@@ -330,7 +335,11 @@ class Vfs {
     // Receives whether the write bypassed cached pages. If so, the caller must invalidate them before the
     // kernel learns the new length.
     bool* bypassed_pages = nullptr;
-    bool* misplaced = nullptr;  // Receives whether the caller must also raise the kernel's length.
+    // Receives whether the caller must also raise the kernel's length, and then drop the last page again. For
+    // writeback, it does so after the reply.
+    bool* needs_refresh = nullptr;
+    // Receives whether the write has gone through the last page, which is mapped, and has extended the file.
+    bool* extends_mapped_page = nullptr;
   };
 
   virtual ~Vfs() = default;

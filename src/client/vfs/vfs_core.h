@@ -106,6 +106,8 @@ class KernelCacheImpl final : public KernelCache {
   void EndInvalidation(InodeId inode, bool spares_reads) override;
   void NoteRecalled(InodeId inode) override;
   bool HasRemoved(InodeId inode) override;
+  void BeginExtension(InodeId inode) override;
+  void EndExtension(InodeId inode) override;
   void BeginGrowth(const StalePages& stale) override;
   bool TakeOverwrittenProgram(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;

@@ -263,7 +263,7 @@ Status CachedFile::Write(const OpenFile& file, uint64_t offset, std::string_view
 Status CachedFile::WriteDirect(const OpenFile& file, uint64_t offset, std::string_view data) {
   const bool appends = (file.flags & O_APPEND) != 0;
   if (appends) offset = length_;
-  bool bypassed_pages = false, misplaced = false;
+  bool bypassed_pages = false, needs_refresh = false;
   writes_directly_ = true;
   const Status status = ChangeRange(offset, [&]() -> Result<uint64_t> {
     RETURN_IF_ERROR(StatusOnly(vfs().Write(id_, file.handle, offset, BufferSlice::CopyOf(data),
@@ -271,9 +271,9 @@ Status CachedFile::WriteDirect(const OpenFile& file, uint64_t offset, std::strin
                                             .at_end = appends,
                                             .direct = true,
                                             .bypassed_pages = &bypassed_pages,
-                                            .misplaced = &misplaced})));
-    if (misplaced) Refresh();
-    if (bypassed_pages && !misplaced) Invalidate();
+                                            .needs_refresh = &needs_refresh})));
+    if (needs_refresh) Refresh();
+    if (bypassed_pages && !needs_refresh) Invalidate();
     return offset + data.size();
   });
   writes_directly_ = false;

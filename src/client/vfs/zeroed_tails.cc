@@ -1,0 +1,55 @@
+#include "client/vfs/zeroed_tails.h"
+
+#include "client/data/page_origins.h"
+
+namespace curvefs::vfs {
+
+void ZeroedTails::EndExtension(uint64_t length) {
+  extensions_ -= extensions_ > 0;  // The file may have been idle meanwhile.
+  if (extensions_ == 0) NotePublished(length);
+}
+
+bool ZeroedTails::NoteWriteback(uint64_t end, uint64_t length, uint32_t epoch) {
+  const uint64_t page_bytes = data::PageOrigins::page_bytes();
+  if (end % page_bytes == 0) return false;
+  short_end_ = end;
+  if (end >= length || (extensions_ > 0 && end >= published_)) return false;
+  const data::Range range{end, std::min(length, end - end % page_bytes + page_bytes)};
+  std::erase_if(cleared_,
+                [&](const Cleared& old) { return old.range.begin == end && old.range.end <= range.end; });
+  cleared_.push_back({range, epoch});
+  return true;
+}
+
+void ZeroedTails::NoteDropped(uint32_t epoch) {
+  std::erase_if(cleared_, [&](const Cleared& cleared) { return cleared.epoch <= epoch; });
+}
+
+bool ZeroedTails::ExtendsMappedPage(data::Range write) const {
+  const uint64_t page_bytes = data::PageOrigins::page_bytes();
+  return short_end_ != 0 && write.end > published_ && write.begin / page_bytes <= short_end_ / page_bytes &&
+         short_end_ / page_bytes == published_ / page_bytes;
+}
+
+std::vector<data::Range> ZeroedTails::ListStoredParts(uint64_t offset, std::string_view bytes) const {
+  const uint64_t end = offset + bytes.size(), unpublished = extensions_ > 0 ? published_ : UINT64_MAX;
+  if (end <= unpublished && cleared_.empty()) return {{offset, end}};
+  const auto may_be_cleared = [&](uint64_t at) {
+    return at >= unpublished || std::ranges::any_of(cleared_, [&](const Cleared& cleared) {
+             return cleared.range.begin <= at && at < cleared.range.end;
+           });
+  };
+  std::vector<data::Range> parts;
+  for (uint64_t at = offset; at < end; ++at) {
+    if (bytes[at - offset] == '\0' && may_be_cleared(at)) continue;
+    // A part that begins within a page ends with it, because only whole pages are merged.
+    const uint64_t page_bytes = data::PageOrigins::page_bytes();
+    if (parts.empty() || parts.back().end != at ||
+        (at % page_bytes == 0 && parts.back().begin % page_bytes != 0))
+      parts.push_back({at, at});
+    ++parts.back().end;
+  }
+  return parts;
+}
+
+}  // namespace curvefs::vfs
