@@ -12,11 +12,19 @@ option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests tu
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(CURVEFS_UNITY "Compile each target as one translation unit" ON)
 
+# The build type Quick, of the preset `quick`, is unoptimized and needs clang. See ADR 0041.
+string(COMPARE EQUAL "${CMAKE_BUILD_TYPE}" Quick CURVEFS_QUICK)
+
 find_program(CCACHE ccache)
 if(CCACHE)
+  set(sharing CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
+  # This precompiled header has the absolute paths of our headers, so clones cannot share objects. The depend mode saves a
+  # run of the preprocessor.
+  if(CURVEFS_QUICK)
+    set(sharing CCACHE_BASEDIR= CCACHE_DEPEND=1)
+  endif()
   # With huge pages for its heap, the compiler takes fewer page faults.
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env GLIBC_TUNABLES=glibc.malloc.hugetlb=1
-      CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ${sharing}
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
 
@@ -30,6 +38,7 @@ add_compile_options(-fPIC -fno-semantic-interposition)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   # Checks the annotations of src/common/base/thread_annotations.h. The beta checks cover the lock order.
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
+  add_compile_options(-Wno-deprecated-declarations)  # std::stable_sort of libstdc++ 12 calls a deprecated function.
 else()
   # Delays GCC's garbage collection until it uses this many KiB, which saves about 10% of the compile time.
   add_compile_options(--param=ggc-min-heapsize=1200000)

@@ -1,8 +1,8 @@
 # Entry points for building and testing. All output goes to build/.
 #
 #   make            Build curvefs, curvefs-mds, curvefs-metaserver and libcurvefs.so in build/release.
-#   make demo       Build, then demonstrate a standalone file system and a cluster.
-#   make test       Build and run the quick tests. The last line is "N passed, N failed".
+#   make demo       Build without optimization in build/quick, then demonstrate a standalone file system and a cluster.
+#   make test       Run the quick tests with that build. The last line is "N passed, N failed".
 #   make test-full  Also run the long tests, the simulators, the sanitizers and the fuzzers.
 #   make soak       Run the simulator with new seeds until it is interrupted. SOAK has arguments for scripts/soak.py.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
@@ -38,20 +38,15 @@ build: deps
 	@scripts/build.sh $(PRESET) curvefs-programs
 
 demo:
-	@CLIENT_ONLY=1 scripts/deps.sh build
-	@CLIENT_ONLY=1 scripts/build.sh $(PRESET) curvefs
-	@scripts/demo.sh $(BUILD)/curvefs
-	@scripts/deps.sh build demo
-	@scripts/build.sh $(PRESET) curvefs-programs
-	@scripts/demo_cluster.sh $(BUILD)/curvefs || [ $$? -eq 77 ]
+	@scripts/build_demo.sh
 
 # EXTRA_TESTS names further groups of scripts/test.sh.
 test:
-	@scripts/deps.sh build test $(filter long lint asan-ci asan tsan package portable kernels kubernetes gateways,$(EXTRA_TESTS))
+	@scripts/deps.sh build quick test $(filter long lint asan-ci asan tsan package portable kernels kubernetes gateways,$(EXTRA_TESTS))
 	@scripts/test.sh $(EXTRA_TESTS) unit e2e python
 
 test-full:
-	@scripts/deps.sh build test long lint asan package kubernetes gateways full
+	@scripts/deps.sh build quick test long lint asan package kubernetes gateways full
 	@scripts/test.sh full
 
 # The portable build has no simulator.

@@ -1,49 +1,36 @@
 #!/usr/bin/env bash
-# Demonstrates a standalone file system: creates and mounts one, copies a directory tree into it, verifies the copy before
-# and after a remount, unpacks a tarball, and deletes it. Removes everything that it has created.
+# Demonstrates a standalone file system: it undoes a mistake, and survives a crash of its own process.
+# Removes everything that it has created.
 #
-#   scripts/demo.sh [CURVEFS]       DEMO_SOURCE names the tree to copy (default /usr/include).
+#   scripts/demo.sh [CURVEFS]
 set -euo pipefail
-
-source=${DEMO_SOURCE:-/usr/include}
 . "$(dirname "$0")/demo_common.sh"
 
-unpack() { tar -C "$one" -xf "$work/tree.tar"; }
-pack() { tar -C "$(dirname "$source")" -cf "$work/tree.tar" "$(basename "$source")"; }
-walk() { [ "$(find "$1" | wc -l)" -eq "$entries" ]; }
+write_across_a_crash() {
+  local pid
+  pid=$(sed -n 's/^mount.pid = //p' "$one/.curvefs.config")
+  { echo before && sync "$one/log" && kill -KILL "$pid" && echo after; } >"$one/log" &&
+    [ "$(cat "$one/log")" = $'before\nafter' ] && ! grep -qx "mount.pid = $pid" "$one/.curvefs.config"
+}
 
-entries=$(find "$source" | wc -l)
-mib=$(($(du -sb --apparent-size "$source" | cut -f1) / 1048576))
-echo "CurveFS demo: $("$curvefs" version)"
-echo "tree: $source, $entries entries, $mib MiB"
-
+echo "On one machine, CurveFS needs no server."
 if ! can_mount; then
   echo "/dev/fuse is not available, so this demo uses the client library instead of a mount."
   echo "To mount in a container, start it with --device /dev/fuse --cap-add SYS_ADMIN."
-  count=$entries step "create a file system and copy the tree in (curvefs cp -r)" \
-    "$curvefs" cp -r --standalone "$dir" "$source" curvefs:///copy
-  count=$entries step "copy it out and compare every byte" same_url --standalone "$dir" curvefs:///copy
-  count=$entries step "list it (curvefs ls -R)" "$curvefs" ls -R --standalone "$dir" curvefs:///copy
-  count=$entries step "delete it (curvefs rm -r)" "$curvefs" rm -r --standalone "$dir" curvefs:///copy
-  step "check it (curvefs fsck)" "$curvefs" fsck "$dir"
-  echo "All bytes were the same."
+  step "Create a file system, and copy $files files into it (curvefs cp -r)" \
+    "$curvefs" cp -r --standalone "$dir" "$source" curvefs:///project
+  step "Copy them out, and compare every byte" same_url --standalone "$dir" curvefs:///project
+  step "Check the file system (curvefs fsck)" "$curvefs" fsck "$dir"
   exit
 fi
 
-pack
-step "create a file system and mount it" "$curvefs" mount --standalone "$dir" "$one"
-count=$entries step "copy the tree in (cp -a)" cp -a "$source" "$one/copy"
-count=$entries step "compare every byte (diff -r)" same "$one/copy"
-step "unmount (flushes all data)" "$curvefs" umount "$one"
-step "mount again" "$curvefs" mount --standalone "$dir" "$one"
-count=$entries step "compare every byte, now read from disk" same "$one/copy"
-count=$entries step "unpack a tarball of it" unpack
-count=$((entries * 2)) step "du -s" du -s "$one"
-count=$entries step "find" walk "$one/$(basename "$source")"
-count=$entries step "rm -rf" rm -rf "$one/$(basename "$source")"
-step "unmount" "$curvefs" umount "$one"
-step "check it (curvefs fsck)" "$curvefs" fsck "$dir"
-
-echo "All bytes were the same. To mount a file system of your own:"
-echo
-echo "  mkdir -p ~/mnt && $curvefs mount --standalone ~/curvefs ~/mnt      # and: $curvefs umount ~/mnt"
+step "Create a file system and mount it (curvefs mount --standalone)" "$curvefs" mount --standalone "$dir" "$one"
+step "Copy $files files into it (cp -a)" cp -a "$source" "$one/project"
+step "Take a snapshot (curvefs snapshot create)" "$curvefs" snapshot create "$one" monday
+step "Delete the files by mistake (rm -rf)" rm -rf "$one/project"
+step "Get them back without copying any data (curvefs clone)" \
+  "$curvefs" clone "$one/.snapshots/monday/project" "$one/project"
+step "Kill the mount process under a writer (kill -9): the writer continues" write_across_a_crash
+step "Compare every byte with the original (diff -r)" same "$one/project"
+step "Unmount (curvefs umount)" "$curvefs" umount "$one"
+step "Check the file system (curvefs fsck)" "$curvefs" fsck "$dir"

@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
-# Demonstrates a cluster on this machine: mounts one file system twice, shows that the mounts are coherent, and keeps working
-# after killing the MDS leader and a metaserver. Removes everything that it has created.
+# Demonstrates a cluster on this machine: two mounts always agree, and keep working while servers are killed.
+# Removes everything that it has created.
 #
-#   scripts/demo_cluster.sh [CURVEFS]       DEMO_SOURCE names the tree to copy (default /usr/include/linux).
+#   scripts/demo_cluster.sh [CURVEFS]
 set -euo pipefail
-
-source=${DEMO_SOURCE:-/usr/include/linux}
 . "$(dirname "$0")/demo_common.sh"
 
 skip() {
@@ -15,48 +13,56 @@ skip() {
 command -v etcd >/dev/null || skip "etcd is not installed (apt-get install etcd-server)"
 [ -x "$(dirname "$curvefs")/curvefs-metaserver" ] || skip "curvefs-metaserver is not part of a client-only build"
 
-write_one() { echo "written on the first mount" >"$one/hello"; }
-read_two() { [ "$(cat "$two/hello")" = "written on the first mount" ]; }
-more() { for i in $(seq 50); do echo "file $i" >"$1/more/$i"; done; }
-compare_more() { for i in $(seq 50); do [ "$(cat "$2/more/$i")" = "file $i" ] && cmp "$1/more/$i" "$2/more/$i"; done; }
-wait_until_healthy() { for _ in $(seq 300); do "$curvefs" status && return; sleep 0.1; done; return 1; }
+# on_both FUNCTION: calls it for each mount at the same time.
+on_both() {
+  "$1" "$one" &
+  local first=$! code=0
+  "$1" "$two" || code=1
+  wait $first && return $code
+}
+mount_at() { "$curvefs" mount demo "$1"; }
+unmount() { "$curvefs" umount "$1"; }
 
-echo
-echo "Starting a cluster on this machine: three etcd members, three MDS and three metaservers"
-"$curvefs" cluster up "$cluster" >"$work/out" 2>"$log" || { cat "$work/out" >&2; exit 1; }
-sed -n '/ready after/p' "$work/out"
+rewrite_and_read() {
+  for i in $(seq 50); do echo "$i" >"$one/status" && [ "$(<"$two/status")" = "$i" ] || return; done
+}
+
+claim() { for i in $(seq 50); do ! mv "$1/todo/$i" "$1/taken/$i" 2>/dev/null || echo "$i"; done; }
+claim_jobs() {
+  mkdir "$one/todo" "$one/taken" && (cd "$one/todo" && seq 50 | xargs touch) &&
+    [ "$(on_both claim | sort -n)" = "$(seq 50)" ]
+}
+
+kill_servers() { "$curvefs" cluster kill "$cluster" "$leader" && "$curvefs" cluster kill "$cluster" metaserver1; }
+start_servers() { "$curvefs" cluster start "$cluster" "$leader" && "$curvefs" cluster start "$cluster" metaserver1; }
+append() {
+  for i in $(seq 50); do
+    echo "$1 $i" >>"$1/log" || return
+    [ "$1 $i" != "$one 25" ] || kill_servers || return
+  done
+}
+has_all_lines() { [ "$(sort -u "$two/log" | wc -l) $(wc -l <"$one/log")" = "100 100" ]; }
+heal() { start_servers && for _ in $(seq 300); do "$curvefs" status && return; sleep 0.1; done && false; }
+
+echo "Many machines share a file system through a cluster. Here, two mounts stand for two machines."
+step "Start three replicas of each server (curvefs cluster up)" "$curvefs" cluster up "$cluster"
 CURVEFS_MDS=$(sed -n 's/^ *export CURVEFS_MDS=//p' "$work/out")
 export CURVEFS_MDS
-source_url=mds://$CURVEFS_MDS/demo
-step "create a file system (curvefs fs create demo)" "$curvefs" fs create demo --data "dir:$cluster/objects/demo"
-if can_mount; then
-  step "mount it (curvefs mount mds://…/demo)" "$curvefs" mount "$source_url" "$one"
-  step "mount it a second time" "$curvefs" mount "$source_url" "$two"
-  step "write a file on the first mount" write_one
-  step "read it on the second" read_two
-  step "copy a tree in on the first (cp -a $source)" cp -a "$source" "$one/copy"
-  step "compare every byte on the second (diff -r)" same "$two/copy"
-else
-  step "copy a tree in (curvefs cp -r $source)" "$curvefs" cp -r "$source" curvefs://demo/copy
-  step "compare every byte with another client" same_url curvefs://demo/copy
-fi
 leader=$("$curvefs" cluster status "$cluster" | awk '$NF == "leader" { print $1 }')
-step "kill the MDS leader ($leader)" "$curvefs" cluster kill "$cluster" "$leader"
-step "kill a metaserver (metaserver1)" "$curvefs" cluster kill "$cluster" metaserver1
+step "Create a file system (curvefs fs create)" "$curvefs" fs create demo --data "dir:$cluster/objects/demo"
 if can_mount; then
-  mkdir "$one/more"
-  step "write 50 files on the second mount" more "$two"
-  step "compare them on both" compare_more "$one" "$two"
+  step "Mount it twice (curvefs mount)" on_both mount_at
+  step "Copy $files files into one mount (cp -a)" cp -a "$source" "$one/project"
+  step "Rewrite a file 50 times: the other mount never reads an old version" rewrite_and_read
+  step "Let both mounts race for 50 jobs with mv: each is claimed exactly once" claim_jobs
+  step "Append to one log from both mounts, and kill two servers meanwhile: no call fails" on_both append
+  step "Read the log: it has each line exactly once" has_all_lines
+  step "Compare every byte of the copy on the other mount (diff -r)" same "$two/project"
 else
-  step "copy the tree within the file system" "$curvefs" cp -r curvefs://demo/copy curvefs://demo/more
-  step "compare every byte with another client" same_url curvefs://demo/more
+  step "Copy $files files into it (curvefs cp -r)" "$curvefs" cp -r "$source" curvefs://demo/project
+  step "Kill two servers" kill_servers
+  step "Compare every byte with another client" same_url curvefs://demo/project
 fi
-step "query the new MDS leader (curvefs fs list)" "$curvefs" fs list
-step "restart both" sh -c "'$curvefs' cluster start '$cluster' $leader && '$curvefs' cluster start '$cluster' metaserver1"
-step "wait until it is healthy (curvefs status)" wait_until_healthy
-! can_mount || step "unmount both" sh -c "'$curvefs' umount '$one' && '$curvefs' umount '$two'"
-step "stop the cluster" "$curvefs" cluster down "$cluster"
-echo
-echo "Nothing was lost. To start a cluster of your own:"
-echo
-echo "  $curvefs cluster up ~/cluster      # prints the address of its web console, and the next steps"
+step "Restart the servers, and wait until the cluster is healthy (curvefs status)" heal
+! can_mount || step "Unmount (curvefs umount)" on_both unmount
+step "Stop the cluster (curvefs cluster down)" "$curvefs" cluster down "$cluster"

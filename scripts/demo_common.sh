@@ -1,4 +1,4 @@
-# The parts that demo.sh and demo_cluster.sh share. They set $source, the tree to copy, before they read this file.
+# The parts that demo.sh and demo_cluster.sh share. DEMO_SOURCE names the tree that they copy.
 # shellcheck shell=bash
 
 fail() {
@@ -7,9 +7,11 @@ fail() {
 }
 curvefs=$(readlink -f "${1:-build/release/curvefs}")
 [ -x "$curvefs" ] || fail "$curvefs does not exist; run 'make' first"
+source=${DEMO_SOURCE:-/usr/include/linux}
 # The portable build installs no system headers, so the demo may have to copy its own sources.
 [ "${DEMO_SOURCE:-}" ] || [ -d /usr/include/linux ] || source=$(realpath "$(dirname "$0")/../src")
 [ -d "$source" ] || fail "$source does not exist; set DEMO_SOURCE to another directory"
+files=$(find "$source" -type f | wc -l)
 
 can_mount() {
   [ -c /dev/fuse ] && (: <>/dev/fuse) 2>/dev/null && { [ "$(id -u)" -eq 0 ] || command -v fusermount3 >/dev/null; }
@@ -38,15 +40,15 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# [count=ENTRIES] step TEXT COMMAND...: runs the command, and prints its duration and its rate.
+# step TEXT COMMAND...: runs the command, and prints its duration. The command must report each failure in its status.
 step() {
   local text=$1 start ms
   shift
-  printf '  %-58s' "$text"
+  printf '  %-84s' "$text"
   start=$(date +%s%N)
   "$@" >"$work/out" 2>"$log" || { echo "failed"; head -20 "$work/out" >&2; exit 1; }
   ms=$((($(date +%s%N) - start) / 1000000 + 1))
-  printf '%6d.%02d s%s\n' $((ms / 1000)) $((ms % 1000 / 10)) "${count:+   $((count * 1000 / ms)) entries/s}"
+  printf '%3d.%02d s\n' $((ms / 1000)) $((ms % 1000 / 10))
 }
 same() { diff -r --no-dereference "$source" "$1"; }
 # same_url [OPTION...] URL: compares a tree in CurveFS with the source, without a mount.

@@ -2,9 +2,11 @@
 # Installs missing Debian packages. scripts/toolchain/pinned.py lists the dependencies of the portable build.
 #
 #   scripts/deps.sh GROUP...
-#   scripts/deps.sh --preset       prints $PRESET, or else the default CMake preset for this distribution
+#   scripts/deps.sh --preset [NAME]    prints $PRESET, or else the CMake preset that stands for NAME (default: release)
+#                                      on this distribution
 #
 #   build   to build the programs
+#   quick   for the quick build of `make demo` and `make test`, in addition to build
 #   demo    to run the demo's cluster
 #   python  to build the Python package, in addition to build
 #   test    to build and run the tests of `make test`
@@ -16,13 +18,15 @@
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
 #   full    for the remaining tests of `make test-full`
+#
+# With NO_PROMPT=1, the script fails instead of letting sudo ask for a password.
 set -euo pipefail
 
 is_supported() {
   grep -qx VERSION_CODENAME=bookworm /etc/os-release
 }
 # Other distributions use the portable build, which brings its own compiler and libraries.
-if [ "${1:-}" = --preset ]; then echo "${PRESET:-$(is_supported && echo release || uname -m)}"; exit; fi
+if [ "${1:-}" = --preset ]; then echo "${PRESET:-$(is_supported && echo "${2:-release}" || uname -m)}"; exit; fi
 
 build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
@@ -30,6 +34,7 @@ build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxh
        libnbd-dev libblkid-dev prometheus-cpp-dev libboost-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
 run=(fuse3)
 python=(python3-dev python3-pip python3-venv)
+quick=(clang-19)
 demo=(etcd-server)
 test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync git
       util-linux curl etcd-server iproute2 gcc make binutils e2fsprogs procps openssl groff-base python3-protobuf xz-utils)
@@ -44,12 +49,13 @@ kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containerne
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient python3-samba rclone python3-boto3)
 full=(ceph-mon ceph-osd ceph-common radosgw rclone s3fs)
 command -v npm >/dev/null || full+=(npm)
-is_supported || build=("${bootstrap[@]}") demo=()
+is_supported || build=("${bootstrap[@]}") quick=() demo=()
 
 wanted=("${run[@]}")
 for group in "$@"; do
   case $group in
     build) wanted+=("${build[@]}") ;;
+    quick) wanted+=("${quick[@]}") ;;
     demo) wanted+=("${demo[@]}") ;;
     python) wanted+=("${python[@]}") ;;
     test) wanted+=("${test[@]}" "${python[@]}") ;;
@@ -61,7 +67,7 @@ for group in "$@"; do
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, quick, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways or full" >&2; exit 2 ;;
   esac
 done
 
@@ -105,19 +111,28 @@ if [ "$(id -u)" -ne 0 ]; then
     echo "As root:  apt-get install -y --no-install-recommends ${missing[*]}" >&2
     exit 1
   fi
-  sudo=(sudo)
+  sudo=(sudo ${NO_PROMPT:+--non-interactive})
 fi
-echo "installing Debian packages: ${missing[*]}"
-export DEBIAN_FRONTEND=noninteractive
-# Prints one line per package. The rest of apt's output is shown only after a failure.
+echo "Installing ${#missing[@]} Debian packages and their dependencies; scripts/deps.sh lists them."
+# Shows one line of progress on a terminal. apt prints three lines for each package: when it downloads, unpacks and sets it up.
+show_progress() {
+  local line steps=0 total=0 start=$SECONDS
+  [ -t 1 ] || exec cat >/dev/null
+  while read -r line; do
+    [[ ! $line =~ ^([0-9]+)\ upgraded,\ ([0-9]+)\ newly ]] || total=$((3 * (BASH_REMATCH[1] + BASH_REMATCH[2])))
+    [[ $line =~ ^(Get:|Unpacking|Setting\ up) ]] && [ $((++steps)) -le $total ] || continue
+    printf '\r\033[KInstalling: %d%%, about %d s left' $((100 * steps / total)) $(((SECONDS - start + 1) * (total - steps) / steps))
+  done
+  printf '\r\033[K'
+}
+# The output of apt is shown only after a failure.
 install() {
-  "${sudo[@]}" apt-get install -y -q --no-install-recommends "${missing[@]}" 2>&1 | tee "$log" |
-    sed -un 's/^Get:[0-9]* [^ ]* [^ ]* [^ ]* \([^ ]*\) .*/  downloading \1/p; s/^Setting up \([^ :]*\).*/  installing \1/p'
+  "${sudo[@]}" env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}" 2>&1 |
+    tee "$log" | show_progress
 }
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 if ! install; then
-  echo "updating the package lists"
   { "${sudo[@]}" apt-get update -q >"$log" 2>&1 && install; } || {
     cat "$log" >&2
     echo "deps.sh: apt-get failed; see above" >&2

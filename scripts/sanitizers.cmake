@@ -1,5 +1,4 @@
 # Builds all targets with clang's sanitizers in CURVEFS_SANITIZE.
-add_compile_options(-Wno-deprecated-declarations)  # std::stable_sort of libstdc++ 12 calls a deprecated function.
 add_compile_options(-fsanitize=${CURVEFS_SANITIZE} -fno-sanitize-recover=all)
 add_link_options(-fsanitize=${CURVEFS_SANITIZE})
 

@@ -8,7 +8,13 @@ cd "$(dirname "$0")/.."
 [ -x build/venv/bin/pip ] || "${PYTHON:-/usr/bin/python3}" -m venv --system-site-packages build/venv
 build/venv/bin/pip install --quiet -r "test/e2e/python/requirements${1:+-$1}.txt"
 preset=$(scripts/deps.sh --preset)
-if [ "$preset" != x86_64 ]; then
+if [ "$preset" = quick ]; then
+  WITH_TESTS=ON scripts/build.sh "$preset" curvefs-programs
+  CXX=clang++-19 CMAKE_BUILD_PARALLEL_LEVEL=${JOBS:-$(nproc)} build/venv/bin/pip install --quiet --no-build-isolation . \
+    --config-settings=build-dir=build/wheel-quick --config-settings=build.targets=_native \
+    --config-settings=cmake.source-dir=python --config-settings=cmake.build-type=Quick \
+    "--config-settings=cmake.define.CURVEFS_BUILD=$PWD/build/$preset"
+elif [ "$preset" != x86_64 ]; then
   # Without isolation, the build uses the pinned tools, and is incremental.
   CMAKE_BUILD_PARALLEL_LEVEL=${JOBS:-$(nproc)} build/venv/bin/pip install --quiet --no-build-isolation .
 else

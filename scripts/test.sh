@@ -6,7 +6,7 @@
 #   unit       C++ unit and integration tests
 #   e2e        end-to-end tests on real mounts (pytest)
 #   python     builds the Python package, and tests it on real clusters
-#   long       adds the long tests to the three groups above, which otherwise run only the quick ones
+#   long       the long tests of those three kinds; the groups above run only the quick ones
 #   lint       formatting, source rules and documentation links
 #   site       `make site`, which fails if a link is broken
 #   nemesis    one minute of random faults in a cluster
@@ -24,6 +24,7 @@
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
 #   full       all of the above, which is what `make test-full` runs
 #
+# The first three groups use the preset `quick`, and the others use optimized programs. PRESET selects one preset for all.
 # With PRESET=x86_64, the end-to-end tests use the tarball and the wheel in build/dist, and the unit tests the same objects.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -31,6 +32,7 @@ cd "$(dirname "$0")/.." || exit 1
 jobs=${JOBS:-$(nproc)}
 python=${PYTHON:-/usr/bin/python3}
 default=$(scripts/deps.sh --preset)
+quick=$(scripts/deps.sh --preset quick)
 PATH+=:$PWD/build/toolchain/tools/bin
 results=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; rm -rf "$results"' EXIT
@@ -43,12 +45,7 @@ export TSAN_OPTIONS="log_path=$results/reports/report suppressions=$PWD/test/tsa
 client_tests=(data client vfs fuse fs library setup mount)
 
 [ $# -gt 0 ] || set -- unit e2e python
-case " $* " in
-  *" long "* | *" slow "* | *" full "*) long=yes ;;
-  *) long= ;;
-esac
 markers="not (full or nemesis or checker or kubernetes or gateways or package)"
-[ "$long" ] || markers+=" and not long"
 
 # check NAME COMMAND...: runs a command that counts as one test.
 check() {
@@ -93,7 +90,7 @@ unpack_tarball() {
 # [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
   local out preset=${preset:-$default}
-  build "$preset" curvefs-programs e2e-tools ${long:+hostile_tenant} || return
+  build "$preset" curvefs-programs e2e-tools || return
   if [ "$preset" = x86_64 ]; then
     unpack_tarball || { echo "unpacking the tarball" >>"$results/failed" && return; }
     preset=unpacked
@@ -102,10 +99,6 @@ run_pytest() {
   echo "== pytest $*"
   "$python" -m pytest "${tests:-test/e2e}" --build-dir="build/$preset" --junitxml "$out/pytest.xml" "$@"
   echo $? >"$out/exit_code"
-}
-
-quick_tests_are_built() {
-  ! ctest --test-dir "build/$default" --show-only -LE "long|real|full" 2>&1 | grep "Could not find executable"
 }
 
 check_format() {
@@ -128,23 +121,21 @@ finish_asan_ci() {
 
 run_group() {
   case $1 in
-    unit)
-      build "$default" curvefs-programs quick-tests || return
-      if [ ! "$long" ]; then
-        run_ctest "$default" -LE "long|real|full"
-        return
-      fi
-      check "make test builds all programs that it runs" quick_tests_are_built
+    unit) build "$quick" curvefs-programs quick-tests && run_ctest "$quick" -LE "long|real|full" ;;
+    e2e) preset=$quick run_pytest -m "$markers and not long" ;;
+    python)
+      check "install the Python package" env PRESET="$quick" scripts/setup_python.sh
+      preset=$quick python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers and not long"
+      ;;
+    long)
       build "$default" all || return
-      run_ctest "$default" -LE "full|real"
+      run_ctest "$default" -L long -LE "full|real"
       # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.
       run_ctest "$default" -L real -LE full -j 3
-      ;;
-    e2e) run_pytest -m "$markers" ;;
-    python)
-      check "install the Python package" scripts/setup_python.sh ${long:+long}
-      [ ! "$long" ] || check "type hints of the Python package" build/venv/bin/mypy python/curvefs
-      python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers"
+      run_pytest -m "$markers and long"
+      check "install the optimized Python package" scripts/setup_python.sh long
+      check "type hints of the Python package" build/venv/bin/mypy python/curvefs
+      python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers and long"
       ;;
     nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
     checker)
@@ -211,7 +202,8 @@ run_group() {
     gateways) run_pytest -m gateways -n 0 ;;
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
     full)
-      for group in lint site unit e2e python nemesis checker soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
+      [ "$quick" = "$default" ] || for group in unit e2e python; do quick=$default run_group "$group"; done
+      for group in lint site unit e2e python long nemesis checker soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
         run_group "$group"
       done
       ;;
@@ -223,7 +215,6 @@ run_group() {
 }
 
 for group in "$@"; do
-  [ "$group" != long ] || continue
   start=$SECONDS
   run_group "$group"
   echo "== $group took $((SECONDS - start)) s"

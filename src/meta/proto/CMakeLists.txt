@@ -18,8 +18,9 @@ foreach(name metaserver backup cache copyset etcd heartbeat mds monitor mount sp
     string(APPEND admin_messages "#define schemas ${name}_schemas\n#define file_default_instances ${name}_instances\n"
            "#include \"meta/proto/${name}.pb.cc\"\n#undef schemas\n#undef file_default_instances\n")
   endif()
-  list(APPEND generated ${out}.h)
+  list(APPEND generated_headers ${out}.h)
 endforeach()
+add_custom_target(curvefs_generated DEPENDS ${generated_headers})
 # The messages that serve no file operations form one lightly optimized translation unit.
 file(CONFIGURE OUTPUT ${generated_dir}/admin_messages.pb.cc CONTENT "${admin_messages}")
 set_source_files_properties(${generated_dir}/admin_messages.pb.cc PROPERTIES COMPILE_OPTIONS "${CURVEFS_LIGHT_OPTIMIZATION}")
@@ -27,4 +28,5 @@ list(APPEND generated ${generated_dir}/admin_messages.pb.cc)
 set_source_files_properties(${generated} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 curvefs_folder(proto USES curvefs_meta protobuf::libprotobuf)
 target_sources(curvefs_proto PRIVATE ${generated})
+add_dependencies(curvefs_proto curvefs_generated)
 target_include_directories(curvefs_proto SYSTEM PUBLIC ${generated_dir})

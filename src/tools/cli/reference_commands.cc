@@ -15,6 +15,12 @@
 namespace curvefs::cli {
 namespace {
 
+#ifdef __clang__
+constexpr std::string_view kCompiler = __VERSION__;  // It includes the name.
+#else
+constexpr std::string_view kCompiler = "gcc " __VERSION__;
+#endif
+
 struct ConfigArgs {
   bool json = false, markdown = false;
 };
@@ -106,8 +112,8 @@ void AddVersionCommand(Command& parent) {
                             {"version", CURVEFS_VERSION}};
       Print("{}\n", version.dump());
     } else {
-      Print("curvefs {} ({}, gcc {}), directory format {}, checkpoint format {}\n", CURVEFS_VERSION,
-            CURVEFS_BUILD_TYPE, __VERSION__, fs::kDirFormatWithImports, kv::kCheckpointVersion);
+      Print("curvefs {} ({}, {}), directory format {}, checkpoint format {}\n", CURVEFS_VERSION,
+            CURVEFS_BUILD_TYPE, kCompiler, fs::kDirFormatWithImports, kv::kCheckpointVersion);
     }
     return Status();
   });
