@@ -14,6 +14,7 @@
 #include "client/tree/backup.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "meta/proto/maintenance_session.h"
 
 namespace curvefs::maintenance {
 namespace {
@@ -120,7 +121,7 @@ Status FsMaintainer::OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& 
   to.client.leases = false;
   to.client.fs = FsId(fs.fs_id());
   to.client.cluster = cluster.options().name;
-  to.client.owner = "maintenance by " + options_.name;
+  to.client.owner = std::string(proto::kMaintenanceOwnerPrefix) + options_.name;
   to.client.token = options_.token;
   to.client.timeout = cluster.options().timeout;
   ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(cluster.options().tls));

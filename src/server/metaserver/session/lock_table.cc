@@ -4,6 +4,7 @@
 
 #include "common/base/format.h"
 #include "common/base/limits.h"
+#include "meta/proto/maintenance_session.h"
 
 namespace curvefs::metaserver {
 
@@ -24,8 +25,12 @@ void LockTable::Clear() {
 
 void LockTable::ExpectReplay(const std::vector<SessionTable::Info>& sessions) {
   Clear();
-  for (const auto& info : sessions) holders_[info.session].must_replay = true;
-  awaiting_replay_ = sessions.size();
+  for (const auto& info : sessions) {
+    // Maintenance often dies together with the old leader, whose process has started it.
+    if (info.owner.starts_with(proto::kMaintenanceOwnerPrefix)) continue;
+    holders_[info.session].must_replay = true;
+    ++awaiting_replay_;
+  }
 }
 
 void LockTable::DropAll(uint64_t session, Holder* holder) {

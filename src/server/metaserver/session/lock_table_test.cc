@@ -83,6 +83,14 @@ TEST(LockTableTest, NewLeaderRequiresReplayFirst) {
   EXPECT_FALSE(table.awaiting_replay());
 }
 
+TEST(LockTableTest, NewLeaderDoesNotWaitForMaintenance) {
+  LockTable table;
+  table.ExpectReplay({{.session = 1}, {.session = 2, .owner = "maintenance by metaserver 1"}});
+  EXPECT_TRUE(table.awaiting_replay());
+  ASSERT_TRUE(table.Replay(1, 1, {}));
+  EXPECT_FALSE(table.awaiting_replay());
+}
+
 TEST(LockTableTest, LimitsLocksPerFile) {
   LockTable table;
   FileLock byte = Of(1, LockType::kWrite);
