@@ -397,8 +397,12 @@ func (f *fileHistory) excuses(c *Call, offset, value int) bool {
 		return true
 	}
 	// The kernel applies a truncation to its own size late, and sendfile does not ask for the size again.
-	if c.Op == "sendfile" && value == absent && f.truncations.any(func(t *Call) bool {
+	// That size is too small after a concurrent write, and too large after another mount's concurrent truncation.
+	if c.Op == "sendfile" && (value == absent || value == 0) && f.truncations.any(func(t *Call) bool {
 		return t.mount() == c.mount() && t.Start <= c.End && f.changes.any(func(w *Call) bool {
+			if value == 0 && !(w.truncates() && w.mount() != t.mount() && w.Offset <= offset && offset < t.Offset) {
+				return false
+			}
 			return w != t && t.overlaps(w.Start, max(w.End, w.synced)) && !f.changes.any(func(later *Call) bool {
 				return later.truncates() && later.Start > t.End && later.End < c.Start
 			})
