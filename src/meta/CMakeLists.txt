@@ -8,7 +8,7 @@ add_subdirectory(proto)
 curvefs_folder(copyset DIRS copyset USES curvefs_object curvefs_proto absl::flat_hash_map absl::flat_hash_set)
 
 curvefs_label_cases(kv long JournalCrashTest.* *EveryByte OverlayTest.Random* PairMap.*Random*)
-curvefs_label_cases(meta long *.Random* *SnapshotModel.* *.MatchesAPerByteModel)
+curvefs_label_cases(meta long *.Random* TransactionSim.* *SnapshotModel.* *.MatchesAPerByteModel)
 curvefs_label_cases(copyset long *.CrashKeepsAPrefix* *.NoRecordSurvives* *UnderRandomOperations*)
 if(CMAKE_CROSSCOMPILING_EMULATOR)
   curvefs_label_cases(kv native *.AppliedKeyIsHiddenAndReserved/memory)  # An emulated program cannot execute itself.

@@ -3,6 +3,7 @@ set(directories delegation lease replica session sharing)
 curvefs_library(metaserver DIRS ${directories} handlers
                 USES curvefs_copyset curvefs_raft absl::flat_hash_map absl::flat_hash_set absl::inlined_vector)
 curvefs_test(metaserver DIRS ${directories} USES curvefs_metaserver)
+curvefs_label_cases(metaserver long *IsHardAndFullyUsable LockTableTest.Limits*)
 
 if(NOT CURVEFS_RAFT)
   return()
