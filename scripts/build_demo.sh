@@ -12,14 +12,16 @@ background() { set -m && { "$@" </dev/null & } && set +m; }
 trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null; done' EXIT
 
 # await PID LOG TEXT SECONDS: shows one line of progress until the process ends, and its log if it fails.
-# SECONDS is the estimate until the log has enough lines of Ninja.
+# SECONDS is the duration on a typical machine. The estimate takes that rate or the measured one, whichever is slower.
 await() {
   local pid=$1 log=$2 text=$3 guess=$4 start=$SECONDS shown=-60 elapsed left finished total status
   while kill -0 "$pid" 2>/dev/null; do
     elapsed=$((SECONDS - start))
     read -r finished total <<<"$(sed -n 's|^\[\([0-9]*\)/\([0-9]*\)\] Building.*|\1 \2|p' "$log" | tail -n 1)"
     left=$((guess - elapsed))
-    [ $((${finished:-0} * 3)) -le "${total:-0}" ] || left=$((elapsed * (total - finished) / finished))
+    [ "${finished:-0}" -eq 0 ] || left=$((guess * (total - finished) / total))
+    [ $((${finished:-0} * 3)) -le "${total:-0}" ] || [ $((elapsed * total / finished)) -lt "$guess" ] ||
+      left=$((elapsed * (total - finished) / finished))
     status="$text${total:+: $((finished * 100 / total))%}, about $((left > 10 ? (left + 5) / 10 * 10 : 10)) s left"
     if [ -t 1 ]; then
       printf '\r\033[K%s' "$status"

@@ -121,7 +121,8 @@ finish_asan_ci() {
 
 run_group() {
   case $1 in
-    unit) build "$quick" curvefs-programs quick-tests && run_ctest "$quick" -LE "long|real|full" ;;
+    # These tests often wait for timers, so one more job keeps the cores busy.
+    unit) build "$quick" curvefs-programs quick-tests && jobs=$((jobs + 1)) run_ctest "$quick" -LE "long|real|full" ;;
     e2e) preset=$quick run_pytest -m "$markers and not long" ;;
     python)
       check "install the Python package" env PRESET="$quick" scripts/setup_python.sh
