@@ -7,6 +7,13 @@
 namespace curvefs::kv {
 namespace {
 
+// Returns the length of `bytes` without its trailing zeros. Most of a preallocated segment is zero.
+size_t LengthWithoutZeros(std::string_view bytes) {
+  static constexpr char kZeros[4096] = {};
+  while (bytes.ends_with(std::string_view(kZeros, sizeof kZeros))) bytes.remove_suffix(sizeof kZeros);
+  return bytes.find_last_not_of('\0') + 1;
+}
+
 bool AllZero(std::string_view bytes) {
   return bytes.find_first_not_of('\0') == std::string_view::npos;
 }
@@ -158,7 +165,8 @@ class Recovery {
   // Searches from the invalid frame at `offset` for a frame header which proves that batch expected_ was
   // durable. Returns a description of that frame, or an empty string.
   std::string FindDurabilityEvidence(std::string_view bytes, uint64_t offset, uint64_t salt) const {
-    for (uint64_t at = offset; at + kFrameHeaderBytes <= bytes.size(); at += kFrameAlign) {
+    const uint64_t end = LengthWithoutZeros(bytes);
+    for (uint64_t at = offset; at < end && at + kFrameHeaderBytes <= bytes.size(); at += kFrameAlign) {
       auto frame = DecodeFrameHeader(bytes.substr(at), salt);
       if (frame && frame->durable >= expected_) {
         return fmt::format("the frame of batch {} at byte {}", frame->seq, at);
@@ -203,7 +211,7 @@ class Recovery {
     ASSIGN_OR_RETURN(auto file, disk_.Open(PathOf(segment), Disk::Mode::kReadWrite));
     RETURN_IF_ERROR(file->Allocate(last_header_.size));  // The file may have been truncated.
     std::string_view bytes = last_bytes_;
-    size_t dirty_end = bytes.find_last_not_of('\0') + 1;
+    size_t dirty_end = LengthWithoutZeros(bytes);
     if (dirty_end > last_end_) {
       report_->torn_bytes = dirty_end - last_end_;
       std::fill(last_bytes_.begin() + static_cast<ptrdiff_t>(last_end_),
