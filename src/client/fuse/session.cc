@@ -380,11 +380,14 @@ void Session::Unmount() {
     LogWarning("mount point is in use; detaching it and serving until its last user closes it",
                {{"path", channel_->mountpoint()}});
     // Store dirty data now, instead of when the remaining processes close their files.
-    int root = ::open(channel_->mountpoint().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (root >= 0) {
+    // This process could not exit after SIGKILL if one of its own threads waited for its reply.
+    const std::string path = channel_->mountpoint();
+    WaitForKernel(/*keep_fd=*/-1, [&] {
+      const int root = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+      if (root < 0) return errno;
       ::syncfs(root);
-      ::close(root);
-    }
+      return ::close(root);
+    });
     status = channel_->Unmount(true);
   }
   if (!status.ok()) LogWarning("failed to unmount", {{"path", channel_->mountpoint()}, {"error", status}});
