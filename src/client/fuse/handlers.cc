@@ -67,7 +67,16 @@ client::AttributeWatcher Handlers::Watcher() {
   client::AttributeWatcher watcher = replier_.Watcher();
   watcher.data_changed = [this](const client::FileVersion& file, std::function<void()> done) {
     const std::optional<vfs::StalePages> stale = vfs_.kernel_cache().FindStalePages(file);
-    if (stale) pages_.DropStalePages(*stale, std::move(done));
+    if (stale && stale->length < file.length) {
+      // This mount knows of a later version, so it must ask for the length that the kernel needs.
+      pages_.Run([this, inode = file.inode, done = std::move(done)] {
+        pages_.Refresh(inode, [done] {
+          if (done) done();
+        });
+      });
+    } else if (stale) {
+      pages_.DropStalePages(*stale, std::move(done));
+    }
     return !stale;
   };
   return watcher;
@@ -261,7 +270,8 @@ void Handlers::On(Exchange& x, const Write& op) {
   flags.needs_refresh = &needs_refresh;
   flags.bypassed_pages = &bypassed_pages;
   flags.changes_attributes = &changes_attributes;
-  vfs::KernelCache* const extended = flags.append ? &vfs_.kernel_cache() : nullptr;
+  vfs::KernelCache* const extended =
+      flags.append || (options_.shared && flags.direct) ? &vfs_.kernel_cache() : nullptr;
   if (extended != nullptr) extended->BeginExtension(x.request.inode);
   Result<size_t> written =
       vfs_.Write(x.request.inode, op.handle, op.offset, x.workspace.buffer.Retain(op.data), flags);

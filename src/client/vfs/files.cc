@@ -353,6 +353,13 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
           [&](KernelPages& pages) { return pages.zeroed_tails().ExtendsMappedPage({offset, offset + n}); });
     }
     RETURN_IF_ERROR(WriteShared(node, offset, std::move(bytes), write, length));
+    // A direct write that extends the file bypasses the last page, as an append does.
+    if (flags.direct && !flags.from_page_cache && offset + n > length && flags.needs_refresh != nullptr &&
+        node.MayBeMappedWritable()) {
+      node.WithPages([&](KernelPages& pages) {
+        if ((*flags.needs_refresh = awaits_refresh = pages.was_filled())) pages.Invalidate();
+      });
+    }
   } else if (flags.append) {
     BlockingLock appending(node.appends.mu);
     ASSIGN_OR_RETURN(const meta::Inode inode, Attributes(node));

@@ -186,7 +186,10 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVers
   const auto find = [&](KernelPages& pages) -> std::optional<StalePages> {
     if (pages.Includes(file.version)) return std::nullopt;
     pages.ExpectLength(now.length);
-    return pages.FindStalePages(now);
+    auto stale = pages.FindStalePages(now);
+    // Until the kernel has the new length, a writeback can clear the new bytes in its last page.
+    if (now.length < file.length && pages.length() < file.length) pages.Invalidate();
+    return stale;
   };
   return WarnIfResized(*node, node->WithPages(find));
 }

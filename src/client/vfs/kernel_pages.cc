@@ -39,8 +39,8 @@ bool KernelPages::Open(const meta::Inode& inode, HandleId handle) {
   if (++opens_ == 1) {
     Advance(inode.version);
     version_ = inode.version;
-    tails_.NoteLength(inode.length);
-    tails_.NotePublished(inode.length);
+    tails_.SetLength(inode.length);
+    tails_.NoteVersion(inode.version);
   }
   return keep;
 }
@@ -102,6 +102,7 @@ void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   if (stale.ranges.empty()) {
     fetched_ = 0;
     tails_.NotePublished(stale.length);
+    tails_.NoteVersion(stale.version);
     tails_.NoteDropped(stale.invalidations);
   }
   dropped_ = std::max(dropped_, stale.writes);
@@ -115,7 +116,8 @@ void KernelPages::NotePagesInvalidated(const StalePages& stale) {
 // The kernel checks permissions with the attributes that it has applied, so a new mode or owner must not
 // wait.
 bool KernelPages::GrowsOverStalePages(const meta::Inode& inode) const {
-  return opens_ > 0 && version_ != inode.version && inode.length > length_ &&
+  return opens_ > 0 && version_ != inode.version &&
+         (inode.length > length_ || (ever_filled_ && tails_.IsPremature(inode.length))) &&
          std::tie(mode_, uid_, gid_) == std::tie(inode.mode, inode.uid, inode.gid);
 }
 
@@ -138,8 +140,7 @@ void KernelPages::BeginTruncation(uint64_t length) {
 
 void KernelPages::NoteTruncated(uint64_t length) {
   max_length_ = length;
-  tails_.NoteLength(length);
-  tails_.NotePublished(length);
+  tails_.SetLength(length);
 }
 
 bool KernelPages::EndTruncation(SteadyTime now) {
@@ -158,7 +159,7 @@ bool KernelPages::RacesWithTruncation(const ShortRead& read) const {
 bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
   const bool shrunk = read.end < read.max_length;
   if (read.version > length_version_ || (shrunk && read.version == length_version_)) {  // See TruncatedSince.
-    if (shrunk && read.end < length_) tails_.NoteLength(length_ = read.end);
+    if (shrunk && read.end < length_) tails_.NoteLength(length_ = read.end, read.version);
     length_version_ = read.version;
   }
   if (!shrunk) return true;
@@ -189,7 +190,7 @@ void KernelPages::NoteAttributes(const meta::Inode& inode) {
   if (!ever_opened_ || inode.version < length_version_) return;
   length_ = inode.length;
   length_version_ = inode.version;
-  tails_.NoteLength(length_);
+  tails_.NoteLength(length_, inode.version);
   if (std::exchange(mtime_, inode.mtime) != inode.mtime) fetched_ = 0;
 }
 
@@ -211,6 +212,7 @@ void KernelPages::NoteRead(uint64_t bytes, bool fills_pages) {
 void KernelPages::NoteWrite(data::Range range, bool appended, bool awaits_refresh) {
   constexpr size_t kMax = 256;
   NoteGrowth(range.end, /*published=*/!awaits_refresh);
+  if (!awaits_refresh) tails_.NoteWrite(range);
   old_mtime_replies_ = 0;
   if (!ever_fetched_) return;
   ++writes_;
@@ -221,7 +223,7 @@ void KernelPages::NoteWrite(data::Range range, bool appended, bool awaits_refres
 }
 
 bool KernelPages::NoteWriteback(uint64_t end) {
-  if (!tails_.NoteWriteback(end, length_, invalidations_ + 1)) return false;
+  if (!tails_.NoteWriteback(end, invalidations_ + 1)) return false;
   Invalidate();
   return true;
 }

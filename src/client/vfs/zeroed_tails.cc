@@ -1,5 +1,7 @@
 #include "client/vfs/zeroed_tails.h"
 
+#include <utility>
+
 #include "client/data/page_origins.h"
 
 namespace curvefs::vfs {
@@ -9,12 +11,34 @@ void ZeroedTails::EndExtension(uint64_t length) {
   if (extensions_ == 0) NotePublished(length);
 }
 
-bool ZeroedTails::NoteWriteback(uint64_t end, uint64_t length, uint32_t epoch) {
+void ZeroedTails::NoteLength(uint64_t length, uint64_t version) {
+  if (published_ == UINT64_MAX || (length < published_ ? version > version_ : extensions_ == 0))
+    published_ = std::max(length, written_end_);
+  NoteVersion(version);
+}
+
+void ZeroedTails::SetLength(uint64_t length) {
+  published_ = length;
+  written_end_ = std::min(written_end_, length);
+}
+
+void ZeroedTails::NoteWrite(data::Range range) {
+  written_end_ = std::max(written_end_, range.end);
+  NotePublished(range.end);
+  for (const Cleared& old : std::exchange(cleared_, {})) {
+    if (old.range.begin < range.begin)
+      cleared_.push_back({{old.range.begin, std::min(old.range.end, range.begin)}, old.epoch});
+    if (old.range.end > range.end)
+      cleared_.push_back({{std::max(old.range.begin, range.end), old.range.end}, old.epoch});
+  }
+}
+
+bool ZeroedTails::NoteWriteback(uint64_t end, uint32_t epoch) {
   const uint64_t page_bytes = data::PageOrigins::page_bytes();
   if (end % page_bytes == 0) return false;
   short_end_ = end;
-  if (end >= length || (extensions_ > 0 && end >= published_)) return false;
-  const data::Range range{end, std::min(length, end - end % page_bytes + page_bytes)};
+  if (end >= written_end_) return false;
+  const data::Range range{end, std::min(written_end_, end - end % page_bytes + page_bytes)};
   std::erase_if(cleared_,
                 [&](const Cleared& old) { return old.range.begin == end && old.range.end <= range.end; });
   cleared_.push_back({range, epoch});

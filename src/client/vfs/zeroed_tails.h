@@ -4,9 +4,9 @@
 // If the file has already grown, the page then has zeros in place of data, and its next writeback would store
 // them. The mount learns of this in two ways (see ADR 0027):
 //
-// - During an *extension*, it raises the kernel's length and then drops the pages. No process can know of the
-//   new bytes before that has ended, so all zeros among them are the kernel's.
-// - At other times, a writeback that ends before the end of the file shows where a page has been cleared.
+// - During an *extension*, it raises the kernel's length and then drops the pages. No call reports the
+//   new bytes before that has ended, so zeros among them are taken for the kernel's.
+// - At other times, a writeback that ends before the end of a write shows where a page has been cleared.
 //
 // Not thread-safe. All offsets and lengths are in bytes.
 #pragma once
@@ -28,13 +28,20 @@ class ZeroedTails {
   // Records that processes can know of all bytes below `length`, so that they may store zeros there.
   void NotePublished(uint64_t length) { published_ = std::max(published_, length); }
   uint64_t published() const { return published_; }  // UINT64_MAX if it is unknown.
-  // Records that the kernel gets this length. During an extension, only a smaller one counts.
-  void NoteLength(uint64_t length) { published_ = extensions_ > 0 ? std::min(published_, length) : length; }
+  // Records that the kernel gets this length. During an extension, only a smaller one counts. A smaller one
+  // needs a newer `version`, because the reply can be older than a write.
+  void NoteLength(uint64_t length, uint64_t version);
+  void NoteVersion(uint64_t version) { version_ = std::max(version_, version); }
+  // Records the length at the first open, or after a truncation by this mount.
+  void SetLength(uint64_t length);
+  // Records a write that publishes its bytes when it returns. It has replaced the zeros in `range`.
+  void NoteWrite(data::Range range);
+  // Returns whether a reply with this length would publish bytes before their extension has ended.
+  bool IsPremature(uint64_t length) const { return extensions_ > 0 && length > published_; }
 
-  // Records a writeback that ends at `end`, in a file of `length` bytes. Returns true if it shows a cleared
-  // page that no extension will drop. The caller must then drop it, and call NoteDropped with `epoch` or a
-  // larger value.
-  bool NoteWriteback(uint64_t end, uint64_t length, uint32_t epoch);
+  // Records a writeback that ends at `end`. Returns true if it has cleared the bytes of a write. The caller
+  // must then drop the page, and call NoteDropped with `epoch` or a larger value.
+  bool NoteWriteback(uint64_t end, uint32_t epoch);
   void NoteDropped(uint32_t epoch);
   // Returns whether `write` extends a last page that has been written back, and so is probably mapped.
   bool ExtendsMappedPage(data::Range write) const;
@@ -49,7 +56,9 @@ class ZeroedTails {
   };
 
   uint64_t published_ = UINT64_MAX;
-  uint64_t short_end_ = 0;  // The end of the last writeback that ended within a page.
+  uint64_t short_end_ = 0;    // The end of the last writeback that ended within a page.
+  uint64_t written_end_ = 0;  // The end of the writes since SetLength.
+  uint64_t version_ = 0;
   uint32_t extensions_ = 0;
   std::vector<Cleared> cleared_;
 };

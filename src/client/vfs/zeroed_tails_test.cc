@@ -20,10 +20,12 @@ std::string StoredBytes(const ZeroedTails& tails, const std::string& page) {
 
 TEST(ZeroedTails, IgnoresZerosOnlyInTheBytesThatAnExtensionHasNotPublished) {
   ZeroedTails tails;
-  tails.NoteLength(4);
+  tails.SetLength(4);
   tails.BeginExtension();
-  tails.NoteLength(8);
-  EXPECT_FALSE(tails.NoteWriteback(4, 8, 1)) << "the extension drops the page";
+  tails.NoteLength(8, 1);
+  tails.NoteLength(1, 1);
+  EXPECT_TRUE(tails.IsPremature(8));
+  EXPECT_FALSE(tails.NoteWriteback(4, 1)) << "the extension drops the page";
   EXPECT_EQ(StoredBytes(tails, "h0h000x0"), "h0h0--x-");
   tails.NotePublished(6);
   EXPECT_EQ(StoredBytes(tails, "h0h00000"), "h0h000--");
@@ -39,11 +41,15 @@ TEST(ZeroedTails, StoresAllZerosIfTheOldLengthIsUnknown) {
 
 TEST(ZeroedTails, AShortWritebackMarksThePageUntilItIsDropped) {
   ZeroedTails tails;
-  EXPECT_FALSE(tails.NoteWriteback(4, 4, 1));
-  EXPECT_FALSE(tails.NoteWriteback(data::PageOrigins::page_bytes(), 1 << 20, 1));
-  EXPECT_TRUE(tails.NoteWriteback(2, 4, 2));
+  tails.SetLength(8);
+  EXPECT_FALSE(tails.NoteWriteback(2, 1)) << "a truncation adds only zeros";
+  tails.NoteWrite({2, 4});
+  EXPECT_FALSE(tails.NoteWriteback(4, 1));
+  EXPECT_TRUE(tails.NoteWriteback(2, 2));
   tails.NoteDropped(1);
   EXPECT_EQ(StoredBytes(tails, "h000x0"), "h0--x0");
+  tails.NoteWrite({3, 4});
+  EXPECT_EQ(StoredBytes(tails, "h000x0"), "h0-0x0");
   tails.NoteDropped(2);
   EXPECT_EQ(StoredBytes(tails, "h000x0"), "h000x0");
 }
@@ -51,9 +57,9 @@ TEST(ZeroedTails, AShortWritebackMarksThePageUntilItIsDropped) {
 TEST(ZeroedTails, RecognizesAWriteThatExtendsAMappedPage) {
   const uint64_t page = data::PageOrigins::page_bytes();
   ZeroedTails tails;
-  tails.NoteLength(4);
+  tails.SetLength(4);
   EXPECT_FALSE(tails.ExtendsMappedPage({4, 8}));
-  tails.NoteWriteback(4, 4, 1);
+  tails.NoteWriteback(4, 1);
   EXPECT_TRUE(tails.ExtendsMappedPage({4, 8}));
   EXPECT_FALSE(tails.ExtendsMappedPage({0, 4}));
   tails.NotePublished(page + 4);
@@ -63,7 +69,8 @@ TEST(ZeroedTails, RecognizesAWriteThatExtendsAMappedPage) {
 TEST(ZeroedTails, TheNextPageAfterAGapIsASeparatePart) {
   const uint64_t page = data::PageOrigins::page_bytes();
   ZeroedTails tails;
-  ASSERT_TRUE(tails.NoteWriteback(2, 4, 1));
+  tails.NoteWrite({2, 4});
+  ASSERT_TRUE(tails.NoteWriteback(2, 1));
   const auto parts = tails.ListStoredParts(0, std::string(2 * page, 'x').replace(2, 2, 2, '\0'));
   ASSERT_EQ(parts.size(), 3u);
   EXPECT_EQ(parts[1].begin, 4u);
