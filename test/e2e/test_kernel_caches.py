@@ -453,6 +453,25 @@ def test_writeback_of_a_mapped_header_spares_concurrent_appends(box, views, scal
         assert [(view / name).read_bytes()[64:] for view in views[:2]] == [b"x" * 6000] * 2
 
 
+def test_a_mapping_can_clear_an_append_that_fstat_has_reported(box, views):
+    def append():
+        with opened(views[0] / "log", os.O_WRONLY | os.O_APPEND) as out:
+            for _ in range(30):
+                os.write(out, b"x" * 50)
+
+    (views[0] / "log").write_bytes(b"h")
+    with opened(views[0] / "log", os.O_RDWR) as fd:
+        os.pread(fd, 1, 0)
+        appender = box.fork(append)
+        for end in range(51, 1502, 50):
+            wait_until(lambda end=end: os.fstat(fd).st_size >= end, "the record appears", interval=0.0001)
+            with mmap.mmap(fd, end) as mapping:
+                mapping[end - 50 :] = bytes(50)
+                mapping.flush()
+        join_all([appender])
+    assert (views[1] / "log").read_bytes() == b"h" + bytes(1500)
+
+
 @pytest.mark.parametrize("writer, flags", [(0, os.O_APPEND), (1, os.O_APPEND), (0, 0)])
 def test_a_mapping_can_clear_the_bytes_that_were_just_added(views, writer, flags):
     (views[0] / "log").write_bytes(b"h")

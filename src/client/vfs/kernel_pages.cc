@@ -93,7 +93,7 @@ std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) 
 }
 
 bool KernelPages::TruncatedSince(const StalePages& stale) const {
-  return length_version_ > stale.version && length_ < stale.length;
+  return length_version_ > stale.version && std::max(length_, read_length_) < stale.length;
 }
 
 void KernelPages::NotePagesInvalidated(const StalePages& stale) {
@@ -111,6 +111,7 @@ void KernelPages::NotePagesInvalidated(const StalePages& stale) {
   if (stale.length <= length_) return;
   length_ = stale.length;
   length_version_ = stale.version;
+  read_length_ = 0;
 }
 
 // The kernel checks permissions with the attributes that it has applied, so a new mode or owner must not
@@ -140,6 +141,7 @@ void KernelPages::BeginTruncation(uint64_t length) {
 
 void KernelPages::NoteTruncated(uint64_t length) {
   max_length_ = length;
+  read_length_ = 0;
   tails_.SetLength(length);
 }
 
@@ -161,6 +163,7 @@ bool KernelPages::AdmitShortRead(const ShortRead& read, SteadyTime now) {
   if (read.version > length_version_ || (shrunk && read.version == length_version_)) {  // See TruncatedSince.
     if (shrunk && read.end < length_) tails_.NoteLength(length_ = read.end, read.version);
     length_version_ = read.version;
+    read_length_ = read.end > read.range.begin ? read.end : 0;
   }
   if (!shrunk) return true;
   // The pages were locked until the refusal, so the kernel has sent this request afterwards.
@@ -190,6 +193,7 @@ void KernelPages::NoteAttributes(const meta::Inode& inode) {
   if (!ever_opened_ || inode.version < length_version_) return;
   length_ = inode.length;
   length_version_ = inode.version;
+  read_length_ = 0;
   tails_.NoteLength(length_, inode.version);
   if (std::exchange(mtime_, inode.mtime) != inode.mtime) fetched_ = 0;
 }

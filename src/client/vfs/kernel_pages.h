@@ -165,6 +165,7 @@ class KernelPages {
   HandleId unconfirmed_open_ = 0;  // The open whose reply may not yet have dropped older pages.
   uint64_t length_ = 0;            // The newest length sent to the kernel.
   std::optional<uint64_t> length_version_;  // The version of `length_`. If unset, any version is newer.
+  uint64_t read_length_ = 0;                // The length of that version if a read has found it, or 0.
   uint32_t opens_ = 0, invalidations_ = 0;  // Open handles, and calls to Invalidate().
   Timestamp mtime_;                         // The last mtime sent to the kernel.
   uint32_t fetched_;                        // Pages read since `mtime_` changed.

@@ -41,6 +41,17 @@ TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 200)));
 }
 
+TEST_F(KernelPagesTest, ReadOfALaterVersionIsATruncationOnlyIfItEndsEarlier) {
+  pages_.ExpectLength(200);
+  const StalePages grown = pages_.FindStalePages(At(8, 200)).value();
+  for (const auto& [version, end] : {std::pair<uint64_t, uint64_t>(9, 200), {10, 150}}) {
+    KernelPages::ShortRead read{.range = {0, 4096}, .end = end, .version = version};
+    pages_.BeginShortRead(&read);
+    pages_.AdmitShortRead(read, {});
+    EXPECT_EQ(pages_.TruncatedSince(grown), end < 200);
+  }
+}
+
 TEST_F(KernelPagesTest, AnyLengthIsAGrowthWhenTheKernelsIsUnknown) {
   pages_.ForgetLength();
   EXPECT_TRUE(pages_.GrowsOverStalePages(At(7)));
