@@ -294,7 +294,7 @@ void Handlers::On(Exchange& x, const Write& op) {
     reply.Structs(fuse_write_out{.size = n});
   };
   if (needs_refresh && !flags.from_page_cache) return pages_.Refresh(x.request.inode, send_reply);
-  if (extends_mapped_page) pages_.RaiseDuringWrite(x.request.inode, op.offset + size);
+  if (extends_mapped_page) pages_.RefreshDuringWrite(x.request.inode, {op.offset, op.offset + size});
   if (bypassed_pages) return pages_.Post(x.request.inode, send_reply);
   send_reply();
   if (needs_refresh) pages_.Refresh(x.request.inode, [] {});

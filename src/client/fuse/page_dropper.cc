@@ -47,19 +47,29 @@ void PageDropper::Post(InodeId inode, std::function<void()> reply, uint64_t offs
   });
 }
 
-// The notification sets the length, and then waits for the page that the write has locked. So the reply
-// cannot wait for its end.
-void PageDropper::RaiseDuringWrite(InodeId inode, uint64_t length) {
-  const auto decided = std::make_shared<std::atomic<bool>>(false);
-  Run([this, inode, length, decided] {
-    Notify(inode, /*spares_reads=*/true, [&] {
-      if (!decided->exchange(true)) RaiseLength(fd_, inode, length);
+// The write has locked its last page unless that was cached. The notification then cannot return before the
+// reply, but no writeback can have cleared the page either.
+void PageDropper::RefreshDuringWrite(InodeId inode, data::Range write) {
+  enum Step { kQueued, kRaising, kRaised, kEnded };
+  const auto step = std::make_shared<std::atomic<Step>>(kQueued);
+  Run([this, inode, write, step] {
+    // Notify would wait for readers, and a writeback could clear the bytes meanwhile.
+    WaitForKernel(fd_, [&] {
+      if (Step queued = kQueued; step->compare_exchange_strong(queued, kRaising))
+        RaiseLength(fd_, inode, write.end);
+      return 0;
     });
+    if (Step raising = kRaising; !step->compare_exchange_strong(raising, kRaised)) return;
+    Drop(inode, write.begin, 0);  // This waits for the writebacks that show a cleared page.
+    Refresh(inode, [step] { *step = kEnded; });
   });
   AboutToBlock();
-  for (int waits = 0; !*decided && waits < 500; ++waits) SleepFor(std::chrono::microseconds(200));
-  // After the reply, the notification could undo a truncation.
-  if (decided->exchange(true)) SleepFor(std::chrono::milliseconds(1));
+  // Ends the job if it stays in `current` for too long. A late notification could undo a truncation.
+  for (const auto& [current, limit] : {std::pair(kQueued, 100), {kRaising, 2}, {kRaised, 250}}) {
+    const SteadyTime deadline = Clock::System().Steady() + std::chrono::milliseconds(limit);
+    while (*step == current && Clock::System().Steady() < deadline) SleepFor(std::chrono::microseconds(100));
+    if (Step late = current; step->compare_exchange_strong(late, kEnded)) return;
+  }
 }
 
 void PageDropper::Refresh(InodeId inode, std::function<void()> reply) {

@@ -28,9 +28,9 @@ class PageDropper : public JobQueue {
   // Like Post(), for a result of KernelCache::FindStalePages(). Also raises the kernel's length and notifies
   // the Vfs. `reply` may be null.
   void DropStalePages(const vfs::StalePages& stale, std::function<void()> reply);
-  // Raises the kernel's length to that of a write that still awaits its reply, so that no writeback clears
-  // the written bytes when the page is unlocked. Blocks for about a millisecond.
-  void RaiseDuringWrite(InodeId inode, uint64_t length);
+  // Call before the reply to a write that extends a mapped page. Raises the kernel's length, and drops the
+  // page, in which a writeback may have cleared the written bytes. Usually blocks for a few milliseconds.
+  void RefreshDuringWrite(InodeId inode, data::Range write);
   // Reads the attributes, drops the pages if they are stale, and then calls `reply`, possibly on this thread.
   void Refresh(InodeId inode, std::function<void()> reply);
   // Waits until the notifications that have passed KernelCache::BeginInvalidation have reached the kernel.
