@@ -131,10 +131,11 @@ Status Deployment::CheckHealth() const {
     if (check.severity() <= admin::Severity::kNotice || needs_mount) continue;
     if (check.name == "clock-skew" && scenario().wrong_clocks()) continue;
     // A cache disk that has had injected errors stays out of use until its process is restarted.
-    const auto needs_restart = [](const admin::Finding& f) {
-      return f.cause.ends_with("has failed repeatedly") || f.cause.ends_with("is full or fails");
+    const auto is_expected = [](const admin::Finding& f) {
+      return f.severity <= admin::Severity::kNotice || f.cause.ends_with("has failed repeatedly") ||
+             f.cause.ends_with("is full or fails");
     };
-    if (!check.findings.empty() && std::ranges::all_of(check.findings, needs_restart)) continue;
+    if (!check.findings.empty() && std::ranges::all_of(check.findings, is_expected)) continue;
     const admin::Finding finding = check.findings.empty() ? admin::Finding() : check.findings.front();
     return {Code::kUnavailable, fmt::format("{}: {}: {}", check.name, finding.object, finding.cause)};
   }
