@@ -431,19 +431,39 @@ def mapped(*paths):
         yield [stack.enter_context(mmap.mmap(stack.enter_context(opened(path, os.O_RDWR)), 0)) for path in paths]
 
 
+def store_to_header(path, stop):
+    """Changes the first byte through a mapping, and has the page written back, until the file `stop` exists."""
+    with opened(path, os.O_RDWR) as fd, mmap.mmap(fd, 64) as header:
+        while not stop.exists():
+            header[0] = 1 + header[0] % 100
+            # Unlike msync, this starts a writeback without waiting for a concurrent write (SYNC_FILE_RANGE_WRITE).
+            ctypes.CDLL(None).sync_file_range(fd, ctypes.c_long(0), ctypes.c_long(0), 2)
+
+
+def test_a_mapping_can_clear_a_write_while_its_page_is_written_back(box, views, scale):
+    path = views[0] / "log"
+    path.write_bytes(b"h" * 64)
+    storer = box.fork(store_to_header, path, box / "stop")
+    with opened(path, os.O_RDWR) as fd:
+        for _ in range(scale(20, 2000)):
+            os.ftruncate(fd, 64)
+            os.pwrite(fd, b"x" * 20, 64)
+            with mmap.mmap(fd, 84) as mapping:
+                # If the kernel has cleared the page, the store of zeros would not be a change.
+                wait_until(lambda: mapping[64:] == b"x" * 20, "the mapping shows the write", interval=0.001)
+                mapping[74:] = bytes(10)
+                mapping.flush()
+            assert (views[1] / "log").read_bytes()[64:] == b"x" * 10 + bytes(10)
+    (box / "stop").touch()
+    join_all([storer])
+
+
 @pytest.mark.parametrize("appender", [0, 1], ids=["same mount", "other mount"])
 def test_writeback_of_a_mapped_header_spares_concurrent_appends(box, views, scale, appender):
-    def store(path):
-        with opened(path, os.O_RDWR) as fd, mmap.mmap(fd, 64) as header:
-            while not (box / path.name).exists():
-                header[0] = 1 + header[0] % 100
-                # Unlike msync, this starts a writeback without waiting for the append (SYNC_FILE_RANGE_WRITE).
-                ctypes.CDLL(None).sync_file_range(fd, ctypes.c_long(0), ctypes.c_long(0), 2)
-
     for name in (f"log{i}" for i in range(scale(4, 200))):
         path = views[0] / name
         path.write_bytes(b"h" * 64)
-        storer = box.fork(store, path)
+        storer = box.fork(store_to_header, path, box / name)
         wait_until(lambda path=path: path.read_bytes()[0] != ord("h"), "the header is mapped", interval=0.001)
         with opened(views[appender] / name, os.O_WRONLY | os.O_APPEND) as fd:
             for _ in range(40):

@@ -164,6 +164,7 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
   if (c.meta.shared()) {
     node->WithPages([&](KernelPages& pages) {
       pages.NoteRead(n, fills_pages);
+      if (fills_pages) pages.NoteFilled(short_read.range);
       pages.BeginShortRead(&short_read);
     });
   }
@@ -340,10 +341,18 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
       });
     }
   } else if (meta.shared() && flags.from_page_cache && !bytes.is_zero()) {
+    bool warns = false;
     const std::vector<data::Range> parts = node.WithPages([&](KernelPages& pages) {
-      if (flags.needs_refresh != nullptr) *flags.needs_refresh = pages.NoteWriteback(offset + n);
+      if (flags.needs_refresh != nullptr && (*flags.needs_refresh = pages.NoteWriteback(offset + n)))
+        warns = pages.TakeClearingWarning();
       return pages.zeroed_tails().ListStoredParts(offset, bytes.view());
     });
+    if (warns) {
+      LogWarning(
+          "the kernel has cleared the bytes of a write in a mapped page; the file retains them, but this "
+          "mount can show zeros for a moment",
+          {{"inode", node.id}, {"offset", offset + n}});
+    }
     for (const data::Range& part : parts)
       RETURN_IF_ERROR(
           WriteShared(node, part.begin, bytes.Sub(part.begin - offset, part.size()), write, length));

@@ -63,8 +63,8 @@ void KernelPages::ConfirmOpen(HandleId handle) {
 void KernelPages::Close() {
   if (opens_ == 0 || --opens_ > 0) return;
   if (!written_.empty()) Invalidate();
-  tails_.NoteDropped(invalidations_);  // The next open drops the pages if they are stale.
-  ever_fetched_ = ever_filled_ = warned_ = false;
+  tails_.NoteFilled({0, UINT64_MAX});  // The next open drops the pages if they are stale.
+  ever_fetched_ = ever_filled_ = warned_ = warned_of_clearing_ = false;
   if (truncations_ == 0) watched_ = false;  // Otherwise EndTruncation needs it.
 }
 
@@ -103,7 +103,6 @@ void KernelPages::NotePagesInvalidated(const StalePages& stale) {
     fetched_ = 0;
     tails_.NotePublished(stale.length);
     tails_.NoteVersion(stale.version);
-    tails_.NoteDropped(stale.invalidations);
   }
   dropped_ = std::max(dropped_, stale.writes);
   const auto since = static_cast<ptrdiff_t>(std::min<uint64_t>(writes_ - stale.writes, written_.size()));
@@ -227,7 +226,7 @@ void KernelPages::NoteWrite(data::Range range, bool appended, bool awaits_refres
 }
 
 bool KernelPages::NoteWriteback(uint64_t end) {
-  if (!tails_.NoteWriteback(end, invalidations_ + 1)) return false;
+  if (!tails_.NoteWriteback(end)) return false;
   Invalidate();
   return true;
 }

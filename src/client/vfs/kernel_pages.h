@@ -73,6 +73,10 @@ class KernelPages {
   // Call before storing a writeback that ends at `end`. Returns whether the kernel has cleared a part of its
   // page, in which case the pages are now stale.
   bool NoteWriteback(uint64_t end);
+  bool TakeClearingWarning() {
+    return !std::exchange(warned_of_clearing_, true);
+  }  // Once until the last Close.
+  void NoteFilled(data::Range range) { tails_.NoteFilled(range); }
   const ZeroedTails& zeroed_tails() const { return tails_; }
   // See KernelCache::BeginExtension.
   void BeginExtension() { tails_.BeginExtension(); }
@@ -170,7 +174,7 @@ class KernelPages {
   Timestamp mtime_;                         // The last mtime sent to the kernel.
   uint32_t fetched_;                        // Pages read since `mtime_` changed.
   uint32_t old_mtime_replies_ = ~0u;        // Replies with the old mtime since the last write.
-  bool ever_opened_ = false, ever_fetched_ = false, ever_filled_ = false;
+  bool ever_opened_ = false, ever_fetched_ = false, ever_filled_ = false, warned_of_clearing_ = false;
   // The number of writes, and its values at the last overwrite and the last invalidation of ranges.
   uint64_t writes_ = 0, last_overwrite_ = 0, dropped_ = 0;
   std::vector<data::Range> written_;       // Written ranges whose pages have not been invalidated yet.

@@ -25,28 +25,25 @@ void ZeroedTails::SetLength(uint64_t length) {
 void ZeroedTails::NoteWrite(data::Range range) {
   written_end_ = std::max(written_end_, range.end);
   NotePublished(range.end);
-  for (const Cleared& old : std::exchange(cleared_, {})) {
-    if (old.range.begin < range.begin)
-      cleared_.push_back({{old.range.begin, std::min(old.range.end, range.begin)}, old.epoch});
-    if (old.range.end > range.end)
-      cleared_.push_back({{std::max(old.range.begin, range.end), old.range.end}, old.epoch});
-  }
+  NoteFilled(range);
 }
 
-bool ZeroedTails::NoteWriteback(uint64_t end, uint32_t epoch) {
+bool ZeroedTails::NoteWriteback(uint64_t end) {
   const uint64_t page_bytes = data::PageOrigins::page_bytes();
   if (end % page_bytes == 0) return false;
   short_end_ = end;
   if (end >= written_end_) return false;
   const data::Range range{end, std::min(written_end_, end - end % page_bytes + page_bytes)};
-  std::erase_if(cleared_,
-                [&](const Cleared& old) { return old.range.begin == end && old.range.end <= range.end; });
-  cleared_.push_back({range, epoch});
+  NoteFilled(range);  // This avoids overlaps.
+  cleared_.push_back(range);
   return true;
 }
 
-void ZeroedTails::NoteDropped(uint32_t epoch) {
-  std::erase_if(cleared_, [&](const Cleared& cleared) { return cleared.epoch <= epoch; });
+void ZeroedTails::NoteFilled(data::Range range) {
+  for (const data::Range& old : std::exchange(cleared_, {})) {
+    if (old.begin < range.begin) cleared_.push_back({old.begin, std::min(old.end, range.begin)});
+    if (old.end > range.end) cleared_.push_back({std::max(old.begin, range.end), old.end});
+  }
 }
 
 bool ZeroedTails::ExtendsMappedPage(data::Range write) const {
@@ -59,8 +56,8 @@ std::vector<data::Range> ZeroedTails::ListStoredParts(uint64_t offset, std::stri
   const uint64_t end = offset + bytes.size(), unpublished = extensions_ > 0 ? published_ : UINT64_MAX;
   if (end <= unpublished && cleared_.empty()) return {{offset, end}};
   const auto may_be_cleared = [&](uint64_t at) {
-    return at >= unpublished || std::ranges::any_of(cleared_, [&](const Cleared& cleared) {
-             return cleared.range.begin <= at && at < cleared.range.end;
+    return at >= unpublished || std::ranges::any_of(cleared_, [&](const data::Range& cleared) {
+             return cleared.begin <= at && at < cleared.end;
            });
   };
   std::vector<data::Range> parts;

@@ -40,9 +40,11 @@ class ZeroedTails {
   bool IsPremature(uint64_t length) const { return extensions_ > 0 && length > published_; }
 
   // Records a writeback that ends at `end`. Returns true if it has cleared the bytes of a write. The caller
-  // must then drop the page, and call NoteDropped with `epoch` or a larger value.
-  bool NoteWriteback(uint64_t end, uint32_t epoch);
-  void NoteDropped(uint32_t epoch);
+  // must then drop the page.
+  bool NoteWriteback(uint64_t end);
+  // Records that the kernel is reading the pages of `range`, so that it has none of their old contents. The
+  // end of a drop would be too late, because a process can have stored zeros to the new page by then.
+  void NoteFilled(data::Range range);
   // Returns whether `write` extends a last page that has been written back, and so is probably mapped.
   bool ExtendsMappedPage(data::Range write) const;
 
@@ -50,17 +52,12 @@ class ZeroedTails {
   std::vector<data::Range> ListStoredParts(uint64_t offset, std::string_view bytes) const;
 
  private:
-  struct Cleared {
-    data::Range range;
-    uint32_t epoch;
-  };
-
   uint64_t published_ = UINT64_MAX;
   uint64_t short_end_ = 0;    // The end of the last writeback that ended within a page.
   uint64_t written_end_ = 0;  // The end of the writes since SetLength.
   uint64_t version_ = 0;
   uint32_t extensions_ = 0;
-  std::vector<Cleared> cleared_;
+  std::vector<data::Range> cleared_;  // Each is within one page.
 };
 
 }  // namespace curvefs::vfs

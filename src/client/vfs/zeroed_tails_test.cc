@@ -25,7 +25,7 @@ TEST(ZeroedTails, IgnoresZerosOnlyInTheBytesThatAnExtensionHasNotPublished) {
   tails.NoteLength(8, 1);
   tails.NoteLength(1, 1);
   EXPECT_TRUE(tails.IsPremature(8));
-  EXPECT_FALSE(tails.NoteWriteback(4, 1)) << "the extension drops the page";
+  EXPECT_FALSE(tails.NoteWriteback(4)) << "the extension drops the page";
   EXPECT_EQ(StoredBytes(tails, "h0h000x0"), "h0h0--x-");
   tails.NotePublished(6);
   EXPECT_EQ(StoredBytes(tails, "h0h00000"), "h0h000--");
@@ -39,18 +39,18 @@ TEST(ZeroedTails, StoresAllZerosIfTheOldLengthIsUnknown) {
   EXPECT_EQ(StoredBytes(tails, "h000"), "h000");
 }
 
-TEST(ZeroedTails, AShortWritebackMarksThePageUntilItIsDropped) {
+TEST(ZeroedTails, AShortWritebackMarksThePageUntilItIsReadAgain) {
   ZeroedTails tails;
   tails.SetLength(8);
-  EXPECT_FALSE(tails.NoteWriteback(2, 1)) << "a truncation adds only zeros";
+  EXPECT_FALSE(tails.NoteWriteback(2)) << "a truncation adds only zeros";
   tails.NoteWrite({2, 4});
-  EXPECT_FALSE(tails.NoteWriteback(4, 1));
-  EXPECT_TRUE(tails.NoteWriteback(2, 2));
-  tails.NoteDropped(1);
+  EXPECT_FALSE(tails.NoteWriteback(4));
+  EXPECT_TRUE(tails.NoteWriteback(2));
+  tails.NoteFilled({4096, 8192});
   EXPECT_EQ(StoredBytes(tails, "h000x0"), "h0--x0");
   tails.NoteWrite({3, 4});
   EXPECT_EQ(StoredBytes(tails, "h000x0"), "h0-0x0");
-  tails.NoteDropped(2);
+  tails.NoteFilled({0, 4096});
   EXPECT_EQ(StoredBytes(tails, "h000x0"), "h000x0");
 }
 
@@ -59,7 +59,7 @@ TEST(ZeroedTails, RecognizesAWriteThatExtendsAMappedPage) {
   ZeroedTails tails;
   tails.SetLength(4);
   EXPECT_FALSE(tails.ExtendsMappedPage({4, 8}));
-  tails.NoteWriteback(4, 1);
+  tails.NoteWriteback(4);
   EXPECT_TRUE(tails.ExtendsMappedPage({4, 8}));
   EXPECT_FALSE(tails.ExtendsMappedPage({0, 4}));
   tails.NotePublished(page + 4);
@@ -70,7 +70,7 @@ TEST(ZeroedTails, TheNextPageAfterAGapIsASeparatePart) {
   const uint64_t page = data::PageOrigins::page_bytes();
   ZeroedTails tails;
   tails.NoteWrite({2, 4});
-  ASSERT_TRUE(tails.NoteWriteback(2, 1));
+  ASSERT_TRUE(tails.NoteWriteback(2));
   const auto parts = tails.ListStoredParts(0, std::string(2 * page, 'x').replace(2, 2, 2, '\0'));
   ASSERT_EQ(parts.size(), 3u);
   EXPECT_EQ(parts[1].begin, 4u);
