@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Implements `make demo`: builds the programs with the preset `quick`, and runs each part of the demo as soon as it can.
-# The output of the build goes to build/demo.log.
+# The output of the build goes to build/demo*.log.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 preset=$(scripts/deps.sh --preset quick) log=build/demo.log
 curvefs=build/$preset/curvefs
 mkdir -p build
+{ : >"$log"; } 2>/dev/null || { echo "demo: cannot write to $PWD/build; run it as the owner of that directory, or in a new clone" >&2 && exit 1; }
 # Each background job gets a process group, so that an interrupt can end all of it.
 background() { set -m && { "$@" </dev/null & } && set +m; }
 trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null; done' EXIT
@@ -51,6 +52,7 @@ if [ "${CLIENT_ONLY:-0}" = 0 ]; then
   echo
   wait
   scripts/deps.sh build demo # This shows any error of the first attempt, and may ask for a password.
+  log=build/demo-servers.log
   background scripts/build.sh "$preset" curvefs-mds curvefs-metaserver >"$log" 2>&1
   await $! "$log" "Building the servers" $((160 / cores))
   scripts/demo_cluster.sh "$curvefs" || [ $? -eq 77 ]

@@ -15,7 +15,7 @@ write_across_a_crash() {
 
 echo "On one machine, CurveFS needs no server."
 if ! can_mount; then
-  echo "/dev/fuse is not available, so this demo uses the client library instead of a mount."
+  echo "This user cannot mount with /dev/fuse, so this demo uses the client library instead of a mount."
   echo "To mount in a container, start it with --device /dev/fuse --cap-add SYS_ADMIN."
   step "Create a file system, and copy $files files into it (curvefs cp -r)" \
     "$curvefs" cp -r --standalone "$dir" "$source" curvefs:///project

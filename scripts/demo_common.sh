@@ -22,13 +22,17 @@ dir=$work/fs cluster=$work/cluster one=$work/one two=$work/two log=$work/errors
 mkdir "$one" "$two"
 cleanup() {
   local code=$?
-  trap - EXIT INT TERM
+  # A second interrupt must not end the cleanup. The commands below inherit this setting.
+  trap '' INT TERM HUP PIPE
+  trap - EXIT
+  [ $code -le 128 ] || printf '\ndemo: interrupted; cleaning up\n' >&2 || true
+  # /proc/mounts has no symbolic links and escapes spaces, so match only the unique end of the path.
   for mnt in "$one" "$two"; do
-    ! grep -qF " $mnt fuse" /proc/mounts || "$curvefs" umount "$mnt" 2>/dev/null ||
+    ! grep -qF "/${work##*/}/${mnt##*/} fuse" /proc/mounts || "$curvefs" umount "$mnt" 2>/dev/null ||
       "$curvefs" umount --lazy "$mnt" 2>/dev/null || umount -l "$mnt" 2>/dev/null || true
   done
   [ ! -d "$cluster" ] || "$curvefs" cluster down --force "$cluster" >/dev/null 2>&1 || true
-  if [ $code -ne 0 ] && [ $code -ne 77 ]; then
+  if [ $code -ne 0 ] && [ $code -ne 77 ] && [ $code -le 128 ]; then
     echo "demo: failed" >&2
     [ ! -s "$log" ] || head -20 "$log" >&2
     [ ! -s "$dir/curvefs.log" ] || tail -20 "$dir/curvefs.log" >&2

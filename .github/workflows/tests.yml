@@ -11,7 +11,7 @@ concurrency:
 jobs:
   debian-12:
     uses: ./.github/workflows/make.yml
-    with: {name: debian-12, arguments: test EXTRA_TESTS="long lint asan-ci soak nemesis checker"}
+    with: {name: debian-12, arguments: test EXTRA_TESTS="lint asan-ci soak nemesis checker long"}
   debian-13:
     uses: ./.github/workflows/make.yml
     with: {name: debian-13, arguments: demo test, image: "debian:13"}

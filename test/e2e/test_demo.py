@@ -16,7 +16,7 @@ SCRIPTS = HERE.parents[1] / "scripts"
 @pytest.fixture
 def run_demo(box):
     """Returns a function that runs a demo script and checks that it leaves nothing behind."""
-    temporary = box.mkdir("tmp")
+    temporary = box.mkdir("tmp dir")
 
     def run(script, curvefs, prefix=(), **options):
         box.run(*prefix, SCRIPTS / script, curvefs, env={"TMPDIR": temporary, "DEMO_SOURCE": sample_tree()}, **options)
@@ -36,6 +36,14 @@ def test_standalone_demo_reports_a_failed_mount(box, run_demo):
                                  f'exec {box.program("curvefs")} "$@"\n')
     broken.chmod(0o755)
     run_demo("demo.sh", broken, code=ANY_FAILURE, says="simulated failure")
+
+
+def test_second_interrupt_does_not_end_the_cleanup(box, run_demo):
+    require_fuse()
+    interrupting = box.write("interrupting", '#!/bin/sh\ncase $1 in snapshot | umount) kill -TERM 0;; esac\n'
+                                             f'exec {box.program("curvefs")} "$@"\n')
+    interrupting.chmod(0o755)
+    run_demo("demo.sh", interrupting, prefix=["setsid", "--wait"], code=ANY_FAILURE, says="interrupted")
 
 
 @pytest.mark.long
