@@ -23,4 +23,12 @@ if ! output=$(cmake --preset "$preset" "-DCURVEFS_CLIENT_ONLY=$client_only" "-DC
   echo "$output" >&2
   exit 1
 fi
+# A package's files keep their old modification times, so ninja does not notice an upgrade. Clang then rejects its
+# precompiled header.
+for header in build/"$preset"/CMakeFiles/*/cmake_pch.hxx.pch; do
+  [ -e "$header" ] || continue
+  upgraded=$(ninja -C "build/$preset" -t deps "${header#build/"$preset"/}" | sed -n 's|^ *\(/usr/.*\)|\1|p' |
+    xargs -r sh -c 'find "$@" -cnewer "$0"' "$header" 2>&1) || true
+  [ -z "$upgraded" ] || rm "$header"
+done
 cmake --build --preset "$preset" -j "${JOBS:-$(nproc)}" --target "$@"
