@@ -17,6 +17,8 @@ type Violation struct {
 	culprit *Call
 	related History // The calls that can explain the result, including the culprit.
 	value   byte    // If not 0, the wrong value that the culprit has read.
+	// The culprit has found zeros or an early end just after another mount's truncation. FUSE cannot exclude that.
+	resizeRace bool
 }
 
 // String prints the culprit, the related calls that overlap it, and the last few before it.
@@ -46,6 +48,16 @@ func (k *checker) check(h History) *Violation {
 		return v
 	}
 	return k.checkData(h)
+}
+
+// tolerates reports whether the violation is the race that the semantics permit in rare cases, and counts it if so.
+// The first one and one in 25 rounds are rare; version 0.1.0 exceeds that at once. The mounts must log the risk.
+func (k *checker) tolerates(v *Violation, workload string) bool {
+	if !v.resizeRace || workload == "locks" || k.counts["resize races"] > k.counts["rounds"]/25 {
+		return false
+	}
+	k.counts["resize races"]++
+	return true
 }
 
 // checkRates returns an error if an outcome that is permitted only as an exception was frequent.

@@ -214,6 +214,16 @@ func TestExceptionsMustBeRare(t *testing.T) {
 }
 
 // The models rely on unique values, and on a sync after each write.
+func TestResizeRacesAreToleratedOnlyIfRareAndUnlocked(t *testing.T) {
+	k, race := checker{counts: map[string]int{"rounds": 24}}, &Violation{resizeRace: true}
+	if k.tolerates(&Violation{}, "status") || k.tolerates(race, "locks") {
+		t.Error("another kind of violation was tolerated")
+	}
+	if !k.tolerates(race, "status") || k.tolerates(race, "status") {
+		t.Error("exactly one race in 24 rounds must be tolerated")
+	}
+}
+
 func TestRoundsHaveUniqueValuesAndSyncAllWrites(t *testing.T) {
 	for workload, actions := range workloads {
 		for seed := range uint64(50) {

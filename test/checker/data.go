@@ -199,6 +199,10 @@ func (k *checker) checkBytes(f *fileHistory) *Violation {
 	if value := culprit.byteAt(at); value != 0 && value != absent {
 		// Writes that merely extend the file beyond the byte do not matter.
 		v.related, v.value = v.related.filter(func(c *Call) bool { return !c.writes() || c.Offset <= at }), byte(value)
+	} else if culprit.reads() {
+		v.resizeRace = f.truncations.any(func(t *Call) bool {
+			return t.mount() != culprit.mount() && t.overlaps(culprit.Start-truncationLag, culprit.End)
+		})
 	}
 	return v
 }

@@ -75,7 +75,9 @@ func runRounds() error {
 			return fmt.Errorf("round %d of %s with seed %d: %w", round, workload, *seed, err)
 		}
 		k.counts["rounds"]++
-		if v := k.check(h); v != nil {
+		if v := k.check(h); v != nil && k.tolerates(v, workload) {
+			fmt.Printf("tolerated race in round %d of %s with seed %d: %s\n", round, workload, *seed, v)
+		} else if v != nil {
 			k.counts["violations"]++
 			fmt.Printf("violation in round %d of %s with seed %d: %s\n", round, workload, *seed, v)
 			if *verbose {

@@ -83,6 +83,9 @@ func (k *checker) checkNames(h History) *Violation {
 			k.counts["ESTALE"]++
 		case c.Errno == unix.EIO && c.opendir != nil && wasTakenForRemoved(c, changes):
 			k.counts["ESTALE"]++
+		case c.Op == "link" && c.Errno == unix.ENOENT && concurrent.any(func(other *Call) bool {
+			return other.mount() == c.mount() && other.is("unlink", "rename")
+		}): // The kernel can count the removal of another name of the file twice.
 		case c.observes():
 			history.add(c, since, since, nameStep{c, begin})
 			history.add(c, c.End, c.End, nameStep{c, end})

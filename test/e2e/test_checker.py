@@ -26,6 +26,7 @@ def run_checker(box, seconds, seed, *args, wrapper=()):
         pytest.fail(output, pytrace=False)
     print(output)
     assert re.search(r"^calls: [1-9]", output, re.MULTILINE)
+    return output
 
 
 @pytest.fixture(scope="module")
@@ -53,10 +54,12 @@ def contained_mounts(cluster, module_box):
 def test_mounts_agree_with_the_semantics(box, contained_mounts, workload, scale, seed, pytestconfig):
     paths, enter = contained_mounts
     seconds = (pytestconfig.getoption("checker_seconds") or scale(40, 3600)) / len(WORKLOADS)
-    run_checker(box, seconds, seed, "-workloads", workload, "-pid-namespace", "/proc/1/ns/pid", *paths, wrapper=enter)
+    output = run_checker(box, seconds, seed, "-workloads", workload, "-pid-namespace", "/proc/1/ns/pid", *paths, wrapper=enter)
+    for mount in re.findall(r"^=> +\S+ +\S+ +([ABC])\d", output, re.MULTILINE):  # the readers in the tolerated races
+        assert "the size of a shared file has changed" in read_log(Path(f"{paths['ABC'.index(mount)]}.log"))
 
 
 def test_local_file_system_agrees_with_the_semantics(box, seed):
     """The models must not demand more than a local file system provides."""
     require_root()
-    run_checker(box, 3, seed, *[box.mkdir("local")] * 3)
+    assert "tolerated" not in run_checker(box, 3, seed, *[box.mkdir("local")] * 3)

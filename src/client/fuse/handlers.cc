@@ -293,7 +293,9 @@ void Handlers::On(Exchange& x, const Write& op) {
     if (extended != nullptr) extended->EndExtension(inode);
     reply.Structs(fuse_write_out{.size = n});
   };
-  if (needs_refresh && !flags.from_page_cache) return pages_.Refresh(x.request.inode, send_reply);
+  // Any other write may have locked its pages until the reply.
+  if (needs_refresh && !flags.from_page_cache && (flags.append || flags.direct))
+    return pages_.Refresh(x.request.inode, send_reply);
   if (extends_mapped_page) pages_.RefreshDuringWrite(x.request.inode, {op.offset, op.offset + size});
   if (bypassed_pages) return pages_.Post(x.request.inode, send_reply);
   send_reply();

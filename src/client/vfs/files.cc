@@ -164,7 +164,7 @@ Result<BufferList> VfsImpl::Read(InodeId id, HandleId handle, uint64_t offset, s
   if (c.meta.shared()) {
     node->WithPages([&](KernelPages& pages) {
       pages.NoteRead(n, fills_pages);
-      if (fills_pages) pages.NoteFilled(short_read.range);
+      if (fills_pages) pages.NoteFilled(short_read.range, short_read.thread, c.clock.Steady());
       pages.BeginShortRead(&short_read);
     });
   }
@@ -271,6 +271,24 @@ Result<size_t> VfsImpl::Write(InodeId id, HandleId handle, uint64_t offset, Buff
   c.bytes_written.fetch_add(n, std::memory_order_relaxed);
   if (flags.sync && n > 0) RETURN_IF_ERROR(Fsync(id, handle, true));
   return n;
+}
+
+// read(2) asks for the attributes first, which drops such pages. sendfile(2) and mappings do not.
+static bool MayLackWrite(Node& node, data::Range write, SteadyTime now) {
+  bool warns = false;
+  const bool races = node.WithPages([&](KernelPages& pages) {
+    if (!pages.TakeRacingFill(write, client::CallerThread(), now)) return false;
+    warns = pages.TakeRacingFillWarning();
+    return true;
+  });
+  if (warns) {
+    LogWarning(
+        "a page was read while another thread may have been writing it; in rare cases, sendfile and mappings "
+        "on "
+        "this mount show the old data for a moment after the write",
+        {{"inode", node.id}});
+  }
+  return races;
 }
 
 Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice bytes,
@@ -380,6 +398,9 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
   if (meta.shared() && !flags.from_page_cache)
     node.WithPages(
         [&](KernelPages& pages) { pages.NoteWrite({offset, offset + n}, at_end, awaits_refresh); });
+  if (meta.shared() && !flags.from_page_cache && !flags.append && !flags.direct &&
+      flags.needs_refresh != nullptr)
+    *flags.needs_refresh = MayLackWrite(node, {offset, offset + n}, clock.Steady());
   if (touch && (!later || privileged)) {
     const Timestamp now = clock.Wall();
     const auto touched = meta.Execute(

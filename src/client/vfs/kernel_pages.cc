@@ -64,7 +64,8 @@ void KernelPages::Close() {
   if (opens_ == 0 || --opens_ > 0) return;
   if (!written_.empty()) Invalidate();
   tails_.NoteFilled({0, UINT64_MAX});  // The next open drops the pages if they are stale.
-  ever_fetched_ = ever_filled_ = warned_ = warned_of_clearing_ = false;
+  ever_fetched_ = ever_filled_ = warned_ = warned_of_clearing_ = warned_of_fill_ = false;
+  fills_ = std::vector<Fill>();
   if (truncations_ == 0) watched_ = false;  // Otherwise EndTruncation needs it.
 }
 
@@ -223,6 +224,23 @@ void KernelPages::NoteWrite(data::Range range, bool appended, bool awaits_refres
   if (written_.empty() || written_.back().end != range.begin) written_.push_back(range);
   written_.back().end = range.end;
   if (written_.size() > kMax) Invalidate();
+}
+
+void KernelPages::NoteFilled(data::Range range, uint32_t thread, SteadyTime now) {
+  constexpr size_t kMaxFills = 16;
+  tails_.NoteFilled(range);
+  if (fills_.size() == kMaxFills) fills_.erase(fills_.begin());
+  fills_.push_back({range, thread, now});
+}
+
+// The kernel serializes the writes to a file, so a fill before the previous write cannot have raced.
+bool KernelPages::TakeRacingFill(data::Range write, uint32_t thread, SteadyTime now) {
+  const bool races = std::ranges::any_of(fills_, [&](const Fill& fill) {
+    return fill.range.begin < write.end && write.begin < fill.range.end &&
+           (thread == 0 || fill.thread != thread) && now < fill.at + 4 * kResumeTime;
+  });
+  fills_.clear();
+  return races;
 }
 
 bool KernelPages::NoteWriteback(uint64_t end) {

@@ -76,7 +76,14 @@ class KernelPages {
   bool TakeClearingWarning() {
     return !std::exchange(warned_of_clearing_, true);
   }  // Once until the last Close.
-  void NoteFilled(data::Range range) { tails_.NoteFilled(range); }
+  // Call before serving a read for the page cache. `thread` is 0 if it is unknown.
+  void NoteFilled(data::Range range, uint32_t thread, SteadyTime now);
+  // Call after accepting a write(2) through the page cache. Returns whether another thread may have read its
+  // pages between the kernel's copy and now, so that they lack the data.
+  bool TakeRacingFill(data::Range write, uint32_t thread, SteadyTime now);
+  bool TakeRacingFillWarning() {
+    return !std::exchange(warned_of_fill_, true);
+  }  // Once until the last Close.
   const ZeroedTails& zeroed_tails() const { return tails_; }
   // See KernelCache::BeginExtension.
   void BeginExtension() { tails_.BeginExtension(); }
@@ -174,9 +181,16 @@ class KernelPages {
   Timestamp mtime_;                         // The last mtime sent to the kernel.
   uint32_t fetched_;                        // Pages read since `mtime_` changed.
   uint32_t old_mtime_replies_ = ~0u;        // Replies with the old mtime since the last write.
-  bool ever_opened_ = false, ever_fetched_ = false, ever_filled_ = false, warned_of_clearing_ = false;
+  bool ever_opened_ = false, ever_fetched_ = false, ever_filled_ = false, warned_of_clearing_ = false,
+       warned_of_fill_ = false;
   // The number of writes, and its values at the last overwrite and the last invalidation of ranges.
   uint64_t writes_ = 0, last_overwrite_ = 0, dropped_ = 0;
+  struct Fill {
+    data::Range range;
+    uint32_t thread;
+    SteadyTime at;
+  };
+  std::vector<Fill> fills_;                // The last few since the last write.
   std::vector<data::Range> written_;       // Written ranges whose pages have not been invalidated yet.
   uint32_t mode_ = 0, uid_ = 0, gid_ = 0;  // The last ones sent to the kernel.
   data::Range refused_;                    // The short read that awaits its retry.

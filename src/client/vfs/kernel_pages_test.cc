@@ -33,6 +33,20 @@ TEST_F(KernelPagesTest, KeepsPagesWhileTheInodeIsIdle) {
   EXPECT_FALSE(KernelPages(pages_.Save()).Open(At(7), kSecond));
 }
 
+TEST_F(KernelPagesTest, OnlyARecentFillByAnotherThreadRacesWithAWrite) {
+  const SteadyTime now{std::chrono::hours(1)};
+  const auto races = [&](uint32_t reader, uint32_t writer, uint64_t offset, Duration age) {
+    pages_.NoteFilled({0, 4096}, reader, now - age);
+    return pages_.TakeRacingFill({offset, offset + 10}, writer, now);
+  };
+  EXPECT_TRUE(races(1, 2, 0, {}));
+  EXPECT_FALSE(pages_.TakeRacingFill({0, 10}, 2, now)) << "the fill preceded the previous write";
+  EXPECT_TRUE(races(0, 0, 0, {}));
+  EXPECT_FALSE(races(1, 1, 0, {}));
+  EXPECT_FALSE(races(1, 2, 4096, {}));
+  EXPECT_FALSE(races(1, 2, 0, std::chrono::seconds(1)));
+}
+
 TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(7, 200)));
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 50)));

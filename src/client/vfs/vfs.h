@@ -336,7 +336,7 @@ class Vfs {
     // kernel learns the new length.
     bool* bypassed_pages = nullptr;
     // Receives whether the caller must also raise the kernel's length, and then drop the last page again. For
-    // writeback, it does so after the reply.
+    // writeback, and for a write through the page cache, it does so after the reply.
     bool* needs_refresh = nullptr;
     // Receives whether the write has gone through the last page, which is mapped, and has extended the file.
     bool* extends_mapped_page = nullptr;
