@@ -1,5 +1,6 @@
 """`curvefs cluster`: starting and stopping a cluster, killed servers, and power failures."""
 import contextlib
+import os
 import shutil
 import signal
 import socket
@@ -194,3 +195,106 @@ def test_rolled_back_metaserver_cannot_outvote_synced_changes(box, private_clust
     cluster.kill("metaserver1")  # the quorum now needs the rebuilt replica
     with fs.mount(foreground=True) as mount:
         assert all(has_data(mount / name, data) for name, data in files.items())
+
+
+# ---- Growth from one metaserver
+
+@pytest.fixture
+def one_server(box):
+    """A cluster with one process of each kind, whose MDS schedules quickly."""
+    cluster = Cluster(box).up_small("--metaservers", 1)
+    cluster.replace_mds("--heartbeat-interval", "200ms", "--unstable-after", "1s")
+    return cluster
+
+
+def add_metaserver(cluster, number):
+    """Starts a metaserver in a new zone, outside the supervisor."""
+    listen, grpc = (f"127.0.0.1:{port}" for port in system.free_ports(2))
+    return cluster.box.spawn(cluster.box.program("curvefs-metaserver"), "--dir", cluster.box / f"added{number}",
+                             "--mds", cluster.mds, "--cluster", cluster.name, "--pool", "cluster", "--zone", f"zone{number}",
+                             "--host-name", f"host{number}", "--listen", listen, "--grpc-listen", grpc, "--metrics", "off",
+                             log=f"added{number}")
+
+
+def wait_for_members(cluster, voters, learners):
+    def roles():
+        return {tuple(sorted(peer["learner"] for peer in row["peers"])) for row in cluster.json("copyset", "list")}
+    wait_until(lambda: roles() == {(False,) * voters + (True,) * learners}, lambda: f"the members change:\n{cluster.events()}",
+               retry_on=AssertionError, interval=0.2)
+
+
+def restore_metaserver(cluster, backup):
+    cluster.kill("metaserver1")
+    shutil.rmtree(cluster.dir / "metaserver1")
+    backup.rename(cluster.dir / "metaserver1")
+    cluster.start("metaserver1")
+
+
+@pytest.mark.long
+def test_one_metaserver_grows_to_three_under_a_writer(box, one_server):
+    cluster = one_server
+    fs = retry(lambda: cluster.create_fs(box, "--partitions", 2, name="fs"), "the file system is created")
+    cluster.wait_until_healthy()
+    cluster.wait_for_finding("quorum", cause="only voter of .* since the last backup")
+    cluster.curvefs("ok-to-stop", "host1", code=1, says="0 of 1 working replicas")
+    with fs.mount() as mount:
+        load = SyncedFiles(box, mount / "load")
+        load.wait_for_progress()
+        second = add_metaserver(cluster, 2)
+        wait_for_members(cluster, voters=1, learners=1)
+        system.send_signal(second.pid, signal.SIGSTOP)
+        load.wait_for_progress()  # A learner is not part of the majority.
+        system.send_signal(second.pid, signal.SIGCONT)
+        add_metaserver(cluster, 3)
+        wait_for_members(cluster, voters=3, learners=0)
+        cluster.wait_until_healthy()
+        cluster.kill("metaserver1")  # It was the only server that the mount knew at first.
+        load.wait_for_progress()
+        load.stop()
+    with fs.mount() as mount:
+        load.verify(mount / "load")
+
+
+@pytest.mark.long
+def test_copy_from_before_the_growth_does_not_elect_itself(box, one_server):
+    cluster = one_server
+    fs = retry(lambda: cluster.create_fs(box, name="fs"), "the file system is created")
+    cluster.kill("metaserver1")
+    box.run("cp", "-a", cluster.dir / "metaserver1", box / "backup")
+    cluster.start("metaserver1")
+    others = [add_metaserver(cluster, number) for number in (2, 3)]
+    wait_for_members(cluster, voters=3, learners=0)
+    with fs.mount() as mount:
+        write_synced(mount / "new", b"data")
+    for other in others:
+        system.send_signal(other.pid, signal.SIGSTOP)
+    restore_metaserver(cluster, box / "backup")
+    wait_until(lambda: "rolled back" in cluster.curvefs("copyset", "status", 1, "--server", cluster.processes()["metaserver1"]["address"],
+                                                        code=None).output, "the replica is stopped")
+    for other in others:
+        system.send_signal(other.pid, signal.SIGCONT)
+    cluster.wait_until_healthy()
+    with fs.mount() as mount:
+        assert (mount / "new").read_bytes() == b"data"
+
+
+@pytest.mark.long
+def test_old_copy_of_the_only_metaserver_needs_unsafe_recovery(box, one_server):
+    cluster = one_server
+    fs = retry(lambda: cluster.create_fs(box, name="fs"), "the file system is created")
+    with fs.mount() as mount:
+        write_synced(mount / "old", b"data")
+    cluster.kill("metaserver1")
+    box.run("cp", "-a", cluster.dir / "metaserver1", box / "backup")
+    cluster.start("metaserver1")
+    with fs.mount() as mount:
+        write_synced(mount / "new", b"data")
+    restore_metaserver(cluster, box / "backup")
+    cluster.wait_for_finding("quorum", cause="rolled back")
+    cluster.kill("metaserver1")
+    box.curvefs("copyset", "recover", 1, 1, "--dir", cluster.dir / "metaserver1", "--yes-i-know-data-may-be-lost")
+    cluster.start("metaserver1")
+    cluster.wait_until_healthy()
+    with fs.mount("--read-only") as mount:
+        assert os.listdir(mount) == ["old"]
+    assert not list((cluster.dir / "metaserver1").glob("copysets/*/recovered")), "a later copy would be exempt"

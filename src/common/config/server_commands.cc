@@ -31,7 +31,7 @@ void DeclareMdsCommand(Command& command, OptionValues* flags) {
 
 void DeclareMetaserverCommand(Command& command, MetaserverArguments* arguments) {
   command.SetDescription(
-      "A cluster needs at least three metaservers, in three zones. The server runs in the foreground until "
+      "Metadata is replicated once metaservers run in three zones. The server runs in the foreground until "
       "SIGTERM or SIGINT; SIGHUP reopens the log.\n\n"
       "Options can also be set in the environment, such as CURVEFS_LISTEN for --listen.");
   AddServerOptions(command, MetaserverOptionTable(), &arguments->flags);

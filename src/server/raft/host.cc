@@ -58,8 +58,10 @@ void Host::Stop(GroupId group, Status why) {
   if (Driver* driver = FindDriver(group); driver && !driver->stopped()) driver->Stop(std::move(why));
 }
 
-void Host::Tick() {
-  for (auto& [group, driver] : drivers_) driver->Tick();
+void Host::Tick(const std::function<bool(GroupId)>& waits) {
+  for (auto& [group, driver] : drivers_) {
+    if (!waits || !waits(group)) driver->Tick();
+  }
 }
 
 void Host::Receive(Message message) {

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 
@@ -50,8 +51,9 @@ class Host {
   void Stop(GroupId group, Status why);
 
   // Advances the logical clock of all groups. Never make up for missed ticks after a pause, because the
-  // leader lease relies on ticks being at least LeaseOptions::tick apart.
-  void Tick();
+  // leader lease relies on ticks being at least LeaseOptions::tick apart. Skips the groups for which `waits`,
+  // if it is set, returns true. Such a group starts no election.
+  void Tick(const std::function<bool(GroupId)>& waits = nullptr);
   // Input for a group that is not open, or for a different replica, is dropped.
   void Receive(Message message);
   void Receive(CheckpointChunk chunk);

@@ -10,6 +10,7 @@
 #include "common/config/values.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
+#include "tools/admin/topology.h"
 
 namespace curvefs::admin {
 namespace {
@@ -165,9 +166,14 @@ void CheckMds(const ClusterReport& report, HealthCheck* check) {
                                 leader.empty() ? "no leader" : "leader " + leader);
 }
 
-void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
-  std::map<std::string, std::string> errors;
-  std::set<std::string> all, working;
+// The addresses in the --etcd option of the MDS servers.
+struct EtcdMembers {
+  std::set<std::string> all, working;         // A working member serves the reads of at least one MDS.
+  std::map<std::string, std::string> errors;  // For the members that some MDS cannot read from.
+};
+EtcdMembers ListEtcdMembers(const ClusterReport& report) {
+  EtcdMembers members;
+  auto& [all, working, errors] = members;
   for (const MdsReport& mds : report.mds) {
     if (!mds.reply) continue;
     for (const auto& member : mds.reply->etcd()) {
@@ -178,6 +184,11 @@ void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
                            fmt::format("MDS {} cannot read from it: {}", mds.address, member.error()));
     }
   }
+  return members;
+}
+
+void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
+  const auto [all, working, errors] = ListEtcdMembers(report);
   for (const auto& [address, error] : errors)
     check->Add(working.empty() ? kError : kWarning, "etcd member " + address, error,
                "start it; if it runs, check 'etcdctl endpoint health'");
@@ -231,9 +242,8 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
     }
   }
   if (report.topology.metaserver().empty()) {
-    check->Add(kError, "the cluster", "no metaserver is registered",
-               "start three metaservers in different zones, with --mds");
-  } else if (zones.size() < kVoters) {
+    check->Add(kError, "the cluster", "no metaserver is registered", "start a metaserver with --mds");
+  } else if (zones.size() < kVoters && ReplicatesMetadata(report.topology)) {
     check->Add(kWarning, "the cluster",
                fmt::format("its metaservers are in only {} of the {} zones that a copyset needs",
                            zones.size(), kVoters),
@@ -244,6 +254,7 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
 
 void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quorum, HealthCheck* lag) {
   size_t copysets = 0, following = 0, voters = 0;
+  std::map<uint32_t, size_t> only_voters;  // The number of copysets that depend on each metaserver.
   ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
     const uint32_t id = copyset.copyset_id();
     const std::string name = fmt::format("copyset {}", id);
@@ -258,15 +269,21 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
     health->copysets_fully_replicated +=
         members.following.size() == members.voters && members.voters >= kVoters;
     if (2 * members.following.size() <= members.voters) {
-      quorum->Add(kError, name,
-                  members.leader == nullptr
-                      ? fmt::format("it has no leader; {} of {} replicas run",
-                                    members.voters - members.down.size(), members.voters)
-                      : "a majority of its replicas does not follow its leader",
-                  "start or reconnect its metaservers; if two are lost permanently, see 'curvefs copyset "
-                  "recover --help'");
+      quorum->Add(
+          kError, name,
+          members.leader == nullptr ? fmt::format("it has no leader; {} of {} replicas run",
+                                                  members.voters - members.down.size(), members.voters)
+                                    : "a majority of its replicas does not follow its leader",
+          members.voters == 1
+              ? "start its metaserver; if that is lost permanently, see 'curvefs copyset recover "
+                "--help' if another one has a replica, or else 'curvefs restore --help'"
+              : "start or reconnect its metaservers; if two are lost permanently, see 'curvefs copyset "
+                "recover --help'");
+    } else if (members.voters == 1 && !ReplicatesMetadata(report.topology, copyset.pool_id())) {
+      ++only_voters[static_cast<uint32_t>(members.leader->replica_id())];
     } else if (members.voters < kVoters) {
-      quorum->Add(kWarning, name, fmt::format("it has only {} voting replicas", members.voters),
+      quorum->Add(kWarning, name,
+                  fmt::format("it has only {} of {} voting replicas", members.voters, kVoters),
                   "follow the repair with 'curvefs status --operators'");
     }
     for (const auto& [replica, cause] : members.down)
@@ -277,6 +294,14 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
                "check the network between the metaservers, and its disk and log; stop no other metaserver");
     }
   });
+  for (const auto& [metaserver, count] : only_voters) {
+    quorum->Add(
+        Severity::kNotice, MetaserverName(report, metaserver),
+        fmt::format("it is the only voter of {} of {} copysets; their files are unavailable while it is "
+                    "down, and the loss of its disk can lose all changes since the last backup",
+                    count, copysets),
+        "start metaservers in three zones, with --zone; the copysets then grow while they are in use");
+  }
   quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
                                  health->copysets_with_leader, health->copysets_fully_replicated);
   lag->evidence = fmt::format("{} of {} replicas have applied their leader's log", following, voters);
@@ -772,7 +797,8 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
   if (report.mds_leader().empty())
     return StopVerdict{names, {"no MDS is the leader, so the state of the copysets is unknown"}};
   std::set<uint32_t> metaservers;
-  std::set<std::string> mds_servers;
+  std::set<std::string> mds_servers, etcd_members;
+  const EtcdMembers etcd = ListEtcdMembers(report);
   for (const std::string& name : names) {
     const auto host_of = [](const std::string& address) {
       return net::ParseAddress(address).value_or(net::Address()).host;
@@ -795,14 +821,26 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
       found = true;
       mds_servers.insert(mds.address);
     }
+    for (const std::string& address : etcd.all) {
+      if (name != address && !hosts.contains(host_of(address))) continue;
+      found = true;
+      etcd_members.insert(address);
+    }
     if (!found || name.empty())
-      return Fail(Code::kNotFound, fmt::format("'{}' is not a metaserver, an MDS or a machine of this "
+      return Fail(Code::kNotFound, fmt::format("'{}' is not a server or a machine of this "
                                                "cluster; see 'curvefs topology list metaserver'",
                                                name));
   }
   for (const uint32_t id : metaservers) verdict.servers.push_back(MetaserverName(report, id));
   for (const std::string& address : mds_servers) verdict.servers.push_back("MDS " + address);
+  for (const std::string& address : etcd_members) verdict.servers.push_back("etcd member " + address);
 
+  const auto etcd_left = static_cast<size_t>(std::ranges::count_if(
+      etcd.working, [&](const std::string& member) { return !etcd_members.contains(member); }));
+  if (!etcd_members.empty() && 2 * etcd_left <= etcd.all.size()) {
+    verdict.obstacles.push_back(fmt::format(
+        "etcd would be left with {} of {} working members, which stops the MDS", etcd_left, etcd.all.size()));
+  }
   if (std::ranges::none_of(
           report.mds, [&](const MdsReport& mds) { return mds.reply && !mds_servers.contains(mds.address); }))
     verdict.obstacles.push_back("no other MDS in --mds is running");

@@ -78,9 +78,9 @@ struct StopVerdict {
   std::vector<std::string> servers;    // The servers that the names refer to.
   std::vector<std::string> obstacles;  // Empty if all of them can be stopped together.
 };
-// Determines whether every copyset and the MDS would keep working without the named servers. A name is the id
-// or the address of a metaserver, the address of an MDS, or the name of a machine. Returns kNotFound for
-// another name.
+// Determines whether every copyset, the MDS and etcd would keep working without the named servers. A name is
+// the id or the address of a metaserver, the address of an MDS or an etcd member, or the name of a machine.
+// Returns kNotFound for another name.
 Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<std::string>& names);
 
 }  // namespace curvefs::admin

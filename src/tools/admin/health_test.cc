@@ -28,6 +28,7 @@ class HealthTest : public testing::Test {
       auto* state = report_.heartbeats.add_metaserver();
       *state->mutable_metaserver() = *metaserver;
       state->set_zone(std::to_string(id));
+      report_.topology.add_zone()->set_zone_id(id);
       proto::ListCopysetsResponse& reply = *(report_.metaservers[id].reply = proto::ListCopysetsResponse());
       reply.mutable_server()->set_disk_bytes(100);
       reply.mutable_server()->set_disk_free_bytes(50);
@@ -67,6 +68,15 @@ class HealthTest : public testing::Test {
 TEST_F(HealthTest, HealthyWhenAllChecksHaveEvidence) {
   EXPECT_EQ(Summary(), "healthy");
   EXPECT_EQ(EvaluateHealth(report_).copysets_fully_replicated, 1u);
+}
+
+TEST_F(HealthTest, OneVoterIsHealthyOnlyWithFewerThanThreeZones) {
+  Replica(1).mutable_peer()->DeleteSubrange(1, 2);
+  EXPECT_EQ(Summary(), "degraded quorum");
+  report_.topology.mutable_zone()->RemoveLast();
+  EXPECT_EQ(Summary(), "healthy quorum");
+  EXPECT_FALSE(MayStop({"1"}));
+  EXPECT_TRUE(MayStop({"2"}));
 }
 
 TEST_F(HealthTest, ReplicaOnAHungDiskDoesNotCount) {
@@ -167,6 +177,19 @@ TEST_F(HealthTest, ServerMayStopOnlyIfMajorityRemains) {
   EXPECT_FALSE(MayStop({"2"}));
   EXPECT_TRUE(MayStop({"3"}));
   EXPECT_EQ(EvaluateStop(report_, {"4"}).error().code(), Code::kNotFound);
+}
+
+TEST_F(HealthTest, MachineMayStopOnlyIfEtcdRetainsAMajority) {
+  for (MdsReport& mds : report_.mds) {
+    mds.reply->clear_etcd();
+    for (const char* address : {"m1:2379", "m2:2379", "m3:2379"}) mds.reply->add_etcd()->set_address(address);
+  }
+  EXPECT_TRUE(MayStop({"m1"}));
+  EXPECT_FALSE(MayStop({"m1:2379", "m2:2379"}));
+  for (MdsReport& mds : report_.mds) mds.reply->mutable_etcd(1)->set_error("connection refused");
+  EXPECT_FALSE(MayStop({"m1"}));
+  EXPECT_TRUE(MayStop({"m1:1"})) << "only the metaserver stops";
+  EXPECT_TRUE(MayStop({"m2"}));
 }
 
 TEST(SupportBundle, RedactsSecrets) {

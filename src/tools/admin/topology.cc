@@ -100,6 +100,13 @@ Result<Topology> ListTopology(Cluster& cluster) {
   return CallTopology<Topology>(cluster, "ListTopology", proto::ListTopologyRequest());
 }
 
+bool ReplicatesMetadata(const proto::ListTopologyResponse& topology, std::optional<uint32_t> pool) {
+  return std::ranges::any_of(topology.zone(), [&](const proto::Zone& zone) {
+    return pool.value_or(zone.pool_id()) == zone.pool_id() &&
+           std::ranges::count(topology.zone(), zone.pool_id(), &proto::Zone::pool_id) >= 3;
+  });
+}
+
 Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec) {
   if (spec.kind == "pool") {
     proto::CreatePoolRequest request;

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "common/base/status.h"
@@ -24,6 +25,11 @@ struct NodeSpec {
 };
 
 Result<proto::ListTopologyResponse> ListTopology(Cluster& cluster);
+
+// Returns whether the pool, or any pool, has enough zones for three replicas. Otherwise a copyset has one
+// voter.
+bool ReplicatesMetadata(const proto::ListTopologyResponse& topology,
+                        std::optional<uint32_t> pool = std::nullopt);
 
 // Returns the ID of the node. If it exists already, it is left unchanged.
 Result<uint32_t> CreateNode(Cluster& cluster, const NodeSpec& spec);

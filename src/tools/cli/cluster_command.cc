@@ -200,7 +200,7 @@ void AddClusterCommand(Command& parent) {
       "etcd-server.");
   up.AddFlag("-f,--foreground", &args->foreground, "Stay in the foreground. Ctrl-C stops the cluster.");
   up.BeginSection("For a new cluster");
-  up.AddOption("--metaservers", "N", &args->spec.metaservers, "Number of metaservers, 3 to 9. Default: 3.");
+  up.AddOption("--metaservers", "N", &args->spec.metaservers, "Number of metaservers, 1 to 9. Default: 3.");
   up.AddOption("--mds", "N", &args->spec.mds, "Number of MDS servers, 1 to 5. Default: 3.");
   up.AddOption("--etcd", "N", &args->spec.etcd, "Number of etcd members: 1, 3 or 5. Default: 3.");
   up.AddFlag("--tls", &args->spec.tls,

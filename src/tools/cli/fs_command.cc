@@ -6,12 +6,14 @@
 #include "client/fs/fs_info.h"
 #include "client/host/mount_table.h"
 #include "common/base/limits.h"
+#include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
 #include "tools/admin/access.h"
 #include "tools/admin/backlog.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/json.h"
+#include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/output.h"
@@ -168,6 +170,8 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
                    fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                   std::getenv(fs::kPassphraseVariable)));
   ASSIGN_OR_RETURN(const proto::FsInfo fs, admin::CreateFs(cluster, args.fs, options));
+  if (const auto topology = admin::ListTopology(cluster); topology && !admin::ReplicatesMetadata(*topology))
+    LogWarning("the metadata is not replicated until metaservers run in three zones", {{"fs", fs.fs_name()}});
   const std::string token_step =
       fs.require_token()
           ? fmt::format("create a token with: curvefs fs token create {0} --out {0}.token\n", fs.fs_name())

@@ -194,14 +194,14 @@ void AddOkToStopCommand(Command& parent) {
   Command& command =
       parent.AddCommand("ok-to-stop", "Check whether servers can be stopped without an outage");
   command.SetDescription(
-      "Every copyset must retain a majority of replicas that follow their leader, and one MDS must remain. "
-      "The command "
-      "does not consider etcd.\n\nExit codes: 0 yes; 1 no; 8 the check failed; 16 usage error.");
+      "Every copyset must retain a majority of replicas that follow their leader, and one MDS and a majority "
+      "of the "
+      "etcd members must remain.\n\nExit codes: 0 yes; 1 no; 8 the check failed; 16 usage error.");
   command
-      .AddPositional(
-          "SERVER", &args->servers,
-          "The ID or address of a metaserver, the address of an MDS, or the name or address of a machine. "
-          "Several are evaluated together.")
+      .AddPositional("SERVER", &args->servers,
+                     "The ID or address of a metaserver, the address of an MDS or an etcd member, or the "
+                     "name or address of a machine. "
+                     "Several are evaluated together.")
       .Required()
       .Repeated();
   AddMdsOptions(command, args.get());

@@ -141,12 +141,9 @@ Status CheckPlan(const ClusterPlan& p) {
   }
   if (p.mds == 0 || p.mds > kMaxMdsServers)
     return {Code::kInvalid, fmt::format("--mds must be 1 to {}, not {}", kMaxMdsServers, p.mds)};
-  if (p.metaservers < 3 || p.metaservers > kMaxMetaservers) {
+  if (p.metaservers == 0 || p.metaservers > kMaxMetaservers)
     return {Code::kInvalid,
-            fmt::format("--metaservers must be 3 to {}, not {}; each of the three replicas of "
-                        "the metadata needs its own metaserver",
-                        kMaxMetaservers, p.metaservers)};
-  }
+            fmt::format("--metaservers must be 1 to {}, not {}", kMaxMetaservers, p.metaservers)};
   if (p.base < 1024 || p.base > UINT16_MAX - kPortCount)
     return {Code::kInvalid, fmt::format("base port {} is out of range", p.base)};
   if (p.name.empty()) return {Code::kInvalid, "the cluster name is empty"};

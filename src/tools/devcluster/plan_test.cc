@@ -34,7 +34,7 @@ TEST(ClusterPlanTest, RejectsInvalidCountsAndPorts) {
   EXPECT_TRUE(CheckPlan(SamplePlan()).ok());
   for (auto change : std::initializer_list<void (*)(ClusterPlan&)>{
            [](ClusterPlan& p) { p.etcd = 2; }, [](ClusterPlan& p) { p.etcd = 7; },
-           [](ClusterPlan& p) { p.mds = 0; }, [](ClusterPlan& p) { p.metaservers = 2; },
+           [](ClusterPlan& p) { p.mds = 0; }, [](ClusterPlan& p) { p.metaservers = 0; },
            [](ClusterPlan& p) { p.metaservers = 10; }, [](ClusterPlan& p) { p.base = 80; },
            [](ClusterPlan& p) { p.base = 65530; }}) {
     ClusterPlan plan = SamplePlan();

@@ -10,6 +10,7 @@
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/health.h"
+#include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/maintenance/service.h"
 
@@ -95,11 +96,16 @@ Deployment::Deployment() {
         fmt::format("{}:{}", servers.emplace_back(StartMds(number))->machine.address, kMdsPort));
   mds_addresses = fmt::format("{}", fmt::join(addresses, ","));
   source = fmt::format("mds://{}/{}", mds_addresses, kFsName);
-  for (int number = 1; number <= scenario().Choose("metaserver_count", {3, 3, 4}); ++number) {
+  // With `late_servers`, the file system starts on one metaserver, and its copysets grow during the run.
+  const int count = scenario().Choose("metaserver_count", {3, 3, 4});
+  const int early = scenario().Enables("late_servers", 5) ? 1 : count;
+  for (int number = 1; number <= early; ++number) {
     servers.push_back(metaservers.emplace_back(StartMetaserver(number, addresses)));
     os::Sleep(500ms);  // The ids then match the names.
   }
   CreateFileSystem(*this);
+  for (int number = early + 1; number <= count; ++number)
+    servers.push_back(metaservers.emplace_back(StartMetaserver(number, addresses, os::Between(1s, 20s))));
   if (scenario().Enables("maintenance", 2)) servers.emplace_back(new MaintenanceHost(*this))->Start();
   for (int number = 1; scenario().cache_group() && number <= scenario().Choose("cache_nodes", {0, 1, 2, 3});
        ++number)
@@ -125,6 +131,8 @@ Status RunCommand(const std::string& line) {
 Status Deployment::CheckHealth() const {
   admin::Cluster cluster = Connect();
   ASSIGN_OR_RETURN(const auto report, admin::CollectClusterReport(cluster, admin::Verification::kScrub));
+  if (!admin::ReplicatesMetadata(report.topology))
+    return {Code::kUnavailable, "a metaserver has yet to join"};
   for (const admin::HealthCheck& check : admin::EvaluateHealth(report).checks) {
     // Only a mount can clear these.
     const bool needs_mount = check.name == "quotas" || check.name == "backups" || check.name == "snapshots";

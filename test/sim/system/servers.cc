@@ -87,8 +87,9 @@ Host* StartMds(int number) {
   return host;
 }
 
-Host* StartMetaserver(int number, const std::vector<std::string>& mds_addresses) {
+Host* StartMetaserver(int number, const std::vector<std::string>& mds_addresses, Duration delay) {
   Host* host = new MetaserverHost(number, mds_addresses);
+  if (delay > Duration()) host->before_start = [delay] { os::Sleep(delay); };
   host->Start();
   return host;
 }

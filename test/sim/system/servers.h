@@ -10,6 +10,7 @@ inline constexpr uint16_t kMdsPort = 8300;
 // Call it before the simulation starts, because it waits for the Go runtime.
 void SeedRaftEngines(uint64_t seed);
 Host* StartMds(int number);
-Host* StartMetaserver(int number, const std::vector<std::string>& mds_addresses);
+// The metaserver's first process waits for `delay`, unless a fault ends it.
+Host* StartMetaserver(int number, const std::vector<std::string>& mds_addresses, Duration delay = {});
 
 }  // namespace curvefs::sim

@@ -294,7 +294,7 @@ const proto::FsInfo* FindFs(const State& state, const std::string& name);
 // Returns a row for a partition that is not assigned to a copyset yet.
 proto::Partition PartitionRow(uint32_t fs, uint32_t id);
 // Creates partitions until `wanted` of them are writable, and calls `on_created` for each new one. Returns
-// kUnavailable if no pool has metaservers in three zones.
+// kUnavailable if too few metaservers are reachable for a new copyset.
 Status EnsurePartitions(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t wanted,
                         const std::function<void(const proto::Partition&)>& on_created = nullptr);
 

@@ -35,8 +35,9 @@ Status MarkPartitionFull(StateTxn& txn, uint32_t fs, uint32_t id) {
 // `fs` is 0 for a shared copyset.
 Result<uint32_t> NewCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   const uint64_t random = context.random();
-  auto chosen = ChoosePlacement(txn.state(), kReplicas, context.unreachable, random);
-  if (!chosen && ChoosePlacement(txn.state(), kReplicas, context.silent, random)) {
+  const size_t replicas = CountInitialReplicas(txn.state(), kReplicas);
+  auto chosen = ChoosePlacement(txn.state(), replicas, context.unreachable, random);
+  if (!chosen && ChoosePlacement(txn.state(), replicas, context.silent, random)) {
     return Fail(Code::kUnavailable,
                 "too few metaservers have disk space for a new copyset; free or add space on the disks that "
                 "'curvefs status' lists");

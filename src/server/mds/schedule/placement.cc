@@ -63,6 +63,8 @@ Result<Placement> Choose(const State& state, size_t replicas, const std::set<uin
     zones_of_best = &zones;
     place.pool = pool;
   }
+  if (zones_of_best == nullptr && replicas == 1)
+    return Fail(Code::kUnavailable, "no metaserver is reachable; start one, or check 'curvefs status'");
   if (zones_of_best == nullptr) {
     return Fail(
         Code::kUnavailable,
@@ -88,6 +90,14 @@ Result<Placement> Choose(const State& state, size_t replicas, const std::set<uin
 const proto::Zone* ZoneOf(const State& state, const proto::Metaserver& metaserver) {
   const auto* server = state.Find<proto::Server>(ServerKey(metaserver.server_id()));
   return server == nullptr ? nullptr : state.Find<proto::Zone>(ZoneKey(server->zone_id()));
+}
+
+size_t CountInitialReplicas(const State& state, size_t wanted) {
+  std::map<uint32_t, size_t> zones;  // by pool
+  for (const auto& [key, zone] : state.All<proto::Zone>()) {
+    if (++zones[zone.pool_id()] == wanted) return wanted;
+  }
+  return 1;
 }
 
 Result<Placement> ChoosePlacement(const State& state, size_t replicas, const std::set<uint32_t>& unreachable,

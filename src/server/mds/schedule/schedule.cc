@@ -78,7 +78,7 @@ NextStep NextStepOf(const Operator& op, const CopysetView& copyset, const Cluste
         return {Step::kCreate, MetaserverOfReplica(op.add), op.add};
       return {Step::kAddLearner, copyset.leader, op.add};
     }
-    if (member->learner) return {Step::kPromote, copyset.leader, op.add};
+    if (member->learner && op.promotes) return {Step::kPromote, copyset.leader, op.add};
   }
   if (op.remove != 0 && copyset.FindMember(op.remove) != nullptr && !LeavesTooFew(op, copyset)) {
     if (IsNeeded(op.remove, op, view)) return {Step::kRemove, 0, op.remove};

@@ -11,6 +11,9 @@
 //   copyset   balances the number of replicas per metaserver
 //   leader    balances the number of leaders per metaserver
 //
+// A copyset with one voter gains learners, but no voter until it can have all. With two voters, the loss of
+// either would stop it.
+//
 // Balancing makes only moves that reduce the sum of the squared loads by more than a tolerance, so it does
 // not undo its own moves. Elections can undo them, when a metaserver is too overloaded to remain a leader.
 // Such a metaserver receives no leaders for a pause that doubles each time.
@@ -86,6 +89,7 @@ struct Operator {
   uint32_t copyset = 0;
   Scheduler by = Scheduler::kRecover;
   uint64_t add = 0, remove = 0;  // Replica ids, or 0 for none.
+  bool promotes = true;          // If false, `add` remains a learner.
   uint32_t lead = 0;             // The metaserver that should become the leader, or 0.
   uint32_t source = 0;           // The leader's metaserver at the start, which sends the Raft checkpoint.
   size_t min_voters = 0;         // No healthy voter is removed if there are only this many.

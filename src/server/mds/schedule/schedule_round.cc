@@ -182,7 +182,8 @@ void Round::Recover() {
     const auto target = TargetFor(*copyset, member->replica);
     if (target && !Begin(Scheduler::kRecover, *copyset, *target, member->replica, 0, reason)) return;
     // There is no other target, so remove the failed replica. It is then recreated on the same metaserver.
-    if (!target && member->failed) Begin(Scheduler::kRecover, *copyset, 0, member->replica, 0, reason);
+    if (!target && member->failed && copyset->voters() > 1)
+      Begin(Scheduler::kRecover, *copyset, 0, member->replica, 0, reason);
   }
 }
 
@@ -218,11 +219,51 @@ const Member* Round::FindZoneDuplicate(const CopysetView& copyset) const {
   return nullptr;
 }
 
+void Round::GrowFromOneVoter(const CopysetView& copyset) {
+  const Member* newest = nullptr;
+  bool all_online = true;
+  for (const Member& member : copyset.members) {
+    if (!member.learner) continue;
+    const MetaserverView& host = view_.HostOf(member.replica);
+    const bool online = host.health == Health::kOnline;
+    const bool missing =
+        online && std::ranges::find(copyset.present, member.replica) == copyset.present.end();
+    if (member.failed || missing || host.retired || host.health == Health::kOffline ||
+        std::ranges::count(copyset.members, host.zone, [&](const Member& m) { return ZoneOf(m); }) > 1) {
+      Begin(Scheduler::kReplica, copyset, 0, member.replica, 0,
+            "removing a learner that cannot become a voter");
+      return;
+    }
+    all_online &= online;
+    if (newest == nullptr || member.replica > newest->replica) newest = &member;
+  }
+  if (!MaySend(copyset.leader)) return;
+  if (copyset.members.size() >= options_.replicas) {
+    // The newest learner is the last to catch up, so the others can follow it at once.
+    if (all_online && CanPromote(copyset, *newest, 0))
+      AddOperator({.by = Scheduler::kReplica, .add = newest->replica, .reason = "there is only 1 voter"},
+                  copyset);
+    return;
+  }
+  const auto target = TargetFor(copyset, 0);
+  const uint32_t generation = target ? generation_() : 0;
+  if (generation == 0) return;
+  AddOperator({.by = Scheduler::kReplica,
+               .add = ReplicaId(generation, *target),
+               .promotes = false,
+               .reason = "there is only 1 voter, and another zone can hold a learner"},
+              copyset);
+}
+
 void Round::CheckReplicaCounts() {
   for (const auto& [id, copyset] : view_.copysets) {
     if (!MayStart(Scheduler::kReplica)) return;
     if (!IsSchedulable(copyset)) continue;
     const size_t voters = copyset.voters();
+    if (voters == 1 && options_.replicas > 1) {
+      GrowFromOneVoter(copyset);
+      continue;
+    }
     auto learner = std::ranges::find(copyset.members, true, &Member::learner);
     if (learner != copyset.members.end()) {
       // The learner's operator was abandoned or lost in a failover. Promote it if a voter is missing.
@@ -304,7 +345,7 @@ void Round::BalanceCopysets() {
           if (!MayStart(Scheduler::kCopyset)) return;
           if (loads_[source].replicas <= least + tolerance) break;
           if (!IsSchedulable(*copyset) || schedule_.no_rebalance_until_.contains(copyset->id) ||
-              copyset->members.size() != options_.replicas)
+              copyset->members.size() != options_.replicas || copyset->voters() != options_.replicas)
             continue;
           auto from = std::ranges::find_if(copyset->members, [&](const Member& member) {
             return MetaserverOfReplica(member.replica) == source;

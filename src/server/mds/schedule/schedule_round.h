@@ -45,6 +45,7 @@ class Round {
   bool MayReceive(const Load& load) const;
   // Chooses the metaserver for a new replica of `copyset`, assuming that the replica `without` is removed.
   std::optional<uint32_t> TargetFor(const CopysetView& copyset, uint64_t without) const;
+  void GrowFromOneVoter(const CopysetView& copyset);
   bool WasTooSlow(const CopysetView& copyset, uint32_t metaserver) const;
   // Returns true if an existing learner can become the voter that replaces `without`.
   bool CanPromote(const CopysetView& copyset, const Member& learner, uint64_t without) const;

@@ -563,6 +563,61 @@ TEST(Schedule, RemovesDestroyedLearner) {
   EXPECT_EQ(schedule.operators().at(1).remove, 4u);
 }
 
+// One metaserver with ten copysets of one replica.
+SimulatedCluster OneServer() {
+  SimulatedCluster w(1, 1, 0);
+  for (uint32_t id = 1; id <= 10; ++id)
+    w.view.copysets[id] = {.id = id, .pool = 1, .members = {{1}}, .leader = 1, .present = {1}};
+  return w;
+}
+
+void ExpectMembers(SimulatedCluster& w, size_t voters, size_t learners) {
+  ASSERT_TRUE(w.RunUntilStable());
+  for (const auto& [id, copyset] : w.view.copysets) {
+    EXPECT_EQ(copyset.voters(), voters) << id;
+    EXPECT_EQ(copyset.members.size(), voters + learners) << id;
+  }
+  EXPECT_EQ(First(w), "");
+}
+
+TEST(Schedule, KeepsOneVoterUntilThereAreThreeZones) {
+  SimulatedCluster w = OneServer();
+  ExpectMembers(w, 1, 0);
+  w.AddMetaserver(2, false);
+  ExpectMembers(w, 1, 1);
+  w.FailOver();
+  ExpectMembers(w, 1, 1);
+  w.AddMetaserver(3, false);
+  for (int i = 0; i < 100; ++i) {
+    w.Tick();
+    if (i % 7 == 0) w.FailOver();
+  }
+  ExpectMembers(w, 3, 0);
+}
+
+TEST(Schedule, PromotesNoLearnerWhileAnotherIsDown) {
+  SimulatedCluster w = OneServer();
+  const uint32_t second = w.AddMetaserver(2, false);
+  ExpectMembers(w, 1, 1);
+  w.Kill(second);
+  w.AddMetaserver(3, false);
+  ExpectMembers(w, 1, 1);
+  EXPECT_EQ(w.ReplicasOnDead(), 0u);
+  w.Revive(second);
+  ExpectMembers(w, 3, 0);
+}
+
+TEST(Schedule, MovesTheOnlyVoterOffARetiredMetaserver) {
+  for (const uint32_t zone : {1, 2}) {
+    SimulatedCluster w = OneServer();
+    const uint32_t second = w.AddMetaserver(zone, false);
+    ExpectMembers(w, 1, zone - 1);
+    w.view.metaservers[1].retired = true;
+    ExpectMembers(w, 1, 0);
+    for (const auto& [id, copyset] : w.view.copysets) EXPECT_EQ(copyset.leader, second) << id;
+  }
+}
+
 #if CURVEFS_INJECTED_BUGS
 TEST(Schedule, TestDetectsMissingTolerance) {
   const ScopedInjectedBug bug("no_balance_tolerance");

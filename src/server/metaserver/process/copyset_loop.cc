@@ -15,14 +15,16 @@ constexpr Duration kSpaceCheckInterval = std::chrono::seconds(5);
 constexpr Duration kPurgeInterval = std::chrono::minutes(1);
 constexpr uint64_t kMinFreeBytesToReopen = 64 << 20;  // Opening a database flushes its write-ahead log.
 
-bool IsOnlyMember(const HostedCopyset& hosted) {
-  return hosted.group->members() == raft::Members{.voters = {hosted.description.self}, .learners = {}};
+bool IsOnlyVoter(const HostedCopyset& hosted) {
+  const std::vector<raft::ReplicaId>& voters = hosted.group->members().voters;
+  return voters.size() == 1 && voters.front() == hosted.description.self;
 }
 
 Status RolledBackError(MetaserverId id) {
   return {Code::kCorrupt,
           fmt::format("rolled back: metaserver {} was started from an old copy of its directory, so this "
-                      "replica does not vote; the MDS rebuilds it once the other replicas have a leader",
+                      "replica does not vote; the MDS rebuilds it once the other replicas have a leader. If "
+                      "there are none, see 'curvefs copyset recover --help'",
                       id)};
 }
 
@@ -73,7 +75,7 @@ Status CopysetLoop::Add(std::unique_ptr<HostedCopyset> hosted, bool create) {
   ASSIGN_OR_RETURN(hosted->group,
                    create ? host_->Create(d.id, d.self, machine) : host_->Open(d.id, d.self, machine));
   hosted->copyset->Attach(hosted->group);
-  if (Status s = ApplyRolledBackMarker(*hosted); !s.ok()) {
+  if (Status s = ApplyMarkers(*hosted); !s.ok()) {
     host_->Close(d.id);
     return s;
   }
@@ -139,7 +141,12 @@ void CopysetLoop::Run() {
 }
 
 void CopysetLoop::Tick() {
-  host_->Tick();
+  // The only voter needs no messages to elect itself. In an old copy, it may not know that others have
+  // joined.
+  host_->Tick([this](raft::GroupId id) {
+    const HostedCopyset* hosted = Find(id);
+    return hosted != nullptr && IsOnlyVoter(*hosted) && !MayReceive(id);
+  });
   for (auto& [id, hosted] : copysets_) {
     hosted->copyset->Tick();
     const raft::Members& members = hosted->group->members();
@@ -358,34 +365,31 @@ bool CopysetLoop::MayReceive(raft::GroupId id) {
   if (hosted == nullptr || parts_.rollback_guard->rollback_pending()) return false;
   if (!hosted->created && !hosted->admitted)
     hosted->admitted = parts_.rollback_guard->MayParticipate(hosted->group->members());
+  if (hosted->admitted && std::exchange(hosted->recovered, false)) {
+    // A later copy of the directory must not be exempt. If this fails, the next start tries again.
+    if (parts_.disk->Remove(parts_.dir->CopysetDir(id) + kRecoveredMarker).ok())
+      (void)parts_.disk->SyncDir(parts_.dir->CopysetDir(id));
+  }
   return hosted->created || hosted->admitted;
 }
 
-std::string CopysetLoop::RolledBackMarker(raft::GroupId id) const {
-  return parts_.dir->CopysetDir(id) + "/rolled-back";
-}
-
-Status CopysetLoop::ApplyRolledBackMarker(const HostedCopyset& hosted) {
-  const raft::GroupId id = hosted.description.id;
-  ASSIGN_OR_RETURN(const bool marked, parts_.disk->Exists(RolledBackMarker(id)));
-  if (!marked) return {};
-  if (!IsOnlyMember(hosted)) {
-    host_->Stop(id, RolledBackError(parts_.dir->id()));
-    return {};
-  }
-  // The operator has chosen this replica with `curvefs copyset recover`.
-  RETURN_IF_ERROR(parts_.disk->Remove(RolledBackMarker(id)));
-  return parts_.disk->SyncDir(parts_.dir->CopysetDir(id));
+Status CopysetLoop::ApplyMarkers(HostedCopyset& hosted) {
+  const std::string dir = parts_.dir->CopysetDir(hosted.description.id);
+  ASSIGN_OR_RETURN(hosted.recovered, parts_.disk->Exists(dir + kRecoveredMarker));
+  ASSIGN_OR_RETURN(const bool rolled_back, parts_.disk->Exists(dir + kRolledBackMarker));
+  if (rolled_back) host_->Stop(hosted.description.id, RolledBackError(parts_.dir->id()));
+  return {};
 }
 
 Status CopysetLoop::Quarantine(bool all) {
   std::vector<raft::GroupId> ids;
   for (const auto& [id, hosted] : copysets_) {
-    if ((all || !hosted->created) && !IsOnlyMember(*hosted)) ids.push_back(id);
+    if ((all || !hosted->created) && !(hosted->recovered && IsOnlyVoter(*hosted))) ids.push_back(id);
   }
   for (const auto& [id, broken] : broken_) ids.push_back(id);  // They may be reopened later.
   for (raft::GroupId id : ids) host_->Stop(id, RolledBackError(parts_.dir->id()));
-  for (raft::GroupId id : ids) RETURN_IF_ERROR(parts_.disk->WriteFileAtomically(RolledBackMarker(id), ""));
+  for (raft::GroupId id : ids)
+    RETURN_IF_ERROR(parts_.disk->WriteFileAtomically(parts_.dir->CopysetDir(id) + kRolledBackMarker, ""));
   return {};
 }
 

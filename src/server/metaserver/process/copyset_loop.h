@@ -46,9 +46,10 @@ struct HostedCopyset {
   std::unique_ptr<ReplicatedCopyset> copyset;
   raft::Group* group = nullptr;
   MetaTarget target;
-  raft::Members routed;   // The members that the transport has routes to.
-  bool created = false;   // Created by this process, not loaded from disk.
-  bool admitted = false;  // RollbackGuard::MayParticipate has returned true.
+  raft::Members routed;    // The members that the transport has routes to.
+  bool created = false;    // Created by this process, not loaded from disk.
+  bool admitted = false;   // RollbackGuard::MayParticipate has returned true.
+  bool recovered = false;  // It has kRecoveredMarker.
   std::shared_ptr<CopysetMeters> meters =
       std::make_shared<CopysetMeters>();  // Shared with the metrics endpoint.
   std::map<FsId, uint64_t> tenant_mutations;
@@ -110,16 +111,15 @@ class CopysetLoop {
   bool HandOver(uint64_t attempt);
   // Whether the replica of `id` may process Raft messages now. See RollbackGuard.
   bool MayReceive(raft::GroupId id);
-  // This loop's part of RollbackGuard::Quarantine. Blocks for the disk. A replica that is the only member of
-  // its copyset is exempt, because there is no other replica to outvote or to rebuild it from.
+  // This loop's part of RollbackGuard::Quarantine. Blocks for the disk. A replica that unsafe recovery has
+  // just chosen is exempt.
   Status Quarantine(bool all);
 
  private:
   void Tick();
   void RunMaintenance();
   void UpdateDegraded();
-  std::string RolledBackMarker(raft::GroupId id) const;
-  Status ApplyRolledBackMarker(const HostedCopyset& hosted);
+  Status ApplyMarkers(HostedCopyset& hosted);
   // Reopens the replicas that stopped on a full disk, once there is space again. RocksDB accepts no writes
   // after a failed one, so they must recover from their Raft log.
   void ReopenAfterDiskFull();

@@ -183,7 +183,8 @@ bool RollbackGuard::ConfirmedBy(MetaserverId witness) {
 bool RollbackGuard::MayParticipate(const raft::Members& members) {
   const MutexLock lock(mu_);
   if (rollback_pending_ || !started_) return false;
-  bool peers_confirmed = !members.voters.empty();  // a replica that is joining does not know its peers yet
+  // A replica that is joining does not know its peers yet, and neither does an old copy of the only member.
+  bool peers_confirmed = members.voters.size() + members.learners.size() > 1;
   for (raft::ReplicaId replica : members.All())
     peers_confirmed &= MetaserverOf(replica) == self_ || ConfirmedBy(MetaserverOf(replica));
   if (peers_confirmed) return true;

@@ -27,6 +27,11 @@
 
 namespace curvefs::metaserver {
 
+// Empty files in ServerDir::CopysetDir. See ADR 0037.
+inline constexpr char kRolledBackMarker[] = "/rolled-back";  // The replica may have lost state.
+inline constexpr char kRecoveredMarker[] =
+    "/recovered";  // Unsafe recovery chose it, and it has not run since.
+
 inline constexpr uint32_t kServerDirFormat = 1;
 inline constexpr uint32_t kCopysetFormat = 1;
 

@@ -43,7 +43,8 @@ Result<UnsafeRecoveryReport> ForceSingleReplica(Disk& disk, raft::LogStore& log,
   if (!done.before.Contains(survivor)) {
     return Fail(Code::kInvalid, fmt::format("replica {} is not a member of copyset {}", survivor, group));
   }
-  if (done.before.voters == std::vector{survivor} && done.before.learners.empty())
+  ASSIGN_OR_RETURN(const bool rolled_back, disk.Exists(state_dir + kRolledBackMarker));
+  if (done.before.voters == std::vector{survivor} && done.before.learners.empty() && !rolled_back)
     return Fail(Code::kInvalid,
                 fmt::format("replica {} is already the only member of copyset {}", survivor, group));
   LogError("unsafe recovery is making one replica the only member of its copyset",
@@ -54,6 +55,9 @@ Result<UnsafeRecoveryReport> ForceSingleReplica(Disk& disk, raft::LogStore& log,
                    replica->ForceSingleMember(survivor, std::max(info->hard.term, replica->term()) + 1));
   RETURN_IF_ERROR(log.Reset(group, meta, {.term = meta.term, .commit = meta.index}));
   RETURN_IF_ERROR(log.Sync());
+  RETURN_IF_ERROR(disk.WriteFileAtomically(state_dir + kRecoveredMarker, ""));
+  if (rolled_back) RETURN_IF_ERROR(disk.Remove(state_dir + kRolledBackMarker));
+  RETURN_IF_ERROR(disk.SyncDir(state_dir));
   return done;
 }
 

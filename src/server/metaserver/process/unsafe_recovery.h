@@ -32,8 +32,8 @@ struct UnsafeRecoveryReport {
 
 // Makes `survivor`, whose state is in `state_dir`, the only member of its group, and logs the warning. No
 // process may be using the state or the log. It is safe to repeat the call after a crash. Fails with kInvalid
-// if the replica is not a member or is already the only one, and with kNotFound if `log` does not contain the
-// group.
+// if the replica is not a member or is already the only one without being rolled back, and with kNotFound if
+// `log` does not contain the group.
 Result<UnsafeRecoveryReport> ForceSingleReplica(Disk& disk, raft::LogStore& log, const std::string& state_dir,
                                                 raft::GroupId group, raft::ReplicaId survivor,
                                                 MetaEngine engine = MetaEngine::kMemory);
