@@ -393,6 +393,23 @@ def test_size_change_under_a_reader_is_logged(mounts, views, change):
         wait_until(lambda: warning in mounts[1].log(), "the mount warns")
 
 
+def test_sendfile_sees_a_close_that_raced_with_its_open(box, views, scale):
+    def append(path, delay):
+        time.sleep(delay)
+        with open(path, "ab") as file:
+            file.write(b"x" * 40)
+
+    with opened(box / "out", os.O_WRONLY | os.O_CREAT) as out:
+        for i in range(scale(50, 3000)):
+            (views[i % 2] / f"f{i}").touch()
+            appender = threading.Thread(target=append, args=(views[0] / f"f{i}", i % 3 / 2000))
+            appender.start()
+            time.sleep(i % 7 / 2000)
+            with opened(views[1] / f"f{i}", os.O_RDONLY) as fd:
+                appender.join()
+                assert os.sendfile(out, fd, 0, 100) == 40, i
+
+
 def test_close_waits_for_a_truncation_that_discards_its_data(metaservers, views):
     a, b = views[:2]
     (b / "f").write_bytes(b"old")

@@ -118,6 +118,10 @@ void MetaClient::WatchData(InodeId file) {
   if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->WatchData(file);
 }
 
+void MetaClient::ConfirmWatch(InodeId file) {
+  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->ConfirmWatch(file);
+}
+
 void MetaClient::AwaitWatchers(InodeId file) {
   if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->AwaitWatchers();
 }

@@ -242,6 +242,8 @@ class MetaClient : public NamespaceClient {
   void WatchData(InodeId file);
   // Waits, for a limited time, until the watchers on other mounts have seen the commits of the file's data.
   void AwaitWatchers(InodeId file);
+  // Call after WatchData. Returns when every later change of the file will wait for this client's notice.
+  void ConfirmWatch(InodeId file);
 
   // Returns whether a delegation covers the inode, so that its mutations probably need no round trip.
   bool IsDelegated(InodeId);

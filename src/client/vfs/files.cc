@@ -137,6 +137,12 @@ Result<Opened> VfsImpl::Open(const Caller& caller, InodeId id, int flags, bool k
   }
   Opened opened = c.OpenFile(*node, inode, flags);
   if (truncates) node->WithHandle(opened.handle, [](Handle& handle) { handle.truncated = true; });
+  // No notice reports a change between the reading of `inode` and the start of the watch.
+  if (c.meta.shared() && inode.is_file() && c.kernel_cache.attached() && (flags & O_ACCMODE) != O_WRONLY &&
+      !node->runs_program()) {
+    c.meta.ConfirmWatch(id);
+    if (const auto now = c.meta.GetInode(id); now && now->version > inode.version) opened.has_grown = true;
+  }
   // From now on the file can have dirty pages in the kernel, which a cached block count of 0 would deny.
   opened.attributes_changed =
       truncates || (Writes(flags) && inode.bytes == 0 && (c.options.kernel_times || inode.length > 0));

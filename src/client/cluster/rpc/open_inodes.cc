@@ -252,6 +252,20 @@ void OpenInodes::Watch(InodeId file, Duration protected_for) {
   protected_for > kMinLeaseLeft ? open_task_.Schedule() : open_task_.FlushNow();
 }
 
+void OpenInodes::ConfirmWatch(InodeId file) {
+  // The recall of this lease will report the watch.
+  if (const auto cached = copyset_.leases().Peek(file);
+      cached && copyset_.leases().RemainingTtl(*cached) > kMinLeaseLeft)
+    return;
+  {
+    MutexLock lock(mu_);
+    const auto it = open_.find(file);
+    if (it == open_.end() || it->second.watched == it->second.watch_confirmed) return;
+  }
+  AboutToBlock();
+  ReportOpened();
+}
+
 void OpenInodes::NoteNotices() {
   notices_until_ = Clock::System().Steady() + std::chrono::seconds(1);  // The leader gives up earlier.
 }

@@ -56,6 +56,8 @@ class OpenInodes {
   bool IsOpen(InodeId inode);
   // Watches an open file. `protected_for` is the time for which a lease or a delegation covers it.
   void Watch(InodeId file, Duration protected_for);
+  // Reports a watch that the leader has not confirmed, and waits for the reply.
+  void ConfirmWatch(InodeId file);
   // The first records that other mounts are dropping pages that this one has changed. The second waits for
   // that.
   void NoteNotices();

@@ -68,6 +68,9 @@ class RemoteMeta final {
   Result<meta::Inode> OpenInode(InodeId inode);
   void NoteClosed(InodeId inode) { open_.Close(inode); }
   void WatchData(InodeId file);
+  void ConfirmWatch(InodeId file) {
+    if (!delegations_.Covers(file)) open_.ConfirmWatch(file);
+  }
   void AwaitWatchers() { open_.AwaitNotices(); }
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
