@@ -127,7 +127,7 @@ TEST(MdsClientTest, ReturnsOperationError) {
   auto made = client->Call<proto::CreateFsResponse>("MdsService/CreateFs", create);
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code(), Code::kUnavailable);
-  EXPECT_NE(made.error().message().find("zones"), std::string::npos) << made.error().message();
+  EXPECT_NE(made.error().message().find("no metaserver"), std::string::npos) << made.error().message();
 }
 
 MdsSessionOptions At(const InMemoryMds& mds, const std::string& client) {
