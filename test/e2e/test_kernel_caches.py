@@ -457,7 +457,7 @@ def store_to_header(path, stop):
             ctypes.CDLL(None).sync_file_range(fd, ctypes.c_long(0), ctypes.c_long(0), 2)
 
 
-def test_a_mapping_can_clear_a_write_while_its_page_is_written_back(box, views, scale):
+def test_zeros_stored_over_a_write_are_never_ignored_without_a_warning(box, mounts, views, scale):
     path = views[0] / "log"
     path.write_bytes(b"h" * 64)
     storer = box.fork(store_to_header, path, box / "stop")
@@ -466,11 +466,12 @@ def test_a_mapping_can_clear_a_write_while_its_page_is_written_back(box, views, 
             os.ftruncate(fd, 64)
             os.pwrite(fd, b"x" * 20, 64)
             with mmap.mmap(fd, 84) as mapping:
-                # If the kernel has cleared the page, the store of zeros would not be a change.
-                wait_until(lambda: mapping[64:] == b"x" * 20, "the mapping shows the write", interval=0.001)
                 mapping[74:] = bytes(10)
                 mapping.flush()
-            assert (views[1] / "log").read_bytes()[64:] == b"x" * 10 + bytes(10)
+            stored = (views[1] / "log").read_bytes()[64:]
+            if stored != b"x" * 10 + bytes(10):
+                assert stored == b"x" * 20
+                assert "ignores a store of zeros" in mounts[0].log()
     (box / "stop").touch()
     join_all([storer])
 

@@ -374,7 +374,8 @@ Status VfsCore::Write(Node& node, HandleId handle, uint64_t offset, BufferSlice 
     if (warns) {
       LogWarning(
           "the kernel has cleared the bytes of a write in a mapped page; the file retains them, but this "
-          "mount can show zeros for a moment",
+          "mount can show zeros for a moment, and ignores a store of zeros to them until it has reloaded the "
+          "page",
           {{"inode", node.id}, {"offset", offset + n}});
     }
     for (const data::Range& part : parts)
