@@ -592,6 +592,7 @@ def test_descriptor_that_lost_its_lock_earlier_still_cannot_write(box, restart):
         os.fsync(fd)
         with system.frozen(expired.pid):
             contender.communicate("\n", DEADLINE)
+            assert contender.returncode == 0
         wait_until(lambda: not is_locked(expired / "file"), "the mount has a new session", retry_on=OSError)
         outcome(fsync, expired)  # reports a delegation that ended with the session
         restart(expired)

@@ -670,6 +670,36 @@ TEST_F(OpenFilesTest, LocksAreReleasedWhenTheirSessionEnds) {
   EXPECT_EQ(copyset->sessions().locks().size(), 0u);
 }
 
+TEST_F(OpenFilesTest, NoLockIsGrantedWhileALateSessionCouldStillReplayIt) {
+  Open({raft::ReplicaId(1)});
+  const uint64_t f = Make(1, "f").inode().inode_id();
+  const auto replay = [&](uint64_t session) {
+    proto::ReplayLocksRequest request;
+    request.mutable_header()->set_session_id(session);
+    return CodeOf(Call<proto::ReplayLocksResponse>("ReplayLocks", request));
+  };
+  for (const bool renews : {false, true}) {
+    const uint64_t late = OpenSession(), contender = OpenSession();
+    ASSERT_NO_FATAL_FAILURE(Start());
+    ASSERT_EQ(replay(contender), Code::kOk);
+    proto::SetLockRequest set;
+    set.mutable_header()->set_session_id(contender);
+    set.set_inode_id(f);
+    set.mutable_lock()->set_kind(proto::LOCK_WHOLE);
+    set.mutable_lock()->set_type(proto::READ_LOCK);
+    int seconds = 0;
+    for (; seconds < 100 && CodeOf(Call<proto::SetLockResponse>("SetLock", set)) != Code::kOk; ++seconds) {
+      RunMaintenance();
+      if (renews) copyset->sessions().KeepAlive(late, 0);
+      loop.Advance(std::chrono::seconds(1));
+    }
+    EXPECT_LE(seconds, renews ? 62 : 32);
+    EXPECT_EQ(replay(late), Code::kFenced);
+    copyset->sessions().EndSession(contender, [](const Status&) {});
+    RunMaintenance();
+  }
+}
+
 TEST_F(OpenFilesTest, ReadOnlyTokenCannotTakeWriterLocks) {
   Open({raft::ReplicaId(1)});
   const uint64_t session = OpenSession(), f = Make(1, "f").inode().inode_id();

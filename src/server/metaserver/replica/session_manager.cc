@@ -39,6 +39,7 @@ bool IsRetryable(Code code) {
 Status SessionManager::BecomeLeader() {
   RETURN_IF_ERROR(table_.Load(proposals_.applied_state(), clock_.Steady()));
   elected_at_ = clock_.Steady();
+  replay_deadline_ = elected_at_ + 2 * timeout_;  // One timeout to find the leader, and one to replay.
   const std::vector<SessionTable::Info> inherited = table_.List(elected_at_);
   unreplayed_.clear();
   for (const SessionTable::Info& info : inherited) unreplayed_.insert(info.session);
@@ -193,7 +194,12 @@ void SessionManager::EndSession(uint64_t session, std::function<void(Status)> do
 }
 
 void SessionManager::RunMaintenance() {
-  for (const uint64_t session : table_.Expired(clock_.Steady(), timeout_)) {
+  std::vector<uint64_t> late = table_.Expired(clock_.Steady(), timeout_);
+  if (locks_.awaiting_replay() && clock_.Steady() > replay_deadline_) {
+    for (const uint64_t session : locks_.AwaitedSessions()) late.push_back(session);
+    replay_deadline_ = clock_.Steady() + timeout_;  // Repeats the attempt if a commit fails.
+  }
+  for (const uint64_t session : late) {
     EndSession(session, [session, timeout = timeout_](const Status& s) {
       if (s.ok()) LogInfo("fenced a session that timed out", {{"session", session}, {"timeout", timeout}});
     });

@@ -7,7 +7,8 @@
 // kTimedOut, kIo, kCorrupt, kNoMemory, kInterrupted, kWrongPartition and kLocked.
 //
 // Open files and advisory locks exist only in the leader's memory. After a failover, clients have a grace
-// period to replay them. It ends when all have done so, or after one session timeout.
+// period to replay them. It ends when all have done so, or after one session timeout. Locks also wait until
+// the late sessions are fenced, because such a session could replay a lock that another has held meanwhile.
 //
 // Not thread-safe; it belongs to the event loop of the copyset. A callback may run before the call returns.
 #pragma once
@@ -62,7 +63,8 @@ class SessionManager {
   // Loads the sessions from the applied state, gives each a full timeout, and starts the grace period.
   Status BecomeLeader();
   void StepDown();
-  // Fences expired sessions and trims the reply cache. Call it about once a second on the leader.
+  // Fences the sessions that have expired, or that have not replayed their locks within two timeouts. Also
+  // trims the reply cache. Call it about once a second on the leader.
   void RunMaintenance();
 
   // Like RequestPipeline::Mutate, but a retry of `id` gets the result of the first attempt, whether that is
@@ -86,17 +88,23 @@ class SessionManager {
     return table_.Touch(session, acknowledged, clock_.Steady());
   }
   // Keeps sessions from expiring because this process stalled for `stall`.
-  void ExtendDeadlines(Duration stall) { table_.ExtendDeadlines(stall, clock_.Steady()); }
+  void ExtendDeadlines(Duration stall) {
+    table_.ExtendDeadlines(stall, clock_.Steady());
+    replay_deadline_ += stall;
+  }
 
   Duration timeout() const { return timeout_; }
   Duration time_as_leader() const { return clock_.Steady() - elected_at_; }
   // Returns true while sessions from earlier terms may still replay their open files and locks.
   bool in_grace_period() const { return !unreplayed_.empty() && time_as_leader() <= timeout_; }
   // Records that a session has replayed all of them in this term.
-  void OnReplayed(uint64_t session) { unreplayed_.erase(session); }
+  void OnReplayed(uint64_t session) {
+    unreplayed_.erase(session);
+    locks_.FinishReplay(session);
+  }
 
   // Returns false while a session may hold advisory locks that it has not replayed yet.
-  bool locks_known() const { return !locks_.awaiting_replay() || !in_grace_period(); }
+  bool locks_known() const { return !locks_.awaiting_replay(); }
   // See LockTable::Set.
   Status SetLock(uint64_t order, OpenFile file, const meta::FileLock& lock) {
     return locks_.Set(order, file, lock, clock_.Steady());
@@ -124,7 +132,7 @@ class SessionManager {
 
   LockTable locks_;
   size_t opening_ = 0;  // The number of OpenSession calls in flight.
-  SteadyTime elected_at_{};
+  SteadyTime elected_at_{}, replay_deadline_{};
   std::set<uint64_t> unreplayed_;  // Sessions from earlier terms that have neither replayed nor ended.
 };
 

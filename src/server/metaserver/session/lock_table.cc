@@ -33,6 +33,19 @@ void LockTable::ExpectReplay(const std::vector<SessionTable::Info>& sessions) {
   }
 }
 
+std::vector<uint64_t> LockTable::AwaitedSessions() const {
+  std::vector<uint64_t> sessions;
+  for (const auto& [session, holder] : holders_) {
+    if (holder.must_replay) sessions.push_back(session);
+  }
+  return sessions;
+}
+
+void LockTable::FinishReplay(uint64_t session) {
+  const auto it = holders_.find(session);
+  if (it != holders_.end() && std::exchange(it->second.must_replay, false)) --awaiting_replay_;
+}
+
 void LockTable::DropAll(uint64_t session, Holder* holder) {
   for (const OpenFile& file : holder->files) {
     auto it = files_.find(file);
@@ -201,8 +214,7 @@ Result<std::vector<size_t>> LockTable::Replay(uint64_t session, uint64_t order,
     if (locks.size() > before) holder.files.insert(file);
     if (locks.empty()) files_.erase(file);
   }
-  if (holder.must_replay) --awaiting_replay_;
-  holder.must_replay = false;
+  FinishReplay(session);
   return lost;
 }
 

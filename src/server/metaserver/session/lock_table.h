@@ -27,6 +27,9 @@ class LockTable {
   // Clears the table on a new leader, and notes that these sessions have yet to replay their locks.
   void ExpectReplay(const std::vector<SessionTable::Info>& sessions);
   bool awaiting_replay() const { return awaiting_replay_ > 0; }
+  std::vector<uint64_t> AwaitedSessions() const;
+  // Stops waiting for a session that has replayed its locks, or has none.
+  void FinishReplay(uint64_t session);
   void RemoveSession(uint64_t session);
 
   // Acquires, converts or releases a lock. Fails with kWouldBlock on a conflict, with kUnavailable if the
