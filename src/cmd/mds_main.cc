@@ -32,6 +32,7 @@ Result<mds::MdsServerOptions> ToMdsServerOptions(const config::MdsConfig& config
                 "--etcd is required; give the addresses of the etcd members as HOST:PORT,...");
   options.etcd.tls = {config.etcd_ca, config.etcd_cert, config.etcd_key};
   options.tls = config.tls();
+  options.invitations = config.invitations;
   ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(config.listen));
   RETURN_IF_ERROR(CheckListenerIsSecure(config, "--listen", listen.host));
   options.listen = listen.ToString();

@@ -47,7 +47,6 @@ Result<net::Address> AdvertisedAddress(const config::MetaserverConfig& config, c
 
 proto::ServerReport MakeServerReport(const config::MetaserverConfig& config) {
   proto::ServerReport report;
-  report.set_certificate_expires_s(net::CertificateExpiry(config.tls()));
   auto& settings = *report.mutable_settings();
   settings["version"] = CURVEFS_VERSION;
   settings["--meta-engine"] = config.meta_engine;
@@ -70,6 +69,7 @@ Result<metaserver::ServerOptions> ToServerOptions(const config::MetaserverConfig
   if (grpc) RETURN_IF_ERROR(CheckListenerIsSecure(config, "--grpc-listen", grpc->host));
   ASSIGN_OR_RETURN(options.advertise, AdvertisedAddress(config, options.listen));
   options.report = MakeServerReport(config);
+  options.tls_files = config.tls();
   options.copyset.scrub_interval = config.scrub_interval;
   options.cluster = config.cluster;
   options.has_mds = !config.mds.empty();

@@ -141,11 +141,13 @@ Result<net::TlsFiles> MetricsTls(const config::ServerConfig& config) {
 Status CheckListenerIsSecure(const config::ServerConfig& config, std::string_view option,
                              std::string_view host) {
   if (config.tls().given() || config.insecure || net::IsLoopbackHost(host)) return {};
-  return {Code::kInvalid,
-          fmt::format("refusing to listen on '{}' ({}) without authentication, because every host that can "
-                      "reach it would control the cluster; set --tls-ca, --tls-cert and --tls-key ('curvefs "
-                      "cluster init' creates them), or pass --insecure on a trusted network",
-                      host, option)};
+  return {
+      Code::kInvalid,
+      fmt::format(
+          "refusing to listen on '{}' ({}) without authentication, because every host that can "
+          "reach it would control the cluster; use 'curvefs server init', or set --tls-ca, --tls-cert and "
+          "--tls-key, or pass --insecure on a trusted network",
+          host, option)};
 }
 
 }  // namespace curvefs::cmd

@@ -1,7 +1,7 @@
 curvefs_folder(tools DIRS backup bench cluster fsck gc USES curvefs_fs)
 
 curvefs_optimize_lightly()
-curvefs_folder(cli DIRS admin cli console devcluster maintenance USES curvefs_library curvefs_mount curvefs_tools)
+curvefs_folder(cli DIRS admin cli console devcluster maintenance server USES curvefs_library curvefs_mount curvefs_tools)
 target_compile_definitions(curvefs_cli PRIVATE CURVEFS_BUILD_TYPE="${CMAKE_BUILD_TYPE}")
 
 # The web console embeds the files in console/assets and Debian's build of Chart.js.

@@ -71,3 +71,19 @@ def test_rate_limit_slows_a_mount_without_failing_its_calls(box):
     assert time.monotonic() - start > 2 * writers * files / rate - 0.2
     assert [(other / f"d{i}/9").read_bytes() for i in range(writers)] == [b"9"] * writers
     assert "session" not in busy.log()
+
+
+@pytest.mark.long
+def test_restore_into_a_cluster_that_requires_tokens(box, private_cluster):
+    cluster = private_cluster
+    original = cluster.create_fs(box)
+    with original.mount() as mount:
+        write_synced(mount / "file", b"data")
+        box.curvefs("backup", "create", mount)
+    cluster.replace_mds("--require-tokens", "true")
+    cluster.wait_until_healthy()
+    cluster.curvefs("restore", "--from", f"dir:{original.store}", "--mds", cluster.mds, "copy",
+                    says="this new one has full access")
+    copy = cluster.fs(box, "copy")
+    assert copy.info()["token"] and not original.info()["token"]
+    assert (copy.mount("--token-file", copy.create_token("copy")[1]) / "file").read_bytes() == b"data"

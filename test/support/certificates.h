@@ -1,7 +1,6 @@
 // A temporary certificate authority for TLS tests.
 #pragma once
 
-#include <memory>
 #include <string>
 
 #include "common/net/authority.h"
@@ -10,7 +9,7 @@ namespace curvefs::test {
 
 class Authority {
  public:
-  // Creates the authority and writes NAME-ca.pem and NAME-ca.key into `directory`, which must exist.
+  // Issue writes NAME-ca.pem and the certificates into `directory`, which must exist.
   Authority(const std::string& directory, const std::string& name);
 
   // Issues a certificate for `host`, which is a DNS name or an IP address. It is valid for one day or, if
@@ -20,7 +19,7 @@ class Authority {
 
  private:
   const std::string stem_;
-  std::unique_ptr<net::Authority> authority_;
+  net::Authority authority_;
   int issued_ = 0;
 };
 

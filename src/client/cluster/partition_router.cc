@@ -225,8 +225,10 @@ Status PartitionRouter::TakeOverSession(uint64_t copyset, CopysetSession& sessio
   if (left > Duration()) SleepFor(left);
   RETURN_IF_ERROR(session.meta->Inherit(previous->second, open, locks));
   report();
+  proto::CloseSessionRequest close;
+  close.mutable_header()->set_token(predecessor.token);
   const auto closed = session.client->CallInGivenSession<proto::CloseSessionResponse>(
-      previous->second, proto::MetaCall::kCloseSession, proto::CloseSessionRequest());
+      previous->second, proto::MetaCall::kCloseSession, close);
   if (!closed) {
     LogWarning("failed to end the session of the previous mount process; it will expire",
                {{"copyset", copyset}, {"session", previous->second}, {"error", closed.error()}});

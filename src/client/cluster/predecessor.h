@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <map>
+#include <string>
 #include <vector>
 
 #include "common/base/clock.h"
@@ -24,6 +25,7 @@ struct Predecessor {
   // The kernel may use attributes and names that it cached under the leases of those sessions until this
   // time, so the sessions must not end earlier.
   SteadyTime kernel_cache_expiry{};
+  std::string token{};  // The token of those sessions, if it has been replaced since.
 };
 
 }  // namespace curvefs::client

@@ -62,7 +62,7 @@ class Backend {
   virtual std::string RecoveryKey() = 0;
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   // See FileSystem::CheckRestartable.
-  virtual Status CheckRestartable() = 0;
+  virtual Status CheckRestartable(const std::string& new_token) = 0;
   // See FileSystem::EnableImports. A metaserver needs no notice.
   virtual Status EnableImports() { return {}; }
   virtual group::CacheGroup* group() { return nullptr; }  // Valid after OpenStore.

@@ -135,6 +135,7 @@ class ClusterBackend final : public Backend {
                       .memory_bytes = options.cluster.metadata_cache_bytes};
     to.client.on_session = options.on_session;
     if (options.restart) to.predecessor = options.restart->predecessor;
+    to.client.predecessor_token = to.predecessor.token;
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
     snapshots_.emplace(*meta_, std::bind_front(&vfs::OperationMonitor::CountBulk, &meters_.operations));
@@ -218,13 +219,12 @@ class ClusterBackend final : public Backend {
     return all;
   }
 
-  Status CheckRestartable() override {
-    if (const auto tls = net::LoadTls(tls_); !tls) return tls.error();
+  Status CheckRestartable(const std::string& new_token) override {
     ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = source_.servers, .tls = tls_}));
     proto::GetFsInfoRequest request;
     request.set_fs_id(fs_.value);
     ASSIGN_OR_RETURN(const auto info, mds->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request));
-    RETURN_IF_ERROR(session_->CheckAdmission());
+    RETURN_IF_ERROR(new_token.empty() ? session_->CheckAdmission() : session_->CheckEquivalent(new_token));
     if (info.fs().has_volume()) return {};  // A device may not allow a second user.
     const auto store = OpenDataStore(disk_, info.fs(), objects_options_, /*read_only=*/true, nullptr);
     return StatusOnly(store);
@@ -272,11 +272,11 @@ class ClusterBackend final : public Backend {
     proto::MountReport fixed;
     fixed.set_version(options.cluster.version);
     fixed.set_pid(static_cast<uint32_t>(::getpid()));
-    fixed.set_certificate_expires_s(net::CertificateExpiry(options.cluster.tls));
     fixed.set_writes_back(options.stack.writeback);
     for (const std::string& dir : options.stack.cache_dirs) fixed.add_cache_dir(ToPrintable(dir));
     return [this, reporter = std::make_shared<MountReporter>(meters_, std::move(fixed))] {
       proto::MountReport report = reporter->NextReport();
+      report.set_certificate_expires_s(net::CertificateExpiry(tls_));
       const MutexLock lock(mu_);
       if (attached_ && cache_ != nullptr) {
         const object::DiskCacheStats stats = cache_->stats();
@@ -352,7 +352,7 @@ class ClusterBackend final : public Backend {
     const MutexLock lock(mu_);
     if (!attached_) return;
     image_ = ImageOf(fs).value_or(image_);
-    image_.set_wrapped_key(description_.wrapped_key);  // Only the reply to the mount request has it.
+    image_.set_wrapped_key(session_->codes().wrapped_key());  // Only the reply to the mount request has it.
     meta_->quotas().SetLimits({fs.capacity(), fs.inodes()});
     maintained_by_service_ = !fs.maintenance().worker().empty();
     deletion_paused_ = maintained_by_service_ || confined() || !opened_->may_delete();

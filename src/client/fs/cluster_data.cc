@@ -277,12 +277,16 @@ Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto:
   ASSIGN_OR_RETURN(const bool marked, disk.Exists(directory + kMarker));
   ASSIGN_OR_RETURN(const bool standalone, disk.Exists(directory + "/curvefs.toml"));
   ASSIGN_OR_RETURN(const bool has_objects, disk.Exists(directory + kObjects));
-  if (standalone || !has_objects)
+  if ((standalone && !marked) || !has_objects)
     return {Code::kInvalid,
             "a cluster cannot use the directory of a standalone file system; copy its objects subdirectory "
             "into a directory PATH that all clients can reach, and give dir:PATH"};
-  if (marked) return {};
-  Json j{{"curvefs", 1}, {"uuid", image.uuid()}, {"name", image.name()}};
+  return marked ? Status() : MarkDataDirectory(disk, directory, image.uuid(), image.name());
+}
+
+Status MarkDataDirectory(Disk& disk, const std::string& directory, const std::string& uuid,
+                         const std::string& name) {
+  Json j{{"curvefs", 1}, {"uuid", uuid}, {"name", name}};
   return disk.WriteFileAtomically(directory + kMarker,
                                   j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
 }

@@ -46,6 +46,9 @@ Result<proto::FsImage> ImageOf(const proto::FsInfo& fs);
 
 // Gives a directory with a copy of the objects of a standalone file system the marker that a cluster needs.
 Status AdoptDataDirectory(Disk& disk, const std::string& directory, const proto::FsImage& image);
+// Writes the marker. AdoptDataDirectory then also accepts the directory of a standalone file system.
+Status MarkDataDirectory(Disk& disk, const std::string& directory, const std::string& uuid,
+                         const std::string& name);
 
 // Deletes all objects of `fs`, which must not be in use, and returns their number. Calls `progress` after
 // each batch. Other files stay, and `*foreign` receives their number. May be repeated after a failure.

@@ -67,13 +67,14 @@ Status CheckMarkedDirs(Disk& disk, const FsDir& dir, const std::vector<std::stri
 
 }  // namespace
 
-void WarnIfUploadsPending(Disk& disk, const FsDir& dir) {
+bool WarnIfUploadsPending(Disk& disk, const FsDir& dir) {
   const auto dirs = ReadWritebackMark(disk, dir);
-  if (!dirs || dirs->empty()) return;
+  if (!dirs || dirs->empty()) return false;
   LogWarning(
       "the file system has pending uploads; a copy lacks their data until it is mounted with this "
       "--cache-dir",
       {{"fs", dir.path()}, {"cache_dir", absl::StrJoin(*dirs, ":")}});
+  return true;
 }
 
 std::string FormatWritebackMark(const std::vector<std::string>& cache_dirs) {
@@ -148,7 +149,8 @@ Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secr
                             "data, create a new file system and copy the files",
                             owner.name));
   }
-  auto with = object::WrappedWith(d.wrapped_key);
+  const std::string& wrapped = secret.wrapped_key.empty() ? d.wrapped_key : secret.wrapped_key;
+  auto with = object::WrappedWith(wrapped);
   if (!with)
     return Fail(with.error().code(),
                 fmt::format("cannot read the wrapped key of {}: {}", owner.name, with.error().message()));
@@ -167,7 +169,7 @@ Result<std::optional<DataKey>> UnwrapDataKey(const StackOwner& owner, const Secr
                     "environment as {}",
                     owner.name, kPassphraseVariable));
   }
-  auto key = object::Unwrap(d.wrapped_key, d.uuid, given);
+  auto key = object::Unwrap(wrapped, d.uuid, given);
   if (!key) return Fail(key.error().code(), owner.name + ": " + key.error().message());
   return std::optional(*std::move(key));
 }

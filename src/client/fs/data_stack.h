@@ -28,6 +28,9 @@ struct Secret {
   std::string passphrase;
   std::string rsa_pem;
   bool from_environment = false;  // If true, an unencrypted file system ignores the secret with a warning.
+  // If not empty, the secret unwraps this instead of the file system's wrapped key. A mount can therefore
+  // restart after the secret of the file system has been replaced.
+  std::string wrapped_key{};
   bool given() const { return !passphrase.empty() || !rsa_pem.empty(); }
 };
 // Reads the secret from the file whose name is not empty. If both names are empty, `environment`, which may
@@ -110,7 +113,7 @@ Result<bool> DrainUploads(object::DiskCacheStore& cache, const std::string& name
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir);
 // Logs a warning if DIR/writeback lists a cache, because a copy of the metadata then refers to objects that
 // are not in the store yet.
-void WarnIfUploadsPending(Disk& disk, const FsDir& dir);
+bool WarnIfUploadsPending(Disk& disk, const FsDir& dir);  // Returns whether it has warned.
 
 // Returns the "cache_* N" lines of .curvefs.stats.
 std::string CacheStatsText(const object::DiskCacheStats& stats);

@@ -91,6 +91,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   options.data.foreign_latency = [this] { return buckets_->latency(); };
   // Foreign data is plaintext, so in an encrypted file system it enters the stack above the disk cache.
   const bool encrypted = !description.wrapped_key.empty();
+  wrapped_key_ = description.wrapped_key;
   const object::ForeignReader read_foreign = [this](const auto& block, uint64_t offset, std::span<char> out) {
     const SteadyTime began = Clock::System().Steady();
     const Status s = buckets_->Read(block, offset, out);
@@ -275,12 +276,12 @@ Status FileSystem::EnableImports() {
   return backend_->EnableImports();
 }
 
-Status FileSystem::CheckRestartable() {
+Status FileSystem::CheckRestartable(const std::string& new_token) {
   // A process cannot exit while it waits for a disk.
   if (cache() != nullptr) cache()->ProbeDisks();
   if (const auto stats = cache() != nullptr ? cache()->stats() : object::DiskCacheStats(); stats.disk_stalled)
     return {Code::kUnavailable, stats.disk_problem};
-  return backend_->CheckRestartable();
+  return backend_->CheckRestartable(new_token);
 }
 
 InodeId FileSystem::live_root() const {

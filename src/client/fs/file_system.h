@@ -133,7 +133,8 @@ class FileSystem {
   void GiveUp();
   // Checks that another process could open this file system now. Unlike a running client, it needs the MDS,
   // the data store, and the files with certificates and credentials. Blocks for a few requests. Thread-safe.
-  Status CheckRestartable();
+  // If `new_token` is not empty, that process would use it, and it must grant the same access.
+  Status CheckRestartable(const std::string& new_token);
 
   vfs::Vfs& vfs() { return *vfs_; }
   client::MetaClient& meta();
@@ -154,6 +155,9 @@ class FileSystem {
 
   bool is_cluster() const { return is_cluster_; }
   const std::string& uuid() const { return uuid_; }
+  const std::string& wrapped_key() const {
+    return wrapped_key_;
+  }  // As it was when the file system was opened.
   // The top directory, which FileSystemOptions::subdir or a token may have selected.
   InodeId root() const;
   InodeId live_root() const;                  // Differs from root() only if a snapshot is mounted.
@@ -176,7 +180,7 @@ class FileSystem {
   Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
   Status FinishUploads();
 
-  std::string uuid_;
+  std::string uuid_, wrapped_key_;
   bool is_cluster_ = false;
   bool read_only_ = false;
   meta::Squash squash_;

@@ -125,7 +125,7 @@ class StandaloneBackend final : public Backend {
   const FsDir* dir() const override { return dir_.get(); }
   metaserver::Copyset* copyset() override { return copyset_.get(); }
 
-  Status CheckRestartable() override {
+  Status CheckRestartable(const std::string&) override {
     constexpr size_t kMaxBytes = 1 << 20;
     const std::string file = path_ + "/curvefs.toml";
     ASSIGN_OR_RETURN(const std::string text, disk_.ReadWholeFile(file, kMaxBytes));

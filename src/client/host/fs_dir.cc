@@ -281,6 +281,11 @@ Status FsDir::SetStoreUrl(const StoreUrl& url) {
   return Save();
 }
 
+Status FsDir::SetWrappedKey(std::string wrapped_key) {
+  description_.wrapped_key = std::move(wrapped_key);
+  return Save();
+}
+
 std::string FsDir::CopyId() const {
   std::string id = DirectoryId(disk_, dir_);
   return description_.directory_id.empty() || description_.directory_id == id ? std::string() : id;

@@ -94,6 +94,7 @@ class FsDir {
 
   // Durably records the location and settings of the data store.
   Status SetStoreUrl(const StoreUrl& url);
+  Status SetWrappedKey(std::string wrapped_key);  // Durable too.
   // Returns the DirectoryId of this directory if it is a copy or was loaded from a dump, and an empty string
   // otherwise.
   std::string CopyId() const;

@@ -7,6 +7,7 @@
 #include <array>
 #include <fstream>
 
+#include "client/cluster/mds/invitation.h"
 #include "client/host/mount_source.h"
 #include "client/setup/mount_environment.h"
 #include "common/base/format.h"
@@ -74,12 +75,16 @@ Status SetIdentity(const curvefs_identity* identity, ContextOptions* out) {
 
 }  // namespace
 
-Result<ClientSettings> MakeClientSettings(const std::string& source, const std::vector<std::string>& options,
+Result<ClientSettings> MakeClientSettings(std::string source, std::vector<std::string> options,
                                           const curvefs_identity* identity) {
+  if (client::IsInvitationSource(source)) {
+    ASSIGN_OR_RETURN(source, setup::ResolveInvitation(source, &options));
+  }
   const bool is_cluster = fs::IsClusterSource(source);
   if (source.empty() || (!is_cluster && source.contains("://"))) {
     return Fail(Code::kInvalid,
-                "the source must be mds://HOST:PORT/NAME or the directory of a standalone file system");
+                "the source must be an invitation, mds://HOST:PORT/NAME, or the directory of a standalone "
+                "file system");
   }
   ClientSettings settings;
   RETURN_IF_ERROR(SetIdentity(identity, &settings.context));

@@ -19,7 +19,7 @@ struct ClientSettings {
 
 // Reads the environment and the files with secrets. `identity` may be null. Returns kInvalid if an option is
 // unknown, has an invalid value, or does not apply to the library or to this kind of file system.
-Result<ClientSettings> MakeClientSettings(const std::string& source, const std::vector<std::string>& options,
+Result<ClientSettings> MakeClientSettings(std::string source, std::vector<std::string> options,
                                           const curvefs_identity* identity);
 
 }  // namespace curvefs::library

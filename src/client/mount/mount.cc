@@ -38,6 +38,7 @@
 #include "common/config/log.h"
 #include "common/config/values.h"
 #include "common/net/http/http_service.h"
+#include "common/net/token.h"
 
 namespace curvefs::mount {
 namespace {
@@ -169,13 +170,30 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, Process& proc
   process.report.Reopened(status);
 }
 
+// Returns the state that the supervisor passes to the next process.
+Message ServingMessage(const MountRequest& given, const Credentials& credentials, fs::FileSystem& file_system,
+                       fuse::Session& session) {
+  const fuse::Connection connection = session.connection();
+  return {MessageType::kServing,
+          EncodeMountState({given, credentials, file_system.live_root(), connection, file_system.uuid()}),
+          connection.devices};
+}
+
 // Makes everything durable and exits, leaving the connection, the sessions and the locks to the next process.
 // That one starts as it would after a crash. Returns only after a failure, and the mount then continues.
-Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& process) {
+Status HandOver(const MountRequest& given, fs::FileSystem& file_system, fuse::Session& session,
+                Process& process) {
   constexpr Duration kTimeout = std::chrono::seconds(30);
   constexpr uint64_t kMaxReplayedBytes = 4 << 20;
   if (process.shared == nullptr) return {Code::kNotSupported, "the mount has no supervisor"};
-  if (const Status s = file_system.CheckRestartable(); !s.ok())
+  Credentials next = *process.credentials;
+  // The token file need not outlive the start of the mount.
+  if (const auto token =
+          net::ParseToken(Disk::Posix().ReadWholeFile(given.config.token_file, 4096).value_or(""));
+      token && *token != next.token)
+    next.previous_token = std::exchange(next.token, *token);
+  const bool replaces_token = next.token != process.credentials->token;
+  if (const Status s = file_system.CheckRestartable(replaces_token ? next.token : ""); !s.ok())
     return {s.code(), "a new process could not start now: " + s.message()};
   metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
   // A checkpoint saves the next process from replaying the journal while the mount is paused.
@@ -187,6 +205,8 @@ Status HandOver(fs::FileSystem& file_system, fuse::Session& session, Process& pr
   std::erase_if(handover.locks, [](const auto& held) { return held.lock.kind == meta::LockKind::kAppend; });
   file_system.vfs().admin().PrepareHandover();
   Status status = process.shared->SetHandover(handover, session.connection().devices);
+  if (status.ok() && replaces_token)
+    status = SendMessage(process.supervisor, ServingMessage(given, next, file_system, session));
   if (status.ok()) status = SendMessage(process.supervisor, {MessageType::kHandedOver});
   if (status.ok()) {
     LogInfo("exiting for an upgrade");
@@ -253,10 +273,7 @@ void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fus
   const fuse::Connection connection = session.connection();
   process.device = connection.device;
   process.report.Mounted(fmt::format("{}:{}", major(connection.device), minor(connection.device)));
-  NotifySupervisor(process, {MessageType::kServing,
-                             EncodeMountState({given, *process.credentials, file_system.live_root(),
-                                               connection, file_system.uuid()}),
-                             connection.devices});
+  NotifySupervisor(process, ServingMessage(given, *process.credentials, file_system, session));
   if (process.reopening.result) process.report.Reopened(*process.reopening.result);
   process.reopening.result.reset();
   if (!process.starter.Ready()) {
@@ -266,8 +283,8 @@ void AnnounceSession(const MountRequest& given, fs::FileSystem& file_system, fus
   if (!given.foreground) config::RedirectStderrToLog();
 }
 
-SignalWatch::Handlers SignalHandlers(const MountRequest& r, fs::FileSystem& file_system,
-                                     fuse::Session& session, Process& process) {
+SignalWatch::Handlers SignalHandlers(const MountRequest& given, const MountRequest& r,
+                                     fs::FileSystem& file_system, fuse::Session& session, Process& process) {
   const auto stop = [&session](fuse::Session::StopMode mode) {
     if (const Status s = session.Stop(mode); !s.ok()) LogError("failed to unmount", {{"error", s}});
   };
@@ -286,7 +303,7 @@ SignalWatch::Handlers SignalHandlers(const MountRequest& r, fs::FileSystem& file
           .reopen = [&] { BeginReopening(r, session, process); },
           .upgrade =
               [&] {
-                const Status refusal = HandOver(file_system, session, process);
+                const Status refusal = HandOver(given, file_system, session, process);
                 LogWarning("refused an upgrade", {{"error", refusal}});
                 NotifySupervisor(process, {MessageType::kRefused, refusal.ToString()});
               }};
@@ -306,7 +323,7 @@ Status ServeSession(const MountRequest& given, const MountRequest& r, fs::FileSy
     return session.error();
   }
   AnnounceSession(given, file_system, **session, process);
-  std::optional<SignalWatch> watch(std::in_place, SignalHandlers(r, file_system, **session, process));
+  std::optional<SignalWatch> watch(std::in_place, SignalHandlers(given, r, file_system, **session, process));
   const MemoryTrimmer trimmer;
   const Status served = (*session)->Run();
   metrics->reset();  // The next mount may need the port.
@@ -414,7 +431,8 @@ void ConfigureRestarts(const Process& process, fs::FileSystemOptions* options) {
                       .predecessor = {.sessions = shared->Sessions(),
                                       .open_inodes = {open.begin(), open.end()},
                                       .locks = resumed.handover.locks,
-                                      .kernel_cache_expiry = resumed.handover.paused_at + kKernelCacheTime}};
+                                      .kernel_cache_expiry = resumed.handover.paused_at + kKernelCacheTime,
+                                      .token = resumed.state.credentials.previous_token}};
   options->snapshot_parts = shared->SnapshotParts();
 }
 
@@ -447,6 +465,9 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
     return s;
   }
 
+  process.credentials->previous_token.clear();
+  if (std::string& wrapped = process.credentials->secret.wrapped_key; wrapped.empty())
+    wrapped = file_system->wrapped_key();
   PrepareForShutdown(r, *file_system, process);
   process.reopening.identity = {.live_root = file_system->live_root(), .uuid = file_system->uuid()};
   MountRequest effective = file_system->read_only() ? AsReadOnly(r) : r;

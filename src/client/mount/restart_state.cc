@@ -109,6 +109,8 @@ std::string EncodeMountState(const MountState& state) {
   out.set_rsa_pem(state.credentials.secret.rsa_pem);
   out.set_secret_from_environment(state.credentials.secret.from_environment);
   out.set_client_id(state.credentials.client_id);
+  out.set_previous_token(state.credentials.previous_token);
+  out.set_wrapped_key(state.credentials.secret.wrapped_key);
   out.set_live_root(state.live_root.value);
   out.set_fs_uuid(state.fs_uuid);
   out.set_device(state.connection.device);
@@ -143,8 +145,10 @@ Result<MountState> DecodeMountState(const std::string& bytes) {
     if (saved.from_environment()) r.config.from_environment.insert(saved.name());
   }
   r.config.kernel_flags = in.kernel_flags();
-  state.credentials = {
-      in.token(), {in.passphrase(), in.rsa_pem(), in.secret_from_environment()}, in.client_id()};
+  state.credentials = {in.token(),
+                       {in.passphrase(), in.rsa_pem(), in.secret_from_environment(), in.wrapped_key()},
+                       in.client_id(),
+                       in.previous_token()};
   state.live_root = InodeId(in.live_root());
   state.fs_uuid = in.fs_uuid();
   state.connection = {.device = in.device(), .protocol_flags = in.fuse_flags()};

@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <random>
 
+#include "client/cluster/mds/invitation.h"
 #include "client/fs/cluster_data.h"
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
@@ -150,6 +151,17 @@ std::string Absolute(const std::string& path) {
 
 std::vector<std::string> CacheDirs(const config::MountConfig& c) {
   return absl::StrSplit(c.cache_dir, ':', absl::SkipEmpty());
+}
+
+Result<std::string> ResolveInvitation(const std::string& text, std::vector<std::string>* options) {
+  ASSIGN_OR_RETURN(const client::Invitation invitation, client::Invitation::Read(text));
+  if (invitation.fs.empty())
+    return Fail(Code::kInvalid,
+                "this invitation is not for a file system; create one with 'curvefs fs invite NAME'");
+  ASSIGN_OR_RETURN(const client::InvitedAccess access, client::OpenInvitation(invitation));
+  options->insert(options->end(), {"tls-ca=" + access.tls.ca, "tls-cert=" + access.tls.cert,
+                                   "tls-key=" + access.tls.key, "token-file=" + access.token_file});
+  return access.source();
 }
 
 Status CheckOptions(const MountRequest& r) {

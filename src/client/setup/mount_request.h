@@ -38,6 +38,10 @@ void MakeEnvironmentPathsAbsolute();
 // Returns kInvalid if options conflict with each other or with the kind of file system.
 Status CheckOptions(const MountRequest& request);
 
+// Opens the invitation to a file system, which may be in a file. Returns its source, and appends the
+// NAME=VALUE options that select its credentials.
+Result<std::string> ResolveInvitation(const std::string& text, std::vector<std::string>* options);
+
 // Splits the option cache-dir.
 std::vector<std::string> CacheDirs(const config::MountConfig& config);
 
@@ -45,7 +49,8 @@ std::vector<std::string> CacheDirs(const config::MountConfig& config);
 struct Credentials {
   std::string token;
   fs::Secret secret;
-  std::string client_id;  // See meta/proto/client_id.h. Empty for a standalone file system.
+  std::string client_id;         // See meta/proto/client_id.h. Empty for a standalone file system.
+  std::string previous_token{};  // Set by an upgrade that replaces the token.
 };
 Result<Credentials> ReadCredentials(const MountRequest& request, fs::TokenVariable variable);
 

@@ -137,6 +137,7 @@ struct MdsConfig : ServerConfig {
   uint64_t copyset_records = 16'000'000;
   uint64_t share_copysets_after = 16;
   bool require_tokens = false;
+  bool invitations = false;
 };
 
 enum class OptionKind { kSwitch, kSize, kCount, kRatio, kDuration, kChoice, kText };

@@ -200,6 +200,7 @@ std::vector<row::Group> MdsGroups() {
       ServerLogging(),
       {kTestSettings,
        {
+           Switch("invitations", &C::invitations, "Accept invitations. Only 'curvefs server' sets this."),
            Time("heartbeat-interval", &C::heartbeat_interval, 50, 600'000,
                 "How often metaservers report their replicas, and how often the schedulers run."),
            Time("unstable-after", &C::unstable_after, 100, 3'600'000,

@@ -1,39 +1,63 @@
-// Authority: a self-signed certificate authority (CA) for development clusters and tests. It issues client
-// and server certificates with P-256 keys. Key files are readable only by their owner. Not thread-safe.
+// Authority is a certificate authority (CA) with a P-256 key. All keys and certificates are PEM texts, and
+// all functions return kIo if OpenSSL fails. Thread-safe.
+//
+// A new authority can be certified by its predecessor (RFC 4210, section 4.4). A peer that trusts only an
+// earlier root then accepts its certificates too, because they carry the chain that leads there.
 #pragma once
 
 #include <chrono>
-#include <memory>
 #include <string>
 #include <vector>
 
 #include "common/base/status.h"
 #include "common/net/tls.h"
 
+struct x509_st;
+
 namespace curvefs::net {
 
-class Authority {
- public:
-  // Creates a CA with the common name `name` and writes <stem>-ca.pem and <stem>-ca.key. The directory must
-  // exist. Returns kIo on failure.
-  static Result<std::unique_ptr<Authority>> Make(std::string stem, const std::string& name,
-                                                 std::chrono::seconds valid);
-  ~Authority();
-  Authority(const Authority&) = delete;
-  Authority& operator=(const Authority&) = delete;
-
-  enum class Use { kAny, kClient };  // The extended key usage: server and client, or client only.
-  // Issues a certificate with a new key and writes <file>.pem and <file>.key. `hosts` lists the DNS names and
-  // IP addresses that it covers and must not be empty. The certificate is valid from one hour ago until
-  // `valid` from now; a negative duration gives an expired certificate. Returns kIo on failure.
-  Result<TlsFiles> Issue(const std::string& file, const std::vector<std::string>& hosts,
-                         std::chrono::seconds valid, Use use = Use::kAny);
-
- private:
-  explicit Authority(std::string stem) : stem_(std::move(stem)) {}
-  const std::string stem_;
-  void* key_ = nullptr;          // EVP_PKEY
-  void* certificate_ = nullptr;  // X509
+struct KeyPair {
+  std::string private_key, public_key;
 };
+Result<KeyPair> NewKeyPair();
+
+struct Authority {
+  static constexpr std::chrono::seconds kBackdating = std::chrono::hours(1);  // For clocks that are behind.
+  static constexpr size_t kMaxPredecessors = 24;                              // The chain omits older ones.
+  enum class Use { kAny, kClient };  // The extended key usage: server and client, or client only.
+
+  // Creates an authority with the common name `name`, which must differ from those of its predecessors.
+  static Result<Authority> Create(const std::string& name, std::chrono::seconds valid,
+                                  const Authority* predecessor = nullptr);
+
+  // Returns kAuthorityPrefix and the SHA-256 of the public key in hexadecimal, or an empty string if `pem`
+  // does not begin with a certificate.
+  static std::string FingerprintOf(const std::string& pem);
+  static std::string FingerprintOf(const x509_st* certificate);
+
+  struct Subject {
+    std::string name;                // The common name. Only its first 64 bytes are used.
+    std::vector<std::string> hosts;  // The DNS names and IP addresses that the certificate covers.
+    Use use = Use::kAny;
+  };
+  // Returns a certificate for `public_key`, followed by the chain. It expires after `valid`, which may be
+  // negative. Returns kInvalid if the key is malformed.
+  Result<std::string> Sign(const std::string& public_key, const Subject& subject,
+                           std::chrono::seconds valid) const;
+
+  // Issues a certificate with a new key, and writes <file>.pem and <file>.key, which only the owner can read.
+  // `hosts` must not be empty. The result names `root_file` as the CA.
+  Result<TlsFiles> Issue(const std::string& root_file, const std::string& file,
+                         const std::vector<std::string>& hosts, std::chrono::seconds valid,
+                         Use use = Use::kAny) const;
+
+  std::string key;
+  std::string root;   // Self-signed.
+  std::string chain;  // The certificates of this authority and its predecessors, newest first.
+};
+
+// Replaces a file atomically and durably with one that only its owner can read. Does nothing if it has the
+// content.
+Status WritePrivateFile(const std::string& path, const std::string& content);
 
 }  // namespace curvefs::net

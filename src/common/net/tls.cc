@@ -1,14 +1,20 @@
 #include "common/net/tls.h"
 
+#include <absl/strings/str_split.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <sys/stat.h>
 
 #include <algorithm>
+#include <filesystem>
+#include <fstream>
 
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
+#include "common/net/authority.h"
+#include "common/net/hello.h"
 
 namespace curvefs::net {
 namespace {
@@ -59,20 +65,40 @@ bool AllowsServerAuth(X509* certificate) {
   return certificate != nullptr && (X509_get_extended_key_usage(certificate) & XKU_SSL_SERVER) != 0;
 }
 
-}  // namespace
+// Returns true if the peer has a server's certificate from the authority with this fingerprint.
+bool IsIssuedBy(SSL* ssl, const std::string& fingerprint) {
+  STACK_OF(X509)* chain = SSL_get_peer_cert_chain(ssl);
+  const std::unique_ptr<X509_STORE, decltype(&X509_STORE_free)> anchors(X509_STORE_new(), &X509_STORE_free);
+  for (int i = 1; i < sk_X509_num(chain); ++i) {
+    if (Authority::FingerprintOf(sk_X509_value(chain, i)) == fingerprint)
+      X509_STORE_add_cert(anchors.get(), sk_X509_value(chain, i));
+  }
+  X509_STORE_set_flags(anchors.get(), X509_V_FLAG_PARTIAL_CHAIN);
+  const std::unique_ptr<X509_STORE_CTX, decltype(&X509_STORE_CTX_free)> check(X509_STORE_CTX_new(),
+                                                                              &X509_STORE_CTX_free);
+  return X509_STORE_CTX_init(check.get(), anchors.get(), SSL_get0_peer_certificate(ssl), chain) == 1 &&
+         X509_STORE_CTX_set_purpose(check.get(), X509_PURPOSE_SSL_SERVER) == 1 &&
+         X509_verify_cert(check.get()) == 1;
+}
 
-Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
-  const ForkGuard guard;
-  std::shared_ptr<TlsContext> tls(new TlsContext);
-  SSL_CTX* context = SSL_CTX_new(TLS_method());
+using ContextPtr = std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)>;
+
+ContextPtr NewContext() {
+  ContextPtr owner(SSL_CTX_new(TLS_method()), &SSL_CTX_free);
+  SSL_CTX* context = owner.get();
   CURVEFS_CHECK(context != nullptr);
-  tls->context_ = context;
   SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
   SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
   // Connections are long-lived, so session resumption is not worth its tickets.
   SSL_CTX_set_num_tickets(context, 0);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+  return owner;
+}
+
+Result<ContextPtr> LoadContext(const TlsFiles& files) {
+  ContextPtr owner = NewContext();
+  SSL_CTX* context = owner.get();
   auto bad = [](const char* what, const std::string& file) {
     return Fail(Code::kInvalid,
                 fmt::format("cannot load the TLS {} '{}': {}", what, file, PopOpenSslError()));
@@ -90,7 +116,73 @@ Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
                                             "new one from the cluster's CA",
                                             files.cert, TimeText(end)));
   }
+  return owner;
+}
+
+// Returns a text that changes when one of the files does.
+std::string VersionOf(const TlsFiles& files) {
+  std::string version;
+  for (const std::string* path : {&files.ca, &files.cert, &files.key}) {
+    if (struct stat st{}; ::stat(path->c_str(), &st) == 0)
+      version += fmt::format("{} {}.{} {} ", st.st_ino, st.st_mtim.tv_sec, st.st_mtim.tv_nsec, st.st_size);
+  }
+  return version;
+}
+
+int64_t UnixSeconds(const ASN1_TIME* time) {
+  std::tm parts{};
+  return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0;
+}
+
+}  // namespace
+
+KnownServers ReadKnownServers(const TlsFiles& files) {
+  if (files.cert.empty()) return {};
+  std::ifstream in(std::filesystem::path(files.cert).replace_filename("servers"));
+  std::string current, later;
+  std::getline(std::getline(in, current), later);
+  const auto split = [](const std::string& list) {
+    std::vector<std::string> addresses = absl::StrSplit(list, ',');
+    std::erase_if(addresses, [](const std::string& address) { return !ParseAddress(address); });
+    return addresses;
+  };
+  return {split(current), split(current + "," + later)};
+}
+
+Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
+  const ForkGuard guard;
+  std::shared_ptr<TlsContext> tls(new TlsContext);
+  tls->files_ = files;
+  std::string version = VersionOf(files);
+  ASSIGN_OR_RETURN(ContextPtr context, LoadContext(files));
+  const MutexLock lock(tls->mu_);
+  tls->loaded_version_ = std::move(version);
+  tls->context_ = context.release();
   return tls;
+}
+
+std::shared_ptr<TlsContext> TlsContext::Anonymous() {
+  const ForkGuard guard;
+  std::shared_ptr<TlsContext> tls(new TlsContext);
+  const MutexLock lock(tls->mu_);
+  tls->context_ = NewContext().release();
+  return tls;
+}
+
+ssl_st* TlsContext::NewConnection() const {
+  const std::string version = VersionOf(files_);
+  if (MutexLock lock(mu_); version == loaded_version_) return SSL_new(context_);
+  // The files may be unusable because only one has been replaced so far. The next connection tries again.
+  Result<ContextPtr> loaded = LoadContext(files_);
+  const MutexLock lock(mu_);
+  if (loaded) {
+    if (temporary_)
+      SSL_CTX_use_cert_and_key(loaded->get(), SSL_CTX_get0_certificate(context_),
+                               SSL_CTX_get0_privatekey(context_), nullptr, /*override=*/1);
+    SSL_CTX_free(std::exchange(context_, loaded->release()));  // Each connection has its own reference.
+    loaded_version_ = version;
+  }
+  return SSL_new(context_);
 }
 
 Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files) {
@@ -108,6 +200,8 @@ Result<std::string> TlsContext::UseTemporaryCertificate() {
   const std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)> key(EVP_EC_gen("P-256"), &EVP_PKEY_free);
   const std::unique_ptr<X509, decltype(&X509_free)> certificate(X509_new(), &X509_free);
   X509* const x = certificate.get();
+  const MutexLock lock(mu_);
+  temporary_ = true;
   // The context retains a certificate with another type of key, but the dialer's first choice is P-256.
   if (key && x != nullptr && X509_gmtime_adj(X509_getm_notBefore(x), 0) &&
       X509_gmtime_adj(X509_getm_notAfter(x), 0) && X509_set_pubkey(x, key.get()) == 1 &&
@@ -124,7 +218,7 @@ TlsContext::~TlsContext() {
 
 TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& name) {
   const ForkGuard guard;
-  ssl_ = SSL_new(context.context_);
+  ssl_ = context.NewConnection();
   CURVEFS_CHECK(ssl_ != nullptr);
   SSL_set_bio(ssl_, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
   if (!dials) {
@@ -132,7 +226,7 @@ TlsStream::TlsStream(const TlsContext& context, bool dials, const std::string& n
     return;
   }
   SSL_set_connect_state(ssl_);
-  if (name.starts_with(kFingerprintPrefix)) {
+  if (name.starts_with(kFingerprintPrefix) || name.starts_with(kAuthorityPrefix)) {
     fingerprint_ = name;
     SSL_set_verify(ssl_, SSL_VERIFY_NONE, nullptr);  // The server must still prove that it has the key.
     return;
@@ -168,6 +262,14 @@ void TlsStream::Feed(std::string_view bytes) {
 Result<bool> TlsStream::Handshake() {
   const ForkGuard guard;
   const int r = SSL_do_handshake(ssl_);
+  if (r == 1 && fingerprint_.starts_with(kAuthorityPrefix)) {
+    if (IsIssuedBy(ssl_, fingerprint_)) return true;
+    ERR_clear_error();
+    return Fail(
+        Code::kAccessDenied,
+        "the server has no valid certificate from the authority that the invitation names; it belongs to "
+        "another cluster, or a clock is wrong");
+  }
   if (r == 1 && !fingerprint_.empty() && FingerprintOf(SSL_get0_peer_certificate(ssl_)) != fingerprint_)
     return Fail(Code::kAccessDenied,
                 "TLS handshake failed: the server's certificate has another fingerprint");
@@ -190,14 +292,18 @@ bool TlsStream::PeerMatchesHost(const std::string& host) const {
 }
 
 int64_t CertificateExpiry(const TlsFiles& files) {
+  const bool renews = !ReadKnownServers(files).all.empty();
   const ForkGuard guard;
   int64_t first = 0;
   for (const std::string* path : {&files.cert, &files.ca}) {
     BIO* file = path->empty() ? nullptr : BIO_new_file(path->c_str(), "r");
     if (file == nullptr) continue;
     while (X509* certificate = PEM_read_bio_X509(file, nullptr, nullptr, nullptr)) {
-      if (std::tm time{}; ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &time) == 1)
-        first = first == 0 ? timegm(&time) : std::min<int64_t>(first, timegm(&time));
+      const int64_t end = UnixSeconds(X509_get0_notAfter(certificate));
+      const int64_t lifetime =
+          end - UnixSeconds(X509_get0_notBefore(certificate)) - Authority::kBackdating.count();
+      if (end != 0 && !(renews && end - Clock::System().Wall().sec() > lifetime / 6))
+        first = first == 0 ? end : std::min(first, end);
       X509_free(certificate);
     }
     BIO_free(file);

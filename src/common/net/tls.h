@@ -5,7 +5,9 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
+#include "common/base/mutex.h"
 #include "common/base/status.h"
 
 struct ssl_st;
@@ -21,12 +23,23 @@ struct TlsFiles {
   bool given() const { return !ca.empty() || !cert.empty() || !key.empty(); }
 };
 
-// The loaded certificates and key, shared by all connections. Thread-safe.
+// Returns the MDS addresses in the file `servers` next to `files.cert`, which `curvefs server` and the
+// holders of invitations keep current. Its first line lists the running MDS servers, and its second line the
+// hosts that may run one later. Both lists are empty if there is no such file.
+struct KnownServers {
+  std::vector<std::string> current, all;
+};
+KnownServers ReadKnownServers(const TlsFiles& files);
+
+// The loaded certificates and key, shared by all connections. A new connection loads the files again if they
+// have changed and are usable. Thread-safe.
 class TlsContext {
  public:
   // Returns kInvalid if a file is missing or not PEM, the key does not match the certificate, or the
   // certificate has expired.
   static Result<std::shared_ptr<TlsContext>> Load(const TlsFiles& files);
+  // Returns a context without a certificate, for a dialer that knows a fingerprint. See TlsStream.
+  static std::shared_ptr<TlsContext> Anonymous();
   ~TlsContext();
 
   // Replaces this process's certificate with a new, self-signed one, and returns its fingerprint. This lets a
@@ -37,7 +50,13 @@ class TlsContext {
  private:
   friend class TlsStream;
   TlsContext() = default;
-  ssl_ctx_st* context_ = nullptr;
+  ssl_st* NewConnection() const;
+
+  TlsFiles files_;
+  mutable Mutex mu_;  // A leaf lock.
+  mutable ssl_ctx_st* context_ CURVEFS_GUARDED_BY(mu_) = nullptr;
+  mutable std::string loaded_version_ CURVEFS_GUARDED_BY(mu_);
+  bool temporary_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
 // Like TlsContext::Load, but returns null (no TLS) if no file is given, and kInvalid if only some are.
@@ -48,8 +67,10 @@ Result<std::shared_ptr<TlsContext>> LoadTls(const TlsFiles& files);
 bool MayServe(const std::string& pem);
 
 // Returns when the first certificate in `files.cert` or `files.ca` expires, in seconds since the Unix epoch.
-// Returns 0 if the files hold none.
+// Returns 0 if the files hold none. A certificate that renews itself counts only once its renewal is overdue.
 int64_t CertificateExpiry(const TlsFiles& files);
+
+inline constexpr std::string_view kAuthorityPrefix = "authority:";
 
 // The error message for an administrative request that was made with a client-only certificate.
 inline constexpr char kClientOnlyCertificateError[] =
@@ -61,7 +82,8 @@ inline constexpr char kClientOnlyCertificateError[] =
 class TlsStream {
  public:
   // On the dialing side, `name` is the host name or IP address that the server's certificate must cover, or
-  // the fingerprint that it must have: "sha256:" and 64 hexadecimal digits.
+  // the fingerprint that it must have: "sha256:" and 64 hexadecimal digits. It can also be the fingerprint of
+  // an authority in the server's chain; see Authority::FingerprintOf.
   TlsStream(const TlsContext& context, bool dials, const std::string& name);
   ~TlsStream();
 

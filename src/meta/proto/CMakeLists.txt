@@ -2,7 +2,7 @@
 # The other .proto files document formats with hand-written codecs; only their tests generate classes.
 set(generated_dir ${CMAKE_BINARY_DIR}/generated)
 set(generated)
-foreach(name metaserver backup cache copyset etcd heartbeat mds monitor mount space topology)
+foreach(name metaserver backup cache copyset etcd heartbeat mds membership monitor mount space topology)
   set(out ${generated_dir}/meta/proto/${name}.pb)
   add_custom_command(
     OUTPUT ${out}.cc ${out}.h

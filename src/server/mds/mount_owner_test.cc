@@ -150,15 +150,16 @@ TEST_F(MountOwnerTest, CacheRecordEndsWithLastTokenOfDirectory) {
 
 TEST(ClientMethods, AreQueriesOrCarryToken) {
   size_t found = 0;
-  for (const auto* message : {proto::FsInfo::descriptor(), proto::Pool::descriptor(),
-                              proto::HeartbeatRequest::descriptor(), proto::Event::descriptor()}) {
+  for (const auto* message :
+       {proto::FsInfo::descriptor(), proto::Pool::descriptor(), proto::HeartbeatRequest::descriptor(),
+        proto::Event::descriptor(), proto::Membership::descriptor()}) {
     for (int s = 0; s < message->file()->service_count(); ++s) {
       const auto* service = message->file()->service(s);
       for (int m = 0; m < service->method_count(); ++m) {
         const std::string name(service->method(m)->name());
         if (!IsClientMethod(name)) continue;
         ++found;
-        EXPECT_TRUE(name.starts_with("Get") || name.starts_with("List") ||
+        EXPECT_TRUE(name.starts_with("Get") || name.starts_with("List") || name == "Enroll" ||
                     service->method(m)->input_type()->FindFieldByName("token") != nullptr)
             << name;
       }

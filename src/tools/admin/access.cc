@@ -113,6 +113,7 @@ Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
   request.set_read_only(options.read_only);
   request.set_created_s(now);
   request.set_comment(options.comment);
+  request.set_single_use(options.single_use);
   request.set_subdir(options.subdir);
   request.set_serves_cache(options.serve_cache);
   request.set_trust_client(options.trust_client);
@@ -130,7 +131,8 @@ Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
   ASSIGN_OR_RETURN(const std::string secret, net::NewToken());
   request.set_hash(net::TokenHash(secret));
   // Write the file first, so that a failure cannot leave a token whose secret is lost.
-  if (!options.output_file.empty()) RETURN_IF_ERROR(fs::WriteSecret(options.output_file, secret));
+  if (!options.output_file.empty())
+    RETURN_IF_ERROR(fs::WriteSecret(options.output_file, options.encode ? options.encode(secret) : secret));
   const auto created = cluster.mds().Call<proto::CreateFsTokenResponse>("MdsService/CreateFsToken", request);
   if (!created) {
     if (!options.output_file.empty()) (void)::unlink(options.output_file.c_str());

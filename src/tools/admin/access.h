@@ -22,6 +22,8 @@ struct CreateTokenOptions {
   std::optional<uint32_t> anon_uid, anon_gid;    // The ids of a squashed user, if not meta::kAnonymousId.
   std::string comment;
   std::string output_file;  // If not empty, a new file to write the secret to.
+  std::function<std::string(const std::string&)> encode{};  // If set, it gives the text for that file.
+  bool single_use = false;                                  // See FsToken.
 };
 
 struct CreatedToken {

@@ -175,6 +175,7 @@ Result<std::vector<ClientInfo>> ListClients(const Cluster& cluster, const Cluste
                                 .silent_ms = entry->second.silent_ms()};
       ClientInfo& client = clients.try_emplace({fs.fs_id(), mount.client_id()}, from_mds).first->second;
       client.silent_ms = std::min(client.silent_ms, from_mds.silent_ms);
+      client.token_id = mount.token_id();
       if (client.address.empty()) client.address = entry->second.address();
       client.report = CurrentReport(entry->second);
     }

@@ -21,6 +21,7 @@ struct ClientInfo {
   std::string host, path;  // For a client that is not a mount, `path` is its description.
   std::string address;     // Its IP address. Empty if it is unknown.
   uint32_t pid = 0;
+  uint32_t token_id = 0;   // 0 if it has no token, or no session with the MDS.
   uint64_t silent_ms = 0;  // The time since it last contacted a server.
   uint64_t open_files = 0, locks = 0, delegations = 0;
   uint64_t requests = 0;      // To the current leaders of its copysets.

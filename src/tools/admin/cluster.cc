@@ -9,7 +9,9 @@ namespace curvefs::admin {
 
 Result<Cluster> Cluster::Connect(ClusterOptions options) {
   if (options.mds.empty())
-    return Fail(Code::kInvalid, "no MDS address given; use --mds HOST:PORT,... or set CURVEFS_MDS");
+    return Fail(Code::kInvalid,
+                "no MDS address given; run this on a host of the cluster, as the user of its server, or use "
+                "--invitation, --mds HOST:PORT,... or CURVEFS_MDS");
   auto servers = client::ParseMdsList(options.mds);
   if (!servers)
     return Fail(Code::kInvalid, fmt::format("--mds '{}': {}", options.mds, servers.error().message()));

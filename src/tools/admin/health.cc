@@ -27,6 +27,14 @@ using enum Severity;
 
 std::string MetaserverName(const ClusterReport& report, uint64_t metaserver_or_replica) {
   const std::string address = report.AddressOf(metaserver_or_replica);
+  const auto& topology = report.topology;
+  for (const proto::Metaserver& m : topology.metaserver()) {
+    if (topology.host().empty() || m.metaserver_id() != static_cast<uint32_t>(metaserver_or_replica))
+      continue;
+    const auto host = std::ranges::find(topology.server(), m.server_id(), &proto::Server::server_id);
+    if (host != topology.server().end())
+      return fmt::format("metaserver {} on {}", m.metaserver_id(), host->host_name());
+  }
   return fmt::format("metaserver {}{}{}", static_cast<uint32_t>(metaserver_or_replica),
                      address.empty() ? "" : " at ", address);
 }
@@ -184,14 +192,52 @@ EtcdMembers ListEtcdMembers(const ClusterReport& report) {
                            fmt::format("MDS {} cannot read from it: {}", mds.address, member.error()));
     }
   }
+  for (const proto::Host& host : report.topology.host()) {
+    if (host.role() != proto::Host::VOTER && !host.reinstalled()) continue;
+    if (all.insert(host.address()).second) errors[host.address()] = "the MDS on its host does not reply";
+  }
   return members;
+}
+
+void CheckHosts(const ClusterReport& report, HealthCheck* check) {
+  const auto& hosts = report.topology.host();
+  const auto voters = std::ranges::count(hosts, proto::Host::VOTER, &proto::Host::role);
+  for (const proto::Host& host : hosts) {
+    const std::string name = "host " + host.name();
+    if (host.leaving()) {
+      check->Add(kWarning, name, "it is being removed", "wait, and stop no other host");
+    } else if (host.report().silent()) {
+      check->Add(
+          kWarning, name, "it is down",
+          fmt::format(
+              "start it; after the loss of its disk, run 'curvefs server join' there; if it is gone, run "
+              "'curvefs server remove {}'",
+              host.name()));
+    } else if (!host.report().ready()) {
+      check->Add(kWarning, name, "not all of its servers reply", "wait, or read its log");
+    }
+  }
+  if (std::cmp_less(hosts.size(), kVoters)) {
+    check->Add(Severity::kNotice, "the cluster",
+               voters == 1
+                   ? "it depends on one host; the loss of its disk can lose all changes since the last backup"
+                   : "it has two hosts, and stops while either is down",
+               "add hosts with 'curvefs server invite' and 'curvefs server join', until there are three");
+  } else if (std::cmp_not_equal(voters, kVoters)) {
+    check->Add(kWarning, "etcd", fmt::format("it has {} voting members instead of {}", voters, kVoters),
+               "wait a minute; then check the logs, and that the hosts reach each other's first four ports");
+  }
+  check->evidence =
+      fmt::format("{} of {} ready", std::ranges::count_if(hosts, [](auto& h) { return h.report().ready(); }),
+                  hosts.size());
 }
 
 void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
   const auto [all, working, errors] = ListEtcdMembers(report);
   for (const auto& [address, error] : errors)
     check->Add(working.empty() ? kError : kWarning, "etcd member " + address, error,
-               "start it; if it runs, check 'etcdctl endpoint health'");
+               report.topology.host().empty() ? "start it; if it runs, check 'etcdctl endpoint health'"
+                                              : "start its host, or read its log");
   if (!report.heartbeats.foreign_metaserver_id().empty()) {
     check->Add(report.topology.metaserver().empty() ? kError : kWarning, "the cluster state in etcd",
                fmt::format("the metaservers {} belong to a cluster that etcd does not know, so etcd has lost "
@@ -281,6 +327,9 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
                 "recover --help'");
     } else if (members.voters == 1 && !ReplicatesMetadata(report.topology, copyset.pool_id())) {
       ++only_voters[static_cast<uint32_t>(members.leader->replica_id())];
+    } else if (members.voters < kVoters && !ReplicatesMetadata(report.topology, copyset.pool_id())) {
+      quorum->Add(Severity::kNotice, name, "it has two voters, and stops while either is down",
+                  "add a host in a third zone");
     } else if (members.voters < kVoters) {
       quorum->Add(kWarning, name,
                   fmt::format("it has only {} of {} voting replicas", members.voters, kVoters),
@@ -300,7 +349,8 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
         fmt::format("it is the only voter of {} of {} copysets; their files are unavailable while it is "
                     "down, and the loss of its disk can lose all changes since the last backup",
                     count, copysets),
-        "start metaservers in three zones, with --zone; the copysets then grow while they are in use");
+        "add hosts or metaservers, so that there are three zones; the copysets then grow while they are in "
+        "use");
   }
   quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
                                  health->copysets_with_leader, health->copysets_fully_replicated);
@@ -438,7 +488,7 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
                left_s < 0 ? "its certificate or CA has expired"
                           : fmt::format("its certificate or CA expires in {}",
                                         FormatDuration(std::chrono::seconds(left_s))),
-               "install a new one, and restart the process");
+               "install a new one; if it should renew itself, read the log of the process");
   };
   for (const ServerFacts& server : RepliedServers(report))
     examine(server.name, server.report->certificate_expires_s());
@@ -771,6 +821,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   HealthCheck lag{.name = "replica-lag"};
   run("mds", CheckMds);
   run("etcd", CheckEtcd);
+  if (!report.topology.host().empty()) run("hosts", CheckHosts);
   run("metaservers", CheckMetaservers);
   run("quorum", [&](const auto&, HealthCheck* quorum) { CheckCopysets(report, &health, quorum, &lag); });
   health.checks.push_back(std::move(lag));
@@ -843,7 +894,8 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
   }
   if (std::ranges::none_of(
           report.mds, [&](const MdsReport& mds) { return mds.reply && !mds_servers.contains(mds.address); }))
-    verdict.obstacles.push_back("no other MDS in --mds is running");
+    verdict.obstacles.push_back(report.topology.host().empty() ? "no other MDS in --mds is running"
+                                                               : "no other host runs an MDS");
   ForEachCopysetInUse(report, [&](const proto::Copyset& copyset) {
     const auto stops = [&](const auto& replica) {
       return metaservers.contains(static_cast<uint32_t>(replica.replica_id()));

@@ -195,6 +195,7 @@ Json ClientToJson(const ClientInfo& c) {
           {"path", c.path},
           {"address", c.address},
           {"pid", c.pid},
+          {"token", c.token_id != 0 ? Json(c.token_id) : Json()},
           {"version", c.report.version()},
           {"silent_seconds", InSeconds(std::chrono::milliseconds(c.silent_ms))},
           {"open_files", c.open_files},

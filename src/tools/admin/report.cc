@@ -42,7 +42,8 @@ std::vector<MdsReport> ProbeMdsServers(Cluster& cluster) {
       ASSIGN_OR_RETURN(auto servers, client::ParseMdsList(probes[i].address));
       ASSIGN_OR_RETURN(const auto mds, client::MdsClient::Create({.servers = std::move(servers),
                                                                   .tls = cluster.options().tls,
-                                                                  .timeout = kServerProbeTimeout}));
+                                                                  .timeout = kServerProbeTimeout,
+                                                                  .exact_servers = true}));
       return mds->Call<proto::GetMdsReportResponse>("MonitorService/GetMdsReport",
                                                     proto::GetMdsReportRequest());
     });

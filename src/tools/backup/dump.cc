@@ -443,17 +443,24 @@ Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& o
   return out.flush() ? Status() : FromErrno(errno != 0 ? errno : EIO, "write the dump");
 }
 
-Status Dump(Disk& disk, const std::string& path, std::ostream& out) {
+Status Dump(Disk& disk, const std::string& path, std::ostream& out,
+            const std::function<Status()>& while_locked) {
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, {.command = "dump"},
                                              /*read_only=*/true));
   ASSIGN_OR_RETURN(auto store, OfflineStore::Open(disk, *dir, {}));
-  fs::WarnIfUploadsPending(disk, *dir);
+  if (fs::WarnIfUploadsPending(disk, *dir) && while_locked)
+    return {Code::kBusy, "mount the file system with its --cache-dir, and unmount it, to finish its uploads"};
+  if (while_locked && !dir->CopyId().empty() && dir->description().url.in_s3())
+    return {Code::kNotPermitted,
+            "this directory is a copy, and does not own the data store; see 'curvefs help takeover'"};
   Original header{.description = dir->description(), .standalone_dump = true};
   fs::DescribeImage(header.description, &header.image);
   ASSIGN_OR_RETURN(const bool has_recovery_key, disk.Exists(path + fs::kRecoveryKeyFile));
   header.image.set_require_token(has_recovery_key);
   RETURN_IF_ERROR(WriteDump(store->view(), FsId(1), std::move(header), out));
-  return dir->MarkClean();
+  const Status used = while_locked ? while_locked() : Status();
+  RETURN_IF_ERROR(dir->MarkClean());
+  return used;
 }
 
 Result<Original> OpenDump(std::istream& in) {

@@ -26,7 +26,10 @@ Result<Pair> PairFromJson(std::string_view line);  // Returns kInvalid if `line`
 Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& out);
 // Dumps a standalone file system. Returns kNotFound if `dir` holds none, kBusy if it is in use, and kCorrupt
 // if it cannot be read.
-Status Dump(Disk& disk, const std::string& dir, std::ostream& out);
+// `while_locked`, if given, runs after the dump and before another process can open `dir`. Pending uploads
+// are then an error.
+Status Dump(Disk& disk, const std::string& dir, std::ostream& out,
+            const std::function<Status()>& while_locked = nullptr);
 
 // Reads the header. The records can be read once, while `in` exists. A malformed line gives kInvalid.
 Result<Original> OpenDump(std::istream& in);

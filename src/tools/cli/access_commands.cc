@@ -1,12 +1,16 @@
-// `curvefs fs token` and `curvefs fs keys`.
+// `curvefs fs invite`, `token`, `keys` and `passphrase`.
 #include <cstdio>
 #include <memory>
 
+#include "client/fs/cluster_data.h"
 #include "client/fs/fs_info.h"
 #include "common/config/values.h"
+#include "store/codec/data_key.h"
 #include "tools/admin/access.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/fs_source.h"
+#include "tools/cli/invitations.h"
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
 #include "tools/cli/table.h"
@@ -44,6 +48,7 @@ std::string TokenAccessText(const proto::FsToken& token) {
                         token.squash().uid(), token.squash().gid());
   }
   if (token.serves_cache()) text += ", serves cache groups";
+  if (token.single_use()) text += ", for one use and still unused";
   if (token.expires_s() == 0) return text + ", never expires";
   return fmt::format("{}, {} {}", text,
                      token.expires_s() <= Clock::System().Wall().sec() ? "expired" : "expires",
@@ -58,6 +63,7 @@ Json TokenToJson(const proto::FsToken& token) {
                {"subdir", token.subdir()},
                {"confined", token.confined()},
                {"serve_cache", token.serves_cache()},
+               {"unused", token.single_use()},
                {"comment", token.comment()}};
   if (token.expires_s() != 0) json["expires"] = JsonTime(Timestamp::From(token.expires_s(), 0));
   json["squash"] = !token.has_squash() ? "none" : token.squash().all() ? "all" : "root";
@@ -140,20 +146,75 @@ Status RunKeysRemove(admin::Cluster& cluster, const KeysArgs& args) {
   return {};
 }
 
-}  // namespace
+Status RunFsInvite(admin::Cluster& cluster, const TokenArgs& args) {
+  ASSIGN_OR_RETURN(const auto invited, InviteToFs(cluster, args.fs, args.options));
+  const auto& [token, invitation] = invited;
+  Json json = TokenToJson(token.info);
+  const std::string& file = args.options.output_file;
+  if (file.empty()) json["invitation"] = invitation;
+  PrintResult(args.json, json,
+              file.empty()
+                  ? invitation
+                  : fmt::format("wrote an invitation with token {} to {}", token.info.token_id(), file));
+  if (const auto fs = fs::FindFs(cluster.mds(), args.fs);
+      fs && args.options.read_only && fs->has_s3_keys() && !fs->has_s3_read_keys())
+    PrintWarning(
+        "read-only clients need their own S3 credentials, or those of 'curvefs fs keys set --read-only'");
+  return token.enforced;
+}
 
-void AddTokenCommand(Command& parent) {
-  constexpr char kCreateExample[] =
-      "curvefs fs token create home --out /etc/curvefs/home.token --mds 10.0.0.1:8300";
-  auto args = std::make_shared<TokenArgs>();
+struct PassphraseArgs : MdsArgs {
+  std::string old_file, new_file;
+};
+
+// Wraps the data key with the new passphrase. Succeeds without a change if it has that one already.
+Result<std::string> Rewrap(const fs::FsDescription& description, const PassphraseArgs& args) {
+  if (object::WrappedWith(description.wrapped_key) != "passphrase")
+    return Fail(Code::kInvalid, args.fs + " is not encrypted with a passphrase");
+  ASSIGN_OR_RETURN(const fs::Secret old,
+                   fs::ReadSecret(Disk::Posix(), args.old_file, "", std::getenv(fs::kPassphraseVariable)));
+  ASSIGN_OR_RETURN(const fs::Secret next, fs::ReadSecret(Disk::Posix(), args.new_file, "", nullptr));
+  if (!old.given() || !next.given())
+    return Fail(Code::kInvalid, "give both --encrypt-passphrase-file and --new-passphrase-file");
+  const auto key = object::Unwrap(description.wrapped_key, description.uuid, old.passphrase);
+  if (key) return object::WrapWithPassphrase(*key, description.uuid, next.passphrase);
+  if (object::Unwrap(description.wrapped_key, description.uuid, next.passphrase))
+    return description.wrapped_key;
+  return Fail(key.error());
+}
+
+Status RunFsPassphrase(PassphraseArgs args) {
+  ASSIGN_OR_RETURN(const std::string source, ResolveSource(args.fs, args.cluster.mds, Prefer::kName));
+  if (IsStandaloneDir(source)) {
+    ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(Disk::Posix(), source, fs::FsDir::Create::kNo, {},
+                                                     {.command = "fs passphrase"},
+                                                     /*read_only=*/true));
+    const auto wrapped = Rewrap(dir->description(), args);
+    const Status stored = wrapped ? dir->SetWrappedKey(*wrapped) : wrapped.error();
+    RETURN_IF_ERROR(dir->MarkClean());
+    RETURN_IF_ERROR(stored);
+  } else {
+    RETURN_IF_ERROR(ResolveFsName(&args));
+    ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
+    proto::UpdateFsInfoRequest request;
+    request.set_fs_name(args.fs);
+    const auto update = [&] {
+      return cluster.mds().Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request);
+    };
+    ASSIGN_OR_RETURN(const auto current, update());
+    ASSIGN_OR_RETURN(const fs::FsDescription description, fs::DescriptionOf(current.fs()));
+    *request.mutable_codes() = current.fs().codes();
+    request.mutable_codes()->set_key_version(current.fs().codes().key_version() + 1);
+    ASSIGN_OR_RETURN(*request.mutable_codes()->mutable_wrapped_key(), Rewrap(description, args));
+    RETURN_IF_ERROR(StatusOnly(update()));
+  }
+  PrintResult(args.json, {{"fs", args.fs}},
+              "new mounts need the new passphrase; earlier backups and dumps still need the old one");
+  return {};
+}
+
+void AddTokenOptions(Command& create, TokenArgs* args) {
   admin::CreateTokenOptions* options = &args->options;
-  Command& group = parent.AddCommand("token", "Create, list and revoke the access tokens of a file system");
-  group.AddExample(kCreateExample);
-
-  Command& create = group.AddCommand("create", "Create an access token");
-  create.SetDescription(
-      "Once a file system has had a token, every mount needs one, even after all tokens are revoked. The "
-      "cluster stores only a hash of the token, so it cannot show the token again.");
   AddFsNameArgument(create, &args->fs);
   create.AddFlag("--read-only", &options->read_only, "Allow only read-only mounts.");
   const config::ValueSink lifetime([options](const std::string& text) -> Status {
@@ -186,7 +247,54 @@ void AddTokenCommand(Command& parent) {
                    "The anonymous group. The default is 65534.");
   create.AddOption("--comment", "TEXT", &options->comment, "A note that 'curvefs fs token list' shows.");
   create.AddOption("--out", "FILE", &options->output_file,
-                   "Write the token to this new file instead of printing it.");
+                   "Write the secret to this new file instead of printing it.");
+}
+
+}  // namespace
+
+void AddInviteCommand(Command& parent) {
+  auto args = std::make_shared<TokenArgs>();
+  Command& command = parent.AddCommand("invite", "Create an invitation to mount a file system");
+  command.SetDescription(
+      "An invitation contains the addresses of the cluster, the fingerprint of its authority, and a new "
+      "token. List and "
+      "revoke it with 'curvefs fs token'.");
+  AddTokenOptions(command, args.get());
+  command.AddFlag("--once", &args->options.single_use,
+                  "Let only the first user and machine that presents it use it. They can do so repeatedly.");
+  SetMdsAction(command, args, &RunFsInvite);
+  command.AddExample("curvefs fs invite home --subdir /alice --once --out alice.invitation");
+}
+
+void AddPassphraseCommand(Command& parent) {
+  auto args = std::make_shared<PassphraseArgs>();
+  Command& command = parent.AddCommand("passphrase", "Replace the passphrase of an encrypted file system");
+  command.SetDescription(
+      "The mounts of a cluster continue. A standalone file system must be unmounted. The key of the data "
+      "does not change, "
+      "so someone who has the old passphrase and an earlier backup can still decrypt all objects.");
+  command.AddPositional("FS", &args->fs, "Name, URL or standalone directory of the file system.").Required();
+  command.AddOption("--encrypt-passphrase-file", "FILE", &args->old_file,
+                    "File with the current passphrase. Alternatively, set CURVEFS_PASSPHRASE.");
+  command.AddOption("--new-passphrase-file", "FILE", &args->new_file, "File with the new passphrase.");
+  AddMdsOptions(command, args.get());
+  command.SetAction([args] { return RunFsPassphrase(*args); });
+  command.AddExample(
+      "curvefs fs passphrase home --encrypt-passphrase-file old.pass --new-passphrase-file new.pass");
+}
+
+void AddTokenCommand(Command& parent) {
+  constexpr char kCreateExample[] =
+      "curvefs fs token create home --out /etc/curvefs/home.token --mds 10.0.0.1:8300";
+  auto args = std::make_shared<TokenArgs>();
+  Command& group = parent.AddCommand("token", "Create, list and revoke the access tokens of a file system");
+  group.AddExample(kCreateExample);
+
+  Command& create = group.AddCommand("create", "Create an access token");
+  create.SetDescription(
+      "Once a file system has had a token, every mount needs one, even after all tokens are revoked. The "
+      "cluster stores only a hash of the token, so it cannot show the token again.");
+  AddTokenOptions(create, args.get());
   SetMdsAction(create, args, &RunTokenCreate);
   create.AddExample(kCreateExample);
   create.AddExample("curvefs fs token create home --read-only --expires 30d --comment 'web servers'");

@@ -91,6 +91,7 @@ Status RunClientList(admin::Cluster& cluster, const ClientArgs& args) {
              {"ADDRESS", "address"},
              {"VERSION", "version"},
              {"PID", "pid"},
+             {"TOKEN", "token"},
              {"OPEN", "open_files"},
              {"LOCKS", "locks"},
              {"DELEGATIONS", "delegations"},

@@ -1,4 +1,4 @@
-// `curvefs cluster`, which configures a production cluster or runs a development cluster on one machine.
+// `curvefs cluster`, which runs a development cluster on one machine.
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,14 +9,12 @@
 #include "client/host/token_file.h"
 #include "common/base/disk.h"
 #include "common/base/private_path.h"
-#include "common/config/values.h"
-#include "tools/admin/deployment.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 #include "tools/devcluster/lifecycle.h"
-#include "tools/devcluster/supervisor.h"
+#include "tools/server/supervisor.h"
 
 namespace curvefs::cli {
 namespace {
@@ -37,7 +35,7 @@ void PrintClusterReady(const DevClusterArgs& args, const devcluster::ClusterPlan
             {"console", devcluster::ConsoleUrl(plan)}};
   // The token stays out of output that may go to a log.
   std::string console = devcluster::ConsoleUrl(plan);
-  if (const auto token = fs::ReadToken(args.dir + devcluster::kConsoleTokenFile, fs::TokenVariable::kRetain);
+  if (const auto token = fs::ReadToken(args.dir + server::kConsoleTokenFile, fs::TokenVariable::kRetain);
       token && ::isatty(STDOUT_FILENO) == 1)
     console += "#token=" + *token;
   std::string tls_exports;
@@ -64,7 +62,7 @@ void PrintClusterReady(const DevClusterArgs& args, const devcluster::ClusterPlan
                           "Stop the cluster:\n"
                           "  curvefs umount ~/mnt && curvefs cluster down {2}",
                           args.foreground ? "; press Ctrl-C to stop it" : " and runs in the background", mds,
-                          args.dir, tls_exports, console, devcluster::kConsoleTokenFile));
+                          args.dir, tls_exports, console, server::kConsoleTokenFile));
   std::fflush(stdout);
 }
 
@@ -105,7 +103,7 @@ Result<int> RunClusterDown(const DevClusterArgs& args) {
 }
 
 Result<int> RunClusterKill(const DevClusterArgs& args) {
-  RETURN_IF_ERROR(devcluster::CommandSupervisor(args.dir, "kill", args.process));
+  RETURN_IF_ERROR(server::CommandSupervisor(args.dir, "kill", args.process));
   PrintResult(
       args.json, {{"killed", args.process}},
       fmt::format("killed {1}; restart it with 'curvefs cluster start {0} {1}'", args.dir, args.process));
@@ -118,62 +116,11 @@ Result<int> RunClusterStart(const DevClusterArgs& args) {
   return kExitOk;
 }
 
-struct InitArgs {
-  std::string dir, hosts;
-  admin::DeploymentOptions options;
-  bool json = false;
-};
-
-Status RunClusterInit(InitArgs args) {
-  RETURN_IF_ERROR(CheckPrivateDirectory(Disk::Posix(), args.dir, {.depth = 0}));
-  const std::string dir = fs::AbsolutePath(args.dir);
-  args.options.hosts = config::SplitList(args.hosts);
-  ASSIGN_OR_RETURN(const std::string mds, admin::WriteDeployment(dir, args.options));
-  PrintResult(args.json, {{"dir", dir}, {"mds", mds}},
-              fmt::format("Wrote the configuration of {0} hosts to {1}.\n\n"
-                          "Copy {1}/servers/HOST to each host, and run there as root:\n"
-                          "  install -m 640 -g curvefs HOST/* {2}\n"
-                          "  systemctl enable --now curvefs-etcd curvefs-mds curvefs-metaserver\n\n"
-                          "Then check the cluster from this machine:\n"
-                          "  . {1}/admin/env.sh\n"
-                          "  curvefs status\n\n"
-                          "Mounts need the files in {1}/client and a token.\n"
-                          "Do not copy {1}/authority to any server or client.",
-                          args.options.hosts.size(), dir, args.options.config_dir));
-  return {};
-}
-
-void AddInitCommand(Command& parent) {
-  auto args = std::make_shared<InitArgs>();
-  Command& command =
-      parent.AddCommand("init", "Write the configuration and certificates of a cluster on several machines");
-  command.SetDescription(
-      "The cluster uses mutual TLS, only an administrator's certificate can change it, and every mount needs "
-      "a "
-      "token. The command contacts no host.");
-  command.AddPositional("DIR", &args->dir, "Missing or empty directory for the files.").Required();
-  command.AddOption(
-      "--hosts", "HOST,...", &args->hosts,
-      "DNS names or IPv4 addresses of at least three hosts. Each runs a metaserver. The first three "
-      "also run etcd and an MDS. Required.");
-  command.AddOption(
-      "--config-dir", "DIR", &args->options.config_dir,
-      "Directory for these files on the hosts. Default: /etc/curvefs, as in the systemd units.");
-  command.AddOption(
-      "--data-dir", "DIR", &args->options.data_dir,
-      "Directory for the metadata on the hosts. Default: /var/lib/curvefs, as in the systemd units.");
-  AddJsonFlag(command, &args->json);
-  command.AddExample("curvefs cluster init ~/site --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
-  command.SetAction([args] { return RunClusterInit(*args); });
-}
-
 }  // namespace
 
 void AddClusterCommand(Command& parent) {
   auto args = std::make_shared<DevClusterArgs>();
-  Command& group = parent.AddCommand(
-      "cluster", "Configure a new cluster, or run one on this machine for trials and tests");
-  AddInitCommand(group);
+  Command& group = parent.AddCommand("cluster", "Run a whole cluster on this machine, for trials and tests");
   group.AddExample("curvefs cluster up ~/cluster");
   group.AddExample("curvefs cluster kill ~/cluster mds1");
   group.AddExample("curvefs cluster down ~/cluster");

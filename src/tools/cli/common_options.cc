@@ -16,6 +16,11 @@ void AddMdsAddressOption(Command& command, std::string* addresses) {
   command
       .AddOption("--mds", "HOST:PORT,...", addresses, "Addresses of one or more MDS servers of the cluster.")
       .OrEnvironment("CURVEFS_MDS");
+  // SelectCredentials has already applied it.
+  command
+      .AddOption("--invitation", "FILE", config::ValueSink([](const std::string&) { return Status(); }),
+                 "An invitation or its file, in place of the addresses, the certificate and the token.")
+      .OrEnvironment("CURVEFS_INVITATION");
 }
 
 void AddClusterNameOption(Command& command, std::string* name) {
@@ -35,6 +40,11 @@ void AddTlsOptions(Command& command, net::TlsFiles* tls) {
 void AddTokenFileOption(Command& command, config::ValueSink path) {
   command.AddOption("--token-file", "FILE", std::move(path),
                     "File with a token, if the file system requires one. Alternatively, set CURVEFS_TOKEN.");
+}
+
+void AddKeepKeysFlag(Command& command, bool* keep) {
+  command.AddFlag("--no-share-keys", keep,
+                  "Do not let the cluster distribute your S3 credentials. Each client then needs its own.");
 }
 
 void AddS3CaOption(Command& command, config::ValueSink path) {

@@ -26,6 +26,7 @@ void AddMdsAddressOption(Command& command, std::string* addresses);
 void AddClusterNameOption(Command& command, std::string* name);
 void AddTlsOptions(Command& command, net::TlsFiles* tls);
 void AddTokenFileOption(Command& command, config::ValueSink path);
+void AddKeepKeysFlag(Command& command, bool* keep);
 void AddS3CaOption(Command& command, config::ValueSink path);
 // Adds --json, and then a section with --mds, --timeout, --cluster and the TLS options.
 void AddMdsOptions(Command& command, MdsArgs* args);

@@ -16,6 +16,7 @@
 #include "tools/admin/topology.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/invitations.h"
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
 #include "tools/cli/table.h"
@@ -31,7 +32,7 @@ struct AbandonArgs : MdsArgs {
 struct FsCreateArgs : MdsArgs {
   admin::CreateFsOptions options;
   std::string compress = "none", passphrase_file, rsa_key_file;
-  bool no_wait = false;
+  bool no_wait = false, keep_keys = false;
 };
 struct FsUpdateArgs : MdsArgs {
   admin::UpdateFsOptions options;
@@ -179,13 +180,16 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
   Json json = FsToJson(fs);
   if (admin::UsesRecoveryKey(fs))
     json["recovery_key"] = AnnounceRecoveryKey(cluster, fs.fs_name(), /*quiet=*/args.json);
-  PrintResult(
-      args.json, json,
-      fmt::format("file system '{0}' is {1}, with its data in {2}\n"
-                  "{4}mount it with: curvefs mount mds://{3}/{0} MNT{5}",
-                  fs.fs_name(), fs.state() == proto::FS_NEW ? "being created" : admin::FsStateName(fs),
-                  fs::DataStoreText(fs), args.cluster.mds, token_step,
-                  fs.require_token() ? fmt::format(" --token-file {}.token", fs.fs_name()) : ""));
+  std::string next = OfferMount(cluster, fs, !args.keep_keys, options.store.s3_ca, &json);
+  if (next.empty()) {
+    next = fmt::format("{}mount it with: curvefs mount mds://{}/{} MNT{}", token_step, args.cluster.mds,
+                       fs.fs_name(),
+                       fs.require_token() ? fmt::format(" --token-file {}.token", fs.fs_name()) : "");
+  }
+  PrintResult(args.json, json,
+              fmt::format("file system '{}' is {}, with its data in {}\n{}", fs.fs_name(),
+                          fs.state() == proto::FS_NEW ? "being created" : admin::FsStateName(fs),
+                          fs::DataStoreText(fs), next));
   return {};
 }
 
@@ -355,9 +359,11 @@ void AddFsCreateCommand(Command& parent) {
   admin::CreateFsOptions& options = args->options;
   Command& command = parent.AddCommand("create", "Create a file system and wait until it can be mounted");
   command.SetDescription(
-      "S3 credentials are read from the environment or ~/.aws/credentials, by this command and by each "
-      "mount. To let the MDS distribute them instead, see 'curvefs help fs keys'. If the command is "
-      "interrupted, repeat it.");
+      "S3 credentials are read from the environment or ~/.aws/credentials. A cluster from 'curvefs server "
+      "init' "
+      "distributes them to its clients, and the command prints an invitation. For other clusters, see "
+      "'curvefs help fs "
+      "keys'. If the command is interrupted, repeat it.");
   command.AddPositional("NAME", &args->fs, "Name of the file system: letters, digits, '-', '_' and '.'.")
       .Required();
   command.AddOption(
@@ -392,6 +398,7 @@ void AddFsCreateCommand(Command& parent) {
       "Size of the file ranges that are indexed and compacted as a unit: a power of two from 1 to "
       "256 blocks, and at most 256MiB. Default: 64MiB.");
   AddS3Options(command, &options.store, /*creating=*/true);
+  AddKeepKeysFlag(command, &args->keep_keys);
   SetMdsAction(command, args, &RunFsCreate);
   command.AddExample(
       "curvefs fs create home --mds 10.0.0.1:8300,10.0.0.2:8300 --data s3://bucket/home "
@@ -472,7 +479,10 @@ void AddFsCommand(Command& parent) {
 
   AddFsUpdateCommand(group);
   AddFsDeleteCommand(group);
+  AddShareCommand(group);
+  AddInviteCommand(group);
   AddTokenCommand(group);
+  AddPassphraseCommand(group);
   AddKeysCommand(group);
   AddRecoveryKeyCommand(group);
 }

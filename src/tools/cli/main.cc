@@ -13,6 +13,7 @@
 #include "common/config/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/connections.h"
+#include "tools/cli/invitations.h"
 
 namespace curvefs::cli {
 namespace {
@@ -78,13 +79,14 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Manage a cluster", {AddFsCommand, AddTopologyCommand, AddPartitionCommand, AddCopysetCommand});
   add_section("Monitor a cluster", {AddStatusCommand, AddOkToStopCommand, AddTopCommand, AddClientCommand,
                                     AddEventsCommand, AddConsoleCommand});
-  add_section("Run servers",
-              {AddClusterCommand, AddMdsCommand, AddMetaserverCommand, AddMaintainCommand, AddCacheCommand});
+  add_section("Run servers", {AddServerCommand, AddClusterCommand, AddMdsCommand, AddMetaserverCommand,
+                              AddMaintainCommand, AddCacheCommand});
   add_section("Reference", {AddConfigCommand, AddVersionCommand, AddCompletionCommand, AddManualCommand});
   Connections::AcceptConnectionOptions(*root);
   root->SetVersion(CURVEFS_VERSION);
   root->AddExample("curvefs mount --standalone /srv/fs /mnt",
                    "Create a file system in /srv/fs and mount it.");
+  root->AddExample("curvefs server init", "Start a cluster, to share file systems among machines.");
   root->AddExample("curvefs cluster up ~/cluster", "Try a complete cluster on this machine.");
   return root;
 }
@@ -96,6 +98,15 @@ int CurvefsMain(int argc, char** argv) {
   ExitWhenThreadsAreExhausted();
   if (const auto status = mount::ContinueMount())
     return status->ok() ? int{kExitOk} : config::ReportError("mount", *status, kExitMountFailed);
+  std::vector<std::string> args = TakeArguments(argc, argv);
+  std::vector<char*> pointers;
+  const auto use_args = [&] {
+    pointers.clear();
+    for (std::string& arg : args) pointers.push_back(arg.data());
+    pointers.push_back(nullptr);
+    argv = pointers.data();
+  };
+  use_args();
   const std::string program = argc > 0 ? argv[0] : "curvefs";
   const std::string name = program.substr(program.rfind('/') + 1);
   if (name == "mount.curvefs" || name == "mount.fuse.curvefs") return MountHelperMain(argc, argv);
@@ -104,6 +115,8 @@ int CurvefsMain(int argc, char** argv) {
       mount::IsRemount({argv[4]}))
     return RemountFromMountFuse(argv[2], argv[4]);
   if (name.starts_with("umount.")) return UmountHelperMain(argc, argv);
+  if (const Status s = SelectCredentials(&args); !s.ok()) return config::ReportStatus("", s);
+  use_args();
   return FlushOutput(config::RunCommandLine(*MakeRootCommand(), argc, argv));
 }
 

@@ -1,12 +1,16 @@
+#include <absl/strings/str_split.h>
 #include <sys/mount.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <memory>
 
+#include "client/cluster/mds/invitation.h"
 #include "client/host/mount_source.h"
+#include "client/host/token_file.h"
 #include "client/mount/helper_options.h"
 #include "client/mount/mount.h"
 #include "client/mount/remount.h"
@@ -15,10 +19,13 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/memory.h"
+#include "common/base/toml.h"
 #include "common/config/config.h"
 #include "common/config/values.h"
+#include "common/net/authority.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
+#include "tools/cli/file_path.h"
 #include "tools/cli/fs_source.h"
 
 namespace curvefs::cli {
@@ -45,6 +52,36 @@ Status MountWhenReachable(const mount::MountRequest& request) {
     fmt::print(stderr, "curvefs mount: {}; retrying because of _netdev\n", s.message());
     SleepFor(std::chrono::seconds(2));
   }
+}
+
+// Sets the source and the credentials of the mount.
+Status UseInvitation(const std::string& invitation, MountArgs* args) {
+  std::vector<std::string> options;
+  ASSIGN_OR_RETURN(args->cluster, setup::ResolveInvitation(invitation, &options));
+  for (const std::string& option : options)
+    args->flags.push_back(absl::StrSplit(option, absl::MaxSplits('=', 1)));
+  return {};
+}
+
+// An upgrade reads the token file again. The directory remains that of the first invitation, so that
+// /etc/fstab need not change.
+Status UpgradeWithInvitation(const std::string& path, const std::string& text) {
+  ASSIGN_OR_RETURN(const auto invitation, client::Invitation::Read(text));
+  ASSIGN_OR_RETURN(const auto access, client::OpenInvitation(invitation));
+  ASSIGN_OR_RETURN(const std::string settings, FilePath::Local(path).ReadConfig());
+  const std::string file(toml::parse(settings)["mount"]["token-file"].value_or(std::string_view()));
+  if (!client::Enrollment::Find(client::CredentialFiles(std::filesystem::path(file).parent_path())))
+    return {Code::kInvalid,
+            path + " was not mounted with an invitation; replace its --token-file, and omit the invitation"};
+  auto enrollment = client::Enrollment::Find(access.tls);
+  if (enrollment) RETURN_IF_ERROR(enrollment->Renew(std::chrono::seconds(30)));  // Redeems a single use.
+  ASSIGN_OR_RETURN(const std::string old_token, fs::ReadToken(file));
+  ASSIGN_OR_RETURN(const std::string new_token, fs::ReadToken(access.token_file));
+  if (new_token.empty()) return {Code::kInvalid, "this invitation is not for a file system"};
+  RETURN_IF_ERROR(net::WritePrivateFile(file, new_token));
+  const Status upgraded = mount::Upgrade(path);
+  if (!upgraded.ok() && upgraded != Code::kTimedOut) RETURN_IF_ERROR(net::WritePrivateFile(file, old_token));
+  return upgraded;
 }
 
 int RunMount(const MountArgs& args, int usage_exit_code) {
@@ -93,7 +130,8 @@ void AddMountCommand(Command& parent) {
   command
       .AddPositional(
           "[SOURCE] MNT", &args->operands,
-          "SOURCE is mds://HOST:PORT[,HOST:PORT...]/NAME, only NAME with --mds, or the directory of an "
+          "SOURCE is an invitation or its file, mds://HOST:PORT[,HOST:PORT...]/NAME, only NAME with --mds, "
+          "or the directory of an "
           "existing standalone file system. Omit it with --standalone. MNT is an existing directory.")
       .Required()
       .Values(1, 2);
@@ -104,7 +142,10 @@ void AddMountCommand(Command& parent) {
                   "Stay in the foreground until the file system is unmounted.");
   command.AddFlag("--upgrade", &args->upgrade,
                   "Replace the process that serves MNT with this program, without unmounting. Open files, "
-                  "mappings and locks stay valid. The options of the mount do not change.");
+                  "mappings and locks stay valid. The options of the mount do not change, but it reads its "
+                  "token file again. "
+                  "With an invitation as SOURCE, the mount switches to that invitation, which must grant the "
+                  "same access.");
   command
       .AddOption("-o", "LIST", &args->option_lists,
                  "Mount options as in fstab, such as ro,noatime,commit-interval=200ms.")
@@ -113,26 +154,32 @@ void AddMountCommand(Command& parent) {
   command.AddExample("curvefs mount --standalone /srv/fs /mnt");
   command.AddExample(
       "curvefs mount --standalone /srv/fs /mnt --data s3://bucket/fs --cache-dir /var/cache/curvefs");
+  command.AddExample("curvefs mount /etc/curvefs/home.invitation /mnt");
   command.AddExample("curvefs mount mds://10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300/home /mnt");
   command.AddExample("curvefs mount --upgrade /mnt");
   command.AddExample("mount -t curvefs /srv/fs /mnt -o noatime,commit-interval=200ms");
   command.AddExample("/srv/fs  /mnt  curvefs  defaults,nofail  0  0", "In /etc/fstab:");
-  command.AddExample("mds://10.0.0.1:8300,10.0.0.2:8300/home  /mnt  curvefs  defaults,nofail,_netdev  0  0");
+  command.AddExample("/etc/curvefs/home.invitation  /mnt  curvefs  defaults,nofail,_netdev  0  0");
   command.SetActionWithExitCode([args]() -> Result<int> {
     const bool has_source = args->operands.size() == 2;
     args->mount_point = args->operands.back();
+    const bool invited = has_source && client::IsInvitationSource(args->operands.front());
     if (args->upgrade) {
-      if (has_source || !args->standalone.empty() || args->foreground || !args->flags.empty() ||
+      if (has_source != invited || !args->standalone.empty() || args->foreground || !args->flags.empty() ||
           !args->option_lists.empty())
         return Fail(Code::kInvalid, "--upgrade takes only the mount point; to change options, mount again");
       ASSIGN_OR_RETURN(const std::string path, ResolveMountPoint(args->mount_point, args->mds));
-      return MountExitCode(mount::Upgrade(path));
+      return MountExitCode(invited ? UpgradeWithInvitation(path, args->operands.front())
+                                   : mount::Upgrade(path));
     }
-    const Status usage(Code::kInvalid,
-                       "expected '--standalone DIR MNT', 'mds://HOST:PORT/NAME MNT', or 'NAME MNT' with "
-                       "--mds or CURVEFS_MDS");
+    const Status usage(
+        Code::kInvalid,
+        "expected 'INVITATION MNT', '--standalone DIR MNT', 'mds://HOST:PORT/NAME MNT', or 'NAME MNT' with "
+        "--mds or CURVEFS_MDS");
     if (has_source != args->standalone.empty()) return Fail(usage);
-    if (has_source) {
+    if (invited) {
+      RETURN_IF_ERROR(UseInvitation(args->operands.front(), args.get()));
+    } else if (has_source) {
       ASSIGN_OR_RETURN(const std::string source,
                        ResolveSource(args->operands.front(), args->mds, Prefer::kName));
       if (!fs::IsClusterSource(source) && !IsStandaloneDir(source)) return Fail(usage);
@@ -180,7 +227,11 @@ int MountHelperMain(int argc, char** argv) {
   }
   if (args.operands.size() != 2) return usage("expected a source and a mount point");
   const std::string& source = args.operands[0];
-  (fs::IsClusterSource(source) ? args.cluster : args.standalone) = source;
+  if (!client::IsInvitationSource(source) || mount::IsRemount(args.option_lists)) {
+    (fs::IsClusterSource(source) ? args.cluster : args.standalone) = source;
+  } else if (const Status s = UseInvitation(source, &args); !s.ok()) {
+    return MountExitCode(s);
+  }
   args.mount_point = args.operands[1];
   // These go first, so that a "nosuid" or "nodev" that mount(8) did pass overrides them.
   const auto removed = mount::OptionsRemovedByMount(mount::ParentMountCommand(), source, args.mount_point);

@@ -1,4 +1,4 @@
-// `curvefs restore` and `curvefs load`, which differ only in where the records come from, and `curvefs
+// `curvefs restore`, `load` and `fs share`, which differ in where the records come from, and `curvefs
 // restore-mds`.
 #include <fstream>
 #include <iostream>
@@ -8,6 +8,7 @@
 #include "client/host/mount_source.h"
 #include "client/host/mount_table.h"
 #include "client/host/token_file.h"
+#include "client/setup/mount_environment.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
@@ -21,6 +22,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/fs_source.h"
+#include "tools/cli/invitations.h"
 #include "tools/cli/output.h"
 #include "tools/cli/recovery_key_command.h"
 #include "tools/cluster/cluster_tools.h"
@@ -32,7 +34,8 @@ namespace {
 struct ImportArgs : MdsArgs {
   std::string dir, engine;
   fs::ObjectsOptions store;
-  bool takeover = false;
+  bool takeover = false, share_keys = false;
+  std::function<Status()> before_takeover;  // If it is set and fails, the new file system is deleted.
   std::string recovery_key;  // That of the original. If it is empty and one is needed, a new one is created.
   Json result = Json::object();
 
@@ -125,21 +128,28 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
       .tls = args.cluster.tls, .cluster = args.cluster.name, .s3_ca = args.store.s3_ca};
   ASSIGN_OR_RETURN(const proto::FsInfo fs,
                    admin::CreateFsForImport(cluster, name, original.image, args.store));
-  if (const Status s = FillClusterFs(cluster, fs, original.records, source, args.recovery_key, &access);
-      !s.ok()) {
+  Status s = FillClusterFs(cluster, fs, original.records, source, args.recovery_key, &access);
+  if (s.ok() && args.before_takeover) s = args.before_takeover();
+  if (!s.ok()) {
     if (!admin::DeleteFs(cluster, fs, {}))
       PrintWarning(fmt::format(
           "'{0}' is incomplete; remove it with 'curvefs fs delete {0} --yes', without --data", name));
     return s;
   }
   args.Report({{"source", source}}, "created the file system " + source);
-  if (!access.token.empty())
+  const bool invites = NewInvitation(cluster).has_value();
+  if (!access.token.empty() && !invites)
     args.Report({{"token", access.token}},
                 "tokens are not restored; this new one has full access: " + access.token);
   if (admin::UsesRecoveryKey(fs) && args.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
   if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(source, access));
   ReportOwnership(args, source);
-  return {};
+  if (!invites) return {};
+  Json invitation = Json::object();
+  const std::string offer = OfferMount(cluster, fs, args.share_keys, args.store.s3_ca, &invitation);
+  args.Report(invitation, offer);
+  ASSIGN_OR_RETURN(const auto tokens, admin::ListTokens(cluster, name));
+  return admin::RevokeToken(cluster, name, tokens.token(0).token_id());  // That of FillClusterFs.
 }
 
 // Creates the file system, and prints what the operator must know next. `total_records` is 0 if unknown.
@@ -206,6 +216,45 @@ Result<int> RunLoad(LoadArgs args) {
   Status s = LoadDump(args);
   if (s.code() == Code::kInvalid) s = {s.code(), fmt::format("{}: {}", args.file, s.message())};
   return s.ok() ? int{kExitOk} : config::ReportError("load", s, kExitFailed);
+}
+
+struct ShareArgs : LoadArgs {
+  std::string from;
+  bool keep_keys = false;
+};
+
+// The directory stays locked until it can no longer be mounted, so no change is left behind in it.
+Status RunFsShare(ShareArgs args) {
+  Disk& disk = Disk::Posix();
+  ASSIGN_OR_RETURN(const std::string dir, fs::ResolveStandaloneDir(args.from));
+  RETURN_IF_ERROR(ResolveFsName(&args));
+  const std::optional<fs::FsDescription> description = setup::ReadDescription(disk, dir);
+  if (!description)
+    return {
+        Code::kNotFound,
+        fmt::format("{} holds no standalone file system; if it has been shared, see 'curvefs fs list'", dir)};
+  const bool owns_objects = description->url.data.empty();
+  if (!owns_objects && !description->url.in_s3())
+    return {Code::kNotSupported, "a file system on a volume cannot be shared"};
+  if (owns_objects) args.store.data = std::string(fs::kDirectoryData) + dir;
+  args.recovery_key = fs::ReadRecoveryKey(dir + fs::kRecoveryKeyFile).value_or("");
+  args.file = dir + "/shared.jsonl";
+  args.takeover = true;
+  args.share_keys = !args.keep_keys;
+  args.before_takeover = [&]() -> Status {
+    RETURN_IF_ERROR(disk.Rename(dir + "/curvefs.toml", dir + "/curvefs.toml.shared"));
+    return disk.SyncDir(dir);
+  };
+  std::ofstream out(args.file, std::ios::binary);
+  const Status shared = tools::Dump(disk, dir, out, [&]() -> Status {
+    if (owns_objects) RETURN_IF_ERROR(fs::MarkDataDirectory(disk, dir, description->uuid, description->name));
+    return LoadDump(args);
+  });
+  (void)disk.Remove(args.file);
+  if (shared.ok() && owns_objects)
+    PrintWarning(fmt::format(
+        "the data stays in {}, which every client must reach at that path, for example over NFS", dir));
+  return shared;
 }
 
 struct RestoreArgs : ImportArgs {
@@ -293,6 +342,23 @@ void AddLoadCommand(Command& parent) {
   command.AddExample("curvefs dump /srv/fs | curvefs load --meta-engine rocksdb - /srv/new",
                      "Convert the metadata to another engine.");
   command.SetActionWithExitCode([args] { return RunLoad(*args); });
+}
+
+void AddShareCommand(Command& parent) {
+  auto args = std::make_shared<ShareArgs>();
+  Command& command =
+      parent.AddCommand("share", "Move a standalone file system into the cluster, without copying data");
+  command.SetDescription(
+      "Unmount it first. Its metadata moves, including snapshots and quotas, and DIR can no longer be "
+      "mounted. If the "
+      "command is interrupted while DIR can still be mounted, delete the new file system without --data, and "
+      "repeat it.");
+  command.AddPositional("DIR", &args->from, "Directory of the standalone file system.").Required();
+  command.AddPositional("NAME", &args->fs, "Its name in the cluster. Default: its current name.");
+  AddKeepKeysFlag(command, &args->keep_keys);
+  AddMdsOptions(command, args.get());
+  command.AddExample("curvefs fs share /srv/fs home");
+  command.SetAction([args] { return RunFsShare(*args); });
 }
 
 void AddRestoreCommand(Command& parent) {

@@ -12,7 +12,7 @@
 #include "common/base/private_path.h"
 #include "common/net/authority.h"
 #include "common/net/token.h"
-#include "tools/devcluster/ports.h"
+#include "tools/server/ports.h"
 
 namespace curvefs::devcluster {
 namespace {
@@ -26,7 +26,7 @@ Result<ClusterPlan> NewPlan(const ClusterSpec& spec) {
                    .mds = or_three(spec.mds),
                    .metaservers = or_three(spec.metaservers),
                    .tls = spec.tls};
-  ASSIGN_OR_RETURN(plan.base, FindFreePorts(kPortCount));
+  ASSIGN_OR_RETURN(plan.base, server::FindFreePorts(kPortCount));
   RETURN_IF_ERROR(CheckPlan(plan));
   return plan;
 }
@@ -39,22 +39,22 @@ Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
   constexpr auto kValidity = std::chrono::hours(24 * 3650);
   const std::string prefix = dir + "/tls/";
   RETURN_IF_ERROR(Disk::Posix().MakeDir(dir + "/tls"));
-  ASSIGN_OR_RETURN(const auto cluster_ca,
-                   net::Authority::Make(prefix + "cluster", "CurveFS " + plan.name, kValidity));
-  ASSIGN_OR_RETURN(const auto etcd_ca,
-                   net::Authority::Make(prefix + "etcd", "CurveFS etcd " + plan.name, kValidity));
-  auto issue = [&](net::Authority& ca, const std::string& name, Use use) {
-    const auto issued = ca.Issue(prefix + name, {"127.0.0.1", "localhost"}, kValidity, use);
-    return StatusOnly(issued);
+  ASSIGN_OR_RETURN(const auto cluster_ca, net::Authority::Create("CurveFS " + plan.name, kValidity));
+  ASSIGN_OR_RETURN(const auto etcd_ca, net::Authority::Create("CurveFS etcd " + plan.name, kValidity));
+  RETURN_IF_ERROR(net::WritePrivateFile(prefix + "cluster-ca.key", cluster_ca.key));
+  RETURN_IF_ERROR(net::WritePrivateFile(prefix + "etcd-ca.key", etcd_ca.key));
+  auto issue = [&](const net::Authority& ca, const std::string& name, Use use) {
+    const std::string root_file = prefix + (&ca == &etcd_ca ? "etcd-ca.pem" : "cluster-ca.pem");
+    return StatusOnly(ca.Issue(root_file, prefix + name, {"127.0.0.1", "localhost"}, kValidity, use));
   };
-  RETURN_IF_ERROR(issue(*cluster_ca, "client", Use::kAny));
-  RETURN_IF_ERROR(issue(*cluster_ca, "mount", Use::kClient));
+  RETURN_IF_ERROR(issue(cluster_ca, "client", Use::kAny));
+  RETURN_IF_ERROR(issue(cluster_ca, "mount", Use::kClient));
   for (const ProcessPlan& process : PlanProcesses(plan, dir, "")) {
     if (process.kind == ProcessKind::kConsole) continue;  // It uses the certificate "client".
     RETURN_IF_ERROR(
-        issue(process.kind == ProcessKind::kEtcd ? *etcd_ca : *cluster_ca, process.name, Use::kAny));
+        issue(process.kind == ProcessKind::kEtcd ? etcd_ca : cluster_ca, process.name, Use::kAny));
     if (process.kind == ProcessKind::kMds)
-      RETURN_IF_ERROR(issue(*etcd_ca, process.name + kEtcdClientSuffix, Use::kClient));
+      RETURN_IF_ERROR(issue(etcd_ca, process.name + kEtcdClientSuffix, Use::kClient));
   }
   return {};
 }
@@ -62,7 +62,7 @@ Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
 // link(2) publishes the key atomically, and never replaces one that a concurrent command has created.
 Status EnsureMasterKey(const std::string& dir) {
   Disk& disk = Disk::Posix();
-  const std::string path = dir + kMasterKeyFile, temporary = fmt::format("{}.{}", path, ::getpid());
+  const std::string path = dir + server::kMasterKeyFile, temporary = fmt::format("{}.{}", path, ::getpid());
   ASSIGN_OR_RETURN(const bool exists, disk.Exists(path));
   if (exists) return {};
   ASSIGN_OR_RETURN(const std::string random, net::NewToken());

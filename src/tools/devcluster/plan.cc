@@ -1,9 +1,5 @@
 #include "tools/devcluster/plan.h"
 
-#include <absl/strings/str_split.h>
-#include <unistd.h>
-
-#include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -54,82 +50,48 @@ net::TlsFiles EtcdTlsOf(const std::string& dir, const std::string& name) {
   files.ca = dir + "/tls/etcd-ca.pem";
   return files;
 }
-void Append(std::vector<std::string>* command, std::initializer_list<std::string> more) {
-  command->insert(command->end(), more);
-}
 
-// Requires TLS from clients and peers. The health endpoint gets its own port and remains plain HTTP.
-void AddEtcdTls(const ClusterPlan& p, uint32_t n, const std::string& dir, ProcessPlan* process) {
-  const net::TlsFiles tls = EtcdTlsOf(dir, "etcd" + std::to_string(n));
-  const auto health = static_cast<uint16_t>(p.base + kEtcdHealthFrom + n - 1);
-  Append(&process->command,
-         {"--cert-file", tls.cert, "--key-file", tls.key, "--trusted-ca-file", tls.ca, "--client-cert-auth",
-          "--peer-cert-file", tls.cert, "--peer-key-file", tls.key, "--peer-trusted-ca-file", tls.ca,
-          "--peer-client-cert-auth", "--listen-metrics-urls", "http://" + LoopbackAddress(health)});
-  process->health = health;
-  process->ports.push_back(health);
-}
-
-ProcessPlan PlanEtcd(const ClusterPlan& p, uint32_t n, const std::string& dir) {
-  const uint16_t port = EtcdPort(p, n), peer_port = port + 1;
-  const std::string name = "etcd" + std::to_string(n), scheme = p.tls ? "https://" : "http://",
-                    client = scheme + LoopbackAddress(port), peer = scheme + LoopbackAddress(peer_port);
-  const std::string members = JoinNumbered(p.etcd, [&](uint32_t i) {
-    return fmt::format("etcd{}={}127.0.0.1:{}", i, scheme, EtcdPort(p, i) + 1);
-  });
-  ProcessPlan process{.command = {FindEtcd(), "--name", name, "--data-dir", dir + "/" + name},
-                      .address = LoopbackAddress(port),
-                      .ports = {port, peer_port},
-                      .health = port};
-  Append(&process.command, {"--listen-client-urls", client, "--advertise-client-urls", client});
-  Append(&process.command, {"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer});
-  Append(&process.command, {"--initial-cluster", members, "--initial-cluster-token", p.name});
-  Append(&process.command, {"--heartbeat-interval", "100", "--election-timeout", "1000"});
-  Append(&process.command,
-         {"--auto-compaction-retention", "5m", "--logger", "zap", "--log-outputs", "stderr"});
-  if (p.tls) AddEtcdTls(p, n, dir, &process);
-  return process;
-}
-
-// etcd's default election timeout is enough on one machine, so the MDS timeouts are short too, for a fast
+// Host `n` poses as a separate machine in one of three zones. Its MDS has short timeouts, for a fast
 // failover.
-ProcessPlan PlanMds(const ClusterPlan& p, uint32_t n, const std::string& dir, const std::string& programs) {
-  const uint16_t port = MdsPort(p, n), metrics = port + 1;
-  ProcessPlan process{
-      .command = {programs + "/curvefs-mds", "--etcd",
-                  JoinNumbered(p.etcd, [&](uint32_t i) { return LoopbackAddress(EtcdPort(p, i)); }),
-                  "--listen", LoopbackAddress(port), "--metrics", LoopbackAddress(metrics), "--cluster",
-                  p.name, "--election-timeout", "1s", "--lease-time", "5s", "--periodic-get-time", "1s",
-                  "--get-timeout", "3s", "--master-key-file", dir + kMasterKeyFile},
-      .address = LoopbackAddress(port),
-      .ports = {port, metrics}};
-  if (p.tls) {
-    const net::TlsFiles etcd = EtcdTlsOf(dir, fmt::format("mds{}{}", n, kEtcdClientSuffix));
-    Append(&process.command, {"--etcd-ca", etcd.ca, "--etcd-cert", etcd.cert, "--etcd-key", etcd.key});
-  }
-  return process;
-}
-
-// The metaserver registers itself with the MDS. Each one poses as a separate machine in one of three zones.
-ProcessPlan PlanMetaserver(const ClusterPlan& p, uint32_t n, const std::string& dir,
-                           const std::string& programs) {
-  const uint16_t port = MetaserverPort(p, n), grpc = port + 1, http = port + 2;
-  return {.command = {programs + "/curvefs-metaserver", "--dir", dir + "/metaserver" + std::to_string(n),
-                      "--mds", MdsList(p), "--pool", "cluster", "--zone",
-                      "zone" + std::to_string((n - 1) % 3 + 1), "--host-name", "host" + std::to_string(n),
-                      "--listen", LoopbackAddress(port), "--grpc-listen", LoopbackAddress(grpc), "--metrics",
-                      LoopbackAddress(http), "--cluster", p.name},
-          .address = LoopbackAddress(port),
-          .ports = {port, grpc, http}};
-}
-
-ProcessPlan PlanConsole(const ClusterPlan& p, const std::string& dir, const std::string& programs) {
-  const auto port = static_cast<uint16_t>(p.base + kConsoleAt);
-  return {.command = {programs + "/curvefs", "console", "--mds", MdsList(p), "--listen",
-                      LoopbackAddress(port), "--token-file", dir + kConsoleTokenFile},
-          .address = LoopbackAddress(port),
-          .ports = {port},
-          .health = port};
+server::HostPlan PlanHost(const ClusterPlan& p, uint32_t n, const std::string& dir,
+                          const std::string& programs) {
+  const auto after = [](int port, int offset) { return static_cast<uint16_t>(port + offset); };
+  const uint16_t etcd = EtcdPort(p, n), mds = MdsPort(p, n), metaserver = MetaserverPort(p, n);
+  server::HostPlan host{
+      .programs = programs,
+      .dir = dir,
+      .suffix = std::to_string(n),
+      .listen_host = "127.0.0.1",
+      .advertised_host = "127.0.0.1",
+      .ports = {.mds = mds,
+                .metaserver = metaserver,
+                .grpc = after(metaserver, 1),
+                .etcd_peer = after(etcd, 1),
+                .mds_metrics = after(mds, 1),
+                .metaserver_metrics = after(metaserver, 2),
+                .etcd_client = etcd,
+                .console = after(p.base, kConsoleAt),
+                .etcd_health = after(p.base + kEtcdHealthFrom, static_cast<int>(n) - 1)},
+      .mds = MdsList(p),
+      .etcd_clients = JoinNumbered(p.etcd, [&](uint32_t i) { return LoopbackAddress(EtcdPort(p, i)); }),
+      .etcd_name = fmt::format("etcd{}", n),
+      .etcd_members = JoinNumbered(p.etcd,
+                                   [&](uint32_t i) {
+                                     return fmt::format("etcd{}={}://127.0.0.1:{}", i,
+                                                        p.tls ? "https" : "http", EtcdPort(p, i) + 1);
+                                   }),
+      .election_timeout = std::chrono::seconds(1),
+      .etcd_options = {{"initial-cluster-token", p.name}},
+      .mds_options = {{"cluster", p.name},
+                      {"lease-time", "5s"},
+                      {"periodic-get-time", "1s"},
+                      {"get-timeout", "3s"}},
+      .metaserver_options = {{"cluster", p.name},
+                             {"pool", "cluster"},
+                             {"zone", fmt::format("zone{}", (n - 1) % 3 + 1)},
+                             {"host-name", fmt::format("host{}", n)}}};
+  if (p.tls) host.mds_options["metrics-scheme"] = host.metaserver_options["metrics-scheme"] = "https";
+  return host;
 }
 
 }  // namespace
@@ -186,25 +148,24 @@ Result<ClusterPlan> ParsePlan(std::string_view text) {
 std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,
                                        const std::string& programs) {
   std::vector<ProcessPlan> all;
-  auto add = [&](ProcessPlan p, ProcessKind kind, const char* name, uint32_t n) {
-    p.name = kind == ProcessKind::kConsole ? name : name + std::to_string(n);
-    p.kind = kind;
-    p.number = n;
-    p.log = dir + "/log/" + p.name + ".log";
-    if (plan.tls && kind != ProcessKind::kEtcd) {
-      const net::TlsFiles tls = TlsOf(dir, kind == ProcessKind::kConsole ? "client" : p.name);
-      Append(&p.command, {"--tls-ca", tls.ca, "--tls-cert", tls.cert, "--tls-key", tls.key});
-      if (kind != ProcessKind::kConsole) Append(&p.command, {"--metrics-scheme", "https"});
+  const auto add = [&](ProcessKind kind, uint32_t count) {
+    for (uint32_t n = 1; n <= count; ++n) {
+      server::HostPlan host = PlanHost(plan, n, dir, programs);
+      if (const std::string name = host.Process(kind).name; plan.tls) {
+        host.tls = TlsOf(dir, kind == ProcessKind::kConsole ? "client" : name);
+        host.etcd_tls = EtcdTlsOf(dir, kind == ProcessKind::kEtcd ? name : name + kEtcdClientSuffix);
+      }
+      ProcessPlan& process = all.emplace_back(host.Process(kind));
+      process.log = fmt::format("{}/log/{}.log", dir, process.name);
+      // A server can reopen its log on SIGHUP only if it knows the path.
+      if (kind != ProcessKind::kEtcd)
+        process.command.insert(process.command.end(), {"--log-file", process.log});
     }
-    // A server can reopen its log on SIGHUP only if it knows the path.
-    if (kind != ProcessKind::kEtcd) Append(&p.command, {"--log-file", p.log});
-    all.push_back(std::move(p));
   };
-  for (uint32_t n = 1; n <= plan.etcd; ++n) add(PlanEtcd(plan, n, dir), ProcessKind::kEtcd, "etcd", n);
-  for (uint32_t n = 1; n <= plan.mds; ++n) add(PlanMds(plan, n, dir, programs), ProcessKind::kMds, "mds", n);
-  for (uint32_t n = 1; n <= plan.metaservers; ++n)
-    add(PlanMetaserver(plan, n, dir, programs), ProcessKind::kMetaserver, "metaserver", n);
-  add(PlanConsole(plan, dir, programs), ProcessKind::kConsole, "console", 1);
+  add(ProcessKind::kEtcd, plan.etcd);
+  add(ProcessKind::kMds, plan.mds);
+  add(ProcessKind::kMetaserver, plan.metaservers);
+  add(ProcessKind::kConsole, 1);
   return all;
 }
 
@@ -218,15 +179,6 @@ net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir) {
 
 std::string MdsList(const ClusterPlan& plan) {
   return JoinNumbered(plan.mds, [&](uint32_t n) { return LoopbackAddress(MdsPort(plan, n)); });
-}
-
-std::string FindEtcd() {
-  const char* path = std::getenv("PATH");
-  const std::vector<std::string> dirs = absl::StrSplit(path != nullptr ? path : "/usr/bin", ':');
-  for (const std::string& dir : dirs) {
-    if (dir.starts_with('/') && ::access((dir + "/etcd").c_str(), X_OK) == 0) return dir + "/etcd";
-  }
-  return "";
 }
 
 }  // namespace curvefs::devcluster

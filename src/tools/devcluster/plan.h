@@ -1,6 +1,6 @@
 // The layout of a development cluster, which runs etcd, MDS servers and metaservers on the loopback interface
 // of one machine. The plan determines the command line, ports, data directory and log of every process. It is
-// stored in DIR/cluster.json, so that a restart brings up the same cluster. All functions are pure.
+// stored in DIR/cluster.json, so that a restart brings up the same cluster.
 #pragma once
 
 #include <cstdint>
@@ -9,9 +9,12 @@
 #include <vector>
 
 #include "common/base/status.h"
-#include "common/net/tls.h"
+#include "tools/server/processes.h"
 
 namespace curvefs::devcluster {
+
+using server::ProcessKind;
+using server::ProcessPlan;
 
 struct ClusterPlan {
   std::string name;   // The cluster name, chosen at random.
@@ -29,18 +32,6 @@ Status CheckPlan(const ClusterPlan& plan);
 std::string FormatPlan(const ClusterPlan& plan);
 Result<ClusterPlan> ParsePlan(std::string_view text);
 
-enum class ProcessKind { kEtcd, kMds, kMetaserver, kConsole };
-struct ProcessPlan {
-  std::string name;  // For example, "etcd1", "mds2", "metaserver3" or "console".
-  ProcessKind kind = ProcessKind::kEtcd;
-  uint32_t number = 1;               // Counts the processes of one kind, from 1.
-  std::vector<std::string> command;  // The program and its arguments.
-  std::string address;               // The HOST:PORT that clients connect to.
-  std::string log;                   // The file that receives its output.
-  std::vector<uint16_t> ports;
-  uint16_t health = 0;           // For etcd and the console, the port that serves /health over plain HTTP.
-  std::string start_after = {};  // If not empty, the first start waits until this file exists.
-};
 // Returns the processes in start order. `programs` is the directory of the CurveFS programs.
 std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,
                                        const std::string& programs);
@@ -54,11 +45,5 @@ net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir);
 
 // Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
 inline constexpr const char* kEtcdClientSuffix = "-etcd";
-
-// Returns the path of the etcd program, from the absolute directories in PATH. It is empty if there is none.
-std::string FindEtcd();
-
-inline constexpr char kConsoleTokenFile[] = "/console.token";  // Relative to DIR. The console creates it.
-inline constexpr char kMasterKeyFile[] = "/master.key";        // Relative to DIR. The MDS servers share it.
 
 }  // namespace curvefs::devcluster

@@ -206,7 +206,7 @@ class Sandbox:
     def logs(self):
         """Returns the last lines of each server and mount log."""
         # These patterns never descend into a mount, which could block.
-        patterns = ("*.log", "cluster/log/*.log", "disk/cluster/log/*.log", "fs/curvefs.log")
+        patterns = ("*.log", "cluster/log/*.log", "disk/cluster/log/*.log", "fs/curvefs.log", "host?/server.log")
         text = ""
         for pattern in patterns:
             with contextlib.suppress(OSError):

@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "client/cluster/mds/invitation.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/net/grpc/unary_client.h"
@@ -45,14 +46,29 @@ struct MdsClient::Impl {
     net::Address address;
     std::string last_error;  // The last error from this server.
   };
-  explicit Impl(std::shared_ptr<net::TlsContext> tls) : transport(std::move(tls), UserAndHost()) {}
+  Impl(std::shared_ptr<net::TlsContext> tls, std::string authority)
+      : transport(std::move(tls), UserAndHost(), std::move(authority)) {}
   net::UnaryClient transport;
   Mutex mu;  // No other mutex is acquired while this one is held.
   CondVar changed;
   bool stopped CURVEFS_GUARDED_BY(mu) = false;
-  std::vector<Server> servers CURVEFS_GUARDED_BY(mu);  // Only grows, so indexes are stable.
+  std::vector<Server> servers CURVEFS_GUARDED_BY(mu);  // Never shrinks, so indexes stay valid.
   size_t guess CURVEFS_GUARDED_BY(mu) = 0;             // The index of the presumed leader.
   bool known CURVEFS_GUARDED_BY(mu) = false;           // `guess` has replied as the leader.
+  SteadyTime next_renewal CURVEFS_GUARDED_BY(mu){};
+
+  // Overwrites the list, and repeats addresses if it was longer.
+  void ReplaceServers(const std::vector<std::string>& addresses) {
+    if (addresses.empty()) return;
+    const MutexLock lock(mu);
+    servers.resize(std::max(servers.size(), addresses.size()));
+    for (size_t i = 0; i < servers.size(); ++i) {
+      const net::Address address = *net::ParseAddress(addresses[i % addresses.size()]);
+      if (servers[i].address == address) continue;
+      servers[i] = {address, ""};
+      known = false;
+    }
+  }
 
   // Returns the server's index, adding it if necessary, or servers.size() if that is not possible.
   size_t FindOrAddServer(const std::string& text) {
@@ -106,6 +122,7 @@ Result<std::vector<net::Address>> ParseMdsList(std::string_view text) {
 MdsClient::MdsClient(MdsClientOptions options, std::unique_ptr<Impl> impl)
     : options_(std::move(options)), impl_(std::move(impl)) {
   for (const net::Address& address : options_.servers) (void)impl_->FindOrAddServer(address.ToString());
+  if (!options_.exact_servers) impl_->ReplaceServers(net::ReadKnownServers(options_.tls).all);
 }
 
 MdsClient::~MdsClient() {
@@ -114,8 +131,11 @@ MdsClient::~MdsClient() {
 
 Result<std::unique_ptr<MdsClient>> MdsClient::Create(MdsClientOptions options) {
   if (options.servers.empty()) return Fail(Code::kInvalid, "no MDS address was given");
-  ASSIGN_OR_RETURN(auto tls, net::LoadTls(options.tls));
-  auto impl = std::make_unique<Impl>(std::move(tls));
+  if (auto enrollment = Enrollment::Find(options.tls); enrollment && !enrollment->usable())
+    RETURN_IF_ERROR(enrollment->Renew(options.timeout));
+  ASSIGN_OR_RETURN(auto tls,
+                   options.authority.empty() ? net::LoadTls(options.tls) : net::TlsContext::Anonymous());
+  auto impl = std::make_unique<Impl>(std::move(tls), options.authority);
   return std::unique_ptr<MdsClient>(new MdsClient(std::move(options), std::move(impl)));
 }
 
@@ -126,6 +146,20 @@ void MdsClient::Stop() {
   impl_->changed.NotifyAll();
 }
 
+bool MdsClient::RenewCredentials(std::optional<uint64_t> digest) {
+  constexpr Duration kRenewalTimeout = std::chrono::seconds(4), kRenewalPause = std::chrono::seconds(2);
+  auto enrollment = Enrollment::Find(options_.tls);
+  if (!enrollment || (!enrollment->due() && digest.value_or(enrollment->digest()) == enrollment->digest()))
+    return false;
+  if (MutexLock lock(impl_->mu); impl_->stopped || Clock::System().Steady() < impl_->next_renewal)
+    return false;
+  const Status renewed = enrollment->Renew(std::min(kRenewalTimeout, options_.timeout));
+  if (!renewed.ok()) LogWarning("failed to renew the certificate; will retry", {{"error", renewed}});
+  const MutexLock lock(impl_->mu);
+  impl_->next_renewal = Clock::System().Steady() + kRenewalPause;
+  return renewed.ok();
+}
+
 std::string MdsClient::leader() {
   const MutexLock lock(impl_->mu);
   return impl_->known ? impl_->servers[impl_->guess].address.ToString() : "";
@@ -134,6 +168,7 @@ std::string MdsClient::leader() {
 Result<std::string> MdsClient::CallLeader(std::string_view method, const std::string& bytes) {
   Impl& in = *impl_;
   const std::string path = "/curvefs.proto." + std::string(method);
+  RenewCredentials();
   const SteadyTime begin = Clock::System().Steady();
   std::optional<SteadyTime> unavailable;  // When an MDS first reported that it is unavailable.
   bool answered = false;
@@ -193,6 +228,9 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
     LogDebug("MDS request failed", {{"method", method}, {"error", last_error}});
     if (++tried < count) continue;
     tried = hints = 0;
+    // The authority may have been replaced while this client was away. No enrollment has the digest 0.
+    if (!answered && in.DescribeErrors().contains("certificate")) answered = RenewCredentials(/*digest=*/0);
+    if (!options_.exact_servers) in.ReplaceServers(net::ReadKnownServers(options_.tls).all);
     const SteadyTime now = Clock::System().Steady();
     const bool silent = !answered && now - begin + pause > options_.silence;
     if (silent || now - begin + pause > options_.timeout) {
@@ -214,7 +252,11 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
 
 std::vector<MdsProbe> MdsClient::Probe() {
   std::vector<net::Address> targets;
-  {
+  if (!options_.exact_servers) {
+    for (const std::string& address : net::ReadKnownServers(options_.tls).current)
+      targets.push_back(*net::ParseAddress(address));
+  }
+  if (targets.empty()) {
     const MutexLock lock(impl_->mu);
     for (const auto& server : impl_->servers) targets.push_back(server.address);
   }

@@ -4,6 +4,8 @@
 // A request may be executed twice, so the MDS services are idempotent (mds.proto, topology.proto). A repeated
 // deletion can return kNotFound, which a caller that knows the object existed should treat as success.
 //
+// With the credentials of an invitation, calls also renew the certificate and the list of servers.
+//
 // Thread-safe.
 #pragma once
 
@@ -11,6 +13,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -31,6 +34,10 @@ struct MdsClientOptions {
   Duration timeout = std::chrono::seconds(30);       // The timeout of a call. It should exceed an election.
   // A call fails sooner if, for this long, no MDS replies at all or the leader reports kUnavailable.
   Duration silence = std::chrono::seconds(5);
+  // Replaces `tls`: the client has no certificate, and accepts servers of the authority with this
+  // fingerprint.
+  std::string authority{};
+  bool exact_servers = false;  // Ignores net::ReadKnownServers, in order to ask one particular MDS.
 };
 
 // Parses "HOST:PORT,HOST:PORT,...". Returns kInvalid if the text is malformed or empty.
@@ -46,7 +53,8 @@ struct MdsProbe {
 
 class MdsClient {
  public:
-  // Returns kInvalid if no server is given or the TLS files are unusable. Does not connect.
+  // Returns kInvalid if no server is given or the TLS files are unusable. Connects only if `tls` belongs to
+  // an invitation and has no valid certificate, and then returns the errors of Enrollment::Renew.
   static Result<std::unique_ptr<MdsClient>> Create(MdsClientOptions options);
   ~MdsClient();
 
@@ -70,6 +78,10 @@ class MdsClient {
   std::vector<MdsProbe> Probe();
   // Returns the address of the MDS that served the last call as leader, or an empty string.
   std::string leader();
+
+  // Renews the credentials of an invitation if that is due, or if they do not have this digest. See
+  // RefreshSessionResponse.enrollment_digest. Returns true if it has renewed them.
+  bool RenewCredentials(std::optional<uint64_t> digest = std::nullopt);
 
   // Fails all current and future calls.
   void Stop();

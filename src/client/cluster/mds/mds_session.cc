@@ -113,6 +113,11 @@ std::string MdsSession::recovery_key() const {
   return recovery_key_;
 }
 
+proto::ObjectCodes MdsSession::codes() const {
+  const MutexLock lock(mu_);
+  return codes_;
+}
+
 // Returns the version of the keys that this mount may use, or 0 if there are none.
 uint64_t MdsSession::KeysVersion(const proto::FsInfo& fs) const {
   return (read_only_ ? fs.s3_read_keys() : fs.s3_keys()).version();
@@ -156,6 +161,22 @@ Status MdsSession::CheckAdmission() {
   return StatusOnly(mounted);
 }
 
+Status MdsSession::CheckEquivalent(const std::string& token) {
+  ASSIGN_OR_RETURN(const auto other, Begin({.mds = options_.mds,
+                                            .tls = options_.tls,
+                                            .fs = options_.fs,
+                                            .token = token,
+                                            .host = options_.host,
+                                            .mount_dir = options_.mount_dir,
+                                            .client = options_.client}));
+  const auto rights = [](const MdsSession& s) {
+    return std::tuple(s.fs_.fs_id(), s.read_only_, s.subdir_, s.confined_, s.squash_.mode, s.squash_.uid,
+                      s.squash_.gid);
+  };
+  if (rights(*other) == rights(*this)) return {};
+  return {Code::kInvalid, "the new token has another directory or other rights; mount again to use it"};
+}
+
 Status MdsSession::Mount() {
   auto mounted = MountOnce();
   if (!mounted && mounted.error().code() == Code::kNotFound)
@@ -181,6 +202,7 @@ Status MdsSession::Mount() {
   const MutexLock lock(mu_);
   if (std::exchange(id_, mounted->session_id()) != mounted->session_id()) ++begun_;
   recovery_key_ = mounted->recovery_key();
+  codes_ = mounted->fs().codes();
   if (mounted->has_s3_keys()) {
     s3_keys_ = mounted->s3_keys();
     keys_version_ = KeysVersion(mounted->fs());
@@ -201,12 +223,14 @@ Status MdsSession::Refresh(const std::optional<proto::MountReport>& report, bool
     auto refreshed = mds_->Call<proto::RefreshSessionResponse>("MdsService/RefreshSession", request);
     if (!refreshed && refreshed.error().code() != Code::kFenced) return refreshed.error();
     if (refreshed) {
+      mds_->RenewCredentials(refreshed->enrollment_digest());
       if (!options_.on_refresh || !fetch_settings) return {};
       proto::GetFsInfoRequest get;
       get.set_fs_id(fs_.fs_id());
       ASSIGN_OR_RETURN(const auto info, mds_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get));
-      options_.on_refresh(info.fs());
       // Repeating MountFs keeps the session, and returns the current keys.
+      if (info.fs().codes().key_version() != codes().key_version()) RETURN_IF_ERROR(Mount());
+      options_.on_refresh(info.fs());
       const bool backs_up = !read_only_ && !confined_ && !squash_.enabled();
       if (backs_up && info.fs().recovery_key().id() != net::RecoveryKeyId(recovery_key()))
         RETURN_IF_ERROR(Mount());

@@ -63,8 +63,11 @@ class MdsSession {
   Result<proto::S3Keys> s3_keys() const;
   // Returns the latest recovery key from the MDS, or an empty string. Never blocks.
   std::string recovery_key() const;
+  proto::ObjectCodes codes() const;  // Unlike fs(), this follows a replacement of the passphrase.
   // Asks the MDS whether it still accepts this client and its token. Blocks, and fails like Begin().
   Status CheckAdmission();
+  // Checks that `token` is valid, and that it grants the same access as the token of this session.
+  Status CheckEquivalent(const std::string& token);
   uint64_t id() const;
   uint64_t begun() const;  // Returns how many sessions have been opened.
 
@@ -92,6 +95,7 @@ class MdsSession {
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The session timeout.
   Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
   std::string recovery_key_ CURVEFS_GUARDED_BY(mu_);
+  proto::ObjectCodes codes_ CURVEFS_GUARDED_BY(mu_);
   std::thread thread_;
 };
 

@@ -100,7 +100,7 @@ void CopysetClient::FillHeader(proto::RequestHeader* header) const {
   header->set_fs_id(options_.fs.value);
   header->set_copyset_id(options_.copyset);
   header->set_knows_imports(true);
-  if (!options_.token.empty()) header->set_token(options_.token);
+  if (!options_.token.empty() && header->token().empty()) header->set_token(options_.token);
 }
 
 CopysetClient::Ticket CopysetClient::AssignSequence(proto::RequestHeader* header) {

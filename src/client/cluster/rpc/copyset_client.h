@@ -49,6 +49,7 @@ struct CopysetClientOptions {
   std::function<void(uint64_t, uint64_t)> on_session;
   std::string owner;                                 // Describes the session to operators.
   std::string token;                                 // The access token, if the file system needs one.
+  std::string predecessor_token{};                   // See Predecessor::token.
   Duration attempt_limit = std::chrono::seconds(2);  // The timeout of one attempt at one server.
   Duration open_timeout = std::chrono::seconds(15);  // The timeout of Open().
   Duration timeout = Duration();  // The timeout of a call, over all attempts. Zero waits until Stop().
@@ -116,6 +117,7 @@ class CopysetClient {
   std::shared_ptr<const Clock> leader_clock() const { return leader_clock_; }
   FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
+  const std::string& predecessor_token() const { return options_.predecessor_token; }
   Duration recall_timeout() const { return options_.recall_timeout; }
   bool has_quotas() const { return has_quotas_; }  // See ResponseHeader.has_quotas.
   bool wants_leases() const { return options_.leases; }

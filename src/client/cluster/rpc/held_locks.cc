@@ -284,6 +284,7 @@ Status HeldLocks::Replay() {
     session = SyncSession();
     request.set_order(++order_);
     request.set_predecessor_session_id(predecessor_);
+    if (predecessor_ != 0) request.set_predecessor_token(copyset_.predecessor_token());
     ++replays_;
     ApplyRequestedRelease();
     for (const auto& [inode, locks] : held_) {

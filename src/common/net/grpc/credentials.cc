@@ -23,32 +23,37 @@ Status Check(const TlsFiles& tls) {
   return StatusOnly(loaded);
 }
 
+void WatchFiles(const TlsFiles& tls, grpc::experimental::TlsCredentialsOptions* options) {
+  options->set_certificate_provider(std::make_shared<grpc::experimental::FileWatcherCertificateProvider>(
+      tls.key, tls.cert, tls.ca, /*refresh_interval_sec=*/1));
+  options->watch_root_certs();
+  options->watch_identity_key_cert_pairs();
+}
+
 }  // namespace
 
 Result<std::shared_ptr<grpc::ChannelCredentials>> MakeChannelCredentials(const TlsFiles& tls,
                                                                          bool anonymous) {
   if (!tls.given()) return grpc::InsecureChannelCredentials();
-  const bool has_certificate = !anonymous || !tls.cert.empty() || !tls.key.empty();
-  if (has_certificate) RETURN_IF_ERROR(Check(tls));
-  grpc::SslCredentialsOptions options;
-  ASSIGN_OR_RETURN(options.pem_root_certs, ReadTlsFile(tls.ca));
-  if (has_certificate) {
-    ASSIGN_OR_RETURN(options.pem_cert_chain, ReadTlsFile(tls.cert));
-    ASSIGN_OR_RETURN(options.pem_private_key, ReadTlsFile(tls.key));
+  if (anonymous && tls.cert.empty() && tls.key.empty()) {
+    grpc::SslCredentialsOptions options;
+    ASSIGN_OR_RETURN(options.pem_root_certs, ReadTlsFile(tls.ca));
+    return grpc::SslCredentials(options);
   }
-  return grpc::SslCredentials(options);
+  RETURN_IF_ERROR(Check(tls));
+  grpc::experimental::TlsChannelCredentialsOptions options;
+  WatchFiles(tls, &options);
+  return grpc::experimental::TlsCredentials(options);
 }
 
-Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls) {
+Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls, bool anonymous) {
   if (!tls.given()) return grpc::InsecureServerCredentials();
   RETURN_IF_ERROR(Check(tls));
-  grpc::SslServerCredentialsOptions options(GRPC_SSL_REQUEST_AND_REQUIRE_CLIENT_CERTIFICATE_AND_VERIFY);
-  ASSIGN_OR_RETURN(options.pem_root_certs, ReadTlsFile(tls.ca));
-  grpc::SslServerCredentialsOptions::PemKeyCertPair pair;
-  ASSIGN_OR_RETURN(pair.cert_chain, ReadTlsFile(tls.cert));
-  ASSIGN_OR_RETURN(pair.private_key, ReadTlsFile(tls.key));
-  options.pem_key_cert_pairs.push_back(std::move(pair));
-  return grpc::SslServerCredentials(options);
+  grpc::experimental::TlsServerCredentialsOptions options(nullptr);
+  WatchFiles(tls, &options);
+  options.set_cert_request_type(anonymous ? GRPC_SSL_REQUEST_CLIENT_CERTIFICATE_AND_VERIFY
+                                          : GRPC_SSL_REQUEST_AND_REQUIRE_CLIENT_CERTIFICATE_AND_VERIFY);
+  return grpc::experimental::TlsServerCredentials(options);
 }
 
 }  // namespace curvefs::net

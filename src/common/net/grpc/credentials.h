@@ -19,7 +19,8 @@ Result<std::shared_ptr<grpc::ChannelCredentials>> MakeChannelCredentials(const T
                                                                          bool anonymous = false);
 
 // Returns server credentials that require a client certificate from tls.ca, or plaintext credentials if no
-// file is given. Returns kInvalid if the files are unusable.
-Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls);
+// file is given. With `anonymous`, a client may also present no certificate. Returns kInvalid if the files
+// are unusable.
+Result<std::shared_ptr<grpc::ServerCredentials>> MakeServerCredentials(const TlsFiles& tls, bool anonymous);
 
 }  // namespace curvefs::net

@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <list>
 #include <map>
 #include <thread>
@@ -38,14 +39,7 @@ uint64_t SocketCookie(int fd) {
   return ::getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
 }
 
-bool PeerMayServe(const grpc::ServerContextBase& context) {
-  const auto peer = context.auth_context();
-  const auto certificates = peer->FindPropertyValues("x509_pem_cert");
-  if (certificates.empty()) return !peer->IsPeerAuthenticated();
-  return MayServe({certificates.front().data(), certificates.front().size()});
-}
-
-Caller CallerOf(const grpc::ServerContextBase& context) {
+Caller CallerOf(const grpc::ServerContextBase& context, bool tls) {
   constexpr size_t kMaxNameBytes = 128;
   const auto printable = [](grpc::string_ref text) {
     return TruncatePrintable({text.data(), text.size()}, kMaxNameBytes);
@@ -55,13 +49,16 @@ Caller CallerOf(const grpc::ServerContextBase& context) {
   Caller caller{.peer = context.peer(),
                 .address = absl::StrReplaceAll(
                     host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
-  caller.administrator = PeerMayServe(context);
+  const auto certificates = context.auth_context()->FindPropertyValues("x509_pem_cert");
+  caller.anonymous = tls && certificates.empty();
+  caller.administrator =
+      !tls || (!caller.anonymous && MayServe({certificates.front().data(), certificates.front().size()}));
   const auto user = context.client_metadata().find(kUserMetadataKey);
   if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
   caller.description += caller.address;
   if (const auto auth = context.auth_context()) {
     for (const grpc::string_ref& name : auth->FindPropertyValues("x509_common_name"))
-      caller.description += " with certificate " + printable(name);
+      caller.description += " with certificate " + (caller.certificate = printable(name));
   }
   return caller;
 }
@@ -75,7 +72,7 @@ struct CallLimits {
 class LimitedService final : public grpc::Service {
  public:
   LimitedService(const GrpcPortOptions& options, const CallLimits& limits)
-      : encode_failure_(options.encode_failure), limits_(limits) {}
+      : encode_failure_(options.encode_failure), limits_(limits), tls_(options.tls.given()) {}
 
   void Add(GrpcMethod method) {
     paths_.push_back("/" + method.service + "/" + method.name);
@@ -96,7 +93,7 @@ class LimitedService final : public grpc::Service {
   grpc::ServerUnaryReactor* Serve(const GrpcMethod& method, grpc::CallbackServerContext* context,
                                   const grpc::ByteBuffer* request, grpc::ByteBuffer* response) {
     auto* call = new Call;
-    const Caller caller = CallerOf(*context);
+    const Caller caller = CallerOf(*context, tls_);
     const auto reply = [this, call, response, peer = caller.peer](std::string bytes) {
       if (bytes.size() > kSmallReply && !(call->reply = limits_.replies.TryAcquire(peer, bytes.size())))
         bytes =
@@ -109,7 +106,9 @@ class LimitedService final : public grpc::Service {
     (void)request->DumpToSingleSlice(&bytes);
     // A rejected request counts against no limit, so it must not stay in memory until its reply is read.
     const_cast<grpc::ByteBuffer*>(request)->Clear();
-    if (method.for_administrators && !caller.administrator) {
+    if (caller.anonymous && !method.for_anonymous_callers) {
+      reply(encode_failure_({Code::kNotPermitted, "this request needs a certificate; use an invitation"}));
+    } else if (method.for_administrators && !caller.administrator) {
       reply(encode_failure_({Code::kNotPermitted, kClientOnlyCertificateError}));
     } else if (!(call->call = limits_.calls.TryAcquire(caller.peer, 1)) ||
                !(call->request = limits_.requests.TryAcquire(caller.peer, bytes.size()))) {
@@ -123,6 +122,7 @@ class LimitedService final : public grpc::Service {
 
   const std::function<std::string(const Status&)> encode_failure_;
   const CallLimits limits_;
+  const bool tls_;
   std::list<std::string> paths_;
 };
 
@@ -186,7 +186,9 @@ GrpcPort::GrpcPort(std::unique_ptr<Rep> rep) : rep_(std::move(rep)) {}
 
 Result<std::unique_ptr<GrpcPort>> GrpcPort::Open(const GrpcPortOptions& options,
                                                  std::vector<GrpcMethod> methods) {
-  ASSIGN_OR_RETURN(auto credentials, MakeServerCredentials(options.tls));
+  ASSIGN_OR_RETURN(
+      auto credentials,
+      MakeServerCredentials(options.tls, std::ranges::any_of(methods, &GrpcMethod::for_anonymous_callers)));
   ASSIGN_OR_RETURN(const Address address, ParseAddress(options.address));
   auto rep = std::make_unique<Rep>(options);
   // By gRPC's convention, both mean all IPv4 and IPv6 addresses.

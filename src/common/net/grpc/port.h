@@ -19,6 +19,8 @@ struct Caller {
   std::string address;         // The IP address.
   std::string description;     // For example, "alice@host1 from 10.0.0.7 with certificate admin".
   bool administrator = false;  // A server may use its certificate (see net::MayServe), or TLS is off.
+  bool anonymous = false;      // TLS is on, and it has presented no certificate.
+  std::string certificate{};   // The common name in its certificate.
 };
 
 // A unary method.
@@ -30,6 +32,8 @@ struct GrpcMethod {
   bool for_administrators = true;
   // Runs on any thread, and must not block. It must call `reply` exactly once, from any thread.
   std::function<void(const Caller&, std::string_view request, Reply reply)> handle;
+  // If any method has this flag, the port accepts connections without a certificate, for those methods only.
+  bool for_anonymous_callers = false;
 };
 
 struct GrpcPortOptions {

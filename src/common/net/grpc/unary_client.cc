@@ -195,7 +195,8 @@ class UnaryClient::Channel {
     }
     ::freeaddrinfo(found);
     if (!connected.ok() || client_.tls_ == nullptr) return connected;
-    tls_.emplace(*client_.tls_, /*dials=*/true, server_.host);
+    tls_.emplace(*client_.tls_, /*dials=*/true,
+                 client_.fingerprint_.empty() ? server_.host : client_.fingerprint_);
     tls_->OfferProtocol("h2");
     for (;;) {
       ASSIGN_OR_RETURN(const bool done, tls_->Handshake());
@@ -266,8 +267,8 @@ class UnaryClient::Channel {
   std::optional<TlsStream> tls_;
 };
 
-UnaryClient::UnaryClient(std::shared_ptr<TlsContext> tls, std::string user)
-    : tls_(std::move(tls)), user_(std::move(user)) {}
+UnaryClient::UnaryClient(std::shared_ptr<TlsContext> tls, std::string user, std::string fingerprint)
+    : tls_(std::move(tls)), user_(std::move(user)), fingerprint_(std::move(fingerprint)) {}
 
 UnaryClient::~UnaryClient() = default;
 

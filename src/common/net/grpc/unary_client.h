@@ -30,7 +30,8 @@ std::string DescribeGrpcFailure(std::string text, bool tls);
 class UnaryClient {
  public:
   // `tls` is null for plaintext. `user` is the value of kUserMetadataKey, in printable ASCII.
-  UnaryClient(std::shared_ptr<TlsContext> tls, std::string user);
+  // If `fingerprint` is not empty, it identifies the servers instead of their names; see TlsStream.
+  UnaryClient(std::shared_ptr<TlsContext> tls, std::string user, std::string fingerprint = {});
   ~UnaryClient();
 
   // Sends an encoded message to `path`, such as "/package.Service/Method", and returns the encoded reply. The
@@ -48,7 +49,7 @@ class UnaryClient {
   class Channel;
 
   const std::shared_ptr<TlsContext> tls_;
-  const std::string user_;
+  const std::string user_, fingerprint_;
   std::atomic<bool> stopped_{false};
   Mutex mu_;                                                                      // A leaf lock.
   std::map<std::string, std::unique_ptr<Channel>> idle_ CURVEFS_GUARDED_BY(mu_);  // By address.

@@ -80,6 +80,7 @@ void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
   out->set_fs_id(id);
   out->set_fs_uuid(fs->uuid());
   const auto add = [&](const proto::FsToken& t) {
+    if (t.single_use()) return;
     auto* token = out->add_token();
     token->set_hash(t.hash());
     token->set_token_id(t.token_id());

@@ -413,6 +413,14 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
   }
   if (request.has_s3()) RETURN_IF_ERROR(ChangeS3Endpoint(request.s3(), &fs));
   if (request.volume_size() != 0) RETURN_IF_ERROR(GrowVolume(request.volume_size(), &fs));
+  if (request.has_codes() && request.codes().wrapped_key() != fs.codes().wrapped_key()) {
+    if (fs.codes().wrapped_key().empty() || request.codes().wrapped_key().empty() ||
+        request.codes().compression() != fs.codes().compression())
+      return {Code::kInvalid, "only the secret of an encrypted file system can be replaced"};
+    if (request.codes().key_version() != fs.codes().key_version() + 1)
+      return {Code::kStale, "another command has just replaced the secret"};
+    *fs.mutable_codes() = request.codes();
+  }
   if (request.claimed()) fs.set_unclaimed(false);
   if (request.completed_attempt() != 0) {
     if (request.completed_attempt() != fs.creation_attempt()) return Superseded(request.fs_name());
@@ -420,6 +428,7 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
   }
   if (request.creation_finished() && !fs.incomplete()) fs.clear_creation_attempt();
   Fill(txn.state(), fs, response->mutable_fs());
+  if (fs.has_codes()) *response->mutable_fs()->mutable_codes() = fs.codes();
   txn.Put(std::move(fs));
   return {};
 }

@@ -75,6 +75,12 @@ struct OpContext {
     int64_t token_expires_s = 0;
   };
   std::map<std::pair<uint32_t, uint64_t>, GroupMember> cache_members;
+  // The last report of each host, by its address.
+  struct HostContact {
+    proto::Host::Report report;
+    int64_t seen_s = 0;
+  };
+  std::map<std::string, HostContact> hosts;
   int64_t elected_s = 0;  // A result of now_s.
   // Reports something that the cluster did or noticed on its own, for the event log.
   EventSink record_event = [](std::string_view, std::string, bool) {};
@@ -131,6 +137,22 @@ Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateR
                          proto::UpdateRecoveryKeyResponse* response);
 // Adds the key to the otherwise complete response for an admitted mount, if that may create backups.
 void FillRecoveryKey(StateTxn& txn, OpContext& context, proto::MountFsResponse* response);
+
+// ---- Invitations and hosts (membership.cc)
+
+Status Enroll(StateTxn& txn, OpContext& context, const proto::EnrollRequest& request,
+              proto::EnrollResponse* response);
+Status GetMembership(const State& state, const OpContext& context, proto::Membership* out);
+Status UpdateMembership(StateTxn& txn, OpContext& context, const proto::UpdateMembershipRequest& request);
+// The result includes the hashes of their secrets.
+void ListHosts(const State& state, const OpContext& context,
+               google::protobuf::RepeatedPtrField<proto::Host>* hosts);
+uint64_t EnrollmentDigest(const State& state);
+// Returns kNotPermitted if a certificate with this common name stems from an invitation that has been
+// revoked.
+Status CheckCertificateName(const State& state, std::string_view name);
+// Returns null if the file system has no token with this hash, or if it was revoked.
+const proto::FsToken* FindToken(const State& state, uint32_t fs, const std::string& hash);
 
 // ---- Maintenance services (service_claims.cc)
 

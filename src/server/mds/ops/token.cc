@@ -30,6 +30,8 @@ Status CheckSubdir(const std::string& subdir) {
               subdir)};
 }
 
+}  // namespace
+
 const proto::FsToken* FindToken(const State& state, uint32_t fs, const std::string& hash) {
   const proto::FsToken* found = nullptr;
   state.ForEach<proto::FsToken>(TokenPrefix(fs), [&](const proto::FsToken& t) {
@@ -37,8 +39,6 @@ const proto::FsToken* FindToken(const State& state, uint32_t fs, const std::stri
   });
   return found;
 }
-
-}  // namespace
 
 Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
                      proto::CreateFsTokenResponse* response) {
@@ -54,6 +54,9 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     if (request.has_squash() && (anonymous == 0 || anonymous == UINT32_MAX))
       return {Code::kInvalid, "the anonymous uid and gid must be between 1 and 4294967294"};
   }
+  if (request.single_use() && txn.state().All<proto::Membership>().empty())
+    return {Code::kInvalid,
+            "a token for a single use needs a cluster that was created with 'curvefs server init'"};
   RETURN_IF_ERROR(CheckComplete(*fs));
   const uint32_t id = fs->fs_id();
   if (txn.state().Find<proto::FsToken>(RevokedTokenKey(id, request.hash())) != nullptr)
@@ -92,6 +95,7 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   token.set_comment(request.comment());
   token.set_subdir(request.subdir());
   token.set_confined(confined);
+  token.set_single_use(request.single_use());
   token.set_serves_cache(request.serves_cache());
   if (request.has_squash()) *token.mutable_squash() = request.squash();
   txn.Put(token);
@@ -154,7 +158,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
             fs.fs_name()));
   }
   const proto::FsToken* token = FindToken(state, fs.fs_id(), net::TokenHash(text));
-  if (token == nullptr)
+  if (token == nullptr || token->single_use())
     return Fail(
         Code::kNotPermitted,
         fmt::format(

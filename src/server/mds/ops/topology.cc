@@ -159,7 +159,10 @@ Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& req
   const auto* existing = txn.state().FindMetaserver(request.metaserver_id());
   if (existing == nullptr)
     return {Code::kNotFound, fmt::format("metaserver {} does not exist", request.metaserver_id())};
-  txn.Update(existing, [&](auto& row) { row.set_retired(request.retired()); });
+  txn.Update(existing, [&](auto& row) {
+    row.set_retired(request.retired());
+    row.set_leaving(request.retired() && request.leaving());
+  });
   return {};
 }
 

@@ -114,5 +114,8 @@ inline Audit DescribeRequest(const State&, const proto::RetireMetaserverRequest&
 inline Audit DescribeRequest(const State&, const proto::DeleteMetaserverRequest& q) {
   return MakeAudit("metaserver", "deleted a metaserver", {{"metaserver", q.metaserver_id()}});
 }
+inline Audit DescribeRequest(const State&, const proto::UpdateMembershipRequest& q) {
+  return q.event().empty() ? Audit() : AuditEntry{"host", q.event()};
+}
 
 }  // namespace curvefs::mds

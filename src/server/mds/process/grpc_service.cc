@@ -47,11 +47,13 @@ void MutateAndRecord(Mds& mds, const net::Caller& caller, const Request& request
 
 class GrpcServiceImpl final : public GrpcService {
  public:
-  GrpcServiceImpl(Loop& loop, Reporter reporter) : loop_(loop), reporter_(std::move(reporter)) {
+  GrpcServiceImpl(Loop& loop, Reporter reporter, bool invitations)
+      : loop_(loop), reporter_(std::move(reporter)) {
     AddMdsService();
     AddTopologyService();
     AddHeartbeatServices();
     AddMonitorService();
+    if (invitations) AddMembershipService();
   }
 
   std::vector<net::GrpcMethod> TakeMethods() { return std::move(methods_); }
@@ -88,6 +90,7 @@ class GrpcServiceImpl final : public GrpcService {
   void AddTopologyService();
   void AddHeartbeatServices();
   void AddMonitorService();
+  void AddMembershipService();
 
   // Adds the method that is named after `Request` to the last service. `work` runs on the loop while mds_ is
   // set. The request and the response are valid until it calls `done`.
@@ -162,6 +165,10 @@ class GrpcServiceImpl final : public GrpcService {
     if (call->is_public && !pending_replies_.TryAcquire(peer, 1))
       return done(
           {Code::kUnavailable, "the MDS has too many pending replies to this client machine; try again"});
+    if (const Status s =
+            mds_->serves() ? CheckCertificateName(mds_->state(), call->caller.certificate) : Status();
+        !s.ok())
+      return done(s);
     work(call->caller, *call->request, call->response.get(), done);
     if (call->is_public)
       call->response_memory = pending_replies_.Overdraw(peer, call->response->ByteSizeLong());
@@ -212,7 +219,8 @@ void GrpcServiceImpl::AddMdsService() {
     mds_->Mutate(join, std::move(done));
   });
   Add<RefreshSessionRequest, RefreshSessionResponse>(
-      [this](const net::Caller& caller, const RefreshSessionRequest& q, auto*, Done done) {
+      [this](const net::Caller& caller, const RefreshSessionRequest& q, auto* r, Done done) {
+        if (mds_->serves()) r->set_enrollment_digest(EnrollmentDigest(mds_->state()));
         const auto record = [mds = mds_, &q, address = caller.address, done](const Status& s) {
           if (s.ok() && q.has_report())
             mds->RecordMountReport(q.fs_id(), q.session_id(), q.report(), address);
@@ -236,7 +244,11 @@ void GrpcServiceImpl::AddTopologyService() {
   Mutate<AbandonCopysetRequest, AbandonCopysetResponse>(&AbandonCopyset);
   Mutate<CreatePartitionRequest, CreatePartitionResponse>(&CreatePartition);
   Read<ListPartitionRequest, ListPartitionResponse>(&ListPartition);
-  Read<ListTopologyRequest, ListTopologyResponse>([](auto& s, auto&, auto* r) { return ListTopology(s, r); });
+  Read<ListTopologyRequest, ListTopologyResponse>([this](auto& s, auto&, auto* r) {
+    ListHosts(s, mds_->context(), r->mutable_host());
+    for (Host& host : *r->mutable_host()) host.clear_secret_hash();
+    return ListTopology(s, r);
+  });
   Read<ListCopysetRequest, ListCopysetResponse>([](auto& s, auto&, auto* r) { return ListCopyset(s, r); });
   Add<RegisterMetaserverRequest, RegisterMetaserverResponse>([this](const net::Caller& caller,
                                                                     const RegisterMetaserverRequest& q,
@@ -295,18 +307,29 @@ void GrpcServiceImpl::AddMonitorService() {
   });
 }
 
+void GrpcServiceImpl::AddMembershipService() {
+  using namespace proto;  // NOLINT
+  services_.emplace_back("curvefs.proto.MembershipService");
+  Mutate<EnrollRequest, EnrollResponse>(&Enroll);
+  methods_.back().for_anonymous_callers = true;
+  Mutate<UpdateMembershipRequest, UpdateMembershipResponse>(&UpdateMembership);
+  Read<GetMembershipRequest, GetMembershipResponse>(
+      [this](auto& s, auto&, auto* r) { return GetMembership(s, mds_->context(), r->mutable_membership()); });
+}
+
 }  // namespace
 
 Result<std::unique_ptr<GrpcService>> GrpcService::Listen(Loop& loop, const std::string& address,
-                                                         const net::TlsFiles& tls, Reporter reporter) {
-  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter));
+                                                         const net::TlsFiles& tls, Reporter reporter,
+                                                         bool invitations) {
+  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter), invitations);
   RETURN_IF_ERROR(owner->Listen(address, tls));
   return owner;
 }
 
 std::unique_ptr<GrpcService> GrpcService::WithoutPort(Loop& loop, Reporter reporter,
                                                       std::vector<net::GrpcMethod>* methods) {
-  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter));
+  auto owner = std::make_unique<GrpcServiceImpl>(loop, std::move(reporter), /*invitations=*/false);
   *methods = owner->TakeMethods();
   return owner;
 }

@@ -27,7 +27,8 @@ class GrpcService {
   // is attached. `tls` must have all three files, or none for plain text. Returns kUnavailable if the address
   // cannot be bound, and kInvalid for bad TLS files.
   static Result<std::unique_ptr<GrpcService>> Listen(Loop& loop, const std::string& address,
-                                                     const net::TlsFiles& tls, Reporter reporter);
+                                                     const net::TlsFiles& tls, Reporter reporter,
+                                                     bool invitations);
   // For tests, which call `methods` directly. The result supports only Attach and requests.
   static std::unique_ptr<GrpcService> WithoutPort(Loop& loop, Reporter reporter,
                                                   std::vector<net::GrpcMethod>* methods);

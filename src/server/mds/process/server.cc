@@ -19,15 +19,16 @@ Result<std::unique_ptr<MdsServer>> MdsServer::Start(MdsServerOptions options) {
   return server;
 }
 
+int64_t MdsServer::CertificateExpiry() const {
+  const int64_t own = net::CertificateExpiry(options_.tls), etcd = net::CertificateExpiry(options_.etcd.tls);
+  return own == 0 || etcd == 0 ? own + etcd : std::min(own, etcd);
+}
+
 Status MdsServer::Open() {
-  for (const net::TlsFiles* files : {&options_.tls, &options_.etcd.tls}) {
-    const int64_t expires_s = net::CertificateExpiry(*files);
-    if (expires_s != 0 && (certificate_expires_s_ == 0 || expires_s < certificate_expires_s_))
-      certificate_expires_s_ = expires_s;
-  }
   ASSIGN_OR_RETURN(const net::Address listen, net::ParseAddress(options_.listen));
-  ASSIGN_OR_RETURN(grpc_, GrpcService::Listen(loop_, listen.ToString(), options_.tls,
-                                              std::bind_front(&MdsServer::Report, this)));
+  ASSIGN_OR_RETURN(grpc_,
+                   GrpcService::Listen(loop_, listen.ToString(), options_.tls,
+                                       std::bind_front(&MdsServer::Report, this), options_.invitations));
   address_ = options_.advertise;
   if (address_.empty()) address_ = net::Address{listen.host, static_cast<uint16_t>(grpc_->port())}.ToString();
   if (options_.metrics_port >= 0) {
@@ -66,12 +67,12 @@ Status MdsServer::Open() {
 void MdsServer::Report(proto::GetMdsReportResponse* response, std::function<void()> done) {
   constexpr Duration kEtcdProbeTimeout = std::chrono::milliseconds(1500);
   response->mutable_server()->mutable_settings()->insert(options_.settings.begin(), options_.settings.end());
-  response->mutable_server()->set_certificate_expires_s(certificate_expires_s_);
+  response->mutable_server()->set_certificate_expires_s(CertificateExpiry());
   response->mutable_server()->set_wall_time_ns(Clock::System().Wall().ns);
   const auto left = std::make_shared<size_t>(etcd_members_.size());
   for (size_t i = 0; i < etcd_members_.size(); ++i) {
     proto::GetMdsReportResponse::EtcdMember* member = response->add_etcd();
-    member->set_address(options_.etcd.endpoints[i]);
+    member->set_address(options_.invitations ? address_ : options_.etcd.endpoints[i]);
     etcd_members_[i]->Get(options_.mds.prefix, kEtcdProbeTimeout,
                           [member, left, done](const Result<std::optional<Entry>>& read) {
                             if (!read) member->set_error(read.error().ToString());
@@ -173,7 +174,7 @@ std::string MdsServer::MetricsText() {
               reports.mount(), [](const auto& m) { return !m.report().store_error().empty(); })));
   out.Add("curvefs_certificate_expiry_timestamp_seconds", "gauge",
           "When the first TLS certificate expires; 0 without TLS.",
-          static_cast<uint64_t>(certificate_expires_s_));
+          static_cast<uint64_t>(CertificateExpiry()));
   out.Begin("curvefs_fs_capacity_bytes", "gauge", "The capacity of a file system; 0 means no limit.");
   for (const auto& [key, fs] : state.All<proto::FsInfo>())
     out.Sample({{"fs_id", std::to_string(fs.fs_id())}, {"fs", fs.fs_name()}}, fs.capacity());

@@ -21,8 +21,9 @@ struct MdsServerOptions {
   int metrics_port = -1;      // The HTTP port. 0 chooses a free port, and -1 disables the endpoint.
   net::TlsFiles metrics_tls;  // All three files, or none.
   EtcdOptions etcd;
-  net::TlsFiles tls;  // For gRPC from clients and to metaservers. All three files, or none.
-  MdsOptions mds;     // The server sets election.name, random, serves and record_event.
+  net::TlsFiles tls;         // For gRPC from clients and to metaservers. All three files, or none.
+  bool invitations = false;  // Serves MembershipService. `etcd` is then the member on this host.
+  MdsOptions mds;            // The server sets election.name, random, serves and record_event.
   std::map<std::string, std::string> settings;             // See ServerReport.settings.
   Duration metaserver_timeout = std::chrono::seconds(10);  // The timeout of a command to a metaserver.
   Duration shutdown_timeout = std::chrono::seconds(5);     // At shutdown, for commits and for resigning.
@@ -45,6 +46,7 @@ class MdsServer {
   explicit MdsServer(MdsServerOptions options);
   Status Open();
   std::string MetricsText();
+  int64_t CertificateExpiry() const;
   void Report(proto::GetMdsReportResponse* response, std::function<void()> done);
   void RecordEvent(std::string_view kind, std::string text, bool warning);
   // Runs `f` on the loop and waits for it.
@@ -53,7 +55,6 @@ class MdsServer {
   MdsServerOptions options_;
   std::string address_;
   SteadyTime started_;
-  int64_t certificate_expires_s_ = 0;
   ThreadLoop loop_;
   std::vector<std::unique_ptr<Coordinator>>
       etcd_members_;                          // One per endpoint, for health checks on the loop.

@@ -186,7 +186,7 @@ Health HeartbeatTracker::HealthOf(const proto::Metaserver& metaserver, SteadyTim
   if (metaserver.token().empty()) return Health::kUnknown;
   const Duration silence = Silence(metaserver.metaserver_id(), now);
   if (metaserver.replaced() || silence >= options_.offline_after) return Health::kOffline;
-  if (silence >= options_.unstable_after) return Health::kUnstable;
+  if (silence >= options_.unstable_after) return metaserver.leaving() ? Health::kOffline : Health::kUnstable;
   return heartbeats_.contains(metaserver.metaserver_id()) ? Health::kOnline : Health::kUnknown;
 }
 
@@ -210,7 +210,10 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
     if (row.replaced()) reinstalled_servers.insert(row.server_id());
   }
   for (const auto& [key, row] : state.All<proto::Metaserver>()) {
-    MetaserverView one{.id = row.metaserver_id(), .health = HealthOf(row, now), .retired = row.retired()};
+    MetaserverView one{.id = row.metaserver_id(),
+                       .health = HealthOf(row, now),
+                       .retired = row.retired(),
+                       .leaving = row.leaving()};
     const auto* zone = ZoneOf(state, row);
     if (zone != nullptr) {
       one.zone = zone->zone_id();

@@ -41,6 +41,7 @@ struct MetaserverView {
   Health health = Health::kUnknown;
   bool stable = false;   // Online for long enough to receive replicas or leaders.
   bool retired = false;  // An administrator has asked for its replicas to be moved away.
+  bool leaving = false;  // It is retired, and its replicas need no replacement if no zone can have one.
   bool full = false;     // Its disk has no space for more replicas.
 };
 
@@ -90,6 +91,7 @@ struct Operator {
   Scheduler by = Scheduler::kRecover;
   uint64_t add = 0, remove = 0;  // Replica ids, or 0 for none.
   bool promotes = true;          // If false, `add` remains a learner.
+  bool shrinks = false;          // `remove` has no replacement.
   uint32_t lead = 0;             // The metaserver that should become the leader, or 0.
   uint32_t source = 0;           // The leader's metaserver at the start, which sends the Raft checkpoint.
   size_t min_voters = 0;         // No healthy voter is removed if there are only this many.

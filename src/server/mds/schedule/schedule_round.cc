@@ -122,7 +122,7 @@ void Round::AddOperator(Operator op, const CopysetView& copyset) {
   op.source = copyset.leader;
   op.begun = now_;
   op.deadline = now_ + (op.by == Scheduler::kLeader ? options_.transfer_timeout : options_.operator_timeout);
-  op.min_voters = std::min(options_.replicas, copyset.voters());
+  op.min_voters = std::min(options_.replicas, copyset.voters()) - op.shrinks;
   if (op.add != 0) {
     AdjustLoad(MetaserverOfReplica(op.add), copyset.FindMember(op.add) ? 0 : 1, 1);
     ++loads_[op.source].outgoing;
@@ -184,7 +184,26 @@ void Round::Recover() {
     // There is no other target, so remove the failed replica. It is then recreated on the same metaserver.
     if (!target && member->failed && copyset->voters() > 1)
       Begin(Scheduler::kRecover, *copyset, 0, member->replica, 0, reason);
+    else if (!target && host.leaving && MayShrink(*copyset, member->replica))
+      AddOperator({.by = Scheduler::kRecover, .remove = member->replica, .shrinks = true, .reason = reason},
+                  *copyset);
   }
+}
+
+bool Round::MayShrink(const CopysetView& copyset, uint64_t without) const {
+  std::set<uint32_t> zones;
+  size_t working = 0;
+  for (const Member& member : copyset.members) {
+    if (member.replica == without) continue;
+    zones.insert(ZoneOf(member));
+    working += !member.failed && view_.IsOnline(member.replica);
+  }
+  // A metaserver that is only down or new will take the replica later.
+  return 2 * working > copyset.members.size() - 1 &&
+         std::ranges::none_of(view_.metaservers, [&](const auto& entry) {
+           const MetaserverView& other = entry.second;
+           return other.pool == copyset.pool && !other.retired && !zones.contains(other.zone);
+         });
 }
 
 bool Round::CanPromote(const CopysetView& copyset, const Member& learner, uint64_t without) const {

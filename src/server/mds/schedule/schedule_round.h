@@ -47,6 +47,8 @@ class Round {
   std::optional<uint32_t> TargetFor(const CopysetView& copyset, uint64_t without) const;
   void GrowFromOneVoter(const CopysetView& copyset);
   bool WasTooSlow(const CopysetView& copyset, uint32_t metaserver) const;
+  // Returns true if no zone is left for a replacement of `without`, and a majority of the other voters works.
+  bool MayShrink(const CopysetView& copyset, uint64_t without) const;
   // Returns true if an existing learner can become the voter that replaces `without`.
   bool CanPromote(const CopysetView& copyset, const Member& learner, uint64_t without) const;
   uint32_t ZoneOf(const Member& member) const { return view_.HostOf(member.replica).zone; }  // 0 if unknown.

@@ -17,7 +17,7 @@ Result<MasterKey> MasterKey::From(std::string_view text) {
     return Fail(Code::kInvalid,
                 "the master key must have at least 32 bytes; create one with 'openssl rand -hex 32'");
   while (text.size() > DataKey::kBytes && (text.back() == '\n' || text.back() == '\r')) text.remove_suffix(1);
-  return MasterKey(HmacSha256("curvefs master key", text));
+  return MasterKey(HmacSha256("curvefs master key", text), text);
 }
 
 Result<std::string> MasterKey::Seal(std::string_view owner, std::string_view secret) const {

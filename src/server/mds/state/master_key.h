@@ -24,10 +24,12 @@ class MasterKey {
 
   // Returns eight hexadecimal digits of a hash, by which operators can compare keys.
   std::string Fingerprint() const;
+  const std::string& text() const { return text_; }  // The argument of From, for a host that joins.
 
  private:
-  explicit MasterKey(const DataKey& key) : key_(key) {}
+  MasterKey(const DataKey& key, std::string_view text) : key_(key), text_(text) {}
   DataKey key_;
+  std::string text_;
 };
 
 }  // namespace curvefs::mds

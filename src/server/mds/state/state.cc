@@ -125,6 +125,7 @@ Status State::Load(const std::string& key, const std::string& value) {
   if (table == "cache") return LoadRow<proto::WritebackCacheInfo>(key, value);
   if (table == "event") return LoadRow<proto::Event>(key, value);
   if (table == "evicted") return LoadRow<proto::EvictedClient>(key, value);
+  if (table == "membership") return LoadRow<proto::Membership>(key, value);
   if (table == "counter") return LoadRow<proto::Counter>(key, value);
   return {Code::kUnsupportedVersion,
           fmt::format("etcd key '{}' was written by a newer version; upgrade this MDS", key)};

@@ -17,6 +17,7 @@
 #include "common/base/ids.h"
 #include "common/base/status.h"
 #include "meta/proto/mds.pb.h"
+#include "meta/proto/membership.pb.h"
 #include "meta/proto/topology.pb.h"
 #include "server/mds/etcd/coordinator.h"
 
@@ -41,6 +42,7 @@ std::string CounterKey(const std::string& name);
 std::string EventKey(uint32_t slot);
 std::string EvictedClientKey(const std::string& id);
 inline constexpr const char* kClusterKey = "cluster/info";
+inline constexpr const char* kMembershipKey = "membership/info";
 
 inline std::string KeyOf(const proto::FsInfo& m) {
   return FsKey(m.fs_id());
@@ -83,6 +85,9 @@ inline std::string KeyOf(const proto::EvictedClient& m) {
 }
 inline std::string KeyOf(const proto::ClusterInfo&) {
   return kClusterKey;
+}
+inline std::string KeyOf(const proto::Membership&) {
+  return kMembershipKey;
 }
 
 using PeerList = google::protobuf::RepeatedPtrField<proto::CopysetPeer>;
@@ -137,7 +142,8 @@ class State {
   std::tuple<Table<proto::FsInfo>, Table<proto::Mountpoint>, Table<proto::Pool>, Table<proto::Zone>,
              Table<proto::Server>, Table<proto::Metaserver>, Table<proto::Copyset>, Table<proto::Partition>,
              Table<proto::Counter>, Table<proto::ClusterInfo>, Table<proto::FsToken>,
-             Table<proto::WritebackCacheInfo>, Table<proto::Event>, Table<proto::EvictedClient>>
+             Table<proto::WritebackCacheInfo>, Table<proto::Event>, Table<proto::EvictedClient>,
+             Table<proto::Membership>>
       tables_;
 };
 

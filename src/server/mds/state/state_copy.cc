@@ -60,6 +60,8 @@ Result<std::vector<KeyChange>> PlanStateRestore(const State& current, const prot
   }
   std::vector<KeyChange> changes;
   auto rows = restored.Dump();
+  // `curvefs server recover` stores the hosts first, with the new members of etcd.
+  if (current.Find<proto::Membership>(kMembershipKey)) rows[kMembershipKey] = current.Dump()[kMembershipKey];
   for (const auto& [key, value] : current.Dump()) {
     if (!rows.contains(key)) changes.push_back({key, std::nullopt});
   }

@@ -34,6 +34,9 @@ using proto::MetaCall;
 // knows the sessions, so a request that waits for leadership must be checked again when it runs.
 Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& header);
 
+// Returns the identity of the sessions that use `token`, or 0 if it is empty.
+uint64_t PrincipalOf(const std::string& token);
+
 // Extends the lease of the request's session. Returns kFenced if the session has expired.
 Status TouchSession(const MetaTarget& target, const proto::RequestHeader& header);
 

@@ -130,6 +130,10 @@ Status CheckSessionOwner(const MetaTarget& target, const proto::RequestHeader& h
                       header.session_id())};
 }
 
+uint64_t PrincipalOf(const std::string& token) {
+  return token.empty() ? 0 : GetBe(net::TokenHash(token).data(), 8);
+}
+
 Status TouchSession(const MetaTarget& target, const proto::RequestHeader& header) {
   if (target.copyset->sessions().KeepAlive(header.session_id(), header.acknowledged())) return {};
   return SessionEndedError(header.session_id());
@@ -152,7 +156,7 @@ Status AdmitRequest(const google::protobuf::Message& request, const proto::Reque
                                          header.copyset_id(), header.fs_id())};
   }
   target->fs = fs;
-  target->principal = header.token().empty() ? 0 : GetBe(net::TokenHash(header.token()).data(), 8);
+  target->principal = PrincipalOf(header.token());
   RETURN_IF_ERROR(CheckSessionOwner(*target, header));
   return CheckMayCall(*target, request);
 }

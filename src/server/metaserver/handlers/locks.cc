@@ -96,9 +96,11 @@ Status ReplayLocks(const MetaTarget& target, const meta::Reader&, const proto::R
   // Modifying the middle of a locked range splits it, so a session can exceed the limit by two.
   if (in.held_size() > static_cast<int>(kMaxSessionLocks) + 2) return TooManyItems("locks", kMaxSessionLocks);
   const uint64_t predecessor = in.predecessor_session_id();
+  const uint64_t principal =
+      in.predecessor_token().empty() ? target.principal : PrincipalOf(in.predecessor_token());
   // Other mounts may have held the locks since the predecessor's session expired.
   const bool expired =
-      predecessor != 0 && (target.copyset->session_table().BelongsToOther(predecessor, target.principal) ||
+      predecessor != 0 && (target.copyset->session_table().BelongsToOther(predecessor, principal) ||
                            !target.copyset->sessions().KeepAlive(predecessor, 0));
   std::vector<std::pair<OpenFile, meta::FileLock>> held;
   std::vector<uint32_t> indexes;  // The index in the request of each element of `held`.

@@ -30,7 +30,7 @@ Status CallMds(net::UnaryClient& client, const std::string& address, const std::
 Result<std::unique_ptr<MdsLink>> MdsLink::Create(std::vector<std::string> addresses,
                                                  const net::TlsFiles& tls) {
   ASSIGN_OR_RETURN(auto context, net::LoadTls(tls));
-  return std::unique_ptr<MdsLink>(new MdsLink(std::move(addresses), std::move(context)));
+  return std::unique_ptr<MdsLink>(new MdsLink(std::move(addresses), std::move(context), tls));
 }
 
 template <typename Response>
@@ -52,6 +52,10 @@ Status MdsLink::CallLeader(const std::string& method, const google::protobuf::Me
     if (!hint.empty() && hint != address && attempts % (2 * addresses_.size()) < addresses_.size()) {
       Follow(hint);
       continue;
+    }
+    if (auto known = net::ReadKnownServers(tls_files_).current; !known.empty()) {
+      addresses_ = std::move(known);
+      configured_ = addresses_.size();
     }
     ++at_;
     if (attempts % addresses_.size() == addresses_.size() - 1) SleepFor(std::min(kRoundDelay, left));

@@ -33,8 +33,9 @@ class MdsLink {
   void Cancel() { client_.Stop(); }
 
  private:
-  MdsLink(std::vector<std::string> addresses, std::shared_ptr<net::TlsContext> tls)
-      : client_(std::move(tls), "metaserver"),
+  MdsLink(std::vector<std::string> addresses, std::shared_ptr<net::TlsContext> tls, net::TlsFiles files)
+      : tls_files_(std::move(files)),
+        client_(std::move(tls), "metaserver"),
         addresses_(std::move(addresses)),
         configured_(addresses_.size()) {}
 
@@ -43,9 +44,10 @@ class MdsLink {
                     Duration limit);
   void Follow(const std::string& hint);
 
+  const net::TlsFiles tls_files_;
   net::UnaryClient client_;
   std::vector<std::string> addresses_;
-  const size_t configured_;  // The later addresses come from leader hints.
+  size_t configured_;  // The later addresses come from leader hints.
   size_t at_ = 0;
 };
 

@@ -446,6 +446,7 @@ std::string MetaServer::AddressOf(raft::ReplicaId replica) const {
 
 proto::ServerReport MetaServer::Report() const {
   proto::ServerReport report = options_.report;
+  report.set_certificate_expires_s(net::CertificateExpiry(options_.tls_files));
   if (const Duration stalled = DiskStalledFor(); stalled > Duration()) {
     report.set_disk_stalled_ms(static_cast<uint64_t>(stalled / std::chrono::milliseconds(1)));
   } else if (const auto space = report_disk_.Space(options_.dir)) {

@@ -59,7 +59,8 @@ struct ServerOptions {
   uint64_t checkpoint_bytes_per_second = 64 << 20;  // For all peers together. 0 means unlimited.
   uint64_t client_rate = 0;                         // Requests per second and connection. 0 means unlimited.
   Duration handover_limit = std::chrono::seconds(3);  // How long HandOver waits.
-  proto::ServerReport report;  // The settings and the certificate expiry to report to health checks.
+  proto::ServerReport report;                         // The settings to report to health checks.
+  net::TlsFiles tls_files;                            // The source of `tls`, whose expiry is reported too.
   // Create the Raft engine and the threads that run it (see server/raft/etcd/etcd_engine.h). They are
   // injected so that this library does not link the Go code.
   std::function<std::unique_ptr<raft::Engine>()> make_engine;

@@ -1,17 +1,20 @@
-#include "tools/devcluster/ports.h"
+#include "tools/server/ports.h"
 
 #include <absl/cleanup/cleanup.h>
 #include <arpa/inet.h>
+#include <ifaddrs.h>
+#include <netdb.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <memory>
 #include <random>
 
 #include "common/base/format.h"
 
-namespace curvefs::devcluster {
+namespace curvefs::server {
 namespace {
 
 constexpr uint16_t kFirst = 20'000, kLast = 30'000;  // Linux's ephemeral ports start at 32768.
@@ -25,16 +28,53 @@ sockaddr_in Loopback(uint16_t port) {
   return address;
 }
 
+using AddressList = std::unique_ptr<addrinfo, decltype(&::freeaddrinfo)>;
+
+AddressList Resolve(const net::Address& address, int flags) {
+  const addrinfo hints{.ai_flags = flags, .ai_socktype = SOCK_STREAM};
+  addrinfo* found = nullptr;
+  (void)::getaddrinfo(address.host.c_str(), std::to_string(address.port).c_str(), &hints, &found);
+  return {found, &::freeaddrinfo};
+}
+
+std::string HostText(const sockaddr* address) {
+  char host[NI_MAXHOST] = {};
+  (void)::getnameinfo(address, sizeof(sockaddr_storage), host, sizeof host, nullptr, 0, NI_NUMERICHOST);
+  return host;
+}
+
 }  // namespace
 
-bool PortIsFree(uint16_t port) {
-  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+bool CanListen(const net::Address& address) {
+  const AddressList found = Resolve(address, AI_NUMERICHOST);
+  if (!found) return false;
+  const int fd = ::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
   const absl::Cleanup close = [fd] { ::close(fd); };
   // A connection in TIME_WAIT must not count as a user of the port.
   const int on = 1;
   (void)::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  const sockaddr_in address = Loopback(port);
-  return ::bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 && ::listen(fd, 1) == 0;
+  return ::bind(fd, found->ai_addr, found->ai_addrlen) == 0 && (address.port == 0 || ::listen(fd, 1) == 0);
+}
+
+std::string FindOwnAddress(const std::string& toward) {
+  constexpr char kAnyRemoteAddress[] = "198.51.100.1";  // Reserved by RFC 5737.
+  if (const AddressList remote = Resolve({toward.empty() ? kAnyRemoteAddress : toward, 9}, 0)) {
+    const int fd = ::socket(remote->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    const absl::Cleanup close = [fd] { ::close(fd); };
+    sockaddr_storage own{};
+    socklen_t size = sizeof own;
+    auto* address = reinterpret_cast<sockaddr*>(&own);
+    if (::connect(fd, remote->ai_addr, remote->ai_addrlen) == 0 && ::getsockname(fd, address, &size) == 0)
+      return HostText(address);
+  }
+  std::string host = "127.0.0.1";
+  ifaddrs* interfaces = nullptr;
+  if (::getifaddrs(&interfaces) != 0) return host;
+  for (const ifaddrs* at = interfaces; at != nullptr && net::IsLoopbackHost(host); at = at->ifa_next) {
+    if (at->ifa_addr != nullptr && at->ifa_addr->sa_family == AF_INET) host = HostText(at->ifa_addr);
+  }
+  ::freeifaddrs(interfaces);
+  return host;
 }
 
 Result<uint16_t> FindFreePorts(uint16_t count) {
@@ -43,7 +83,8 @@ Result<uint16_t> FindFreePorts(uint16_t count) {
   for (int i = 0; i < rows; ++i) {
     const auto base = static_cast<uint16_t>(kFirst + (first + i) % rows * count);
     bool free = true;
-    for (uint16_t n = 0; free && n < count; ++n) free = PortIsFree(static_cast<uint16_t>(base + n));
+    for (uint16_t n = 0; free && n < count; ++n)
+      free = CanListen({"127.0.0.1", static_cast<uint16_t>(base + n)});
     if (free) return base;
   }
   return Fail(Code::kUnavailable,
@@ -69,4 +110,4 @@ bool HttpResponseContains(uint16_t port, const std::string& path, const std::str
   return response.find(needle) != response.npos;
 }
 
-}  // namespace curvefs::devcluster
+}  // namespace curvefs::server

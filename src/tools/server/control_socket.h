@@ -1,4 +1,4 @@
-// The Unix socket DIR/control, through which commands reach the supervisor of a development cluster. Each
+// The Unix socket DIR/control, through which commands reach a supervisor. Each
 // connection carries one request and one reply, each a line of JSON. There is no authentication, because only
 // its owner can access DIR.
 #pragma once
@@ -12,7 +12,7 @@
 
 #include "common/base/status.h"
 
-namespace curvefs::devcluster {
+namespace curvefs::server {
 
 // The listening end. Not thread-safe.
 class ControlSocket {
@@ -42,4 +42,4 @@ class ControlSocket {
 Result<nlohmann::ordered_json> SendControlRequest(const std::string& dir,
                                                   const nlohmann::ordered_json& request);
 
-}  // namespace curvefs::devcluster
+}  // namespace curvefs::server

@@ -1,5 +1,6 @@
-#include "tools/devcluster/supervisor.h"
+#include "tools/server/supervisor.h"
 
+#include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -12,17 +13,18 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <list>
 #include <optional>
 
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/config/log.h"
-#include "tools/devcluster/control_socket.h"
+#include "tools/server/control_socket.h"
 
 extern char** environ;
 
-namespace curvefs::devcluster {
+namespace curvefs::server {
 namespace {
 
 using Json = nlohmann::ordered_json;
@@ -32,6 +34,25 @@ constexpr Duration kBackoffResetUptime = std::chrono::seconds(30);
 constexpr Duration kStopTimeout = std::chrono::seconds(15);  // Of each shutdown phase, until SIGKILL.
 constexpr Duration kStartAfterPollInterval = std::chrono::milliseconds(20);
 constexpr off_t kLogBytes = 10 << 20;
+
+// Logs a line that a child has written, without its time. etcd writes JSON.
+void RelayLogLine(const std::string& name, const std::string& line) {
+  const std::vector<std::string> words =
+      absl::StrSplit(line, absl::MaxSplits(' ', 3));  // TIME LEVEL [PID] TEXT
+  if (const Json json = Json::parse(line, nullptr, /*allow_exceptions=*/false); json.is_object()) {
+    const auto text = [&](const char* key) {
+      return json.contains(key) && json[key].is_string() ? json[key].get<std::string>() : "";
+    };
+    LogWarning(name + ": " + text("msg"), {{"error", text("error")}});
+  } else if (words.size() == 4 && words[2].starts_with('[')) {
+    Log(words[1] == "error"     ? LogLevel::kError
+        : words[1] == "warning" ? LogLevel::kWarning
+                                : LogLevel::kInfo,
+        name + ": " + words[3]);
+  } else {
+    LogInfo(name + ": " + line);
+  }
+}
 
 class Supervisor {
  public:
@@ -43,9 +64,10 @@ class Supervisor {
   Status Run(int signals) {
     Tick();
     while (!AllStopped()) {
-      pollfd wait[] = {{.fd = signals, .events = POLLIN, .revents = 0},
-                       {.fd = control_.fd(), .events = POLLIN, .revents = 0}};
-      if (::poll(wait, 2, Timeout()) < 0 && errno != EINTR) return FromErrno(errno, "poll");
+      std::vector<pollfd> wait = {{.fd = signals, .events = POLLIN}, {.fd = control_.fd(), .events = POLLIN}};
+      for (const Child& child : children_) wait.push_back({.fd = child.output, .events = POLLIN});
+      if (::poll(wait.data(), wait.size(), Timeout()) < 0 && errno != EINTR) return FromErrno(errno, "poll");
+      for (Child& child : children_) RelayOutput(child);
       signalfd_siginfo info{};
       while (::read(signals, &info, sizeof info) == sizeof info) {
         if (info.ssi_signo == SIGHUP) config::ReopenLog();
@@ -55,6 +77,7 @@ class Supervisor {
       if ((wait[1].revents & POLLIN) != 0)
         control_.Serve([this](const Json& request) { return HandleRequest(request); });
       Tick();
+      if (restarting_ && AllStopped()) Resume();
     }
     return {};
   }
@@ -66,10 +89,13 @@ class Supervisor {
   struct Child {
     ProcessPlan plan;
     pid_t pid = 0;
-    bool wanted = true;  // False after a "kill" command.
+    bool wanted = true;   // False after a "kill" command.
+    bool planned = true;  // False once SetProcesses has omitted it.
     bool sigterm_sent = false;
+    int output = -1;  // The pipe of a child without a log file.
+    std::string partial_line{};
     uint64_t restarts = 0;
-    SteadyTime started_at{}, restart_at{};
+    SteadyTime started_at{}, restart_at{}, kill_at{};
     Duration backoff = kMinBackoff;
     std::string last_exit;
   };
@@ -91,8 +117,12 @@ class Supervisor {
     struct stat st{};
     if (::stat(child.plan.log.c_str(), &st) == 0 && st.st_size > kLogBytes)
       (void)::rename(child.plan.log.c_str(), (child.plan.log + ".1").c_str());
-    const int log =
-        ::open(child.plan.log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int log = ::open(child.plan.log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (int ends[2]; child.plan.log.empty() && ::pipe2(ends, O_CLOEXEC) == 0) {
+      CloseOutput(child);
+      ::fcntl(child.output = ends[0], F_SETFL, O_NONBLOCK);
+      log = ends[1];
+    }
     const int null = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     const pid_t parent = ::getpid(), pid = ::fork();
     if (pid == 0) {
@@ -113,6 +143,7 @@ class Supervisor {
     if (log >= 0) ::close(log);
     if (null >= 0) ::close(null);
     child.started_at = now();
+    child.sigterm_sent = false;
     if (pid > 0) {
       child.pid = pid;
       LogInfo("started process", {{"name", child.plan.name}, {"pid", pid}});
@@ -121,15 +152,31 @@ class Supervisor {
     }
   }
 
+  static void CloseOutput(Child& child) {
+    if (child.output >= 0) ::close(std::exchange(child.output, -1));
+  }
+
+  static void RelayOutput(Child& child) {
+    char buffer[64 << 10];
+    const ssize_t size = child.output >= 0 ? ::read(child.output, buffer, sizeof buffer) : -1;
+    if (size == 0) CloseOutput(child);
+    if (size <= 0) return;
+    std::vector<std::string> lines =
+        absl::StrSplit(child.partial_line.append(buffer, static_cast<size_t>(size)), '\n');
+    child.partial_line = lines.back().substr(0, sizeof buffer);
+    for (size_t i = 0; i + 1 < lines.size(); ++i) RelayLogLine(child.plan.name, lines[i]);
+  }
+
   void OnExit(Child& child, const std::string& reason) {
+    RelayOutput(child);
     child.pid = 0;
     child.last_exit = reason;
-    if (!child.wanted || phase_ != Phase::kRunning)
+    if (!child.wanted || child.sigterm_sent || phase_ != Phase::kRunning)
       return LogInfo("process exited", {{"name", child.plan.name}, {"reason", reason}});
     if (now() - child.started_at > kBackoffResetUptime) child.backoff = kMinBackoff;
     child.restart_at = now() + child.backoff;
     LogWarning("process exited unexpectedly and will be restarted",
-               {{"name", child.plan.name}, {"reason", reason}, {"log", child.plan.log}});
+               {{"name", child.plan.name}, {"reason", reason}});
     child.backoff = std::min<Duration>(2 * child.backoff, kMaxBackoff);
   }
 
@@ -140,14 +187,50 @@ class Supervisor {
       OnExit(child, WIFEXITED(status) ? fmt::format("exit code {}", WEXITSTATUS(status))
                                       : fmt::format("signal {}", ::strsignal(WTERMSIG(status))));
     }
+    // Process 1 of a container inherits the orphans.
+    for (siginfo_t info{}; ::getpid() == 1 && ::waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+                           info.si_pid != 0 && std::ranges::count(children_, info.si_pid, &Child::pid) == 0;
+         info = {})
+      ::waitpid(info.si_pid, nullptr, 0);
+  }
+
+  void SetPlans(const Json& plans) {
+    for (Child& child : children_) child.planned = false;
+    for (const Json& plan : plans) {
+      auto child =
+          std::ranges::find(children_, plan.value("name", ""), [](const Child& c) { return c.plan.name; });
+      if (child == children_.end()) child = children_.emplace(child);
+      child->plan = {plan.value("name", ""), plan.value("kind", ProcessKind::kEtcd),
+                     plan.value("command", std::vector<std::string>())};
+      child->planned = true;
+    }
+  }
+
+  // Returns true when the child is gone.
+  bool StopUnplanned(Child& child) {
+    if (child.pid == 0) return CloseOutput(child), true;
+    if (!std::exchange(child.sigterm_sent, true)) {
+      ::kill(child.pid, SIGTERM);
+      child.kill_at = now() + kStopTimeout;
+    }
+    if (now() > child.kill_at) ::kill(child.pid, SIGKILL);
+    return false;
+  }
+
+  void Resume() {
+    restarting_ = false;
+    phase_ = Phase::kRunning;
+    control_.ReplyToWaiters(Json{{"ok", true}});
+    Tick();
   }
 
   bool StopsInThisPhase(const Child& child) const {
     return (child.plan.kind == ProcessKind::kEtcd) == (phase_ == Phase::kStoppingEtcd);
   }
-  void BeginShutdown() {
+  void BeginShutdown(bool restart = false) {
+    restarting_ = restart && phase_ == Phase::kRunning;
     if (phase_ != Phase::kRunning) return;
-    LogInfo("stopping the cluster");
+    LogInfo(restart ? "restarting the processes" : "stopping the processes");
     EnterPhase(Phase::kStoppingServers);
   }
   void EnterPhase(Phase phase) {
@@ -167,6 +250,7 @@ class Supervisor {
 
   void Tick() {
     if (phase_ == Phase::kRunning) {
+      children_.remove_if([this](Child& child) { return !child.planned && StopUnplanned(child); });
       for (Child& child : children_) {
         if (!child.wanted || child.pid != 0 || child.restart_at > now()) continue;
         if (!child.last_exit.empty()) {
@@ -223,9 +307,13 @@ class Supervisor {
       }
       return Json{{"ok", true}, {"processes", std::move(rows)}};
     }
-    if (command == "down") {
-      BeginShutdown();
+    if (command == "down" || command == "restart") {
+      BeginShutdown(command == "restart");
       return std::nullopt;
+    }
+    if (command == "plan") {
+      SetPlans(request.value("processes", Json::array()));
+      return Json{{"ok", true}};
     }
     const auto child = std::ranges::find(children_, name, [](const Child& c) { return c.plan.name; });
     if (child == children_.end()) {
@@ -248,7 +336,8 @@ class Supervisor {
   }
 
   ControlSocket& control_;
-  std::vector<Child> children_;
+  std::list<Child> children_;
+  bool restarting_ = false;
   std::vector<char*> environment_;
   Phase phase_ = Phase::kRunning;
   SteadyTime phase_deadline_{};
@@ -261,8 +350,7 @@ Status Supervise(const std::string& dir, std::vector<ProcessPlan> processes,
   auto lock = Disk::Posix().Lock(dir + "/LOCK");
   if (!lock) {
     if (lock.error().code() != Code::kBusy) return lock.error();
-    return {Code::kBusy,
-            fmt::format("a cluster is already running in {0}; see 'curvefs cluster status {0}'", dir)};
+    return {Code::kBusy, fmt::format("a server or cluster is already running in {}", dir)};
   }
   ASSIGN_OR_RETURN(auto control, ControlSocket::Listen(dir));
   sigset_t set;
@@ -295,9 +383,16 @@ Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir) {
   return all;
 }
 
+Status SetProcesses(const std::string& dir, const std::vector<ProcessPlan>& processes) {
+  Json plans = Json::array();
+  for (const ProcessPlan& p : processes)
+    plans.push_back({{"name", p.name}, {"kind", p.kind}, {"command", p.command}});
+  return StatusOnly(SendControlRequest(dir, {{"command", "plan"}, {"processes", plans}}));
+}
+
 Status CommandSupervisor(const std::string& dir, const std::string& command, const std::string& name) {
   ASSIGN_OR_RETURN(const Json reply, SendControlRequest(dir, {{"command", command}, {"name", name}}));
   return reply.contains("error") ? Status(Code::kNotFound, reply.value("error", "")) : Status();
 }
 
-}  // namespace curvefs::devcluster
+}  // namespace curvefs::server

@@ -1,4 +1,4 @@
-#include "tools/devcluster/control_socket.h"
+#include "tools/server/control_socket.h"
 
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -12,7 +12,7 @@
 
 #include "common/base/format.h"
 
-namespace curvefs::devcluster {
+namespace curvefs::server {
 namespace {
 
 using Json = nlohmann::ordered_json;
@@ -116,8 +116,7 @@ void ControlSocket::ReplyToWaiters(const Json& reply) {
 Result<Json> SendControlRequest(const std::string& dir, const Json& request) {
   const SocketAddress name(dir);
   auto not_running = [&] {
-    return Fail(Code::kNotFound,
-                fmt::format("no cluster is running in {0}; start it with 'curvefs cluster up {0}'", dir));
+    return Fail(Code::kNotFound, fmt::format("no server or cluster is running in {}", dir));
   };
   if (name.fd < 0) return not_running();
   const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -132,11 +131,9 @@ Result<Json> SendControlRequest(const std::string& dir, const Json& request) {
     return Fail(FromErrno(error, "connect to the supervisor of " + dir));
   if (!connected) return not_running();
   if (!reply.is_object()) {
-    return Fail(
-        Code::kIo,
-        fmt::format("the supervisor of {0} exited without replying; see {0}/log/supervisor.log", dir));
+    return Fail(Code::kIo, fmt::format("the supervisor of {} exited without replying; see its log", dir));
   }
   return reply;
 }
 
-}  // namespace curvefs::devcluster
+}  // namespace curvefs::server

@@ -1,5 +1,5 @@
 // Tests the supervisor with shell commands as its children.
-#include "tools/devcluster/supervisor.h"
+#include "tools/server/supervisor.h"
 
 #include <gtest/gtest.h>
 #include <sched.h>
@@ -16,7 +16,7 @@
 #include "common/base/clock.h"
 #include "common/base/disk.h"
 
-namespace curvefs::devcluster {
+namespace curvefs::server {
 namespace {
 
 using namespace std::chrono_literals;
@@ -138,4 +138,4 @@ TEST_F(SupervisorTest, ChildrenExitWhenSupervisorIsKilled) {
 }
 
 }  // namespace
-}  // namespace curvefs::devcluster
+}  // namespace curvefs::server

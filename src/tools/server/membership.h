@@ -1,0 +1,48 @@
+// The rules by which a cluster changes its etcd members and replaces its authority. The functions do no I/O.
+// They derive each step from the current state alone, so any host can continue after a crash. See ADR 0073.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+
+#include "common/base/status.h"
+#include "meta/proto/etcd.pb.h"
+#include "meta/proto/membership.pb.h"
+#include "tools/server/processes.h"
+
+namespace curvefs::server {
+
+inline constexpr uint16_t kDefaultPort = 8300, kPortsPerHost = 8;
+// The first two ports are for clients, and the next two for other hosts.
+HostPorts PortsOf(const proto::Host& host);
+std::string EtcdPeerUrl(const proto::Host& host);
+// Accepts a name or an address. Returns null if there is no such host.
+const proto::Host* FindHost(const proto::Membership& membership, const std::string& name);
+
+using EtcdMembers = google::protobuf::RepeatedPtrField<etcdserverpb::Member>;
+// Records in the hosts which members etcd has. Returns true if that has changed them.
+bool RecordEtcdMembers(const EtcdMembers& members, proto::Membership* membership);
+
+struct EtcdChange {
+  enum Kind { kNone, kAddLearner, kPromote, kRemove } kind = kNone;
+  uint64_t id = 0;  // Not for kAddLearner.
+  std::string peer_url{};
+};
+// Returns the next step toward three voters on hosts that are not leaving. RecordEtcdMembers must have been
+// applied.
+EtcdChange NextEtcdChange(const EtcdMembers& members, const proto::Membership& membership);
+// Returns true if a majority of the other voters runs.
+bool EtcdCanSpare(const proto::Membership& membership, const proto::Host& host);
+// Returns true if the host is a voter that is not leaving, and if it has reported that its MDS runs.
+bool CanLead(const proto::Host& host);
+
+// Creates the authorities, or replaces them by new ones. The old ones remain trusted for now.
+Status ReplaceAuthorities(proto::Membership* membership);
+// Withdraws the trust in the old authorities once nobody needs them, and then lets the hosts restart in turn.
+// Returns true if it has changed the membership.
+bool AdvanceRotation(proto::Membership* membership);
+// Returns what the rotation is waiting for, or an empty string if it is complete.
+std::string DescribeRotation(const proto::Membership& membership);
+
+}  // namespace curvefs::server
