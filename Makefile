@@ -56,7 +56,7 @@ soak:
 	@WITH_TESTS=ON scripts/build.sh $(PRESET) simulate
 	@scripts/soak.py $(BUILD)/simulate $(SOAK)
 
-# The systemd units are not enabled. Start them after creating their configuration files in /etc/curvefs.
+# The systemd units are not enabled. 'curvefs server init' or 'curvefs server join' enables the one that a host needs.
 SYSTEMD ?= /lib/systemd/system
 install: build
 	@scripts/install.sh $(BUILD) "$(DESTDIR)" $(PREFIX) $(SYSTEMD)

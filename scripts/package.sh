@@ -100,7 +100,7 @@ export_image() {
 make_images() {
   local image=$work/image:$VERSION
   quietly mmdebstrap --variant=extract "--architectures=$ARCHITECTURE" --skip=check/qemu \
-    --include=base-files,bash,ca-certificates,coreutils,dash,fuse3,grep,gzip,libblkid1,libnbd0,mount,tar \
+    --include=base-files,bash,ca-certificates,coreutils,dash,etcd-server,fuse3,grep,gzip,libblkid1,libnbd0,mount,tar \
     --setup-hook="$PWD/scripts/copy_apt_settings.sh" --extract-hook="$PWD/deploy/package/finish_image.sh" \
     trixie "$work/root.tar"
   umoci init --layout "$work/image"

@@ -31,7 +31,7 @@ const usage = `Usage: curvefs-csi ROLE [OPTIONS]
   version      Print the version.
 
 'curvefs-csi ROLE --help' lists the options of a role. The controller and the mounter run 'curvefs' from PATH,
-which reads its certificate from CURVEFS_TLS_CA, CURVEFS_TLS_CERT and CURVEFS_TLS_KEY.
+which finds the cluster through CURVEFS_INVITATION, or else through CURVEFS_MDS and CURVEFS_TLS_*.
 `
 
 // The exit codes are those of the curvefs command.
@@ -43,7 +43,7 @@ const (
 const (
 	socketHelp = "Path of the Unix socket to listen on."
 	nameHelp   = "Name of the driver in Kubernetes."
-	mdsHelp    = "Addresses of the MDS servers, as HOST:PORT,..."
+	mdsHelp    = "Addresses of the MDS servers, as HOST:PORT,... The default comes from the environment."
 )
 
 // options holds the command line of one role.
@@ -92,7 +92,7 @@ func listen(path string) (net.Listener, error) {
 }
 
 func runController(ctx context.Context, o *options) error {
-	socket, name, mds := o.required("socket", socketHelp), o.required("driver-name", nameHelp), o.required("mds", mdsHelp)
+	socket, name, mds := o.required("socket", socketHelp), o.required("driver-name", nameHelp), o.String("mds", "", mdsHelp)
 	dir := o.required("work-dir", "Directory in which the controller mounts the file systems.")
 	keyFile := o.required("token-key-file", "File with at least 32 random bytes, which encrypt the stored tokens.")
 	fileSystems := o.String("file-systems", "", "Comma-separated names of the file systems that hold dynamic volumes.")
@@ -127,7 +127,7 @@ func runNode(ctx context.Context, o *options) error {
 }
 
 func runMounter(ctx context.Context, o *options) error {
-	socket, mds := o.required("socket", socketHelp), o.required("mds", mdsHelp)
+	socket, mds := o.required("socket", socketHelp), o.String("mds", "", mdsHelp)
 	o.parse()
 	listener, err := listen(*socket)
 	if err != nil {

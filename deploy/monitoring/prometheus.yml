@@ -5,10 +5,10 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: curvefs-mds
     static_configs:
-      - targets: [10.0.0.1:8301, 10.0.0.2:8301, 10.0.0.3:8301]
+      - targets: [10.0.0.1:8304, 10.0.0.2:8304, 10.0.0.3:8304]
   - job_name: curvefs-metaserver
     static_configs:
-      - targets: [10.0.0.1:8202, 10.0.0.2:8202, 10.0.0.3:8202]
+      - targets: [10.0.0.1:8305, 10.0.0.2:8305, 10.0.0.3:8305]
   - job_name: curvefs-mount  # The mounts that have the option --metrics.
     static_configs:
       - targets: [10.0.1.1:9567]

@@ -62,9 +62,10 @@ const char* curvefs_last_error(void);
 
 // Opens a file system, and stores the new client in *client. Returns 0.
 //
-// `source` is "mds://HOST:PORT[,HOST:PORT...]/NAME" for a cluster, or the directory of a standalone file
-// system, which is created if it is missing or empty. A standalone file system can have either one writable
-// client or any number of read-only ones, and cannot be mounted at the same time (-EBUSY).
+// `source` is an invitation or its file, "mds://HOST:PORT[,HOST:PORT...]/NAME" for a cluster, or the
+// directory of a standalone file system, which is created if it is missing or empty. A standalone file system
+// can have either one writable client or any number of read-only ones, and cannot be mounted at the same time
+// (-EBUSY).
 //
 // `options` is null, or a null-terminated array of "NAME=VALUE" or, for a switch, "NAME". The names are those
 // of `curvefs mount` without the leading dashes, and the CURVEFS_* environment variables apply too. Options

@@ -52,7 +52,8 @@ class Client:
     A client can be used after `fork`, and can be pickled. Either way, the other process opens a session of its own.
 
     Args:
-        source: ``mds://HOST:PORT[,HOST:PORT...]/NAME``, or the directory of a standalone file system, which is
+        source: An invitation or its file, ``mds://HOST:PORT[,HOST:PORT...]/NAME``,
+            or the directory of a standalone file system, which is
             created if it is missing or empty.
         identity: The user to act as. The default is the user, the groups and the umask of this process.
         **options: Options of ``curvefs mount``, with underscores instead of dashes, such as ``read_only=True``,

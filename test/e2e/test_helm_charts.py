@@ -14,8 +14,8 @@ DATA_STORE = {"envFrom": [{"secretRef": {"name": "s3"}}], "volumeMounts": [{"nam
 COMMON = {"dataStore": DATA_STORE, "imagePullSecrets": [{"name": "registry"}]}
 CUSTOM_VALUES = {
     "curvefs": {**COMMON, "nodeSelector": {"storage": "true"}, "tolerations": [{"operator": "Exists"}],
-                "etcd": {"replicas": 5, "storageClassName": "fast"}, "mds": {"extraArgs": ["--offline-after=30m"]},
-                "metaserver": {"replicas": 6, "updateStrategy": "OnDelete", "extraArgs": ["--meta-engine=rocksdb"]}},
+                "replicas": 5, "storageClassName": "fast", "updateStrategy": "OnDelete",
+                "options": {"offline-after": "30m", "meta-engine": "rocksdb", "loops": 2}},
     "curvefs-csi": {**COMMON, "mds": "a:8300,b:8300", "snapshots": {"enabled": True}, "storageClasses": [
         {"name": "a", "fileSystem": "1"},
         {"name": "b", "fileSystem": "1", "inodes": 10_000_000, "reclaimPolicy": "Retain", "mountOptions": ["noatime"]}],
@@ -67,7 +67,7 @@ def test_storage_class_has_its_values(box):
 
 
 def test_invalid_values_are_rejected(box):
-    for chart, values, field in (("curvefs", {"metaserver": {"replicas": 2}}, "replicas"),
+    for chart, values, field in (("curvefs", {"replicas": 0}, "replicas"),
                                  ("curvefs", {"image": {"repository": ""}}, "repository"),
                                  ("curvefs-csi", {"storageClasses": [{"name": "a"}]}, "fileSystem")):
         helm(box, "template", CHARTS / chart, values=values, code=ANY_FAILURE, says=field)

@@ -6,6 +6,7 @@ import fcntl
 import json
 import os
 import re
+import shutil
 import signal
 import xml.etree.ElementTree as xml
 
@@ -13,7 +14,8 @@ import pytest
 
 from harness import system
 from harness.filesystem import counter_at
-from harness.kubernetes import TOOLS, Attachment, Controller, CsiError, Kubernetes, Node, Pod, capability, render
+from harness.kubernetes import (NODE_ADDRESS, TOOLS, Attachment, Controller, CsiError, Kubernetes, Node, Pod, capability,
+                                render)
 from harness.s3 import start_test_server
 from harness.util import (GUEST, MIB, OPERATION_FAILED, create_empty_files, describe_tree, fill_tree, has_data, opened,
                           raises_errno, require_fuse, require_programs, retry, total_space, wait_until, write_synced)
@@ -30,25 +32,31 @@ class Site:
     def __init__(self, box):
         self.box, self.kubernetes = box, Kubernetes(box)
         s3 = start_test_server(box)
-        self.kubernetes.make_secrets()
-        self.kubernetes.secrets["s3"] = {name: value.encode() for name, value in s3.env.items()}
+        box.spawn("socat", f"TCP-LISTEN:9000,bind={NODE_ADDRESS},fork,backlog=100", s3.endpoint.replace("http://", "TCP:"))
+        secrets = self.kubernetes.secrets
+        secrets["s3"] = {name: value.encode() for name, value in s3.env.items()}
         manifests = render(box, "curvefs", {"dataStore": {"envFrom": [{"secretRef": {"name": "s3"}}]}})
-        self.servers = {pod.name: pod for (kind, _), item in manifests.items() if kind == "StatefulSet"
-                        for pod in self.kubernetes.pods(item)}
-        for pod in self.servers.values():
-            pod.start()
-        for pod in self.servers.values():
+        self.servers = [pod.start() for pod in self.kubernetes.pods(manifests["StatefulSet", "curvefs"])]
+        self.admin = self.servers[0]
+        self.admin.wait_until_ready()
+        secrets["curvefs-hosts"] = self.invitation("server", "invite", "--expires", 0)
+        for pod in self.servers:
+            pod.volume("secrets")
             pod.wait_until_ready()
-        self.admin = Pod(self.kubernetes, manifests["Deployment", "curvefs-admin"], "admin")
         self.wait_until_healthy()
-        self.curvefs("fs", "create", FS, "--data", f"s3://bucket/{FS}", *s3.options, "--partitions", 3)
-        self.curvefs("fs", "keys", "set", FS)
+        self.curvefs("fs", "create", FS, "--data", f"s3://bucket/{FS}", "--partitions", 3,
+                     *(str(word).replace(s3.endpoint, f"http://{NODE_ADDRESS}:9000") for word in s3.options))
+        secrets["curvefs-admin"] = self.invitation("server", "invite", "--admin", "--expires", 0) | {"token.key": os.urandom(32).hex().encode()}
+        secrets["curvefs-client"] = self.invitation("fs", "invite", FS, "--read-only", "--subdir", "/none")
         self.curvefs("fs", "keys", "set", FS, "--read-only")
         self.controller = Controller(self.kubernetes, render(box, "curvefs-csi", CSI_VALUES))
         self.nodes = [Node(self.kubernetes, self.controller, name, CSI_VALUES) for name in ("a", "b")]
 
     def curvefs(self, *args):
         return json.loads(self.admin.run("curvefs", *args, "--json").stdout)
+
+    def invitation(self, *command):
+        return {"invitation": self.curvefs(*command)["invitation"].encode()}
 
     def wait_until_healthy(self):
         retry(lambda: self.admin.run("curvefs", "status", says=r"metaservers +3 of 3 up"), "the cluster is healthy")
@@ -70,7 +78,7 @@ def data_dir(volume):
 @pytest.fixture(scope="module")
 def site(module_box):
     require_fuse()
-    require_programs("etcd", "ip", "openssl", "setpriv")
+    require_programs("etcd", "ip", "socat", "setpriv")
     system.require_private_mounts()
     with system.new_network():
         yield Site(module_box)
@@ -382,18 +390,18 @@ def test_controller_replaces_its_revoked_token(site, controller):
     assert new != old
 
 
-def test_servers_restart_with_new_addresses_and_certificates(site, controller, use):
+def test_servers_restart_with_new_addresses_and_an_empty_disk(site, controller, use):
     volume = controller.create()
     path = use(volume)
-    site.kubernetes.make_secrets()
-    for name in "curvefs-etcd-0", "curvefs-mds-0", "curvefs-metaserver-0":
-        pod = site.servers[name]
+    for pod in reversed(site.servers):
         pod.stop(signal.SIGTERM)
-        write_synced(path / name, b"data")
-        if "metaserver" in name:  # The controller may have run on the same node.
+        write_synced(path / pod.name, b"data")
+        if pod is site.admin:  # The first pod must not create another cluster.
+            shutil.rmtree(pod.volume("data") / "server")
+        elif pod is site.servers[1]:  # The controller may have run on the same node.
             site.restart_controller()
-            assert (use(volume, node=1) / name).read_bytes() == b"data" and len(site.tokens(volume)) == 1
+            assert (use(volume, node=1) / pod.name).read_bytes() == b"data" and len(site.tokens(volume)) == 1
         pod.change_address()
         pod.start().wait_until_ready()
-    retry(lambda: site.curvefs("ok-to-stop", "curvefs-metaserver-1"), "the restarted metaserver has caught up")
+        site.wait_until_healthy()
     assert os.listdir(use(controller.create())) == []

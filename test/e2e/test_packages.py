@@ -18,7 +18,7 @@ PROGRAMS = "bin/curvefs", "bin/curvefs-mds", "bin/curvefs-metaserver", "lib/libc
 
 
 def new_machine(box, suite):
-    return Machine(box, "machine", debian_root(box, suite, "fuse3", "procps", "passwd", "rpm")).boot()
+    return Machine(box, "machine", debian_root(box, suite, "etcd-server", "fuse3", "procps", "passwd", "rpm")).boot()
 
 
 def check_mount(machine, curvefs):
@@ -120,7 +120,7 @@ def test_missing_optional_library_is_named(box):
 def test_client_finds_the_certificates_of_the_distribution(box, s3, bundle):
     box.shell("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3 -addext subjectAltName=IP:127.0.0.1 "
               "-keyout s3.key -out s3.pem")
-    machine = Machine(box, "machine", debian_root(box, "bullseye", "fuse3", "procps", "passwd", "rpm"))
+    machine = Machine(box, "machine", debian_root(box, "bullseye", "etcd-server", "fuse3", "procps", "passwd", "rpm"))
     machine.network = "/proc/self/ns/net"
     machine.boot().shell("rm -rf /etc/ssl/certs")
     port, = system.free_ports(1)

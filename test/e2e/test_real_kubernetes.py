@@ -11,7 +11,7 @@ import urllib.request
 import pytest
 
 from harness import system
-from harness.containers import ROOT, Namespaces, artifact, debian_root, guide
+from harness.containers import ROOT, Namespaces, artifact, guide
 from harness.kubernetes import TOOLS, CsiError, call, capability
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.sandbox import ANY_FAILURE
@@ -83,7 +83,7 @@ class Cluster:
         self.node.start('exec "$1"', ROOT / "test/kubernetes/node.sh")
 
     def shell(self, script, **options):
-        prelude = 'curvefs() { kubectl -n curvefs exec deploy/curvefs-admin -- curvefs "$@"; }\n'
+        prelude = 'curvefs() { kubectl -n curvefs exec curvefs-0 -- curvefs "$@"; }\n'
         return self.box.run("bash", "-eo", "pipefail", "-c", prelude + script, timeout=TIMEOUT, **options).stdout
 
     def eventually(self, script):
@@ -94,12 +94,12 @@ class Cluster:
                    input=json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec}))
 
     def load_images(self):
-        base, etcd = artifact("curvefs-[0-9]*-x86_64.oci.tar"), debian_root(self.box, "trixie", "etcd-server") / "usr/bin"
+        base = artifact("curvefs-[0-9]*-x86_64.oci.tar")
         self.shell(f"""mkdir tools; tar -C tools -xf {base}
-                       tar -cf layer.tar --transform s,^,usr/bin/, -C {etcd} etcd -C {TOOLS}/sidecars $(ls {TOOLS}/sidecars | grep ^csi)
-                       umoci raw add-layer --image tools:$(umoci list --layout tools) --tag etcd layer.tar""")
+                       tar -cf layer.tar --transform s,^,usr/bin/, -C {TOOLS}/sidecars $(ls {TOOLS}/sidecars | grep ^csi)
+                       umoci raw add-layer --image tools:$(umoci list --layout tools) --tag sidecars layer.tar""")
         for tag, command in {**SIDECARS, "pause": IDLE}.items():
-            self.box.run("umoci", "config", "--image", "tools:etcd", "--tag", tag,
+            self.box.run("umoci", "config", "--image", "tools:sidecars", "--tag", tag,
                          *(f"--config.entrypoint={word}" for word in command))
         self.shell("tar -C tools -cf tools.tar .")
         for name, path in ("curvefs", base), ("curvefs-csi", artifact("*-csi-*-x86_64.oci.tar")), ("tools", self.box / "tools.tar"):
@@ -112,15 +112,17 @@ class Cluster:
         self.box.spawn("socat", "TCP-LISTEN:9000,bind=10.9.0.1,fork,backlog=100", s3.endpoint.replace("http://", "TCP:"))
         self.box.write("s3.env", f"AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n")
         any_node = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
-        for i in range(6):
+        for i in range(3):
             self.apply("PersistentVolume", f"disk{i}", {
                 "capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "nodeAffinity": {"required": any_node},
                 "local": {"path": str(self.box.mkdir(f"disk{i}"))}})
         self.shell(f"kubectl apply -f {TOOLS}/snapshot-resources")
         self.box.spawn(TOOLS / "sidecars/snapshot-controller", "--kubeconfig=kubeconfig", log="snapshot-controller")
 
-        self.shell(guide("kubernetes.md", "make_secrets.sh").rstrip() + " --set topologyKey=none"
-                   f" --set etcd.image={REGISTRY}/tools:etcd --set metaserver.resources.requests.cpu=100m")
+        self.shell(guide("kubernetes.md", "helm install curvefs ").rstrip() + " --set topologyKey=none"
+                   " --set resources.requests.cpu=100m")
+        self.eventually("curvefs status")
+        self.shell(guide("kubernetes.md", "server invite --expires"))
         self.await_health()
         self.shell(guide("kubernetes.md", "fs create k8s").replace("https://s3.example.org", "http://10.9.0.1:9000"))
         self.box.write("csi-values.yaml", guide("kubernetes.md", "storageClasses:") + "snapshots: {enabled: true}\nsidecars: "
@@ -233,7 +235,7 @@ def test_namespace_cannot_reach_the_volume_of_another(cluster):
         "volumes": [{"name": "all", "csi": {"driver": "csi.curvefs.io", "volumeAttributes": {"fileSystem": "k8s"}}}]})
     cluster.eventually("kubectl -n intruder events | grep 'Ephemeral.*not supported'")
     # A pod reaches the servers over the network, but has no certificate.
-    mds = "curvefs-mds-0.curvefs-mds.curvefs.svc.cluster.local"
+    mds = "curvefs-0.curvefs.curvefs.svc.cluster.local"
     intruder.run("pod", f"bash -c ': </dev/tcp/{mds}/8300'; ! curvefs fs list --mds {mds}:8300")
 
 
@@ -254,10 +256,10 @@ def test_writer_sees_no_error_while_pods_of_curvefs_are_replaced(cluster):
     await_progress()
     # In the end, every server has a new IP address.
     for i in range(3):
-        cluster.node.shell(f"kill -KILL $(pgrep -f '^curvefs-metaserver .*zone=curvefs-metaserver-{i}')")
-        cluster.shell(f"kubectl -n curvefs delete pod curvefs-{{metaserver,mds,etcd}}-{i}")
+        cluster.node.shell(f"kill -KILL $(pgrep -f '^/usr/bin/curvefs-metaserver .*zone curvefs-{i}')")
+        cluster.shell(f"kubectl -n curvefs delete pod curvefs-{i}")
         await_progress()
-        cluster.eventually(f"kubectl -n curvefs wait pod curvefs-{{metaserver,mds,etcd}}-{i} --for condition=Ready")
+        cluster.eventually(f"kubectl -n curvefs wait pod curvefs-{i} --for condition=Ready")
         cluster.await_health()
     tenant.start("checker")
     tenant.run("checker", "touch /data/stop")

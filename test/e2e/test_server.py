@@ -46,7 +46,7 @@ class Writer(Workload):
         assert path.read_bytes() == data
         time.sleep(0.1)
 
-    def finish(self, directory):
+    def verify(self, directory):
         """Stops, and checks all files through another mount."""
         self.wait_for_progress()
         self.stop()
@@ -116,7 +116,7 @@ def test_attacks_on_invitations_fail(box, site):
             write_synced(mount / "file", b"data")
     refused(once["invitation"], "thief")
     box.curvefs("cat", whole + "/alice/file", says="data")
-    box.curvefs("rm", invite("--read-only")["invitation"] + "/alice/file", code=ANY_FAILURE, says="read-only")
+    box.curvefs("rm", invite("--read-only")["invitation"] + "/alice/file", code=ANY_FAILURE, says="Read-only")
     expiring = invite("--expires", "1s")["invitation"]
     time.sleep(1.1)
     refused(expiring, "late")
@@ -175,7 +175,7 @@ def test_growth_lost_disk_and_shrinking_under_a_writer(box, site):
     first.curvefs("server", "leave")
     assert sorted(os.listdir(first.dir)) == ["LOCK", "removed", "server.log"]
     second.wait_for(hosts=2, voters=2)
-    writer.finish(site.client(invitation).mount() / "load")  # The invitation names only the host that has left.
+    writer.verify(site.client(invitation).mount() / "load")  # The invitation names only the host that has left.
 
 
 @pytest.mark.full
@@ -225,7 +225,7 @@ def test_every_host_and_secret_is_replaced_under_a_writer(box, own_network):
     last = site.new_host().join(admin.json("server", "invite")["invitation"])
     admin.curvefs("server", "leave")
     last.wait_for(hosts=1, voters=1)
-    writer.finish(fs.mount() / "load")
+    writer.verify(fs.mount() / "load")
     last.curvefs("fs", "create", "second", "--data", f"dir:{box / 'second'}")
 
 
@@ -244,7 +244,7 @@ def test_rotation_ends_the_access_of_an_administrator(box, site):
     shutil.copy(site.first.dir / "tls/ca.pem", old)
     for command in ["copyset", "list", "--server", address], ["server", "invite"]:
         box.curvefs(*command, "--timeout", "2s", env=remote, code=ANY_FAILURE)
-    writer.finish(site.client(invitation, "sleeper").mount() / "load")
+    writer.verify(site.client(invitation, "sleeper").mount() / "load")
 
 
 @pytest.mark.long
@@ -268,7 +268,7 @@ def test_token_and_passphrase_are_replaced_under_a_lock(box, site):
         fs.curvefs("mount", invitation, fs.free_mount_point(), "--encrypt-passphrase-file", old, code=ANY_FAILURE, says="passphrase")
         other = fs.mount("--encrypt-passphrase-file", new)  # The first invitation now stands for the new token.
         box.run("flock", "--nonblock", other / "locked", "true", code=1)
-    writer.finish(other / "load")
+    writer.verify(other / "load")
 
 
 @pytest.mark.long

@@ -43,7 +43,7 @@ def test_every_suggested_command_is_accepted(box):
     def run(line):
         # These would start servers, mount, or use the paths and addresses of examples. The parser reports the first
         # unknown option, so that ends them after it has accepted their own.
-        harmful = re.search(r"^(mount|cluster|mds|metaserver|console|maintain|cache|bench) |[ =:][/~]|:8[23]00", line + " ")
+        harmful = re.search(r"^(mount|server|cluster|mds|metaserver|console|maintain|cache|bench) |[ =:][/~]|:8[23]00", line + " ")
         words = line.split() + (["--stop-here"] if harmful else [])
         return box.curvefs(*words, code=None, env={"HOME": box.path})
 

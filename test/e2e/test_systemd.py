@@ -1,4 +1,5 @@
-"""Follows docs/deployment.md and docs/upgrading.md on three containers in which systemd is process 1."""
+"""Follows docs/deployment.md and docs/upgrading.md on containers in which systemd is process 1."""
+import contextlib
 import hashlib
 import os
 import re
@@ -13,7 +14,7 @@ from harness.util import DEADLINE, MIB, retry
 
 pytestmark = [pytest.mark.package, pytest.mark.timeout(1800)]
 
-UNITS = "curvefs-etcd", "curvefs-mds", "curvefs-metaserver"
+UNIT = "curvefs-server"
 
 
 class Host(Machine):
@@ -55,28 +56,35 @@ class Site:
         box.shell("ip link add switch up type bridge; ip address add 10.0.0.254/24 dev switch")
         self.s3 = start_test_server(box, "--bucket", "my-bucket", region="us-east-1")
         box.spawn("socat", "TCP-LISTEN:9000,bind=10.0.0.254,fork,backlog=100", self.s3.endpoint.replace("http://", "TCP:"))
-        self.hosts = [Host(box, number).power_on() for number in (1, 2, 3)]
+        self.hosts = []
 
     def admin(self, script, **options):
-        """Runs a script on the administrator's machine."""
-        return self.box.shell(f"[ ! -e site ] || . site/admin/env.sh\n{script}", **options,
-                              env={"HOME": self.box.path, "PATH": f"{self.box.build_dir}:{os.environ['PATH']}", "no_proxy": "*"})
+        return self.hosts[-1].shell(script, **options)
 
     def await_health(self):
-        retry(lambda: self.admin("curvefs status"), "the cluster is healthy", timeout=2 * DEADLINE)
+        retry(lambda: self.admin("curvefs status"), "the cluster is healthy", timeout=3 * DEADLINE)
+
+    def new_host(self, number):
+        host = Host(self.box, number).power_on()
+        host.await_unit()
+        host.shell("cd /root; cp /dist/*_amd64.deb .\n" + guide("install.md", "apt install"))
+        return host
+
+    def join(self, host, invitation):
+        host.shell(guide("deployment.md", "server join").replace("curvefs://...", invitation))
+        return host
 
     def deploy(self):
-        self.admin(guide("deployment.md", "cluster init"))
-        for host in self.hosts:
-            host.await_unit()
-            host.shell("cd /root; cp /dist/*_amd64.deb .\n" + guide("install.md", "apt install"))
-            shutil.copytree(self.box / "site/servers" / host.address, host.root / "root/HOST")
-            host.shell("cd /root\n" + guide("deployment.md", "HOST/*"))
+        self.hosts = [self.new_host(1)]
+        for_hosts = re.search(r"curvefs://\S+", self.admin(guide("deployment.md", "server init")).stdout)[0]
+        created = self.admin("export HOME=/root\n" + guide("deployment.md", "fs create").replace("https://s3.example.org", "http://10.0.0.254:9000"))
+        self.admin(guide("deployment.md", "curvefs mount").replace("curvefs://...", re.search(r"curvefs://\S+", created.stdout)[0]))
+        self.admin("echo first >/mnt/first")
+        self.hosts += [self.join(self.new_host(number), for_hosts) for number in (2, 3)]
         self.await_health()
-        self.admin(guide("deployment.md", "fs create").replace("https://s3.example.org", "http://10.0.0.254:9000"))
+        self.hosts[0].shell("grep first /mnt/first; curvefs umount /mnt")
         for host in self.hosts:
-            self.box.shell(f"cp site/client/* home.token {host.root}/etc/curvefs")
-            host.shell(guide("deployment.md", "curvefs mount") + "curvefs umount /mnt")
+            host.shell("mkdir -p /etc/curvefs\n" + guide("deployment.md", "--out /etc"))
             host.shell("cat >>/etc/fstab; systemctl daemon-reload; systemctl start /home", input=guide("deployment.md", "_netdev"))
 
 
@@ -107,10 +115,9 @@ def leave_dirty_data(host, path):
 
 
 def test_units_are_valid_and_hardened(site):
-    for unit in UNITS:
+    for unit in UNIT, "curvefs-etcd", "curvefs-mds", "curvefs-metaserver":
         assert site.hosts[0].shell(f"systemd-analyze verify {unit}.service").output == ""
         print(site.hosts[0].shell(f"systemd-analyze security --threshold=20 {unit}").stdout.splitlines()[-1])
-    site.hosts[0].shell("systemctl reload curvefs-mds curvefs-metaserver")
 
 
 @pytest.mark.parametrize("index", range(3))
@@ -129,13 +136,13 @@ def test_shutdown_stores_dirty_data_before_the_network_stops(site, index):
 
 def test_servers_outlast_the_mounts_of_their_host(site):
     host, _, down = site.hosts
-    down.shell("systemctl stop " + " ".join(UNITS))  # The majority now depends on `host`.
+    down.shell("systemctl stop " + UNIT)  # The majority now depends on `host`.
     with system.frozen(site.s3.pid):
         checksum = leave_dirty_data(host, "/home/last")
         host.begin_shutdown()
         assert not system.has_exited(host.pid, 5)
     host.finish_shutdown()
-    down.shell("systemctl start " + " ".join(UNITS))
+    down.shell("systemctl start " + UNIT)
     host.power_on().await_unit("home.mount")
     host.shell("md5sum /home/last", says=checksum)
     host.assert_last_shutdown_was_clean()
@@ -204,29 +211,34 @@ def test_network_outlasts_a_writer_that_is_not_ordered_after_the_mount(site):
     host.assert_last_shutdown_was_clean()
 
 
+@contextlib.contextmanager
+def appending_writer(host, name):
+    """Appends and syncs numbers in /home/NAME meanwhile, and then checks them. The writer exits at any error."""
+    (host.root / "srv/writer").write_text(f"""exec >/home/{name}
+        until [ -e /run/stop ]; do echo $((++n)); sync /home/{name}; sleep 0.05; done; echo $n >/run/count""")
+    host.shell(f"rm -f /run/stop /run/count; systemd-run --unit writer-{name} bash -e /srv/writer")
+    yield
+    host.shell(f"systemctl is-active writer-{name}; touch /run/stop")
+    count = retry(lambda: host.shell("grep . /run/count").stdout, "the writer finishes")
+    host.shell(f"seq {int(count)} | cmp - /home/{name}")
+
+
 def test_rolling_upgrade_does_not_disturb_a_writer(site, box):
     with system.host_network():
         box.run(ROOT / "scripts/package.sh", "x86_64", box / "next", "deb", env={"REVISION": 2}, timeout=600)
-    writer = site.hosts[0]
-    (writer.root / "srv/writer").write_text("""exec >/home/log
-        until [ -e /run/stop ]; do echo $((++n)); sync /home/log; sleep 0.05; done; echo $n >/run/count""")
-    writer.shell("systemd-run --unit writer bash -e /srv/writer")
-    for host in site.hosts:
-        shutil.copytree(box / "next", host.root / "next")
-        pids = "systemctl show -p MainPID " + " ".join(UNITS)
-        before = host.shell(pids).stdout
-        host.shell("cd /next; apt install ./curvefs_*.deb ./curvefs-server_*.deb")
-        assert host.shell(pids).stdout == before
-    for unit, port in ("curvefs-metaserver", 8200), ("curvefs-mds", 8300):
+    with appending_writer(site.hosts[0], "log"):
         for host in site.hosts:
-            retry(lambda: site.admin(f"curvefs ok-to-stop {host.address}:{port}"), f"{unit} may stop")
-            host.shell(f"systemctl restart {unit}")
+            shutil.copytree(box / "next", host.root / "next")
+            pid = f"systemctl show -p MainPID {UNIT}"
+            before = host.shell(pid).stdout
+            host.shell("cd /next; apt install ./curvefs_*.deb ./curvefs-server_*.deb")
+            assert host.shell(pid).stdout == before
+        for host in site.hosts:
+            retry(lambda: site.admin(f"curvefs ok-to-stop {host.address}"), f"{host.name} may stop")
+            host.shell(f"systemctl restart {UNIT}")
             site.await_health()
-    for host in site.hosts:
-        host.shell("curvefs mount --upgrade /home")
-    writer.shell("systemctl is-active writer; touch /run/stop")
-    count = retry(lambda: writer.shell("grep . /run/count").stdout, "the writer finishes")
-    site.hosts[1].shell(f"seq {int(count)} | cmp - /home/log")
+        for host in site.hosts:
+            host.shell("curvefs mount --upgrade /home")
 
 
 def test_cluster_and_mounts_return_after_all_hosts_are_killed(site):
@@ -240,3 +252,32 @@ def test_cluster_and_mounts_return_after_all_hosts_are_killed(site):
     for host in site.hosts:
         host.await_unit("home.mount")
         host.shell("grep synced /home/synced")
+
+
+def test_five_hosts_a_wiped_disk_and_the_replacement_of_all_originals(site):
+    """This test comes last, because it leaves the site without its original servers."""
+    originals = site.hosts[:]
+
+    def join(host):
+        site.join(host, site.admin("curvefs server invite").stdout.strip())
+        site.await_health()
+        return host
+
+    with appending_writer(originals[0], "replaced"):
+        for number in 4, 5:
+            site.hosts.append(join(site.new_host(number)))
+        originals[1].shell(f"systemctl kill -s KILL {UNIT}; systemctl stop {UNIT}; rm -r /var/lib/curvefs")
+        join(originals[1])
+        site.admin("curvefs server rotate", timeout=5 * DEADLINE)
+        originals[0].shell("curvefs server leave", timeout=5 * DEADLINE)
+        originals[0].shell(f"! systemctl is-enabled {UNIT}")
+        site.await_health()
+        originals[1].cut_power()
+        site.hosts.remove(originals[1])
+        site.admin(f"curvefs server remove {originals[1].address}", timeout=10 * DEADLINE)
+        site.hosts.append(join(site.new_host(6)))
+        originals[2].shell("curvefs server leave", timeout=10 * DEADLINE)
+        site.await_health()
+    originals[0].cut_power()
+    originals[0].power_on().await_unit("home.mount")  # Its invitation names none of the current hosts.
+    originals[0].shell("grep first /home/first")

@@ -7,14 +7,13 @@ image:
   tag: ""
 imagePullSecrets: []
 
-# The addresses of the MDS servers, as HOST:PORT,... The default is those of the release "curvefs" of the chart
-# "curvefs" in the same namespace.
-mds: ""
-
-# A Secret with ca.pem, admin.pem, admin.key and token.key. Only the controller receives it.
+# A Secret with an administrator's "invitation", and with 32 random bytes in "token.key". Only the controller receives it.
 adminSecret: curvefs-admin
-# A Secret with ca.pem, mount.pem and mount.key, for the nodes.
+# A Secret with the "invitation" to any file system. The nodes use it only to reach the cluster.
 clientSecret: curvefs-client
+# Only for servers that are run separately: the addresses of the MDS, as HOST:PORT,... In place of the invitations,
+# the Secrets then have ca.pem, and admin.pem and admin.key or mount.pem and mount.key.
+mds: ""
 
 # Each installation in one Kubernetes cluster needs its own name.
 driverName: csi.curvefs.io

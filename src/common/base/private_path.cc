@@ -1,5 +1,6 @@
 #include "common/base/private_path.h"
 
+#include <fcntl.h>
 #include <grp.h>
 #include <pwd.h>
 #include <sys/xattr.h>
@@ -185,6 +186,22 @@ Status MakePrivateDirectory(Disk& disk, const std::string& path) {
   }
   // In a sticky directory, another user may have taken the name since the first check.
   return CheckPrivateDirectory(disk, path, {.depth = 0});
+}
+
+// Several processes may write the file at once, so each has its own temporary file.
+Status WritePrivateFile(const std::string& path, const std::string& content) {
+  Disk& disk = Disk::Posix();
+  if (disk.ReadWholeFile(path) == content) return {};
+  std::string temporary = path + ".XXXXXX";
+  const int fd = ::mkostemp(temporary.data(), O_CLOEXEC);
+  if (fd < 0) return FromErrno(errno, "create " + path);
+  errno = ENOSPC;  // For a short write.
+  const bool written = ::write(fd, content.data(), content.size()) == std::ssize(content) && ::fsync(fd) == 0;
+  Status s = written ? disk.Rename(temporary, path) : FromErrno(errno, "write " + path);
+  ::close(fd);
+  if (s.ok()) return disk.SyncDir(std::filesystem::absolute(path).parent_path());
+  (void)disk.Remove(temporary);
+  return s;
 }
 
 }  // namespace curvefs

@@ -64,4 +64,8 @@ Status CheckPrivateDirectory(Disk& disk, const std::string& path,
 // kNotPermitted unless the directory itself passes CheckPrivateDirectory; its entries are not checked.
 Status MakePrivateDirectory(Disk& disk, const std::string& path);
 
+// Replaces a file atomically and durably with one that only its owner can read. Does nothing if it has the
+// content.
+Status WritePrivateFile(const std::string& path, const std::string& content);
+
 }  // namespace curvefs

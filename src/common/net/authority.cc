@@ -1,20 +1,16 @@
 #include "common/net/authority.h"
 
-#include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
-#include <unistd.h>
 
-#include <cerrno>
-#include <filesystem>
 #include <memory>
 
-#include "common/base/disk.h"
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
+#include "common/base/private_path.h"
 
 namespace curvefs::net {
 namespace {
@@ -161,22 +157,6 @@ Result<TlsFiles> Authority::Issue(const std::string& root_file, const std::strin
   RETURN_IF_ERROR(WritePrivateFile(files.cert, certificate));
   RETURN_IF_ERROR(WritePrivateFile(files.key, pair.private_key));
   return files;
-}
-
-// Several processes may write the file at once, so each has its own temporary file.
-Status WritePrivateFile(const std::string& path, const std::string& content) {
-  Disk& disk = Disk::Posix();
-  if (disk.ReadWholeFile(path) == content) return {};
-  std::string temporary = path + ".XXXXXX";
-  const int fd = ::mkostemp(temporary.data(), O_CLOEXEC);
-  if (fd < 0) return FromErrno(errno, "create " + path);
-  errno = ENOSPC;  // For a short write.
-  const bool written = ::write(fd, content.data(), content.size()) == std::ssize(content) && ::fsync(fd) == 0;
-  Status s = written ? disk.Rename(temporary, path) : FromErrno(errno, "write " + path);
-  ::close(fd);
-  if (s.ok()) return disk.SyncDir(std::filesystem::absolute(path).parent_path());
-  (void)disk.Remove(temporary);
-  return s;
 }
 
 }  // namespace curvefs::net

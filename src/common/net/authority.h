@@ -56,8 +56,4 @@ struct Authority {
   std::string chain;  // The certificates of this authority and its predecessors, newest first.
 };
 
-// Replaces a file atomically and durably with one that only its owner can read. Does nothing if it has the
-// content.
-Status WritePrivateFile(const std::string& path, const std::string& content);
-
 }  // namespace curvefs::net

@@ -350,12 +350,14 @@ Result<std::string> BeginRemoval(admin::Cluster& cluster, const HostArgs& args, 
       if (std::abs(membership.now_s() - host.joined_s()) < membership.refresh_s() ||
           (!host.report().heard() && !host.report().silent()))
         return "waiting until all clients know " + host.name();
+      if (host.address() == membership.restarting_host() && !host.report().silent() && host.name() != given)
+        return server::DescribeRotation(membership);
     }
     return "";
   }));
   std::string name = given;
   const std::string event = FormatLogLine("began to remove a host", {{"host", given}});
-  RETURN_IF_ERROR(server::EditMembership(cluster, event, [&](proto::Membership* membership) -> Status {
+  const auto mark = [&](proto::Membership* membership) -> Status {
     const proto::Host* host = server::FindHost(*membership, given);
     if (host == nullptr)
       return {Code::kNotFound, fmt::format("the cluster has no host '{}'; see 'curvefs server list'", given)};
@@ -363,8 +365,14 @@ Result<std::string> BeginRemoval(admin::Cluster& cluster, const HostArgs& args, 
     if (!host->leaving()) RETURN_IF_ERROR(CheckRemoval(cluster, *membership, *host));
     const_cast<proto::Host*>(host)->set_leaving(true);
     return {};
-  }));
-  return name;
+  };
+  // A server that has just restarted needs a moment to catch up.
+  for (const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(8);;
+       SleepFor(std::chrono::seconds(1))) {
+    const Status s = server::EditMembership(cluster, event, mark);
+    if (s.ok()) return name;
+    if (s != Code::kBusy || Clock::System().Steady() > deadline) return Fail(s);
+  }
 }
 
 Status RunServerRemove(admin::Cluster& cluster, const HostArgs& args) {

@@ -92,7 +92,7 @@ Status SelectCredentials(std::vector<std::string>* args) {
   if (!invitation) return {};
   ASSIGN_OR_RETURN(const client::InvitedAccess access, client::OpenInvitation(*invitation));
   ExportAccess(access.mds, access.tls);
-  if (!access.token_file.empty()) {
+  if (!access.token_file.empty() && std::getenv("CURVEFS_TOKEN") == nullptr) {
     ASSIGN_OR_RETURN(const std::string token, fs::ReadToken(access.token_file));
     ::setenv("CURVEFS_TOKEN", token.c_str(), /*replace=*/1);
     ::setenv("CURVEFS_TOKEN_FILE", access.token_file.c_str(), /*replace=*/1);

@@ -18,6 +18,7 @@ std::vector<std::string> TakeArguments(int argc, char** argv);
 // `args`, from --invitation or from CURVEFS_INVITATION. If a command names no cluster, they come from the
 // server on this machine. Removes the secrets from `args`, except for the commands that use them. Not
 // thread-safe.
+// CURVEFS_TOKEN takes precedence over the token of an invitation.
 Status SelectCredentials(std::vector<std::string>* args);
 
 // Returns an invitation with the addresses and the authority of the cluster, to which the caller adds the

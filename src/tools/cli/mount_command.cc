@@ -19,10 +19,10 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/memory.h"
+#include "common/base/private_path.h"
 #include "common/base/toml.h"
 #include "common/config/config.h"
 #include "common/config/values.h"
-#include "common/net/authority.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/file_path.h"
@@ -78,9 +78,9 @@ Status UpgradeWithInvitation(const std::string& path, const std::string& text) {
   ASSIGN_OR_RETURN(const std::string old_token, fs::ReadToken(file));
   ASSIGN_OR_RETURN(const std::string new_token, fs::ReadToken(access.token_file));
   if (new_token.empty()) return {Code::kInvalid, "this invitation is not for a file system"};
-  RETURN_IF_ERROR(net::WritePrivateFile(file, new_token));
+  RETURN_IF_ERROR(WritePrivateFile(file, new_token));
   const Status upgraded = mount::Upgrade(path);
-  if (!upgraded.ok() && upgraded != Code::kTimedOut) RETURN_IF_ERROR(net::WritePrivateFile(file, old_token));
+  if (!upgraded.ok() && upgraded != Code::kTimedOut) RETURN_IF_ERROR(WritePrivateFile(file, old_token));
   return upgraded;
 }
 
@@ -136,6 +136,7 @@ void AddMountCommand(Command& parent) {
       .Required()
       .Values(1, 2);
   AddMdsAddressOption(command, &args->mds);
+  command.arguments().back().advanced = true;  // An invitation is usually the SOURCE.
   command.AddOption("--standalone", "DIR", &args->standalone,
                     "Mount the standalone file system in DIR. It is created if DIR is missing or empty.");
   command.AddFlag("-f,--foreground", &args->foreground,

@@ -41,8 +41,8 @@ Status CreateCertificates(const ClusterPlan& plan, const std::string& dir) {
   RETURN_IF_ERROR(Disk::Posix().MakeDir(dir + "/tls"));
   ASSIGN_OR_RETURN(const auto cluster_ca, net::Authority::Create("CurveFS " + plan.name, kValidity));
   ASSIGN_OR_RETURN(const auto etcd_ca, net::Authority::Create("CurveFS etcd " + plan.name, kValidity));
-  RETURN_IF_ERROR(net::WritePrivateFile(prefix + "cluster-ca.key", cluster_ca.key));
-  RETURN_IF_ERROR(net::WritePrivateFile(prefix + "etcd-ca.key", etcd_ca.key));
+  RETURN_IF_ERROR(WritePrivateFile(prefix + "cluster-ca.key", cluster_ca.key));
+  RETURN_IF_ERROR(WritePrivateFile(prefix + "etcd-ca.key", etcd_ca.key));
   auto issue = [&](const net::Authority& ca, const std::string& name, Use use) {
     const std::string root_file = prefix + (&ca == &etcd_ca ? "etcd-ca.pem" : "cluster-ca.pem");
     return StatusOnly(ca.Issue(root_file, prefix + name, {"127.0.0.1", "localhost"}, kValidity, use));

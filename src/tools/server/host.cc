@@ -33,9 +33,11 @@ constexpr char kHostFile[] = "/host";
 constexpr std::string_view kRemovedDir = "removed";
 
 Status WriteHostFile(const std::string& dir, proto::HostFile file) {
-  file.mutable_membership()->clear_now_s();
-  for (proto::Host& host : *file.mutable_membership()->mutable_host()) host.clear_report();
-  return net::WritePrivateFile(dir + kHostFile, file.SerializeAsString());
+  if (file.has_membership()) {
+    file.mutable_membership()->clear_now_s();
+    for (proto::Host& host : *file.mutable_membership()->mutable_host()) host.clear_report();
+  }
+  return WritePrivateFile(dir + kHostFile, file.SerializeAsString());
 }
 
 std::string AddressesOf(const proto::Membership& membership) {
@@ -261,7 +263,7 @@ class Agent {
   Status WriteCredentials(const HostPlan& plan) {
     const int64_t now_s = Clock::System().Wall().sec(), lifetime_s = membership().certificate_lifetime_s();
     RETURN_IF_ERROR(Disk::Posix().MakeDir(dir_ + kHostTlsDir));
-    RETURN_IF_ERROR(net::WritePrivateFile(dir_ + kMasterKeyFile, file_.master_key()));
+    RETURN_IF_ERROR(WritePrivateFile(dir_ + kMasterKeyFile, file_.master_key()));
     RETURN_IF_ERROR(client::WriteKnownServers(dir_ + kHostTlsDir, membership().host()));
     const bool due =
         report_.generation() != membership().generation() || std::abs(now_s - issued_s_) >= lifetime_s / 3;
@@ -269,7 +271,7 @@ class Agent {
       const proto::AuthorityKeys& keys =
           etcd ? membership().authorities().etcd() : membership().authorities().cluster();
       const net::TlsFiles& files = etcd ? plan.etcd_tls : plan.tls;
-      RETURN_IF_ERROR(net::WritePrivateFile(files.ca, keys.root() + keys.previous_roots()));
+      RETURN_IF_ERROR(WritePrivateFile(files.ca, keys.root() + keys.previous_roots()));
       if (!due) continue;
       net::Authority::Subject subject{"host " + file_.host().name(), {plan.advertised_host}};
       if (etcd) subject.hosts.push_back("127.0.0.1");
@@ -277,7 +279,7 @@ class Agent {
       ASSIGN_OR_RETURN(const std::string certificate,
                        (net::Authority{keys.key(), keys.root(), keys.chain()})
                            .Sign(key.public_key, subject, std::chrono::seconds(lifetime_s)));
-      RETURN_IF_ERROR(net::WritePrivateFile(files.cert, key.private_key + certificate));
+      RETURN_IF_ERROR(WritePrivateFile(files.cert, key.private_key + certificate));
     }
     if (due) issued_s_ = now_s;
     report_.set_generation(membership().generation());

@@ -55,12 +55,15 @@ const Host* FindHostToRestart(const proto::Membership& membership) {
     return !host.report().silent() && host.report().sole_generation() != membership.sole_generation();
   };
   const Host* current = FindHost(membership, membership.restarting_host());
-  // A restart can take longer than a host may be silent.
-  if (current != nullptr &&
-      (current->report().silent() ? current->role() == Host::VOTER
-                                  : must_restart(*current) || !current->report().ready()))
+  if (current != nullptr && !current->report().silent() &&
+      (must_restart(*current) || !current->report().ready()))
     return current;
-  return FindHostIf(membership, [&](const Host& host) { return IsAlive(host) && must_restart(host); });
+  const Host* next =
+      FindHostIf(membership, [&](const Host& host) { return IsAlive(host) && must_restart(host); });
+  // While a voter is down, another restart would stop the cluster. That voter has the turn until it returns.
+  const Host* down =
+      FindHostIf(membership, [](const Host& host) { return host.role() == Host::VOTER && !IsAlive(host); });
+  return next != nullptr && down != nullptr ? down : next;
 }
 
 }  // namespace
@@ -189,7 +192,7 @@ std::string DescribeRotation(const proto::Membership& membership) {
                        host ? host->name() + " has" : "the clients have");
   }
   const Host* host = FindHostToRestart(membership);
-  if (host != nullptr) return fmt::format("restarting the servers on {}", host->name());
+  if (host != nullptr) return fmt::format("waiting until the servers on {} have restarted", host->name());
   const bool unknown =
       FindHostIf(membership, [](const Host& h) { return !h.report().heard() && !h.report().silent(); });
   return unknown ? "waiting for the hosts to report" : "";

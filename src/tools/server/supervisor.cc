@@ -43,7 +43,10 @@ void RelayLogLine(const std::string& name, const std::string& line) {
     const auto text = [&](const char* key) {
       return json.contains(key) && json[key].is_string() ? json[key].get<std::string>() : "";
     };
-    LogWarning(name + ": " + text("msg"), {{"error", text("error")}});
+    // etcd warns of every connection that opens or closes.
+    Log(text("level") == "warn" && (text("error").empty() || text("error") == "EOF") ? LogLevel::kDebug
+                                                                                     : LogLevel::kWarning,
+        name + ": " + text("msg"), {{"error", text("error")}});
   } else if (words.size() == 4 && words[2].starts_with('[')) {
     Log(words[1] == "error"     ? LogLevel::kError
         : words[1] == "warning" ? LogLevel::kWarning

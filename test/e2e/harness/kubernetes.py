@@ -1,12 +1,11 @@
 """Runs the rendered Helm charts without Kubernetes, and calls the CSI driver as its sidecars and the kubelet would.
 
 Each container gets its own mount and PID namespaces, and the command, environment, user, capabilities and volumes of
-its manifest. The programs come from the build directory instead of an image. The containers share one network
-namespace, in which each pod has an address on the loopback interface and a line in /etc/hosts.
+its manifest. The programs come from the build directory instead of an image. The pod of a StatefulSet has its
+own network namespace on a bridge, and a line in /etc/hosts. The other pods use the network of the test.
 
 The modules yaml, grpc and csi_pb2 are imported on first use, because the other test groups do not install them.
 """
-import base64
 import functools
 import itertools
 import json
@@ -24,6 +23,7 @@ ROOT = Path(__file__).resolve().parents[3]
 CHARTS = ROOT / "deploy/helm"
 TOOLS = ROOT / "build/kubernetes"  # filled by scripts/setup_kubernetes.sh and scripts/build_csi.sh
 NAMESPACE = "storage"
+NODE_ADDRESS = "10.9.0.254"
 
 
 def helm(box, *args, values, **options):
@@ -51,20 +51,18 @@ class Kubernetes:
         box.run("mount", "--bind", "--make-shared", self.nodes_dir, self.nodes_dir)
         self._numbers = itertools.count(1)
         self.hosts_file = box.write("hosts", "127.0.0.1 localhost\n")
-
-    def make_secrets(self):
-        self.box.run(CHARTS / "make_secrets.sh", self.box / "site", "curvefs", NAMESPACE)
-        for (_, name), secret in parse_manifests((self.box / "site/secrets.yaml").read_text()).items():
-            self.secrets[name] = {key: base64.b64decode(value) for key, value in secret["data"].items()}
+        box.shell(f"ip link add switch up type bridge; ip address add {NODE_ADDRESS}/24 dev switch")
 
     def assign_address(self, name):
-        """Gives the DNS name a new address, and returns it."""
-        self.addresses[name] = f"10.9.0.{next(self._numbers)}"
-        self.box.run("ip", "address", "add", self.addresses[name], "dev", "lo")
+        """Gives the DNS name a new address in a new network namespace, and returns the path of that."""
+        number = next(self._numbers)
+        self.addresses[name], network = f"10.9.0.{number}", self.box.write(f"network{number}", "")
+        self.box.shell(f"""unshare --net={network} true; ip link add pod{number} up master switch type veth peer eth0 netns {network}
+            nsenter --net={network} sh -ec 'ip link set lo up; ip link set eth0 up; ip address add 10.9.0.{number}/24 dev eth0'""")
         # The containers see this file through a bind mount, so it is overwritten in place and never becomes shorter.
         with open(self.hosts_file, "r+") as file:
             file.write("127.0.0.1 localhost\n" + "".join(f"{ip} {host}\n" for host, ip in self.addresses.items()))
-        return self.addresses[name]
+        return network
 
     def pods(self, stateful_set):
         name = stateful_set["metadata"]["name"]
@@ -77,7 +75,7 @@ class Pod:
     def __init__(self, kubernetes, workload, name, node="node"):
         self.kubernetes, self.box, self.name = kubernetes, kubernetes.box, name
         self.spec = workload["spec"]["template"]["spec"]
-        self.container, self.process = self.spec["containers"][0], None
+        self.container, self.process, self._enter = self.spec["containers"][0], None, []
         self.fields = {"metadata.name": name, "spec.nodeName": node, "status.hostIP": "127.0.0.1"}
         claims = [{"name": claim["metadata"]["name"]} for claim in workload["spec"].get("volumeClaimTemplates", [])]
         self._volumes = self.spec["volumes"] + claims
@@ -86,7 +84,8 @@ class Pod:
             self.change_address()
 
     def change_address(self):
-        self.fields["status.podIP"] = self.kubernetes.assign_address(self.dns_name)
+        self._enter = ["nsenter", f"--net={self.kubernetes.assign_address(self.dns_name)}"]
+        self.fields["status.podIP"] = self.kubernetes.addresses[self.dns_name]
 
     def volume(self, name):
         """Returns the directory of a volume, after creating it as the kubelet would."""
@@ -99,7 +98,7 @@ class Pod:
             path.chmod(0o1777 if "secret" in volume else 0o777)
         if secret := volume.get("secret"):
             (path / "..data").mkdir(exist_ok=True)
-            for key, value in self.kubernetes.secrets[secret["secretName"]].items():
+            for key, value in self.kubernetes.secrets.get(secret["secretName"], {}).items():
                 (path / "..data" / key).write_bytes(value)
                 (path / "..data" / key).chmod(secret["defaultMode"])
                 if not (path / key).is_symlink():
@@ -138,7 +137,7 @@ class Pod:
             command = ["setpriv", f"--reuid={security['runAsUser']}", f"--regid={security.get('runAsGroup', 0)}",
                        "--clear-groups", "--no-new-privs", f"--bounding-set=-all{added}", *command]
         script = "; ".join(shlex.join(map(str, step)) for step in steps) + '; cd /; exec "$@"'
-        return ["unshare", "--mount", "--propagation", "unchanged", "--pid", "--fork", "--mount-proc",
+        return [*self._enter, "unshare", "--mount", "--propagation", "unchanged", "--pid", "--fork", "--mount-proc",
                 "sh", "-ec", script, "sh", *command], env
 
     def run(self, *command, container=None, **options):

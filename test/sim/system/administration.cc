@@ -213,6 +213,29 @@ void StartClusterCommands(System& system) {
         StatusOnly(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
     return status == Code::kInvalid ? Status() : status;  // It may have more partitions already.
   });
+  // Zones 2 and 3 have one metaserver each, so the copysets lose one or two voters, and then regain them.
+  add("shrinking", [](admin::Cluster& cluster) {
+    const auto set_leaving = [&](uint32_t id, bool leaving) {
+      proto::RetireMetaserverRequest request;
+      request.set_metaserver_id(id);
+      request.set_retired(leaving);
+      request.set_leaving(leaving);
+      const Status s = StatusOnly(
+          cluster.mds().Call<proto::RetireMetaserverResponse>("TopologyService/RetireMetaserver", request));
+      return s.ok() || s == Code::kNotFound;  // It may not have joined yet.
+    };
+    for (const uint32_t id : {3u, 2u}) {
+      if (id == 3 || os::Below(2) == 0) set_leaving(id, true);
+      os::Sleep(os::Between(2s, 25s));
+    }
+    const auto copysets = admin::ListCopysets(cluster);
+    if (copysets && copysets->copyset_size() > 0 && copysets->copyset(0).peer_size() < 3)
+      os::Count("reached: a copyset has shrunk");
+    for (const uint32_t id : {2u, 3u}) {
+      while (!set_leaving(id, false)) os::Sleep(1s);
+    }
+    return Status();
+  });
   // Metaservers 1 and 4 are in one zone.
   if (d.metaservers.size() < 4) return;
   add("retirement", [](admin::Cluster& cluster) {

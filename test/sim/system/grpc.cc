@@ -224,7 +224,7 @@ int GrpcPort::port() const {
 void GrpcPort::SetServing(bool, const std::string&) {}
 
 class UnaryClient::Channel {};
-UnaryClient::UnaryClient(std::shared_ptr<TlsContext>, std::string) {}
+UnaryClient::UnaryClient(std::shared_ptr<TlsContext>, std::string, std::string) {}
 UnaryClient::~UnaryClient() = default;
 
 Result<std::string> UnaryClient::Call(const Address& server, const std::string& path,

@@ -210,7 +210,7 @@ Status Mount::Main() {
 // Follows the function of this name in client/mount/mount.cc, and returns only after a failure.
 Status Mount::HandOver() {
   fs::FileSystem& fs = *file_system_;
-  RETURN_IF_ERROR(fs.CheckRestartable());
+  RETURN_IF_ERROR(fs.CheckRestartable(""));
   const client::RequestContext context(0);
   const client::MetadataTimeLimit limit(30s);
   file_system_ = nullptr;

@@ -18,7 +18,15 @@ import (
 
 // Cluster names a CurveFS cluster.
 type Cluster struct {
-	MDS string // HOST:PORT,...
+	MDS string // HOST:PORT,... If it is empty, the environment names the cluster.
+}
+
+// url returns the name of a file system on a command line.
+func (c Cluster) url(fileSystem string) string {
+	if c.MDS == "" {
+		return "curvefs://" + fileSystem
+	}
+	return "mds://" + c.MDS + "/" + fileSystem
 }
 
 // Token describes an access token.
@@ -74,7 +82,7 @@ func (c Cluster) CreateToken(fileSystem, subdir, comment string) (Token, string,
 		Token
 		Secret string `json:"token"`
 	}
-	args := []string{"fs", "token", "create", fileSystem, "--mds", c.MDS, "--comment", comment}
+	args := []string{"fs", "token", "create", c.url(fileSystem), "--comment", comment}
 	if subdir != "" {
 		args = append(args, "--subdir", subdir)
 	}
@@ -85,7 +93,7 @@ func (c Cluster) CreateToken(fileSystem, subdir, comment string) (Token, string,
 // FindTokens returns the tokens that have the comment.
 func (c Cluster) FindTokens(fileSystem, comment string) ([]Token, error) {
 	var all, found []Token
-	err := run(&all, "fs", "token", "list", fileSystem, "--mds", c.MDS)
+	err := run(&all, "fs", "token", "list", c.url(fileSystem))
 	for _, token := range all {
 		if token.Comment == comment {
 			found = append(found, token)
@@ -97,7 +105,7 @@ func (c Cluster) FindTokens(fileSystem, comment string) ([]Token, error) {
 // RevokeToken succeeds once the MDS has recorded the revocation, even if a metaserver has not confirmed it. Otherwise
 // one failed metaserver would stop the controller.
 func (c Cluster) RevokeToken(fileSystem string, token Token) error {
-	err := run(nil, "fs", "token", "revoke", fileSystem, fmt.Sprint(token.ID), "--mds", c.MDS, "--timeout", "5s")
+	err := run(nil, "fs", "token", "revoke", c.url(fileSystem), fmt.Sprint(token.ID), "--timeout", "5s")
 	if err == nil {
 		return nil
 	}

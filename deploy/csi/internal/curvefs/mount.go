@@ -33,7 +33,7 @@ type Mount struct {
 // Mount mounts a file system at path, and returns when the mount is ready. The process logs to standard error, with
 // path as the prefix of each line.
 func (c Cluster) Mount(fileSystem, token, path string, options []string) (*Mount, error) {
-	args := []string{"mount", "mds://" + c.MDS + "/" + fileSystem, path, "-f"}
+	args := []string{"mount", c.url(fileSystem), path, "-f"}
 	if len(options) > 0 {
 		args = append(args, "-o", strings.Join(options, ","))
 	}

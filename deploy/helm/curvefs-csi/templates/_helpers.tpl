@@ -16,13 +16,6 @@ namespace: {{ (first .).Release.Namespace | quote }}
 labels: {{- include "csi.labels" . | nindent 2 }}
 {{- end }}
 
-{{- define "csi.mds" -}}
-{{- if .Values.mds }}{{ .Values.mds }}
-{{- else }}
-{{- range $i := until 3 }}{{ if $i }},{{ end }}curvefs-mds-{{ $i }}.curvefs-mds.{{ $.Release.Namespace }}.svc.cluster.local:8300{{ end }}
-{{- end }}
-{{- end }}
-
 {{- define "csi.pluginDir" -}}
 {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}
 {{- end }}
@@ -31,9 +24,14 @@ labels: {{- include "csi.labels" . | nindent 2 }}
 {{- define "csi.clientEnvironment" -}}
 envFrom: {{ toJson (first .).Values.dataStore.envFrom }}
 env:
+{{- if not (first .).Values.mds }}
+  - {name: CURVEFS_INVITATION, value: /run/curvefs/secrets/invitation}
+{{- else }}
+  - {name: CURVEFS_MDS, value: {{ quote (first .).Values.mds }}}
   - {name: CURVEFS_TLS_CA, value: /run/curvefs/secrets/ca.pem}
   - {name: CURVEFS_TLS_CERT, value: /run/curvefs/secrets/{{ last . }}.pem}
   - {name: CURVEFS_TLS_KEY, value: /run/curvefs/secrets/{{ last . }}.key}
+{{- end }}
 {{- end }}
 
 {{- define "csi.nodePodSettings" -}}

@@ -26,13 +26,14 @@ spec:
           image: {{ include "csi.image" $ | quote }}
           command: [curvefs, cache, serve]
           args:
-            - mds://{{ include "csi.mds" $ }}/{{ .fileSystem }}
+            - curvefs://{{ .fileSystem }}
             - --cache-group={{ .name }}
             - --cache-dir=/var/lib/curvefs-cache
             - --cache-size={{ .size }}
             - --cache-listen=$(NODE_IP):0
             - --token-file=/run/curvefs/token/token
           {{- include "csi.clientEnvironment" (list $ "mount") | nindent 10 }}
+            - {name: CURVEFS_STATE_DIR, value: /var/lib/curvefs-cache/state}
             - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
           securityContext:
             allowPrivilegeEscalation: false

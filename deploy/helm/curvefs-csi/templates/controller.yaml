@@ -30,7 +30,6 @@ spec:
           args:
             - --socket=/run/csi/csi.sock
             - --driver-name={{ .Values.driverName }}
-            - --mds={{ include "csi.mds" . }}
             - --file-systems={{ uniq $fileSystems | join "," }}
             - --work-dir=/run/curvefs/mounts
             - --token-key-file=/run/curvefs/secrets/token.key

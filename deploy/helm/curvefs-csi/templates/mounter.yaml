@@ -26,7 +26,6 @@ spec:
           command: [curvefs-csi, mounter]
           args:
             - --socket={{ $dir }}/mounter.sock
-            - --mds={{ include "csi.mds" . }}
           {{- include "csi.clientEnvironment" (list . "mount") | nindent 10 }}
           securityContext: {privileged: true}
           resources: {{ toJson .Values.mounter.resources }}

@@ -44,7 +44,7 @@ Status CreateOnce(const std::string& path, const std::string& content) {
   Disk& disk = Disk::Posix();
   if (disk.Exists(path) == true) return {};
   const std::string temporary = fmt::format("{}.{}", path, ::gettid());
-  RETURN_IF_ERROR(net::WritePrivateFile(temporary, content));
+  RETURN_IF_ERROR(WritePrivateFile(temporary, content));
   const Status linked = disk.Link(temporary, path);
   (void)disk.Remove(temporary);
   return linked.ok() || linked == Code::kExists ? disk.SyncDir(std::filesystem::path(path).parent_path())
@@ -125,8 +125,8 @@ Status WriteKnownServers(const std::string& dir,
   for (const proto::Host& host : hosts)
     (host.role() == proto::Host::VOTER ? current : later).push_back(host.address());
   later.resize(std::min<size_t>(later.size(), 8));
-  return net::WritePrivateFile(dir + "/servers",
-                               fmt::format("{}\n{}\n", fmt::join(current, ","), fmt::join(later, ",")));
+  return WritePrivateFile(dir + "/servers",
+                          fmt::format("{}\n{}\n", fmt::join(current, ","), fmt::join(later, ",")));
 }
 
 Result<InvitedAccess> OpenInvitation(const Invitation& invitation) {
@@ -191,10 +191,10 @@ Status Enrollment::Renew(Duration timeout) {
   state_.set_lifetime_s(reply.lifetime_s());
   state_.set_digest(reply.digest());
   state_.set_token_hash(net::TokenHash(token_));
-  RETURN_IF_ERROR(net::WritePrivateFile(files.ca, reply.roots()));
-  RETURN_IF_ERROR(net::WritePrivateFile(files.cert, key.private_key + reply.certificate()));
+  RETURN_IF_ERROR(WritePrivateFile(files.ca, reply.roots()));
+  RETURN_IF_ERROR(WritePrivateFile(files.cert, key.private_key + reply.certificate()));
   RETURN_IF_ERROR(WriteKnownServers(dir_, reply.host()));
-  return net::WritePrivateFile(dir_ + kEnrollmentFile, state_.SerializeAsString());
+  return WritePrivateFile(dir_ + kEnrollmentFile, state_.SerializeAsString());
 }
 
 }  // namespace curvefs::client

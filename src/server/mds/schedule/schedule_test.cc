@@ -618,6 +618,23 @@ TEST(Schedule, MovesTheOnlyVoterOffARetiredMetaserver) {
   }
 }
 
+TEST(Schedule, ShrinksOnlyForALeavingHostAndOnlyToAWorkingMajority) {
+  SimulatedCluster w = OneServer();
+  const uint32_t second = w.AddMetaserver(2, false), third = w.AddMetaserver(3, false);
+  ExpectMembers(w, 3, 0);
+  w.view.metaservers[third].retired = true;
+  ExpectMembers(w, 3, 0);
+  w.Kill(second);
+  ExpectMembers(w, 3, 0);
+  w.view.metaservers[third].leaving = true;
+  ExpectMembers(w, 3, 0);
+  w.Revive(second);
+  ExpectMembers(w, 2, 0);
+  w.view.metaservers[1].retired = w.view.metaservers[1].leaving = true;
+  ExpectMembers(w, 1, 0);
+  for (const auto& [id, copyset] : w.view.copysets) EXPECT_EQ(copyset.leader, second) << id;
+}
+
 #if CURVEFS_INJECTED_BUGS
 TEST(Schedule, TestDetectsMissingTolerance) {
   const ScopedInjectedBug bug("no_balance_tolerance");
