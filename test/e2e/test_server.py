@@ -337,6 +337,43 @@ def test_interrupted_commands_can_be_repeated(box, own_network):
 
 
 @pytest.mark.full
+def test_removed_keys_are_useless_while_a_voter_is_down_and_no_restart_follows(box, site):
+    site.create_fs("home")
+    first, (second, third, fourth) = site.first, site.add_hosts(3)
+    second.wait_for(hosts=4, voters=3)
+    shutil.copytree(first.dir / "tls", box / "stolen/tls")
+    first.curvefs("server", "leave")
+    fourth.kill()
+    before = second.pids() | third.pids()
+    thief = {"CURVEFS_SERVER_DIR": box / "stolen"}
+    box.curvefs("server", "invite", "--admin", env=thief, code=ANY_FAILURE)
+    wait_until(lambda: box.curvefs("copyset", "list", "--server", "127.0.0.1:8321", env=thief, code=None).code != 0,
+               "the metaservers distrust the old authority")
+    second.curvefs("status", code=1, says="being replaced")
+    assert second.pids() | third.pids() == before
+    fourth.curvefs("server", "start")
+    second.wait_for(hosts=3, voters=3)
+
+
+@pytest.mark.full
+def test_join_does_not_replace_the_only_voter(box, site):
+    fs = site.client(site.create_fs("home"))
+    others = [site.new_host() for _ in range(2)]
+    for host in others:
+        host.curvefs("server", "join", site.invitation, "--address", host.name, "--zone", "rack", *QUICK)
+    wait_until(lambda: [host["etcd"] for host in site.first.json("server", "list")["hosts"]] == ["voter"] * 3, "etcd grows")
+    others[0].curvefs("status", code=1, says="fewer than three zones")
+    invitation = others[0].json("server", "invite")["invitation"]
+    site.first.kill()
+    site.first.dir.rename(box / "unmounted")
+    site.first.join(invitation, code=ANY_FAILURE, says="no majority without the old directory")
+    shutil.rmtree(site.first.dir)
+    (box / "unmounted").rename(site.first.dir)
+    site.first.curvefs("server", "start")
+    write_synced(fs.mount() / "file", b"data")
+
+
+@pytest.mark.full
 def test_lost_etcd_data_and_lost_majority(box, site):
     fs = site.client(site.create_fs("home"))
     first, (second, third) = site.first, site.add_hosts(2)
@@ -345,6 +382,16 @@ def test_lost_etcd_data_and_lost_majority(box, site):
         write_synced(mount / "file", b"data")
     second.kill()
     shutil.rmtree(second.dir / "etcd")
+    second.curvefs("server", "start")
+    first.wait_for(hosts=3, voters=3)
+    second.kill()
+    shutil.copytree(second.dir / "etcd", box / "old-etcd")
+    second.curvefs("server", "start")
+    first.wait_for(hosts=3, voters=3)
+    first.curvefs("server", "invite")
+    second.kill()
+    shutil.rmtree(second.dir / "etcd")
+    (box / "old-etcd").rename(second.dir / "etcd")
     second.curvefs("server", "start")
     first.wait_for(hosts=3, voters=3)
 

@@ -134,6 +134,15 @@ std::string Authority::FingerprintOf(const X509* certificate) {
   return std::string(kAuthorityPrefix) + HexEncode({hash, sizeof hash});
 }
 
+bool Authority::HasSigned(const std::string& pem) const {
+  const ForkGuard guard;
+  const CertificatePtr issuer = ParseCertificate(root), certificate = ParseCertificate(pem);
+  const bool verified =
+      issuer && certificate && X509_verify(certificate.get(), X509_get0_pubkey(issuer.get())) == 1;
+  ERR_clear_error();
+  return verified;
+}
+
 Result<std::string> Authority::Sign(const std::string& public_key, const Subject& subject,
                                     std::chrono::seconds valid) const {
   Extensions extensions = {

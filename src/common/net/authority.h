@@ -35,6 +35,9 @@ struct Authority {
   static std::string FingerprintOf(const std::string& pem);
   static std::string FingerprintOf(const x509_st* certificate);
 
+  // Returns true if the first certificate in `pem` was signed with the key of `root` itself.
+  bool HasSigned(const std::string& pem) const;
+
   struct Subject {
     std::string name;                // The common name. Only its first 64 bytes are used.
     std::vector<std::string> hosts;  // The DNS names and IP addresses that the certificate covers.

@@ -154,7 +154,13 @@ Result<std::shared_ptr<TlsContext>> TlsContext::Load(const TlsFiles& files) {
   std::shared_ptr<TlsContext> tls(new TlsContext);
   tls->files_ = files;
   std::string version = VersionOf(files);
-  ASSIGN_OR_RETURN(ContextPtr context, LoadContext(files));
+  Result<ContextPtr> loaded = LoadContext(files);
+  // A renewal between the reads of the certificate and of its key makes them disagree.
+  for (int attempt = 0; !loaded && attempt < 3 && version != VersionOf(files); ++attempt) {
+    version = VersionOf(files);
+    loaded = LoadContext(files);
+  }
+  ASSIGN_OR_RETURN(ContextPtr context, std::move(loaded));
   const MutexLock lock(tls->mu_);
   tls->loaded_version_ = std::move(version);
   tls->context_ = context.release();
@@ -167,6 +173,10 @@ std::shared_ptr<TlsContext> TlsContext::Anonymous() {
   const MutexLock lock(tls->mu_);
   tls->context_ = NewContext().release();
   return tls;
+}
+
+std::string TlsContext::files_version() const {
+  return VersionOf(files_);
 }
 
 ssl_st* TlsContext::NewConnection() const {
@@ -265,10 +275,7 @@ Result<bool> TlsStream::Handshake() {
   if (r == 1 && fingerprint_.starts_with(kAuthorityPrefix)) {
     if (IsIssuedBy(ssl_, fingerprint_)) return true;
     ERR_clear_error();
-    return Fail(
-        Code::kAccessDenied,
-        "the server has no valid certificate from the authority that the invitation names; it belongs to "
-        "another cluster, or a clock is wrong");
+    return Fail(Code::kAccessDenied, kForeignServerError);
   }
   if (r == 1 && !fingerprint_.empty() && FingerprintOf(SSL_get0_peer_certificate(ssl_)) != fingerprint_)
     return Fail(Code::kAccessDenied,

@@ -47,6 +47,9 @@ class TlsContext {
   // before the first connection. Returns kIo on failure.
   Result<std::string> UseTemporaryCertificate();
 
+  // Returns a text that changes whenever one of the files does.
+  std::string files_version() const;
+
  private:
   friend class TlsStream;
   TlsContext() = default;
@@ -71,6 +74,9 @@ bool MayServe(const std::string& pem);
 int64_t CertificateExpiry(const TlsFiles& files);
 
 inline constexpr std::string_view kAuthorityPrefix = "authority:";
+inline constexpr char kForeignServerError[] =
+    "the server has no valid certificate from the authority that the invitation names; it belongs to another "
+    "cluster, or a clock is wrong";
 
 // The error message for an administrative request that was made with a client-only certificate.
 inline constexpr char kClientOnlyCertificateError[] =

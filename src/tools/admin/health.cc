@@ -214,7 +214,8 @@ void CheckHosts(const ClusterReport& report, HealthCheck* check) {
               "'curvefs server remove {}'",
               host.name()));
     } else if (!host.report().ready()) {
-      check->Add(kWarning, name, "not all of its servers reply", "wait, or read its log");
+      check->Add(kWarning, name, "not all of its servers reply",
+                 "wait, or read its log; 'curvefs server remove' undoes a failed join");
     }
   }
   if (std::cmp_less(hosts.size(), kVoters)) {
@@ -223,10 +224,19 @@ void CheckHosts(const ClusterReport& report, HealthCheck* check) {
                    ? "it depends on one host; the loss of its disk can lose all changes since the last backup"
                    : "it has two hosts, and stops while either is down",
                "add hosts with 'curvefs server invite' and 'curvefs server join', until there are three");
+  } else if (!ReplicatesMetadata(report.topology)) {
+    check->Add(kWarning, "the cluster",
+               "its hosts are in fewer than three zones, so it does not survive the loss of one",
+               "add a host with another --zone, or without that option");
   } else if (std::cmp_not_equal(voters, kVoters)) {
     check->Add(kWarning, "etcd", fmt::format("it has {} voting members instead of {}", voters, kVoters),
                "wait a minute; then check the logs, and that the hosts reach each other's first four ports");
   }
+  if (std::ranges::any_of(hosts, [](const proto::Host& h) {
+        return !h.report().silent() && h.report().generation() != h.report().sole_generation();
+      }))
+    check->Add(kWarning, "the authority", "it is being replaced, and some servers still accept the old one",
+               "see 'curvefs server list'");
   check->evidence =
       fmt::format("{} of {} ready", std::ranges::count_if(hosts, [](auto& h) { return h.report().ready(); }),
                   hosts.size());
@@ -496,7 +506,7 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     examine(MountName(mount), entry.report().certificate_expires_s());
   });
   check->evidence =
-      !least_s       ? "TLS is not in use"
+      !least_s       ? (report.topology.host().empty() ? "TLS is not in use" : "they renew themselves")
       : *least_s < 0 ? "one has expired"
                      : fmt::format("the first expires in {}", FormatDuration(std::chrono::seconds(*least_s)));
 }

@@ -5,6 +5,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/net/grpc/unary_client.h"
+#include "tools/admin/health.h"
 #include "tools/admin/topology.h"
 #include "tools/server/membership.h"
 
@@ -35,6 +36,22 @@ Status ChangeEtcd(const HostPlan& own, const EtcdChange& change) {
                                                                     : CallEtcd(own, method, member)));
   LogInfo("changed the members of etcd", {{"change", method}, {"member", change.peer_url}});
   return {};
+}
+
+// Returns true if etcd and the copysets have all the redundancy that the hosts can give them.
+bool IsSettled(admin::Cluster& cluster, const proto::Membership& membership) {
+  const auto voters = std::ranges::count(membership.host(), proto::Host::VOTER, &proto::Host::role);
+  const auto is_unsettled = [&](const proto::Host& host) {
+    return host.leaving() || (host.role() == proto::Host::VOTER ? !host.report().ready()
+                                                                : voters == 2 && host.report().ready());
+  };
+  if (std::ranges::any_of(membership.host(), is_unsettled)) return false;
+  const auto report = admin::CollectClusterReport(cluster, admin::Verification::kReplicas);
+  return report &&
+         std::ranges::all_of(admin::EvaluateHealth(*report).checks, [](const admin::HealthCheck& check) {
+           return (check.name != "etcd" && check.name != "quorum" && check.name != "replica-lag") ||
+                  check.severity() <= admin::Severity::kNotice;
+         });
 }
 
 // Returns true once the metaservers of a leaving host have no replicas.
@@ -127,7 +144,8 @@ Status RunController(admin::Cluster& cluster, const HostPlan& own) {
   ASSIGN_OR_RETURN(const std::string list, CallEtcd(own, "MemberList", etcdserverpb::MemberListRequest()));
   if (!etcd.ParseFromString(list) || etcd.members().empty()) return {Code::kCorrupt, "etcd lists no members"};
   ASSIGN_OR_RETURN(proto::Membership membership, GetMembership(cluster));
-  if (RecordEtcdMembers(etcd.members(), &membership) || AdvanceRotation(&membership))
+  const auto may_restart = [&] { return IsSettled(cluster, membership); };
+  if (RecordEtcdMembers(etcd.members(), &membership) || AdvanceRotation(&membership, may_restart))
     return StoreMembership(cluster, membership, "");
 
   ASSIGN_OR_RETURN(const auto topology, admin::ListTopology(cluster));

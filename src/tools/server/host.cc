@@ -223,13 +223,13 @@ Status EnrollHost(client::MdsClient& mds, const std::string& invitation, const p
   return {};
 }
 
-// The data is obsolete, but it stays until the directory is used and removed again. The keys are deleted.
+// The metadata is obsolete, but only an administrator deletes it.
 Status RetireHostDir(const std::string& dir) {
   std::error_code ignored;
   const std::string removed = fmt::format("{}/{}", dir, kRemovedDir);
-  std::filesystem::remove_all(removed, ignored);
   RETURN_IF_ERROR(Disk::Posix().MakeDir(removed));
-  std::filesystem::rename(dir + "/metaserver", removed + "/metaserver", ignored);
+  std::filesystem::rename(dir + "/metaserver",
+                          fmt::format("{}/metaserver-{}", removed, Clock::System().Wall().sec()), ignored);
   // The host file goes last, so that the next start finishes this after a crash.
   for (const char* name : {"/etcd", kHostTlsDir, kMasterKeyFile, kConsoleTokenFile, "/control", kHostFile})
     std::filesystem::remove_all(dir + name, ignored);
@@ -245,8 +245,8 @@ class Agent {
 
   // Returns when the host has been removed.
   void Run() {
-    for (SteadyTime failing_since = SteadyTime::max();;
-         SleepFor(std::chrono::milliseconds(500 + 10 * membership().host_size()))) {
+    SteadyTime failing_since = SteadyTime::max(), changed_at{};
+    for (uint64_t version = 0;;) {
       // A host with a full disk must still start its servers, and must still report.
       const Status applied = Apply(), synchronized = Synchronize();
       if (synchronized == Code::kFenced)
@@ -256,6 +256,12 @@ class Agent {
       failing_since = s.ok() ? SteadyTime::max() : std::min(failing_since, now);
       if (!s.ok() && now - failing_since > std::chrono::seconds(15))
         LogWarning("failed to follow the changes of the cluster; retrying", {{"error", s}});
+      // One change is usually followed by others.
+      if (std::exchange(version, membership().version()) != membership().version() || !s.ok() ||
+          !report_.ready())
+        changed_at = now;
+      SleepFor(std::chrono::milliseconds((now - changed_at < std::chrono::seconds(10) ? 400 : 2000) +
+                                         10 * membership().host_size()));
     }
   }
 
@@ -310,6 +316,11 @@ class Agent {
     ASSIGN_OR_RETURN(const bool has_log, Disk::Posix().Exists(dir_ + "/etcd/member/wal"));
     file_.set_has_etcd_log(file_.has_etcd_log() || has_log);
     RETURN_IF_ERROR(WriteHostFile(dir_, file_));
+    // etcd panics if its log is damaged, or is older than its leader remembers.
+    for (const ProcessState& state : SupervisorStatus(dir_).value_or(std::vector<ProcessState>())) {
+      if (state.name == "etcd" && state.pid == 0 && state.restarts >= 3 && state.last_exit == "exit code 2")
+        report_.set_lost_etcd_id(file_.etcd_id());
+    }
     if (has_log == file_.has_etcd_log()) return true;
     report_.set_lost_etcd_id(file_.etcd_id());
     LogError(
@@ -452,23 +463,30 @@ Status JoinHost(const std::string& dir, const HostOptions& options, const client
   ASSIGN_OR_RETURN(proto::HostFile file,
                    OpenHostDir(dir, options, client::ParseMdsList(invitation.servers)->front().host));
   RETURN_IF_ERROR(WriteHostFile(dir, file));  // The secret must be durable before the MDS accepts it.
-  ASSIGN_OR_RETURN(const auto mds, ConnectAnonymously(invitation.servers, invitation.authority));
-  // A member only learns the current addresses. It must not enroll in another cluster with its data.
+  // A member only learns the current addresses. It must not show its secret to another cluster.
   const bool is_member = file.has_membership();
+  const std::string authority =
+      is_member ? net::Authority::FingerprintOf(file.membership().authorities().cluster().root())
+                : invitation.authority;
+  ASSIGN_OR_RETURN(const auto mds, ConnectAnonymously(invitation.servers, authority));
   Status s;
+  bool foreign = false;
   for (const SteadyTime deadline = Clock::System().Steady() + kJoinTimeout;;
        SleepFor(std::chrono::seconds(1))) {
     s = EnrollHost(*mds, is_member ? "" : invitation.secret, {}, &file);
-    if (s != Code::kBusy || Clock::System().Steady() > deadline) break;
+    foreign = s.message().contains(net::kForeignServerError);
+    const bool may_pass = s == Code::kBusy || (s == Code::kUnavailable && !is_member && !foreign);
+    if (!may_pass || Clock::System().Steady() > deadline) break;
   }
   if (s == Code::kFenced) {
     RETURN_IF_ERROR(RetireHostDir(dir));
     return {Code::kExists,
             fmt::format("{} belonged to a host that was removed, and is now empty; repeat the command", dir)};
   }
-  if (s == Code::kNotPermitted && is_member)
+  if ((s == Code::kNotPermitted || foreign) && is_member)
     return {Code::kExists, fmt::format("{} belongs to a host of another cluster; give another --dir", dir)};
-  if (is_new && (s == Code::kNotPermitted || s == Code::kBusy)) (void)Disk::Posix().Remove(dir + kHostFile);
+  if (is_new && (s == Code::kNotPermitted || s == Code::kBusy || s == Code::kExists))
+    (void)Disk::Posix().Remove(dir + kHostFile);
   return s.ok() ? WriteHostFile(dir, file) : is_member ? Status() : s;
 }
 

@@ -41,29 +41,20 @@ const Host* FindSpareHost(const proto::Membership& membership) {
   return apart != nullptr ? apart : FindHostIf(membership, is_spare);
 }
 
-// A silent voter counts too. If it returned with certificates that the others no longer accept, etcd could
-// lack the majority that it needs to give the host new ones.
-const Host* FindHostWithOldCertificates(const proto::Membership& membership) {
+const Host* FindHostWithOldCertificates(const proto::Membership& membership, bool with_silent_voters) {
   return FindHostIf(membership, [&](const Host& host) {
     return host.report().generation() != membership.generation() &&
-           (host.role() == Host::VOTER || !host.report().silent());
+           (!host.report().silent() || (with_silent_voters && host.role() == Host::VOTER));
   });
 }
 
+// A restart can take longer than a host may be silent, and the host then loses its turn.
 const Host* FindHostToRestart(const proto::Membership& membership) {
   const auto must_restart = [&](const Host& host) {
-    return !host.report().silent() && host.report().sole_generation() != membership.sole_generation();
+    return IsAlive(host) && host.report().sole_generation() != membership.sole_generation();
   };
   const Host* current = FindHost(membership, membership.restarting_host());
-  if (current != nullptr && !current->report().silent() &&
-      (must_restart(*current) || !current->report().ready()))
-    return current;
-  const Host* next =
-      FindHostIf(membership, [&](const Host& host) { return IsAlive(host) && must_restart(host); });
-  // While a voter is down, another restart would stop the cluster. That voter has the turn until it returns.
-  const Host* down =
-      FindHostIf(membership, [](const Host& host) { return host.role() == Host::VOTER && !IsAlive(host); });
-  return next != nullptr && down != nullptr ? down : next;
+  return current != nullptr && must_restart(*current) ? current : FindHostIf(membership, must_restart);
 }
 
 }  // namespace
@@ -170,29 +161,39 @@ Status ReplaceAuthorities(proto::Membership* membership) {
   return {};
 }
 
-bool AdvanceRotation(proto::Membership* membership) {
-  if (membership->sole_generation() != membership->generation()) {
+bool AdvanceRotation(proto::Membership* membership, const std::function<bool()>& may_restart) {
+  if (membership->rotated_s() != 0) {
     if (membership->now_s() - membership->rotated_s() < membership->refresh_s() ||
-        FindHostWithOldCertificates(*membership))
+        FindHostWithOldCertificates(*membership, /*with_silent_voters=*/false))
       return false;
-    membership->set_sole_generation(membership->generation());
+    membership->clear_rotated_s();
     membership->mutable_authorities()->mutable_cluster()->clear_previous_roots();
+    return true;
+  }
+  if (membership->sole_generation() != membership->generation()) {
+    // If a voter returned with a certificate that etcd rejects, etcd could lack the majority to give it a new
+    // one.
+    if (FindHostWithOldCertificates(*membership, /*with_silent_voters=*/true)) return false;
+    membership->set_sole_generation(membership->generation());
     membership->mutable_authorities()->mutable_etcd()->clear_previous_roots();
+    membership->clear_restarting_host();
     return true;
   }
   const Host* host = FindHostToRestart(*membership);
-  const std::string next = host != nullptr ? host->address() : "";
+  const bool continues = host != nullptr && host->address() == membership->restarting_host();
+  const std::string next = continues || (host != nullptr && may_restart()) ? host->address() : "";
   return std::exchange(*membership->mutable_restarting_host(), next) != next;
 }
 
 std::string DescribeRotation(const proto::Membership& membership) {
   if (membership.sole_generation() != membership.generation()) {
-    const Host* host = FindHostWithOldCertificates(membership);
+    const Host* host = FindHostWithOldCertificates(membership, /*with_silent_voters=*/true);
     return fmt::format("waiting until {} the new authority",
                        host ? host->name() + " has" : "the clients have");
   }
   const Host* host = FindHostToRestart(membership);
-  if (host != nullptr) return fmt::format("waiting until the servers on {} have restarted", host->name());
+  if (host != nullptr)
+    return fmt::format("restarting the servers on {}, once etcd and all copysets are healthy", host->name());
   const bool unknown =
       FindHostIf(membership, [](const Host& h) { return !h.report().heard() && !h.report().silent(); });
   return unknown ? "waiting for the hosts to report" : "";

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstdint>
-#include <span>
+#include <functional>
 #include <string>
 
 #include "common/base/status.h"
@@ -41,7 +41,7 @@ bool CanLead(const proto::Host& host);
 Status ReplaceAuthorities(proto::Membership* membership);
 // Withdraws the trust in the old authorities once nobody needs them, and then lets the hosts restart in turn.
 // Returns true if it has changed the membership.
-bool AdvanceRotation(proto::Membership* membership);
+bool AdvanceRotation(proto::Membership* membership, const std::function<bool()>& may_restart);
 // Returns what the rotation is waiting for, or an empty string if it is complete.
 std::string DescribeRotation(const proto::Membership& membership);
 

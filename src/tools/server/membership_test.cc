@@ -107,32 +107,38 @@ TEST(Membership, NoStepCostsTheMajorityAndAllStepsEnd) {
   }
 }
 
-TEST(Membership, OldAuthorityIsTrustedUntilEveryVoterHasTheNewOne) {
+TEST(Membership, OnlyEtcdWaitsForASilentVoterAndRestartsWaitForHealth) {
   HostModel model;
   for (int i = 0; i < 3; ++i) model.Join();
   for (int i = 0; i < 10; ++i) model.Step();
   proto::Membership& m = model.membership;
   m.set_refresh_s(45);
+  m.set_now_s(1000);
   for (int i = 0; i < 2; ++i) ASSERT_TRUE(ReplaceAuthorities(&m).ok());
   const auto report = [&](int host) { return m.mutable_host(host)->mutable_report(); };
   for (const int host : {2, 3}) HostModel::SetRunning(*m.mutable_host(host), false);
   for (const int host : {0, 1}) report(host)->set_generation(2);
-  m.set_now_s(100);
-  EXPECT_FALSE(AdvanceRotation(&m)) << "the third voter is down";
+  bool settled = false;
+  const auto advance = [&] { return AdvanceRotation(&m, [&] { return settled; }); };
+  m.set_now_s(1044);
+  EXPECT_FALSE(advance()) << "a client may not know yet";
+  m.set_now_s(1045);
+  EXPECT_TRUE(advance());
+  EXPECT_EQ(m.authorities().cluster().previous_roots(), "");
+  EXPECT_FALSE(advance()) << "the third voter is down";
+  EXPECT_NE(m.authorities().etcd().previous_roots(), "");
   HostModel::SetRunning(*m.mutable_host(2), true);
   report(2)->set_generation(2);
-  m.set_now_s(44);
-  EXPECT_FALSE(AdvanceRotation(&m)) << "a client may not know yet";
-  m.set_now_s(45);
-  EXPECT_TRUE(AdvanceRotation(&m));
-  EXPECT_EQ(m.authorities().cluster().previous_roots() + m.authorities().etcd().previous_roots(), "");
+  EXPECT_TRUE(advance());
+  EXPECT_EQ(m.authorities().etcd().previous_roots(), "");
   for (const int host : {0, 1, 2}) {
-    EXPECT_TRUE(AdvanceRotation(&m));
+    settled = false;
+    advance();
+    EXPECT_EQ(m.restarting_host(), "");
+    settled = true;
+    EXPECT_TRUE(advance());
     EXPECT_EQ(m.restarting_host(), m.host(host).address());
     report(host)->set_sole_generation(2);
-    report(host)->set_ready(false);
-    EXPECT_FALSE(AdvanceRotation(&m));
-    report(host)->set_ready(true);
   }
   EXPECT_EQ(DescribeRotation(m), "");
 }

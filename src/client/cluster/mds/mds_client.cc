@@ -203,6 +203,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
         const MutexLock lock(in.mu);
         in.guess = at;
         in.known = true;
+        for (Impl::Server& server : in.servers) server.last_error.clear();
         return answer;
       }
       answered = true;
@@ -229,7 +230,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
     if (++tried < count) continue;
     tried = hints = 0;
     // The authority may have been replaced while this client was away. No enrollment has the digest 0.
-    if (!answered && in.DescribeErrors().contains("certificate")) answered = RenewCredentials(/*digest=*/0);
+    if (in.DescribeErrors().contains("certificate")) answered |= RenewCredentials(/*digest=*/0);
     if (!options_.exact_servers) in.ReplaceServers(net::ReadKnownServers(options_.tls).all);
     const SteadyTime now = Clock::System().Steady();
     const bool silent = !answered && now - begin + pause > options_.silence;

@@ -51,8 +51,8 @@ Caller CallerOf(const grpc::ServerContextBase& context, bool tls) {
                     host, {{"ipv4:", ""}, {"ipv6:", ""}, {"[", ""}, {"]", ""}, {"%5B", ""}, {"%5D", ""}})};
   const auto certificates = context.auth_context()->FindPropertyValues("x509_pem_cert");
   caller.anonymous = tls && certificates.empty();
-  caller.administrator =
-      !tls || (!caller.anonymous && MayServe({certificates.front().data(), certificates.front().size()}));
+  if (!certificates.empty()) caller.pem.assign(certificates.front().data(), certificates.front().size());
+  caller.administrator = !tls || (!caller.anonymous && MayServe(caller.pem));
   const auto user = context.client_metadata().find(kUserMetadataKey);
   if (user != context.client_metadata().end()) caller.description = printable(user->second) + " from ";
   caller.description += caller.address;

@@ -20,6 +20,7 @@ struct Caller {
   std::string description;     // For example, "alice@host1 from 10.0.0.7 with certificate admin".
   bool administrator = false;  // A server may use its certificate (see net::MayServe), or TLS is off.
   bool anonymous = false;      // TLS is on, and it has presented no certificate.
+  std::string pem{};           // Its certificate.
   std::string certificate{};   // The common name in its certificate.
 };
 

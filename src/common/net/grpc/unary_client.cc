@@ -147,6 +147,8 @@ class UnaryClient::Channel {
     }
   }
 
+  bool has_old_certificate() const { return tls_ && tls_version_ != client_.tls_->files_version(); }
+
  private:
   static Status CheckHttp2(ssize_t result) {
     if (result >= 0) return {};
@@ -195,6 +197,7 @@ class UnaryClient::Channel {
     }
     ::freeaddrinfo(found);
     if (!connected.ok() || client_.tls_ == nullptr) return connected;
+    tls_version_ = client_.tls_->files_version();
     tls_.emplace(*client_.tls_, /*dials=*/true,
                  client_.fingerprint_.empty() ? server_.host : client_.fingerprint_);
     tls_->OfferProtocol("h2");
@@ -265,6 +268,7 @@ class UnaryClient::Channel {
   nghttp2_session* const session_;
   int fd_ = -1;
   std::optional<TlsStream> tls_;
+  std::string tls_version_;
 };
 
 UnaryClient::UnaryClient(std::shared_ptr<TlsContext> tls, std::string user, std::string fingerprint)
@@ -282,7 +286,7 @@ Result<std::string> UnaryClient::Call(const Address& server, const std::string& 
     channel.swap(idle_[server.ToString()]);
   };
   swap_with_idle();
-  for (bool reused = channel != nullptr;; reused = false) {
+  for (bool reused = channel != nullptr && !channel->has_old_certificate();; reused = false) {
     if (!reused) channel = std::make_unique<Channel>(*this, server);
     Result<std::string> reply = channel->Call(path, request, deadline);
     if (reply) swap_with_idle();

@@ -56,6 +56,27 @@ proto::Host::Report ReportOf(const OpContext& context, const proto::Host& host) 
   return report;
 }
 
+// The old disk may only be unmounted. Its replacement must not make it useless while a copyset depends on it.
+Status CheckCopysetsCanSpare(const State& state, const proto::Host& host) {
+  for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
+    int voters = 0, own = 0, others = 0;
+    for (const proto::CopysetPeer& peer : copyset.peer()) {
+      const proto::Metaserver* metaserver = state.FindHost(peer.replica_id());
+      const auto* server =
+          metaserver ? state.Find<proto::Server>(ServerKey(metaserver->server_id())) : nullptr;
+      voters += !peer.learner();
+      if (!peer.learner() && server != nullptr && !metaserver->replaced())
+        ++(server->host_name() == host.name() ? own : others);
+    }
+    if (own == 0 || 2 * others > voters) continue;
+    return {Code::kExists,
+            fmt::format("copyset {} has no majority without the old directory of {}; put that back, or else "
+                        "see 'curvefs help copyset recover'",
+                        copyset.copyset_id(), host.name())};
+  }
+  return {};
+}
+
 Status EnrollHost(StateTxn& txn, OpContext& context, const proto::EnrollRequest& request,
                   proto::Membership membership) {
   const std::string hash = net::TokenHash(request.secret());
@@ -90,6 +111,7 @@ Status EnrollHost(StateTxn& txn, OpContext& context, const proto::EnrollRequest&
     return {Code::kBusy, fmt::format("the host {} is {}; use another address", host->name(),
                                      host->leaving() ? "being removed" : "running")};
   } else {
+    RETURN_IF_ERROR(CheckCopysetsCanSpare(txn.state(), *host));
     membership.add_removed_hash(host->secret_hash());
     host->set_reinstalled(true);
     host->set_role(proto::Host::METASERVER);
@@ -97,7 +119,10 @@ Status EnrollHost(StateTxn& txn, OpContext& context, const proto::EnrollRequest&
   }
   host->set_secret_hash(hash);
   host->set_joined_s(context.now_s());
-  context.hosts[host->address()] = {{}, context.now_s()};
+  proto::Host::Report fresh;
+  fresh.set_generation(membership.generation());
+  fresh.set_sole_generation(membership.sole_generation());
+  context.hosts[host->address()] = {fresh, context.now_s()};
   context.record_event(
       "host",
       FormatLogLine(reinstalled ? "a host was reinstalled" : "a host has joined", {{"host", host->name()}}),
@@ -166,7 +191,7 @@ std::vector<proto::Host> HostsForClients(const proto::Membership& membership) {
 uint64_t EnrollmentDigest(const State& state) {
   const auto membership = FindMembership(state);
   if (!membership) return 0;
-  std::string text = fmt::format("{} {}", (*membership)->generation(), (*membership)->sole_generation());
+  std::string text = fmt::format("{} {}", (*membership)->generation(), (*membership)->rotated_s());
   for (const proto::Host& host : HostsForClients(**membership)) text += host.SerializeAsString();
   return GetBe(net::TokenHash(text).data(), 8);
 }
@@ -183,6 +208,15 @@ Status CheckCertificateName(const State& state, std::string_view name) {
                 std::ranges::none_of((*membership)->invitation(), has_name))
     return UnknownInvitation();
   return {};
+}
+
+Status CheckIssuer(const State& state, const OpContext& context, const std::string& certificate) {
+  const auto membership = FindMembership(state);
+  if (!membership) return {};
+  ASSIGN_OR_RETURN(const proto::Authorities authorities, OpenAuthorities(context, **membership));
+  if (net::Authority{.root = authorities.cluster().root()}.HasSigned(certificate)) return {};
+  return {Code::kUnavailable,
+          "the authority has been replaced, and this request needs a certificate from the new one"};
 }
 
 void ListHosts(const State& state, const OpContext& context,

@@ -151,6 +151,9 @@ uint64_t EnrollmentDigest(const State& state);
 // Returns kNotPermitted if a certificate with this common name stems from an invitation that has been
 // revoked.
 Status CheckCertificateName(const State& state, std::string_view name);
+// Returns kUnavailable unless the current authority has issued the certificate. TLS accepts an older
+// authority for a while, and a removed host has its key.
+Status CheckIssuer(const State& state, const OpContext& context, const std::string& certificate);
 // Returns null if the file system has no token with this hash, or if it was revoked.
 const proto::FsToken* FindToken(const State& state, uint32_t fs, const std::string& hash);
 

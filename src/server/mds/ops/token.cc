@@ -154,7 +154,7 @@ Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo
         Code::kNotPermitted,
         fmt::format(
             "file system '{}' requires a token; create one with 'curvefs fs token create' and pass it "
-            "with --token-file or CURVEFS_TOKEN",
+            "with --token-file or CURVEFS_TOKEN, or use an invitation",
             fs.fs_name()));
   }
   const proto::FsToken* token = FindToken(state, fs.fs_id(), net::TokenHash(text));

@@ -165,10 +165,15 @@ class GrpcServiceImpl final : public GrpcService {
     if (call->is_public && !pending_replies_.TryAcquire(peer, 1))
       return done(
           {Code::kUnavailable, "the MDS has too many pending replies to this client machine; try again"});
-    if (const Status s =
-            mds_->serves() ? CheckCertificateName(mds_->state(), call->caller.certificate) : Status();
-        !s.ok())
-      return done(s);
+    Status accepted =
+        mds_->serves() ? CheckCertificateName(mds_->state(), call->caller.certificate) : Status();
+    // The metaserver's own token authenticates these two, and they must not pause while it renews its
+    // certificate.
+    const bool reports = call->request->GetDescriptor() == proto::HeartbeatRequest::descriptor() ||
+                         call->request->GetDescriptor() == proto::ReportLogPositionRequest::descriptor();
+    if (accepted.ok() && mds_->serves() && !call->is_public && !reports)
+      accepted = CheckIssuer(mds_->state(), mds_->context(), call->caller.pem);
+    if (!accepted.ok()) return done(accepted);
     work(call->caller, *call->request, call->response.get(), done);
     if (call->is_public)
       call->response_memory = pending_replies_.Overdraw(peer, call->response->ByteSizeLong());
