@@ -340,7 +340,9 @@ class Agent {
     if (etcd.value_or(true)) processes.push_back(plan_.Process(ProcessKind::kEtcd));
     if (etcd.value_or(true) && own().role() == proto::Host::VOTER && !resigned_)
       processes.push_back(plan_.Process(ProcessKind::kMds));
-    if (!file_.recovering()) processes.push_back(plan_.Process(ProcessKind::kMetaserver));
+    // Probes ask the metaserver, so it must not start before the MDS has stored the membership.
+    const bool founded = membership().version() != 0;
+    if (founded && !file_.recovering()) processes.push_back(plan_.Process(ProcessKind::kMetaserver));
     RETURN_IF_ERROR(SetProcesses(dir_, processes));
     // etcd reads its trusted authorities only at startup, and a removed host may still have connections.
     if (written.ok() && membership().restarting_host() == own().address() &&
@@ -349,10 +351,10 @@ class Agent {
       report_.set_sole_generation(membership().sole_generation());
     }
     report_.set_role(own().role());
-    report_.set_ready(std::ranges::all_of(processes, [&](const ProcessPlan& process) {
-      return process.kind == ProcessKind::kEtcd || process.kind == ProcessKind::kConsole ||
-             IsReady(process, plan_.tls, "");
-    }));
+    report_.set_ready(founded && std::ranges::all_of(processes, [&](const ProcessPlan& process) {
+                        return process.kind == ProcessKind::kEtcd || process.kind == ProcessKind::kConsole ||
+                               IsReady(process, plan_.tls, "");
+                      }));
     return written.ok() ? StatusOnly(etcd) : written;
   }
 

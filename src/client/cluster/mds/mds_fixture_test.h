@@ -102,7 +102,8 @@ class InMemoryMds {
   }
   void Start(size_t i) {
     Server& server = servers_[i];
-    auto grpc = mds::GrpcService::Listen(loop_, "127.0.0.1:0", tls_, [](auto*, const auto& done) { done(); });
+    auto grpc =
+        mds::GrpcService::Listen(loop_, "127.0.0.1:0", tls_, [](auto*, const auto& done) { done(); }, false);
     CURVEFS_CHECK(grpc.has_value());
     server.grpc = *std::move(grpc);
     server.address = "127.0.0.1:" + std::to_string(server.grpc->port());
