@@ -229,7 +229,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
     LogDebug("MDS request failed", {{"method", method}, {"error", last_error}});
     if (++tried < count) continue;
     tried = hints = 0;
-    // The authority may have been replaced while this client was away. No enrollment has the digest 0.
+    // The authority may have been replaced while this client was offline. No enrollment has the digest 0.
     if (in.DescribeErrors().contains("certificate")) answered |= RenewCredentials(/*digest=*/0);
     if (!options_.exact_servers) in.ReplaceServers(net::ReadKnownServers(options_.tls).all);
     const SteadyTime now = Clock::System().Steady();
