@@ -22,6 +22,7 @@ class FuzzRun {
     for (int i = 1; i <= 6; ++i) Join(i);
     EXPECT_TRUE(cluster_.Ready(cluster_.MakeFs("a")->fs_id()).ok());
     CreateS3Fs("c");
+    Mount("a");
     for (const char* field : {"access_key", "secret_key"}) random_.Texts(field, {"k"});
     random_.Texts("fs_name", {"a", "a", "b", "c"});
     random_.Texts("uuid", {"", "", "uuid1", "uuid2", "new", "01234567-89ab-cdef-0123-456789abcdef"});
@@ -73,6 +74,17 @@ class FuzzRun {
       return CreateFs(d, v, q, &made);
     });
     EXPECT_TRUE(s.ok()) << s.ToString();
+  }
+  // Random requests rarely create a mount and then use its session before it expires.
+  void Mount(const std::string& name) {
+    proto::MountFsRequest q;
+    q.set_fs_name(name);
+    q.set_host("host");
+    q.set_mount_dir("/mnt");
+    proto::MountFsResponse mounted;
+    const Status s = cluster_.Mutate([&](StateTxn& d, OpContext& v) { return MountFs(d, v, q, &mounted); });
+    EXPECT_TRUE(s.ok()) << s.ToString();
+    random_.Learn(mounted);
   }
   void Join(int n) {
     proto::RegisterMetaserverRequest q;

@@ -61,6 +61,11 @@ class Accountant final : public Program {
     return scenario().standalone() || (!mount.disturbed && !(directories_ > 1 && scenario().server_faults()));
   }
 
+  // Attempts are 500 ms apart. A new leader purges no deleted file until its grace period has ended.
+  static bool IsLastAttempt(int attempt) {
+    return attempt >= 8 && (scenario().standalone() || !scenario().server_faults() || attempt == 80);
+  }
+
   Result<Sizes> Walk(const View& view) const {
     ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(view.mount, view.root + limited_));
     Sizes sizes;
@@ -89,7 +94,7 @@ class Accountant final : public Program {
       if (usage == walked) os::Count("checked: directory usage");
       // The final checks and the copies have no root, and no faults.
       if (usage == walked || (!IsExactOn(view.mount) && (view.live() || !view.root.empty()))) return sizes;
-      if (attempt == 8) {
+      if (IsLastAttempt(attempt)) {
         os::Abort(fmt::format("wrong usage: {}{} counts {} bytes, files and directories, but has {}",
                               view.root, limited_, usage, walked));
       }
@@ -105,7 +110,8 @@ class Accountant final : public Program {
     // Space that was just freed can still count. The quota of an enclosing directory can refuse anything.
     for (int attempt = 1; fits && status == Code::kQuotaExceeded && !scenario().quotas(); ++attempt) {
       if (mount.disturbed || !IsExactOn(mount)) break;
-      if (attempt == 8) os::Abort("wrong error: the quota of " + limited_ + " refuses a call that fits");
+      if (IsLastAttempt(attempt))
+        os::Abort("wrong error: the quota of " + limited_ + " refuses a call that fits");
       os::Sleep(500ms);
       status = call();
     }

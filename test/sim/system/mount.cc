@@ -57,6 +57,8 @@ Result<std::string> ReadToEnd(vfs::Vfs& vfs, const Mount::File& file) {
   }
 }
 
+constexpr char kProcessDied[] = "the mount process has died";
+
 Status FlushPages(const Mount::File& file) {
   return file.cached ? file.cached->Flush() : Status();
 }
@@ -256,7 +258,7 @@ Status Mount::Remount() {
   }
   fs::FileSystem& fs = *std::exchange(file_system_, nullptr);
   restart_.reset();
-  Status status(Code::kIo, "the mount process has died");
+  Status status(Code::kIo, kProcessDied);
   os::Trace(machine.name + " is being unmounted");
   process().Run([&] { status = Shutdown(fs); });
   os::Trace(fmt::format("{}: umount = {}", machine.name, status));
@@ -334,7 +336,7 @@ Status Mount::Call(const std::string& description, const std::function<Status(fs
   AwaitProcess();
   const os::Time begin = os::Now();
   const auto pending = calls_.insert(description);
-  Status status(Code::kIo, "the mount process has died");
+  Status status(Code::kIo, kProcessDied);
   const bool finished = process().Run([&, &fs = *file_system_, user = os::CurrentProcess().pid] {
     calling_user = static_cast<uint32_t>(user);
     const client::RequestContext context(0);
@@ -429,10 +431,15 @@ Status Mount::WithFile(const std::string& path, int flags, const std::function<S
     return flushed;
   };
   const Status closed = RejectQuotaError(Call("close", file, close), file);
-  if (file.cached) file.cached->NoteRelease(file);
-  if (!released)
-    (void)Call("release", file,
-               [&](vfs::Vfs& vfs) { return vfs.Release(file.inode, file.handle), Status(); });
+  // After a crash, the kernel resends the writeback of a standalone mount before it releases the handle.
+  const auto resend = [&](vfs::Vfs& vfs) {
+    if (deployment_.servers.empty()) (void)FlushPages(file);
+    vfs.Release(file.inode, file.handle);
+    return Status();
+  };
+  if (file.cached && !deployment_.servers.empty()) file.cached->NoteRelease(file);
+  while (!released) released = Call("release", file, resend).message() != kProcessDied;
+  if (file.cached && deployment_.servers.empty()) file.cached->NoteRelease(file);
   --open_files_;
   return used.ok() ? closed : used;
 }
