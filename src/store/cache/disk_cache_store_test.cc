@@ -710,6 +710,8 @@ TEST_F(WritebackTest, LostObjectIsReportedOnce) {
   Put(1, "one");
   Put(2, "two");
   disk_.SetContent(PathOf(1, "write"), "eno");
+  // An upload that has already read the intact file would succeed after the outage.
+  ASSERT_TRUE(test::Eventually([&] { return store_->lost() == 1; }));
   SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
   const std::vector both{Name(1), Name(2)};
