@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import system
-from harness.cluster import MetaserverGroup
+from harness.cluster import Cluster, MetaserverGroup
 from harness.sandbox import join_all
 from harness.util import DEADLINE, USAGE_ERROR, write_synced
 
@@ -47,10 +47,9 @@ def test_insecure_is_a_flag_a_key_and_an_environment_variable(box, server):
 
 
 def test_server_with_tls_listens_on_any_address(box, server):
-    box.curvefs("cluster", "init", box / "site", "--hosts", "a,b,c")
-    files = box / "site/servers/a"
-    assert_starts(box, *server, "--listen", "0.0.0.0:0", "--tls-ca", files / "ca.pem", "--tls-cert", files / "server.pem",
-                  "--tls-key", files / "server.key")
+    tls = Cluster(box).up("--tls", "--etcd", 1, "--mds", 1).dir / "tls"
+    assert_starts(box, *server, "--listen", "0.0.0.0:0", "--tls-ca", tls / "cluster-ca.pem", "--tls-cert", tls / "client.pem",
+                  "--tls-key", tls / "client.key")
 
 
 @pytest.mark.long

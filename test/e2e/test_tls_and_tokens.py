@@ -41,7 +41,7 @@ def test_tls_options_are_validated(cluster):
     cluster.curvefs("fs", "list", "--tls-ca", tls / "cluster-ca.pem", env=WITHOUT_TLS, code=USAGE_ERROR,
                     says="together")
     cluster.curvefs("fs", "list", "--tls-ca", tls / "missing.pem", code=USAGE_ERROR, says="missing.pem")
-    cluster.curvefs("fs", "list", "--timeout", "2s", "--tls-ca", tls / "client.pem", code=OPERATION_FAILED,
+    cluster.curvefs("fs", "list", "--timeout", "2s", "--tls-ca", tls / "etcd-ca.pem", code=OPERATION_FAILED,
                     says="not issued by the CA in --tls-ca")
 
 
