@@ -259,7 +259,7 @@ def test_token_reaches_only_its_volume(site, controller, attach, use):
         thief.fields["publish_context"] = attachment.fields["publish_context"]
         with pytest.raises(CsiError, match="FAILED_PRECONDITION"):
             thief.stage()
-    site.nodes[0].mounter.run("curvefs", "fs", "token", "create", FS, site.nodes[0].mounter.container["args"][1],
+    site.nodes[0].mounter.run("curvefs", "fs", "token", "create", FS, "--invitation", "/run/curvefs/secrets/invitation",
                               code=OPERATION_FAILED, says="certificate")
 
 

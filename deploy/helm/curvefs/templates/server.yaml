@@ -71,6 +71,13 @@ spec:
               [ "$POD_NAME" != {{ .Release.Name }}-0 ] || [ -s $invitation ] || exec curvefs server init "$@"
               trap exit TERM
               until [ -s $invitation ] || [ -e "$CURVEFS_SERVER_DIR/host" ]; do sleep 1; done
+              # The invitation names only the first pod, which may be the one that has lost its disk.
+              if [ -s $invitation ]; then
+                domain={{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+                servers=$(seq -s , -f "{{ .Release.Name }}-%g.$domain:8300" 0 {{ sub (min .Values.replicas 3) 1 }})
+                echo "$(cut -d @ -f 1 $invitation)@$servers" >/var/lib/curvefs/invitation
+                invitation=/var/lib/curvefs/invitation
+              fi
               exec curvefs server join $invitation "$@"
             - sh
           args:
