@@ -32,15 +32,15 @@ struct EtcdChange {
 // Returns the next step toward three voters on hosts that are not leaving. RecordEtcdMembers must have been
 // applied.
 EtcdChange NextEtcdChange(const EtcdMembers& members, const proto::Membership& membership);
-// Returns true if a majority of the other voters runs.
+// Returns true if etcd would have a quorum after the removal of this host.
 bool EtcdCanSpare(const proto::Membership& membership, const proto::Host& host);
 // Returns true if the host is a voter that is not leaving, and if it has reported that its MDS runs.
 bool CanLead(const proto::Host& host);
 
-// Creates the authorities, or replaces them by new ones. The old ones remain trusted for now.
+// Creates the certificate authorities, or replaces them. The old ones stay trusted until AdvanceRotation.
 Status ReplaceAuthorities(proto::Membership* membership);
-// Withdraws the trust in the old authorities once nobody needs them, and then lets the hosts restart in turn.
-// Returns true if it has changed the membership.
+// Stops trusting the old certificate authorities once the hosts have switched to the new ones, and then
+// restarts the hosts one at a time. Returns true if it has changed the membership.
 bool AdvanceRotation(proto::Membership* membership, const std::function<bool()>& may_restart);
 // Returns what the rotation is waiting for, or an empty string if it is complete.
 std::string DescribeRotation(const proto::Membership& membership);
