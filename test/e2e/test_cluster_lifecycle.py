@@ -18,7 +18,7 @@ from harness.workloads import SyncedFiles
 
 @pytest.fixture
 def large_cluster(box):
-    """A cluster with three processes of each kind."""
+    """A cluster with three hosts."""
     return Cluster(box).up()
 
 
@@ -88,7 +88,8 @@ def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
     assert [server["health"] for server in cluster.metaservers()] == ["online"] * 3
     for server in cluster.status()["metaservers"]:
         assert cluster.process_at(server["address"]) == f"metaserver{server['id']}"
-    cluster.curvefs("topology", "list", "metaserver", says="zone2 +online")
+    cluster.curvefs("topology", "list", "metaserver", says="host2 +online")
+    cluster.curvefs("server", "invite", code=ANY_FAILURE, says="need TLS")
 
     cluster.down()
     box.curvefs("cluster", "up", "--tls", cluster.dir, code=USAGE_ERROR, says="without --tls")
@@ -97,6 +98,25 @@ def test_new_cluster_becomes_healthy_and_keeps_its_configuration(box):
 
 def test_cluster_with_tls_stops_all_its_processes(box):
     Cluster(box).up_small("--tls").down()
+    wait_until(lambda: not box.running_pids(), "all processes have exited")
+
+
+@pytest.mark.long
+def test_hosts_with_tls_admit_clients_by_invitation_and_survive_the_loss_of_one(box):
+    box.env["CURVEFS_STATE_DIR"] = box / "state"
+    cluster = Cluster(box).up("--tls")
+    assert [host["name"] for host in cluster.json("server", "list")["hosts"]] == ["host1", "host2", "host3"]
+    invitation = cluster.json("fs", "create", "home", "--data", f"dir:{box / 'objects'}")["invitation"]
+    retry(lambda: cluster.curvefs("ok-to-stop", "host2"), "a host may stop")
+    cluster.kill("host2")
+    box.curvefs("cp", box.write("file", "text"), invitation + "/file")
+    retry(lambda: cluster.curvefs("ok-to-stop", "host3", code=1, says="etcd would be left with 1 of 3"), "an MDS leads")
+    cluster.curvefs("cluster", "start", cluster.dir, "mds2", code=OPERATION_FAILED, says="host2 is down")
+    cluster.start("host2")
+    for command in "stop", "start":
+        box.curvefs("server", command, "--dir", cluster.dir / "hosts/host3")
+    box.curvefs("cat", invitation + "/file", says="text")
+    cluster.down()
     wait_until(lambda: not box.running_pids(), "all processes have exited")
 
 

@@ -168,7 +168,7 @@ def measure_resources(nemesis, pids):
     for name, pid in pids.items():
         usage[f"{name} memory"] = system.anonymous_memory(pid) // MIB
         usage[f"{name} descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
-    for directory in nemesis.cluster.dir / "metaserver1", nemesis.cluster.dir / "etcd1", nemesis.box / "cache1":
+    for directory in nemesis.cluster.dir_of("metaserver1"), nemesis.cluster.dir_of("etcd1"), nemesis.box / "cache1":
         usage[f"{directory.name} disk"] = disk_usage(directory) // MIB
     return usage
 

@@ -68,7 +68,7 @@ class Servers:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_workloads_see_no_error_while_every_server_restarts(old_box, box):
-    cluster = Cluster(old_box).up("--tls")
+    cluster = Cluster(old_box).up("--tls", "--metaservers", 3)
     old_fs = cluster.create_fs(old_box, "--partitions", 3, "--require-token")
     new_fs = cluster.fs(box, old_fs.name)
     token = ["--token-file", old_fs.create_token("mounts")[1]]

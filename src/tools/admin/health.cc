@@ -865,6 +865,8 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
       return net::ParseAddress(address).value_or(net::Address()).host;
     };
     std::set<std::string> hosts{name};
+    const auto named = std::ranges::find(report.topology.host(), name, &proto::Host::name);
+    const std::string& named_address = named != report.topology.host().end() ? named->address() : name;
     bool found = false;
     for (const proto::Metaserver& m : report.topology.metaserver()) {
       const auto server =
@@ -878,12 +880,12 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
       metaservers.insert(m.metaserver_id());
     }
     for (const MdsReport& mds : report.mds) {
-      if (name != mds.address && !hosts.contains(host_of(mds.address))) continue;
+      if (named_address != mds.address && !hosts.contains(host_of(mds.address))) continue;
       found = true;
       mds_servers.insert(mds.address);
     }
     for (const std::string& address : etcd.all) {
-      if (name != address && !hosts.contains(host_of(address))) continue;
+      if (named_address != address && !hosts.contains(host_of(address))) continue;
       found = true;
       etcd_members.insert(address);
     }

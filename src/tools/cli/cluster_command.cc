@@ -14,7 +14,6 @@
 #include "tools/cli/output.h"
 #include "tools/cli/table.h"
 #include "tools/devcluster/lifecycle.h"
-#include "tools/server/supervisor.h"
 
 namespace curvefs::cli {
 namespace {
@@ -25,17 +24,19 @@ struct DevClusterArgs {
   bool foreground = false, force = false, json = false;
 };
 
-void PrintClusterReady(const DevClusterArgs& args, const devcluster::ClusterPlan& plan) {
-  const std::string mds = devcluster::MdsList(plan);
-  const net::TlsFiles tls = devcluster::ClientTlsFiles(plan, args.dir);
+void PrintClusterReady(const DevClusterArgs& args, const devcluster::Layout& layout) {
+  const std::string& mds = layout.mds;
+  const net::TlsFiles& tls = layout.tls;
+  const std::string& host = layout.servers.back().host;
+  const std::string source = tls.given() && !host.empty() ? "INVITATION" : fmt::format("mds://{}/demo", mds);
   Json json{{"dir", args.dir},
             {"mds", mds},
-            {"name", plan.name},
+            {"name", layout.cluster_name},
             {"logs", args.dir + "/log"},
-            {"console", devcluster::ConsoleUrl(plan)}};
+            {"console", layout.console_url}};
   // The token stays out of output that may go to a log.
-  std::string console = devcluster::ConsoleUrl(plan);
-  if (const auto token = fs::ReadToken(args.dir + server::kConsoleTokenFile, fs::TokenVariable::kRetain);
+  std::string console = layout.console_url;
+  if (const auto token = fs::ReadToken(layout.console_token_file, fs::TokenVariable::kRetain);
       token && ::isatty(STDOUT_FILENO) == 1)
     console += "#token=" + *token;
   std::string tls_exports;
@@ -47,22 +48,23 @@ void PrintClusterReady(const DevClusterArgs& args, const devcluster::ClusterPlan
   PrintResult(args.json, json,
               fmt::format("\n"
                           "The cluster is up{0}.\n"
-                          "  console  {4}  (its token is in {2}{5})\n"
+                          "  console  {4}  (its token is in {5})\n"
                           "  MDS      {1}\n"
                           "  data     {2}\n"
                           "  logs     {2}/log\n\n"
                           "Create a file system and mount it:\n"
                           "  export CURVEFS_MDS={1}\n"
                           "{3}  curvefs fs create demo --data dir:{2}/objects/demo\n"
-                          "  mkdir -p ~/mnt && curvefs mount mds://{1}/demo ~/mnt\n\n"
+                          "  mkdir -p ~/mnt && curvefs mount {6} ~/mnt\n\n"
                           "Try a failure:\n"
-                          "  curvefs cluster kill {2} mds1\n"
+                          "  curvefs cluster kill {2} {7}\n"
                           "  curvefs status\n"
-                          "  curvefs cluster start {2} mds1\n\n"
+                          "  curvefs cluster start {2} {7}\n\n"
                           "Stop the cluster:\n"
                           "  curvefs umount ~/mnt && curvefs cluster down {2}",
                           args.foreground ? "; press Ctrl-C to stop it" : " and runs in the background", mds,
-                          args.dir, tls_exports, console, server::kConsoleTokenFile));
+                          args.dir, tls_exports, console, layout.console_token_file, source,
+                          host.empty() ? "mds1" : host));
   std::fflush(stdout);
 }
 
@@ -103,7 +105,7 @@ Result<int> RunClusterDown(const DevClusterArgs& args) {
 }
 
 Result<int> RunClusterKill(const DevClusterArgs& args) {
-  RETURN_IF_ERROR(server::CommandSupervisor(args.dir, "kill", args.process));
+  RETURN_IF_ERROR(devcluster::KillProcess(args.dir, args.process));
   PrintResult(
       args.json, {{"killed", args.process}},
       fmt::format("killed {1}; restart it with 'curvefs cluster start {0} {1}'", args.dir, args.process));
@@ -122,7 +124,7 @@ void AddClusterCommand(Command& parent) {
   auto args = std::make_shared<DevClusterArgs>();
   Command& group = parent.AddCommand("cluster", "Run a whole cluster on this machine, for trials and tests");
   group.AddExample("curvefs cluster up ~/cluster");
-  group.AddExample("curvefs cluster kill ~/cluster mds1");
+  group.AddExample("curvefs cluster kill ~/cluster host1");
   group.AddExample("curvefs cluster down ~/cluster");
   const auto add = [&](const char* name, const char* summary, Result<int> (*run)(const DevClusterArgs&),
                        const char* example) -> Command& {
@@ -142,28 +144,30 @@ void AddClusterCommand(Command& parent) {
   Command& up = add("up", "Start a cluster on this machine and wait until it is ready", &RunClusterUp,
                     "curvefs cluster up ~/cluster");
   up.SetDescription(
-      "A new cluster is created if DIR is missing or empty. All processes listen on the loopback interface, "
-      "and a supervisor restarts them if they crash. etcd must be installed; the Debian package is "
+      "A new cluster is created if DIR is missing or empty. It has three hosts, each of which runs 'curvefs "
+      "server' on the loopback interface. etcd must be installed; the Debian package is "
       "etcd-server.");
   up.AddFlag("-f,--foreground", &args->foreground, "Stay in the foreground. Ctrl-C stops the cluster.");
-  up.BeginSection("For a new cluster");
+  up.AddFlag("--tls", &args->spec.tls,
+             "Use TLS in a new cluster. Hosts then admit clients by invitation, as in production.");
+  up.BeginSection("For a new cluster of separately run servers instead of hosts");
   up.AddOption("--metaservers", "N", &args->spec.metaservers, "Number of metaservers, 1 to 9. Default: 3.");
   up.AddOption("--mds", "N", &args->spec.mds, "Number of MDS servers, 1 to 5. Default: 3.");
   up.AddOption("--etcd", "N", &args->spec.etcd, "Number of etcd members: 1, 3 or 5. Default: 3.");
-  up.AddFlag("--tls", &args->spec.tls,
-             "Use TLS on every connection. The certificates are created in DIR/tls.");
-  up.AddExample("curvefs cluster up ~/cluster --tls --metaservers 5");
+  up.AddExample("curvefs cluster up ~/cluster --tls");
 
   add("status", "Show the state of each process", &RunClusterStatus, "curvefs cluster status ~/cluster")
       .SetDescription("The exit code is 0 if all processes are ready, and 1 if some are not.");
   add("down", "Stop all processes without deleting their data", &RunClusterDown,
       "curvefs cluster down ~/cluster")
       .AddFlag("--force", &args->force, "Stop even if file systems are mounted. Access to them then hangs.");
-  for (Command* command : {&add("kill", "Kill one process with SIGKILL, and do not restart it",
+  for (Command* command : {&add("kill", "Kill a host or a process with SIGKILL, and do not restart it",
                                 &RunClusterKill, "curvefs cluster kill ~/cluster metaserver2"),
-                           &add("start", "Restart a killed process and wait until it is ready",
+                           &add("start", "Restart a killed host or process, and wait until it is ready",
                                 &RunClusterStart, "curvefs cluster start ~/cluster metaserver2")}) {
-    command->AddPositional("NAME", &args->process, "Name of the process, such as mds1, metaserver2 or etcd3.")
+    command
+        ->AddPositional("NAME", &args->process,
+                        "A host or a process, such as host1, mds1, metaserver2 or etcd3.")
         .Required();
   }
 }

@@ -82,8 +82,9 @@ Status StartService(const HostArgs& args, const std::function<Status(const std::
 
 Result<admin::Cluster> ConnectLocally(const HostArgs& args) {
   admin::ClusterOptions options = args.cluster;
-  options.tls = client::CredentialFiles(args.path() + server::kHostTlsDir);
-  options.mds = fmt::format("{}", fmt::join(net::ReadKnownServers(options.tls).current, ","));
+  const server::HostAccess access = server::ReadHostAccess(args.path());
+  options.tls = access.tls;
+  options.mds = fmt::format("{}", fmt::join(access.servers.current, ","));
   options.name.clear();
   if (options.mds.empty()) RETURN_IF_ERROR(StatusOnly(server::ReadHostFile(args.path())));
   return admin::Cluster::Connect(options);

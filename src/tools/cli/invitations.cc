@@ -31,14 +31,14 @@ void ExportAccess(const std::string& mds, const net::TlsFiles& tls) {
                                     {"CURVEFS_TLS_CA", tls.ca},
                                     {"CURVEFS_TLS_CERT", tls.cert},
                                     {"CURVEFS_TLS_KEY", tls.key}})
-    ::setenv(name, value.c_str(), /*replace=*/1);
+    if (!value.empty()) ::setenv(name, value.c_str(), /*replace=*/1);
 }
 
 // A URL with other addresses may belong to a cluster without TLS.
 void UseLocalServer(const std::vector<std::string>& args) {
   if (std::getenv("CURVEFS_MDS") != nullptr || std::getenv("CURVEFS_TLS_CERT") != nullptr) return;
-  const net::TlsFiles tls = client::CredentialFiles(server::DefaultHostDir() + server::kHostTlsDir);
-  const net::KnownServers known = net::ReadKnownServers(tls);
+  const server::HostAccess access = server::ReadHostAccess(server::DefaultHostDir());
+  const net::KnownServers& known = access.servers;
   const auto names_other_cluster = [&](const std::string& arg) {
     const bool has_address =
         arg.starts_with("mds://") || (arg.starts_with("curvefs://") && arg.rfind(':') > arg.find(':'));
@@ -47,7 +47,7 @@ void UseLocalServer(const std::vector<std::string>& args) {
             std::ranges::none_of(known.all, [&](const std::string& a) { return arg.contains(a); }));
   };
   if (!known.current.empty() && std::ranges::none_of(args, names_other_cluster))
-    ExportAccess(absl::StrJoin(known.current, ","), tls);
+    ExportAccess(absl::StrJoin(known.current, ","), access.tls);
 }
 
 }  // namespace
@@ -114,6 +114,9 @@ Result<Invitation> NewInvitation(admin::Cluster& cluster) {
     return Fail(Code::kNotSupported,
                 "invitations need a cluster that was created with 'curvefs server init'; use "
                 "'curvefs fs token create' instead");
+  if (!cluster.options().tls.given())
+    return Fail(Code::kNotSupported,
+                "invitations need TLS; create a cluster with 'curvefs cluster up --tls'");
   ASSIGN_OR_RETURN(const std::string roots, Disk::Posix().ReadWholeFile(cluster.options().tls.ca));
   return Invitation{.authority = net::Authority::FingerprintOf(roots),
                     .servers = absl::StrJoin(addresses, ",")};

@@ -12,6 +12,8 @@
 #include "common/base/private_path.h"
 #include "common/net/authority.h"
 #include "common/net/token.h"
+#include "tools/server/host.h"
+#include "tools/server/membership.h"
 #include "tools/server/ports.h"
 
 namespace curvefs::devcluster {
@@ -25,7 +27,9 @@ Result<ClusterPlan> NewPlan(const ClusterSpec& spec) {
                    .etcd = or_three(spec.etcd),
                    .mds = or_three(spec.mds),
                    .metaservers = or_three(spec.metaservers),
-                   .tls = spec.tls};
+                   .tls = spec.tls,
+                   .hosts = spec.etcd == 0 && spec.mds == 0 && spec.metaservers == 0};
+  if (plan.hosts) plan.name.clear();
   ASSIGN_OR_RETURN(plan.base, server::FindFreePorts(kPortCount));
   RETURN_IF_ERROR(CheckPlan(plan));
   return plan;
@@ -72,6 +76,37 @@ Status EnsureMasterKey(const std::string& dir) {
   return s.ok() || s.code() == Code::kExists ? disk.SyncDir(dir) : s;
 }
 
+Result<std::unique_ptr<File>> LockClusterDir(const std::string& dir) {
+  auto lock = Disk::Posix().Lock(dir + "/LOCK");
+  if (lock || lock.error() != Code::kBusy) return lock;
+  return Fail(Code::kBusy,
+              fmt::format("another 'curvefs cluster up {}' is in progress; try again in a moment", dir));
+}
+
+// The hosts share their keys, so a rename publishes all of them at once. Short timeouts make a failover fast.
+Status EnsureHosts(const ClusterPlan& plan, const std::string& dir) {
+  Disk& disk = Disk::Posix();
+  const std::string path = dir + kHostsDir, temporary = path + ".tmp";
+  if (disk.Exists(path) == true) return {};
+  ASSIGN_OR_RETURN(const auto lock, LockClusterDir(dir));
+  std::error_code ignored;
+  std::filesystem::remove_all(temporary, ignored);
+  RETURN_IF_ERROR(disk.MakeDir(temporary));
+  std::map<std::string, server::HostOptions> hosts;
+  for (uint32_t i = 0; i < kHostCount; ++i) {
+    const std::string name = fmt::format("host{}", i + 1);
+    hosts[temporary + "/" + name] = {
+        .name = name,
+        .address = fmt::format("127.0.0.1:{}", plan.base + i * server::kPortsPerHost),
+        .options = {"election-timeout=1s", "lease-time=5s", "periodic-get-time=1s", "get-timeout=3s"},
+        .insecure = !plan.tls};
+  }
+  RETURN_IF_ERROR(server::InitHostsTogether(hosts));
+  RETURN_IF_ERROR(disk.SyncDir(temporary));
+  RETURN_IF_ERROR(disk.Rename(temporary, path));
+  return disk.SyncDir(dir);
+}
+
 Status CheckSpecMatchesPlan(const std::string& dir, const ClusterSpec& spec, const ClusterPlan& plan) {
   auto differs = [](uint32_t wanted, uint32_t actual) { return wanted != 0 && wanted != actual; };
   if (differs(spec.etcd, plan.etcd) || differs(spec.mds, plan.mds) ||
@@ -102,15 +137,10 @@ Result<ClusterPlan> LoadOrCreatePlan(const std::string& dir, const ClusterSpec& 
                 fmt::format("{} is not empty (it contains '{}') and is not a cluster; use another directory",
                             dir, name));
   }
-  auto lock = Disk::Posix().Lock(dir + "/LOCK");
-  if (!lock && lock.error().code() == Code::kBusy) {
-    return Fail(Code::kBusy,
-                fmt::format("another 'curvefs cluster up {}' is in progress; try again in a moment", dir));
-  }
-  if (!lock) return Fail(lock.error());
+  ASSIGN_OR_RETURN(const auto lock, LockClusterDir(dir));
   if (auto created = LoadPlan(dir)) return created;  // Another command finished before the lock was taken.
   ASSIGN_OR_RETURN(plan, NewPlan(spec));
-  if (plan->tls) RETURN_IF_ERROR(CreateCertificates(*plan, dir));
+  if (plan->tls && !plan->hosts) RETURN_IF_ERROR(CreateCertificates(*plan, dir));
   RETURN_IF_ERROR(Disk::Posix().WriteFileAtomically(dir + kPlanFile, FormatPlan(*plan)));
   return plan;
 }
@@ -139,7 +169,7 @@ Result<ClusterPlan> PrepareClusterDir(const std::string& dir, const ClusterSpec&
   RETURN_IF_ERROR(CheckPrivateDirectory(Disk::Posix(), dir, {.skip = "objects"}));
   ASSIGN_OR_RETURN(ClusterPlan plan, LoadOrCreatePlan(dir, spec));
   for (const char* subdir : {"/log", "/objects"}) RETURN_IF_ERROR(Disk::Posix().MakeDir(dir + subdir));
-  RETURN_IF_ERROR(EnsureMasterKey(dir));
+  RETURN_IF_ERROR(plan.hosts ? EnsureHosts(plan, dir) : EnsureMasterKey(dir));
   return plan;
 }
 

@@ -10,7 +10,7 @@
 namespace curvefs::devcluster {
 
 // What the user asks of a cluster. A count of 0 means 3 for a new cluster, and no preference for an existing
-// one.
+// one. A new cluster consists of hosts if all counts are 0.
 struct ClusterSpec {
   uint32_t etcd = 0, mds = 0, metaservers = 0;
   bool tls = false;

@@ -24,43 +24,95 @@ namespace curvefs::devcluster {
 namespace {
 
 constexpr Duration kPollInterval = std::chrono::milliseconds(100);
-constexpr Duration kProbeTimeout = std::chrono::seconds(2);
+constexpr Duration kMdsTimeout = std::chrono::seconds(3);
 constexpr Duration kStartTimeout = std::chrono::seconds(120);
 constexpr Duration kSupervisorStartTimeout = std::chrono::seconds(10);
 constexpr uint64_t kMaxRestartsDuringStart = 5;
 
-// Waits until every process is ready, except those that were killed on purpose.
-Status AwaitClusterReady(const std::string& dir, const ClusterPlan& plan,
-                         const std::vector<ProcessPlan>& processes, const StartObserver& observer) {
-  std::vector<bool> done(processes.size());
-  const SteadyTime begin = Clock::System().Steady();
-  while (std::ranges::find(done, false) != done.end()) {
-    ASSIGN_OR_RETURN(const auto states, server::SupervisorStatus(dir));
-    const Duration waited = Clock::System().Steady() - begin;
-    for (size_t i = 0; i < processes.size(); ++i) {
-      if (done[i]) continue;
-      const ProcessPlan& process = processes[i];
-      const auto state = std::ranges::find(states, process.name, &server::ProcessState::name);
-      if (state == states.end())
-        return {Code::kIo, fmt::format("the supervisor of {} has no process '{}'", dir, process.name)};
-      const bool killed = state->state == "killed";
-      if (killed || (state->pid != 0 && server::IsReady(process, ClientTlsFiles(plan, dir), plan.name))) {
-        done[i] = true;
-        const std::string outcome =
-            killed ? "killed" : "ready after " + FormatDuration(Clock::System().Steady() - begin);
-        observer.on_progress(fmt::format("  {:11}  {}  {}", process.name, process.address, outcome));
-        continue;
-      }
-      if (state->restarts < kMaxRestartsDuringStart && waited < kStartTimeout) continue;
-      return {Code::kUnavailable,
-              fmt::format("{} did not become ready{}; {}", process.name,
-                          state->last_exit.empty() ? "" : fmt::format(" ({})", state->last_exit),
-                          server::DescribeLogTail(process.log))};
-    }
-    SleepFor(kPollInterval);
+Result<Layout> LoadLayout(const std::string& dir) {
+  ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
+  return ReadLayout(plan, dir);
+}
+
+Result<std::unique_ptr<client::MdsClient>> ConnectToMds(const Layout& layout) {
+  ASSIGN_OR_RETURN(const auto servers, client::ParseMdsList(layout.mds));
+  return client::MdsClient::Create({.servers = servers,
+                                    .tls = layout.tls,
+                                    .attempt_limit = kMdsTimeout,
+                                    .timeout = kMdsTimeout,
+                                    .silence = kMdsTimeout});
+}
+
+// Returns the state that GetClusterStatus shows. A server that its host has not started has the state of the
+// host.
+Result<server::ProcessState> Inspect(const std::string& dir, const Layout& layout, const Server& server) {
+  auto states = server::SupervisorStatus(server.supervisor);
+  const bool known =
+      states && std::ranges::count(*states, server.local_name, &server::ProcessState::name) > 0;
+  if (!known) {
+    ASSIGN_OR_RETURN(states, server::SupervisorStatus(dir));
   }
-  observer.on_ready(plan);
+  const auto state =
+      std::ranges::find(*states, known ? server.local_name : server.host, &server::ProcessState::name);
+  if (state == states->end()) return server::ProcessState{.state = "killed"};
+  if (!known) state->pid = 0;
+  if (state->state == "running")
+    state->state =
+        known && server::IsReady(server.process, layout.tls, layout.cluster_name) ? "ready" : "starting";
+  return *state;
+}
+
+// `curvefs status` warns until every host has reported to the MDS that its servers are ready.
+void AwaitHostReports(const Layout& layout) {
+  const auto mds = ConnectToMds(layout);
+  const SteadyTime deadline = Clock::System().Steady() + kMdsTimeout;
+  for (; mds && Clock::System().Steady() < deadline; SleepFor(kPollInterval)) {
+    const auto topology = (*mds)->Call<proto::ListTopologyResponse>("TopologyService/ListTopology",
+                                                                    proto::ListTopologyRequest());
+    if (topology && std::ranges::all_of(topology->host(), &proto::Host::Report::ready, &proto::Host::report))
+      return;
+  }
+}
+
+// Waits until every server is ready, except those that were killed on purpose.
+Status AwaitClusterReady(const std::string& dir, const Layout& layout, const StartObserver& observer) {
+  std::vector<Server> waiting = layout.servers;
+  for (const SteadyTime begin = Clock::System().Steady(); !waiting.empty(); SleepFor(kPollInterval)) {
+    for (auto next = waiting.begin(); next != waiting.end();) {
+      ASSIGN_OR_RETURN(const server::ProcessState state, Inspect(dir, layout, *next));
+      const Duration waited = Clock::System().Steady() - begin;
+      const ProcessPlan& process = next->process;
+      if (state.state == "killed" || state.state == "ready") {
+        const std::string outcome =
+            state.state == "killed" ? "killed" : "ready after " + FormatDuration(waited);
+        observer.on_progress(fmt::format("  {:11}  {}  {}", process.name, process.address, outcome));
+        next = waiting.erase(next);
+      } else if (state.restarts < kMaxRestartsDuringStart && waited < kStartTimeout) {
+        ++next;
+      } else {
+        return {Code::kUnavailable,
+                fmt::format("{} did not become ready{}; {}", process.name,
+                            state.last_exit.empty() ? "" : fmt::format(" ({})", state.last_exit),
+                            server::DescribeLogTail(process.log))};
+      }
+    }
+  }
+  AwaitHostReports(layout);
+  observer.on_ready(layout);
   return {};
+}
+
+Status CommandProcess(const std::string& dir, const Layout& layout, const std::string& command,
+                      const std::string& name) {
+  RETURN_IF_ERROR(StatusOnly(server::SupervisorStatus(dir)));
+  for (const Server& server : layout.servers) {
+    if (server.process.name != name) continue;
+    if (server::SupervisorStatus(server.supervisor))
+      return server::CommandSupervisor(server.supervisor, command, server.local_name);
+    return {Code::kNotFound,
+            fmt::format("{0} is down; start it with 'curvefs cluster start {1} {0}'", server.host, dir)};
+  }
+  return server::CommandSupervisor(dir, command, name);
 }
 
 // The MDS assigns ids in the order of registration, and a metaserver locks its directory after it has
@@ -80,8 +132,7 @@ Status RunSupervisor(const std::string& dir, const std::vector<ProcessPlan>& pro
 }
 
 // This process becomes the supervisor, and a child reports the progress.
-Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
-                       const std::vector<ProcessPlan>& processes, bool existed,
+Status RunInForeground(const std::string& dir, const Layout& layout, bool existed,
                        const StartObserver& observer) {
   const pid_t supervisor = ::getpid();
   const pid_t child = ::fork();
@@ -90,7 +141,7 @@ Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
     const SteadyTime deadline = Clock::System().Steady() + kSupervisorStartTimeout;
     while (!server::SupervisorStatus(dir) && Clock::System().Steady() < deadline)
       SleepFor(std::chrono::milliseconds(20));
-    const Status status = AwaitClusterReady(dir, plan, processes, observer);
+    const Status status = AwaitClusterReady(dir, layout, observer);
     if (!status.ok()) {
       config::ReportError("cluster up", status, config::kExitFailed);
       if (!existed) ::kill(supervisor, SIGTERM);
@@ -98,7 +149,7 @@ Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
     ::_exit(status.ok() ? 0 : 1);
   }
   Readiness no_parent(-1);
-  const Status status = RunSupervisor(dir, processes, no_parent);
+  const Status status = RunSupervisor(dir, layout.children, no_parent);
   int wait_status = 0;
   (void)::waitpid(child, &wait_status, 0);
   if (!status.ok() || (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == 0)) return status;
@@ -106,14 +157,8 @@ Status RunInForeground(const std::string& dir, const ClusterPlan& plan,
 }
 
 // Applications would hang on a mount whose cluster has stopped.
-Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
-  constexpr Duration kMdsTimeout = std::chrono::seconds(3);
-  ASSIGN_OR_RETURN(const auto servers, client::ParseMdsList(MdsList(plan)));
-  ASSIGN_OR_RETURN(auto mds, client::MdsClient::Create({.servers = servers,
-                                                        .tls = ClientTlsFiles(plan, dir),
-                                                        .attempt_limit = kMdsTimeout,
-                                                        .timeout = kMdsTimeout,
-                                                        .silence = kMdsTimeout}));
+Status CheckNothingIsMounted(const std::string& dir, const Layout& layout) {
+  ASSIGN_OR_RETURN(const auto mds, ConnectToMds(layout));
   const std::string host = fs::HostName();
   // A local mount that is missing from the mount table has just been unmounted. Give its process time to end
   // its session. If it does not, the record expires with the session.
@@ -147,26 +192,26 @@ Status CheckNothingIsMounted(const std::string& dir, const ClusterPlan& plan) {
 
 Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foreground,
                     const StartObserver& observer) {
-  ASSIGN_OR_RETURN(const std::string programs, server::FindServerPrograms());
+  RETURN_IF_ERROR(StatusOnly(server::FindServerPrograms()));
   ASSIGN_OR_RETURN(const bool existed, Disk::Posix().Exists(dir + kPlanFile));
   ASSIGN_OR_RETURN(const ClusterPlan plan, PrepareClusterDir(dir, spec));
-  auto processes = PlanProcesses(plan, dir, programs);
-  if (!existed) StartMetaserversInOrder(dir, &processes);
+  ASSIGN_OR_RETURN(Layout layout, ReadLayout(plan, dir));
+  if (!existed) StartMetaserversInOrder(dir, &layout.children);
   if (server::SupervisorStatus(dir)) {
     if (foreground)
       return {Code::kBusy, fmt::format("the cluster in {} is already running in the background", dir)};
     observer.on_progress("The cluster is already running in " + dir);
-    return AwaitClusterReady(dir, plan, processes, observer);
+    return AwaitClusterReady(dir, layout, observer);
   }
-  RETURN_IF_ERROR(server::CheckPortsAreFree("127.0.0.1", processes));
+  RETURN_IF_ERROR(server::CheckPortsAreFree("127.0.0.1", layout.children));
   observer.on_progress("Starting a cluster in " + dir);
-  if (foreground) return RunInForeground(dir, plan, processes, existed, observer);
+  if (foreground) return RunInForeground(dir, layout, existed, observer);
   RETURN_IF_ERROR(RunInBackground([&](Readiness& readiness) {
-    const Status status = RunSupervisor(dir, processes, readiness);
+    const Status status = RunSupervisor(dir, layout.children, readiness);
     readiness.Failed(status);
     return status.ok() ? 0 : 1;
   }));
-  const Status status = AwaitClusterReady(dir, plan, processes, observer);
+  const Status status = AwaitClusterReady(dir, layout, observer);
   if (status.ok()) return status;
   if (existed) {
     return {status.code(),
@@ -179,53 +224,60 @@ Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foregr
 }
 
 Status StopCluster(const std::string& dir, bool force) {
-  ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
-  if (const auto running = server::SupervisorStatus(dir); !running) return running.error();
-  if (!force) RETURN_IF_ERROR(CheckNothingIsMounted(dir, plan));
-  return server::CommandSupervisor(dir, "down");
+  RETURN_IF_ERROR(StatusOnly(LoadPlan(dir)));
+  RETURN_IF_ERROR(StatusOnly(server::SupervisorStatus(dir)));
+  const auto layout = LoadLayout(dir);
+  if (!force) RETURN_IF_ERROR(layout ? CheckNothingIsMounted(dir, *layout) : layout.error());
+  RETURN_IF_ERROR(server::CommandSupervisor(dir, "down"));
+  // A host that was started with `curvefs server start` is not a child of the supervisor.
+  for (const Server& server : layout ? layout->servers : std::vector<Server>()) {
+    if (!server.host.empty()) (void)server::CommandSupervisor(server.supervisor, "down");
+  }
+  return {};
+}
+
+Status KillProcess(const std::string& dir, const std::string& name) {
+  ASSIGN_OR_RETURN(const Layout layout, LoadLayout(dir));
+  return CommandProcess(dir, layout, "kill", name);
 }
 
 Status StartProcess(const std::string& dir, const std::string& name) {
-  ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
-  RETURN_IF_ERROR(server::CommandSupervisor(dir, "start", name));
-  const auto processes = PlanProcesses(plan, dir, "");
-  const auto process = std::ranges::find(processes, name, &ProcessPlan::name);
+  ASSIGN_OR_RETURN(const Layout layout, LoadLayout(dir));
+  RETURN_IF_ERROR(CommandProcess(dir, layout, "start", name));
   const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(60);
-  while (process != processes.end() && !server::IsReady(*process, ClientTlsFiles(plan, dir), plan.name)) {
-    if (Clock::System().Steady() > deadline) {
-      return {Code::kUnavailable, fmt::format("{} was started but is not ready yet; {}", name,
-                                              server::DescribeLogTail(process->log))};
+  for (const Server& server : layout.servers) {
+    if (server.process.name != name && server.host != name) continue;
+    while (!server::IsReady(server.process, layout.tls, layout.cluster_name)) {
+      if (Clock::System().Steady() > deadline) {
+        return {Code::kUnavailable,
+                fmt::format("{} was started but is not ready yet; {}", server.process.name,
+                            server::DescribeLogTail(server.process.log))};
+      }
+      SleepFor(kPollInterval);
     }
-    SleepFor(kPollInterval);
   }
   return {};
 }
 
 Result<nlohmann::ordered_json> GetClusterStatus(const std::string& dir) {
-  ASSIGN_OR_RETURN(const ClusterPlan plan, LoadPlan(dir));
-  ASSIGN_OR_RETURN(const auto states, server::SupervisorStatus(dir));
-  ASSIGN_OR_RETURN(const auto servers, client::ParseMdsList(MdsList(plan)));
-  ASSIGN_OR_RETURN(
-      auto mds, client::MdsClient::Create(
-                    {.servers = servers, .tls = ClientTlsFiles(plan, dir), .attempt_limit = kProbeTimeout}));
+  ASSIGN_OR_RETURN(const Layout layout, LoadLayout(dir));
+  RETURN_IF_ERROR(StatusOnly(server::SupervisorStatus(dir)));
+  ASSIGN_OR_RETURN(const auto mds, ConnectToMds(layout));
   const auto seen = mds->Probe();
   auto rows = nlohmann::ordered_json::array();
-  for (const ProcessPlan& process : PlanProcesses(plan, dir, "")) {
-    const auto found = std::ranges::find(states, process.name, &server::ProcessState::name);
-    if (found == states.end()) continue;
-    std::string state = found->state;
-    if (state == "running")
-      state = server::IsReady(process, ClientTlsFiles(plan, dir), plan.name) ? "ready" : "starting";
-    const auto as_mds = std::ranges::find(seen, process.address, &client::MdsProbe::address);
-    rows.push_back({{"name", process.name},
-                    {"state", state},
-                    {"pid", found->pid},
-                    {"restarts", found->restarts},
-                    {"address", process.address},
+  for (const Server& server : layout.servers) {
+    ASSIGN_OR_RETURN(const server::ProcessState state, Inspect(dir, layout, server));
+    const auto as_mds = std::ranges::find(seen, server.process.address, &client::MdsProbe::address);
+    rows.push_back({{"name", server.process.name},
+                    {"host", server.host},
+                    {"state", state.state},
+                    {"pid", state.pid},
+                    {"restarts", state.restarts},
+                    {"address", server.process.address},
                     {"leads", as_mds != seen.end() && as_mds->leads},
-                    {"log", process.log}});
+                    {"log", server.process.log}});
   }
-  return nlohmann::ordered_json{{"dir", dir}, {"mds", MdsList(plan)}, {"processes", std::move(rows)}};
+  return nlohmann::ordered_json{{"dir", dir}, {"mds", layout.mds}, {"processes", std::move(rows)}};
 }
 
 }  // namespace curvefs::devcluster

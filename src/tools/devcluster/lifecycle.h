@@ -16,7 +16,7 @@ namespace curvefs::devcluster {
 // fork or call _exit.
 struct StartObserver {
   std::function<void(const std::string& line)> on_progress;
-  std::function<void(const ClusterPlan&)> on_ready;
+  std::function<void(const Layout&)> on_ready;
 };
 
 // Starts the cluster in `dir`, and creates it first if the directory is missing or empty. Returns when all
@@ -29,7 +29,9 @@ Status StartCluster(const std::string& dir, const ClusterSpec& spec, bool foregr
 // Stops all processes and retains their data. Without `force`, returns kBusy if a file system is mounted.
 Status StopCluster(const std::string& dir, bool force);
 
-// Starts a process that was killed on purpose, and waits up to a minute until it is ready.
+// Kills a server or a whole host, which then stays down. Returns kNotFound for an unknown name.
+Status KillProcess(const std::string& dir, const std::string& name);
+// Starts what KillProcess has killed, and waits up to a minute until it is ready.
 Status StartProcess(const std::string& dir, const std::string& name);
 
 // Returns the output of `curvefs cluster status --json`, or kNotFound if the cluster is not running. The

@@ -4,13 +4,14 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "tools/server/host.h"
 
 namespace curvefs::devcluster {
 namespace {
 
 using Json = nlohmann::ordered_json;
 
-constexpr uint32_t kFormat = 1;
+constexpr uint32_t kSeparateFormat = 1, kHostsFormat = 2;
 // Port offsets from `base`. An etcd member and an MDS use two ports each, and a metaserver uses three.
 constexpr uint16_t kMdsFrom = 2 * kMaxEtcdMembers;
 constexpr uint16_t kMetaserversFrom = kMdsFrom + 2 * kMaxMdsServers;
@@ -72,7 +73,7 @@ server::HostPlan PlanHost(const ClusterPlan& p, uint32_t n, const std::string& d
                 .etcd_client = etcd,
                 .console = after(p.base, kConsoleAt),
                 .etcd_health = after(p.base + kEtcdHealthFrom, static_cast<int>(n) - 1)},
-      .mds = MdsList(p),
+      .mds = JoinNumbered(p.mds, [&](uint32_t i) { return LoopbackAddress(MdsPort(p, i)); }),
       .etcd_clients = JoinNumbered(p.etcd, [&](uint32_t i) { return LoopbackAddress(EtcdPort(p, i)); }),
       .etcd_name = fmt::format("etcd{}", n),
       .etcd_members = JoinNumbered(p.etcd,
@@ -94,6 +95,32 @@ server::HostPlan PlanHost(const ClusterPlan& p, uint32_t n, const std::string& d
   return host;
 }
 
+Status AddHost(const std::string& cluster_dir, uint32_t n, Layout* layout) {
+  const std::string name = fmt::format("host{}", n),
+                    dir = fmt::format("{}{}/{}", cluster_dir, kHostsDir, name);
+  const auto file = server::ReadHostFile(dir);
+  if (!file) return file.error() == Code::kNotFound ? Status() : file.error();
+  ASSIGN_OR_RETURN(const server::HostPlan host, server::PlanHost(dir, *file));
+  const bool first = layout->children.empty();
+  if (first) layout->tls = host.tls;
+  ProcessPlan service{
+      .name = name,
+      .kind = ProcessKind::kHost,
+      .command = {host.programs + "/curvefs", "server", "start", "--foreground", "--dir", dir},
+      .log = fmt::format("{}/log/{}.log", cluster_dir, name)};
+  using enum ProcessKind;
+  for (const ProcessKind kind : {kEtcd, kMds, kMetaserver, kConsole}) {
+    ProcessPlan process = host.Process(kind);
+    const std::string local_name = process.name;
+    service.ports.insert(service.ports.end(), process.ports.begin(), process.ports.end());
+    process.log = service.log;
+    if (kind != kConsole) process.name += std::to_string(n);
+    if (kind != kConsole || first) layout->servers.push_back({process, name, dir, local_name});
+  }
+  layout->children.push_back(service);
+  return {};
+}
+
 }  // namespace
 
 Status CheckPlan(const ClusterPlan& p) {
@@ -108,12 +135,12 @@ Status CheckPlan(const ClusterPlan& p) {
             fmt::format("--metaservers must be 1 to {}, not {}", kMaxMetaservers, p.metaservers)};
   if (p.base < 1024 || p.base > UINT16_MAX - kPortCount)
     return {Code::kInvalid, fmt::format("base port {} is out of range", p.base)};
-  if (p.name.empty()) return {Code::kInvalid, "the cluster name is empty"};
+  if (p.name.empty() && !p.hosts) return {Code::kInvalid, "the cluster name is empty"};
   return {};
 }
 
 std::string FormatPlan(const ClusterPlan& p) {
-  Json j{{"curvefs_cluster", kFormat},
+  Json j{{"curvefs_cluster", p.hosts ? kHostsFormat : kSeparateFormat},
          {"name", p.name},
          {"base_port", p.base},
          {"etcd", p.etcd},
@@ -130,7 +157,7 @@ Result<ClusterPlan> ParsePlan(std::string_view text) {
   };
   if (!j.is_object() || number("curvefs_cluster") == 0)
     return Fail(Code::kCorrupt, "not a cluster description");
-  if (number("curvefs_cluster") > kFormat)
+  if (number("curvefs_cluster") > kHostsFormat)
     return Fail(Code::kUnsupportedVersion, "written by a newer version of curvefs; use that version");
   for (const char* key : {"base_port", "etcd", "mds", "metaservers"}) {
     if (number(key) > UINT16_MAX) return Fail(Code::kCorrupt, fmt::format("'{}' is out of range", key));
@@ -140,7 +167,8 @@ Result<ClusterPlan> ParsePlan(std::string_view text) {
                 .etcd = static_cast<uint32_t>(number("etcd")),
                 .mds = static_cast<uint32_t>(number("mds")),
                 .metaservers = static_cast<uint32_t>(number("metaservers")),
-                .tls = j.contains("tls") && j["tls"].is_boolean() && j["tls"].get<bool>()};
+                .tls = j.contains("tls") && j["tls"].is_boolean() && j["tls"].get<bool>(),
+                .hosts = number("curvefs_cluster") == kHostsFormat};
   if (Status s = CheckPlan(p); !s.ok()) return Fail(Code::kCorrupt, s.message());
   return p;
 }
@@ -169,16 +197,27 @@ std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::strin
   return all;
 }
 
-std::string ConsoleUrl(const ClusterPlan& plan) {
-  return fmt::format("http://{}/", LoopbackAddress(static_cast<uint16_t>(plan.base + kConsoleAt)));
-}
-
-net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir) {
-  return plan.tls ? TlsOf(dir, "client") : net::TlsFiles();
-}
-
-std::string MdsList(const ClusterPlan& plan) {
-  return JoinNumbered(plan.mds, [&](uint32_t n) { return LoopbackAddress(MdsPort(plan, n)); });
+Result<Layout> ReadLayout(const ClusterPlan& plan, const std::string& dir) {
+  Layout layout{.cluster_name = plan.name};
+  if (plan.hosts) {
+    for (uint32_t n = 1; n <= kHostCount; ++n) RETURN_IF_ERROR(AddHost(dir, n, &layout));
+    if (layout.children.empty())
+      return Fail(Code::kNotFound, fmt::format("{} contains no hosts", dir + kHostsDir));
+  } else {
+    ASSIGN_OR_RETURN(const std::string programs, server::FindServerPrograms());
+    layout.children = PlanProcesses(plan, dir, programs);
+    for (const ProcessPlan& process : layout.children)
+      layout.servers.push_back({process, "", dir, process.name});
+    if (plan.tls) layout.tls = TlsOf(dir, "client");
+  }
+  for (const Server& server : layout.servers) {
+    if (server.process.kind == ProcessKind::kMds)
+      layout.mds += (layout.mds.empty() ? "" : ",") + server.process.address;
+    if (server.process.kind != ProcessKind::kConsole) continue;
+    layout.console_url = fmt::format("http://{}/", server.process.address);
+    layout.console_token_file = server.supervisor + server::kConsoleTokenFile;
+  }
+  return layout;
 }
 
 }  // namespace curvefs::devcluster

@@ -1,6 +1,6 @@
-// The layout of a development cluster, which runs etcd, MDS servers and metaservers on the loopback interface
-// of one machine. The plan determines the command line, ports, data directory and log of every process. It is
-// stored in DIR/cluster.json, so that a restart brings up the same cluster.
+// The layout of a development cluster, which runs on the loopback interface of one machine. It consists
+// either of three hosts, each a `curvefs server`, or of separately run servers, as in version 0.1.0. The plan
+// is stored in DIR/cluster.json, so that a restart brings up the same cluster.
 #pragma once
 
 #include <cstdint>
@@ -17,14 +17,15 @@ using server::ProcessKind;
 using server::ProcessPlan;
 
 struct ClusterPlan {
-  std::string name;   // The cluster name, chosen at random.
+  std::string name;   // Chosen at random. Empty for hosts.
   uint16_t base = 0;  // The first of kPortCount consecutive ports.
   uint32_t etcd = 3, mds = 3, metaservers = 3;
-  bool tls = false;  // Whether all connections use TLS, with the certificates in DIR/tls.
+  bool tls = false;    // Whether all connections use TLS.
+  bool hosts = false;  // If true, the three counts are kHostCount.
   friend bool operator==(const ClusterPlan&, const ClusterPlan&) = default;
 };
 inline constexpr uint16_t kPortCount = 55;
-inline constexpr uint32_t kMaxEtcdMembers = 5, kMaxMdsServers = 5, kMaxMetaservers = 9;
+inline constexpr uint32_t kHostCount = 3, kMaxEtcdMembers = 5, kMaxMdsServers = 5, kMaxMetaservers = 9;
 
 // Returns kInvalid, with the reason, if a number of servers, the port range or the name is invalid.
 Status CheckPlan(const ClusterPlan& plan);
@@ -32,16 +33,30 @@ Status CheckPlan(const ClusterPlan& plan);
 std::string FormatPlan(const ClusterPlan& plan);
 Result<ClusterPlan> ParsePlan(std::string_view text);
 
-// Returns the processes in start order. `programs` is the directory of the CurveFS programs.
+// Returns the separately run servers in start order. `programs` is the directory of the CurveFS programs.
 std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::string& dir,
                                        const std::string& programs);
-// Returns the addresses of all MDS servers, separated by commas.
-std::string MdsList(const ClusterPlan& plan);
 
-std::string ConsoleUrl(const ClusterPlan& plan);
+// An etcd member, an MDS, a metaserver or the console.
+struct Server {
+  ProcessPlan process;     // Its name is unique in the cluster.
+  std::string host;        // Empty if it is run separately.
+  std::string supervisor;  // The directory of its supervisor.
+  std::string local_name;  // Its name for that supervisor.
+};
+struct Layout {
+  std::vector<ProcessPlan> children;  // What the cluster's own supervisor runs.
+  std::vector<Server> servers;
+  std::string cluster_name;
+  std::string mds;    // The addresses of the MDS servers, separated by commas.
+  net::TlsFiles tls;  // For administrative commands.
+  std::string console_url, console_token_file;
+};
+// Omits the hosts that have been removed. Returns kNotFound if none is left, or if a program is not
+// installed.
+Result<Layout> ReadLayout(const ClusterPlan& plan, const std::string& dir);
 
-// Returns the TLS files for administrative commands, or none if the cluster does not use TLS.
-net::TlsFiles ClientTlsFiles(const ClusterPlan& plan, const std::string& dir);
+inline constexpr char kHostsDir[] = "/hosts";  // Relative to DIR. It contains host1, host2 and host3.
 
 // Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
 inline constexpr const char* kEtcdClientSuffix = "-etcd";

@@ -18,6 +18,8 @@ TEST(ClusterPlanTest, RoundTripsAndRejectsCorruptFiles) {
   auto read = ParsePlan(FormatPlan(plan));
   ASSERT_TRUE(read) << read.error().ToString();
   EXPECT_EQ(*read, plan);
+  const ClusterPlan hosts{.base = 20000, .hosts = true};
+  EXPECT_EQ(*ParsePlan(FormatPlan(hosts)), hosts);
   for (
       const char* text :
       {"", "{}", "[]", "nonsense", R"({"curvefs_cluster": 1})",
@@ -27,7 +29,7 @@ TEST(ClusterPlanTest, RoundTripsAndRejectsCorruptFiles) {
     ASSERT_FALSE(bad) << text;
     EXPECT_EQ(bad.error().code(), Code::kCorrupt) << text;
   }
-  EXPECT_EQ(ParsePlan(R"({"curvefs_cluster": 2})").error().code(), Code::kUnsupportedVersion);
+  EXPECT_EQ(ParsePlan(R"({"curvefs_cluster": 3})").error().code(), Code::kUnsupportedVersion);
 }
 
 TEST(ClusterPlanTest, RejectsInvalidCountsAndPorts) {
@@ -45,10 +47,8 @@ TEST(ClusterPlanTest, RejectsInvalidCountsAndPorts) {
 
 TEST(ClusterPlanTest, TlsCoversEverythingExceptEtcdHealth) {
   ClusterPlan plan = SamplePlan();
-  EXPECT_FALSE(ClientTlsFiles(plan, "/dir").given());
   plan.tls = true;
   EXPECT_EQ(*ParsePlan(FormatPlan(plan)), plan);
-  EXPECT_EQ(ClientTlsFiles(plan, "/dir").key, "/dir/tls/client.key");
   for (const ProcessPlan& p : PlanProcesses(plan, "/dir", "/bin")) {
     if (p.kind == ProcessKind::kConsole) continue;  // It is a client.
     auto has = [&](const std::string& text) { return std::ranges::find(p.command, text) != p.command.end(); };
@@ -91,7 +91,7 @@ TEST(ClusterPlanTest, ProcessesHaveDistinctPorts) {
   EXPECT_EQ(all.front().name, "etcd1");
   EXPECT_EQ(all[all.size() - 2].name, "metaserver9");
   EXPECT_EQ(all.back().name, "console");
-  EXPECT_EQ(MdsList(SamplePlan()), "127.0.0.1:20010,127.0.0.1:20012,127.0.0.1:20014");
+  EXPECT_EQ(all[kMaxEtcdMembers + 1].address, "127.0.0.1:20012");
 }
 
 }  // namespace

@@ -25,7 +25,7 @@ Result<std::string> CallEtcd(const HostPlan& own, const std::string& method,
 Status ChangeEtcd(const HostPlan& own, const EtcdChange& change) {
   if (change.kind == EtcdChange::kNone) return {};
   etcdserverpb::MemberAddRequest add;
-  add.add_peerurls(change.peer_url);
+  add.add_peerurls(own.EtcdUrl(change.peer));
   add.set_islearner(true);
   etcdserverpb::MemberRequest member;
   member.set_id(change.id);
@@ -34,7 +34,7 @@ Status ChangeEtcd(const HostPlan& own, const EtcdChange& change) {
                                                                     : "MemberRemove";
   RETURN_IF_ERROR(StatusOnly(change.kind == EtcdChange::kAddLearner ? CallEtcd(own, method, add)
                                                                     : CallEtcd(own, method, member)));
-  LogInfo("changed the members of etcd", {{"change", method}, {"member", change.peer_url}});
+  LogInfo("changed the members of etcd", {{"change", method}, {"member", change.peer}});
   return {};
 }
 

@@ -50,58 +50,9 @@ std::string AddressesOf(const proto::Membership& membership) {
   return absl::StrJoin(addresses, ",");
 }
 
-Result<HostPlan> PlanHost(const std::string& dir, const proto::HostFile& file) {
-  const std::string machine = net::ParseAddress(file.host().address()).value_or(net::Address()).host;
-  HostPlan plan{.dir = dir,
-                // A name may resolve to a loopback address here, and an address may belong to a NAT gateway.
-                .listen_host = CanListen({machine, 0}) ? machine
-                               : machine.contains(':') ? "::"
-                                                       : "0.0.0.0",
-                .advertised_host = machine,
-                .ports = PortsOf(file.host()),
-                .mds = AddressesOf(file.membership()),
-                .etcd_name = HexEncode(net::TokenHash(file.host().address()).substr(0, 8)),
-                .tls = client::CredentialFiles(dir + kHostTlsDir),
-                .etcd_tls = {dir + "/tls/etcd-ca.pem", dir + "/tls/etcd.pem", dir + "/tls/etcd.pem"}};
-  ASSIGN_OR_RETURN(plan.programs, FindServerPrograms());
-  plan.etcd_clients = fmt::format("127.0.0.1:{}", plan.ports.etcd_client);
-  for (const proto::Host& host : file.membership().host()) {
-    if (host.role() == proto::Host::METASERVER && !host.reinstalled()) continue;
-    plan.etcd_members +=
-        fmt::format("{}{}={}", plan.etcd_members.empty() ? "" : ",",
-                    HexEncode(net::TokenHash(host.address()).substr(0, 8)), EtcdPeerUrl(host));
-  }
-  // A peer need not connect from the address in its certificate. The authority admits only hosts anyway.
-  plan.etcd_options = {
-      {"initial-cluster-state", file.membership().version() == 0 ? "new" : "existing"},
-      {"initial-cluster-token", HexEncode(net::TokenHash(file.membership().authorities().etcd().root()))},
-      {"experimental-peer-skip-client-san-verification", "true"},
-      {"enable-grpc-gateway", "false"},
-      {"log-level", "warn"}};
-  plan.mds_options = {{"invitations", "true"}, {"require-tokens", "true"}};
-  plan.metaserver_options = {{"zone", file.host().zone()}, {"host-name", file.host().name()}};
-  config::MdsConfig mds;
-  config::MetaserverConfig metaserver;
-  constexpr std::string_view kManaged[] = {
-      "dir",  "etcd",      "mds", "listen",      "grpc-listen",    "advertise",       "cluster",
-      "zone", "host-name", "id",  "invitations", "require-tokens", "master-key-file", "log-file"};
-  for (const proto::HostFile::Option& option : file.option()) {
-    const std::string& name = option.name();
-    const config::Option* for_mds = config::FindOption(config::MdsOptionTable(), name);
-    const config::Option* for_metaserver = config::FindOption(config::MetaserverOptionTable(), name);
-    if ((!for_mds && !for_metaserver) || name.contains('_') || name.starts_with("tls-") ||
-        name.starts_with("etcd-") || std::ranges::count(kManaged, name) > 0 ||
-        (name == "metrics" && option.value() != "off"))
-      return Fail(
-          Code::kInvalid,
-          fmt::format("'{}' is not an option of the MDS or the metaserver that a host can set", name));
-    if (for_mds) RETURN_IF_ERROR(config::SetOption(&mds, *for_mds, plan.mds_options[name] = option.value()));
-    if (for_metaserver)
-      RETURN_IF_ERROR(
-          config::SetOption(&metaserver, *for_metaserver, plan.metaserver_options[name] = option.value()));
-  }
-  plan.election_timeout = mds.election_timeout;
-  return plan;
+net::TlsFiles HostTlsFiles(const std::string& dir, bool etcd) {
+  if (!etcd) return client::CredentialFiles(dir + kHostTlsDir);
+  return {dir + "/tls/etcd-ca.pem", dir + "/tls/etcd.pem", dir + "/tls/etcd.pem"};
 }
 
 Status ApplyOptions(const std::string& dir, const HostOptions& given, proto::HostFile* file) {
@@ -155,10 +106,13 @@ Result<proto::HostFile> OpenHostDir(const std::string& dir, const HostOptions& o
   }
   file = proto::HostFile();
   file->set_format(kHostFormat);
+  file->set_insecure(options.insecure);
   ASSIGN_OR_RETURN(*file->mutable_secret(), net::NewToken());
   proto::Host& host = *file->mutable_host();
   host.set_address(address.ToString());
-  host.set_name(address.port == kDefaultPort ? address.host : host.address());
+  host.set_name(!options.name.empty()          ? options.name
+                : address.port == kDefaultPort ? address.host
+                                               : host.address());
   host.set_zone(options.zone.empty() ? host.name() : options.zone);
   RETURN_IF_ERROR(ApplyOptions(dir, options, &*file));
   ASSIGN_OR_RETURN(const HostPlan plan, PlanHost(dir, *file));
@@ -166,6 +120,27 @@ Result<proto::HostFile> OpenHostDir(const std::string& dir, const HostOptions& o
   RETURN_IF_ERROR(CheckPortsAreFree(plan.listen_host,
                                     {plan.Process(kEtcd), plan.Process(kMds), plan.Process(kMetaserver)}));
   return file;
+}
+
+Status FoundCluster(std::map<std::string, proto::HostFile> files_by_dir, Duration certificate_lifetime) {
+  proto::Membership membership;
+  for (const auto& [dir, file] : files_by_dir) {
+    proto::Host& host = *membership.add_host() = file.host();
+    host.set_role(proto::Host::VOTER);
+    host.set_secret_hash(net::TokenHash(file.secret()));
+  }
+  membership.set_certificate_lifetime_s(
+      static_cast<uint32_t>(certificate_lifetime / std::chrono::seconds(1)));
+  RETURN_IF_ERROR(ReplaceAuthorities(&membership));
+  membership.set_sole_generation(membership.generation());
+  ASSIGN_OR_RETURN(const std::string master_key, net::NewToken());
+  for (auto& [dir, file] : files_by_dir) {
+    *file.mutable_membership() = membership;
+    file.set_first_host(true);
+    file.set_master_key(master_key);
+    RETURN_IF_ERROR(WriteHostFile(dir, file));
+  }
+  return {};
 }
 
 // Lets a command be repeated while the service that it has started runs.
@@ -246,6 +221,7 @@ class Agent {
   // Returns when the host has been removed.
   void Run() {
     SteadyTime failing_since = SteadyTime::max(), changed_at{};
+    const SteadyTime started_at = Clock::System().Steady();
     for (uint64_t version = 0;;) {
       // A host with a full disk must still start its servers, and must still report.
       const Status applied = Apply(), synchronized = Synchronize();
@@ -260,8 +236,10 @@ class Agent {
       if (std::exchange(version, membership().version()) != membership().version() || !s.ok() ||
           !report_.ready())
         changed_at = now;
-      SleepFor(std::chrono::milliseconds((now - changed_at < std::chrono::seconds(10) ? 400 : 2000) +
-                                         10 * membership().host_size()));
+      constexpr Duration kRecent = std::chrono::seconds(10);
+      const bool starting = !report_.ready() && now - started_at < kRecent;
+      const int pause_ms = starting ? 50 : now - changed_at < kRecent ? 400 : 2000;
+      SleepFor(std::chrono::milliseconds(pause_ms + 10 * membership().host_size()));
     }
   }
 
@@ -276,7 +254,7 @@ class Agent {
     for (const bool etcd : {false, true}) {
       const proto::AuthorityKeys& keys =
           etcd ? membership().authorities().etcd() : membership().authorities().cluster();
-      const net::TlsFiles& files = etcd ? plan.etcd_tls : plan.tls;
+      const net::TlsFiles files = HostTlsFiles(dir_, etcd);
       RETURN_IF_ERROR(WritePrivateFile(files.ca, keys.root() + keys.previous_roots()));
       if (!due) continue;
       net::Authority::Subject subject{"host " + file_.host().name(), {plan.advertised_host}};
@@ -329,6 +307,14 @@ class Agent {
     return false;
   }
 
+  // Hosts that found a cluster together register in turn, so that the metaserver of the Nth has the id N.
+  bool AwaitsEarlierFounder() const {
+    const auto first = std::ranges::find_if(membership().host(), [&](const proto::Host& host) {
+      return &host == &own() || !(host.report().ready() || host.report().silent());
+    });
+    return own().joined_s() == 0 && &*first != &own() && Disk::Posix().Exists(dir_ + "/metaserver") == false;
+  }
+
   Status Apply() {
     ASSIGN_OR_RETURN(plan_, PlanHost(dir_, file_));
     const Status written = WriteCredentials(plan_);
@@ -341,7 +327,7 @@ class Agent {
     if (etcd.value_or(true) && own().role() == proto::Host::VOTER && !resigned_)
       processes.push_back(plan_.Process(ProcessKind::kMds));
     // Probes ask the metaserver, so it must not start before the MDS has stored the membership.
-    const bool founded = membership().version() != 0;
+    const bool founded = membership().version() != 0 && !AwaitsEarlierFounder();
     if (founded && !file_.recovering()) processes.push_back(plan_.Process(ProcessKind::kMetaserver));
     RETURN_IF_ERROR(SetProcesses(dir_, processes));
     // etcd reads its trusted authorities only at startup, and a removed host may still have connections.
@@ -371,8 +357,9 @@ class Agent {
   }
 
   Status Synchronize() {
-    const std::pair target(plan_.mds,
-                           net::Authority::FingerprintOf(membership().authorities().cluster().root()));
+    const std::pair target(
+        plan_.mds,
+        file_.insecure() ? "" : net::Authority::FingerprintOf(membership().authorities().cluster().root()));
     if (!mds_ || std::exchange(target_, target) != target) {
       ASSIGN_OR_RETURN(mds_, ConnectAnonymously(target.first, target.second));
     }
@@ -431,6 +418,68 @@ Result<proto::HostFile> ReadHostFile(const std::string& dir) {
   return file;
 }
 
+Result<HostPlan> PlanHost(const std::string& dir, const proto::HostFile& file) {
+  const std::string machine = net::ParseAddress(file.host().address()).value_or(net::Address()).host;
+  HostPlan plan{.dir = dir,
+                // A name may resolve to a loopback address here, and an address may belong to a NAT gateway.
+                .listen_host = CanListen({machine, 0}) ? machine
+                               : machine.contains(':') ? "::"
+                                                       : "0.0.0.0",
+                .advertised_host = machine,
+                .ports = PortsOf(file.host()),
+                .mds = AddressesOf(file.membership()),
+                .etcd_name = HexEncode(net::TokenHash(file.host().address()).substr(0, 8))};
+  if (!file.insecure()) {
+    plan.tls = HostTlsFiles(dir, /*etcd=*/false);
+    plan.etcd_tls = HostTlsFiles(dir, /*etcd=*/true);
+  }
+  ASSIGN_OR_RETURN(plan.programs, FindServerPrograms());
+  plan.etcd_clients = fmt::format("127.0.0.1:{}", plan.ports.etcd_client);
+  for (const proto::Host& host : file.membership().host()) {
+    if (host.role() == proto::Host::METASERVER && !host.reinstalled()) continue;
+    plan.etcd_members += fmt::format("{}{}={}", plan.etcd_members.empty() ? "" : ",",
+                                     HexEncode(net::TokenHash(host.address()).substr(0, 8)),
+                                     plan.EtcdUrl(EtcdPeerAddress(host)));
+  }
+  // A peer need not connect from the address in its certificate. The authority admits only hosts anyway.
+  plan.etcd_options = {
+      {"initial-cluster-state", file.membership().version() == 0 ? "new" : "existing"},
+      {"initial-cluster-token", HexEncode(net::TokenHash(file.membership().authorities().etcd().root()))},
+      {"experimental-peer-skip-client-san-verification", "true"},
+      {"enable-grpc-gateway", "false"},
+      {"log-level", "warn"}};
+  plan.mds_options = {{"invitations", "true"}, {"require-tokens", file.insecure() ? "false" : "true"}};
+  plan.metaserver_options = {{"zone", file.host().zone()}, {"host-name", file.host().name()}};
+  config::MdsConfig mds;
+  config::MetaserverConfig metaserver;
+  constexpr std::string_view kManaged[] = {
+      "dir",  "etcd",      "mds", "listen",      "grpc-listen",    "advertise",       "cluster",
+      "zone", "host-name", "id",  "invitations", "require-tokens", "master-key-file", "log-file"};
+  for (const proto::HostFile::Option& option : file.option()) {
+    const std::string& name = option.name();
+    const config::Option* for_mds = config::FindOption(config::MdsOptionTable(), name);
+    const config::Option* for_metaserver = config::FindOption(config::MetaserverOptionTable(), name);
+    if ((!for_mds && !for_metaserver) || name.contains('_') || name.starts_with("tls-") ||
+        name.starts_with("etcd-") || std::ranges::count(kManaged, name) > 0 ||
+        (name == "metrics" && option.value() != "off"))
+      return Fail(
+          Code::kInvalid,
+          fmt::format("'{}' is not an option of the MDS or the metaserver that a host can set", name));
+    if (for_mds) RETURN_IF_ERROR(config::SetOption(&mds, *for_mds, plan.mds_options[name] = option.value()));
+    if (for_metaserver)
+      RETURN_IF_ERROR(
+          config::SetOption(&metaserver, *for_metaserver, plan.metaserver_options[name] = option.value()));
+  }
+  plan.election_timeout = mds.election_timeout;
+  return plan;
+}
+
+HostAccess ReadHostAccess(const std::string& dir) {
+  const net::TlsFiles tls = HostTlsFiles(dir, /*etcd=*/false);
+  const auto file = ReadHostFile(dir);
+  return {net::ReadKnownServers(tls), file && file->insecure() ? net::TlsFiles() : tls};
+}
+
 Status InitHost(const std::string& dir, const HostOptions& options) {
   if (options.certificate_lifetime < std::chrono::minutes(1) ||
       options.certificate_lifetime > std::chrono::years(1))
@@ -442,17 +491,16 @@ Status InitHost(const std::string& dir, const HostOptions& options) {
   if (ReadHostFile(dir))
     return {Code::kExists,
             fmt::format("{} has begun to join a cluster; repeat that, or empty the directory", dir)};
-  proto::Membership& membership = *file.mutable_membership();
-  proto::Host& host = *membership.add_host() = file.host();
-  host.set_role(proto::Host::VOTER);
-  host.set_secret_hash(net::TokenHash(file.secret()));
-  membership.set_certificate_lifetime_s(
-      static_cast<uint32_t>(options.certificate_lifetime / std::chrono::seconds(1)));
-  RETURN_IF_ERROR(ReplaceAuthorities(&membership));
-  membership.set_sole_generation(membership.generation());
-  file.set_first_host(true);
-  ASSIGN_OR_RETURN(*file.mutable_master_key(), net::NewToken());
-  return WriteHostFile(dir, file);
+  return FoundCluster({{dir, file}}, options.certificate_lifetime);
+}
+
+Status InitHostsTogether(const std::map<std::string, HostOptions>& hosts_by_dir) {
+  std::map<std::string, proto::HostFile> files;
+  for (const auto& [dir, options] : hosts_by_dir) {
+    RETURN_IF_ERROR(MakePrivateDirectory(Disk::Posix(), dir));
+    ASSIGN_OR_RETURN(files[dir], OpenHostDir(dir, options, ""));
+  }
+  return FoundCluster(std::move(files), hosts_by_dir.begin()->second.certificate_lifetime);
 }
 
 Status JoinHost(const std::string& dir, const HostOptions& options, const client::Invitation& invitation) {

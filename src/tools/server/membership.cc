@@ -66,9 +66,9 @@ HostPorts PortsOf(const Host& host) {
   return {at(0), at(1), at(2), at(3), at(4), at(5), at(6), at(kPortsPerHost - 1)};
 }
 
-std::string EtcdPeerUrl(const Host& host) {
+std::string EtcdPeerAddress(const Host& host) {
   const std::string machine = net::ParseAddress(host.address()).value_or(net::Address()).host;
-  return "https://" + net::Address{machine, PortsOf(host).etcd_peer}.ToString();
+  return net::Address{machine, PortsOf(host).etcd_peer}.ToString();
 }
 
 const Host* FindHost(const proto::Membership& membership, const std::string& name) {
@@ -81,7 +81,8 @@ bool RecordEtcdMembers(const EtcdMembers& members, proto::Membership* membership
   for (Host& host : *membership->mutable_host()) {
     const std::string before = host.SerializeAsString();
     const auto member = std::ranges::find_if(members, [&](const etcdserverpb::Member& m) {
-      return std::ranges::count(m.peerurls(), EtcdPeerUrl(host)) > 0;
+      return std::ranges::any_of(
+          m.peerurls(), [&](const std::string& url) { return url.ends_with("//" + EtcdPeerAddress(host)); });
     });
     const bool exists = member != members.end();
     host.set_reinstalled(exists && (host.reinstalled() || host.report().lost_etcd_id() == member->id()));
@@ -116,7 +117,7 @@ EtcdChange NextEtcdChange(const EtcdMembers& members, const proto::Membership& m
                  [](const Host& host) { return !host.report().heard() && !host.report().silent(); }))
     return {};
   const auto change = [](EtcdChange::Kind kind, const Host* host) {
-    return EtcdChange{kind, host->etcd_id(), EtcdPeerUrl(*host)};
+    return EtcdChange{kind, host->etcd_id(), EtcdPeerAddress(*host)};
   };
   const auto find_leaving = [&](bool alive) {
     return FindHostIf(membership, [&](const Host& host) {

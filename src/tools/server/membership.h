@@ -16,7 +16,7 @@ namespace curvefs::server {
 inline constexpr uint16_t kDefaultPort = 8300, kPortsPerHost = 8;
 // The first two ports are for clients, and the next two for other hosts.
 HostPorts PortsOf(const proto::Host& host);
-std::string EtcdPeerUrl(const proto::Host& host);
+std::string EtcdPeerAddress(const proto::Host& host);
 // Accepts a name or an address. Returns null if there is no such host.
 const proto::Host* FindHost(const proto::Membership& membership, const std::string& name);
 
@@ -26,8 +26,8 @@ bool RecordEtcdMembers(const EtcdMembers& members, proto::Membership* membership
 
 struct EtcdChange {
   enum Kind { kNone, kAddLearner, kPromote, kRemove } kind = kNone;
-  uint64_t id = 0;  // Not for kAddLearner.
-  std::string peer_url{};
+  uint64_t id = 0;     // Not for kAddLearner.
+  std::string peer{};  // For kAddLearner, HOST:PORT. Otherwise only for the log.
 };
 // Returns the next step toward three voters on hosts that are not leaving. RecordEtcdMembers must have been
 // applied.

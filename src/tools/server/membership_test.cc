@@ -16,7 +16,7 @@ struct HostModel {
   HostModel() {
     auto& first = *members.Add();
     first.set_id(++last_id);
-    first.add_peerurls(EtcdPeerUrl(Join()));
+    first.add_peerurls("https://" + EtcdPeerAddress(Join()));
     RecordEtcdMembers(members, &membership);
   }
 
@@ -56,7 +56,7 @@ struct HostModel {
       auto& added = *members.Add();
       added.set_id(++last_id);
       added.set_islearner(true);
-      added.add_peerurls(change.peer_url);
+      added.add_peerurls("https://" + change.peer);
     }
     RecordEtcdMembers(members, &membership);
   }

@@ -37,16 +37,15 @@ std::string OnLoopback(uint16_t port) {
 ProcessPlan PlanEtcd(const HostPlan& host) {
   const HostPorts& ports = host.ports;
   const net::TlsFiles& tls = host.etcd_tls;
-  const std::string scheme = tls.given() ? "https://" : "http://",
-                    client = scheme + OnLoopback(ports.etcd_client);
+  const std::string client = host.EtcdUrl(OnLoopback(ports.etcd_client));
   const int64_t election_ms = host.election_timeout / std::chrono::milliseconds(1);
   HostPlan::Options options = host.etcd_options;
   options.insert({{"name", host.etcd_name},
                   {"data-dir", host.dir + "/etcd" + host.suffix},
                   {"listen-client-urls", client},
                   {"advertise-client-urls", client},
-                  {"listen-peer-urls", scheme + At(host.listen_host, ports.etcd_peer)},
-                  {"initial-advertise-peer-urls", scheme + At(host.advertised_host, ports.etcd_peer)},
+                  {"listen-peer-urls", host.EtcdUrl(At(host.listen_host, ports.etcd_peer))},
+                  {"initial-advertise-peer-urls", host.EtcdUrl(At(host.advertised_host, ports.etcd_peer))},
                   {"initial-cluster", host.etcd_members},
                   {"heartbeat-interval", std::to_string(election_ms / 10)},
                   {"election-timeout", std::to_string(election_ms)},
@@ -152,8 +151,10 @@ bool IsReady(const ProcessPlan& process, const net::TlsFiles& tls, const std::st
   const auto address = net::ParseAddress(process.address);
   if (!address) return false;
   switch (process.kind) {
+    case ProcessKind::kHost:
+      break;
     case ProcessKind::kEtcd:
-      return HttpResponseContains(process.health, "/health", "\"health\":\"true\"");
+      return process.health == 0 || HttpResponseContains(process.health, "/health", "\"health\":\"true\"");
     case ProcessKind::kConsole:
       return HttpResponseContains(process.health, "/health", "serving");
     case ProcessKind::kMds: {

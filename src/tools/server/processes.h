@@ -12,7 +12,8 @@
 
 namespace curvefs::server {
 
-enum class ProcessKind { kEtcd, kMds, kMetaserver, kConsole };
+// kHost is a whole `curvefs server`. As under systemd, it is not restarted after it has exited successfully.
+enum class ProcessKind { kEtcd, kMds, kMetaserver, kConsole, kHost };
 struct ProcessPlan {
   std::string name;  // For example, "etcd", "mds2" or "console".
   ProcessKind kind = ProcessKind::kEtcd;
@@ -32,7 +33,10 @@ struct HostPorts {
 struct HostPlan {
   using Options = std::map<std::string, std::string>;  // Without the leading dashes.
 
-  ProcessPlan Process(ProcessKind kind) const;
+  ProcessPlan Process(ProcessKind kind) const;  // `kind` must not be kHost.
+  std::string EtcdUrl(const std::string& address) const {
+    return (etcd_tls.given() ? "https://" : "http://") + address;
+  }
 
   std::string programs;  // The directory of the CurveFS programs.
   std::string dir;
@@ -57,7 +61,8 @@ Result<std::string> FindServerPrograms();
 // Returns kBusy if another program listens on one of their ports.
 Status CheckPortsAreFree(const std::string& host, const std::vector<ProcessPlan>& processes);
 // etcd is ready when it has a leader, an MDS when it knows the MDS leader, and a metaserver when it replies.
-// `cluster` is the name that the metaserver has, if any. Blocks for a few seconds at most.
+// etcd without a health port counts as ready, because its MDS is not ready before it. `cluster` is the name
+// that the metaserver has, if any. Blocks for a few seconds at most.
 bool IsReady(const ProcessPlan& process, const net::TlsFiles& tls, const std::string& cluster);
 // Returns the last three lines of a log for an error message.
 std::string DescribeLogTail(const std::string& path);

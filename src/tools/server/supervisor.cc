@@ -31,7 +31,9 @@ using Json = nlohmann::ordered_json;
 
 constexpr Duration kMinBackoff = std::chrono::milliseconds(500), kMaxBackoff = std::chrono::seconds(10);
 constexpr Duration kBackoffResetUptime = std::chrono::seconds(30);
-constexpr Duration kStopTimeout = std::chrono::seconds(15);  // Of each shutdown phase, until SIGKILL.
+constexpr Duration kStopTimeout = std::chrono::seconds(15);  // From SIGTERM until SIGKILL.
+// An etcd leader hands over within milliseconds, but waits for many seconds if its successor is exiting too.
+constexpr Duration kEtcdStopTimeout = std::chrono::seconds(2);
 constexpr Duration kStartAfterPollInterval = std::chrono::milliseconds(20);
 constexpr off_t kLogBytes = 10 << 20;
 
@@ -187,6 +189,7 @@ class Supervisor {
     for (Child& child : children_) {
       int status = 0;
       if (child.pid == 0 || ::waitpid(child.pid, &status, WNOHANG) != child.pid) continue;
+      if (child.plan.kind == ProcessKind::kHost && status == 0) child.wanted = false;
       OnExit(child, WIFEXITED(status) ? fmt::format("exit code {}", WEXITSTATUS(status))
                                       : fmt::format("signal {}", ::strsignal(WTERMSIG(status))));
     }
@@ -238,16 +241,10 @@ class Supervisor {
   }
   void EnterPhase(Phase phase) {
     phase_ = phase;
-    phase_deadline_ = now() + kStopTimeout;
-    SendSigterm();
-  }
-  // etcd members are stopped one at a time. The leader transfers its leadership before it exits, and waits
-  // seven seconds if the target is exiting too.
-  void SendSigterm() {
+    phase_deadline_ = now() + (phase == Phase::kStoppingEtcd ? kEtcdStopTimeout : kStopTimeout);
     for (Child& child : children_) {
       if (child.pid == 0 || !StopsInThisPhase(child)) continue;
       if (!std::exchange(child.sigterm_sent, true)) ::kill(child.pid, SIGTERM);
-      if (phase_ == Phase::kStoppingEtcd) return;
     }
   }
 
@@ -272,8 +269,7 @@ class Supervisor {
       any_running = true;
       if (now() > phase_deadline_) ::kill(child.pid, SIGKILL);
     }
-    if (!any_running && phase_ == Phase::kStoppingServers) return EnterPhase(Phase::kStoppingEtcd);
-    SendSigterm();
+    if (!any_running && phase_ == Phase::kStoppingServers) EnterPhase(Phase::kStoppingEtcd);
   }
 
   bool AllStopped() const {

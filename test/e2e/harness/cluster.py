@@ -37,12 +37,11 @@ class Cluster:
         return json.loads(self.curvefs(*args, "--json", **options).stdout)
 
     def up(self, *options):
-        """Starts the cluster. A new one has three processes of each kind unless `options` say otherwise."""
+        """Starts the cluster. A new one has three hosts, unless `options` give numbers of separately run servers."""
         info = self.box.json("cluster", "up", *options, self.dir)
         self.mds, self.name = info["mds"], info["name"]
         self.env["CURVEFS_MDS"] = self.mds
-        if (self.dir / "tls").exists():
-            self.env.update(CURVEFS_TLS_CA=self.dir / "tls/cluster-ca.pem", **self.certificate("client"))
+        self.env.update({f"CURVEFS_TLS_{name.upper()}": Path(path) for name, path in info.get("tls", {}).items()})
         return self
 
     def up_small(self, *options):
@@ -65,16 +64,24 @@ class Cluster:
         return {name: row["pid"] for name, row in self.processes().items() if row.get("pid") and name != "console"}
 
     def supervisor_pid(self):
-        return system.parent_of(next(iter(self.pids().values())))
+        """Returns the process whose death kills all servers."""
+        row = next(row for row in self.processes().values() if row["pid"])
+        parent = system.parent_of(row["pid"])
+        return system.parent_of(parent) if row["host"] else parent
+
+    def dir_of(self, name):
+        """Returns the directory of a metaserver or an etcd member."""
+        return self.dir / f"hosts/host{name[-1]}/{name[:-1]}" if (self.dir / "hosts").exists() else self.dir / name
 
     def process_at(self, address):
         return next(name for name, row in self.processes().items() if row["address"] == address)
 
     def kill(self, *names):
-        """Kills processes. The supervisor does not restart them."""
+        """Kills processes or hosts. The supervisor does not restart them."""
         for name in names:
             self.curvefs("cluster", "kill", self.dir, name)
-        wait_until(lambda: not any(self.processes()[name].get("pid") for name in names), f"{names} have exited")
+        wait_until(lambda: not any(row["pid"] for name, row in self.processes().items() if {name, row.get("host")} & {*names}),
+                   f"{names} have exited")
 
     def start(self, *names):
         for name in names:

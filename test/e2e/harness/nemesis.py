@@ -281,8 +281,8 @@ class Nemesis:
     def _move_to_small_disk(self, name, size_mib):
         self.cluster.kill(name)
         self._small_disks[name] = disks.tmpfs_disk(self.box, size_mib, f"{name}-disk")
-        self.box.run("cp", "-a", f"{self.cluster.dir / name}/.", self._small_disks[name])
-        self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir / name)
+        self.box.run("cp", "-a", f"{self.cluster.dir_of(name)}/.", self._small_disks[name])
+        self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir_of(name))
         self.cluster.start(name)
 
     def _log(self, text):
@@ -442,7 +442,7 @@ class Nemesis:
             client.kill()
         self._disk.cut_power()
         for name in ("metaserver3", "etcd3"):
-            self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir / name)
+            self.box.run("mount", "--bind", self._small_disks[name], self.cluster.dir_of(name))
         yield
         retry(self.cluster.up, "the cluster starts", RECOVERY_DEADLINE)
         for client in self.clients:

@@ -17,7 +17,7 @@ import pytest
 
 from harness import system
 from harness.bucket import Prefix
-from harness.cluster import METASERVERS
+from harness.cluster import METASERVERS, Cluster
 from harness.util import DEADLINE, opened, partition_of, raises_errno, wait_until
 
 UNSYNCED = {"sync_close": False, "sync_metadata": False}
@@ -354,3 +354,12 @@ def test_public_interface_has_docstrings():
     for kind in (getattr(curvefs, name) for name in curvefs.__all__):
         methods = [value for name, value in vars(kind).items() if inspect.isfunction(value) and name[0] != "_"]
         assert [item for item in (kind, *methods) if not item.__doc__] == []
+
+
+@pytest.mark.long
+def test_invitation_is_all_that_a_client_needs(box, monkeypatch):
+    created = Cluster(box).up("--tls").json("fs", "create", "home", "--data", f"dir:{box / 'objects'}")
+    monkeypatch.setenv("CURVEFS_STATE_DIR", box.env.setdefault("CURVEFS_STATE_DIR", str(box / "state")))
+    with curvefs.Client(created["invitation"]) as client, client.open("/file", "wb") as file:
+        file.write(b"text")
+    box.curvefs("cat", created["invitation"] + "/file", says="text")

@@ -64,6 +64,7 @@ class GrpcServiceImpl final : public GrpcService {
                                        .max_reply = kMaxReplyBytes,
                                        .shutdown_timeout = kShutdownTimeout,
                                        .encode_failure = [](const Status& s) { return EncodeFailure(s); }};
+    uses_tls_ = tls.given();
     ASSIGN_OR_RETURN(port_, net::GrpcPort::Open(options, TakeMethods()));
     SetServing(false);
     return {};
@@ -171,7 +172,7 @@ class GrpcServiceImpl final : public GrpcService {
     // certificate.
     const bool reports = call->request->GetDescriptor() == proto::HeartbeatRequest::descriptor() ||
                          call->request->GetDescriptor() == proto::ReportLogPositionRequest::descriptor();
-    if (accepted.ok() && mds_->serves() && !call->is_public && !reports)
+    if (accepted.ok() && mds_->serves() && !call->is_public && !reports && uses_tls_)
       accepted = CheckIssuer(mds_->state(), mds_->context(), call->caller.pem);
     if (!accepted.ok()) return done(accepted);
     work(call->caller, *call->request, call->response.get(), done);
@@ -181,6 +182,7 @@ class GrpcServiceImpl final : public GrpcService {
 
   Loop& loop_;
   const Reporter reporter_;
+  bool uses_tls_ = true;
   Mds* mds_ = nullptr;  // Accessed only on the loop.
   const net::HostLimit open_{kMaxOpen, kMaxOpen};
   const net::HostLimit parsed_requests_{128 << 20};  // In bytes.
