@@ -2,6 +2,7 @@
 
 Everything is real except the sidecar csi-attacher, whose calls the class Attacher makes.
 """
+import contextlib
 import json
 import os
 import ssl
@@ -11,7 +12,7 @@ import urllib.request
 import pytest
 
 from harness import system
-from harness.containers import ROOT, Namespaces, artifact, guide
+from harness.containers import ROOT, Namespaces, artifact, first_release, guide
 from harness.kubernetes import TOOLS, CsiError, call, capability
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.sandbox import ANY_FAILURE
@@ -22,6 +23,7 @@ pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(1800)]
 REGISTRY = "registry.example.org"
 TIMEOUT = 400  # seconds
 IDLE = ["sh", "-c", "trap exit TERM; sleep infinity & wait", "sh"]
+DRIVER_ROLLOUT = "kubectl -n curvefs rollout status daemonset/curvefs-csi-node deploy/curvefs-csi-controller"
 SIDECARS = {"provisioner": ["csi-provisioner"], "resizer": ["csi-resizer"], "snapshotter": ["csi-snapshotter"],
             "registrar": ["csi-node-driver-registrar"], "attacher": IDLE}
 
@@ -73,17 +75,20 @@ class Attacher(threading.Thread):
 
 
 class Cluster:
-    def __init__(self, box):
-        self.box = box
+    ADMIN = "curvefs-0"  # where commands run
+
+    def __init__(self, box, root=ROOT):
+        """`root` is the checkout whose charts, images and guide are used."""
+        self.box, self.root = box, root
         box.env.update(PATH=f"{TOOLS}/conda/bin:{os.environ['PATH']}", KUBECONFIG=box / "kubeconfig", HOME=box.path,
                        no_proxy="*")
-        (box / "deploy").symlink_to(ROOT / "deploy")
+        (box / "deploy").symlink_to(root / "deploy")
         self.node = Namespaces(box, "node")
         self.node.network = "/proc/self/ns/net"
         self.node.start('exec "$1"', ROOT / "test/kubernetes/node.sh")
 
     def shell(self, script, **options):
-        prelude = 'curvefs() { kubectl -n curvefs exec curvefs-0 -- curvefs "$@"; }\n'
+        prelude = f'curvefs() {{ kubectl -n curvefs exec {self.ADMIN} -- curvefs "$@"; }}\n'
         return self.box.run("bash", "-eo", "pipefail", "-c", prelude + script, timeout=TIMEOUT, **options).stdout
 
     def eventually(self, script):
@@ -102,8 +107,19 @@ class Cluster:
             self.box.run("umoci", "config", "--image", "tools:sidecars", "--tag", tag,
                          *(f"--config.entrypoint={word}" for word in command))
         self.shell("tar -C tools -cf tools.tar .")
-        for name, path in ("curvefs", base), ("curvefs-csi", artifact("*-csi-*-x86_64.oci.tar")), ("tools", self.box / "tools.tar"):
-            self.node.shell(f"ctr -n k8s.io images import --base-name {REGISTRY}/{name} {path}")
+        self.node.shell(f"ctr -n k8s.io images import --base-name {REGISTRY}/tools {self.box / 'tools.tar'}")
+        self.load_release(self.root, REGISTRY)
+
+    def load_release(self, root, prefix):
+        for name in "curvefs", "curvefs-csi":
+            path = artifact(f"{name}-[0-9]*-x86_64.oci.tar", root)
+            self.node.shell(f"ctr -n k8s.io images import --base-name {prefix}/{name} {path}")
+
+    def install_servers(self):
+        self.shell(guide("kubernetes.md", "helm install curvefs ").rstrip() + " --set topologyKey=none"
+                   " --set resources.requests.cpu=100m")
+        self.eventually("curvefs status")
+        self.shell(guide("kubernetes.md", "server invite --expires"))
 
     def install(self):
         self.load_images()
@@ -112,22 +128,19 @@ class Cluster:
         self.box.spawn("socat", "TCP-LISTEN:9000,bind=10.9.0.1,fork,backlog=100", s3.endpoint.replace("http://", "TCP:"))
         self.box.write("s3.env", f"AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n")
         any_node = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
-        for i in range(3):
+        for i in range(6):
             self.apply("PersistentVolume", f"disk{i}", {
                 "capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "nodeAffinity": {"required": any_node},
                 "local": {"path": str(self.box.mkdir(f"disk{i}"))}})
         self.shell(f"kubectl apply -f {TOOLS}/snapshot-resources")
         self.box.spawn(TOOLS / "sidecars/snapshot-controller", "--kubeconfig=kubeconfig", log="snapshot-controller")
 
-        self.shell(guide("kubernetes.md", "helm install curvefs ").rstrip() + " --set topologyKey=none"
-                   " --set resources.requests.cpu=100m")
-        self.eventually("curvefs status")
-        self.shell(guide("kubernetes.md", "server invite --expires"))
+        self.install_servers()
         self.await_health()
-        self.shell(guide("kubernetes.md", "fs create k8s").replace("https://s3.example.org", "http://10.9.0.1:9000"))
-        self.box.write("csi-values.yaml", guide("kubernetes.md", "storageClasses:") + "snapshots: {enabled: true}\nsidecars: "
+        self.shell(guide("kubernetes.md", "fs create k8s", self.root).replace("https://s3.example.org", "http://10.9.0.1:9000"))
+        self.box.write("csi-values.yaml", guide("kubernetes.md", "storageClasses:", self.root) + "snapshots: {enabled: true}\nsidecars: "
                        + json.dumps({name: f"{REGISTRY}/tools:{name}" for name in SIDECARS}))
-        self.shell(guide("kubernetes.md", "helm install curvefs-csi"))
+        self.shell(guide("kubernetes.md", "helm install curvefs-csi", self.root))
         Attacher(self.box).start()
 
     def await_health(self):
@@ -136,6 +149,15 @@ class Cluster:
     def report(self):
         print(self.shell("""kubectl get -A pods,pvc,volumeattachments; kubectl events -A --types Warning | tail -n 30
                             tail -n 15 node/var/log/pods/*/*/*.log | cut -c -400""", code=None))
+
+
+class FirstReleaseCluster(Cluster):
+    """It has a pod for each server."""
+    ADMIN = "deploy/curvefs-admin"
+
+    def install_servers(self):
+        self.shell(f"PATH={self.root}/build/x86_64:$PATH\n" + guide("kubernetes.md", "make_secrets.sh", self.root).rstrip()
+                   + f" --set topologyKey=none --set etcd.image={REGISTRY}/tools:sidecars --set metaserver.resources.requests.cpu=100m")
 
 
 class Tenant:
@@ -161,6 +183,22 @@ class Tenant:
     def run(self, pod, script, **options):
         return self.kubectl(f"exec -i {pod} -- sh -e", input=script, **options)
 
+    @contextlib.contextmanager
+    def writing(self):
+        """Runs a pod that exits at any error, and yields a function that waits for its progress. Then checks its data."""
+        self.start("writer", command=["bash", "-ec", """exec >/data/log
+            until [ -e /data/stop ]; do echo $((++n)); sync /data/log; sleep 0.1; done; echo $n >/data/count"""])
+
+        def await_progress():
+            before = self.run("writer", "wc -l </data/log")
+            wait_until(lambda: self.run("writer", "wc -l </data/log") != before, "the writer continues")
+
+        yield await_progress
+        self.start("checker")
+        self.run("checker", "touch /data/stop")
+        self.kubectl("wait pod/writer --for jsonpath={.status.phase}=Succeeded")
+        self.run("checker", '[ "$(seq $(cat /data/count))" = "$(cat /data/log)" ]')
+
     def volume(self):
         return self.kubectl("get pvc shared -o jsonpath={.spec.volumeName}")
 
@@ -181,6 +219,34 @@ def installed_cluster(module_box):
 def cluster(installed_cluster):
     yield installed_cluster
     installed_cluster.report()  # pytest shows this after a failure.
+
+
+def test_charts_of_the_first_release_are_upgraded_under_a_writer(box):
+    """This test comes first, so that only one Kubernetes runs at a time."""
+    with system.new_network(), contextlib.ExitStack() as stack:
+        cluster = FirstReleaseCluster(box, first_release())
+        stack.callback(cluster.report)
+        cluster.install()
+        cluster.load_release(ROOT, f"{REGISTRY}/next")
+        tag = box.run(ROOT / "scripts/version.sh").stdout.strip()
+
+        def upgrade(name, root, more, **options):
+            cluster.shell(f"helm upgrade {name} {root}/deploy/helm/{name} -n curvefs {more}"
+                          f" --set image.repository={REGISTRY}/next/{name} --set image.tag={tag}", **options)
+
+        with Tenant(cluster, "writers").writing() as await_progress:
+            upgrade("curvefs", ROOT, "", code=ANY_FAILURE, says="keep the chart of version 0.1.0")
+            upgrade("curvefs", cluster.root, "--reuse-values")
+            cluster.shell("kubectl -n curvefs rollout status statefulset/curvefs-{mds,metaserver} deploy/curvefs-admin")
+            cluster.await_health()
+            await_progress()
+            box.write("mds.yaml", guide("kubernetes.md", "mds: curvefs-mds-0"))
+            upgrade("curvefs-csi", ROOT, "-f csi-values.yaml -f mds.yaml")
+            cluster.shell(DRIVER_ROLLOUT)
+            await_progress()
+        cluster.shell("kubectl -n writers delete pods --all; kubectl -n curvefs delete pod -l app.kubernetes.io/component=mounter")
+        with Tenant(cluster, "later").writing() as await_progress:
+            await_progress()
 
 
 def test_volume_is_shared_expanded_restored_and_deleted(cluster):
@@ -240,28 +306,16 @@ def test_namespace_cannot_reach_the_volume_of_another(cluster):
 
 
 def test_writer_sees_no_error_while_pods_of_curvefs_are_replaced(cluster):
-    tenant = Tenant(cluster, "writers")
-    tenant.start("writer", command=["bash", "-ec", """exec >/data/log
-        until [ -e /data/stop ]; do echo $((++n)); sync /data/log; sleep 0.1; done; echo $n >/data/count"""])
-
-    def await_progress():
-        before = tenant.run("writer", "wc -l </data/log")
-        wait_until(lambda: tenant.run("writer", "wc -l </data/log") != before, "the writer continues")
-
-    rollout = "kubectl -n curvefs rollout status daemonset/curvefs-csi-node deploy/curvefs-csi-controller"
-    cluster.shell(f"kubectl -n curvefs delete pod -l app.kubernetes.io/component=node; {rollout}")
-    await_progress()
-    cluster.node.shell(f"ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep curvefs-csi:) {REGISTRY}/curvefs-csi:next")
-    cluster.shell(f"helm upgrade curvefs-csi deploy/helm/curvefs-csi -n curvefs -f csi-values.yaml --set image.tag=next; {rollout}")
-    await_progress()
-    # In the end, every server has a new IP address.
-    for i in range(3):
-        cluster.node.shell(f"kill -KILL $(pgrep -f '^/usr/bin/curvefs-metaserver .*zone curvefs-{i}')")
-        cluster.shell(f"kubectl -n curvefs delete pod curvefs-{i}")
+    with Tenant(cluster, "writers").writing() as await_progress:
+        cluster.shell(f"kubectl -n curvefs delete pod -l app.kubernetes.io/component=node; {DRIVER_ROLLOUT}")
         await_progress()
-        cluster.eventually(f"kubectl -n curvefs wait pod curvefs-{i} --for condition=Ready")
-        cluster.await_health()
-    tenant.start("checker")
-    tenant.run("checker", "touch /data/stop")
-    tenant.kubectl("wait pod/writer --for jsonpath={.status.phase}=Succeeded")
-    tenant.run("checker", '[ "$(seq $(cat /data/count))" = "$(cat /data/log)" ]')
+        cluster.node.shell(f"ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep curvefs-csi:) {REGISTRY}/curvefs-csi:next")
+        cluster.shell(f"helm upgrade curvefs-csi deploy/helm/curvefs-csi -n curvefs -f csi-values.yaml --set image.tag=next; {DRIVER_ROLLOUT}")
+        await_progress()
+        # In the end, every server has a new IP address.
+        for i in range(3):
+            cluster.node.shell(f"kill -KILL $(pgrep -f '^/usr/bin/curvefs-metaserver .*zone curvefs-{i}')")
+            cluster.shell(f"kubectl -n curvefs delete pod curvefs-{i}")
+            await_progress()
+            cluster.eventually(f"kubectl -n curvefs wait pod curvefs-{i} --for condition=Ready")
+            cluster.await_health()

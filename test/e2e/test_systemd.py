@@ -1,14 +1,16 @@
 """Follows docs/deployment.md and docs/upgrading.md on containers in which systemd is process 1."""
 import contextlib
 import hashlib
+import json
 import os
 import re
 import shutil
+import time
 
 import pytest
 
 from harness import system
-from harness.containers import ROOT, Machine, debian_root, guide
+from harness.containers import ROOT, Machine, debian_root, first_release, guide
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.util import DEADLINE, MIB, retry
 
@@ -39,6 +41,14 @@ class Host(Machine):
     def await_unit(self, unit="multi-user.target"):
         retry(lambda: self.shell(f"systemctl is-active {unit}"), f"{unit} is active on {self.name}")
 
+    def install(self, directory):
+        """Installs the packages in a directory, and checks that no server restarts."""
+        self.box.shell(f"rm -rf {self.root}/next; mkdir {self.root}/next; cp {directory}/*_amd64.deb {self.root}/next")
+        pids = f"systemctl show -p MainPID {UNIT} curvefs-etcd curvefs-mds curvefs-metaserver"
+        before = self.shell(pids).stdout
+        self.shell("cd /next; apt install -y --allow-downgrades ./curvefs_*.deb ./curvefs-server_*.deb")
+        assert self.shell(pids).stdout == before
+
     def begin_shutdown(self):
         self.shell("systemctl poweroff", code=None)
 
@@ -61,6 +71,10 @@ class Site:
     def admin(self, script, **options):
         return self.hosts[-1].shell(script, **options)
 
+    def report(self):
+        for host in self.hosts:  # pytest shows this after a failure.
+            print(host.shell("journalctl -n 150 --grep '^[^{]'", code=None).output)
+
     def await_health(self):
         retry(lambda: self.admin("curvefs status"), "the cluster is healthy", timeout=3 * DEADLINE)
 
@@ -74,11 +88,16 @@ class Site:
         host.shell(guide("deployment.md", "server join").replace("curvefs://...", invitation))
         return host
 
+    def found(self, init_options="", create_options=""):
+        """Creates a cluster and a file system on the first host, and returns the invitations for hosts and for clients."""
+        create = guide("deployment.md", "fs create").replace("https://s3.example.org", "http://10.0.0.254:9000")
+        return [re.search(r"curvefs://\S+", self.admin(f"{script.rstrip()} {options}").stdout)[0]
+                for script, options in ((guide("deployment.md", "server init"), init_options), (create, create_options))]
+
     def deploy(self):
         self.hosts = [self.new_host(1)]
-        for_hosts = re.search(r"curvefs://\S+", self.admin(guide("deployment.md", "server init")).stdout)[0]
-        created = self.admin("export HOME=/root\n" + guide("deployment.md", "fs create").replace("https://s3.example.org", "http://10.0.0.254:9000"))
-        self.admin(guide("deployment.md", "curvefs mount").replace("curvefs://...", re.search(r"curvefs://\S+", created.stdout)[0]))
+        for_hosts, for_clients = self.found()
+        self.admin(guide("deployment.md", "curvefs mount").replace("curvefs://...", for_clients))
         self.admin("echo first >/mnt/first")
         self.hosts += [self.join(self.new_host(number), for_hosts) for number in (2, 3)]
         self.await_health()
@@ -100,8 +119,23 @@ def deployed_site(module_box):
 def site(deployed_site):
     deployed_site.await_health()
     yield deployed_site
-    for host in deployed_site.hosts:  # pytest shows this after a failure.
-        print(host.shell("journalctl -n 150 --grep '^[^{]'", code=None).output)
+    deployed_site.report()
+
+
+@pytest.fixture
+def empty_site(box):
+    with system.new_network():
+        site = Site(box)
+        yield site
+        site.report()
+
+
+@pytest.fixture(scope="module")
+def next_packages(module_box):
+    """A directory with packages of the current programs, which have a higher revision."""
+    with system.host_network():
+        module_box.run(ROOT / "scripts/package.sh", "x86_64", module_box / "next", "deb", env={"REVISION": 2}, timeout=600)
+    return module_box / "next"
 
 
 def leave_dirty_data(host, path):
@@ -213,9 +247,9 @@ def test_network_outlasts_a_writer_that_is_not_ordered_after_the_mount(site):
 
 @contextlib.contextmanager
 def appending_writer(host, name):
-    """Appends and syncs numbers in /home/NAME meanwhile, and then checks them. The writer exits at any error."""
+    """Appends, syncs and reads numbers in /home/NAME meanwhile. The writer exits at any error."""
     (host.root / "srv/writer").write_text(f"""exec >/home/{name}
-        until [ -e /run/stop ]; do echo $((++n)); sync /home/{name}; sleep 0.05; done; echo $n >/run/count""")
+        until [ -e /run/stop ]; do echo $((++n)); sync /home/{name}; [ $(tail -n 1 /home/{name}) = $n ]; sleep 0.05; done; echo $n >/run/count""")
     host.shell(f"rm -f /run/stop /run/count; systemd-run --unit writer-{name} bash -e /srv/writer")
     yield
     host.shell(f"systemctl is-active writer-{name}; touch /run/stop")
@@ -223,16 +257,10 @@ def appending_writer(host, name):
     host.shell(f"seq {int(count)} | cmp - /home/{name}")
 
 
-def test_rolling_upgrade_does_not_disturb_a_writer(site, box):
-    with system.host_network():
-        box.run(ROOT / "scripts/package.sh", "x86_64", box / "next", "deb", env={"REVISION": 2}, timeout=600)
+def test_rolling_upgrade_does_not_disturb_a_writer(site, next_packages):
     with appending_writer(site.hosts[0], "log"):
         for host in site.hosts:
-            shutil.copytree(box / "next", host.root / "next")
-            pid = f"systemctl show -p MainPID {UNIT}"
-            before = host.shell(pid).stdout
-            host.shell("cd /next; apt install ./curvefs_*.deb ./curvefs-server_*.deb")
-            assert host.shell(pid).stdout == before
+            host.install(next_packages)
         for host in site.hosts:
             retry(lambda: site.admin(f"curvefs ok-to-stop {host.address}"), f"{host.name} may stop")
             host.shell(f"systemctl restart {UNIT}")
@@ -254,30 +282,100 @@ def test_cluster_and_mounts_return_after_all_hosts_are_killed(site):
         host.shell("grep synced /home/synced")
 
 
-def test_five_hosts_a_wiped_disk_and_the_replacement_of_all_originals(site):
-    """This test comes last, because it leaves the site without its original servers."""
-    originals = site.hosts[:]
+def test_writer_outlives_every_original_host_and_every_secret(empty_site):
+    site = empty_site
+    client, site.hosts = site.new_host(9), [site.new_host(1)]
+    for machine in client, site.hosts[0]:
+        machine.shell("umask 077; echo old secret >/etc/old.pass; echo new secret >/etc/new.pass")
+    _, invitation = site.found("--certificate-lifetime 1m", "--encrypt-passphrase-file /etc/old.pass")
+    client.shell("rm -r /root/.aws; umask 077; mkdir -p /etc/curvefs; cat >/etc/curvefs/home.invitation", input=invitation)
+    client.shell("cat >>/etc/fstab; systemctl daemon-reload; systemctl start /home",
+                 input=guide("deployment.md", "_netdev").replace("nofail", "nofail,encrypt-passphrase-file=/etc/old.pass"))
 
-    def join(host):
-        site.join(host, site.admin("curvefs server invite").stdout.strip())
+    def join(*hosts):
+        for_hosts = site.admin("curvefs server invite").stdout.strip()
+        site.hosts += [site.join(host, for_hosts) for host in hosts]
         site.await_health()
-        return host
 
-    with appending_writer(originals[0], "replaced"):
-        for number in 4, 5:
-            site.hosts.append(join(site.new_host(number)))
-        originals[1].shell(f"systemctl kill -s KILL {UNIT}; systemctl stop {UNIT}; rm -r /var/lib/curvefs")
-        join(originals[1])
+    with appending_writer(client, "log"):
+        join(site.new_host(2), site.new_host(3))
+        first, second, third = site.hosts
+        join(site.new_host(4), site.new_host(5))
+        site.hosts.remove(second)
+        second.shell(f"systemctl kill -s KILL {UNIT}; systemctl stop {UNIT}; rm -r /var/lib/curvefs")
+        join(second)
+
         site.admin("curvefs server rotate", timeout=5 * DEADLINE)
-        originals[0].shell("curvefs server leave", timeout=5 * DEADLINE)
-        originals[0].shell(f"! systemctl is-enabled {UNIT}")
+        first.shell("curvefs fs passphrase home --encrypt-passphrase-file /etc/old.pass --new-passphrase-file /etc/new.pass")
+        token, = json.loads(site.admin("curvefs fs token list home --json").stdout)
+        replacement = json.loads(site.admin("curvefs fs invite home --json").stdout)["invitation"]
+        client.shell(f"sed -i s/old.pass/new.pass/ /etc/fstab; curvefs mount --upgrade {replacement} /home")
+        site.admin(f"curvefs fs token revoke home {token['id']}")
+
+        site.hosts = [host for host in site.hosts if host not in (first, second, third)]
+        first.shell("curvefs server leave", timeout=5 * DEADLINE)
+        first.shell(f"! systemctl is-enabled {UNIT}")
         site.await_health()
-        originals[1].cut_power()
-        site.hosts.remove(originals[1])
-        site.admin(f"curvefs server remove {originals[1].address}", timeout=10 * DEADLINE)
-        site.hosts.append(join(site.new_host(6)))
-        originals[2].shell("curvefs server leave", timeout=10 * DEADLINE)
+        second.cut_power()
+        site.admin(f"curvefs server remove {second.address}", timeout=10 * DEADLINE)
+        join(site.new_host(6))
+        third.shell("curvefs server leave", timeout=10 * DEADLINE)
         site.await_health()
-    originals[0].cut_power()
-    originals[0].power_on().await_unit("home.mount")  # Its invitation names none of the current hosts.
-    originals[0].shell("grep first /home/first")
+
+        for host in site.hosts:
+            host.begin_shutdown()
+        for host in site.hosts:
+            host.finish_shutdown()
+        time.sleep(61)  # Every certificate expires.
+        for host in site.hosts:
+            host.power_on()
+        site.await_health()
+    checksum = client.shell("md5sum /home/log").stdout
+    client.cut_power()
+    client.power_on().await_unit("home.mount")  # Its invitation names none of the current hosts.
+    assert client.shell("md5sum /home/log").stdout == checksum
+
+
+def test_cluster_of_the_first_release_is_upgraded_and_rolled_back_under_a_writer(empty_site, next_packages):
+    old, site = first_release(), empty_site
+    site.hosts = [Host(site.box, number).power_on() for number in (1, 2, 3)]
+    files = site.hosts[-1].root / "root/site"
+
+    def admin(script):
+        return site.admin("cd /root/site; . admin/env.sh\n" + script)
+
+    def eventually(script):
+        retry(lambda: admin(script), f"`{script}` succeeds", timeout=3 * DEADLINE)
+
+    for host in site.hosts:
+        host.await_unit()
+        host.install(old / "build/dist")
+    site.admin(guide("deployment.md", "cluster init", old))
+    for host in site.hosts:
+        shutil.copytree(files / "servers" / host.address, host.root / "root/HOST")
+        host.shell("cd /root\n" + guide("deployment.md", "HOST/*", old))
+    eventually("curvefs status")
+    admin(guide("deployment.md", "fs create", old).replace("https://s3.example.org", "http://10.0.0.254:9000"))
+    for host in site.hosts:
+        site.box.shell(f"cp {files}/client/* {files}/home.token {host.root}/etc/curvefs")
+        host.shell("cat >>/etc/fstab; systemctl daemon-reload; systemctl start /home", input=guide("deployment.md", "_netdev", old))
+
+    upgrade = [(8200, "systemctl restart curvefs-metaserver"), (8300, "systemctl restart curvefs-mds"),
+               (None, "curvefs mount --upgrade /home")]
+    with appending_writer(site.hosts[0], "log"):
+        for packages, steps in (next_packages, upgrade), (old / "build/dist", upgrade[::-1]), (next_packages, upgrade):
+            for host in site.hosts:
+                host.install(packages)
+            for port, command in steps:
+                for host in site.hosts:
+                    if port:
+                        eventually(f"curvefs ok-to-stop {host.address}:{port}")
+                    host.shell(command)
+            eventually("curvefs status")
+    checksum = admin("md5sum /home/log").stdout
+    for host in site.hosts:
+        host.cut_power()
+    for host in site.hosts:
+        host.power_on()
+    eventually("curvefs status; systemctl is-active home.mount")
+    assert admin("md5sum /home/log").stdout == checksum

@@ -6,11 +6,14 @@ import shutil
 import signal
 from pathlib import Path
 
+import pytest
+
 from harness import system
 from harness.util import DEADLINE, require_fuse, require_programs, retry, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
 DIST = ROOT / "build/dist"  # filled by `make dist`
+_FIRST_RELEASE = os.environ.get("CURVEFS_CHECKOUT_0_1_0")  # Read before the harness clears the environment.
 
 # Runs in the new namespaces. /proc/sys and /sys are read-only, because most of their settings are machine-wide.
 _ENTER_ROOT = """
@@ -26,16 +29,21 @@ exec setpriv --bounding-set=-sys_time,-sys_module,-sys_rawio,-audit_control env 
 """
 
 
-def guide(page, text):
+def guide(page, text, root=ROOT):
     """Returns the code block of a page that contains `text`."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.M | re.S)
+    blocks = re.findall(r"^```\w+\n(.*?)^```", (root / "docs" / page).read_text(), re.M | re.S)
     return next(block for block in blocks if text in block)
 
 
-def artifact(pattern):
+def artifact(pattern, root=ROOT):
     """Returns the one result of `make dist` that matches the pattern."""
-    path, = DIST.glob(pattern)
+    path, = (root / "build/dist").glob(pattern)
     return path
+
+
+def first_release():
+    """Returns a checkout of version 0.1.0 in which `make dist` has run, or skips the test."""
+    return Path(_FIRST_RELEASE or pytest.skip("CURVEFS_CHECKOUT_0_1_0 is not set")).resolve()
 
 
 def debian_root(box, suite, *packages):
