@@ -15,10 +15,8 @@ constexpr uint32_t kSeparateFormat = 1, kHostsFormat = 2;
 // Port offsets from `base`. An etcd member and an MDS use two ports each, and a metaserver uses three.
 constexpr uint16_t kMdsFrom = 2 * kMaxEtcdMembers;
 constexpr uint16_t kMetaserversFrom = kMdsFrom + 2 * kMaxMdsServers;
-// With TLS, each etcd member has one more port, for its health endpoint.
-constexpr uint16_t kEtcdHealthFrom = kMetaserversFrom + 3 * kMaxMetaservers;
-constexpr uint16_t kConsoleAt = kEtcdHealthFrom + kMaxEtcdMembers;
-static_assert(kConsoleAt < kPortCount);
+constexpr uint16_t kConsoleAt = 52;
+static_assert(kMetaserversFrom + 3 * kMaxMetaservers <= kConsoleAt && kConsoleAt < kPortCount);
 
 std::string LoopbackAddress(uint16_t port) {
   return "127.0.0.1:" + std::to_string(port);
@@ -71,8 +69,7 @@ server::HostPlan PlanHost(const ClusterPlan& p, uint32_t n, const std::string& d
                 .mds_metrics = after(mds, 1),
                 .metaserver_metrics = after(metaserver, 2),
                 .etcd_client = etcd,
-                .console = after(p.base, kConsoleAt),
-                .etcd_health = after(p.base + kEtcdHealthFrom, static_cast<int>(n) - 1)},
+                .console = after(p.base, kConsoleAt)},
       .mds = JoinNumbered(p.mds, [&](uint32_t i) { return LoopbackAddress(MdsPort(p, i)); }),
       .etcd_clients = JoinNumbered(p.etcd, [&](uint32_t i) { return LoopbackAddress(EtcdPort(p, i)); }),
       .etcd_name = fmt::format("etcd{}", n),

@@ -45,7 +45,7 @@ TEST(ClusterPlanTest, RejectsInvalidCountsAndPorts) {
   }
 }
 
-TEST(ClusterPlanTest, TlsCoversEverythingExceptEtcdHealth) {
+TEST(ClusterPlanTest, TlsCoversEveryServer) {
   ClusterPlan plan = SamplePlan();
   plan.tls = true;
   EXPECT_EQ(*ParsePlan(FormatPlan(plan)), plan);
@@ -53,10 +53,7 @@ TEST(ClusterPlanTest, TlsCoversEverythingExceptEtcdHealth) {
     if (p.kind == ProcessKind::kConsole) continue;  // It is a client.
     auto has = [&](const std::string& text) { return std::ranges::find(p.command, text) != p.command.end(); };
     EXPECT_TRUE(has("/dir/tls/" + p.name + ".pem") && has("/dir/tls/" + p.name + ".key")) << p.name;
-    for (size_t i = 1; i < p.command.size(); ++i) {
-      const bool health = p.command[i - 1] == "--listen-metrics-urls";
-      EXPECT_TRUE(health || !p.command[i].contains("http://")) << p.name << " " << p.command[i];
-    }
+    for (const std::string& word : p.command) EXPECT_FALSE(word.contains("http://")) << p.name << " " << word;
     const bool etcd = p.kind == ProcessKind::kEtcd;
     EXPECT_EQ(etcd, has("--client-cert-auth") && has("--peer-client-cert-auth"));
     EXPECT_EQ(p.kind == ProcessKind::kMds, has("--etcd-ca"));

@@ -11,6 +11,8 @@
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/config/values.h"
+#include "common/net/grpc/unary_client.h"
+#include "meta/proto/etcd.pb.h"
 #include "tools/server/ports.h"
 
 namespace curvefs::server {
@@ -56,17 +58,13 @@ ProcessPlan PlanEtcd(const HostPlan& host) {
                       .command = {FindEtcd(host.programs)},
                       .address = OnLoopback(ports.etcd_client),
                       .ports = {ports.etcd_client, ports.etcd_peer},
-                      .health = tls.given() ? ports.etcd_health : ports.etcd_client};
+                      .etcd_tls = tls};
   for (const std::string side : {"", "peer-"}) {
     if (!tls.given()) break;
     options.insert({{side + "cert-file", tls.cert},
                     {side + "key-file", tls.key},
                     {side + "trusted-ca-file", tls.ca},
                     {side + "client-cert-auth", "true"}});
-  }
-  if (tls.given() && ports.etcd_health != 0) {
-    options["listen-metrics-urls"] = "http://" + OnLoopback(ports.etcd_health);
-    process.ports.push_back(ports.etcd_health);
   }
   for (const auto& [name, value] : options) {
     process.command.push_back("--" + name + (value == "false" ? "=false" : ""));
@@ -106,7 +104,7 @@ ProcessPlan HostPlan::Process(ProcessKind kind) const {
                     {"metrics", At(listen_host, ports.metaserver_metrics)}});
   } else {
     process = {"console", kind, {programs + "/curvefs", "console"}, OnLoopback(ports.console)};
-    process.ports = {process.health = ports.console};
+    process.ports = {ports.console};
     options = {{"mds", mds}, {"listen", process.address}, {"token-file", dir + kConsoleTokenFile}};
   }
   if (kind != ProcessKind::kConsole && listen_host != advertised_host) options["advertise"] = process.address;
@@ -153,10 +151,16 @@ bool IsReady(const ProcessPlan& process, const net::TlsFiles& tls, const std::st
   switch (process.kind) {
     case ProcessKind::kHost:
       break;
-    case ProcessKind::kEtcd:
-      return process.health == 0 || HttpResponseContains(process.health, "/health", "\"health\":\"true\"");
+    case ProcessKind::kEtcd: {
+      etcdserverpb::RangeRequest read;
+      read.set_key("health");
+      const auto context = net::LoadTls(process.etcd_tls);
+      return context &&
+             net::UnaryClient(*context, "server")
+                 .Call(*address, "/etcdserverpb.KV/Range", read.SerializeAsString(), kProbeTimeout);
+    }
     case ProcessKind::kConsole:
-      return HttpResponseContains(process.health, "/health", "serving");
+      return HttpResponseContains(address->port, "/health", "serving");
     case ProcessKind::kMds: {
       auto mds = client::MdsClient::Create(
           {.servers = {*address}, .tls = tls, .attempt_limit = kProbeTimeout, .exact_servers = true});

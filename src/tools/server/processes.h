@@ -21,13 +21,13 @@ struct ProcessPlan {
   std::string address{};             // The HOST:PORT that clients connect to.
   std::string log{};                 // The file that receives its output. Empty: the supervisor's log.
   std::vector<uint16_t> ports{};
-  uint16_t health = 0;        // If not 0, the loopback port that serves /health over plain HTTP.
   std::string start_after{};  // If not empty, the first start waits until this file exists.
+  net::TlsFiles etcd_tls{};   // What a client of this etcd member needs.
 };
 
 struct HostPorts {
   uint16_t mds = 0, metaserver = 0, grpc = 0, etcd_peer = 0, mds_metrics = 0, metaserver_metrics = 0;
-  uint16_t etcd_client = 0, console = 0, etcd_health = 0;  // On loopback only. The last may be 0.
+  uint16_t etcd_client = 0, console = 0;  // On loopback only.
 };
 
 struct HostPlan {
@@ -60,9 +60,8 @@ inline constexpr char kMasterKeyFile[] = "/master.key";  // Relative to DIR. All
 Result<std::string> FindServerPrograms();
 // Returns kBusy if another program listens on one of their ports.
 Status CheckPortsAreFree(const std::string& host, const std::vector<ProcessPlan>& processes);
-// etcd is ready when it has a leader, an MDS when it knows the MDS leader, and a metaserver when it replies.
-// etcd without a health port counts as ready, because its MDS is not ready before it. `cluster` is the name
-// that the metaserver has, if any. Blocks for a few seconds at most.
+// etcd is ready when it serves a read, an MDS when it knows the MDS leader, and a metaserver when it replies.
+// `cluster` is the name that the metaserver has, if any. Blocks for a few seconds at most.
 bool IsReady(const ProcessPlan& process, const net::TlsFiles& tls, const std::string& cluster);
 // Returns the last three lines of a log for an error message.
 std::string DescribeLogTail(const std::string& path);
